@@ -1,4 +1,4 @@
-//! `FileCheck`: asks a store for the files of its chunks, a few at a time.
+//! `FileCheck`: verifies that the data files of a store's chunks exist, a few chunks at a time.
 
 use std::collections::BTreeSet;
 
@@ -6,10 +6,11 @@ use sealer::{Error, Manifest, Store};
 
 use crate::condition::{Concern, Condition};
 
-/// How many chunks one check covers in a directory. In a bucket each file costs a request, so it covers one.
+/// How many chunks one check covers in a local directory. In a bucket each file costs a request, so a check advances by
+/// one chunk.
 const CHUNKS_IN_DIRECTORY: usize = 256;
 
-/// The most files that are remembered as missing. All of them are asked for again at each check.
+/// The maximum number of files remembered as missing. Every check probes all of them again.
 const MISSING_MAX: usize = 8;
 
 /// The last bytes of every Parquet file.
@@ -17,13 +18,13 @@ const PARQUET_END: &[u8] = b"PAR1";
 
 #[derive(Debug, Default)]
 pub(crate) struct FileCheck {
-    /// How many chunks were checked. They take turns.
+    /// The number of chunks checked so far, which is the round-robin position.
     checked: usize,
     missing: BTreeSet<String>,
 }
 
 impl FileCheck {
-    /// Returns the names of files that are missing, or that do not end where and as they should.
+    /// Returns the names of files that are missing, truncated, or lack the Parquet magic bytes at their recorded end.
     pub(crate) fn check(
         &mut self,
         store: &Store,
@@ -33,7 +34,7 @@ impl FileCheck {
         let count = if is_directory { CHUNKS_IN_DIRECTORY } else { 1 }.min(chunks.len());
         let has_missing = |chunk: &&Manifest| self.missing.iter().any(|name| name.starts_with(&chunk.path));
         let next = chunks.iter().cycle().skip(self.checked % chunks.len().max(1)).take(count);
-        // A rule of the bucket that removes old objects takes the first chunk first.
+        // The oldest chunk is always checked, because a bucket lifecycle rule would delete it first.
         let due: Vec<&Manifest> =
             chunks.iter().filter(has_missing).chain(chunks.first()).chain(next).collect();
         let mut missing = BTreeSet::new();
@@ -55,6 +56,9 @@ impl FileCheck {
 
 /// Returns the condition for the missing files of a dataset, if there are any.
 pub(crate) fn condition(dataset: &str, missing: &[String]) -> Option<Condition> {
-    let what = || format!("files of {dataset} are not in its store, or are damaged: {}", missing.join(", "));
-    (!missing.is_empty()).then(|| Concern::FilesMissing.because(what()))
+    if missing.is_empty() {
+        return None;
+    }
+    let message = format!("files of {dataset} are not in its store, or are damaged: {}", missing.join(", "));
+    Some(Concern::FilesMissing.because(message))
 }

@@ -1,4 +1,4 @@
-//! `CatalogBucket`: a bucket, and the stores that were found in it.
+//! `CatalogBucket`: a bucket that the catalog serves, and the sealed stores that were discovered in it.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -6,7 +6,7 @@ use std::time::Duration;
 use host::locked;
 use object_store::ObjectStore;
 use object_store::path::Path;
-use tokio::sync::Mutex as Turn;
+use tokio::sync::Mutex as AsyncMutex;
 use url::Url;
 
 use crate::catalog::names::Named;
@@ -15,31 +15,32 @@ use crate::catalog::search::{FOLDERS_MAX, Search};
 /// A bucket in which engines can read files.
 #[derive(Debug)]
 pub struct CatalogBucket {
-    /// What the user calls it, and what engines call it in the locations of tables.
+    /// The bucket name as the user configured it.
     pub(super) name: String,
+    /// The bucket name that engines see in table locations.
     pub(super) alias: String,
     url: Url,
-    /// Its objects without a cache, because the catalog needs the newest ones.
+    /// An uncached client, because the catalog must see the newest objects.
     pub(super) store: Arc<dyn ObjectStore>,
     pub(super) stale_max: Duration,
-    /// When it was last searched. Locked during a search.
-    pub(super) searched_at: Arc<Turn<Option<Duration>>>,
+    /// When the bucket was last searched. Locked during a search.
+    pub(super) searched_at: Arc<AsyncMutex<Option<Duration>>>,
     pub(super) seen: Mutex<Searched>,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Searched {
-    /// The stores of the last search that succeeded; `None` before that.
+    /// The stores that the last successful search found, or `None` if no search has succeeded yet.
     pub(super) stores: Option<Vec<Named>>,
-    /// Why first manifests could not be read.
+    /// One error message for each store whose first manifest could not be read.
     pub(super) unreadable: Vec<String>,
-    /// Whether a request has given up waiting for the present search, or the last one failed.
+    /// Whether a request timed out waiting for the running search, or the last search failed.
     pub(super) is_away: bool,
 }
 
 impl CatalogBucket {
-    /// `alias` is its name in the locations of tables. While it does not answer, its last tables count for
-    /// `stale_max`.
+    /// Creates a catalog bucket. `alias` is the bucket name in table locations. While the bucket is unreachable, cached
+    /// table metadata is served for up to `stale_max`.
     pub fn new(
         [name, alias]: [String; 2],
         url: Url,
@@ -69,25 +70,26 @@ impl CatalogBucket {
         url.as_str().trim_end_matches('/').to_owned()
     }
 
-    /// Returns whether its last search has shown that a store is not there.
+    /// Returns whether the last search proved that `store` is not in this bucket.
     pub(super) fn lacks(&self, store: &Named) -> bool {
-        let seen = locked(&self.seen);
-        seen.unreadable.is_empty() && seen.stores.as_ref().is_some_and(|stores| !stores.contains(store))
+        let last_search = locked(&self.seen);
+        last_search.unreadable.is_empty()
+            && last_search.stores.as_ref().is_some_and(|stores| !stores.contains(store))
     }
 
     pub(super) fn is_directory(&self) -> bool {
         self.url.scheme() == "file"
     }
 
-    /// Returns whether the last search has found this store.
+    /// Returns whether the last successful search found `store`.
     pub(super) fn has(&self, store: &Named) -> bool {
         locked(&self.seen).stores.as_ref().is_some_and(|stores| stores.contains(store))
     }
 
-    /// Takes the result of a search; `None` if the bucket has failed.
+    /// Records the result of a search. `None` means that the search failed.
     pub(super) fn note(&self, search: Option<Search>, is_first: bool) {
-        let mut seen = locked(&self.seen);
-        seen.is_away = search.is_none();
+        let mut last_search = locked(&self.seen);
+        last_search.is_away = search.is_none();
         let Some(Search { stores, is_cut }) = search else { return };
         if is_cut && is_first {
             let advice = "serve the folder of a dataset as a bucket of its own";
@@ -96,21 +98,22 @@ impl CatalogBucket {
                 "only {FOLDERS_MAX} folders were searched for datasets: {advice}"
             );
         }
-        seen.unreadable = stores.iter().filter_map(|(_, dataset)| dataset.clone().err()).collect();
-        let named = |(path, dataset): (Path, Result<String, String>)| {
+        last_search.unreadable = stores.iter().filter_map(|(_, dataset)| dataset.clone().err()).collect();
+        let to_store_ref = |(path, dataset): (Path, Result<String, String>)| {
             Some(Named { url: self.url_of(&path), dataset: dataset.ok()? })
         };
-        seen.stores = Some(stores.into_iter().filter_map(named).collect());
+        last_search.stores = Some(stores.into_iter().filter_map(to_store_ref).collect());
     }
 }
 
-/// Returns the path of a place in a bucket, if it lies there.
-pub fn path_in(place: &Url, bucket: &Url) -> Option<Path> {
-    if (place.scheme(), place.host_str()) != (bucket.scheme(), bucket.host_str()) {
+/// Returns the path of `url` relative to `bucket`, or `None` if the URL is outside the bucket.
+pub fn path_in(url: &Url, bucket: &Url) -> Option<Path> {
+    if (url.scheme(), url.host_str()) != (bucket.scheme(), bucket.host_str()) {
         return None;
     }
-    let (place, bucket) = (Path::from_url_path(place.path()).ok()?, Path::from_url_path(bucket.path()).ok()?);
-    let parts = place.prefix_match(&bucket)?;
+    let path = Path::from_url_path(url.path()).ok()?;
+    let prefix = Path::from_url_path(bucket.path()).ok()?;
+    let parts = path.prefix_match(&prefix)?;
     Some(parts.collect())
 }
 
@@ -120,8 +123,8 @@ mod tests {
 
     #[test]
     fn a_store_is_found_in_the_bucket_that_holds_it() {
-        let found = |place: &str, bucket: &str| {
-            path_in(&Url::parse(place).unwrap(), &Url::parse(bucket).unwrap()).map(|path| path.to_string())
+        let found = |url: &str, bucket: &str| {
+            path_in(&Url::parse(url).unwrap(), &Url::parse(bucket).unwrap()).map(|path| path.to_string())
         };
         assert_eq!(found("s3://b/a/c", "s3://b"), Some("a/c".into()));
         assert_eq!(found("s3://b/a/c", "s3://b/a/"), Some("c".into()));

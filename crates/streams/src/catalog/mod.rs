@@ -1,5 +1,7 @@
-//! `Catalog`: the datasets that engines can read, by name. These are the tables of the named streams, the outputs of
-//! plans, and the sealed stores that are found in the buckets. A bucket or a store that fails affects only its own datasets.
+//! `Catalog`: resolves namespace and table names for query engines.
+//!
+//! The catalog covers the tables of named streams, the outputs of plans, and sealed stores discovered by searching the
+//! served buckets. A failing bucket or store affects only its own datasets.
 
 mod bucket;
 mod names;
@@ -33,30 +35,32 @@ use crate::site::claim::Owner;
 use crate::site::name::RECORDS;
 use crate::stream::Stream;
 
-/// How old the search of a bucket may be: for a list of all datasets, and when a name is not known.
+/// The maximum age of a bucket's search result when all datasets are listed.
 const SEARCH_EVERY: Duration = Duration::from_secs(30);
+/// The maximum age of a bucket's search result when an unknown name is looked up.
 const SEARCH_AGAIN: Duration = Duration::from_secs(1);
-/// The same while no query waits for it.
+/// The maximum age of a bucket's search result when no query is waiting for it.
 const SEARCH_UNASKED: Duration = Duration::from_mins(10);
 
-/// How long a request waits for a search, and for the first one of a bucket. The search goes on without it.
+/// How long a request waits for a bucket search. After the timeout, the search continues in the background.
 const SEARCH_MAX: Duration = Duration::from_secs(3);
+/// The timeout for the first search of a bucket, while no names are known.
 const FIRST_SEARCH_MAX: Duration = Duration::from_secs(20);
 
-/// The file with the names, and a size that it never has.
+/// The file that persists the name map across restarts.
 const NAMES: &str = "names.json";
 const NAMES_BYTES_MAX: u64 = 64 << 20;
 
-/// The datasets by name. Cloning is cheap.
+/// Resolves namespace and table names to datasets. Cloning is cheap.
 #[derive(Clone, Debug)]
 pub struct Catalog(Arc<Shared>);
 
 #[derive(Debug)]
 struct Shared {
     streams: Streams,
-    /// Its namespaces come before datasets of the same names.
+    /// The store of the named streams. Its namespaces shadow datasets of the same name.
     named: Option<SharedStore>,
-    /// Where the names are kept for the next start. Locked while they are written.
+    /// The directory that holds the persisted name map. Locked while the map is written.
     disk: Mutex<Option<Disk>>,
     state: Mutex<State>,
 }
@@ -65,24 +69,24 @@ struct Shared {
 struct State {
     buckets: Vec<Arc<CatalogBucket>>,
     names: Names,
-    /// The names that an earlier process gave, and whose stores this one has not found yet.
+    /// Names assigned by an earlier process whose stores no search of this process has confirmed yet.
     inherited: Vec<String>,
-    /// The namespaces that were asked for, with the bucket that each is read in.
+    /// A cache of the namespaces requested so far, each with the bucket that it is read from.
     opened: HashMap<String, (Arc<CatalogBucket>, Arc<Namespace>)>,
 }
 
 impl Catalog {
-    /// Returns a catalog without buckets. It keeps its names in a directory, so that they mean the same after a
-    /// restart. May wait for the disk.
+    /// Creates a catalog without buckets. Names are persisted on `disk`, so that they refer to the same stores after a
+    /// restart. May block on disk I/O.
     ///
-    /// Engines read the store of the named streams as `bucket`. While it does not answer, what is known of other daemons' tables
-    /// counts for `stale_max`.
+    /// Engines see the store of the named streams under the name `bucket`. While that store is unreachable, cached
+    /// metadata of other servers' tables is served for up to `stale_max`.
     pub fn new(streams: &Streams, disk: Option<Disk>, bucket: &str, stale_max: Duration) -> Catalog {
         let shared = SharedStore::new(streams, bucket, stale_max);
-        let read = disk
+        let saved = disk
             .as_ref()
             .and_then(|disk| disk.open_file(NAMES.as_ref()).ok()?.read_all(NAMES_BYTES_MAX).ok());
-        let names: Names = read.and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default();
+        let names: Names = saved.and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default();
         let state = State { inherited: names.0.keys().cloned().collect(), names, ..State::default() };
         Catalog(Arc::new(Shared {
             streams: streams.clone(),
@@ -92,10 +96,10 @@ impl Catalog {
         }))
     }
 
-    /// Replaces the buckets. What is known of those that stay is kept.
+    /// Replaces the served buckets. Cached namespaces of buckets that remain are kept.
     pub fn set_buckets(&self, buckets: Vec<Arc<CatalogBucket>>) {
         let mut state = locked(&self.0.state);
-        state.opened.retain(|_, (own, _)| buckets.iter().any(|bucket| Arc::ptr_eq(own, bucket)));
+        state.opened.retain(|_, (opened_in, _)| buckets.iter().any(|bucket| Arc::ptr_eq(opened_in, bucket)));
         state.buckets = buckets;
     }
 
@@ -108,12 +112,15 @@ impl Catalog {
         names.into_iter().collect()
     }
 
-    /// Checks that there is a namespace of this name.
+    /// Checks that the namespace `name` exists.
     ///
     /// # Errors
-    /// [`Error::NoDataset`], which says what is known of the name.
+    /// [`Error::NoDataset`], with whatever the catalog knows about the name.
     pub async fn expect_namespace(&self, name: &str) -> Result<(), Error> {
-        if self.shared_with(name).await.is_some() { Ok(()) } else { self.namespace(name).await.map(drop) }
+        if self.shared_with(name).await.is_none() {
+            self.namespace(name).await?;
+        }
+        Ok(())
     }
 
     /// Returns the names of the tables in a namespace.
@@ -134,11 +141,12 @@ impl Catalog {
     pub async fn has_table(&self, namespace: &str, table: &str) -> Result<bool, Error> {
         match self.shared_with(namespace).await {
             Some(shared) => shared.has_table(namespace, table).await,
-            None => Ok(self.tables(namespace).await?.iter().any(|known| known == table)),
+            None => Ok(self.tables(namespace).await?.iter().any(|name| name == table)),
         }
     }
 
-    /// Returns a table, and the URL of the folder with all its objects. `None` if the namespace has no such table.
+    /// Loads a table, and returns it with the URL of the folder that contains all its objects. Returns `None` if the
+    /// namespace has no such table.
     ///
     /// # Errors
     /// Those of [`Catalog::expect_namespace`] and of [`Namespace::load`].
@@ -156,7 +164,7 @@ impl Catalog {
         dataset.open(table).await
     }
 
-    /// Returns the dataset that may have a table, and the name of the table there.
+    /// Returns the dataset that would contain `table`, and the table's name within that dataset.
     async fn dataset_with<'t>(
         &self,
         namespace: &str,
@@ -168,10 +176,10 @@ impl Catalog {
         })
     }
 
-    /// Returns the daemon that has a namespace, if that is another one. Only it has the records that are not sealed.
+    /// Returns the owner of `namespace` if that is another server. Only the owner has the unsealed records.
     ///
     /// # Errors
-    /// Those of the store.
+    /// Fails if the object store does.
     pub async fn owner_of(&self, namespace: &str) -> Result<Option<Owner>, Error> {
         match &self.0.named {
             Some(shared) => shared.owner_of(namespace).await,
@@ -188,14 +196,15 @@ impl Catalog {
         self.search(SEARCH_EVERY).await;
         let mut state = locked(&self.0.state);
         let live = self.name_outputs(&mut state);
-        let is_there = |name: &&String| live.contains_key(*name) || state.bucket_of(name).is_some();
-        state.names.0.keys().filter(is_there).cloned().collect()
+        let exists = |name: &&String| live.contains_key(*name) || state.bucket_of(name).is_some();
+        state.names.0.keys().filter(exists).cloned().collect()
     }
 
-    /// Returns the dataset of this name.
+    /// Returns the dataset called `name`.
     ///
     /// # Errors
-    /// [`Error::NoDataset`], which says what is known of the name; [`Error::Later`] if a bucket has never answered.
+    /// [`Error::NoDataset`], with whatever the catalog knows about the name; [`Error::Later`] if a bucket has never
+    /// been reachable.
     pub async fn namespace(&self, name: &str) -> Result<Arc<Namespace>, Error> {
         if let Some(namespace) = self.open(name, true)? {
             return Ok(namespace);
@@ -204,40 +213,48 @@ impl Catalog {
         self.open(name, false)?.ok_or_else(|| locked(&self.0.state).why_not(name))
     }
 
-    /// With `is_early`, a name of an earlier process does not count yet, because its store may be gone.
-    fn open(&self, name: &str, is_early: bool) -> Result<Option<Arc<Namespace>>, Error> {
+    /// Opens the namespace `name`, or returns it from the cache. If `is_before_search`, a name inherited from an
+    /// earlier process is ignored, because its store may no longer exist.
+    fn open(&self, name: &str, is_before_search: bool) -> Result<Option<Arc<Namespace>>, Error> {
         let mut state = locked(&self.0.state);
         let output = self.name_outputs(&mut state).remove(name);
-        let is_unsure = output.is_none() && is_early && state.inherited.iter().any(|known| known == name);
-        let found = state.names.0.get(name).filter(|_| !is_unsure).and_then(|store| {
-            let mut buckets = state.buckets.iter().filter(|bucket| output.is_some() || !bucket.lacks(store));
-            buckets.find_map(|bucket| Some((Arc::clone(bucket), bucket.path_of(&store.url)?)))
-        });
+        let is_unconfirmed =
+            output.is_none() && is_before_search && state.inherited.iter().any(|inherited| inherited == name);
+        if is_unconfirmed {
+            return Ok(None);
+        }
+        let Some(store_ref) = state.names.0.get(name) else { return Ok(None) };
+        let found = state
+            .buckets
+            .iter()
+            .filter(|bucket| output.is_some() || !bucket.lacks(store_ref))
+            .find_map(|bucket| Some((Arc::clone(bucket), bucket.path_of(&store_ref.url)?)));
         let Some((bucket, path)) = found else { return Ok(None) };
         let location = format!("s3://{}/{path}", bucket.alias).trim_end_matches('/').to_owned();
         let is_same = |namespace: &Namespace| match (&namespace.contents, &output) {
-            (Contents::Live(known), Some(output)) => Arc::ptr_eq(known, output),
+            (Contents::Live(cached), Some(output)) => Arc::ptr_eq(cached, output),
             (contents, output) => matches!(contents, Contents::Sealed(_)) && output.is_none(),
         };
-        if let Some((_, known)) =
-            state.opened.get(name).filter(|(_, known)| known.location() == location && is_same(known))
+        if let Some((_, cached)) = state.opened.get(name)
+            && cached.location() == location
+            && is_same(cached)
         {
-            return Ok(Some(Arc::clone(known)));
+            return Ok(Some(Arc::clone(cached)));
         }
-        // The client is that of the bucket. The URL only adds the path.
+        // The store reuses the bucket's client. The URL only contributes the path prefix.
         let store = Store::of_client(&location, Arc::clone(&bucket.store))?;
         let streams = &self.0.streams;
-        let contents = output.map_or_else(
-            || Contents::Sealed(Sealed::new(&store, bucket.is_directory(), streams.clock())),
-            Contents::Live,
-        );
+        let contents = match output {
+            Some(output) => Contents::Live(output),
+            None => Contents::Sealed(Sealed::new(&store, bucket.is_directory(), streams.clock())),
+        };
         let namespace =
-            Arc::new(Namespace::new((location, store), contents, streams.objects(), bucket.stale_max));
+            Arc::new(Namespace::new(location, store, contents, streams.objects(), bucket.stale_max));
         state.opened.insert(name.to_owned(), (bucket, Arc::clone(&namespace)));
         Ok(Some(namespace))
     }
 
-    /// Gives their names to the outputs whose stores are in the buckets, and returns them by these names.
+    /// Assigns names to the outputs whose stores are in a served bucket, and returns those outputs by name.
     fn name_outputs(&self, state: &mut State) -> BTreeMap<String, Arc<Output>> {
         let mut live = BTreeMap::new();
         for output in self.0.streams.logs().iter().flat_map(Stream::outputs) {
@@ -245,7 +262,7 @@ impl Catalog {
             let found = state.buckets.iter().find_map(|bucket| Some((bucket, bucket.path_of(&plan.store)?)));
             let Some((bucket, path)) = found else { continue };
             let store = Named { url: bucket.url_of(&path), dataset: plan.dataset.clone() };
-            if !state.names.0.values().any(|known| *known == store) {
+            if !state.names.0.values().any(|assigned| *assigned == store) {
                 if live.contains_key(&plan.dataset) {
                     state.names.add(&[Found {
                         bucket: bucket.name.clone(),
@@ -256,17 +273,19 @@ impl Catalog {
                     state.names.plan(plan.dataset.clone(), store.clone());
                 }
             }
-            // A store that holds another dataset than its plan says must fail, and not answer without the log.
-            let is_own = |known: &Named| *known == store || (known.url == store.url && bucket.has(known));
-            for (name, _) in state.names.0.iter().filter(|(_, known)| is_own(known)) {
+            // If the store holds a different dataset than the plan names, queries must fail rather than silently omit
+            // the unsealed records. So that dataset's name is bound to the output too.
+            let belongs_to_output =
+                |assigned: &Named| *assigned == store || (assigned.url == store.url && bucket.has(assigned));
+            for (name, _) in state.names.0.iter().filter(|(_, assigned)| belongs_to_output(assigned)) {
                 live.entry(name.clone()).or_insert_with(|| Arc::clone(&output));
             }
         }
         live
     }
 
-    /// Searches the buckets whose last search is older than this, and names what is new in them. Names are given
-    /// in the order of the buckets.
+    /// Searches the buckets whose last search is older than `age_max`, and names the newly discovered stores. Names are
+    /// assigned in bucket order.
     async fn search(&self, age_max: Duration) {
         let buckets = locked(&self.0.state).buckets.clone();
         join_all(buckets.iter().map(|bucket| self.search_in(bucket, age_max))).await;
@@ -284,79 +303,94 @@ impl Catalog {
     }
 
     async fn search_in(&self, bucket: &Arc<CatalogBucket>, age_max: Duration) {
-        let (own, clock) = (Arc::clone(bucket), self.0.streams.clock().clone());
+        let task_bucket = Arc::clone(bucket);
+        let clock = self.0.streams.clock().clone();
         let has_names = !locked(&self.0.state).names.0.is_empty();
-        let patience = match &*locked(&bucket.seen) {
+        let timeout = match &*locked(&bucket.seen) {
             Searched { is_away: true, .. } => Duration::ZERO,
             Searched { stores: None, .. } if !has_names => FIRST_SEARCH_MAX,
             _ => SEARCH_MAX,
         };
-        if patience.is_zero() && bucket.searched_at.try_lock().is_err() {
+        if timeout.is_zero() && bucket.searched_at.try_lock().is_err() {
             return;
         }
         let searching = tokio::spawn(async move {
-            let mut searched_at = Arc::clone(&own.searched_at).lock_owned().await;
+            let mut searched_at = Arc::clone(&task_bucket.searched_at).lock_owned().await;
             if searched_at.is_none_or(|at| clock.monotonic().saturating_sub(at) >= age_max) {
-                let found = search(&own.store).await;
-                own.note(found.ok(), searched_at.is_none());
+                let found = search(&task_bucket.store).await;
+                task_bucket.note(found.ok(), searched_at.is_none());
                 *searched_at = Some(clock.monotonic());
             }
         });
-        if tokio::time::timeout(patience, searching).await.is_err() && bucket.searched_at.try_lock().is_err()
-        {
+        if tokio::time::timeout(timeout, searching).await.is_err() && bucket.searched_at.try_lock().is_err() {
             locked(&bucket.seen).is_away = true;
         }
     }
 
     fn save(&self) {
         let disk = locked(&self.0.disk);
-        let text = serde_json::to_vec(&locked(&self.0.state).names).unwrap_or_default();
-        if let Some(Err(error)) = disk.as_ref().map(|disk| disk.publish_file(NAMES.as_ref(), &text)) {
+        let json = serde_json::to_vec(&locked(&self.0.state).names).unwrap_or_default();
+        if let Some(disk) = disk.as_ref()
+            && let Err(error) = disk.publish_file(NAMES.as_ref(), &json)
+        {
             tracing::warn!(%error, "the names of the datasets cannot be kept for the next start");
         }
     }
 
-    /// Returns the sealed datasets that could not be loaded, or that lack files. It waits for nothing.
+    /// Returns health conditions for sealed datasets that could not be loaded or have missing files. Does not block.
     pub fn health(&self) -> Vec<Condition> {
-        let of_others = self.0.named.as_ref().map(SharedStore::failures).unwrap_or_default();
+        let remote_failures = self.0.named.as_ref().map(SharedStore::failures).unwrap_or_default();
         let state = locked(&self.0.state);
         let unreadable = state.buckets.iter().flat_map(|bucket| {
             let reasons = locked(&bucket.seen).unreadable.clone();
             reasons
                 .into_iter()
-                .map(|why| format!("a dataset in the bucket {} cannot be read: {why}", bucket.name))
+                .map(|reason| format!("a dataset in the bucket {} cannot be read: {reason}", bucket.name))
         });
         let sealed =
             || state.opened.iter().filter_map(|(name, (_, namespace))| Some((name, namespace.sealed()?)));
-        let failures =
-            sealed().filter_map(|(name, sealed)| Some((name.clone(), sealed.failure()?))).chain(of_others);
-        let failing = failures.map(|(name, why)| format!("the rows of {name} cannot be queried: {why}"));
-        let mut all: Vec<String> = unreadable.chain(failing).collect();
-        all.sort();
+        let failures = sealed()
+            .filter_map(|(name, sealed)| Some((name.clone(), sealed.failure()?)))
+            .chain(remote_failures);
+        let failing =
+            failures.map(|(name, reason)| format!("the rows of {name} cannot be queried: {reason}"));
+        let mut messages: Vec<String> = unreadable.chain(failing).collect();
+        messages.sort();
         let incomplete = sealed().filter_map(|(name, sealed)| file_check::condition(name, &sealed.missing()));
-        all.into_iter().map(|what| Concern::TableFailing.because(what)).chain(incomplete).collect()
+        messages.into_iter().map(|message| Concern::TableFailing.because(message)).chain(incomplete).collect()
     }
 
-    /// Reads the tables of a store before any query does, so that they can be queried while the store is away.
+    /// Preloads the table metadata of `store`, so that its tables can be queried even if the store is unreachable at
+    /// the first query.
     pub async fn learn(&self, store: &str) {
         let is_served = locked(&self.0.state).buckets.iter().any(|bucket| bucket.path_of(store).is_some());
-        let is_it = |known: &Named| known.url == store.trim_end_matches('/');
+        let url = store.trim_end_matches('/');
         let name = || {
-            locked(&self.0.state).names.0.iter().find(|(_, known)| is_it(known)).map(|(name, _)| name.clone())
+            locked(&self.0.state)
+                .names
+                .0
+                .iter()
+                .find(|(_, store)| store.url == url)
+                .map(|(name, _)| name.clone())
         };
         if !is_served || name().is_some_and(|name| locked(&self.0.state).opened.contains_key(&name)) {
             return;
         }
         self.search(SEARCH_UNASKED).await;
-        if let Some(Ok(Some(namespace))) = name().map(|name| self.open(&name, false)) {
-            // A failure becomes a condition, and is tried again.
+        if let Some(name) = name()
+            && let Ok(Some(namespace)) = self.open(&name, false)
+        {
+            // A failure is reported as a health condition, and the load is retried later.
             drop(namespace.tables().await);
         }
     }
 
-    /// Checks the sealed datasets that were queried, so that a condition begins and ends without the next query.
+    /// Rechecks the sealed datasets that have been queried, so that health conditions appear and clear without further
+    /// queries.
     pub async fn look_again(&self) {
-        self.0.named.iter().for_each(SharedStore::look_again);
+        if let Some(shared) = &self.0.named {
+            shared.look_again();
+        }
         let buckets = {
             let state = locked(&self.0.state);
             state
@@ -373,14 +407,14 @@ impl Catalog {
 }
 
 impl State {
-    /// Returns the bucket in which a name's store is, unless it is known to be gone.
+    /// Returns the bucket that contains the store called `name`, unless a search proved that the store is gone.
     fn bucket_of(&self, name: &str) -> Option<&Arc<CatalogBucket>> {
         let store = self.names.0.get(name)?;
         self.buckets.iter().find(|bucket| bucket.path_of(&store.url).is_some() && !bucket.lacks(store))
     }
 
-    /// Names the stores that searches have found. A name of an earlier process is free again if its store is gone,
-    /// or is not served any more.
+    /// Assigns names to the stores that searches have discovered. An inherited name is released if its store is gone or
+    /// no longer served.
     fn name_found(&mut self) {
         for name in std::mem::take(&mut self.inherited) {
             match self.bucket_of(&name).map(|bucket| locked(&bucket.seen).stores.is_some()) {
@@ -404,14 +438,16 @@ impl State {
 
     fn why_not(&self, name: &str) -> Error {
         let others: Vec<&str> = self.names.of_dataset(name).filter(|other| *other != name).collect();
-        let away = self.buckets.iter().find(|bucket| locked(&bucket.seen).is_away);
-        if let Some(bucket) = away.filter(|bucket| locked(&bucket.seen).stores.is_none()) {
+        let unreachable = self.buckets.iter().find(|bucket| locked(&bucket.seen).is_away);
+        if let Some(bucket) = unreachable
+            && locked(&bucket.seen).stores.is_none()
+        {
             return Error::Later(format!(
                 "the bucket {} does not answer, so it is not known whether it has a dataset {name}",
                 bucket.name
             ));
         }
-        Error::NoDataset(match (self.names.0.get(name), away) {
+        Error::NoDataset(match (self.names.0.get(name), unreachable) {
             (Some(store), _) => format!("the dataset {name} was in {}, and is not there any more", store.url),
             _ if !others.is_empty() => {
                 format!("several stores have a dataset {name}: they are called {}", others.join(" and "))

@@ -1,5 +1,4 @@
-//! `Names`: which store each namespace stands for. A name never moves to another store while its own is there.
-//! Pure.
+//! `NameMap`: maps namespace names to stores. A name is never reassigned while its store exists. Pure.
 
 use std::collections::BTreeMap;
 
@@ -9,44 +8,50 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Found {
     pub(super) bucket: String,
-    /// Its folder in the bucket.
+    /// The store's folder within the bucket.
     pub(super) path: String,
     pub(super) store: Named,
 }
 
-/// What a name stands for.
+/// The store and dataset that a namespace name refers to.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Named {
-    /// The URL of the store, without a slash at its end.
+    /// The URL of the store, without a trailing slash.
     pub(super) url: String,
     pub(super) dataset: String,
 }
 
-/// The names that were given so far.
+/// The namespace names assigned so far.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Names(pub(super) BTreeMap<String, Named>);
 
 impl Names {
-    /// Gives a name to a store that a plan names. The user has said what the name means, so that counts most.
+    /// Assigns `name` to the store of a plan. The user chose this name explicitly, so it overrides any earlier
+    /// assignment.
     pub(super) fn plan(&mut self, name: String, store: Named) {
         self.0.insert(name, store);
     }
 
-    /// Names the new ones among the stores of one bucket. A store has the name of its dataset, unless another one
-    /// has that already, or several in this bucket want it.
+    /// Names the stores of one bucket that have no name yet. A store gets the name of its dataset. If that name is
+    /// taken, or several new stores compete for it, the name is qualified with the bucket, the path and finally a
+    /// number.
     pub(super) fn add(&mut self, found: &[Found]) {
-        let new: Vec<&Found> =
-            found.iter().filter(|one| !self.0.values().any(|known| *known == one.store)).collect();
-        for one in &new {
-            let (bucket, dataset) = (&one.bucket, &one.store.dataset);
-            let is_alone = new.iter().filter(|other| other.store.dataset == *dataset).count() == 1;
-            let path = one.path.replace(|letter: char| !letter.is_ascii_alphanumeric(), "_");
-            let short = [dataset.clone(), format!("{bucket}_{dataset}")].into_iter().filter(|_| is_alone);
+        let new: Vec<&Found> = found
+            .iter()
+            .filter(|candidate| !self.0.values().any(|assigned| *assigned == candidate.store))
+            .collect();
+        for candidate in &new {
+            let bucket = &candidate.bucket;
+            let dataset = &candidate.store.dataset;
+            let is_unique = new.iter().filter(|other| other.store.dataset == *dataset).count() == 1;
+            let path = candidate.path.replace(|letter: char| !letter.is_ascii_alphanumeric(), "_");
+            let short =
+                if is_unique { vec![dataset.clone(), format!("{bucket}_{dataset}")] } else { Vec::new() };
             let long = format!("{bucket}_{path}_{dataset}");
             let numbered = (2..=self.0.len() + 2).map(|number| format!("{long}_{number}"));
             let is_free = |name: &String| !self.0.contains_key(name);
-            if let Some(name) = short.chain([long.clone()]).chain(numbered).find(is_free) {
-                self.0.insert(name, one.store.clone());
+            if let Some(name) = short.into_iter().chain([long.clone()]).chain(numbered).find(is_free) {
+                self.0.insert(name, candidate.store.clone());
             }
         }
     }

@@ -1,4 +1,4 @@
-//! `Namespace`: one dataset as engines get it, table by table.
+//! `Namespace`: serves the tables of one dataset to query engines.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
@@ -7,23 +7,24 @@ use std::time::Duration;
 use futures_util::future::try_join_all;
 use host::locked;
 use sealer::{Dataset, IcebergManifests, IcebergTable, Objects, Store, TableFile};
-use tokio::sync::{Mutex as Turn, Semaphore};
+use tokio::sync::{Mutex as AsyncMutex, Semaphore};
 
 use crate::catalog::sealed::Sealed;
 use crate::error::{Error, blocking};
 use crate::output::Output;
 
-/// How many footers are read before queries first use them, and by how many threads.
+/// How many Parquet footers are read in the first batch. Queries can use the footers after each batch.
 const FOOTERS_FIRST: usize = 256;
+/// How many threads read footers from an object store.
 const FOOTER_READERS: usize = 8;
 
-/// How many loads of one dataset have a thread at a time. The others wait, and then find the work done.
+/// The limit on concurrent loads of one dataset. Further loads wait without a thread, and then reuse the cached work.
 const LOADS_MAX: usize = 2;
 
 /// One dataset in a bucket that engines can read.
 #[derive(Debug)]
 pub struct Namespace {
-    /// The URL of the folder with all its objects, as engines know it.
+    /// The URL of the folder that contains all objects of the dataset, as engines see it.
     location: String,
     store: Store,
     pub(super) contents: Contents,
@@ -39,34 +40,35 @@ pub(super) enum Contents {
     Sealed(Sealed),
 }
 
-/// What earlier descriptions of a table have left.
+/// The Iceberg manifests and Parquet footers that are cached between loads of one table.
 #[derive(Debug, Default)]
 struct Described {
     manifests: Mutex<IcebergManifests>,
     /// Held while footers are read.
-    reading: Arc<Turn<()>>,
+    reading: Arc<AsyncMutex<()>>,
 }
 
-/// A table at one moment. All its files can be read for [`Objects::KEPT_FOR`].
+/// A snapshot of a table. All its files stay readable for [`Objects::KEPT_FOR`].
 #[derive(Debug)]
 pub struct OpenTable {
-    /// The URL of the folder with all its objects.
+    /// The URL of the folder that contains all objects of the table.
     pub location: String,
     name: String,
     dataset: Dataset,
     described: Arc<Described>,
 }
 
-/// What is made of a table, in the thread that has opened it.
+/// Converts an opened table into the result of a load. Runs on the blocking thread that opened the table.
 type Then<T> = fn(&Namespace, OpenTable) -> Result<Option<T>, Error>;
 
 impl OpenTable {
-    /// Returns its columns, as Iceberg describes them.
+    /// Returns the table's Iceberg schema.
     pub fn schema(&self) -> serde_json::Value {
         self.dataset.schema_of(&self.name).unwrap_or_default()
     }
 
-    /// Returns its files, with the ranges of the columns of some field ids. It may wait while manifests are made.
+    /// Returns the table's data files, with value ranges for the field ids in `columns`. May block while manifests are
+    /// built.
     pub fn files(&self, columns: &[u32]) -> Vec<TableFile> {
         self.dataset.files_of(&self.name, columns, &locked(&self.described.manifests).footers)
     }
@@ -74,26 +76,29 @@ impl OpenTable {
 
 impl Namespace {
     pub(super) fn new(
-        (location, store): (String, Store),
+        location: String,
+        store: Store,
         contents: Contents,
         objects: &Objects,
         stale_max: Duration,
     ) -> Namespace {
-        let (objects, loads) = (objects.clone(), Arc::new(Semaphore::new(LOADS_MAX)));
+        let objects = objects.clone();
+        let loads = Arc::new(Semaphore::new(LOADS_MAX));
         Namespace { location, store, contents, objects, stale_max, loads, described: Mutex::default() }
     }
 
-    /// Returns the URL of the folder with all its objects, as engines know it.
+    /// Returns the URL of the folder that contains all objects of the dataset, as engines see it.
     pub fn location(&self) -> &str {
         &self.location
     }
 
-    /// Returns its tables, if their log is not here.
+    /// Returns the sealed dataset, or `None` if this process has the dataset's log.
     pub(super) fn sealed(&self) -> Option<&Sealed> {
         if let Contents::Sealed(sealed) = &self.contents { Some(sealed) } else { None }
     }
 
-    /// Returns the names of its tables. A plan names them before there is a record, and whatever its store does.
+    /// Returns the table names. The tables of a plan are listed even before the first record, and while the store is
+    /// failing.
     ///
     /// # Errors
     /// Those of [`Namespace::load`].
@@ -108,11 +113,11 @@ impl Namespace {
         }
     }
 
-    /// Returns a table with every record that was acknowledged before this call. All its files can be read for
-    /// [`Objects::KEPT_FOR`]. `None` if there is no such table.
+    /// Returns a table with every record that was acknowledged before this call, or `None` if there is no such table.
+    /// All its files stay readable for [`Objects::KEPT_FOR`].
     ///
     /// # Errors
-    /// [`Error::Tables`] when the store is damaged or away, or the log does not continue it.
+    /// [`Error::Tables`] if the store is damaged or unreachable, or the log does not continue it.
     pub async fn load(self: &Arc<Self>, name: &str) -> Result<Option<IcebergTable>, Error> {
         self.look(name, Namespace::describe).await
     }
@@ -125,52 +130,59 @@ impl Namespace {
     async fn look<T: Send + 'static>(
         self: &Arc<Self>,
         name: &str,
-        then: Then<T>,
+        convert: Then<T>,
     ) -> Result<Option<T>, Error> {
         match &self.contents {
-            Contents::Sealed(sealed) => self.look_at(sealed.look(self.stale_max).await?, name, then).await,
+            Contents::Sealed(sealed) => self.look_at(sealed.look(self.stale_max).await?, name, convert).await,
             Contents::Live(output) => {
-                output.unless_silent(self.look_at(Dataset::default(), name, then)).await
+                output.unless_silent(self.look_at(Dataset::default(), name, convert)).await
             }
         }
     }
 
-    /// `sealed` has the tables of a dataset whose log is not here.
+    /// Opens a table on a blocking thread. `sealed` is used only for a dataset whose log is not in this process.
     async fn look_at<T: Send + 'static>(
         self: &Arc<Self>,
         sealed: Dataset,
         name: &str,
-        then: Then<T>,
+        convert: Then<T>,
     ) -> Result<Option<T>, Error> {
-        let turn = Arc::clone(&self.loads).acquire_owned().await;
-        let (own, name) = (Arc::clone(self), name.to_owned());
+        let permit = Arc::clone(&self.loads).acquire_owned().await;
+        let namespace = Arc::clone(self);
+        let name = name.to_owned();
         blocking(move || {
             let dataset =
-                if let Contents::Live(output) = &own.contents { output.snapshot()? } else { sealed };
-            let table = own.keep(name, dataset).map_or(Ok(None), |table| then(&own, table));
-            drop(turn);
-            table
+                if let Contents::Live(output) = &namespace.contents { output.snapshot()? } else { sealed };
+            let result = match namespace.keep(name, dataset) {
+                Some(table) => convert(&namespace, table),
+                None => Ok(None),
+            };
+            drop(permit);
+            result
         })
         .await
     }
 
-    /// Keeps the unsealed files of a table readable, and begins to read the footers that are missing.
+    /// Opens a table of `dataset`: keeps the files of its head (the unsealed records) readable, and starts reading the
+    /// uncached Parquet footers in the background.
     fn keep(&self, name: String, dataset: Dataset) -> Option<OpenTable> {
         if !dataset.all_tables().any(|table| table == name) {
             return None;
         }
         let described = Arc::clone(locked(&self.described).entry(name.clone()).or_default());
         self.objects.keep_head(&self.location, &dataset);
-        // The search passes all chunks, so the loads that come while footers are read leave it out.
+        // Finding the missing footers visits every chunk, so loads skip it while a footer read is in progress.
         if let Ok(reading) = Arc::clone(&described.reading).try_lock_owned() {
             let missing = locked(&described.manifests).footers.missing(&name, &dataset);
             if !missing.is_empty() {
-                let (store, own, of) =
-                    (self.store_of_footers(), Arc::clone(&described), (name.clone(), dataset.clone()));
-                // Queries do not wait for the footers. After an error, the next query starts this again.
+                let store = self.store_of_footers();
+                let cache = Arc::clone(&described);
+                let name = name.clone();
+                let dataset = dataset.clone();
+                // Queries do not wait for the footers. After an error, the next query restarts the read.
                 tokio::spawn(async move {
                     let _reading = reading;
-                    own.read_footers(&store, of, &missing).await
+                    cache.read_footers(&store, name, dataset, &missing).await
                 });
             }
         }
@@ -182,18 +194,21 @@ impl Namespace {
         OpenTable { name, dataset, described, .. }: OpenTable,
     ) -> Result<Option<IcebergTable>, Error> {
         let table = dataset.iceberg(&name, &self.location, &mut locked(&described.manifests));
-        table.iter().try_for_each(|table| self.objects.keep_table(&self.location, table))?;
+        if let Some(table) = &table {
+            self.objects.keep_table(&self.location, table)?;
+        }
         Ok(table)
     }
 
-    /// An output reads its directory itself, while the bucket's client changes threads for each read.
+    /// Returns the store to read footers from. For a local directory, the output's own store reads directly, whereas
+    /// the bucket's client switches threads for each read.
     fn store_of_footers(&self) -> Store {
         match &self.contents {
             Contents::Live(output)
-                if let Ok((_, own, _)) = output.parts()
-                    && own.url().starts_with("file:") =>
+                if let Ok((_, store, _)) = output.parts()
+                    && store.url().starts_with("file:") =>
             {
-                own
+                store
             }
             _ => self.store.clone(),
         }
@@ -204,25 +219,35 @@ impl Described {
     async fn read_footers(
         &self,
         store: &Store,
-        of: (String, Dataset),
+        table: String,
+        dataset: Dataset,
         missing: &[usize],
     ) -> Result<(), Error> {
-        let (of, mut rest, mut len) = (Arc::new(of), missing, FOOTERS_FIRST);
-        // A directory answers at once, so more threads would only take the cores from the queries.
+        let shared = Arc::new((table, dataset));
+        let mut rest = missing;
+        let mut batch_len = FOOTERS_FIRST;
+        // A local directory has no request latency to hide, so more threads would only take CPU from queries.
         let threads = if store.url().starts_with("file:") { 1 } else { FOOTER_READERS };
         while !rest.is_empty() {
-            let (part, after) = rest.split_at(len.min(rest.len()));
-            let readers = part.chunks(part.len().div_ceil(threads)).map(|places| {
-                let (of, store, places) = (Arc::clone(&of), store.clone(), places.to_vec());
-                blocking(move || Ok(of.1.footers(&of.0, &store, &places)?))
+            let (batch, after) = rest.split_at(batch_len.min(rest.len()));
+            let readers = batch.chunks(batch.len().div_ceil(threads)).map(|indexes| {
+                let shared = Arc::clone(&shared);
+                let store = store.clone();
+                let indexes = indexes.to_vec();
+                blocking(move || {
+                    let (table, dataset) = &*shared;
+                    Ok(dataset.footers(table, &store, &indexes)?)
+                })
             });
-            for read in try_join_all(readers).await? {
-                locked(&self.manifests).footers.add(read);
+            for footers in try_join_all(readers).await? {
+                locked(&self.manifests).footers.add(footers);
             }
-            // The manifests are rebuilt after each part, so the parts grow.
-            (rest, len) = (after, 2 * len);
+            // The manifests are rebuilt after each batch, so the batch size doubles to limit the rebuilds.
+            rest = after;
+            batch_len *= 2;
         }
-        locked(&self.manifests).footers.finish(&of.1);
+        let (_, dataset) = &*shared;
+        locked(&self.manifests).footers.finish(dataset);
         Ok(())
     }
 }

@@ -1,51 +1,53 @@
-//! `Sealed`: a dataset whose log is not here. It is read from its store for each load, and from memory while the
-//! store does not answer.
+//! `SealedDataset`: a dataset whose log is not in this process. Each load refreshes it from its store, and falls back
+//! to cached metadata while the store is unreachable.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use host::{Clock, locked};
 use sealer::{Dataset, SealedTables, Store};
-use tokio::sync::Mutex as Turn;
+use tokio::sync::Mutex as AsyncMutex;
 
 use crate::error::{Error, blocking};
 use crate::file_check::FileCheck;
 
-/// How long a load waits for a store whose tables are known.
+/// How long a load waits for the store before it falls back to the cached tables.
 const ANSWER_MAX: Duration = Duration::from_secs(3);
 
-/// How often the chain and some files are checked without a query: in a bucket that was well, and otherwise.
+/// The interval between background checks of the manifest chain and some data files, for a healthy dataset in a bucket.
 const CHECK_BUCKET_EVERY: Duration = Duration::from_mins(1);
+/// The interval between background checks for a local directory or a failing dataset.
 const CHECK_EVERY: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
 pub(super) struct Sealed {
     store: Store,
     is_directory: bool,
-    /// Locked for a whole check.
-    files: Arc<Turn<FileCheck>>,
-    /// Locked while the store is asked. Those that wait for it take no thread.
-    tables: Arc<Turn<SealedTables>>,
+    /// Locked for the duration of a file check.
+    files: Arc<AsyncMutex<FileCheck>>,
+    /// Locked during a refresh from the store. The lock is async, so waiters do not occupy threads.
+    tables: Arc<AsyncMutex<SealedTables>>,
     last: Arc<Mutex<Last>>,
     clock: Clock,
 }
 
 #[derive(Debug, Default)]
 struct Last {
-    /// The tables at the last answer of the store, and when that was.
+    /// The result and the time of the last successful refresh.
     known: Option<(Dataset, Duration)>,
-    /// Why the last look failed.
+    /// The error of the last refresh, if it failed.
     failure: Option<sealer::Error>,
     is_slow: bool,
-    /// When the last check began, and the files that it did not find.
+    /// When the last background check started.
     checked_at: Duration,
+    /// The files that the last background check found missing.
     missing: Vec<String>,
 }
 
 impl Sealed {
     pub(super) fn new(store: &Store, is_directory: bool, clock: &Clock) -> Sealed {
         Sealed {
-            tables: Arc::new(Turn::new(SealedTables::of(store))),
+            tables: Arc::new(AsyncMutex::new(SealedTables::of(store))),
             store: store.clone(),
             is_directory,
             files: Arc::default(),
@@ -54,62 +56,68 @@ impl Sealed {
         }
     }
 
-    /// Returns the tables. While the store does not answer, those of its last answer count for `stale_max`.
+    /// Returns the current tables. While the store is unreachable, returns the cached tables if they are no older than
+    /// `stale_max`.
     pub(super) async fn look(&self, stale_max: Duration) -> Result<Dataset, Error> {
-        let (known, is_away) = {
+        let (cached, is_unreachable) = {
             let last = locked(&self.last);
-            let known =
+            let cached =
                 last.known.clone().filter(|(_, at)| self.clock.monotonic().saturating_sub(*at) <= stale_max);
-            (known, last.is_slow || last.failure.as_ref().is_some_and(sealer::Error::is_transient))
+            (cached, last.is_slow || last.failure.as_ref().is_some_and(sealer::Error::is_transient))
         };
-        let Some((known, _)) = known else { return self.ask().await };
-        if is_away {
+        let Some((cached, _)) = cached else { return self.ask().await };
+        if is_unreachable {
             self.ask_aside();
-            return Ok(known);
+            return Ok(cached);
         }
         match tokio::time::timeout(ANSWER_MAX, self.ask()).await {
-            Ok(Err(Error::Tables(error))) if error.is_transient() => Ok(known),
-            Ok(answered) => answered,
+            Ok(Err(Error::Tables(error))) if error.is_transient() => Ok(cached),
+            Ok(result) => result,
             Err(_) => {
                 locked(&self.last).is_slow = true;
-                Ok(known)
+                Ok(cached)
             }
         }
     }
 
     async fn ask(&self) -> Result<Dataset, Error> {
         let mut tables = Arc::clone(&self.tables).lock_owned().await;
-        let (last, clock) = (Arc::clone(&self.last), self.clock.clone());
+        let last = Arc::clone(&self.last);
+        let clock = self.clock.clone();
         blocking(move || Ok(look(&mut tables, &last, &clock)?)).await
     }
 
-    /// Asks the store in a thread that nobody waits for, unless it is being asked.
+    /// Starts a refresh on a background thread, unless one is already running.
     fn ask_aside(&self) {
         if let Ok(mut tables) = Arc::clone(&self.tables).try_lock_owned() {
-            let (last, clock) = (Arc::clone(&self.last), self.clock.clone());
+            let last = Arc::clone(&self.last);
+            let clock = self.clock.clone();
             chunk_store::spawn_store_work(move || look(&mut tables, &last, &clock).map(drop));
         }
     }
 
-    /// Checks the chain and some of its files in threads that nobody waits for, if that is due.
+    /// Checks the manifest chain and a sample of the data files on background threads, if a check is due.
     pub(super) fn check_aside(&self) {
-        let (now, is_failing) = (self.clock.monotonic(), self.failure().is_some());
-        let known = {
+        let now = self.clock.monotonic();
+        let is_failing = self.failure().is_some();
+        let cached = {
             let mut last = locked(&self.last);
-            let is_cheap = self.is_directory || is_failing || !last.missing.is_empty();
-            if now.saturating_sub(last.checked_at) < if is_cheap { CHECK_EVERY } else { CHECK_BUCKET_EVERY } {
+            let check_often = self.is_directory || is_failing || !last.missing.is_empty();
+            let interval = if check_often { CHECK_EVERY } else { CHECK_BUCKET_EVERY };
+            if now.saturating_sub(last.checked_at) < interval {
                 return;
             }
             last.checked_at = now;
             last.known.clone()
         };
         self.ask_aside();
-        let (Some((dataset, _)), Ok(mut files)) = (known, Arc::clone(&self.files).try_lock_owned()) else {
-            return;
-        };
-        let (store, is_directory, last) = (self.store.clone(), self.is_directory, Arc::clone(&self.last));
+        let Some((dataset, _)) = cached else { return };
+        let Ok(mut files) = Arc::clone(&self.files).try_lock_owned() else { return };
+        let store = self.store.clone();
+        let is_directory = self.is_directory;
+        let last = Arc::clone(&self.last);
         chunk_store::spawn_store_work(move || {
-            // A store that does not answer has a condition of its own.
+            // Errors are ignored here, because an unreachable store has its own health condition.
             if let Ok(missing) = files.check(&store, is_directory, dataset.chunks()) {
                 locked(&last).missing = missing;
             }
@@ -121,7 +129,8 @@ impl Sealed {
         locked(&self.last).missing.clone()
     }
 
-    /// Returns why the tables could not be loaded the last time. An outage only counts if nothing is known.
+    /// Returns the error of the last refresh. A transient error is reported only if there are no cached tables to
+    /// serve.
     pub(super) fn failure(&self) -> Option<sealer::Error> {
         let last = locked(&self.last);
         last.failure.clone().filter(|error| !error.is_transient() || last.known.is_none())
@@ -129,11 +138,12 @@ impl Sealed {
 }
 
 fn look(tables: &mut SealedTables, last: &Mutex<Last>, clock: &Clock) -> Result<Dataset, sealer::Error> {
-    let looked = tables.look();
+    let result = tables.look();
     let mut last = locked(last);
-    (last.failure, last.is_slow) = (looked.as_ref().err().cloned(), false);
-    if let Ok(dataset) = &looked {
+    last.failure = result.as_ref().err().cloned();
+    last.is_slow = false;
+    if let Ok(dataset) = &result {
         last.known = Some((dataset.clone(), clock.monotonic()));
     }
-    looked
+    result
 }

@@ -1,4 +1,4 @@
-//! Finds the sealed stores in a bucket.
+//! Discovers the sealed stores in a bucket by a breadth-first search of its folders.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -13,42 +13,46 @@ use crate::error::blocking;
 /// How deep a store may be in a bucket, counted in folders below the root.
 const DEPTH_MAX: usize = 3;
 
-/// The most folders that are searched in a bucket, those nearest to the root first.
+/// The maximum number of folders searched in a bucket. Folders nearest to the root come first.
 pub(super) const FOLDERS_MAX: usize = 1_000;
 
 const FIRST_MANIFEST: &str = "00000000000000000001.json";
 
-/// A longer object is not a manifest.
+/// A larger object cannot be a manifest.
 const MANIFEST_BYTES_MAX: u64 = 64 << 20;
 
 /// The result of a search.
 #[derive(Debug, Default)]
 pub(super) struct Search {
-    /// The folder of each store, with the name of its dataset, or why that cannot be read.
+    /// The folder of each store, with its dataset name or the error that prevented reading the name.
     pub(super) stores: Vec<(Path, Result<String, String>)>,
-    /// Whether folders were left out because there are too many.
+    /// Whether folders were skipped because of [`FOLDERS_MAX`].
     pub(super) is_cut: bool,
 }
 
-/// Searches a bucket. A folder that may not be listed is left out.
+/// Searches a bucket for sealed stores. Skips subfolders whose listing fails permanently, for example for lack of
+/// permission.
 pub(super) async fn search(bucket: &Arc<dyn ObjectStore>) -> Result<Search, Error> {
-    let (mut search, mut ahead) = (Search::default(), VecDeque::from([(Path::default(), 0)]));
+    let mut search = Search::default();
+    let mut queue = VecDeque::from([(Path::default(), 0)]);
     for _ in 0..FOLDERS_MAX {
-        let Some((folder, depth)) = ahead.pop_front() else { break };
-        let below = Some(&folder).filter(|folder| !folder.as_ref().is_empty());
-        let folders = match bucket.list_with_delimiter(below).await {
+        let Some((folder, depth)) = queue.pop_front() else { break };
+        let prefix = if folder.as_ref().is_empty() { None } else { Some(&folder) };
+        let folders = match bucket.list_with_delimiter(prefix).await {
             Err(Error::NotFound { .. }) => continue,
             Err(error) if depth > 0 && !Reason::of(&error).is_transient() => continue,
             listed => listed?.common_prefixes,
         };
         if folders.iter().any(|folder| folder.filename() == Some("manifests")) {
-            search.stores.extend(dataset_in(bucket, &folder).await?.map(|dataset| (folder, dataset)));
+            if let Some(dataset) = dataset_in(bucket, &folder).await? {
+                search.stores.push((folder, dataset));
+            }
         } else if depth < DEPTH_MAX {
-            let room = FOLDERS_MAX.saturating_sub(ahead.len());
-            ahead.extend(folders.into_iter().take(room + 1).map(|folder| (folder, depth + 1)));
+            let capacity = FOLDERS_MAX.saturating_sub(queue.len());
+            queue.extend(folders.into_iter().take(capacity + 1).map(|folder| (folder, depth + 1)));
         }
     }
-    search.is_cut = !ahead.is_empty();
+    search.is_cut = !queue.is_empty();
     Ok(search)
 }
 
@@ -69,12 +73,14 @@ async fn dataset_in(
     Ok(Some(manifest.map(|manifest| manifest.dataset).map_err(|error| error.to_string())))
 }
 
-/// A rule of the bucket may have removed the first manifest. The store keeps its name, and with epochs it can be read.
+/// Reads the dataset name of a store whose first manifest is missing, for example because of a bucket lifecycle rule.
+/// Such a store keeps its name, and is still readable if it has epochs (checkpoints of the manifest chain).
 async fn dataset_without_first(
     bucket: &Arc<dyn ObjectStore>,
     folder: &Path,
 ) -> Result<Option<Result<String, String>>, Error> {
-    let (url, bucket) = (format!("s3://searched/{folder}"), Arc::clone(bucket));
+    let url = format!("s3://searched/{folder}");
+    let bucket = Arc::clone(bucket);
     match blocking(move || Ok(Store::of_client(&url, bucket)?.dataset()?)).await {
         Err(crate::Error::Tables(error)) if error.is_transient() => {
             Err(Error::Generic { store: "bucket", source: Box::new(error) })

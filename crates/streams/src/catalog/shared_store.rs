@@ -1,12 +1,14 @@
-//! `SharedStore`: the namespaces in the store of the named streams. One is this daemon's own, and has the unsealed
-//! records too. Of the others it knows the owners, and serves what these have sealed.
+//! `SharedStore`: the namespaces in the store of the named streams.
+//!
+//! This server's own namespace includes the unsealed records. For other namespaces, it looks up the owner and serves
+//! only what the owner has sealed.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use host::locked;
-use tokio::sync::Mutex as Turn;
+use tokio::sync::Mutex as AsyncMutex;
 use tokio::time::timeout;
 
 use crate::catalog::namespace::{Contents, Namespace};
@@ -17,81 +19,90 @@ use crate::site::OpenSite;
 use crate::site::claim::{Owner, namespaces};
 use crate::site::name::table_of;
 
-/// How old a list of namespaces or tables may be, and how long a request waits for a newer one.
+/// How long a cached listing or owner stays fresh.
 const LIST_AGAIN: Duration = Duration::from_secs(1);
+/// How long a request waits for the store before it falls back to the cached listing or owner.
 const LIST_MAX: Duration = Duration::from_secs(3);
 
 #[derive(Debug)]
 pub(super) struct SharedStore {
     site: Arc<OpenSite>,
     streams: Streams,
-    /// The name of the store's bucket, as engines know it.
+    /// The name of the store's bucket, as engines see it.
     bucket: String,
     stale_max: Duration,
-    /// The lists of the tables by namespace, and that of the namespaces under `None`.
+    /// Cached table listings by namespace. The key `None` holds the listing of namespaces.
     lists: Mutex<HashMap<Option<String>, Arc<List>>>,
-    /// The owners of the other namespaces, each with the time at which the store was asked.
+    /// The cached owners of other namespaces, each with the time of the lookup.
     owners: Mutex<HashMap<String, (Option<Owner>, Duration)>>,
-    /// The tables that were asked for, by `namespace.table`.
+    /// A cache of the tables requested so far, keyed by `namespace.table`.
     opened: Mutex<HashMap<String, Arc<Namespace>>>,
 }
 
-/// Names, each with its folder.
+/// Maps each table or namespace name to its folder.
 type Names = Arc<BTreeMap<String, String>>;
 
 #[derive(Debug, Default)]
 struct List {
-    /// With the time at which the store was asked.
+    /// The last listing, and the time at which it was requested.
     known: Mutex<Option<(Names, Duration)>>,
-    /// Held while the store is asked.
-    asking: Arc<Turn<()>>,
+    /// Held during a listing, so that concurrent requests share one result.
+    asking: Arc<AsyncMutex<()>>,
 }
 
 impl SharedStore {
-    /// `None` for a daemon without named streams.
+    /// Returns `None` if the server has no named streams.
     pub(super) fn new(streams: &Streams, bucket: &str, stale_max: Duration) -> Option<SharedStore> {
-        let (site, (lists, owners, opened)) = (Arc::clone(streams.open_site().ok()?), Default::default());
+        let node = Arc::clone(streams.open_site().ok()?);
         Some(SharedStore {
-            site,
+            site: node,
             streams: streams.clone(),
             bucket: bucket.to_owned(),
             stale_max,
-            lists,
-            owners,
-            opened,
+            lists: Mutex::default(),
+            owners: Mutex::default(),
+            opened: Mutex::default(),
         })
     }
 
-    /// The daemon's own namespace is there whatever the store does.
+    /// Lists the namespaces. This server's own namespace is included even if the store is unreachable.
     pub(super) async fn namespaces(&self) -> Vec<String> {
         self.list(None).await.unwrap_or_default().keys().chain([&self.site.site.namespace]).cloned().collect()
     }
 
     pub(super) async fn has(&self, namespace: &str) -> bool {
-        namespace == self.site.site.namespace
-            || self.namespaces().await.iter().any(|known| known == namespace)
+        namespace == self.site.site.namespace || self.namespaces().await.iter().any(|name| name == namespace)
     }
 
-    /// Returns the daemon of another namespace, or the last one that is known while the store does not answer.
+    /// Returns the owner of another server's namespace. Falls back to the last known owner while the store is
+    /// unreachable.
     pub(super) async fn owner_of(&self, namespace: &str) -> Result<Option<Owner>, Error> {
         if namespace == self.site.site.namespace || !self.has(namespace).await {
             return Ok(None);
         }
-        let (now, known) = (self.streams.clock().monotonic(), locked(&self.owners).get(namespace).cloned());
-        if let Some((owner, _)) = known.as_ref().filter(|(_, at)| now.saturating_sub(*at) < LIST_AGAIN) {
+        let now = self.streams.clock().monotonic();
+        let cached = locked(&self.owners).get(namespace).cloned();
+        if let Some((owner, cached_at)) = &cached
+            && now.saturating_sub(*cached_at) < LIST_AGAIN
+        {
             return Ok(owner.clone());
         }
-        let (store, name, before) =
-            (self.site.site.store.clone(), namespace.to_owned(), known.and_then(|known| known.0));
-        let own = before.clone();
-        let asked = blocking(move || match own {
-            Some(own) => Ok(own.successor(&store, &name)?.or(Some(own))),
+        let store = self.site.site.store.clone();
+        let name = namespace.to_owned();
+        let last_owner = cached.and_then(|(owner, _)| owner);
+        let previous = last_owner.clone();
+        let lookup = blocking(move || match previous {
+            Some(previous) => Ok(previous.successor(&store, &name)?.or(Some(previous))),
             None => Owner::of(&store, &name),
         });
-        let asked = timeout(LIST_MAX, asked)
+        let result = timeout(LIST_MAX, lookup)
             .await
             .unwrap_or_else(|_| Err(Error::Later("the store does not answer".to_owned())));
-        let owner = asked.or_else(|error| before.map(Some).ok_or(error))?;
+        let owner = match result {
+            Ok(owner) => owner,
+            Err(_) if last_owner.is_some() => last_owner,
+            Err(error) => return Err(error),
+        };
         locked(&self.owners).insert(namespace.to_owned(), (owner.clone(), self.streams.clock().monotonic()));
         Ok(owner)
     }
@@ -107,7 +118,7 @@ impl SharedStore {
         Ok(self.list(Some(namespace)).await?.keys().cloned().collect())
     }
 
-    /// The name of its stream finds a table too.
+    /// Returns whether a table exists. `name` may be the table name or the stream name.
     pub(super) async fn has_table(&self, namespace: &str, name: &str) -> Result<bool, Error> {
         if self.is_live(namespace) {
             return Ok(self.streams.of_table(&table_of(name))?.is_some());
@@ -130,28 +141,31 @@ impl SharedStore {
             };
             (folder, None)
         };
-        let (key, location) =
-            (format!("{namespace}.{table}"), format!("s3://{}/{namespace}/{folder}", self.bucket));
-        let is_same = |known: &&Arc<Namespace>| match (&known.contents, &live) {
-            _ if known.location() != location => false,
-            (Contents::Live(known), Some(output)) => Arc::ptr_eq(known, output),
+        let key = format!("{namespace}.{table}");
+        let location = format!("s3://{}/{namespace}/{folder}", self.bucket);
+        let is_same = |cached: &&Arc<Namespace>| match (&cached.contents, &live) {
+            _ if cached.location() != location => false,
+            (Contents::Live(cached), Some(output)) => Arc::ptr_eq(cached, output),
             (contents, live) => matches!(contents, Contents::Sealed(_)) && live.is_none(),
         };
         let mut opened = locked(&self.opened);
-        if let Some(known) = opened.get(&key).filter(is_same) {
-            return Ok(Some(Arc::clone(known)));
+        if let Some(cached) = opened.get(&key).filter(is_same) {
+            return Ok(Some(Arc::clone(cached)));
         }
         let store = self.site.site.cards_of(namespace).store_in(&folder);
-        let sealed =
-            || Contents::Sealed(Sealed::new(&store, store.url().starts_with("file:"), self.streams.clock()));
-        let contents = live.map_or_else(sealed, Contents::Live);
+        let contents = match live {
+            Some(output) => Contents::Live(output),
+            None => {
+                Contents::Sealed(Sealed::new(&store, store.url().starts_with("file:"), self.streams.clock()))
+            }
+        };
         let dataset =
-            Arc::new(Namespace::new((location, store), contents, self.streams.objects(), self.stale_max));
+            Arc::new(Namespace::new(location, store, contents, self.streams.objects(), self.stale_max));
         opened.insert(key, Arc::clone(&dataset));
         Ok(Some(dataset))
     }
 
-    /// Returns the tables of other daemons that were asked for and cannot be loaded, each with the reason.
+    /// Returns the requested tables of other servers that cannot be loaded, each with its error.
     pub(super) fn failures(&self) -> Vec<(String, sealer::Error)> {
         let opened = locked(&self.opened);
         opened
@@ -160,7 +174,7 @@ impl SharedStore {
             .collect()
     }
 
-    /// Forgets the tables of streams that were removed, and checks those of other daemons that have failed.
+    /// Evicts the tables of removed streams from the cache, and rechecks the failing tables of other servers.
     pub(super) fn look_again(&self) {
         let mut opened = locked(&self.opened);
         opened.retain(|key, dataset| match (&dataset.contents, key.split_once('.')) {
@@ -171,37 +185,49 @@ impl SharedStore {
         sealed.filter(|sealed| sealed.failure().is_some()).for_each(Sealed::check_aside);
     }
 
-    /// Returns a recent list, or the last one while the store does not answer.
+    /// Lists the tables of `namespace`, or the namespaces for `None`. Falls back to the last listing while the store is
+    /// unreachable.
     async fn list(&self, namespace: Option<&str>) -> Result<Names, Error> {
-        let (namespace, clock) = (namespace.map(str::to_owned), self.streams.clock().clone());
-        let list = Arc::clone(locked(&self.lists).entry(namespace.clone()).or_default());
-        let (own, site, began) = (Arc::clone(&list), Arc::clone(&self.site), clock.monotonic());
-        let asked = timeout(LIST_MAX, async move {
-            let turn = Arc::clone(&own.asking).lock_owned().await;
-            if locked(&own.known).as_ref().is_some_and(|(_, at)| began.saturating_sub(*at) < LIST_AGAIN) {
+        let namespace = namespace.map(str::to_owned);
+        let clock = self.streams.clock().clone();
+        let cache = Arc::clone(locked(&self.lists).entry(namespace.clone()).or_default());
+        let task_cache = Arc::clone(&cache);
+        let node = Arc::clone(&self.site);
+        let began = clock.monotonic();
+        let refresh = timeout(LIST_MAX, async move {
+            let guard = Arc::clone(&task_cache.asking).lock_owned().await;
+            if locked(&task_cache.known)
+                .as_ref()
+                .is_some_and(|(_, at)| began.saturating_sub(*at) < LIST_AGAIN)
+            {
                 return Ok(());
             }
             blocking(move || {
-                let (at, _turn) = (clock.monotonic(), turn);
-                let names = names_in(&site, namespace.as_deref())?;
-                *locked(&own.known) = Some((Arc::new(names), at));
+                let requested_at = clock.monotonic();
+                // The guard moves into this thread, so it stays held if the request times out.
+                let _guard = guard;
+                let names = names_in(&node, namespace.as_deref())?;
+                *locked(&task_cache.known) = Some((Arc::new(names), requested_at));
                 Ok(())
             })
             .await
         });
-        let silent = |_| Err(Error::Later("the store does not answer".to_owned()));
-        let asked = asked.await.unwrap_or_else(silent);
-        let known = locked(&list.known).as_ref().map(|(names, _)| Arc::clone(names));
-        known.map_or_else(|| asked.map(|()| Names::default()), Ok)
+        let refreshed =
+            refresh.await.unwrap_or_else(|_| Err(Error::Later("the store does not answer".to_owned())));
+        if let Some((names, _)) = &*locked(&cache.known) {
+            return Ok(Arc::clone(names));
+        }
+        refreshed?;
+        Ok(Names::default())
     }
 }
 
 fn names_in(
-    OpenSite { site, .. }: &OpenSite,
+    OpenSite { site: config, .. }: &OpenSite,
     namespace: Option<&str>,
 ) -> Result<BTreeMap<String, String>, Error> {
     match namespace {
-        Some(namespace) => site.cards_of(namespace).folders(),
-        None => Ok(namespaces(&site.store)?.into_iter().map(|name| (name.clone(), name)).collect()),
+        Some(namespace) => config.cards_of(namespace).folders(),
+        None => Ok(namespaces(&config.store)?.into_iter().map(|name| (name.clone(), name)).collect()),
     }
 }

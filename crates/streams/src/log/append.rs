@@ -1,4 +1,4 @@
-//! `Append`: records that a caller wants to add, and how its bytes are divided into them. Pure.
+//! `Append`: an append request, and the splitting of its body into records. Pure.
 
 use bytes::Bytes;
 use rtrans::{AppendKey, Batch, Level, TransId, TypeNo};
@@ -9,25 +9,25 @@ use crate::error::Error;
 use crate::log::producers::Sequence;
 use crate::log::record_ref::RecordRef;
 
-/// The most records of one append. Each takes memory besides its bytes until the append is written.
+/// The maximum number of records in one append. Each record has a memory overhead until the append is written.
 pub const RECORDS_MAX: usize = 2 << 20;
 
-/// How records are to be appended.
+/// A request to append records to a log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Append {
-    /// The type of all its records.
+    /// The type number of all records in the body.
     pub type_no: u32,
-    /// How safe the records are when the call returns.
+    /// The durability that the records must reach before the append is acknowledged.
     pub level: Level,
-    /// The records are appended only if this is the last one.
+    /// Makes the append conditional: it succeeds only if this record is the last one in the log.
     pub behind: Option<RecordRef>,
     /// How the body is divided into records.
     pub form: Form,
-    /// The idempotency key. The same append has the same key when it is sent again.
+    /// The idempotency key, for deduplication. A retry of the append must carry the same key.
     pub key: Option<String>,
-    /// Which batch of a producer it is. It is then stored once however often it is sent, and its key does not count.
+    /// The sequence number of an idempotent producer. If set, deduplication uses it instead of `key`.
     pub sequence: Option<Sequence>,
-    /// The partition of its envelopes, if they have room for a stamp.
+    /// The target partition, if the records are envelopes with space reserved for a stamp (partition and offset).
     pub partition: Option<u32>,
     /// The records.
     pub body: Bytes,
@@ -43,7 +43,7 @@ pub enum Form {
     Lines,
     /// Each record follows its length: 4 bytes, little-endian.
     Frames,
-    /// The same, and each record is an [envelope](sealer::Envelope) that the daemon has made.
+    /// Like `Frames`, and each record is an [envelope](sealer::Envelope) that the server has built.
     Envelopes,
 }
 
@@ -54,9 +54,9 @@ pub struct Appended {
     pub first: Option<TransId>,
     /// The number of records.
     pub records: u64,
-    /// How safe they are.
+    /// The durability that the records have reached.
     pub reached: Level,
-    /// The offset of the first record in its partition, if this process has stamped it.
+    /// The partition offset of the first record, if this process assigned it.
     pub offset: Option<u64>,
 }
 
@@ -75,13 +75,14 @@ impl Append {
         }
     }
 
-    /// Returns the number of its records.
+    /// Returns the number of records in the body.
     ///
     /// # Errors
     /// [`Error::Invalid`] if the body ends within a record; [`Error::TooLarge`] beyond [`RECORDS_MAX`].
     pub fn count(&self) -> Result<usize, Error> {
         if self.form == Form::Lines {
-            // Counting line feeds is much faster than finding each. One at the very end begins no further line.
+            // Counting line feeds is much faster than splitting at each. A trailing line feed does not start another
+            // line.
             let count =
                 self.body.split_last().map_or(0, |(_, rest)| 1 + memchr::memchr_iter(b'\n', rest).count());
             return if count <= RECORDS_MAX { Ok(count) } else { Err(too_many()) };
@@ -89,7 +90,7 @@ impl Append {
         self.fold(0, |count, _| count + 1)
     }
 
-    /// Returns how many bytes the body would have if each record were in an envelope like this one.
+    /// Returns the size that the body would have if each record were wrapped in `envelope`.
     ///
     /// # Errors
     /// Those of [`Append::count`].
@@ -99,18 +100,19 @@ impl Append {
         Ok(self.body.len() + self.count()? * empty.len())
     }
 
-    /// Puts each record into an envelope like this one.
+    /// Wraps each record in a copy of `envelope`.
     ///
     /// # Errors
     /// Those of [`Append::count`].
     pub fn enveloped(self, envelope: &Envelope<'_>) -> Result<Append, Error> {
-        let (mut envelope, mut one) = (envelope.clone(), Vec::new());
+        let mut envelope = envelope.clone();
+        let mut encoded = Vec::new();
         let body = self.fold(Vec::with_capacity(self.bytes_in(&envelope)?), |mut body, record| {
             envelope.value = Some(record);
-            one.clear();
-            envelope.write(&mut one);
-            body.extend(u32::try_from(one.len()).unwrap_or(u32::MAX).to_le_bytes());
-            body.extend_from_slice(&one);
+            encoded.clear();
+            envelope.write(&mut encoded);
+            body.extend(u32::try_from(encoded.len()).unwrap_or(u32::MAX).to_le_bytes());
+            body.extend_from_slice(&encoded);
             body
         })?;
         Ok(Append { type_no: Envelope::TYPE.0, form: Form::Envelopes, body: body.into(), ..self })
@@ -121,21 +123,21 @@ impl Append {
         Ok(batch.level(self.level))
     }
 
-    fn fold<'a, T>(&'a self, mut all: T, mut add: impl FnMut(T, &'a [u8]) -> T) -> Result<T, Error> {
+    fn fold<'a, T>(&'a self, mut accumulator: T, mut add: impl FnMut(T, &'a [u8]) -> T) -> Result<T, Error> {
         let mut rest = &self.body[..];
-        let cut = match self.form {
-            Form::Whole => return Ok(add(all, rest)),
+        let split_first = match self.form {
+            Form::Whole => return Ok(add(accumulator, rest)),
             Form::Lines => first_line,
             Form::Frames | Form::Envelopes => first_frame,
         };
         for _ in 0..=RECORDS_MAX {
             if rest.is_empty() {
-                return Ok(all);
+                return Ok(accumulator);
             }
-            let record;
-            (record, rest) =
-                cut(rest).ok_or_else(|| Error::Invalid("the body ends within a record".to_owned()))?;
-            all = add(all, record);
+            let (record, after) = split_first(rest)
+                .ok_or_else(|| Error::Invalid("the body ends within a record".to_owned()))?;
+            rest = after;
+            accumulator = add(accumulator, record);
         }
         Err(too_many())
     }
@@ -156,14 +158,14 @@ fn too_many() -> Error {
     Error::TooLarge(format!("an append has {RECORDS_MAX} records at the most"))
 }
 
-/// Returns the first line, and the rest. The last line needs no line break.
+/// Splits off the first line. The last line needs no line break.
 fn first_line(body: &[u8]) -> Option<(&[u8], &[u8])> {
     let (line, rest) = body.split_at_checked(memchr::memchr(b'\n', body).unwrap_or(body.len()))?;
-    // Windows ends lines with a carriage return, which is white space in JSON.
+    // Strips the carriage return of a CRLF line ending. In JSON it would only be whitespace.
     Some((line.strip_suffix(b"\r").unwrap_or(line), rest.get(1..).unwrap_or_default()))
 }
 
-/// Returns the record after the first length, and the rest. `None` if the body ends within it.
+/// Splits off the first length-prefixed record. Returns `None` if the body is truncated.
 fn first_frame(body: &[u8]) -> Option<(&[u8], &[u8])> {
     let (len, rest) = body.split_first_chunk()?;
     rest.split_at_checked(usize::try_from(u32::from_le_bytes(*len)).ok()?)

@@ -1,4 +1,4 @@
-//! The consumers that read through this process: makes them, moves them and removes them.
+//! Creates and removes the consumers of a log, and commits their positions.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
@@ -11,11 +11,14 @@ use crate::error::Error;
 use crate::log::read::Start;
 use crate::log::record_ref::RecordRef;
 
-/// For consumers that have not read from this process: a rollback within this time makes a plain id ambiguous.
+/// A plain record id is ambiguous if the log was rolled back within this window. Applies to consumers that have not
+/// read from this process.
 const ROLLBACK_COUNTS: Duration = Duration::from_hours(1);
 
-/// The state of one log when each consumer last began to read here. A consumer's entry is locked while its
-/// position is changed, because several commits may arrive at the same time.
+/// For each consumer of one log, the log's state when the consumer last started reading from this process. Commits use
+/// it to detect rollbacks since that read.
+///
+/// A consumer's entry is locked while its position changes, which serializes concurrent commits.
 #[derive(Debug, Default)]
 pub(crate) struct Readings(Mutex<HashMap<String, Arc<Mutex<Option<Moment>>>>>);
 
@@ -28,26 +31,26 @@ impl Readings {
         *locked(&self.of(name)) = Some(moment);
     }
 
-    /// Makes a consumer, unless there is one. Returns whether it is new.
+    /// Creates a consumer unless it exists. Returns whether it was created.
     pub(crate) fn join(&self, log: &Reader, name: &str, start: Start) -> Result<bool, Error> {
         if log.consumer_status(name)?.is_some() {
             return Ok(false);
         }
-        // A position is never beyond the end of the log.
+        // A consumer position must not be beyond the end of the log.
         let begin = start.find(log)?.0.min(log.next_id());
-        let known = self.of(name);
-        let _turn = locked(&known);
+        let entry = self.of(name);
+        let _guard = locked(&entry);
         match log.consumer(name) {
             Ok(mut consumer) if consumer.is_new() => consumer.reset(begin.previous())?,
-            // Another request or another process was first.
+            // Another request or process created the consumer first.
             Ok(_) | Err(rtrans::Error::Locked { .. }) => return Ok(false),
             Err(error) => return Err(error.into()),
         }
         Ok(true)
     }
 
-    /// Sets the position of a consumer. `is_foreign` says that somebody has put the log in the place of another.
-    /// Returns whether the consumer is new.
+    /// Sets the position of a consumer, and returns whether the consumer is new. `is_foreign` means that the log
+    /// directory was replaced externally.
     pub(crate) fn commit(
         &self,
         (log, is_foreign): (&Reader, bool),
@@ -55,39 +58,43 @@ impl Readings {
         record: RecordRef,
         clock: &Clock,
     ) -> Result<bool, Error> {
-        let known = self.of(name);
-        let read = locked(&known);
-        let mut consumer = log.consumer(name).inspect_err(|error| {
-            // A name that is none must not be remembered.
-            if matches!(error, rtrans::Error::BadName { .. }) {
-                locked(&self.0).remove(name);
+        let entry = self.of(name);
+        let read_at = locked(&entry);
+        let mut consumer = match log.consumer(name) {
+            Ok(consumer) => consumer,
+            Err(error) => {
+                // Invalid names must not accumulate in the map.
+                if matches!(error, rtrans::Error::BadName { .. }) {
+                    locked(&self.0).remove(name);
+                }
+                return Err(error.into());
             }
-        })?;
+        };
         let (position, _) = record.find(log)?;
         if let (RecordRef::Id(_), Some(id)) = (record, position) {
-            expect_unambiguous((log, is_foreign), id, *read, clock)?;
+            expect_unambiguous(log, is_foreign, id, *read_at, clock)?;
         }
         let is_new = consumer.is_new();
         consumer.reset(position)?;
         Ok(is_new)
     }
 
-    /// Moves a consumer over the next records for which `is_skipped` holds.
+    /// Advances a consumer past its next records for as long as `is_skipped` holds.
     pub(crate) fn skip_while(
         &self,
         log: &Reader,
         name: &str,
         is_skipped: impl Fn(TransId) -> bool,
     ) -> Result<(), Error> {
-        let known = self.of(name);
-        let _turn = locked(&known);
+        let entry = self.of(name);
+        let _guard = locked(&entry);
         let Some(status) = log.consumer_status(name)? else { return Ok(()) };
         let unread = TransId::after(status.position).max(log.first_id()).get()..log.next_id().get();
         let Some(last) = unread.filter_map(TransId::new).take_while(|id| is_skipped(*id)).last() else {
             return Ok(());
         };
         match log.consumer(name) {
-            // A process that has the consumer open commits by itself.
+            // Another process has the consumer open, and commits its own position.
             Err(rtrans::Error::Locked { .. }) => Ok(()),
             consumer => Ok(consumer?.reset(Some(last))?),
         }
@@ -102,16 +109,18 @@ impl Readings {
     }
 }
 
-/// Fails if an id may be that of a record which is gone. `read` is when its sender began to read, if that is known.
+/// Fails if `id` may refer to a record that was rolled back or belonged to a replaced log. `read_at` is the log's state
+/// when the client started reading, if known.
 pub(crate) fn expect_unambiguous(
-    (log, is_foreign): (&Reader, bool),
+    log: &Reader,
+    is_foreign: bool,
     id: TransId,
-    read: Option<Moment>,
+    read_at: Option<Moment>,
     clock: &Clock,
 ) -> Result<(), Error> {
-    if read.is_none() && is_foreign {
+    if read_at.is_none() && is_foreign {
         return Err(Error::OldId("another log is in the place of the one that this id is of".to_owned()));
     }
-    let since = read.unwrap_or_else(|| Moment::at(clock.wall() - ROLLBACK_COUNTS));
+    let since = read_at.unwrap_or_else(|| Moment::at(clock.wall() - ROLLBACK_COUNTS));
     log.expect_kept(id, since).map_err(|error| Error::OldId(error.to_string()))
 }

@@ -1,4 +1,7 @@
-//! `Copied`: what a log has to do with the journal that copies it.
+//! `JournalLink`: connects a log to the journal that replicates it to the bucket.
+//!
+//! With `--ack bucket`, records stay hidden from readers until they are replicated, like records above Kafka's high
+//! watermark.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -11,37 +14,38 @@ use tokio::time::timeout;
 use crate::error::Error;
 use crate::log::stream_log::StreamLog;
 
-/// So many appends with a key may wait for the bucket. A log remembers twice as many, so a successor knows each repeat.
+/// The limit on appends with an idempotency key that may await replication. A log persists twice as many keys, so after
+/// a failover the new owner can deduplicate every retry.
 const KEYED_MAX: usize = 512;
 
-/// How long a further one waits for its turn.
+/// How long a keyed append waits for a permit when that limit is reached.
 const TURN_MAX: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
 pub(super) struct Copied {
     old_files: Arc<dyn AbsentFiles>,
-    /// `None` unless answers and readers wait for the bucket.
+    /// `None` unless acknowledgements and readers wait for replication to the bucket.
     held: Option<Held>,
 }
 
 #[derive(Debug)]
 struct Held {
-    /// The first record that readers do not get yet. It is 0 before the log is opened: the bucket gets all that it has then
-    /// before any client can ask.
+    /// The high watermark: the first record id that is hidden from readers. It is 0 until the log is opened. All
+    /// records that exist at that point are replicated before any client is served.
     hidden: AtomicU64,
     keyed: Arc<Semaphore>,
 }
 
-/// A state of a log's files.
+/// Identifies a state of a log's files, so that the replicator can detect changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Version {
-    /// How many other logs were in its home before.
+    /// How many times the log at this location has been replaced.
     pub(crate) generation: u64,
     pub(crate) batches: u64,
 }
 
 impl Copied {
-    /// Sets up a writer that nobody has used yet.
+    /// Prepares a newly opened writer: hides unreplicated records, and lets it fetch old data files from the bucket.
     pub(super) fn prepare(&self, log: &Log) -> Result<(), rtrans::Error> {
         if let Some(Held { hidden, .. }) = &self.held {
             let first = TransId::new(hidden.load(Ordering::Acquire)).unwrap_or_else(|| log.next_id());
@@ -49,22 +53,26 @@ impl Copied {
             log.hide_from(Some(first));
         }
         match log.fetch_from(Arc::clone(&self.old_files)) {
-            // The journal reports such a log.
+            // The journal itself reports a log that does not support fetching.
             Err(rtrans::Error::Unsupported { .. }) => Ok(()),
-            set => set,
+            result => result,
         }
     }
 
-    /// The next writer is that of another log.
+    /// Resets the high watermark, because the next writer belongs to a different log.
     pub(super) fn forget_log(&self) {
-        self.held.iter().for_each(|held| held.hidden.store(0, Ordering::Release));
+        if let Some(gate) = &self.held {
+            gate.hidden.store(0, Ordering::Release);
+        }
     }
 }
 
 impl StreamLog {
-    /// Lets it fetch old files. If it `is_held`, readers get only the records that [`StreamLog::show_before`] has shown.
-    pub(crate) fn join_journal(&self, old_files: Arc<dyn AbsentFiles>, is_held: bool) {
-        let held = is_held.then(|| Held { hidden: 0.into(), keyed: Arc::new(Semaphore::new(KEYED_MAX)) });
+    /// Attaches the log to the journal, from which it can fetch old data files. If `waits_for_bucket`, readers see only
+    /// the records that [`StreamLog::show_before`] has released.
+    pub(crate) fn join_journal(&self, old_files: Arc<dyn AbsentFiles>, waits_for_bucket: bool) {
+        let held =
+            waits_for_bucket.then(|| Held { hidden: 0.into(), keyed: Arc::new(Semaphore::new(KEYED_MAX)) });
         self.copied.get_or_init(|| Copied { old_files, held });
     }
 
@@ -72,35 +80,40 @@ impl StreamLog {
         self.copied.get()?.held.as_ref()
     }
 
-    /// Returns the state of its files, unless it is not open. It waits for nothing.
+    /// Returns the version of the log's files, or `None` if the log is not open for writing. Does not block.
     pub(crate) fn version(&self) -> Option<Version> {
         let opened = self.last_opened()?;
         Some(Version { generation: opened.generation, batches: opened.writer.as_ref()?.batches_written() })
     }
 
-    /// Notes that the bucket has the records before this one, of the log in that version.
+    /// Advances the high watermark: the bucket has all records before `next`. Ignored if the log was replaced after
+    /// `version`.
     pub(crate) fn show_before(&self, next: TransId, version: Version) {
-        let opened = self.last_opened().filter(|opened| opened.generation == version.generation);
-        if let Some((held, log)) = self.held().zip(opened.as_ref().and_then(|opened| opened.writer.as_ref()))
-            && held.hidden.load(Ordering::Acquire) < next.get()
+        if let Some(opened) = self.last_opened()
+            && opened.generation == version.generation
+            && let Some(gate) = self.held()
+            && let Some(log) = &opened.writer
+            && gate.hidden.load(Ordering::Acquire) < next.get()
         {
-            // Readers come first, because an answer may be given as soon as this number has moved.
+            // Readers must see the records first, because an append may be acknowledged as soon as the watermark moves.
             log.hide_from(Some(next));
             self.changes.send_replace(());
-            held.hidden.store(next.get(), Ordering::Release);
+            gate.hidden.store(next.get(), Ordering::Release);
         }
     }
 
-    /// Returns whether the bucket is known to have a record. It waits for nothing.
+    /// Returns whether the record `id` is known to be replicated to the bucket. Does not block.
     pub(crate) fn is_shown(&self, id: u64) -> bool {
-        self.held().is_some_and(|held| id < held.hidden.load(Ordering::Acquire))
+        self.held().is_some_and(|gate| id < gate.hidden.load(Ordering::Acquire))
     }
 
-    /// Returns the permission for one more append with a key to wait for the bucket, if appends do that.
+    /// Acquires a permit for one more keyed append to await replication. Returns `None` if appends do not wait for the
+    /// bucket.
     pub(crate) async fn admit_keyed(&self) -> Result<Option<OwnedSemaphorePermit>, Error> {
-        let Some(held) = self.held() else { return Ok(None) };
-        let turn = Box::pin(timeout(TURN_MAX, Arc::clone(&held.keyed).acquire_owned())).await;
-        let crowded = || Error::Later(format!("{KEYED_MAX} appends with a key wait for the bucket already"));
-        turn.ok().and_then(Result::ok).map(Some).ok_or_else(crowded)
+        let Some(gate) = self.held() else { return Ok(None) };
+        match Box::pin(timeout(TURN_MAX, Arc::clone(&gate.keyed).acquire_owned())).await {
+            Ok(Ok(permit)) => Ok(Some(permit)),
+            _ => Err(Error::Later(format!("{KEYED_MAX} appends with a key wait for the bucket already"))),
+        }
     }
 }

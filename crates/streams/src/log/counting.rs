@@ -1,4 +1,4 @@
-//! `Counting`: adds an append to the flow of its stream once it is stored. A repeat is not stored, so it is not counted.
+//! `AppendMeter`: adds an append to its stream's ingest rate once it is stored. Deduplicated retries are not counted.
 
 use std::sync::{Arc, Mutex};
 
@@ -12,17 +12,18 @@ use crate::log::flow::Flow;
 #[derive(Debug)]
 pub(crate) struct Counting {
     pub(crate) flow: Arc<(Mutex<Flow>, Clock)>,
-    /// The size of the append.
+    /// The size of the append's body.
     pub(crate) bytes: usize,
 }
 
 impl Counting {
-    /// Returns the outcome of an append that is in the log's queue.
+    /// Returns the completion of a queued append. The append is counted when it succeeds.
     pub(crate) fn outcome_of(self, ticket: rtrans::Ticket) -> Answer<Appended> {
         let outcome = async move {
-            let (appended, (flow, clock)) = (ticket.await?, &*self.flow);
+            let appended = ticket.await?;
+            let (rate, clock) = &*self.flow;
             let now = clock.monotonic();
-            locked(flow).add(appended.count, self.bytes as u64, now);
+            locked(rate).add(appended.count, self.bytes as u64, now);
             Ok(Appended {
                 first: appended.first,
                 records: appended.count,

@@ -1,6 +1,7 @@
-//! The leader epochs by which Kafka's clients notice that a log has gone back. Pure.
+//! Kafka leader epochs, by which clients detect log truncation. Pure.
 //!
-//! An epoch has to grow also when a machine is lost with all that it knew, so it is a time. Records have that of their timeline.
+//! An epoch must increase even if a machine is lost with all its state, so epochs are derived from wall-clock time. A
+//! record has the epoch of its timeline (the records that one writer appends between two rollbacks).
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -10,10 +11,10 @@ use rtrans::{Reader, TransId};
 const BEGINNING_MICROS: u64 = 1_767_225_600_000_000;
 const MICROS_IN_EPOCH: u64 = 500_000;
 
-/// The number of a timeline is up to a second later than its time.
+/// A safety margin for timeline numbers, which are timestamps but may be up to a second ahead of the clock.
 pub(super) const TIMELINE_AHEAD: Duration = Duration::from_secs(2);
 
-/// Where each epoch of a log's records begins. Both numbers grow from one to the next.
+/// The first record id of each leader epoch in a log. Both ids and epochs are strictly increasing.
 #[derive(Clone, Debug, Default)]
 pub struct Epochs(Vec<(TransId, i32)>);
 
@@ -21,7 +22,7 @@ fn epoch_at(micros: u64) -> i32 {
     (micros.saturating_sub(BEGINNING_MICROS) / MICROS_IN_EPOCH).try_into().unwrap_or(i32::MAX)
 }
 
-/// Returns an epoch that is later than those of all timelines which have begun by this time.
+/// Returns an epoch greater than the epochs of all timelines that started by `time`.
 pub(crate) fn epoch_after(time: SystemTime) -> i32 {
     let since = time.duration_since(UNIX_EPOCH).unwrap_or_default() + TIMELINE_AHEAD;
     epoch_at(since.as_micros().try_into().unwrap_or(u64::MAX))
@@ -45,8 +46,9 @@ impl Epochs {
         self.0.iter().rfind(|(first, _)| *first <= id).map_or(0, |(_, epoch)| *epoch)
     }
 
-    /// Returns the first record of a later epoch than this one. A reader who has come further in this one has read records that are gone.
+    /// Returns the first record with an epoch greater than `epoch`. A client that read beyond that point within `epoch`
+    /// has read records that were rolled back.
     pub fn end_of(&self, epoch: i32) -> Option<TransId> {
-        self.0.iter().find(|(_, own)| *own > epoch).map(|(first, _)| *first)
+        self.0.iter().find(|(_, candidate)| *candidate > epoch).map(|(first, _)| *first)
     }
 }

@@ -1,4 +1,4 @@
-//! The consumer that stands for a group of readers in a log.
+//! Maps Kafka consumer group names to the names of log consumers.
 
 use std::fmt::Write;
 
@@ -8,16 +8,18 @@ use sha2::{Digest, Sha256};
 
 use crate::error::Error;
 
-/// The two beginnings keep a group apart from other consumers, such as the sealer. The second one is for a name that
-/// had to be changed.
+/// The prefix that separates a group's consumer from other consumers, such as the sealer.
 const AS_IT_IS: &str = "kafka.";
+/// The prefix for a group name that had to be sanitized or shortened.
 const CHANGED: &str = "kafka_";
 
-/// So many bytes are left of the 64 that the name of a consumer may have, without and with a digest of 8 bytes.
+/// A consumer name may have 64 bytes, of which this many remain after the prefix.
 const NAME_BYTES_MAX: usize = 58;
+/// The bytes that remain after the prefix and the hash suffix (a hyphen and 16 hex digits).
 const SHORTENED_BYTES_MAX: usize = 41;
 
-/// Returns the name of a group's consumer. A group may have any name, and no two groups get the same consumer.
+/// Returns the consumer name for a Kafka group. Any group name is accepted, and different groups get different
+/// consumers.
 pub fn consumer_of(group: &str) -> String {
     let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "._-".contains(letter);
     if group.len() <= NAME_BYTES_MAX && group.chars().all(is_plain) {
@@ -31,17 +33,17 @@ pub fn consumer_of(group: &str) -> String {
     name
 }
 
-/// Returns the group of a consumer, unless its name had to be changed.
+/// Returns the Kafka group that `consumer` stands for. Returns `None` for other consumers and for sanitized names.
 pub(crate) fn group_of(consumer: &str) -> Option<&str> {
     consumer.strip_prefix(AS_IT_IS)
 }
 
-/// Returns whether a consumer has the position of a Kafka group.
+/// Returns whether `consumer` holds the position of a Kafka consumer group.
 pub fn is_of_group(consumer: &str) -> bool {
     consumer.starts_with(AS_IT_IS) || consumer.starts_with(CHANGED)
 }
 
-/// Fails if Kafka's clients use the log. Only some of them notice that a rollback gives offsets to other records.
+/// Fails if Kafka clients use the log. A rollback reassigns offsets to other records, and not all clients detect that.
 pub(crate) fn expect_no_topic(log: &Reader) -> Result<(), Error> {
     let is_produced = log.tail(1).flatten().any(|last| Envelope::is_type(last.type_no));
     if is_produced || log.consumers()?.iter().any(|consumer| is_of_group(&consumer.name)) {

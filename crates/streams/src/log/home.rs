@@ -1,4 +1,4 @@
-//! `Home`: where the log of a stream is.
+//! `LogLocation`: where the log of a stream is stored, and how it is opened.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -6,25 +6,25 @@ use std::path::{Path, PathBuf};
 use host::{Clock, Disk};
 use rtrans::{Create, Error, Log, Options, Reader, Threads, WhenFull};
 
-/// The longest record that a log takes.
+/// The maximum size of a record.
 const RECORD_BYTES_MAX: u32 = 1 << 30;
 
-/// Where a log is.
+/// Where a log is stored.
 #[derive(Clone, Debug)]
 pub enum Home {
-    /// In the directory that has this path at the moment. Somebody may put another log there.
+    /// Whichever directory currently has this path. The log there may be replaced externally, for example by a backup.
     Dir(PathBuf),
-    /// In a directory that only this process writes. The log is opened for writing at once, because only a writer can
-    /// give up its file handles.
+    /// The directory of a named stream, which only this process writes. The log is opened for writing immediately,
+    /// because only a writer can release its file handles while idle.
     Own {
         /// The directory.
         dir: PathBuf,
         /// The name of the stream.
         stream: String,
-        /// The directory itself, if it is on a simulated disk.
+        /// The handle of the directory, if it is on a simulated disk.
         simulated: Option<Disk>,
     },
-    /// At the root of a simulated disk. The log has no threads of its own there.
+    /// The root of a simulated disk. The log starts no threads there.
     Simulated(Disk),
 }
 
@@ -40,7 +40,7 @@ impl Home {
         self.open(clock, Create::Never)
     }
 
-    /// Opens the log in a directory that exists, and makes it if there is none.
+    /// Opens the log for writing, and creates it if necessary. The directory must exist.
     pub(crate) fn new_writer(&self, clock: &Clock) -> Result<Log, Error> {
         self.open(clock, Options::default().create)
     }
@@ -56,20 +56,20 @@ impl Home {
             Home::Simulated(disk) | Home::Own { simulated: Some(disk), .. } => {
                 Log::open_on(disk, clock, Options { threads: Threads::None, ..options })
             }
-            // The log words the error for a directory that is missing.
+            // `Log::open` has the better error message for a missing directory.
             Home::Dir(dir) | Home::Own { dir, .. } if create == Create::Never => Log::open(dir, options),
             Home::Dir(dir) | Home::Own { dir, .. } => {
                 Log::open_on(&Disk::open_existing(dir)?, clock, options)
             }
         }?;
-        // A file that is used again keeps old records in its unwritten part, where no erasure would find them.
+        // A recycled data file keeps old records in its unwritten part, where erasure would not find them.
         if matches!(self, Home::Own { .. }) {
             log.never_reuse_files()?;
         }
         Ok(log)
     }
 
-    /// Returns the path of its directory.
+    /// Returns the path of the log directory.
     pub fn path(&self) -> &Path {
         match self {
             Home::Dir(dir) | Home::Own { dir, .. } => dir,
@@ -77,7 +77,7 @@ impl Home {
         }
     }
 
-    /// Returns what a sentence calls the log.
+    /// Returns a noun phrase that identifies the log in messages.
     pub fn called(&self) -> String {
         match self {
             Home::Own { stream, .. } => format!("the log of the stream {stream}"),

@@ -1,4 +1,6 @@
-//! The idempotency keys of appends. An append that is sent again with its key is in the log only once.
+//! Deduplication of appends by idempotency key: a retry with the same key is stored only once.
+//!
+//! For deduplication by producer sequence number, see `producers`.
 
 use std::collections::{HashMap, VecDeque};
 use std::ops::RangeInclusive;
@@ -12,14 +14,15 @@ use tokio::sync::OnceCell;
 use crate::error::Error;
 use crate::log::append::Appended;
 
-/// How many keys of one log this process remembers: at least those that the log itself keeps for the next process.
+/// The range for the number of keys cached per log. The minimum is the number that the log itself persists across
+/// restarts.
 const KEYS: RangeInclusive<usize> = 1024..=100_000;
 
-/// The memory of one key.
+/// The approximate memory use of one cached key.
 const KEY_BYTES: usize = 175;
 
-/// The room for keys and for producers that all logs of a process share. The logs that want more keys than the least get equal
-/// parts. Cloning is cheap.
+/// The memory pools for deduplication state (idempotency keys and producers), shared by all logs of a process. Logs
+/// that need more than the minimum number of keys get equal shares. Cloning is cheap.
 #[derive(Clone, Debug)]
 pub(crate) struct KeyRoom {
     sharers: Arc<AtomicUsize>,
@@ -39,43 +42,51 @@ impl Default for KeyRoom {
     }
 }
 
-/// The outcomes of appends, by key.
+/// The deduplication cache of one log: the outcome of each recent append, by idempotency key.
 #[derive(Debug, Default)]
 pub(crate) struct Keys {
     known: HashMap<[u8; 16], Attempt>,
-    /// The oldest key first.
+    /// The keys in insertion order, for FIFO eviction.
     order: VecDeque<[u8; 16]>,
-    /// Set once it has more keys than the least.
+    /// Set once the cache has outgrown the minimum number of keys.
     share: Option<Share>,
 }
 
-/// A log's claim to a part of the room. Dropping it gives the part to the others.
+/// One log's share of the memory pool for keys. Dropping the quota enlarges the shares of the other logs.
 #[derive(Debug)]
-struct Share(KeyRoom, budget::Share);
+struct Share {
+    pools: KeyRoom,
+    reservation: budget::Share,
+}
 
 impl Share {
-    fn of(room: &KeyRoom) -> Share {
-        room.sharers.fetch_add(1, Ordering::Relaxed);
-        Share(room.clone(), budget::Share::default())
+    fn of(pools: &KeyRoom) -> Share {
+        pools.sharers.fetch_add(1, Ordering::Relaxed);
+        Share { pools: pools.clone(), reservation: budget::Share::default() }
     }
 
     fn keys_max(&self) -> usize {
-        let all = self.0.keys.bytes() / KEY_BYTES;
-        (all / self.0.sharers.load(Ordering::Relaxed).max(1)).clamp(*KEYS.start(), *KEYS.end())
+        let total = self.pools.keys.bytes() / KEY_BYTES;
+        (total / self.pools.sharers.load(Ordering::Relaxed).max(1)).clamp(*KEYS.start(), *KEYS.end())
     }
 
-    /// Takes the memory for so many keys, and returns how many it may have. The least are not counted.
+    /// Resizes the reservation for `keys` keys, and returns how many the log may keep. The minimum number needs no
+    /// reservation.
     fn fit(&mut self, keys: usize) -> usize {
-        let (wanted, Share(room, memory)) = (keys.min(self.keys_max()), self);
+        let wanted = keys.min(self.keys_max());
         let bytes = wanted.saturating_sub(*KEYS.start()) * KEY_BYTES;
-        memory.shrink(bytes);
-        if room.keys.try_grow(memory, bytes) { wanted } else { KEYS.start() + memory.bytes() / KEY_BYTES }
+        self.reservation.shrink(bytes);
+        if self.pools.keys.try_grow(&mut self.reservation, bytes) {
+            wanted
+        } else {
+            KEYS.start() + self.reservation.bytes() / KEY_BYTES
+        }
     }
 }
 
 impl Drop for Share {
     fn drop(&mut self) {
-        self.0.sharers.fetch_sub(1, Ordering::Relaxed);
+        self.pools.sharers.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
@@ -86,14 +97,15 @@ struct Attempt {
 }
 
 impl Keys {
-    /// Returns the keys of the appends that are already in the log.
+    /// Builds the cache from the keyed appends that the log has persisted.
     pub(crate) fn of_log(appends: impl IntoIterator<Item = KeyedAppend>) -> Keys {
         let mut keys = Keys::default();
         keys.add_from_log(appends);
         keys
     }
 
-    /// Forgets the keys whose appends a truncation has removed, in whole or in part. The log has only the newest keys.
+    /// Drops the keys of appends that a truncation removed in whole or in part. The cache is filtered rather than
+    /// rebuilt, because `in_log` has only the newest keys.
     pub(crate) fn roll_back(&mut self, last_kept: Option<TransId>, in_log: Vec<KeyedAppend>) {
         let end = TransId::after(last_kept).get();
         let is_kept =
@@ -116,29 +128,32 @@ impl Keys {
         }
     }
 
-    /// Returns the outcome of the append with this key. For a new key it is still empty. Fails if the key was
-    /// used for other content.
+    /// Returns the cell for the outcome of the append with this key. The cell is empty for a new key. Fails if the key
+    /// was already used with different content.
     pub(crate) fn attempt(
         &mut self,
         key: AppendKey,
-        room: &KeyRoom,
+        pools: &KeyRoom,
     ) -> Result<Arc<OnceCell<Appended>>, Error> {
         if let Some(attempt) = self.known.get(&key.key) {
-            let is_same = attempt.digest == key.digest;
-            return is_same.then(|| Arc::clone(&attempt.outcome)).ok_or(Error::KeyReused);
+            if attempt.digest != key.digest {
+                return Err(Error::KeyReused);
+            }
+            return Ok(Arc::clone(&attempt.outcome));
         }
         let outcome = Arc::new(OnceCell::new());
         self.put(key, Arc::clone(&outcome));
         if self.order.len() > *KEYS.start() {
-            self.share.get_or_insert_with(|| Share::of(room));
+            self.share.get_or_insert_with(|| Share::of(pools));
             self.fit();
         }
         Ok(outcome)
     }
 
-    /// Forgets the oldest keys beyond its part of the room. The part shrinks when other logs want one too.
+    /// Evicts the oldest keys that exceed this log's quota. The quota shrinks as more logs share the pool.
     pub(crate) fn fit(&mut self) {
-        let Some(keys_max) = self.share.as_mut().map(|share| share.fit(self.order.len())) else { return };
+        let Some(quota) = &mut self.share else { return };
+        let keys_max = quota.fit(self.order.len());
         for oldest in self.order.drain(..self.order.len().saturating_sub(keys_max)) {
             self.known.remove(&oldest);
         }
@@ -166,35 +181,37 @@ mod tests {
 
     #[test]
     fn a_key_stands_for_one_append() {
-        let (mut keys, room) = (Keys::default(), KeyRoom::default());
+        let mut keys = Keys::default();
+        let pools = KeyRoom::default();
         let key = |key: &str, body: &[u8]| append_key(key, 1, body);
-        let first = keys.attempt(key("k", b"a"), &room).unwrap();
-        assert!(Arc::ptr_eq(&first, &keys.attempt(key("k", b"a"), &room).unwrap()));
-        assert!(matches!(keys.attempt(key("k", b"b"), &room), Err(Error::KeyReused)));
-        assert!(keys.attempt(append_key("k", 2, b"a"), &room).is_err());
+        let first = keys.attempt(key("k", b"a"), &pools).unwrap();
+        assert!(Arc::ptr_eq(&first, &keys.attempt(key("k", b"a"), &pools).unwrap()));
+        assert!(matches!(keys.attempt(key("k", b"b"), &pools), Err(Error::KeyReused)));
+        assert!(keys.attempt(append_key("k", 2, b"a"), &pools).is_err());
         for number in 0..*KEYS.end() {
-            keys.attempt(key(&number.to_string(), b"a"), &room).unwrap();
+            keys.attempt(key(&number.to_string(), b"a"), &pools).unwrap();
         }
-        assert!(!Arc::ptr_eq(&first, &keys.attempt(key("k", b"a"), &room).unwrap()), "it was forgotten");
+        assert!(!Arc::ptr_eq(&first, &keys.attempt(key("k", b"a"), &pools).unwrap()), "it was forgotten");
         assert_eq!(keys.known.len(), *KEYS.end());
     }
 
     #[test]
     fn all_logs_share_one_room_and_each_keeps_its_last_keys() {
-        let (room, mut all) = (KeyRoom::default(), Vec::new());
+        let pools = KeyRoom::default();
+        let mut all = Vec::new();
         let key = |number: u128| AppendKey { key: number.to_le_bytes(), digest: 0 };
         for _ in 0..8 {
             let mut keys = Keys::default();
-            (0..60_000).for_each(|number| drop(keys.attempt(key(number), &room)));
+            (0..60_000).for_each(|number| drop(keys.attempt(key(number), &pools)));
             all.push(keys);
         }
-        // Each log has got its part only when the others have given back what they had beyond theirs.
+        // A log reaches its quota only after the others have released their excess.
         all.iter_mut().for_each(Keys::fit);
         for keys in &mut all {
-            (60_000..120_000).for_each(|number| drop(keys.attempt(key(number), &room)));
+            (60_000..120_000).for_each(|number| drop(keys.attempt(key(number), &pools)));
         }
         assert_eq!(all.iter().map(|keys| keys.known.len()).sum::<usize>(), 400_000);
-        assert!(room.keys.reserved_bytes() > 390_000 * KEY_BYTES);
+        assert!(pools.keys.reserved_bytes() > 390_000 * KEY_BYTES);
         assert!(all.iter().all(|keys| keys.known.contains_key(&key(119_999).key)));
         all.truncate(1);
         assert_eq!(all[0].share.as_ref().unwrap().keys_max(), *KEYS.end());

@@ -1,5 +1,5 @@
-//! `Keep`: the rules for how much a log keeps while it is written. Records that a consumer has not seen are
-//! always kept.
+//! `LogRetention`: retention rules for a log that is being written. Retention never removes records that a consumer has
+//! not read.
 
 use std::fmt;
 use std::time::Duration;
@@ -7,29 +7,29 @@ use std::time::Duration;
 use quantity::{parse_age, parse_bytes};
 use rtrans::{Consumers, Error, Log, Retention, TransId};
 
-/// One rule.
+/// One log retention rule.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Keep {
-    /// As it was typed.
+    /// The rule as the user wrote it.
     text: String,
     /// `None` keeps everything.
     policy: Option<Retention>,
 }
 
 impl Keep {
-    /// How often the rules are applied.
+    /// How often retention runs.
     pub const EVERY: Duration = Duration::from_secs(10);
 
-    /// Reads an age, a size, `unseen` or `all`.
+    /// Parses an age, a size, `unseen` or `all`.
     ///
     /// # Errors
-    /// Says how to write it.
+    /// Returns a message that explains the syntax.
     pub fn parse(text: &str) -> Result<Keep, String> {
         let text = text.trim();
-        let all = Retention::default();
+        let keep_all = Retention::default();
         let policy = match text {
             "all" => None,
-            "unseen" => Some(Retention { records_max: Some(0), ..all }),
+            "unseen" => Some(Retention { records_max: Some(0), ..keep_all }),
             _ if text.ends_with('m') => {
                 return Err("m can mean minutes or megabytes: write 10min, or 10MiB".to_owned());
             }
@@ -37,8 +37,8 @@ impl Keep {
                 return Err("it has no unit: write 7d for days, or 10GiB".to_owned());
             }
             _ => match (parse_age(text), parse_bytes(text)) {
-                (Ok(age), _) => Some(Retention { age_max: Some(age), ..all }),
-                (_, Ok(bytes)) => Some(Retention { bytes_max: Some(bytes), ..all }),
+                (Ok(age), _) => Some(Retention { age_max: Some(age), ..keep_all }),
+                (_, Ok(bytes)) => Some(Retention { bytes_max: Some(bytes), ..keep_all }),
                 _ => {
                     return Err("it is no age such as 7d, no size such as 10GiB, and not `unseen`".to_owned());
                 }
@@ -52,34 +52,40 @@ impl Keep {
         self.policy.is_none()
     }
 
-    /// Returns the age and the size beyond which these rules remove records. `unseen` counts as an age of zero.
-    pub fn bounds(all: &[Keep]) -> (Option<Duration>, Option<u64>) {
-        let policies = || all.iter().filter_map(|keep| keep.policy);
+    /// Returns the strictest age limit and size limit among `rules`. `unseen` counts as an age of zero.
+    pub fn bounds(rules: &[Keep]) -> (Option<Duration>, Option<u64>) {
+        let policies = || rules.iter().filter_map(|rule| rule.policy);
         let age = |policy: Retention| policy.age_max.or(policy.records_max.map(|_| Duration::ZERO));
         (policies().filter_map(age).min(), policies().filter_map(|policy| policy.bytes_max).min())
     }
 
-    /// Removes the records that exceed any of the rules.
+    /// Applies retention: trims the records that exceed any of `rules`.
     ///
     /// # Errors
     /// Those of [`Log::retain`].
-    pub fn apply(all: &[Keep], log: &Log) -> Result<(), Error> {
+    pub fn apply(rules: &[Keep], log: &Log) -> Result<(), Error> {
         let mut first = None;
-        for policy in all.iter().filter_map(|keep| keep.policy) {
-            // Without consumers, no record counts as seen.
+        for policy in rules.iter().filter_map(|rule| rule.policy) {
+            // `unseen` trims nothing from a log without consumers, because no record counts as read there.
             if policy.records_max.is_none() || !log.consumers()?.is_empty() {
                 first = first.max(log.first_kept(&policy)?);
             }
         }
-        first.map_or(Ok(()), |first| log.trim_before(first).map(drop))
+        if let Some(first) = first {
+            log.trim_before(first)?;
+        }
+        Ok(())
     }
 
-    /// Returns the first record that the ages and sizes among the rules would keep if there were no consumers.
-    pub(crate) fn first_wanted(all: &[Keep], log: &Log) -> Result<Option<TransId>, Error> {
-        let bounds = all.iter().filter_map(|keep| keep.policy).filter(|policy| policy.records_max.is_none());
-        let mut firsts =
-            bounds.map(|policy| log.first_kept(&Retention { consumers: Consumers::Ignore, ..policy }));
-        firsts.try_fold(None, |first, own| Ok(first.max(own?)))
+    /// Returns the first record that the age and size limits among `rules` would keep if there were no consumers.
+    pub(crate) fn first_wanted(rules: &[Keep], log: &Log) -> Result<Option<TransId>, Error> {
+        let mut first = None;
+        for policy in
+            rules.iter().filter_map(|rule| rule.policy).filter(|policy| policy.records_max.is_none())
+        {
+            first = first.max(log.first_kept(&Retention { consumers: Consumers::Ignore, ..policy })?);
+        }
+        Ok(first)
     }
 }
 

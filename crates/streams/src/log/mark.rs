@@ -1,18 +1,19 @@
-//! `Mark`: a place between two records of a log, with the next offset of each partition there. Pure.
+//! `IndexEntry`: a position between two records of a log, with the next offset of each partition at that position.
+//! Pure.
 
 use rtrans::{RecordRef, TransId};
 use sealer::Stamp;
 
-/// The most partitions of a topic. Each mark has a number for each of them.
+/// The maximum number of partitions in a topic. Every index entry stores one offset per partition.
 pub const PARTITIONS_MAX: u32 = 256;
 
-/// A place between two records, with the next offset of each partition there.
+/// A position between two records, with the next offset of each partition at that position.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mark {
     id: TransId,
-    /// For the partitions from 1 on. One that is missing has had no record.
+    /// The next offsets of the partitions from 1 on. A partition without an element has had no record.
     others: Vec<u64>,
-    /// Their sum. All other records are those of partition 0.
+    /// The sum of those offsets. All remaining records belong to partition 0.
     in_others: u64,
 }
 
@@ -21,7 +22,7 @@ impl Mark {
         Mark { id, in_others: others.iter().fold(0, |sum, next| sum.saturating_add(*next)), others }
     }
 
-    /// Returns the record after it.
+    /// Returns the id of the record that follows this position.
     pub fn id(&self) -> TransId {
         self.id
     }
@@ -29,40 +30,40 @@ impl Mark {
     /// Returns the offset of a partition's next record.
     pub fn offset(&self, partition: u32) -> u64 {
         match (partition as usize).checked_sub(1) {
-            Some(place) => self.others.get(place).copied().unwrap_or(0),
+            Some(index) => self.others.get(index).copied().unwrap_or(0),
             None => (self.id.get() - 1).saturating_sub(self.in_others),
         }
     }
 
-    /// Returns the partition and the offset of a record that comes after it.
+    /// Returns the partition and offset of `record`, which follows this position.
     pub fn place_of(&self, record: RecordRef<'_>) -> (u32, u64) {
         let stamp = Stamp::of(record.type_no, record.bytes).filter(|stamp| stamp.partition < PARTITIONS_MAX);
         let stamp = stamp.unwrap_or(Stamp { partition: 0, count: self.in_others });
         (stamp.partition, stamp.offset(record.id.get()))
     }
 
-    /// Moves it past a record with this id and this place.
+    /// Advances past the record `id`, which has the given partition and offset.
     pub fn pass(&mut self, id: TransId, (partition, offset): (u32, u64)) {
         self.id = id.next();
         self.set(partition, offset.saturating_add(1));
     }
 
-    /// Moves it to a record, past others that are lost or all in partition 0.
+    /// Advances to the record `id`. The skipped records must be lost, or all belong to partition 0.
     pub fn move_to(&mut self, id: TransId) {
         self.id = id;
     }
 
-    /// Sets the next offset of a partition from 1 on.
+    /// Sets the next offset of a partition. Does nothing for partition 0, whose offset is derived.
     pub(crate) fn set(&mut self, partition: u32, offset: u64) {
-        let Some(place) = (partition as usize).checked_sub(1) else { return };
-        self.others.resize(self.others.len().max(place + 1), 0);
-        if let Some(next) = self.others.get_mut(place) {
-            self.in_others =
-                self.in_others.saturating_sub(std::mem::replace(next, offset)).saturating_add(offset);
+        let Some(index) = (partition as usize).checked_sub(1) else { return };
+        self.others.resize(self.others.len().max(index + 1), 0);
+        if let Some(next) = self.others.get_mut(index) {
+            self.in_others = self.in_others.saturating_sub(*next).saturating_add(offset);
+            *next = offset;
         }
     }
 
-    /// Returns the stamp of a partition's next record.
+    /// Returns the stamp (the partition and offset as stored in a record) for the next record of `partition`.
     pub(crate) fn stamp(&self, partition: u32) -> Stamp {
         Stamp { partition, count: if partition == 0 { self.in_others } else { self.offset(partition) } }
     }

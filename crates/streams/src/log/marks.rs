@@ -1,6 +1,7 @@
-//! `Marks`: leads from the offsets of a topic's partitions to the records of its log.
+//! `OffsetIndex`: a sparse index from the partition offsets of a topic to the record ids of its log.
 //!
-//! The stamps of the records are the truth. Marks only spare a search from the beginning, so any of them may be lost.
+//! The stamps in the records (partition and offset) are the source of truth. Index entries only avoid a scan from the
+//! start of the log, so any of them may be lost.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -11,31 +12,34 @@ use serde::{Deserialize, Serialize};
 
 use crate::log::mark::Mark;
 
-/// A new mark is made after so many bytes of records.
+/// The bytes of records between two index entries.
 const SPACING_BYTES: usize = 256 << 10;
 
-/// The marks of a log have about so many offsets together, in memory and in their file, and there are at least the third number.
+/// The approximate limit on the offsets in all entries of an index together, in memory.
 const OFFSETS_MAX: usize = 16 << 10;
+/// The approximate limit on the offsets in the index file.
 const STORED_OFFSETS_MAX: usize = 2 << 10;
+/// The number of entries that those limits allow is clamped to this range.
 const MARKS_MIN: usize = 32;
 const MARKS_MAX: usize = 1024;
 
-/// How many places are remembered at which readers have stopped.
+/// How many positions at which readers stopped are cached.
 const CURSORS_MAX: usize = 64;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Marks {
-    /// Before the first record of the log, and after the last one.
+    /// The entry before the first record of the log.
     pub(crate) start: Arc<Mark>,
+    /// The entry after the last record of the log.
     pub(crate) end: Arc<Mark>,
-    /// Those between, in order.
+    /// The entries between `start` and `end`, ordered by record id.
     spaced: Vec<Arc<Mark>>,
-    /// The bytes of the records after the last of these.
+    /// The bytes of records since the last of those entries was added.
     unmarked_bytes: usize,
     cursors: VecDeque<Arc<Mark>>,
 }
 
-/// Marks as their file has them.
+/// The file format of the offset index.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Stored {
     marks: Vec<StoredMark>,
@@ -44,13 +48,13 @@ pub(crate) struct Stored {
 #[derive(Debug, Serialize, Deserialize)]
 struct StoredMark {
     id: u64,
-    /// That of the record before it, which shows whether the log is still the same up to here.
+    /// The timeline of the preceding record, which shows whether the log is unchanged up to this entry.
     timeline: u64,
     others: Vec<u64>,
 }
 
 impl Marks {
-    /// Returns marks that know only the beginning of a log.
+    /// Creates an index that covers only the start of a log.
     pub(crate) fn from(start: Mark) -> Marks {
         let start = Arc::new(start);
         Marks {
@@ -62,7 +66,7 @@ impl Marks {
         }
     }
 
-    /// Returns the marks of a log whose records are all in partition 0.
+    /// Creates the index of a log whose records are all in partition 0.
     pub(crate) fn of_one(ids: Range<TransId>) -> Marks {
         Marks {
             end: Arc::new(Mark::new(ids.end, Vec::new())),
@@ -70,32 +74,35 @@ impl Marks {
         }
     }
 
-    /// Returns those of some stored marks that are still true, unless there is none.
-    pub(crate) fn restored(Stored { marks }: Stored, log: &Reader) -> Option<Marks> {
-        let is_true = |id: TransId, timeline| {
+    /// Restores an index from the stored entries that still match `log`. Returns `None` if no entry matches.
+    pub(crate) fn restored(stored: Stored, log: &Reader) -> Option<Marks> {
+        let is_valid = |id: TransId, timeline| {
             id <= log.next_id()
                 && id.previous().is_none_or(|last| {
-                    log.look(Place::new(last, timeline)).is_ok_and(|is| is == Likeness::Same)
+                    log.look(Place::new(last, timeline)).is_ok_and(|likeness| likeness == Likeness::Same)
                 })
         };
-        let true_ones = marks.into_iter().map_while(|mark| {
-            Some(Arc::new(Mark::new(
-                TransId::new(mark.id).filter(|id| is_true(*id, mark.timeline))?,
-                mark.others,
-            )))
-        });
-        let mut spaced: Vec<_> = true_ones.collect();
-        let (start, end) = (Arc::clone(spaced.first()?), spaced.pop()?);
-        Some(Marks { start, end, spaced, unmarked_bytes: 0, cursors: VecDeque::new() })
+        let mut entries = Vec::new();
+        for entry in stored.marks {
+            match TransId::new(entry.id) {
+                Some(id) if is_valid(id, entry.timeline) => {
+                    entries.push(Arc::new(Mark::new(id, entry.others)));
+                }
+                _ => break,
+            }
+        }
+        let start = Arc::clone(entries.first()?);
+        let end = entries.pop()?;
+        Some(Marks { start, end, spaced: entries, unmarked_bytes: 0, cursors: VecDeque::new() })
     }
 
     pub(crate) fn stored(&self, log: &Reader) -> Stored {
         let step = self.spaced.len().div_ceil(self.count_within(STORED_OFFSETS_MAX)).max(1);
         let chosen = [&self.start].into_iter().chain(self.spaced.iter().step_by(step)).chain([&self.end]);
-        let stored = |mark: &Arc<Mark>| StoredMark {
-            id: mark.id().get(),
-            timeline: mark.id().previous().map_or(0, |last| log.place(last).timeline()),
-            others: mark.others().to_vec(),
+        let stored = |entry: &Arc<Mark>| StoredMark {
+            id: entry.id().get(),
+            timeline: entry.id().previous().map_or(0, |last| log.place(last).timeline()),
+            others: entry.others().to_vec(),
         };
         Stored { marks: chosen.map(stored).collect() }
     }
@@ -104,7 +111,7 @@ impl Marks {
         self.start.id()..self.end.id()
     }
 
-    /// Follows the log to its present records. Its end must not have been trimmed.
+    /// Updates the index to cover exactly `ids`. The records after the index's current end must not have been trimmed.
     pub(crate) fn follow(&mut self, log: &Reader, ids: Range<TransId>) -> Result<(), Error> {
         let mut end = Mark::clone(&self.end);
         for batch in undamaged(log, end.id()..ids.end) {
@@ -120,21 +127,22 @@ impl Marks {
         self.end = Arc::new(end);
         if ids.start > self.start.id() {
             self.start = Arc::new(self.at(log, ids.start)?);
-            self.spaced.retain(|mark| mark.id() > ids.start);
-            self.cursors.retain(|mark| mark.id() > ids.start);
+            self.spaced.retain(|entry| entry.id() > ids.start);
+            self.cursors.retain(|entry| entry.id() > ids.start);
         }
         Ok(())
     }
 
-    fn add_spaced(&mut self, mark: Mark) {
+    fn add_spaced(&mut self, entry: Mark) {
         self.unmarked_bytes = 0;
-        self.spaced.push(Arc::new(mark));
-        // The newest marks stay, because most readers are there. Of the others, the one goes that leaves the smallest gap.
+        self.spaced.push(Arc::new(entry));
+        // The newest quarter of the entries stays, because most readers are near the end. Among the rest, evicts the
+        // entry whose removal leaves the smallest gap.
         if self.spaced.len() > self.count_within(OFFSETS_MAX) {
             let gaps =
                 self.spaced.array_windows().map(|[before, _, after]| after.id().get() - before.id().get());
             let smallest = (1..).zip(gaps.take(self.spaced.len() / 4 * 3)).min_by_key(|(_, gap)| *gap);
-            self.spaced.remove(smallest.map_or(0, |(place, _)| place));
+            self.spaced.remove(smallest.map_or(0, |(index, _)| index));
         }
     }
 
@@ -143,16 +151,18 @@ impl Marks {
     }
 
     pub(crate) fn remember(&mut self, cursor: Mark) {
-        if self.ids().contains(&cursor.id()) && self.cursors.iter().all(|known| known.id() != cursor.id()) {
-            let is_full = self.cursors.len() == CURSORS_MAX;
-            self.cursors.pop_front_if(|_| is_full);
+        if self.ids().contains(&cursor.id()) && self.cursors.iter().all(|cached| cached.id() != cursor.id()) {
+            if self.cursors.len() == CURSORS_MAX {
+                self.cursors.pop_front();
+            }
             self.cursors.push_back(Arc::new(cursor));
         }
     }
 
-    /// Returns the last known marks that pass a test and the first that does not. The test passes up to some place only.
+    /// Returns the last entry that satisfies `passes` and the first that does not. `passes` must hold for a prefix of
+    /// the log only.
     fn around(&self, passes: impl Fn(&Mark) -> bool) -> (&Arc<Mark>, &Arc<Mark>) {
-        let at = self.spaced.partition_point(|mark| passes(mark));
+        let at = self.spaced.partition_point(|entry| passes(entry));
         let near = || {
             self.spaced
                 .iter()
@@ -161,14 +171,14 @@ impl Marks {
                 .chain(&self.cursors)
                 .chain([&self.start, &self.end])
         };
-        let before = near().filter(|mark| passes(mark)).max_by_key(|mark| mark.id());
-        let after = near().filter(|mark| !passes(mark)).min_by_key(|mark| mark.id());
+        let before = near().filter(|entry| passes(entry)).max_by_key(|entry| entry.id());
+        let after = near().filter(|entry| !passes(entry)).min_by_key(|entry| entry.id());
         (before.unwrap_or(&self.start), after.unwrap_or(&self.end))
     }
 
-    /// Returns a mark from which a reader finds the record of a partition with this offset, or else a later one.
+    /// Returns an entry from which a forward scan reaches the record at `offset` of `partition`, or the next later one.
     pub(crate) fn before(&self, partition: u32, offset: u64) -> Arc<Mark> {
-        let (before, after) = self.around(|mark| mark.offset(partition) <= offset);
+        let (before, after) = self.around(|entry| entry.offset(partition) <= offset);
         let ahead = offset.saturating_sub(before.offset(partition));
         if partition > 0 || ahead == 0 || before.in_others() != after.in_others() {
             return Arc::clone(before);
@@ -178,41 +188,45 @@ impl Marks {
         Arc::new(Mark::new(id, before.others().to_vec()))
     }
 
-    /// Returns the mark before a record of the log.
+    /// Returns the exact entry before the record `id`. May read the log.
     pub(crate) fn at(&self, log: &Reader, id: TransId) -> Result<Mark, Error> {
-        let (before, after) = self.around(|mark| mark.id() <= id);
+        let (before, after) = self.around(|entry| entry.id() <= id);
         let after = if before.id() == id { before } else { after };
         traced_back(log, id..after.id(), after, Some(before))
     }
 }
 
-/// Returns the mark before some records, given the one after them. An earlier mark shows which partitions have no record among them.
+/// Computes the entry before the records `ids` from the entry `after` them, by scanning for each partition's first
+/// record. An `earlier` entry shows which partitions have no record in the range, which shortens the scan.
 pub(crate) fn traced_back(
     log: &Reader,
     ids: Range<TransId>,
     after: &Mark,
     earlier: Option<&Mark>,
 ) -> Result<Mark, Error> {
-    let mut mark = Mark::new(ids.start, after.others().to_vec());
-    let may_have =
+    let mut entry = Mark::new(ids.start, after.others().to_vec());
+    let may_have_records =
         |(partition, next): (u32, &u64)| *next > earlier.map_or(0, |earlier| earlier.offset(partition));
-    let mut unseen: Vec<bool> = (1..).zip(after.others()).map(may_have).collect();
+    let mut pending: Vec<bool> = (1..).zip(after.others()).map(may_have_records).collect();
     let mut batches = undamaged(log, ids);
-    while let Some(batch) = unseen.contains(&true).then(|| batches.next()).flatten() {
+    while pending.contains(&true)
+        && let Some(batch) = batches.next()
+    {
         for (partition, offset) in batch?.records().map(|record| after.place_of(record)) {
-            if (partition as usize)
-                .checked_sub(1)
-                .and_then(|place| unseen.get_mut(place))
-                .is_some_and(std::mem::take)
+            if let Some(index) = (partition as usize).checked_sub(1)
+                && let Some(is_pending) = pending.get_mut(index)
+                && *is_pending
             {
-                mark.set(partition, offset);
+                *is_pending = false;
+                entry.set(partition, offset);
             }
         }
     }
-    Ok(mark)
+    Ok(entry)
 }
 
-/// Damage is reported to those who read it. It must not keep all others from finding their offsets.
+/// Returns the batches in `ids`, and skips corrupt ones. Corruption is reported to the clients that fetch those
+/// records, and must not break offset lookups for everyone else.
 fn undamaged(log: &Reader, ids: Range<TransId>) -> impl Iterator<Item = Result<RecordBatch, Error>> {
     let batches = (!ids.is_empty()).then(|| log.batches(ids).in_passing());
     batches.into_iter().flatten().filter(|batch| !matches!(batch, Err(Error::Corrupt(_))))

@@ -1,4 +1,4 @@
-//! The log of a stream, and what is done with it.
+//! The log of a stream: appends with deduplication, consumers, retention, and Kafka's offsets and epochs.
 
 pub(crate) mod append;
 pub(crate) mod consumers;

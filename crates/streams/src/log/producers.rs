@@ -1,8 +1,8 @@
-//! Producers that number their records. A batch that such a producer sends again is in the log only once, and no batch
+//! Deduplication and ordering for idempotent producers, as in Kafka. A retried batch is stored only once, and no batch
 //! overtakes an earlier one.
 //!
-//! The log stores the numbers of a batch as its key, in the same write as its records. So they survive a crash exactly
-//! if the records do.
+//! The log stores a batch's producer id, epoch and sequence number as its append key, in the same write as the records.
+//! The deduplication state therefore survives a crash exactly if the records do.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -17,47 +17,55 @@ use crate::error::{Answer, Error};
 use crate::log::append::Appended;
 use crate::log::counting::Counting;
 
-/// How many producers of one log this process remembers. The one that has been silent for longest is forgotten first.
+/// The maximum number of producers tracked per log. Eviction is LRU.
 const PRODUCERS_MAX: usize = 4096;
 
-/// It remembers so many even if their room is full, and each takes so much memory.
+/// The number of producers tracked per log even if the memory pool is exhausted.
 const PRODUCERS_MIN: usize = 32;
+/// The memory reserved for each further producer.
 const PRODUCER_BYTES: usize = 2 << 10;
 
-/// How many batches of each are remembered. Kafka's clients have five under way at most.
+/// How many recent batches are tracked per producer. Kafka clients have at most five in flight.
 const BATCHES_MAX: usize = 8;
 
-/// Sequence numbers begin anew at this one.
+/// Sequence numbers wrap around to 0 at this value.
 const SEQUENCES: u64 = 1 << 31;
 
-/// Says which batch of a producer an append is.
+/// Identifies a batch of an idempotent producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Sequence {
     /// The id of the producer.
     pub producer: u64,
-    /// It grows when the producer begins to count anew.
+    /// The producer epoch, which increases when the producer restarts its sequence numbers.
     pub epoch: u16,
-    /// The number of the batch's first record among those of the producer. It is below 2^31.
+    /// The sequence number of the batch's first record, below 2^31.
     pub first: u32,
 }
 
-/// The outcome of an append that is in the log's queue, or was there.
+/// The completion of a queued or finished append, which retries of that append share.
 pub(crate) type Written = Shared<Answer<Appended>>;
 
-/// The producers of one log, each with the turn in which it was last heard.
+/// The idempotent producers of one log, by producer id.
 #[derive(Debug, Default)]
 pub(crate) struct Producers {
-    known: HashMap<u64, (Arc<Mutex<Producer>>, u64)>,
+    known: HashMap<u64, ProducerEntry>,
+    /// Counts lookups, as the logical clock for LRU eviction.
     turns: u64,
     memory: Share,
 }
 
-/// Locked while one of its batches is put into the log's queue.
+#[derive(Debug, Default)]
+struct ProducerEntry {
+    producer: Arc<Mutex<Producer>>,
+    last_used: u64,
+}
+
+/// The sequence state of one producer. Locked while one of its batches is being enqueued.
 #[derive(Debug, Default)]
 pub(crate) struct Producer {
     epoch: u16,
-    /// The number that its next batch must have. A producer that is not known may begin anywhere, because it may have
-    /// been forgotten.
+    /// The sequence number that the next batch must have. An unknown producer may start at any number, because it may
+    /// have been evicted.
     next: Option<u32>,
     batches: VecDeque<Sent>,
 }
@@ -66,14 +74,15 @@ pub(crate) struct Producer {
 struct Sent {
     first: u32,
     count: u64,
-    /// The id of its last record, unless it fails.
+    /// The id that the batch's last record gets if the append succeeds.
     last: Option<TransId>,
     written: Written,
 }
 
 impl Sequence {
     pub(super) fn key(self) -> AppendKey {
-        let ([low, high], [a, b, c, d]) = (self.epoch.to_le_bytes(), self.first.to_le_bytes());
+        let [low, high] = self.epoch.to_le_bytes();
+        let [a, b, c, d] = self.first.to_le_bytes();
         AppendKey::in_series(self.producer, [low, high, a, b, c, d])
     }
 
@@ -84,72 +93,80 @@ impl Sequence {
 }
 
 impl Producers {
-    /// Returns the producers whose last batches are in the log. Records that were there when it was opened are durable.
-    pub(crate) fn of_log(appends: &[KeyedAppend], room: &Room) -> Producers {
+    /// Rebuilds the producer state from the keyed appends in the log. Records that were there when the log was opened
+    /// are durable.
+    pub(crate) fn of_log(appends: &[KeyedAppend], pool: &Room) -> Producers {
         let mut producers = Producers::default();
-        for (sequence, append) in
-            appends.iter().filter_map(|append| Some((Sequence::of(append.key)?, append)))
-        {
+        for append in appends {
+            let Some(sequence) = Sequence::of(append.key) else { continue };
             let appended = Appended {
                 first: Some(append.first),
                 records: append.count.into(),
                 reached: Level::Disk,
                 offset: None,
             };
-            let producer = producers.get(sequence.producer, room);
-            let mut producer = producer.try_lock().expect("nobody else has it yet");
+            let producer = producers.get(sequence.producer, pool);
+            let mut producer = producer.try_lock().expect("the producer is not shared yet");
             producer.note(sequence, appended.records, None, ready(Ok(appended)).boxed().shared());
         }
         producers
     }
 
-    pub(crate) fn get(&mut self, id: u64, room: &Room) -> Arc<Mutex<Producer>> {
+    pub(crate) fn get(&mut self, id: u64, pool: &Room) -> Arc<Mutex<Producer>> {
         let bytes = (self.known.len() + 1).saturating_sub(PRODUCERS_MIN) * PRODUCER_BYTES;
-        let mut has_room = || self.known.len() < PRODUCERS_MAX && room.try_grow(&mut self.memory, bytes);
-        if !self.known.contains_key(&id) && !has_room() {
-            let oldest = self.known.iter().min_by_key(|(_, (_, turn))| *turn).map(|(id, _)| *id);
-            self.known.retain(|id, _| Some(*id) != oldest);
+        if !self.known.contains_key(&id) {
+            let has_capacity = self.known.len() < PRODUCERS_MAX && pool.try_grow(&mut self.memory, bytes);
+            if !has_capacity
+                && let Some((&oldest, _)) = self.known.iter().min_by_key(|(_, entry)| entry.last_used)
+            {
+                self.known.remove(&oldest);
+            }
         }
         self.turns += 1;
-        let (producer, turn) = self.known.entry(id).or_default();
-        *turn = self.turns;
-        Arc::clone(producer)
+        let entry = self.known.entry(id).or_default();
+        entry.last_used = self.turns;
+        Arc::clone(&entry.producer)
     }
 }
 
 impl Producer {
-    /// Puts a batch of so many records into the log's queue, unless it is there already.
+    /// Enqueues a batch of `count` records. For a retry, returns the completion of the original batch instead.
     pub(crate) async fn enqueue(
         &mut self,
         log: &Log,
         batch: Batch<'_>,
-        (sequence, count): (Sequence, u64),
-        counting: Counting,
+        sequence: Sequence,
+        count: u64,
+        meter: Counting,
     ) -> Result<Written, Error> {
         let mut batch = batch.key(sequence.key());
         let ticket = loop {
-            if let Some(written) = self.admit(sequence, count)? {
-                return Ok(written);
+            if let Some(completion) = self.admit(sequence, count)? {
+                return Ok(completion);
             }
-            let Some(before) = self.batches.back().filter(|before| before.written.peek().is_none()) else {
+            let Some(previous) = self.batches.back().filter(|previous| previous.written.peek().is_none())
+            else {
                 break log.enqueue(&batch).await?;
             };
-            // If the batch before fails for lack of room, this one must fail with it.
-            let plain = batch.clone();
-            match log.enqueue(&batch.expect_last(before.last)).await {
-                // The records of another producer have come between, or that batch has failed already.
-                Err(rtrans::Error::Conflict { .. }) => drop(before.written.clone().await),
+            // If the previous batch fails, for example on a full disk, this one must fail too. So the append is
+            // conditional on directly following that batch.
+            let unconditional = batch.clone();
+            match log.enqueue(&batch.expect_last(previous.last)).await {
+                // Another producer's records came in between, or the previous batch has failed. Waits for its outcome,
+                // and retries.
+                Err(rtrans::Error::Conflict { .. }) => drop(previous.written.clone().await),
                 queued => break queued?,
             }
-            batch = plain;
+            batch = unconditional;
         };
         let last = ticket.id().and_then(|first| TransId::new(first.get() + count - 1));
-        let written = counting.outcome_of(ticket).shared();
-        self.note(sequence, count, last, written.clone());
-        Ok(written)
+        let completion = meter.outcome_of(ticket).shared();
+        self.note(sequence, count, last, completion.clone());
+        Ok(completion)
     }
 
-    /// Returns the outcome of a batch that was sent before, and `None` for the next one.
+    /// Checks a batch's sequence number. Returns the original completion for a duplicate, and `None` for the expected
+    /// next batch.
     pub(super) fn admit(&mut self, sequence: Sequence, count: u64) -> Result<Option<Written>, Error> {
         let has_failed = |sent: &Sent| matches!(sent.written.clone().now_or_never(), Some(Err(_)));
         if let Some(failed) = self.batches.iter().position(has_failed) {
@@ -177,11 +194,13 @@ impl Producer {
         last: Option<TransId>,
         written: Written,
     ) {
-        if std::mem::replace(&mut self.epoch, epoch) != epoch {
+        if self.epoch != epoch {
+            self.epoch = epoch;
             self.batches.clear();
         }
-        let is_full = self.batches.len() == BATCHES_MAX;
-        self.batches.pop_front_if(|_| is_full);
+        if self.batches.len() == BATCHES_MAX {
+            self.batches.pop_front();
+        }
         self.batches.push_back(Sent { first, count, last, written });
         self.next = u32::try_from((u64::from(first) + count) % SEQUENCES).ok();
     }
@@ -195,20 +214,20 @@ mod tests {
         Sequence { producer: 7, epoch, first }
     }
 
-    /// Returns the first id of a batch that is known, 0 for the next batch, and the error for any other.
+    /// Returns the first record id for a duplicate batch, 0 for the expected next batch, and the error for any other.
     fn admitted(producer: &mut Producer, sequence: Sequence) -> Result<u64, String> {
-        let known = producer.admit(sequence, 2).map_err(|error| error.to_string())?;
-        Ok(known.map_or(0, |written| written.now_or_never().unwrap().unwrap().first.unwrap().get()))
+        let duplicate = producer.admit(sequence, 2).map_err(|error| error.to_string())?;
+        Ok(duplicate.map_or(0, |written| written.now_or_never().unwrap().unwrap().first.unwrap().get()))
     }
 
     #[test]
     fn a_producer_continues_after_its_batches_in_the_log_also_where_its_numbers_begin_anew() {
         let stored =
             |first, id| KeyedAppend { key: at(1, first).key(), first: TransId::new(id).unwrap(), count: 2 };
-        let room = Room::undivided(0);
+        let pool = Room::undivided(0);
         let other = KeyedAppend { key: AppendKey { digest: 5, ..at(1, 1).key() }, ..stored(0, 20) };
-        let producer = Producers::of_log(&[stored((1 << 31) - 3, 5), stored((1 << 31) - 1, 9), other], &room)
-            .get(7, &room);
+        let producer = Producers::of_log(&[stored((1 << 31) - 3, 5), stored((1 << 31) - 1, 9), other], &pool)
+            .get(7, &pool);
         let producer = &mut producer.try_lock().unwrap();
         let outcomes = [at(1, (1 << 31) - 3), at(1, (1 << 31) - 1), at(1, 1), at(2, 0)]
             .map(|sent| admitted(producer, sent));

@@ -1,4 +1,4 @@
-//! `Read`: where a reader wants to begin.
+//! `ReadParams`: determines the record at which a read starts.
 
 use std::time::SystemTime;
 
@@ -7,50 +7,55 @@ use rtrans::{Reader, TransId};
 use crate::error::Error;
 use crate::log::record_ref::RecordRef;
 
-/// Where a reader begins.
+/// Specifies where a read starts.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Read {
-    /// The last record that the reader already has. It counts before all else.
+    /// The last record that the client already has. Takes precedence over the other fields.
     pub after: Option<RecordRef>,
-    /// Begins after the position of this consumer, unless `start` names a record.
+    /// Starts after this consumer's committed position, unless `start` names a record.
     pub consumer: Option<String>,
-    /// Where a reader without a position begins.
+    /// Where to start if there is no committed position.
     pub start: Start,
 }
 
-/// Where a reader begins that has no position yet.
+/// The start position for a reader that has no committed position.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Start {
-    /// With the first record that is left.
+    /// The oldest retained record.
     First,
-    /// With the next record that is appended.
+    /// The next record to be appended.
     End,
-    /// With the first record since a time.
+    /// The first record appended at or after this time.
     Time(SystemTime),
-    /// With this record.
+    /// A specific record.
     Record(RecordRef),
 }
 
-/// The first record for a reader, and the rollback of the record that it has named, if there was one.
+/// The first record to read, and the rollback error if the record that the client named was rolled back.
 pub(crate) type Beginning = (TransId, Option<rtrans::Error>);
 
 impl Read {
     pub(crate) fn find(&self, log: &Reader) -> Result<Beginning, Error> {
-        let status = self.consumer.as_ref().map(|name| log.consumer_status(name)).transpose()?.flatten();
+        let status = match &self.consumer {
+            Some(name) => log.consumer_status(name)?,
+            None => None,
+        };
         if let Some(after) = self.after {
             let (id, rollback) = after.find(log)?;
             return Ok((TransId::after(id), rollback));
         }
-        match status.filter(|_| !matches!(self.start, Start::Record(_))) {
-            Some(status) => Ok((TransId::after(status.position).max(log.first_id()), None)),
-            None => self.start.find(log),
+        if let Some(status) = status
+            && !matches!(self.start, Start::Record(_))
+        {
+            return Ok((TransId::after(status.position).max(log.first_id()), None));
         }
+        self.start.find(log)
     }
 }
 
 impl Start {
     pub(crate) fn find(self, log: &Reader) -> Result<Beginning, Error> {
-        // Read before a time is looked up, so that records that arrive in the meantime are not skipped.
+        // The end is read before the timestamp lookup, so that records appended in between are not skipped.
         let next = log.next_id();
         Ok(match self {
             Start::First => (log.first_id(), None),

@@ -1,23 +1,23 @@
-//! `RecordRef`: how a caller names a record.
+//! `RecordRef`: a client's reference to a record.
 
 use rtrans::{Likeness, Place, Reader, TransId};
 
 use crate::error::Error;
 
-/// How a caller names a record.
+/// A client's reference to a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RecordRef {
-    /// By its id. 0 stands for no record.
+    /// A plain record id. 0 means no record.
     Id(u64),
-    /// By its place, which is unique even if the id was given several times.
+    /// A place (record id and timeline), which stays unique even if a rollback reuses the id.
     Place(Place),
 }
 
 impl RecordRef {
-    /// Reads an id, or a place as in a record's `at`.
+    /// Parses a record id, or a place in the format of a record's `at` field.
     ///
     /// # Errors
-    /// Says that it is neither.
+    /// Returns a message if the string is neither.
     pub fn parse(text: &str) -> Result<RecordRef, String> {
         if let Ok(place) = text.trim().parse() {
             return Ok(RecordRef::Place(place));
@@ -26,8 +26,8 @@ impl RecordRef {
         id.map_err(|_| "it is no id of a record, and not what `at` says of one".to_owned())
     }
 
-    /// Returns the record's id. If the record was rolled back, returns the last record that was kept, and the
-    /// rollback.
+    /// Resolves the reference to a record id. If the record was rolled back, returns the last surviving record and the
+    /// rollback error.
     pub(crate) fn find(self, reader: &Reader) -> Result<(Option<TransId>, Option<rtrans::Error>), Error> {
         let place = match self {
             RecordRef::Id(id) => return Ok((TransId::new(id), None)),

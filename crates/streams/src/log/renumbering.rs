@@ -1,4 +1,5 @@
-//! `Renumbered`: a new log with the records of another one under other ids. They keep their types, times and keys.
+//! `RenumberedLog`: builds a copy of a log with shifted record ids. Records keep their types, timestamps and
+//! idempotency keys.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -12,85 +13,87 @@ use crate::error::Error;
 use crate::log::epochs::TIMELINE_AHEAD;
 use crate::log::home::Home;
 
-/// Records are copied in appends of about this size, unless a key keeps more of them together.
+/// The target size of each append to the new log. A keyed append is never split, so it may be larger.
 const BATCH_BYTES: usize = 1 << 20;
 
-/// The difference between two numberings: one record with its id in the old log, and in the new one.
+/// The constant difference between two numberings, given by the ids of one record in both.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Shift(pub(crate) [TransId; 2]);
+pub(crate) struct Shift {
+    pub(crate) old: TransId,
+    pub(crate) new: TransId,
+}
 
 #[derive(Debug)]
 pub(crate) struct Renumbered {
     log: Log,
     time: Arc<Replayed>,
     shift: Shift,
-    /// The first record of the old log that it has, and the first one that it lacks.
+    /// The old id of the first record copied from the old log.
     pub(crate) first: TransId,
+    /// The old id of the next record to copy.
     next: TransId,
 }
 
-/// A clock whose time is that of the record that is being copied.
+/// A clock that reports the timestamp of the record being copied, so that the copy keeps that timestamp.
 #[derive(Debug)]
 struct Replayed {
     clock: Clock,
-    /// 0 for the present time.
+    /// Microseconds since the Unix epoch, or 0 to use the real time.
     micros: AtomicU64,
 }
 
 impl Shift {
     /// Returns whether all records keep their ids.
     pub(crate) fn is_none(self) -> bool {
-        self.0[0] == self.0[1]
+        self.old == self.new
     }
 
     /// Returns the new id of a record.
     pub(crate) fn apply(self, id: u64) -> u64 {
-        let [old, new] = self.0;
-        id.saturating_add(new.get()).saturating_sub(old.get())
+        id.saturating_add(self.new.get()).saturating_sub(self.old.get())
     }
 }
 
 impl Renumbered {
-    /// Makes the log in an empty directory. It begins with the record `first` of the old one.
+    /// Creates the new log in an empty directory. Copying starts at the record `first` of the old log.
     pub(crate) fn begin(
-        home: &Home,
+        location: &Home,
         clock: &Clock,
         shift: Shift,
         first: TransId,
     ) -> Result<Renumbered, Error> {
         let time = Arc::new(Replayed { clock: clock.clone(), micros: AtomicU64::new(0) });
-        let log = home.new_writer(&Clock::custom(Arc::<Replayed>::clone(&time)))?;
+        let log = location.new_writer(&Clock::custom(Arc::<Replayed>::clone(&time)))?;
         log.begin_at(TransId::new(shift.apply(first.get())).unwrap_or(TransId::FIRST))?;
         Ok(Renumbered { log, time, shift, first, next: first })
     }
 
-    /// Like [`Renumbered::begin`], and puts earlier records before those of the old log. They have their new ids.
+    /// Like [`Renumbered::begin`], but first writes the `earlier` records, which already have their new ids.
     pub(crate) fn after(
         earlier: impl Iterator<Item = Result<Record, Error>>,
-        take_room: &dyn Fn(usize) -> Result<(), Error>,
-        (home, clock): (&Home, &Clock),
+        reserve_space: &dyn Fn(usize) -> Result<(), Error>,
+        location: &Home,
+        clock: &Clock,
         shift: Shift,
         first: TransId,
     ) -> Result<Renumbered, Error> {
         let changed = || Error::Later("the table has changed while its records were read".to_owned());
         let mut earlier = earlier.peekable();
         let oldest = earlier.peek().cloned().ok_or_else(changed)??;
-        // Their timeline is older than any that they have had, so a Kafka client that has read them need not go back.
+        // These records get a timeline older than any they had before. Their leader epoch therefore does not increase,
+        // and a Kafka client that has read them need not rewind.
         let time = Arc::new(Replayed { clock: clock.clone(), micros: AtomicU64::new(0) });
         time.set(oldest.appended_at.and_then(|at| at.checked_sub(TIMELINE_AHEAD)));
-        let writer = || home.new_writer(&Clock::custom(Arc::<Replayed>::clone(&time)));
-        let (log, same) = (writer()?, Shift([first, first]));
+        let writer = || location.new_writer(&Clock::custom(Arc::<Replayed>::clone(&time)));
+        let log = writer()?;
+        let identity = Shift { old: first, new: first };
         log.begin_at(oldest.id)?;
-        let mut filled = Renumbered { log, time: Arc::clone(&time), shift: same, first, next: oldest.id };
-        filled.copy(
-            earlier.enumerate().map(|(place, record)| {
-                record.and_then(|record| {
-                    (record.id.get() == oldest.id.get() + place as u64).then_some(record).ok_or_else(changed)
-                })
-            }),
-            &[],
-            take_room,
-        )?;
+        let mut filled = Renumbered { log, time: Arc::clone(&time), shift: identity, first, next: oldest.id };
+        let consecutive = earlier.enumerate().map(|(index, record)| {
+            let record = record?;
+            if record.id.get() == oldest.id.get() + index as u64 { Ok(record) } else { Err(changed()) }
+        });
+        filled.copy(consecutive, &[], reserve_space)?;
         if filled.next.get() != shift.apply(first.get()) {
             return Err(changed());
         }
@@ -99,33 +102,36 @@ impl Renumbered {
         Ok(Renumbered { log: writer()?, time: Arc::clone(&time), shift, first, next: first })
     }
 
-    /// Returns whether it has records that the old log lacks.
+    /// Returns whether the new log starts with records restored from the table.
     pub(crate) fn is_refilled(&self) -> bool {
         self.log.first_id().get() < self.shift.apply(self.first.get())
     }
 
-    /// Copies the records that it lacks. `take_room` is asked before each append, with its size.
+    /// Copies the records of `old` that are not copied yet. Calls `reserve_space` with the size of each append before
+    /// writing it.
     pub(crate) fn catch_up(
         &mut self,
         old: &Log,
-        take_room: &dyn Fn(usize) -> Result<(), Error>,
+        reserve_space: &dyn Fn(usize) -> Result<(), Error>,
     ) -> Result<(), Error> {
         let end = old.next_id();
-        self.copy(old.scan(self.next..end).map(|record| Ok(record?)), &old.keyed_appends()?, take_room)
+        self.copy(old.scan(self.next..end).map(|record| Ok(record?)), &old.keyed_appends()?, reserve_space)
     }
 
     fn copy(
         &mut self,
         records: impl Iterator<Item = Result<Record, Error>>,
         keys: &[KeyedAppend],
-        take_room: &dyn Fn(usize) -> Result<(), Error>,
+        reserve_space: &dyn Fn(usize) -> Result<(), Error>,
     ) -> Result<(), Error> {
         let key_at = |id: TransId| {
             keys.binary_search_by_key(&id, |append| append.first).ok().and_then(|at| keys.get(at))
         };
         let mut records = records.peekable();
         while let Some(first) = records.next().transpose()? {
-            let (key, time, mut bytes) = (key_at(first.id), first.appended_at, first.bytes.len());
+            let key = key_at(first.id);
+            let time = first.appended_at;
+            let mut bytes = first.bytes.len();
             let mut run = vec![first];
             while let Some(Ok(next)) = records.next_if(|next| match (key, next) {
                 (Some(key), Ok(_)) => run.len() < key.count as usize,
@@ -137,7 +143,7 @@ impl Renumbered {
                 bytes += next.bytes.len() + 1;
                 run.push(next);
             }
-            take_room(bytes)?;
+            reserve_space(bytes)?;
             self.append(&run, key)?;
         }
         Ok(())
@@ -146,9 +152,13 @@ impl Renumbered {
     fn append(&mut self, run: &[Record], key: Option<&KeyedAppend>) -> Result<(), Error> {
         let (Some(first), Some(last)) = (run.first(), run.last()) else { return Ok(()) };
         self.time.set(first.appended_at);
-        let batch =
-            run.iter().fold(Batch::new().level(Level::Os), |batch, one| batch.push(one.type_no, &one.bytes));
-        let batch = key.iter().fold(batch, |batch, append| batch.key(append.key));
+        let mut batch = Batch::new().level(Level::Os);
+        for record in run {
+            batch = batch.push(record.type_no, &record.bytes);
+        }
+        if let Some(append) = key {
+            batch = batch.key(append.key);
+        }
         let appended = self.log.append_batch(&batch)?;
         assert_eq!(
             appended.first.map(TransId::get),
@@ -159,7 +169,8 @@ impl Renumbered {
         Ok(())
     }
 
-    /// Gives it the consumers of the old log, and makes it durable. One that was further behind begins with its first record.
+    /// Copies the consumer positions from `old`, and closes the new log durably. A consumer that was behind the new
+    /// log's first record starts at that record.
     pub(crate) fn finish(self, old: &Log) -> Result<(), Error> {
         for status in old.consumers()? {
             let role = match &status.name {
@@ -168,7 +179,7 @@ impl Renumbered {
                 _ => Role::Follower,
             };
             let next = TransId::after(status.position);
-            // Its position is among the records from the table, which have kept their numbers.
+            // The follower's position is among the records restored from the table, which keep their ids.
             let next = if self.is_refilled() && role == Role::Follower && next <= self.first {
                 next.max(self.log.first_id()).get().min(self.shift.apply(self.first.get()))
             } else {
@@ -177,8 +188,10 @@ impl Renumbered {
             open_consumer(self.log.reader(), &status.name, role)?
                 .reset(TransId::new(next.saturating_sub(1)))?;
         }
-        // The number of a record that is being erased must go to no other.
-        if let Some(last) = old.finalized()?.filter(|last| *last >= self.first) {
+        // Keeps finalized records final, so that the id of a record that is being erased is never reused.
+        if let Some(last) = old.finalized()?
+            && last >= self.first
+        {
             self.log.finalize(TransId::new(self.shift.apply(last.get())).unwrap_or(TransId::FIRST))?;
         }
         Ok(self.log.close()?)
@@ -190,7 +203,7 @@ impl Renumbered {
 }
 
 impl Replayed {
-    /// `None` stands for the present time.
+    /// Sets the time to report. `None` selects the real time.
     fn set(&self, time: Option<SystemTime>) {
         let since = time.and_then(|time| time.duration_since(UNIX_EPOCH).ok()).unwrap_or_default();
         self.micros.store(u64::try_from(since.as_micros()).unwrap_or(0), Ordering::Relaxed);

@@ -1,7 +1,7 @@
-//! `Stamper`: gives the records of a topic's partitions their offsets, in the order in which they enter the log.
+//! `OffsetAssigner`: assigns partition offsets to records in the order in which they enter the log.
 //!
-//! An offset is given before its record is written, so that appends share their syncs. A batch that fails takes those with it that
-//! were stamped after it, and their offsets are given again. So no partition has a gap.
+//! An offset is stamped into its record before the write, so that appends can share a group commit. If a batch fails,
+//! all batches stamped after it fail too, and their offsets are reassigned. No partition therefore has a gap.
 
 use std::collections::VecDeque;
 
@@ -16,12 +16,12 @@ use crate::log::counting::Counting;
 use crate::log::mark::Mark;
 use crate::log::producers::{Producer, Written};
 
-/// Locked while a batch is put into the log's queue.
+/// Assigns the offsets of one topic. Locked while a batch is being enqueued.
 #[derive(Debug)]
 pub(crate) struct Stamper {
-    /// The offsets after all batches that were put there. Its id does not count.
+    /// The next offset of each partition after all enqueued batches. The entry's record id is unused.
     next: Mark,
-    /// Those whose outcome is not known yet.
+    /// The enqueued batches whose outcome is not known yet.
     queued: VecDeque<Queued>,
 }
 
@@ -37,34 +37,38 @@ impl Stamper {
         Stamper { next: end, queued: VecDeque::new() }
     }
 
-    /// Puts an append into the log's queue, unless its producer has sent it before.
+    /// Stamps offsets into an append and enqueues it. For a producer's retry, returns the completion of the original
+    /// batch instead.
     pub(crate) async fn enqueue(
         &mut self,
         log: &Log,
-        (mut append, partition): (Append, u32),
+        mut append: Append,
+        partition: u32,
         mut producer: Option<&mut Producer>,
-        counting: Counting,
+        meter: Counting,
     ) -> Result<Written, Error> {
         let count = append.count()? as u64;
         let (ticket, first) = loop {
             self.forget_finished();
-            let known = producer
-                .as_mut()
-                .zip(append.sequence)
-                .map(|(producer, sequence)| producer.admit(sequence, count));
-            if let Some(written) = known.transpose()?.flatten() {
-                return Ok(written);
+            if let Some(producer) = &mut producer
+                && let Some(sequence) = append.sequence
+                && let Some(original) = producer.admit(sequence, count)?
+            {
+                return Ok(original);
             }
-            let (first, mut body) =
-                (self.next.stamp(partition), BytesMut::from(std::mem::take(&mut append.body)));
+            let first = self.next.stamp(partition);
+            let mut body = BytesMut::from(std::mem::take(&mut append.body));
             stamp_all(&mut body, first);
             append.body = body.freeze();
-            let batch =
-                append.sequence.iter().fold(append.batch()?, |batch, sequence| batch.key(sequence.key()));
-            let Some(before) = self.queued.back() else { break (log.enqueue(&batch).await?, first) };
-            match log.enqueue(&batch.expect_last(before.last)).await {
-                // Records without a stamp have come between, or that batch has failed already.
-                Err(rtrans::Error::Conflict { .. }) => drop(before.written.clone().await),
+            let mut batch = append.batch()?;
+            if let Some(sequence) = append.sequence {
+                batch = batch.key(sequence.key());
+            }
+            let Some(previous) = self.queued.back() else { break (log.enqueue(&batch).await?, first) };
+            match log.enqueue(&batch.expect_last(previous.last)).await {
+                // Unstamped records came in between, or the previous batch has failed. Waits for its outcome, and
+                // retries.
+                Err(rtrans::Error::Conflict { .. }) => drop(previous.written.clone().await),
                 queued => break (queued?, first),
             }
         };
@@ -73,16 +77,18 @@ impl Stamper {
             offset: appended.first.map(|id| first.offset(id.get())),
             ..appended
         };
-        let written =
-            counting.outcome_of(ticket).map(move |outcome| outcome.map(with_offset)).boxed().shared();
+        let written = meter.outcome_of(ticket).map(move |outcome| outcome.map(with_offset)).boxed().shared();
         self.next.set(partition, first.count + count);
         self.queued.push_back(Queued { first, last, written: written.clone() });
-        if let Some((producer, sequence)) = producer.zip(append.sequence) {
+        if let Some(producer) = producer
+            && let Some(sequence) = append.sequence
+        {
             producer.note(sequence, count, last, written.clone());
         }
         Ok(written)
     }
 
+    /// Removes finished batches from the queue. After a failed batch, rewinds the offsets of all queued batches.
     fn forget_finished(&mut self) {
         while let Some(outcome) = self.queued.front().and_then(|queued| queued.written.clone().now_or_never())
         {
@@ -97,7 +103,7 @@ impl Stamper {
     }
 }
 
-/// Stamps records that each follow their length.
+/// Writes a stamp into each length-prefixed record of `frames`.
 fn stamp_all(mut frames: &mut [u8], mut stamp: Stamp) {
     while let Some((len, rest)) = frames.split_first_chunk_mut() {
         let Some((record, rest)) = rest.split_at_mut_checked(u32::from_le_bytes(*len) as usize) else {

@@ -1,4 +1,4 @@
-//! `LogState`: which records a log has, and how far its consumers are.
+//! `LogState`: a log's range of records, and the lag of its consumers.
 
 use std::time::{Duration, SystemTime};
 
@@ -11,37 +11,43 @@ use crate::log::keep::Keep;
 pub struct LogState {
     /// The first record; `None` if there is none.
     pub first: Option<TransId>,
-    /// The id of the next record. A log has one even if all its records were trimmed.
+    /// The id of the next record. Known even if all records were trimmed.
     pub next: TransId,
-    /// The consumers that were asked for.
+    /// The requested consumers.
     pub consumers: Vec<ConsumerState>,
-    /// The rules for what the log keeps.
+    /// The log retention rules in effect.
     pub keep: Vec<Keep>,
 }
 
-/// How far a consumer is.
+/// The position and lag of a consumer.
 #[derive(Debug, Clone)]
 pub struct ConsumerState {
-    /// Its name, its position, and the number of records that wait for it.
+    /// The consumer's name, position and number of unread records.
     pub status: ConsumerStatus,
-    /// How long the first of them has waited.
+    /// The age of the oldest unread record.
     pub waits: Option<Duration>,
 }
 
 impl ConsumerState {
-    /// `still_for` is how long it was seen to stand still. That counts if the record's time lies in the future,
-    /// because the system's clock has jumped.
+    /// Computes a consumer's lag. `stalled_for` is how long its position has not moved. That duration stands in for the
+    /// record's age if the record's timestamp is in the future (after a clock jump), or its data file is only in the
+    /// bucket.
     pub(crate) fn of(
         log: &Reader,
         status: ConsumerStatus,
         now: SystemTime,
-        still_for: Duration,
+        stalled_for: Duration,
     ) -> ConsumerState {
         let next = TransId::after(status.position).max(log.first_id());
-        // A report must not wait for an old file to come from the bucket.
-        let is_absent = status.lag > 0 && log.is_absent(next);
-        let next = (status.lag > 0 && !is_absent).then(|| log.peek(next)).flatten();
-        let waits = next.and_then(|next| Some(now.duration_since(next.appended_at?).unwrap_or(still_for)));
-        ConsumerState { status, waits: waits.or(is_absent.then_some(still_for)) }
+        let waits = if status.lag == 0 {
+            None
+        } else if log.is_absent(next) {
+            // A status report must not wait for an old data file to be fetched from the bucket.
+            Some(stalled_for)
+        } else {
+            let appended_at = log.peek(next).and_then(|record| record.appended_at);
+            appended_at.map(|at| now.duration_since(at).unwrap_or(stalled_for))
+        };
+        ConsumerState { status, waits }
     }
 }

@@ -1,5 +1,7 @@
-//! `StreamLog`: the one way of this process to a log. The log can be read at once. It is opened for writing when
-//! it first has to change, and from then on no other process can write it.
+//! `StreamLog`: this process's only handle to a log.
+//!
+//! A log is readable right away. It is opened for writing at the first change, and from then on no other process can
+//! write it.
 
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
@@ -26,9 +28,9 @@ use crate::log::stamping::Stamper;
 pub(crate) struct StreamLog {
     pub(crate) home: Home,
     pub(crate) clock: Clock,
-    /// The log that is in its home now. `None` until there was one.
+    /// The log that is currently at the location. `None` until a log was opened.
     opened: ArcSwapOption<Opened>,
-    /// Held while the log or its writer is opened.
+    /// Held while the log is opened, replaced or closed.
     turn: Mutex<()>,
     was_written: AtomicBool,
     is_closed: AtomicBool,
@@ -36,25 +38,26 @@ pub(crate) struct StreamLog {
     key_room: KeyRoom,
     producers: Mutex<Producers>,
     flow: Arc<(Mutex<Flow>, Clock)>,
-    /// Why the last append failed, if the log is to blame.
+    /// The failure of the last append, unless the request itself was at fault.
     pub(crate) refusal: ArcSwapOption<Refusal>,
     pub(crate) refused: AtomicU64,
-    /// Changes with each append and each rollback of this process.
+    /// Signals each append and each rollback by this process.
     pub(crate) changes: watch::Sender<()>,
-    /// The epoch that began when the log may last have gone back: at the start, a rollback, or the arrival of another log.
+    /// The leader epoch that began at the last possible truncation: process start, a rollback, or the replacement of
+    /// the log.
     first_epoch: AtomicI32,
-    /// Set if a journal copies it.
+    /// Set if a journal replicates this log.
     pub(super) copied: OnceLock<Copied>,
 }
 
-/// One log, for as long as it stays in its home.
+/// The open handles of one log. Valid until another log replaces it at its location.
 #[derive(Debug)]
 pub(crate) struct Opened {
     pub(crate) reader: Reader,
     pub(crate) writer: Option<Log>,
-    /// How many other logs were in its home before.
+    /// How many times the log at this location has been replaced.
     pub(crate) generation: u64,
-    /// Whether somebody else has put it in the place of another.
+    /// Whether this log replaced another one without this process's involvement.
     pub(crate) is_foreign: bool,
     pub(crate) readings: Arc<Readings>,
 }
@@ -63,58 +66,63 @@ pub(crate) struct Opened {
 #[derive(Debug)]
 pub(crate) struct Refusal {
     pub(crate) error: rtrans::Error,
-    /// For a full disk: with so many free bytes the append would have had room.
+    /// If the disk was full: the free bytes at which the append is expected to succeed.
     pub(crate) free_bytes_min: Option<u64>,
 }
 
 impl StreamLog {
-    pub(crate) fn new(home: Home, clock: &Clock, key_room: &KeyRoom) -> StreamLog {
-        let (opened, turn, was_written, is_closed, keys, producers, refusal, refused, changes) =
-            Default::default();
+    pub(crate) fn new(location: Home, clock: &Clock, dedup_pools: &KeyRoom) -> StreamLog {
         StreamLog {
-            home,
+            home: location,
             clock: clock.clone(),
-            opened,
-            turn,
-            was_written,
-            is_closed,
-            keys,
-            key_room: key_room.clone(),
-            producers,
+            opened: ArcSwapOption::default(),
+            turn: Mutex::default(),
+            was_written: AtomicBool::new(false),
+            is_closed: AtomicBool::new(false),
+            keys: Mutex::default(),
+            key_room: dedup_pools.clone(),
+            producers: Mutex::default(),
             flow: Arc::new((Mutex::default(), clock.clone())),
-            refusal,
-            refused,
-            changes,
+            refusal: ArcSwapOption::default(),
+            refused: AtomicU64::new(0),
+            changes: watch::Sender::default(),
             first_epoch: epoch_after(clock.wall()).into(),
             copied: OnceLock::new(),
         }
     }
 
-    /// Returns the log that is in its home now. Somebody may have put a backup there, or the mount may be gone.
+    /// Returns the log that is currently at the location, and reopens it if it was replaced. An operator may have
+    /// restored a backup there, or the disk may be unmounted.
     pub(crate) fn opened(&self) -> Result<Arc<Opened>, rtrans::Error> {
-        let known = self.opened.load_full();
-        if let Some(opened) = &known {
+        let cached = self.opened.load_full();
+        if let Some(opened) = &cached {
             match opened.reader.expect_in_place().and_then(|()| opened.reader.refresh()) {
                 Err(rtrans::Error::Replaced { .. }) => {}
-                // It is being replaced.
+                // `replace` has closed the log. The lock below waits for the replacement.
                 Err(rtrans::Error::Closed) if !self.is_closed.load(Ordering::Relaxed) => {}
-                // The reader of a writer ends with it, but the files can still be read.
+                // A failed writer's reader fails with it, but the files can still be read through a new reader.
                 Err(rtrans::Error::Locked { .. } | rtrans::Error::Poisoned(_)) if opened.writer.is_some() => {
                     return self.read_apart(opened);
                 }
-                refreshed => return refreshed.map(|()| Arc::clone(opened)),
+                Err(error) => return Err(error),
+                Ok(()) => return Ok(Arc::clone(opened)),
             }
         }
-        let _turn = locked(&self.turn);
-        let generation = known.map_or(0, |known| known.generation + 1);
-        if let Some(newer) = self.opened.load_full().filter(|newer| newer.generation >= generation) {
+        let _guard = locked(&self.turn);
+        let generation = cached.map_or(0, |cached| cached.generation + 1);
+        if let Some(newer) = self.opened.load_full()
+            && newer.generation >= generation
+        {
             return Ok(newer);
         }
-        self.copied.get().inspect(|copied| copied.forget_log());
-        // A log that cannot be written can still be read, and an append says why.
-        let writer = matches!(self.home, Home::Own { .. }).then(|| self.open_writer().ok()).flatten();
+        if let Some(link) = self.copied.get() {
+            link.forget_log();
+        }
+        // A log that cannot be opened for writing can still be read. The next append reports the error.
+        let writer = if matches!(self.home, Home::Own { .. }) { self.open_writer().ok() } else { None };
         let reader = if let Some(log) = &writer {
-            let _keeps_its_handles = log.rest();
+            // If this fails, the log merely keeps its file handles.
+            let _ignored = log.rest();
             log.reader().clone()
         } else {
             self.take_keys(Vec::new());
@@ -138,7 +146,9 @@ impl StreamLog {
             return Err(rtrans::Error::Closed);
         }
         let log = self.home.writer(&self.clock)?;
-        self.copied.get().map_or(Ok(()), |copied| copied.prepare(&log))?;
+        if let Some(link) = self.copied.get() {
+            link.prepare(&log)?;
+        }
         self.was_written.store(true, Ordering::Relaxed);
         self.take_keys(log.keyed_appends()?);
         Ok(log)
@@ -149,15 +159,20 @@ impl StreamLog {
         *locked(&self.keys) = Keys::of_log(appends);
     }
 
-    /// Makes the records durable, and gives up the file handles until the next write.
+    /// Syncs the log, and releases its file handles until the next write.
     pub(crate) fn rest(&self) {
-        // A failure is the log's own, and the next look or append reports it.
-        let _reported = self.last_opened().and_then(|opened| opened.writer.as_ref().map(Log::rest));
+        if let Some(opened) = self.last_opened()
+            && let Some(writer) = &opened.writer
+        {
+            // The log remembers a failure, and the next health check or append reports it.
+            let _reported = writer.rest();
+        }
     }
 
-    /// The failed writer stays, because it knows whether another may be opened.
+    /// Opens a standalone reader after the writer has failed. The failed writer is kept, because its error determines
+    /// whether a new writer may be opened.
     fn read_apart(&self, failed: &Arc<Opened>) -> Result<Arc<Opened>, rtrans::Error> {
-        let _turn = locked(&self.turn);
+        let _guard = locked(&self.turn);
         match self.opened.load_full().filter(|newer| !Arc::ptr_eq(newer, failed)) {
             Some(newer) => Ok(newer),
             None => Ok(self.put(failed.with(self.home.reader()?, failed.writer.clone()))),
@@ -170,7 +185,7 @@ impl StreamLog {
         opened
     }
 
-    /// Returns the log as it was last seen, without a look at the disk.
+    /// Returns the log as it was last opened, without checking the disk.
     pub(crate) fn last_opened(&self) -> Option<Arc<Opened>> {
         self.opened.load_full()
     }
@@ -181,7 +196,7 @@ impl StreamLog {
         if opened.is_written() {
             return Ok(opened);
         }
-        let _turn = locked(&self.turn);
+        let _guard = locked(&self.turn);
         let opened = self.opened.load_full().unwrap_or(opened);
         if opened.is_written() {
             return Ok(opened);
@@ -190,16 +205,18 @@ impl StreamLog {
         Ok(self.put(opened.with(log.reader().clone(), Some(log))))
     }
 
-    /// Returns the writer of the log. This process has only one, for producers, trims and sealers.
+    /// Returns the log's writer. Appends, trims and sealers of this process all share this one writer.
     pub(crate) fn writer(&self) -> Result<Log, rtrans::Error> {
         self.written()?.writer.clone().ok_or(rtrans::Error::Closed)
     }
 
-    /// Like [`StreamLog::writer`], with the number of the logs that were in its home before.
+    /// Like [`StreamLog::writer`], and also returns the generation: how many times the log has been replaced.
     pub(crate) fn writer_and_generation(&self) -> Result<(Log, u64), rtrans::Error> {
-        // A look at the home would wait for the appends that are under way.
-        let opened =
-            self.last_opened().filter(|opened| opened.is_written()).map_or_else(|| self.written(), Ok)?;
+        // Skips the check of the location if possible, because that check would wait for appends in flight.
+        let opened = match self.last_opened().filter(|opened| opened.is_written()) {
+            Some(opened) => opened,
+            None => self.written()?,
+        };
         Ok((opened.writer.clone().ok_or(rtrans::Error::Closed)?, opened.generation))
     }
 
@@ -212,12 +229,12 @@ impl StreamLog {
         self.was_written.load(Ordering::Relaxed)
     }
 
-    /// Returns the earliest epoch whose readers have seen no record that is gone. It waits for nothing.
+    /// Returns the earliest leader epoch whose readers cannot have seen a rolled-back record. Does not block.
     pub(crate) fn first_epoch(&self) -> i32 {
         self.first_epoch.load(Ordering::Acquire)
     }
 
-    /// Returns an epoch that no record exceeds. It waits for nothing.
+    /// Returns the current leader epoch, which no record's epoch exceeds. Does not block.
     pub(crate) fn last_epoch(&self) -> i32 {
         self.last_opened().map_or(0, |opened| Epochs::of(&opened.reader).last()).max(self.first_epoch())
     }
@@ -229,14 +246,16 @@ impl StreamLog {
         );
     }
 
-    /// Forgets the keys of appends that were rolled back, so that they may be sent again.
+    /// Starts a new leader epoch after a rollback, and drops the deduplication state of the removed appends so that
+    /// they can be retried.
     pub(crate) fn note_rollback(&self, log: &Log, since: rtrans::Moment) -> Result<(), rtrans::Error> {
         self.begin_epoch();
-        // Appends may have reused ids already, so the end of the log does not say where it was cut.
+        // New appends may already have reused ids, so the end of the log does not show where it was truncated.
         let end = log.next_id();
         let last_kept = match log.reader().expect_kept(end, since) {
             Err(rtrans::Error::RolledBack { after }) => after,
-            unchanged => unchanged.map(|()| end.previous())?,
+            Err(error) => return Err(error),
+            Ok(()) => end.previous(),
         };
         let appends = log.keyed_appends()?;
         *locked(&self.producers) = Producers::of_log(&appends, &self.key_room.producers);
@@ -245,70 +264,104 @@ impl StreamLog {
         Ok(())
     }
 
-    /// Lets a function put another log into its home, and goes on with whichever is there afterwards. The function gets the
-    /// only writer of the old log, and has to close it first. Appends and readers wait meanwhile.
-    pub(crate) fn replace(&self, put_another: impl FnOnce(Log) -> Result<(), Error>) -> Result<(), Error> {
+    /// Lets `swap` replace the log at this location, and then opens whichever log is there, even if `swap` failed.
+    /// `swap` receives the only writer of the old log, with no records hidden, and must close it before replacing the
+    /// log. Appends and readers wait meanwhile.
+    pub(crate) fn replace(&self, swap: impl FnOnce(Log) -> Result<(), Error>) -> Result<(), Error> {
         let old = self.written()?;
-        let _turn = locked(&self.turn);
-        let closed = old.writer.clone().map_or(Ok(()), Log::close);
-        let whole = closed.and_then(|()| self.open_writer()).inspect(|log| log.hide_from(None));
-        let replaced = whole.map_err(Error::from).and_then(put_another);
-        self.copied.get().inspect(|copied| copied.forget_log());
-        let (log, generation) = (self.open_writer()?, old.generation + 1);
-        let (reader, readings) = (log.reader().clone(), Arc::default());
+        let _guard = locked(&self.turn);
+        let closed = match &old.writer {
+            Some(writer) => writer.clone().close(),
+            None => Ok(()),
+        };
+        // An error must not return early, because the log has to be reopened in any case.
+        let replaced = match closed.and_then(|()| self.open_writer()) {
+            Ok(log) => {
+                log.hide_from(None);
+                swap(log)
+            }
+            Err(error) => Err(Error::from(error)),
+        };
+        if let Some(link) = self.copied.get() {
+            link.forget_log();
+        }
+        let log = self.open_writer()?;
+        let generation = old.generation + 1;
+        let reader = log.reader().clone();
+        let readings = Arc::default();
         self.begin_epoch();
         self.put(Opened { reader, writer: Some(log), generation, is_foreign: old.is_foreign, readings });
         self.changes.send_replace(());
         replaced
     }
 
-    /// Returns how many records it has got of late.
+    /// Returns the log's ingest statistics.
     pub(crate) fn flow(&self) -> &Mutex<Flow> {
         &self.flow.0
     }
 
-    /// Gives back the room for keys that other logs have asked for.
+    /// Shrinks the deduplication cache to its current quota, which frees memory for other logs.
     pub(crate) fn fit_keys(&self) {
         locked(&self.keys).fit();
     }
 
     /// Makes all records durable, and lets other processes write the log.
     pub(crate) fn close(&self) -> Result<(), rtrans::Error> {
-        let _turn = locked(&self.turn);
+        let _guard = locked(&self.turn);
         self.is_closed.store(true, Ordering::Relaxed);
-        self.opened.load().as_ref().and_then(|opened| opened.writer.clone()).map_or(Ok(()), Log::close)
+        if let Some(opened) = self.opened.load().as_ref()
+            && let Some(writer) = &opened.writer
+        {
+            writer.clone().close()?;
+        }
+        Ok(())
     }
 
-    /// Puts an append into the log's queue, after those of earlier calls. One that is sent several times with one key, or
-    /// with one sequence, is appended once.
+    /// Enqueues an append behind those of earlier calls, and returns its completion. Retries with the same idempotency
+    /// key or producer sequence number are deduplicated.
     pub(crate) async fn begin(self: &Arc<Self>, append: Append) -> Result<Answer<Appended>, Error> {
-        let (own, bytes) = (Arc::clone(self), append.body.len());
-        let noted = |error: &Error| drop(self.note_outcome(Err(error.clone()), bytes));
-        let opened = self.to_append().await.inspect_err(noted)?;
-        let queued = self.enqueue(&opened, &append).await;
-        // A producer of envelopes relies on their order, so it must hear of a failure before it sends the next ones.
-        let is_ordered = append.form == Form::Envelopes;
-        let queued = if is_ordered { Ok(queued.inspect_err(noted)?) } else { queued };
-        let answer = async move {
-            let mut appended = async { queued?.await }.await;
-            if appended.is_err() && !is_ordered && !opened.is_written() {
-                // The writer found out that it no longer owns the log, and has acknowledged nothing. So the append can
-                // be repeated with a new writer.
-                let again = async { own.enqueue(&own.to_append().await?, &append).await?.await };
-                appended = Box::pin(again).await;
-            }
-            own.note_outcome(appended, bytes)
+        let log = Arc::clone(self);
+        let bytes = append.body.len();
+        let opened = match self.to_append().await {
+            Ok(opened) => opened,
+            Err(error) => return Err(self.record_failure(error, bytes)),
         };
-        Ok(answer.boxed())
+        let is_ordered = append.form == Form::Envelopes;
+        let queued = match self.enqueue(&opened, &append).await {
+            // A producer of envelopes relies on ordering, so it must see a failure before it sends the next batch.
+            Err(error) if is_ordered => return Err(self.record_failure(error, bytes)),
+            queued => queued,
+        };
+        let completion = async move {
+            let mut appended = match queued {
+                Ok(completion) => completion.await,
+                Err(error) => Err(error),
+            };
+            if appended.is_err() && !is_ordered && !opened.is_written() {
+                // The writer found that it no longer owns the log, and has acknowledged nothing. So it is safe to retry
+                // the append with a new writer.
+                let retry = async {
+                    let reopened = log.to_append().await?;
+                    let completion = log.enqueue(&reopened, &append).await?;
+                    completion.await
+                };
+                appended = Box::pin(retry).await;
+            }
+            log.note_outcome(appended, bytes)
+        };
+        Ok(completion.boxed())
     }
 
-    /// Like [`StreamLog::begin`], for the envelopes of a partition.
+    /// Like [`StreamLog::begin`], for envelopes that need offsets in `partition`.
     pub(crate) async fn begin_stamped(
         self: &Arc<Self>,
-        (append, partition): (Append, u32),
-        (stamper, opened): (&mut Stamper, &Opened),
+        append: Append,
+        partition: u32,
+        assigner: &mut Stamper,
+        opened: &Opened,
     ) -> Result<Answer<Appended>, Error> {
-        let (own, bytes) = (Arc::clone(self), append.body.len());
+        let stream_log = Arc::clone(self);
+        let bytes = append.body.len();
         let queued = async {
             let log = opened.writer.as_ref().ok_or(rtrans::Error::Closed)?;
             let producer = append
@@ -318,88 +371,90 @@ impl StreamLog {
                 Some(producer) => Some(producer.lock().await),
                 None => None,
             };
-            stamper
-                .enqueue(
-                    log,
-                    (append, partition),
-                    producer.as_deref_mut(),
-                    Counting { flow: Arc::clone(&self.flow), bytes },
-                )
-                .await
+            let meter = Counting { flow: Arc::clone(&self.flow), bytes };
+            assigner.enqueue(log, append, partition, producer.as_deref_mut(), meter).await
         };
-        let written = queued.await.inspect_err(|error| drop(self.note_outcome(Err(error.clone()), bytes)))?;
-        Ok(written.map(move |appended| own.note_outcome(appended, bytes)).boxed())
+        let completion = match queued.await {
+            Ok(completion) => completion,
+            Err(error) => return Err(self.record_failure(error, bytes)),
+        };
+        Ok(completion.map(move |appended| stream_log.note_outcome(appended, bytes)).boxed())
     }
 
-    /// Tells those who wait for records, or notes why the log has refused an append of so many bytes.
+    /// Records the outcome of an append of `bytes`, and passes it through. A success wakes the readers that wait for
+    /// records.
     fn note_outcome(&self, appended: Result<Appended, Error>, bytes: usize) -> Result<Appended, Error> {
-        let refusal = match &appended {
-            Ok(_) => None,
-            Err(Error::Log(error)) if !is_of_caller(error) => {
-                // A log needs room for a new data file besides the records.
+        let appended = appended.map_err(|error| self.record_failure(error, bytes))?;
+        if self.changes.receiver_count() > 0 {
+            self.changes.send_replace(());
+        }
+        // Loads before storing, so that successful appends do not contend for this cache line.
+        if self.refusal.load().is_some() {
+            self.refusal.store(None);
+        }
+        Ok(appended)
+    }
+
+    /// Counts a failed append of `bytes`, and passes the error through. If the log is at fault, keeps the error for the
+    /// health check.
+    fn record_failure(&self, error: Error, bytes: usize) -> Error {
+        let failure = match &error {
+            Error::Log(cause) if !is_of_caller(cause) => {
+                // Besides the records, the log needs disk space for a new data file.
                 let needed = 2 * bytes as u64 + (1 << 20);
                 let free =
-                    matches!(error, rtrans::Error::DiskFull(_)).then(|| self.home.free_bytes()).flatten();
+                    if matches!(cause, rtrans::Error::DiskFull(_)) { self.home.free_bytes() } else { None };
                 Some(Refusal {
-                    error: error.clone(),
+                    error: cause.clone(),
                     free_bytes_min: free.map(|free| free.saturating_add(needed)),
                 })
             }
-            Err(_) => {
-                self.refused.fetch_add(1, Ordering::Relaxed);
-                return appended;
-            }
+            _ => None,
         };
-        if refusal.is_some() {
-            self.refused.fetch_add(1, Ordering::Relaxed);
-        } else if self.changes.receiver_count() > 0 {
-            self.changes.send_replace(());
+        self.refused.fetch_add(1, Ordering::Relaxed);
+        if let Some(failure) = failure {
+            self.refusal.store(Some(Arc::new(failure)));
         }
-        // Appends that go well write nothing here, so their cores do not take this memory from each other.
-        if refusal.is_some() || self.refusal.load().is_some() {
-            self.refusal.store(refusal.map(Arc::new));
-        }
-        appended
+        error
     }
 
-    /// Returns the log for an append. Does not check its home, because the writer notices by itself if the log is
-    /// replaced.
+    /// Returns the log, open for writing. Does not check the location, because the writer detects a replaced log by
+    /// itself.
     pub(crate) async fn to_append(self: &Arc<Self>) -> Result<Arc<Opened>, Error> {
         if let Some(opened) = self.last_opened().filter(|opened| opened.is_written()) {
             return Ok(opened);
         }
         let log = Arc::clone(self);
-        // Opening the log may read much of it.
+        // Opening the log may scan a large part of it.
         blocking(move || Ok(log.written()?)).await
     }
 
     async fn enqueue(&self, opened: &Arc<Opened>, append: &Append) -> Result<Answer<Appended>, Error> {
         let log = opened.writer.as_ref().ok_or(rtrans::Error::Closed)?;
-        let counting = Counting { flow: Arc::clone(&self.flow), bytes: append.body.len() };
+        let meter = Counting { flow: Arc::clone(&self.flow), bytes: append.body.len() };
         if let Some(sequence) = append.sequence {
-            let (producer, count) = (
-                locked(&self.producers).get(sequence.producer, &self.key_room.producers),
-                append.count()? as u64,
-            );
-            let written =
-                producer.lock().await.enqueue(log, append.batch()?, (sequence, count), counting).await?;
+            let producer = locked(&self.producers).get(sequence.producer, &self.key_room.producers);
+            let count = append.count()? as u64;
+            let written = producer.lock().await.enqueue(log, append.batch()?, sequence, count, meter).await?;
             return Ok(written.boxed());
         }
         let Some(key) = append.digests() else {
-            return Ok(counting.outcome_of(log.enqueue(&opened.batch_of(append)?).await?));
+            return Ok(meter.outcome_of(log.enqueue(&opened.batch_of(append)?).await?));
         };
         let outcome = locked(&self.keys).attempt(key, &self.key_room)?;
-        let (opened, log, append) = (Arc::clone(opened), log.clone(), append.clone());
-        // The append continues if the caller goes away, because the caller may send it again and wait for its
-        // outcome.
+        let opened = Arc::clone(opened);
+        let log = log.clone();
+        let append = append.clone();
+        // The append runs in its own task so that it survives cancellation, because the client may retry and wait for
+        // the same outcome.
         let written = tokio::spawn(async move {
             let write =
-                async || counting.outcome_of(log.enqueue(&opened.batch_of(&append)?.key(key)).await?).await;
+                async || meter.outcome_of(log.enqueue(&opened.batch_of(&append)?.key(key)).await?).await;
             let appended = *outcome.get_or_try_init(write).await?;
             if append.level != Level::Disk || appended.reached == Level::Disk {
                 return Ok(appended);
             }
-            // The first append with this key asked for less.
+            // The original append with this key requested a lower durability level than this retry.
             log.sync_async().await?;
             Ok(Appended { reached: Level::Disk, ..appended })
         });
@@ -418,30 +473,32 @@ impl Opened {
         }
     }
 
-    /// Returns whether this process can append. If another process took over the log, or the log was replaced, it
-    /// has to be opened again.
+    /// Returns whether this process can append. A log that was closed, replaced or taken over by another process must
+    /// be reopened.
     pub(crate) fn is_written(&self) -> bool {
-        let is_out = |log: &Log| {
+        let is_stale = |log: &Log| {
             matches!(
                 log.failure(),
                 Some(rtrans::Error::Locked { .. } | rtrans::Error::Replaced { .. } | rtrans::Error::Closed)
             )
         };
-        self.writer.as_ref().is_some_and(|log| !is_out(log))
+        self.writer.as_ref().is_some_and(|log| !is_stale(log))
     }
 
     fn batch_of<'a>(&self, append: &'a Append) -> Result<Batch<'a>, Error> {
         let mut batch = append.batch()?;
-        if let Some(behind) = append.behind {
-            let (last, rollback) = behind.find(&self.reader)?;
-            rollback.map_or(Ok(()), Err)?;
-            // 0 stands for a log that never had a record. The log itself also accepts it after a trim of all.
-            if let Some(found) = self.reader.first_id().previous().filter(|_| last.is_none()) {
-                return Err(rtrans::Error::Conflict {
-                    expected: None,
-                    found: self.reader.last().or(Some(found)),
-                }
-                .into());
+        if let Some(expected_last) = append.behind {
+            let (last, rollback) = expected_last.find(&self.reader)?;
+            if let Some(rollback) = rollback {
+                return Err(rollback.into());
+            }
+            // Id 0 means that the log has never had a record. `rtrans` would also accept it after all records were
+            // trimmed.
+            if let Some(last_trimmed) = self.reader.first_id().previous()
+                && last.is_none()
+            {
+                let found = self.reader.last().or(Some(last_trimmed));
+                return Err(rtrans::Error::Conflict { expected: None, found }.into());
             }
             batch = batch.expect_last(last);
         }
@@ -449,7 +506,8 @@ impl Opened {
     }
 }
 
-/// Returns whether an append failed because of what it asked for, or because too many came at once.
+/// Returns whether an append failed because of the request itself or because of overload, rather than a fault of the
+/// log.
 fn is_of_caller(error: &rtrans::Error) -> bool {
     use rtrans::Error::{Conflict, Full, RolledBack, TooLarge, Unsupported};
     matches!(error, Conflict { .. } | Full { .. } | RolledBack { .. } | TooLarge { .. } | Unsupported { .. })

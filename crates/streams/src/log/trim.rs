@@ -1,4 +1,5 @@
-//! Removes records from either end of a log, unless somebody still needs them.
+//! Trims the oldest records of a log (manual retention) and truncates the newest (rollback), unless consumers still
+//! need them.
 
 use std::time::Duration;
 
@@ -6,62 +7,63 @@ use rtrans::{Consumers, Log, Retention, TransId};
 
 use crate::error::Error;
 
-/// Which of the first records are to go. Each bound that is given applies.
+/// Selects the oldest records to remove. Every limit that is set applies.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Trim {
-    /// The first record that stays.
+    /// Removes the records before this id.
     pub before: Option<u64>,
-    /// Records that are older go.
+    /// Removes the records older than this age.
     pub older_than: Option<Duration>,
-    /// So many of the last records stay.
+    /// Keeps at most this many of the newest records.
     pub keep_records: Option<u64>,
-    /// About so many bytes of the last records stay.
+    /// Keeps about this many bytes of the newest records.
     pub keep_bytes: Option<u64>,
-    /// Only records that all consumers have seen go.
+    /// Removes only records that all consumers have read.
     pub seen_by_all: bool,
-    /// Records go even if a consumer has not seen them.
+    /// Removes records even if a consumer has not read them.
     pub force: bool,
-    /// Nothing goes, and the result says what would stay.
+    /// Removes nothing, and reports what would remain.
     pub dry_run: bool,
 }
 
-/// Which of the last records are to go.
+/// Selects the newest records to roll back.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Truncate {
-    /// The last record that stays; 0 removes all.
+    /// The last record to keep. 0 removes all records.
     pub after: u64,
-    /// Records go even if they are sealed.
+    /// Removes records even if they are sealed.
     pub force: bool,
 }
 
-/// The records that remain.
+/// The result of a trim or a truncation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Trimmed {
-    /// The first of them.
+    /// The id of the first remaining record.
     pub first: Option<u64>,
-    /// The last of them.
+    /// The id of the last remaining record.
     pub last: Option<u64>,
-    /// How many went.
+    /// The number of records removed.
     pub records_removed: u64,
-    /// Remarks for people.
+    /// Notes to show to the user.
     pub notes: Vec<String>,
 }
 
 impl Trim {
-    /// Returns whether a bound is given besides the positions of the consumers.
+    /// Returns whether any limit is set, apart from the consumer positions.
     pub fn is_bounded(&self) -> bool {
         self.older_than.is_some() || self.before.or(self.keep_records).or(self.keep_bytes).is_some()
     }
 }
 
-/// Removes the first records of a log.
+/// Removes the oldest records of a log.
 ///
 /// # Errors
 /// [`Error::Unseen`], [`Error::NoConsumers`], and those of the log.
-pub fn trim(log: &Log, arguments: &Trim) -> Result<Trimmed, Error> {
-    let first = first_that_stays(log, arguments)?;
+pub fn trim(log: &Log, params: &Trim) -> Result<Trimmed, Error> {
+    let first = first_that_stays(log, params)?;
     let mut notes = Vec::new();
-    // A consumer may be behind records that are gone already. It does not block a trim that removes nothing.
+    // A consumer's position may be before records that are already gone. That must not block a trim that removes
+    // nothing.
     let blockers = if first > log.first_id() { log.who_blocks(first)? } else { Vec::new() };
     if !blockers.is_empty() {
         let behind: Vec<String> = blockers
@@ -72,31 +74,31 @@ pub fn trim(log: &Log, arguments: &Trim) -> Result<Trimmed, Error> {
             })
             .collect();
         let message = format!("not all records before {first} were seen by {}", behind.join(", "));
-        if !arguments.force {
+        if !params.force {
             return Err(Error::Unseen(message));
         }
         notes.push(message);
     }
     let trimmed =
-        if arguments.dry_run { after_trim(log, first)? } else { left(log, log.trim_before(first)?.records) };
+        if params.dry_run { after_trim(log, first)? } else { left(log, log.trim_before(first)?.records) };
     let is_coarse = log.parameters().format_version == 1;
-    if is_coarse && (arguments.dry_run || trimmed.first.is_some_and(|kept| kept < first.get())) {
+    if is_coarse && (params.dry_run || trimmed.first.is_some_and(|kept| kept < first.get())) {
         notes.push("format 1 removes whole directories only: some records before that one stay".to_owned());
     }
-    if arguments.dry_run {
+    if params.dry_run {
         notes.push("nothing was removed: this is what --dry-run would leave".to_owned());
     }
     Ok(Trimmed { notes, ..trimmed })
 }
 
-/// Returns the first record that exceeds none of the given bounds.
-fn first_that_stays(log: &Log, arguments: &Trim) -> Result<TransId, Error> {
-    let Trim { before, older_than, keep_records, keep_bytes, seen_by_all, .. } = *arguments;
+/// Returns the first record that is within all the given limits.
+fn first_that_stays(log: &Log, params: &Trim) -> Result<TransId, Error> {
+    let Trim { before, older_than, keep_records, keep_bytes, seen_by_all, .. } = *params;
     let policy = Retention {
         bytes_max: keep_bytes,
         age_max: older_than,
-        // Without another bound, the consumers alone decide.
-        records_max: if arguments.is_bounded() { keep_records } else { Some(0) },
+        // Without any limit, only the consumer positions restrict the trim.
+        records_max: if params.is_bounded() { keep_records } else { Some(0) },
         consumers: Consumers::Ignore,
     };
     let first = log.first_kept(&policy)?.max(before.and_then(TransId::new)).unwrap_or_else(|| log.first_id());
@@ -107,27 +109,33 @@ fn first_that_stays(log: &Log, arguments: &Trim) -> Result<TransId, Error> {
     Ok(first.min(seen.ok_or(Error::NoConsumers)?))
 }
 
-/// Returns what a trim would leave.
+/// Returns what a trim before `first` would leave, for a dry run.
 fn after_trim(log: &Log, first: TransId) -> Result<Trimmed, Error> {
-    let (next, there) = (log.next_id(), log.first_id());
+    let next = log.next_id();
+    let oldest = log.first_id();
     if first > next {
         return Err(rtrans::Error::BeyondEnd { id: first, last: next.previous() }.into());
     }
-    let kept = there.max(first);
-    let [first, last] = [Some(kept), next.previous()].map(|id| id.filter(|_| kept < next).map(TransId::get));
-    Ok(Trimmed { first, last, records_removed: kept.get() - there.get(), notes: Vec::new() })
+    let kept = oldest.max(first);
+    let has_records = kept < next;
+    Ok(Trimmed {
+        first: has_records.then_some(kept.get()),
+        last: if has_records { next.previous().map(TransId::get) } else { None },
+        records_removed: kept.get() - oldest.get(),
+        notes: Vec::new(),
+    })
 }
 
-/// Rolls a log back. Sealed records go only by force, because the store would then have records that the log
-/// does not have.
+/// Rolls a log back. Removing sealed records requires `force`, because the store would then have records that the log
+/// lacks.
 ///
 /// # Errors
 /// [`Error::Sealed`], and those of the log.
-pub fn truncate(log: &Log, arguments: Truncate) -> Result<Trimmed, Error> {
-    let last = TransId::new(arguments.after);
+pub fn truncate(log: &Log, params: Truncate) -> Result<Trimmed, Error> {
+    let last = TransId::new(params.after);
     let mut notes = Vec::new();
     if let Some(sealed) = sealed_after(log, last)? {
-        if !arguments.force {
+        if !params.force {
             return Err(Error::Sealed(sealed));
         }
         notes.push(format!(
@@ -139,25 +147,28 @@ pub fn truncate(log: &Log, arguments: Truncate) -> Result<Trimmed, Error> {
     Ok(Trimmed { notes, ..left(log, next.get().saturating_sub(log.next_id().get())) })
 }
 
-/// Describes the sealers that have sealed records after `last`, if there are any. `None` as `last` stands for
-/// the place before the first record that is left.
+/// Returns a message that lists the sealers which have sealed records after `last`, if there are any. If `last` is
+/// `None`, all retained records count.
 fn sealed_after(log: &Log, last: Option<TransId>) -> Result<Option<String>, Error> {
     let first_removed = last.map_or_else(|| log.first_id(), TransId::next);
-    // The log refuses these rollbacks by itself, and force would not help.
+    // `rtrans` rejects these rollbacks itself, and `force` would not help.
     if first_removed < log.first_id() || log.finalized()?.is_some_and(|upto| first_removed <= upto) {
         return Ok(None);
     }
     let consumers = log.consumers()?;
     let sealers = consumers.iter().filter_map(|consumer| {
-        let (name, position) = (&consumer.name, consumer.position?);
+        let name = &consumer.name;
+        let position = consumer.position?;
         let is_cut = position >= first_removed && chunk_store::is_sealer(log.reader(), name);
         is_cut.then(|| format!("the consumer {name} has sealed the records up to {position}"))
     });
-    Ok(Some(sealers.collect::<Vec<_>>().join(", and ")).filter(|sealers| !sealers.is_empty()))
+    let sealers: Vec<String> = sealers.collect();
+    Ok((!sealers.is_empty()).then(|| sealers.join(", and ")))
 }
 
-/// Returns what the log has now.
+/// Returns the result of a trim or truncation from the log's current range.
 fn left(log: &Log, records_removed: u64) -> Trimmed {
-    let [first, last] = [log.first(), log.last()].map(|id| id.map(TransId::get));
+    let first = log.first().map(TransId::get);
+    let last = log.last().map(TransId::get);
     Trimmed { first, last, records_removed, notes: Vec::new() }
 }

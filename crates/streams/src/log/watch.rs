@@ -1,4 +1,4 @@
-//! `Watch`: looks at a log again and again, and finds out from its progress what needs care.
+//! The periodic health check of a log: detects write failures, a full disk, and stalled consumers and relays.
 
 use std::sync::Mutex;
 use std::time::Duration;
@@ -14,45 +14,52 @@ use crate::log::keep::Keep;
 use crate::log::stream_log::{Opened, StreamLog};
 use crate::progress::Progress;
 
-/// How long a relay may stand still with records to send, and a consumer with records that the log is not to keep.
+/// How long a relay with unsent records, or a consumer that blocks retention, may stall before it is reported.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// How long any other consumer may stand still with records to read.
+/// How long any other consumer with unread records may stall before it is reported.
 const CONSUMER_PATIENCE: Duration = Duration::from_mins(5);
 
-/// The most consumers that one condition names.
+/// The maximum number of stalled consumers reported per log.
 const NAMED_MAX: usize = 5;
 
-/// Returns the conditions of a log, and notes the positions of its consumers. May wait for the disk.
-pub(crate) fn look(log: &StreamLog, keep: &[Keep], progress: &Mutex<Progress>) -> Vec<Condition> {
-    let (home, now) = (log.home.called(), log.clock.monotonic());
-    let failed = |error| Concern::LogFailed.because(format!("{home} takes no records: {error}"));
-    let looked = log.opened().and_then(|opened| Ok((opened.reader.consumers()?, opened)));
-    let (consumers, opened) = match looked {
-        Ok(looked) => looked,
+/// Returns the health conditions of a log, and records its consumers' positions in `progress`. May block on disk I/O.
+pub(crate) fn look(log: &StreamLog, retention: &[Keep], progress: &Mutex<Progress>) -> Vec<Condition> {
+    let log_name = log.home.called();
+    let now = log.clock.monotonic();
+    let failed = |error| Concern::LogFailed.because(format!("{log_name} takes no records: {error}"));
+    let inspected = log.opened().and_then(|opened| Ok((opened.reader.consumers()?, opened)));
+    let (consumers, opened) = match inspected {
+        Ok(inspected) => inspected,
         Err(error @ Error::Poisoned(_)) => return vec![failed(error)],
         Err(error) => {
-            return vec![Concern::LogAway.because(format!("{home} cannot be read: {error}"))];
+            return vec![Concern::LogAway.because(format!("{log_name} cannot be read: {error}"))];
         }
     };
-    let still: Vec<(ConsumerStatus, Duration)> = {
+    let stalls: Vec<(ConsumerStatus, Duration)> = {
         let mut progress = locked(progress);
         progress.note(&consumers, now);
         consumers.iter().map(|consumer| (consumer.clone(), progress.still_for(consumer, now))).collect()
     };
-    let mut conditions = stuck(log, &opened, keep, still);
-    // A replica that is only read here is as it should be.
-    let refusal =
-        || opened.reader.expect_first().err().filter(|_| log.was_written()).or_else(|| refusal(log));
-    match opened.writer.as_ref().and_then(Log::failure).or_else(refusal) {
+    let mut conditions = stuck(log, &opened, retention, stalls);
+    let mut failure = opened.writer.as_ref().and_then(Log::failure);
+    if failure.is_none() {
+        failure = match opened.reader.expect_first() {
+            // A replica rejects appends by design, which is a failure only if this process has opened it for writing.
+            Err(error) if log.was_written() => Some(error),
+            _ => refusal(log),
+        };
+    }
+    match failure {
         Some(Error::DiskFull(_)) => {
             let slowest =
                 consumers.iter().filter(|consumer| consumer.lag > 0).max_by_key(|consumer| consumer.lag);
-            let held = slowest
-                .map(|one| format!(", and the consumer {} keeps {}", one.name, counted(one.lag, "record")));
-            let what =
-                format!("there is no room for records on the disk of {home}{}", held.unwrap_or_default());
-            conditions.insert(0, Concern::LogFull.because(what));
+            let held = slowest.map(|consumer| {
+                format!(", and the consumer {} keeps {}", consumer.name, counted(consumer.lag, "record"))
+            });
+            let message =
+                format!("there is no room for records on the disk of {log_name}{}", held.unwrap_or_default());
+            conditions.insert(0, Concern::LogFull.because(message));
         }
         Some(error) => conditions.insert(0, failed(error)),
         None => {}
@@ -60,52 +67,59 @@ pub(crate) fn look(log: &StreamLog, keep: &[Keep], progress: &Mutex<Progress>) -
     conditions
 }
 
-/// Returns why the last append failed, unless the cause is seen to be gone.
+/// Returns the error of the last failed append. Clears the error instead if its cause is gone.
 fn refusal(log: &StreamLog) -> Option<Error> {
-    let refusal = log.refusal.load_full()?;
-    let is_over = match refusal.free_bytes_min {
+    let failure = log.refusal.load_full()?;
+    let is_resolved = match failure.free_bytes_min {
         Some(needed) => log.home.free_bytes().is_some_and(|free| free >= needed),
         None => {
-            !matches!(refusal.error, Error::DiskFull(_))
+            !matches!(failure.error, Error::DiskFull(_))
                 && log.writer().is_ok_and(|writer| writer.failure().is_none())
         }
     };
-    if is_over {
+    if is_resolved {
         log.refusal.store(None);
+        return None;
     }
-    (!is_over).then(|| refusal.error.clone())
+    Some(failure.error.clone())
 }
 
-/// Returns the conditions for relays and consumers that stand still. A sealer may wait for a chunk to fill, so
-/// its dataset knows better whether it is stuck.
+/// Returns the conditions for stalled relays and consumers. Sealers are excluded, because a sealer may be waiting for a
+/// chunk to fill. Its output reports whether it is stuck.
 fn stuck(
     log: &StreamLog,
     opened: &Opened,
-    keep: &[Keep],
-    mut still: Vec<(ConsumerStatus, Duration)>,
+    retention: &[Keep],
+    mut stalls: Vec<(ConsumerStatus, Duration)>,
 ) -> Vec<Condition> {
-    still.retain(|(consumer, time)| *time >= PATIENCE && !is_sealer(&opened.reader, &consumer.name));
+    stalls.retain(|(consumer, stalled_for)| {
+        *stalled_for >= PATIENCE && !is_sealer(&opened.reader, &consumer.name)
+    });
     let (relays, mut others): (Vec<_>, Vec<_>) =
-        still.into_iter().partition(|(one, _)| is_relay(&opened.reader, &one.name));
-    let writer = opened.writer.as_ref().filter(|_| !others.is_empty());
-    let wanted = writer
-        .and_then(|writer| Keep::first_wanted(keep, writer).ok()?)
-        .filter(|first| *first > opened.reader.first_id());
-    let holds_back = |consumer: &ConsumerStatus| Some(TransId::after(consumer.position)) < wanted;
-    // Many groups read only once, and they expire by themselves.
-    others.retain(|(one, time)| (*time >= CONSUMER_PATIENCE && !is_of_group(&one.name)) || holds_back(one));
-    let home = log.home.called();
+        stalls.into_iter().partition(|(consumer, _)| is_relay(&opened.reader, &consumer.name));
+    let retention_start = match &opened.writer {
+        Some(writer) if !others.is_empty() => Keep::first_wanted(retention, writer).ok().flatten(),
+        _ => None,
+    };
+    let retention_start = retention_start.filter(|first| *first > opened.reader.first_id());
+    let blocks_retention =
+        |consumer: &ConsumerStatus| Some(TransId::after(consumer.position)) < retention_start;
+    // Kafka groups are reported only if they block retention, because many groups read only once and then expire.
+    others.retain(|(consumer, stalled_for)| {
+        (*stalled_for >= CONSUMER_PATIENCE && !is_of_group(&consumer.name)) || blocks_retention(consumer)
+    });
+    let log_name = log.home.called();
     let relays = relays.iter().map(|(relay, _)| {
-        let what = format!(
-            "the relay {} of {home} confirms no records, so they are on this machine alone",
+        let message = format!(
+            "the relay {} of {log_name} confirms no records, so they are on this machine alone",
             relay.name
         );
-        Concern::RelayStuck.because(what)
+        Concern::RelayStuck.because(message)
     });
     let others = others.iter().take(NAMED_MAX).map(|(consumer, _)| {
-        let effect = if holds_back(consumer) { ", so the log keeps more than it should" } else { "" };
-        let what = format!("the consumer {} of {home} has stopped reading{effect}", consumer.name);
-        Condition { consumer: Some(consumer.name.clone()), ..Concern::ConsumerStuck.because(what) }
+        let effect = if blocks_retention(consumer) { ", so the log keeps more than it should" } else { "" };
+        let message = format!("the consumer {} of {log_name} has stopped reading{effect}", consumer.name);
+        Condition { consumer: Some(consumer.name.clone()), ..Concern::ConsumerStuck.because(message) }
     });
     relays.chain(others).collect()
 }

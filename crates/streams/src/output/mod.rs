@@ -1,5 +1,7 @@
-//! `Output`: the dataset that one plan makes of a stream: its chain of manifests, its unsealed head, and its sealer
-//! if that runs here.
+//! `Output`: the dataset that one plan produces from a stream.
+//!
+//! An output owns the dataset's manifest chain and its head (the unsealed records). If the dataset is sealed in this
+//! process, the output also owns the sealer and the keeper (the compactor, which also applies retention and erasure).
 
 mod sealing;
 mod seen;
@@ -23,57 +25,61 @@ use crate::file_check::FileCheck;
 use crate::log::stream_log::StreamLog;
 use crate::output::sealing::Running;
 pub(crate) use crate::output::sealing::Turn;
-use crate::output::seen::Seen;
+use crate::output::seen::{NextChunk, Seen};
 pub use crate::output::settings::{Event, OutputSettings, PlanSource, Sealing, StoreSpace};
 use crate::output::upkeep::Keeping;
 
-/// How often a bucket is asked for new manifests if nothing here suggests that there are some: while the tables are
-/// queried, and while they are not. Asking takes up to seven requests. A directory is asked at each look.
-const REFRESH_EVERY: [Duration; 2] = [Duration::from_mins(1), Duration::from_mins(10)];
+/// How often a bucket is polled for new manifests while the tables are being queried, if nothing in this process
+/// suggests a change. A refresh takes up to seven requests. A local directory is refreshed at every poll.
+const QUERIED_REFRESH_INTERVAL: Duration = Duration::from_mins(1);
+/// How often a bucket is polled for new manifests while the tables are not being queried.
+const IDLE_REFRESH_INTERVAL: Duration = Duration::from_mins(10);
 
-/// If the tables need the store, and it has been silent for so long, queries fail at once. Each would take a
-/// thread while it waits.
+/// Queries that need the store fail fast once it has been unresponsive for this long, because each waiting query would
+/// occupy a thread.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
 
-/// How often a query that waits checks whether it waits for a silent store.
+/// How often a waiting query checks whether the store has become unresponsive.
 const ASK_EVERY: Duration = Duration::from_secs(1);
 
-/// The records that wait for a sealer.
+/// The records that are waiting to be sealed into a dataset.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Backlog {
     /// The name of the dataset.
     pub dataset: String,
-    /// How many records wait.
+    /// The number of unsealed records.
     pub records: u64,
-    /// How long the first of them has waited.
+    /// The age of the oldest unsealed record.
     pub waits: Duration,
-    /// How many records of the dataset fit no table.
+    /// The number of records that were rejected because they fit no table.
     pub rejected: u64,
-    /// How many values of a table that shapes itself are in no column.
+    /// The number of misfits (type mismatches): values that fit no column of a table with an inferred schema.
     pub misfits: u64,
 }
 
-/// The dataset that one plan makes of a stream. Its methods block the thread.
+/// The dataset that one plan produces from a stream. Its methods block the thread.
 #[derive(Debug)]
 pub struct Output {
     log: Arc<StreamLog>,
     scratch: Scratch,
     settings: Mutex<OutputSettings>,
-    /// The plan that the tables and the sealer both use. `None` until it could be read. With the revision of its source.
+    /// The plan that the tables and the sealer share, with the revision of its source. `None` until the plan has been
+    /// read.
     plan: Mutex<Option<(Arc<Plan>, u64)>>,
-    /// Locked while the store is opened, which takes no request.
+    /// Locked while the store is opened, which needs no network request.
     tables: Mutex<Option<Arc<Tables>>>,
     /// Locked for a whole step of the sealer.
     sealer: Mutex<Running>,
-    /// How the plan in use wants its store to be looked after.
+    /// The plan's maintenance settings (compaction and retention), if it has any.
     upkeep: Mutex<Option<Upkeep>>,
     /// Locked for a whole step of the keeper.
     keeper: Mutex<Option<Keeping>>,
     has_upkeep: Notify,
-    /// Tells its sealer of new settings, and those who wait of a new chunk.
+    /// Wakes the sealer task after a settings change.
     pub(crate) configured: Notify,
+    /// Notifies waiters that a chunk was sealed.
     pub(crate) sealed: Notify,
-    /// Locked while the store is asked for files.
+    /// Locked while the store's data files are being checked.
     files: Mutex<FileCheck>,
     seen: Mutex<Seen>,
 }
@@ -83,45 +89,45 @@ pub struct Output {
 struct Tables {
     plan: Arc<Plan>,
     store: Store,
-    /// Says which of the logs that were in the stream's home they belong to.
+    /// The generation of the log that these tables were opened for.
     generation: u64,
     live: LiveTables,
 }
 
 impl Output {
     pub(crate) fn new(log: &Arc<StreamLog>, scratch: &Scratch, settings: OutputSettings) -> Output {
-        let (plan, tables, sealer, upkeep, keeper, has_upkeep, files, seen) = Default::default();
         Output {
             log: Arc::clone(log),
             scratch: scratch.clone(),
             settings: Mutex::new(settings),
-            plan,
-            tables,
-            sealer,
-            upkeep,
-            keeper,
-            has_upkeep,
+            plan: Mutex::default(),
+            tables: Mutex::default(),
+            sealer: Mutex::default(),
+            upkeep: Mutex::default(),
+            keeper: Mutex::default(),
+            has_upkeep: Notify::new(),
             configured: Notify::new(),
             sealed: Notify::new(),
-            files,
-            seen,
+            files: Mutex::default(),
+            seen: Mutex::default(),
         }
     }
 
-    /// Returns its settings.
+    /// Returns the output's settings.
     pub fn settings(&self) -> OutputSettings {
         locked(&self.settings).clone()
     }
 
-    /// Takes other settings, and reads the plan again. A plan that has not changed interrupts nothing.
+    /// Applies new settings, and reloads the plan. An unchanged plan does not interrupt the sealer or the keeper.
     pub(crate) fn configure(&self, settings: OutputSettings) {
         *locked(&self.settings) = settings;
-        // The plan before stays, and an output without one reports that.
+        // On failure the previous plan stays in use. An output without any plan reports the error as a health
+        // condition.
         let _reported = self.read_plan();
         self.wake();
     }
 
-    /// Lets its sealer and its keeper take a turn.
+    /// Wakes the sealer task and the maintenance task.
     pub(crate) fn wake(&self) {
         self.configured.notify_one();
         self.wake_keeper();
@@ -131,83 +137,102 @@ impl Output {
         Arc::clone(&locked(&self.settings).source)
     }
 
-    /// Checks a changed plan before it takes the place of one whose tables work. Waits for the store.
+    /// Validates a changed plan before it replaces a working one. Blocks on the store.
     ///
     /// # Errors
     /// Those that the tables or the sealer would have with the new plan.
     pub fn expect_fit(&self, source: &dyn PlanSource) -> Result<(), sealer::Error> {
         let (Ok((tables, log)), Ok(plan)) = (self.tables(), source.plan()) else { return Ok(()) };
-        let Some(known) = tables.live.outlook(&log).filter(|_| *tables.plan != plan) else { return Ok(()) };
-        let (store, is_same_sealer) = (source.store(&plan)?, plan.consumer == tables.plan.consumer);
+        let Some(current) = tables.live.outlook(&log) else { return Ok(()) };
+        if *tables.plan == plan {
+            return Ok(());
+        }
+        let store = source.store(&plan)?;
+        let is_same_sealer = plan.consumer == tables.plan.consumer;
         let newer = LiveTables::new(plan, &store, &self.scratch, &self.log.clock);
         newer.refresh(&log)?;
         let is_empty = |outlook: &Outlook| outlook.dataset.chunks().is_empty();
-        // The tables may not have seen a first chunk that was sealed a moment ago.
+        // The current tables may not have seen a first chunk that was sealed a moment ago, so they are refreshed.
         let has_sealed = || {
-            !is_empty(&known)
+            !is_empty(&current)
                 || (tables.live.refresh(&log).is_ok()
                     && tables.live.outlook(&log).is_some_and(|now| !is_empty(&now)))
         };
         if is_same_sealer && newer.outlook(&log).as_ref().is_some_and(is_empty) && has_sealed() {
-            let what = format!("{} has none of the chunks that were sealed so far", store.url());
-            return Err(sealer::Error::plan("store", what));
+            let message = format!("{} has none of the chunks that were sealed so far", store.url());
+            return Err(sealer::Error::plan("store", message));
         }
         Ok(())
     }
 
     fn read_plan(&self) -> Result<Arc<Plan>, sealer::Error> {
         let source = self.source();
-        // The revision comes first, so that a change in between is read the next time.
-        let (revision, read, upkeep) = (source.revision(), source.plan()?, source.upkeep()?);
-        let mut plan = locked(&self.plan);
-        if let Some((newer, _)) = plan.as_ref().filter(|(_, known)| *known > revision) {
+        // The revision is read first, so that a concurrent change causes another reload.
+        let revision = source.revision();
+        let loaded = source.plan()?;
+        let maintenance = source.upkeep()?;
+        let mut cached = locked(&self.plan);
+        if let Some((newer, cached_revision)) = &*cached
+            && *cached_revision > revision
+        {
             return Ok(Arc::clone(newer));
         }
-        *locked(&self.upkeep) = upkeep;
-        let same = plan.take().map(|(known, _)| known).filter(|known| **known == read);
-        Ok(Arc::clone(&plan.insert((same.unwrap_or_else(|| Arc::new(read)), revision)).0))
+        *locked(&self.upkeep) = maintenance;
+        // An unchanged plan keeps its `Arc`, because the tables are reopened when the pointer changes.
+        let plan = match cached.take() {
+            Some((previous, _)) if *previous == loaded => previous,
+            _ => Arc::new(loaded),
+        };
+        *cached = Some((Arc::clone(&plan), revision));
+        Ok(plan)
     }
 
     /// Returns the plan in use.
     ///
     /// # Errors
-    /// If it has never been readable.
+    /// Fails if the plan has never been readable.
     pub fn plan(&self) -> Result<Arc<Plan>, sealer::Error> {
-        self.known_plan().map_or_else(|| self.read_plan(), Ok)
+        match self.known_plan() {
+            Some(plan) => Ok(plan),
+            None => self.read_plan(),
+        }
     }
 
-    /// Returns the plan in use, without an attempt to read one that has never been readable.
+    /// Returns the plan in use, and reloads it if its source has changed. Returns `None`, without retrying, if the plan
+    /// has never been readable.
     pub fn known_plan(&self) -> Option<Arc<Plan>> {
         let (plan, revision) = locked(&self.plan).clone()?;
         Some(if revision == self.source().revision() { plan } else { self.read_plan().unwrap_or(plan) })
     }
 
-    /// Makes the plan's sealer a consumer of the log, wherever it runs.
+    /// Registers the plan's sealer as a consumer of the log, even if the sealer runs in another process.
     pub(crate) fn register(&self, log: &Reader) -> Result<(), Error> {
         let plan = self.plan().map_err(|cause| Error::Unplanned { plan: self.settings().name, cause })?;
         Ok(register(log, &plan.consumer, Role::Sealer)?)
     }
 
     fn tables(&self) -> Result<(Arc<Tables>, Reader), sealer::Error> {
-        let (plan, opened) = (self.plan()?, self.log.opened()?);
-        let mut known = locked(&self.tables);
-        known.take_if(|tables| !Arc::ptr_eq(&tables.plan, &plan) || tables.generation != opened.generation);
-        let tables = if let Some(tables) = &*known {
+        let plan = self.plan()?;
+        let opened = self.log.opened()?;
+        let mut cached = locked(&self.tables);
+        cached.take_if(|tables| !Arc::ptr_eq(&tables.plan, &plan) || tables.generation != opened.generation);
+        let tables = if let Some(tables) = &*cached {
             Arc::clone(tables)
         } else {
             let store = self.source().store(&plan)?;
             let live = LiveTables::new(Plan::clone(&plan), &store, &self.scratch, &self.log.clock);
-            Arc::clone(known.insert(Arc::new(Tables { plan, store, generation: opened.generation, live })))
+            Arc::clone(cached.insert(Arc::new(Tables { plan, store, generation: opened.generation, live })))
         };
         Ok((tables, opened.reader.clone()))
     }
 
-    /// Returns the plan in use, its store, and the log.
+    /// Returns the plan in use, its store, and a reader of the log.
     ///
     /// # Errors
-    /// If one of them cannot be opened.
+    /// Fails if any of the three cannot be opened.
     pub fn parts(&self) -> Result<(Arc<Plan>, Store, Reader), sealer::Error> {
-        self.tables().map(|(tables, log)| (Arc::clone(&tables.plan), tables.store.clone(), log))
+        let (tables, log) = self.tables()?;
+        Ok((Arc::clone(&tables.plan), tables.store.clone(), log))
     }
 
     /// Returns the tables with every record that was acknowledged before this call.
@@ -215,32 +240,39 @@ impl Output {
     /// # Errors
     /// Those of [`LiveTables::snapshot`].
     pub fn snapshot(&self) -> Result<Dataset, sealer::Error> {
-        let may_show = self.source().expect_may_show();
-        let snapshot = self.for_query(|| self.tables().and_then(|(tables, log)| tables.live.snapshot(&log)));
+        let readable_before = self.source().expect_may_show();
+        let snapshot = self.for_query(|| {
+            let (tables, log) = self.tables()?;
+            tables.live.snapshot(&log)
+        });
         locked(&self.seen).is_queried = true;
-        may_show.and_then(|()| self.source().expect_may_show()).and(snapshot)
+        readable_before?;
+        self.source().expect_may_show()?;
+        snapshot
     }
 
-    /// Does work for a query once the plan is known to be current, and notes its failure.
+    /// Runs `work` for a query after confirming that the plan is current, and records a failure for the health report.
     pub(crate) fn for_query<T>(
         &self,
         work: impl FnOnce() -> Result<T, sealer::Error>,
     ) -> Result<T, sealer::Error> {
         let (tables, _) = self.tables()?;
         self.expect_answer()?;
-        // A look notes this too, but it may have to wait for its turn.
-        let is_first = tables.live.needs_store() && locked(&self.seen).asked_since.is_none();
-        if is_first {
+        // The background poll records this wait too, but it may still be queued for a permit.
+        let starts_wait = tables.live.needs_store() && locked(&self.seen).asked_since.is_none();
+        if starts_wait {
             locked(&self.seen).asked_since = Some(self.now());
         }
-        let done = self.source().expect_current().and_then(|()| work());
-        let mut seen = locked(&self.seen);
-        seen.load_failure = done.as_ref().err().cloned();
-        seen.asked_since.take_if(|_| is_first);
-        done
+        let result = self.source().expect_current().and_then(|()| work());
+        let mut status = locked(&self.seen);
+        status.load_failure = result.as_ref().err().cloned();
+        if starts_wait {
+            status.asked_since = None;
+        }
+        result
     }
 
-    /// Waits for work that takes a snapshot, but not for a store that is silent.
+    /// Awaits `work`, which takes a snapshot, but fails early if the store is unresponsive.
     pub(crate) async fn unless_silent<T>(
         &self,
         work: impl Future<Output = Result<T, Error>>,
@@ -248,16 +280,16 @@ impl Output {
         let mut work = std::pin::pin!(work);
         loop {
             match tokio::time::timeout(ASK_EVERY, &mut work).await {
-                Ok(done) => return done,
+                Ok(result) => return result,
                 Err(_) => self.expect_answer()?,
             }
         }
     }
 
-    /// Fails if a snapshot needs the store, and the store has been silent for a while. It waits for nothing.
+    /// Fails if a snapshot needs the store and the store has been unresponsive for too long. Does not block.
     fn expect_answer(&self) -> Result<(), sealer::Error> {
-        let asked_since = locked(&self.seen).asked_since;
-        if asked_since.is_some_and(|since| self.now().saturating_sub(since) > SILENCE_MAX)
+        let waiting_since = locked(&self.seen).asked_since;
+        if waiting_since.is_some_and(|since| self.now().saturating_sub(since) > SILENCE_MAX)
             && self.needs_store()
         {
             let what = "the manifests are not read yet: the store is slow, or does not answer".to_owned();
@@ -272,7 +304,7 @@ impl Output {
             .is_ok_and(|tables| tables.as_ref().is_none_or(|tables| tables.live.needs_store()))
     }
 
-    /// Returns the names of the tables: those of the plan, and those of earlier plans if the store was read.
+    /// Returns the table names of the plan, plus those of earlier plans if the store has been read.
     pub(crate) fn table_names(&self) -> Result<Vec<String>, sealer::Error> {
         let plan = self.plan()?;
         let rejected = plan.auto_table().is_none().then_some("_rejected");
@@ -285,73 +317,81 @@ impl Output {
         Ok(names.into_iter().collect())
     }
 
-    /// Returns its tables with their rows, as far as the last look has read them. It does not ask the store.
+    /// Returns each table's name and row count as of the last poll. Does not contact the store.
     pub fn rows(&self) -> Vec<(String, Option<u64>)> {
-        let known = self.outlook().map(|outlook| outlook.dataset);
+        let cached = self.outlook().map(|outlook| outlook.dataset);
         let with_rows = |name: String| {
-            let rows = known.as_ref().map(|dataset| dataset.rows(&name));
+            let rows = cached.as_ref().map(|dataset| dataset.rows(&name));
             (name, rows)
         };
         self.table_names().unwrap_or_default().into_iter().map(with_rows).collect()
     }
 
-    /// Reads what is new in the store if there is a reason to, prepares the head, and notes what needs care.
+    /// Polls the dataset: reads new manifests if necessary, prepares the head, and updates the health status.
     pub fn look(&self) {
-        let looked = self.try_look();
-        locked(&self.seen).failure = looked.err();
+        let result = self.try_look();
+        locked(&self.seen).failure = result.err();
     }
 
-    /// Like [`Output::look`], and notes a crash as a failure.
+    /// Like [`Output::look`], and records a panic as a failure.
     pub(crate) fn take_look(&self) {
-        let looked = unless_crashed(|| self.try_look());
-        locked(&self.seen).failure = looked.err();
+        let result = unless_crashed(|| self.try_look());
+        locked(&self.seen).failure = result.err();
     }
 
     fn try_look(&self) -> Result<(), sealer::Error> {
-        let is_first = self.needs_store();
-        if is_first {
+        let needs_store = self.needs_store();
+        if needs_store {
             locked(&self.seen).asked_since.get_or_insert(self.now());
         }
         let current = self.source().expect_current();
-        locked(&self.seen).asked_since.take_if(|_| is_first);
-        current.and_then(|()| self.tables()).and_then(|(tables, log)| self.look_at(&tables, &log))
+        if needs_store {
+            locked(&self.seen).asked_since = None;
+        }
+        current?;
+        let (tables, log) = self.tables()?;
+        self.look_at(&tables, &log)
     }
 
     fn look_at(&self, tables: &Tables, log: &Reader) -> Result<(), sealer::Error> {
         let Tables { plan, store, live, .. } = tables;
         let sealed = log.consumer_status(&plan.consumer)?.and_then(|sealer| sealer.position);
-        let is_known = live
+        let is_caught_up = live
             .outlook(log)
             .is_some_and(|outlook| outlook.first_unsealed.is_none_or(|first| Some(first) > sealed));
-        let (is_well, is_recent, is_sealing) = {
-            let seen = locked(&self.seen);
-            let every = if seen.is_queried { REFRESH_EVERY[0] } else { REFRESH_EVERY[1] };
-            (
-                seen.failure.is_none() && seen.missing.is_empty(),
-                seen.refreshed_at.is_some_and(|at| self.now().saturating_sub(at) < every),
-                seen.is_sealing(self.now()),
-            )
-        };
+
+        let status = locked(&self.seen);
+        let interval = if status.is_queried { QUERIED_REFRESH_INTERVAL } else { IDLE_REFRESH_INTERVAL };
+        let is_healthy = status.failure.is_none() && status.missing.is_empty();
+        let is_recent = status.refreshed_at.is_some_and(|at| self.now().saturating_sub(at) < interval);
+        let is_sealing = status.is_sealing(self.now());
+        drop(status);
+
         let mut refreshed = Ok(());
-        if !(is_known && is_well && is_recent) || store.url().starts_with("file:") {
+        if !(is_caught_up && is_healthy && is_recent) || store.url().starts_with("file:") {
             locked(&self.seen).asked_since = Some(self.now());
             refreshed = live.refresh(log).and_then(|()| self.check_files(tables, log));
-            let mut seen = locked(&self.seen);
-            (seen.asked_since, seen.refreshed_at, seen.is_queried) = (None, Some(self.now()), false);
+            let mut status = locked(&self.seen);
+            status.refreshed_at = Some(self.now());
+            status.asked_since = None;
+            status.is_queried = false;
         }
-        // New chunks show what is rejected, so the records need not be read twice. A sealer may trim the records
-        // meanwhile, and a failure that lasts also fails the next snapshot.
+        // While chunks are being sealed, they reveal the rejected records, so the head need not read those records too.
+        // Errors are ignored: a sealer may trim the records concurrently, and a persistent error also fails the next
+        // snapshot.
         let _left_to_snapshots = if is_sealing { live.tend_between_chunks(log) } else { live.tend(log) };
         if locked(&self.seen).load_failure.is_some() {
             drop(self.snapshot());
         }
         let is_elsewhere = self.settings().sealing == Sealing::Elsewhere;
-        let due = is_elsewhere.then(|| (live.is_due(log), unsealed_bytes(plan, log, sealed)));
+        let next_chunk = is_elsewhere
+            .then(|| NextChunk { is_due: live.is_due(log), bytes: unsealed_bytes(plan, log, sealed) });
         let outlook = live.outlook(log);
-        locked(&self.seen).note(outlook.as_ref(), due, self.now());
-        // Another process may have sealed or merged chunks, or accepted a loss.
+        locked(&self.seen).note(outlook.as_ref(), next_chunk, self.now());
+        // Another process may have sealed or compacted chunks, or accepted a data loss.
         let version = outlook.map(|outlook| outlook.dataset.version());
-        if std::mem::replace(&mut locked(&self.seen).version, version) != version {
+        let previous_version = std::mem::replace(&mut locked(&self.seen).version, version);
+        if previous_version != version {
             self.wake_keeper();
         }
         refreshed
@@ -369,41 +409,46 @@ impl Output {
         &self.scratch
     }
 
-    /// Returns the size of its chunks at the last look. It waits for nothing.
+    /// Returns the total size of the chunks as of the last poll. Does not block.
     pub(crate) fn sealed_bytes(&self) -> u64 {
         locked(&self.seen).sealed_bytes
     }
 
-    /// Forgets the failures whose cause is gone. The next steps find those again that last.
+    /// Clears the recorded failures. The next steps record again any failure that persists.
     pub(crate) fn forget_failures(&self) {
-        let mut seen = locked(&self.seen);
-        (seen.failure, seen.load_failure, seen.sealer_failure, seen.upkeep_failure) =
-            (None, None, None, None);
+        let mut status = locked(&self.seen);
+        status.failure = None;
+        status.load_failure = None;
+        status.sealer_failure = None;
+        status.upkeep_failure = None;
     }
 
-    /// Lets the tables and the keeper read the store from its start. What they knew of a store that has lost files is wrong.
+    /// Makes the tables and the keeper reread the store from scratch. Their cached state is invalid once the store has
+    /// lost files.
     pub(crate) fn forget_store(&self) {
         *locked(&self.tables) = None;
     }
 
-    /// Reads what is new in the store.
+    /// Reads new manifests from the store.
     pub(crate) fn refresh(&self) -> Result<(), sealer::Error> {
         self.source().expect_current()?;
-        self.tables().and_then(|(tables, log)| tables.live.refresh(&log))
+        let (tables, log) = self.tables()?;
+        tables.live.refresh(&log)
     }
 
-    /// Returns what was read of the tables so far. It does not ask the store.
+    /// Returns the cached view of the tables. Does not contact the store.
     pub(crate) fn outlook(&self) -> Option<Outlook> {
-        self.tables().ok().and_then(|(tables, log)| tables.live.outlook(&log))
+        let (tables, log) = self.tables().ok()?;
+        tables.live.outlook(&log)
     }
 
-    /// Returns whether the last look found nothing wrong.
+    /// Returns whether the last poll and the last snapshot found no problem.
     pub(crate) fn is_well(&self) -> bool {
-        let seen = locked(&self.seen);
-        seen.failure.is_none() && seen.load_failure.is_none() && seen.missing.is_empty()
+        let status = locked(&self.seen);
+        status.failure.is_none() && status.load_failure.is_none() && status.missing.is_empty()
     }
 
-    /// Returns whether the sealer has found that the log does not continue the store. It waits for nothing.
+    /// Returns whether the sealer found that the log has diverged from the store. Does not block.
     pub(crate) fn has_other_history(&self) -> bool {
         matches!(self.sealer_failure(), Some(sealer::Error::Halted(Halt::LogDiffers { .. })))
     }
@@ -412,7 +457,7 @@ impl Output {
         locked(&self.seen).misfits
     }
 
-    /// Returns why the sealer in this process has failed, while it waits to begin again.
+    /// Returns the error that stopped this process's sealer, while the sealer waits to restart.
     pub fn sealer_failure(&self) -> Option<sealer::Error> {
         locked(&self.seen).sealer_failure.clone()
     }
@@ -421,9 +466,10 @@ impl Output {
         locked(&self.seen).rejected.unwrap_or(0)
     }
 
-    /// Returns what needs care, as far as the last looks and steps have shown it. It waits for nothing.
+    /// Returns the health conditions recorded by the last polls and steps. Does not block.
     pub(crate) fn conditions(&self) -> Vec<Condition> {
-        let (settings, plan) = (self.settings(), self.known_plan());
+        let settings = self.settings();
+        let plan = self.known_plan();
         let dataset = plan.as_ref().map_or(settings.name.as_str(), |plan| &plan.dataset);
         locked(&self.seen).conditions(dataset, settings.sealing, self.needs_store(), self.now())
     }
@@ -437,6 +483,9 @@ impl Output {
 fn unsealed_bytes(plan: &Plan, log: &Reader, sealed: Option<TransId>) -> u64 {
     let first = TransId::after(sealed).max(log.first_id());
     let records = log.next_id().get().saturating_sub(first.get()).min(plan.cut.records.unwrap_or(u64::MAX));
-    let each = (records > 0).then(|| log.peek(first)).flatten().map_or(0, |record| record.len as u64);
-    records.saturating_mul(each).min(plan.cut.bytes)
+    if records == 0 {
+        return 0;
+    }
+    let record_bytes = log.peek(first).map_or(0, |record| record.len as u64);
+    records.saturating_mul(record_bytes).min(plan.cut.bytes)
 }

@@ -1,4 +1,4 @@
-//! The sealer of an output: takes one step at a time, and begins again after a failure.
+//! Drives the sealer of an output one step at a time, and restarts it with exponential backoff after a failure.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -9,24 +9,27 @@ use sealer::{Error, Plan, Sealer, Shape, Source, Step};
 
 use crate::crash::unless_crashed;
 use crate::log::stream_log::Opened;
+use crate::output::seen::PendingChunk;
 use crate::output::{Event, Output, Sealing, Tables, unsealed_bytes};
 
-/// The pause before a failed sealer begins again. It doubles with each further failure.
+/// The initial backoff before a failed sealer restarts. It doubles with each further failure.
 const PAUSE: Duration = Duration::from_secs(5);
 const PAUSE_MAX: Duration = Duration::from_mins(1);
 
-/// What a pin counts for each byte of a chunk, whose records are many times as long, and for the chunk's requests.
+/// The estimated work per chunk byte when a pin (a type override) rewrites a table. The records are many times as large
+/// as the compressed chunk.
 const PIN_COST: u64 = 64;
+/// The estimated work for the store requests of each rewritten chunk, expressed in bytes.
 const PIN_BYTES_PER_CHUNK: u64 = 4 << 20;
 
-/// When the next step is worth taking.
+/// When a background task should run its next step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Turn {
-    /// At once: a chunk was sealed, and there may be another.
+    /// Immediately: a chunk was sealed, and another may be due.
     Now,
-    /// When the log has changed, or some time has passed.
+    /// When the task is woken, for example by a change of the log, or at its regular interval.
     Soon,
-    /// After this pause.
+    /// After this delay.
     After(Duration),
 }
 
@@ -34,8 +37,8 @@ impl Turn {
     pub(crate) fn earlier(self, other: Turn) -> Turn {
         match (self, other) {
             (Turn::Now, _) | (_, Turn::Now) => Turn::Now,
-            (Turn::After(one), Turn::After(other)) => Turn::After(one.min(other)),
-            (Turn::Soon, turn) | (turn, Turn::Soon) => turn,
+            (Turn::After(delay), Turn::After(other)) => Turn::After(delay.min(other)),
+            (Turn::Soon, next) | (next, Turn::Soon) => next,
         }
     }
 }
@@ -44,34 +47,34 @@ impl Turn {
 pub(super) struct Running {
     sealer: Option<Started>,
     last_pause: Option<Duration>,
-    /// The first of the unplaced records that were last reported.
+    /// The first record of the last reported run of unplaced records (records that name no block).
     unplaced: Option<TransId>,
 }
 
-/// A sealer, and what it was started with.
+/// A running sealer, with the inputs whose change requires a restart.
 #[derive(Debug)]
 struct Started {
     sealer: Sealer,
     tables: Arc<Tables>,
     opened: Weak<Opened>,
     sealing: Sealing,
-    /// Whether its last step has succeeded.
+    /// Whether the sealer's last step succeeded.
     has_stepped: bool,
 }
 
 impl Output {
-    /// Seals the next chunk, if one is due and the dataset is sealed here.
+    /// Seals the next chunk, if one is due and this process seals the dataset.
     ///
     /// # Errors
-    /// Those of [`Sealer::step`]. After any error the call can be repeated.
+    /// Those of [`Sealer::step`]. The call can be retried after any error.
     pub fn seal(&self) -> Result<Option<Step>, Error> {
-        let mut running = locked(&self.sealer);
+        let mut state = locked(&self.sealer);
         let sealing = self.settings().sealing;
         if sealing == Sealing::Elsewhere {
-            *running = Running::default();
+            *state = Running::default();
             return Ok(None);
         }
-        let Running { sealer, unplaced, .. } = &mut *running;
+        let Running { sealer, unplaced, .. } = &mut *state;
         self.source().expect_current()?;
         let (tables, log) = self.tables()?;
         let opened = self.log.last_opened().as_ref().map(Arc::downgrade).unwrap_or_default();
@@ -87,20 +90,21 @@ impl Output {
             let plan = &started.tables.plan;
             let sealed = log.consumer_status(&plan.consumer)?.and_then(|sealer| sealer.position);
             let bytes = unsealed_bytes(plan, &log, sealed);
-            locked(&self.seen).work.get_or_insert((self.now(), bytes));
-            let rewritten = (!started.has_stepped).then(|| rewritten_bytes(&started.tables, &log));
-            if let Some(rewritten) = rewritten {
-                locked(&self.seen)
-                    .work
-                    .iter_mut()
-                    .for_each(|(_, all)| *all = rewritten.saturating_add(bytes));
+            locked(&self.seen).work.get_or_insert(PendingChunk { since: self.now(), bytes });
+            let mut rewritten = 0;
+            if !started.has_stepped {
+                rewritten = rewritten_bytes(&started.tables, &log);
+                if let Some(pending) = &mut locked(&self.seen).work {
+                    pending.bytes = rewritten.saturating_add(bytes);
+                }
             }
             started.has_stepped = false;
             self.source().expect_may_seal()?;
             step = Some(started.sealer.step()?);
             started.has_stepped = true;
-            if rewritten > Some(0) {
-                // Nothing else tells a quiet table of its pin. After a failure, the next look at it finds that.
+            if rewritten > 0 {
+                // An idle table would not otherwise see the rewritten chunks. If this fails, the next poll reports the
+                // error.
                 drop(started.tables.live.refresh(&log));
             }
         }
@@ -116,7 +120,9 @@ impl Output {
             Some(Step::Overtaken) => source.report(Event::Overtaken),
             _ => {
                 let misfits = started.sealer.unplaced();
-                if let Some(misfits) = misfits.filter(|misfits| Some(misfits.first) != *unplaced) {
+                if let Some(misfits) = misfits
+                    && Some(misfits.first) != *unplaced
+                {
                     source.report(Event::Unplaced(misfits));
                 }
                 *unplaced = misfits.map(|misfits| misfits.first);
@@ -126,25 +132,31 @@ impl Output {
         Ok(step)
     }
 
-    /// Seals all records that may be sealed, however few and young they are.
+    /// Seals all sealable records now, regardless of the size and age thresholds for a chunk.
     pub(crate) fn seal_now(&self) -> Result<(), Error> {
         self.seal()?;
         self.settings().source.expect_may_seal()?;
-        locked(&self.sealer).sealer.iter_mut().try_for_each(|started| started.sealer.seal_now().map(drop))
+        if let Some(started) = &mut locked(&self.sealer).sealer {
+            started.sealer.seal_now()?;
+        }
+        Ok(())
     }
 
-    /// Does work on the log and the store that a running sealer would be in the way of. It begins anew afterwards.
+    /// Stops the sealer, and runs `work` while holding the sealer lock. The sealer restarts at its next step.
     pub(crate) fn without_sealer<T>(&self, work: impl FnOnce() -> T) -> T {
-        let mut running = locked(&self.sealer);
-        *running = Running::default();
+        let mut state = locked(&self.sealer);
+        *state = Running::default();
         work()
     }
 
     fn start(&self, tables: Arc<Tables>, sealing: Sealing) -> Result<Started, Error> {
         let plan = Plan::clone(&tables.plan);
-        let writer = plan.needs_writer().then(|| self.log.writer()).transpose()?;
+        let writer = if plan.needs_writer() { Some(self.log.writer()?) } else { None };
         let opened = self.log.opened()?;
-        let source = writer.map_or_else(|| Source::Reader(opened.reader.clone()), Source::Writer);
+        let source = match writer {
+            Some(writer) => Source::Writer(writer),
+            None => Source::Reader(opened.reader.clone()),
+        };
         let mut sealer =
             Sealer::open_on(plan, source, &tables.store, &self.log.clock)?.with_scratch(&self.scratch);
         let source = self.settings().source;
@@ -161,24 +173,25 @@ impl Output {
         Ok(Started { sealer, tables, opened: Arc::downgrade(&opened), sealing, has_stepped: false })
     }
 
-    /// Returns when the records that its sealer has seen are old enough for a chunk.
+    /// Returns the time until the records that the sealer has seen are old enough to be sealed.
     pub(crate) fn due_in(&self) -> Option<Duration> {
         locked(&self.sealer).sealer.as_ref()?.sealer.due_in()
     }
 
-    /// Notes that the sealer has work, so that a store that hangs before its step is reported too.
+    /// Records that the sealer has pending work, so that a store that hangs before the step is reported too.
     pub(crate) fn note_work(&self) {
-        locked(&self.seen).work.get_or_insert((self.now(), 0));
+        locked(&self.seen).work.get_or_insert(PendingChunk { since: self.now(), bytes: 0 });
     }
 
-    /// Seals if `prepare` succeeds, deals with a failure, and returns when to do it again.
+    /// Runs `prepare` and then one sealer step, and returns when to run the next step. A transient failure is retried
+    /// after a second. Any other failure restarts the sealer with exponential backoff.
     pub(crate) fn take_turn(&self, prepare: impl FnOnce() -> Result<(), Error>) -> Turn {
-        // Somebody may have mended the plan, as the message of the failure advised.
+        // The user may have fixed the plan, as the error message advised.
         if self.sealer_failure().is_some() {
             drop(self.read_plan());
         }
         let prepared = unless_crashed(prepare);
-        let may_pass = prepared.as_ref().is_err_and(Error::is_transient);
+        let is_transient = prepared.as_ref().is_err_and(Error::is_transient);
         let error = match prepared.and_then(|()| unless_crashed(|| self.seal())) {
             Ok(step) => {
                 locked(&self.sealer).last_pause = None;
@@ -190,34 +203,38 @@ impl Output {
             }
             Err(error) => error,
         };
-        let (source, mut running) = (self.settings().source, locked(&self.sealer));
-        if may_pass || running.sealer.as_ref().is_some_and(|started| started.sealer.may_pass(&error)) {
-            let before = locked(&self.seen).retrying.replace(error.clone());
-            if before.is_none_or(|before| before.to_string() != error.to_string()) {
+        let source = self.settings().source;
+        let mut state = locked(&self.sealer);
+        if is_transient || state.sealer.as_ref().is_some_and(|started| started.sealer.may_pass(&error)) {
+            let previous = locked(&self.seen).retrying.replace(error.clone());
+            if previous.is_none_or(|previous| previous.to_string() != error.to_string()) {
                 source.report(Event::Retrying(&error));
             }
             return Turn::After(Duration::from_secs(1));
         }
-        let pause = running.last_pause.map_or(PAUSE, |last| (2 * last).min(PAUSE_MAX));
-        *running = Running { last_pause: Some(pause), ..Running::default() };
-        source.report(Event::Failed(&error, pause));
-        let mut seen = locked(&self.seen);
-        (seen.sealer_failure, seen.work, seen.retrying) = (Some(error), None, None);
-        Turn::After(pause)
+        let backoff = state.last_pause.map_or(PAUSE, |last| (2 * last).min(PAUSE_MAX));
+        *state = Running { last_pause: Some(backoff), ..Running::default() };
+        source.report(Event::Failed(&error, backoff));
+        let mut status = locked(&self.seen);
+        status.sealer_failure = Some(error);
+        status.work = None;
+        status.retrying = None;
+        Turn::After(backoff)
     }
 }
 
-/// Estimates the records that a sealer's first step makes again, because the table lacks a pin of the plan. That may
-/// take hours, which is no sign of a sealer that is stuck.
+/// Estimates the bytes that the sealer's first step must rewrite because the table lacks a pin of the plan. A rewrite
+/// may take hours, and must not be reported as a stuck sealer.
 fn rewritten_bytes(Tables { plan, live, .. }: &Tables, log: &Reader) -> u64 {
     let pins = plan.pins();
     if pins.is_empty() || live.refresh(log).is_err() {
         return 0;
     }
-    let lacks_pin = |shape: &Shape| pins.iter().any(|pin| !shape.pins().contains(pin));
-    let table =
-        live.outlook(log).map(|outlook| outlook.dataset).filter(|table| table.shape().is_some_and(lacks_pin));
-    table.map_or(0, |table| {
-        table.sealed_bytes().saturating_mul(PIN_COST) + PIN_BYTES_PER_CHUNK * table.chunks().len() as u64
-    })
+    let lacks_pin = |schema: &Shape| pins.iter().any(|pin| !schema.pins().contains(pin));
+    let Some(outlook) = live.outlook(log) else { return 0 };
+    let table = outlook.dataset;
+    if !table.shape().is_some_and(lacks_pin) {
+        return 0;
+    }
+    table.sealed_bytes().saturating_mul(PIN_COST) + PIN_BYTES_PER_CHUNK * table.chunks().len() as u64
 }

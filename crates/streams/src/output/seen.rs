@@ -1,5 +1,5 @@
-//! `Seen`: what the looks at a dataset and the steps of its sealer have shown, and the conditions that follow from
-//! it. Pure.
+//! `OutputStatus`: the observations from an output's polls, sealer steps and maintenance steps, and the health
+//! conditions derived from them. Pure.
 
 use std::time::Duration;
 
@@ -11,75 +11,105 @@ use crate::condition::{Concern, Condition};
 use crate::file_check;
 use crate::output::Sealing;
 
-/// How long a chunk may be due, plus the time for its bytes at the lowest speed, and how long a store may be silent.
+/// How long a chunk may be overdue, or a store unresponsive, before a condition is raised.
 const PATIENCE: Duration = Duration::from_secs(8);
+/// The slowest sealing throughput that counts as healthy. A large chunk gets correspondingly more time.
 const BYTES_PER_SECOND_MIN: u64 = 4 << 20;
 
-/// How long the keeper may fail for a reason that may pass. Nothing is lost meanwhile.
+/// How long maintenance may fail with transient errors before a condition is raised. No data is lost meanwhile.
 const UPKEEP_PATIENCE: Duration = Duration::from_mins(10);
 
-/// How long rejected records are a condition after the last of them.
+/// How long the condition for rejected records lasts after the last rejection.
 const REJECTED_FOR: Duration = Duration::from_mins(10);
 
-/// All times are those of a clock that never jumps.
+/// A chunk that is due but not sealed yet.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct PendingChunk {
+    pub(super) since: Duration,
+    /// The estimated size of the work.
+    pub(super) bytes: u64,
+}
+
+/// The next chunk of a dataset that another process seals.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct NextChunk {
+    pub(super) is_due: bool,
+    /// The estimated size of the chunk.
+    pub(super) bytes: u64,
+}
+
+/// The observed state of an output. All timestamps are from the monotonic clock.
 #[derive(Debug, Default)]
 pub(super) struct Seen {
-    /// Why the last look failed, and the last snapshot.
+    /// The error of the last poll.
     pub(super) failure: Option<Error>,
+    /// The error of the last snapshot.
     pub(super) load_failure: Option<Error>,
-    /// Set while a look waits for the store.
+    /// Set while a poll or a query is waiting for the store.
     pub(super) asked_since: Option<Duration>,
     pub(super) refreshed_at: Option<Duration>,
-    /// Whether a snapshot was taken since.
+    /// Whether a snapshot was taken since the last refresh.
     pub(super) is_queried: bool,
-    /// The version of the store at the last look.
+    /// The version of the store at the last poll.
     pub(super) version: Option<u64>,
     pub(super) missing: Vec<String>,
     pub(super) rejected: Option<u64>,
     pub(super) misfits: u64,
     pub(super) sealed_bytes: u64,
-    /// When a record was last seen to be rejected, and why one of the last was.
+    /// When a rejected record was last observed.
     rejected_at: Option<Duration>,
+    /// Why one of the recent records was rejected.
     reason: Option<String>,
     halt: Option<Halt>,
-    /// Since when a chunk has been due, and about how large it is.
-    pub(super) work: Option<(Duration, u64)>,
+    pub(super) work: Option<PendingChunk>,
     first_unsealed: Option<TransId>,
     sealed_at: Option<Duration>,
-    /// Why the sealer's last step failed: for a reason that may pass, or for another one.
+    /// The transient error of the sealer's last step, which is being retried.
     pub(super) retrying: Option<Error>,
+    /// The permanent error that stopped the sealer.
     pub(super) sealer_failure: Option<Error>,
-    /// Why the keeper's last step failed, and since when its steps fail.
+    /// The error of the last maintenance step, and since when maintenance has been failing.
     pub(super) upkeep_failure: Option<(Error, Duration)>,
     pub(super) expires_late_by: Option<Duration>,
 }
 
 impl Seen {
-    /// Takes the result of a look. For a dataset that is sealed elsewhere, `due` says whether a chunk is due, and
-    /// about how large it is.
-    pub(super) fn note(&mut self, outlook: Option<&Outlook>, due: Option<(bool, u64)>, now: Duration) {
+    /// Records the result of a poll. `next_chunk` is set only for a dataset that another process seals.
+    pub(super) fn note(&mut self, outlook: Option<&Outlook>, next_chunk: Option<NextChunk>, now: Duration) {
         self.halt = outlook.and_then(|outlook| outlook.halt.clone());
         let first_unsealed = outlook.and_then(|outlook| outlook.first_unsealed);
-        if let Some((is_due, bytes)) = due {
-            let known = self.work.filter(|_| first_unsealed == self.first_unsealed);
-            self.work = is_due.then(|| known.unwrap_or((now, bytes)));
-            (self.retrying, self.sealer_failure) = (None, None);
+        if let Some(NextChunk { is_due, bytes }) = next_chunk {
+            if !is_due {
+                self.work = None;
+            } else if self.work.is_none() || first_unsealed != self.first_unsealed {
+                self.work = Some(PendingChunk { since: now, bytes });
+            }
+            self.retrying = None;
+            self.sealer_failure = None;
         }
         self.first_unsealed = first_unsealed;
         let Some(outlook) = outlook else { return };
         self.misfits = outlook.dataset.shape().map_or(0, Shape::misfits);
         self.sealed_bytes = outlook.dataset.sealed_bytes();
         let rejected = outlook.dataset.rejected();
-        // Records that were sealed before this process began are no news.
-        if self.rejected.replace(rejected).map_or(outlook.misfits.is_some(), |before| rejected > before) {
+        let has_new_rejections = match self.rejected.replace(rejected) {
+            Some(previous) => rejected > previous,
+            // Rejected records that were sealed before this process started are not reported.
+            None => outlook.misfits.is_some(),
+        };
+        if has_new_rejections {
             self.note_rejected(outlook.misfits.as_ref(), now);
         }
-        self.rejected_at.take_if(|_| rejected == 0);
+        if rejected == 0 {
+            self.rejected_at = None;
+        }
     }
 
-    /// Takes the result of a step of the sealer, or that none was due.
+    /// Records a successful sealer step. `step` is `None` if no step was due.
     pub(super) fn note_step(&mut self, step: Option<&Step>, rejected: Option<&Misfits>, now: Duration) {
-        (self.work, self.retrying, self.sealer_failure) = (None, None, None);
+        self.work = None;
+        self.retrying = None;
+        self.sealer_failure = None;
         if let Some(Step::Sealed(_)) = step {
             self.sealed_at = Some(now);
             if let Some(misfits) = rejected {
@@ -90,7 +120,9 @@ impl Seen {
 
     fn note_rejected(&mut self, misfits: Option<&Misfits>, now: Duration) {
         self.rejected_at = Some(now);
-        self.reason = misfits.map(reason).or(self.reason.take());
+        if let Some(misfits) = misfits {
+            self.reason = Some(reason(misfits));
+        }
     }
 
     /// Returns whether the sealer in this process has just sealed a chunk.
@@ -98,7 +130,7 @@ impl Seen {
         self.sealed_at.is_some_and(|at| now.saturating_sub(at) < PATIENCE)
     }
 
-    /// `needs_store` says whether the next snapshot has to ask the store.
+    /// Derives the health conditions. `needs_store` says whether the next snapshot has to contact the store.
     pub(super) fn conditions(
         &self,
         dataset: &str,
@@ -107,46 +139,51 @@ impl Seen {
         now: Duration,
     ) -> Vec<Condition> {
         let mut conditions = Vec::from_iter(self.of_sealer(dataset, sealing, now));
-        let is_silent = self.asked_since.is_some_and(|since| now.saturating_sub(since) > PATIENCE);
-        // An outage of the store does no harm as long as the log has all that the known chunks lack.
-        let failure = self.failure.as_ref().filter(|error| needs_store || !error.is_transient());
-        let failure = failure.or(self.load_failure.as_ref()).map(ToString::to_string);
-        let failure =
-            failure.or_else(|| (is_silent && needs_store).then(|| "the store does not answer".to_owned()));
-        let is_told =
-            |why: &String| self.sealer_failure.as_ref().is_some_and(|error| error.to_string() == *why);
-        if let Some(why) = failure.filter(|why| !is_told(why) || self.refreshed_at.is_some()) {
-            // Snapshots go on with the known chunks for as long as they need no others.
-            let still_answers = matches!(self.failure, Some(Error::Damaged { .. }))
+        let is_unresponsive = self.asked_since.is_some_and(|since| now.saturating_sub(since) > PATIENCE);
+        let failure = match (&self.failure, &self.load_failure) {
+            // A store outage is harmless as long as the log has all records that the known chunks lack.
+            (Some(error), _) if needs_store || !error.is_transient() => Some(error.to_string()),
+            (_, Some(error)) => Some(error.to_string()),
+            _ if is_unresponsive && needs_store => Some("the store does not answer".to_owned()),
+            _ => None,
+        };
+        let is_reported_by_sealer =
+            |cause: &String| self.sealer_failure.as_ref().is_some_and(|error| error.to_string() == *cause);
+        if let Some(cause) = failure
+            && (!is_reported_by_sealer(&cause) || self.refreshed_at.is_some())
+        {
+            // Snapshots keep working from the cached chunks for as long as they need no new ones.
+            let is_still_queryable = matches!(self.failure, Some(Error::Damaged { .. }))
                 && !needs_store
                 && self.load_failure.is_none();
-            let when = if still_answers { " after a restart" } else { "" };
+            let when = if is_still_queryable { " after a restart" } else { "" };
             conditions.push(
                 Concern::TableFailing
-                    .because(format!("the rows of {dataset} cannot be queried{when}: {why}")),
+                    .because(format!("the rows of {dataset} cannot be queried{when}: {cause}")),
             );
         }
         conditions.extend(file_check::condition(dataset, &self.missing));
-        // The keeper fails with the tables, and their conditions say more.
+        // Maintenance fails whenever the tables do, and their conditions are more informative.
         if conditions.is_empty() {
             conditions.extend(self.of_keeper(dataset, now));
         }
         if self.rejected_at.is_some_and(|at| now.saturating_sub(at) < REJECTED_FOR) {
             let records = counted(self.rejected.unwrap_or(0), "record");
-            let why = self.reason.as_ref().map(|reason| format!(", such as {reason}")).unwrap_or_default();
+            let example =
+                self.reason.as_ref().map(|reason| format!(", such as {reason}")).unwrap_or_default();
             conditions.push(
-                Concern::RecordsRejected.because(format!("{records} of {dataset} fitted no table{why}")),
+                Concern::RecordsRejected.because(format!("{records} of {dataset} fitted no table{example}")),
             );
         }
         conditions
     }
 
     fn of_keeper(&self, dataset: &str, now: Duration) -> Option<Condition> {
-        let lasts = |(error, since): &&(Error, Duration)| {
-            !error.is_transient() || now.saturating_sub(*since) > UPKEEP_PATIENCE
-        };
-        if let Some((error, _)) = self.upkeep_failure.as_ref().filter(lasts) {
-            // A merge checks all bytes of its files, and engines check none. So queries may get wrong values.
+        if let Some((error, since)) = &self.upkeep_failure
+            && (!error.is_transient() || now.saturating_sub(*since) > UPKEEP_PATIENCE)
+        {
+            // Compaction verifies every byte of its input files, but engines do not. So queries on a damaged chunk may
+            // return wrong values.
             if let Error::Damaged { name, .. } = error
                 && name.starts_with("chunks/")
             {
@@ -174,13 +211,13 @@ impl Seen {
                 Concern::SealingHalted.because(format!("{dataset} cannot be sealed beyond a record: {halt}")),
             );
         }
-        let (since, bytes) = self.work?;
-        let time = if self.retrying.is_some() {
+        let PendingChunk { since, bytes } = self.work?;
+        let sealing_time = if self.retrying.is_some() {
             Duration::ZERO
         } else {
             Duration::from_secs(bytes / BYTES_PER_SECOND_MIN)
         };
-        if now.saturating_sub(since) < PATIENCE + time {
+        if now.saturating_sub(since) < PATIENCE + sealing_time {
             return None;
         }
         Some(if sealing == Sealing::Elsewhere {
@@ -188,11 +225,11 @@ impl Seen {
                 "records of {dataset} pile up in the log, because no sealer writes them to its store"
             ))
         } else {
-            let why = self
+            let cause = self
                 .retrying
                 .as_ref()
                 .map_or_else(|| "it is slow, or does not answer".to_owned(), Error::to_string);
-            Concern::SealerStuck.because(format!("new records of {dataset} do not reach its store: {why}"))
+            Concern::SealerStuck.because(format!("new records of {dataset} do not reach its store: {cause}"))
         })
     }
 }
@@ -207,11 +244,11 @@ mod tests {
 
     #[test]
     fn a_table_that_still_answers_is_not_said_to_fail_now() {
-        let seen = Seen { failure: Some(Error::damaged("a manifest", "it is cut")), ..Seen::default() };
-        let said = |needs_store| {
-            seen.conditions("a", Sealing::Elsewhere, needs_store, Duration::ZERO).remove(0).what
+        let status = Seen { failure: Some(Error::damaged("a manifest", "it is cut")), ..Seen::default() };
+        let message = |needs_store| {
+            status.conditions("a", Sealing::Elsewhere, needs_store, Duration::ZERO).remove(0).what
         };
-        assert!(said(false).starts_with("the rows of a cannot be queried after a restart: "));
-        assert!(said(true).starts_with("the rows of a cannot be queried: "));
+        assert!(message(false).starts_with("the rows of a cannot be queried after a restart: "));
+        assert!(message(true).starts_with("the rows of a cannot be queried: "));
     }
 }

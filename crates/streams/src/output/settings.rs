@@ -1,4 +1,4 @@
-//! `OutputSettings`: where the plan of an output comes from, and whether it is sealed here.
+//! `OutputSettings`: the source of an output's plan, and whether this process seals the dataset.
 
 use std::fmt;
 use std::sync::Arc;
@@ -6,31 +6,32 @@ use std::time::Duration;
 
 use sealer::{Manifest, Misfits, PinGuard, Plan, Store, Untaken, Upkeep};
 
-/// The source of a plan, which also hears of its sealing. The methods may block the thread.
+/// Supplies the plan of an output, and receives the events of its sealer. The methods may block the thread.
 pub trait PlanSource: fmt::Debug + Send + Sync {
-    /// Returns the plan as it is now.
+    /// Returns the current plan.
     ///
     /// # Errors
     /// [`sealer::Error::Plan`].
     fn plan(&self) -> Result<Plan, sealer::Error>;
 
-    /// Returns a number that changes when the plan or the upkeep does, so that they are read again. It waits for nothing.
+    /// Returns a number that changes whenever the plan or the maintenance settings do, which triggers a reload. Must
+    /// not block.
     fn revision(&self) -> u64 {
         0
     }
 
-    /// Is asked before the store is read. The plan may have changed afterwards.
+    /// Called before the store is read, to confirm that the plan is current. The call may change the plan.
     ///
     /// # Errors
-    /// Says why nobody knows whether the plan is right.
+    /// Fails if the plan cannot be confirmed.
     fn expect_current(&self) -> Result<(), sealer::Error> {
         Ok(())
     }
 
-    /// Is asked before and after each snapshot.
+    /// Called before and after each snapshot.
     ///
     /// # Errors
-    /// Says why the tables must not be shown now.
+    /// Fails if the tables must not be served at the moment.
     fn expect_may_show(&self) -> Result<(), sealer::Error> {
         Ok(())
     }
@@ -43,12 +44,13 @@ pub trait PlanSource: fmt::Debug + Send + Sync {
     /// Closes the files of the store that this process keeps open, so that deleted ones free their space.
     fn close_files(&self) {}
 
-    /// Returns who may stop a pin.
+    /// Returns the guard that can abort a table rewrite for a pin (a type override).
     fn pin_guard(&self) -> Option<Arc<dyn PinGuard>> {
         None
     }
 
-    /// Returns how the store of the plan is looked after, if it is.
+    /// Returns the maintenance settings (compaction and retention) for the plan's store, or `None` to disable
+    /// maintenance.
     ///
     /// # Errors
     /// [`sealer::Error::Plan`].
@@ -62,64 +64,64 @@ pub trait PlanSource: fmt::Debug + Send + Sync {
     /// Those of [`Store::open`].
     fn store(&self, plan: &Plan) -> Result<Store, sealer::Error>;
 
-    /// Returns whether the store is known to refuse a second write of a name. Otherwise the sealer tries that
-    /// before the first chunk.
+    /// Returns whether the store is known to support conditional writes (put-if-absent). Otherwise the sealer probes
+    /// for that before the first chunk.
     fn is_store_trusted(&self) -> bool {
         false
     }
 
-    /// Is asked before each step of the sealer or the keeper that may write to the store.
+    /// Called before each step of the sealer or the keeper (the compactor) that may write to the store.
     ///
     /// # Errors
-    /// Says why this process must not.
+    /// Fails if this process must not write to the store.
     fn expect_may_seal(&self) -> Result<(), sealer::Error> {
         Ok(())
     }
 
-    /// Hears what the sealer has done.
+    /// Receives an event of the sealer or the keeper.
     fn report(&self, event: Event<'_>);
 }
 
-/// Something that a sealer or its keeper has done.
+/// An event of an output's sealer or keeper (the compactor).
 #[derive(Clone, Copy, Debug)]
 pub enum Event<'a> {
-    /// It has begun, with this plan.
+    /// The sealer has started with this plan.
     Began(&'a Plan),
-    /// It has sealed a chunk, and rejected some of its records.
+    /// The sealer has sealed a chunk. The second field describes the records that it rejected, if any.
     Sealed(&'a Manifest, Option<&'a Misfits>),
-    /// No column of the chunk that it has just sealed took these values.
+    /// These values fit no column of the chunk that was just sealed.
     Untaken(&'a Untaken),
     /// Another sealer has published a chunk first.
     Overtaken,
-    /// Unsealed records name no block.
+    /// Some unsealed records have no block number, so they cannot be assigned to a chunk.
     Unplaced(&'a Misfits),
-    /// A step has failed for a new reason that may pass, and is repeated.
+    /// A sealer step failed with a new transient error, and will be retried.
     Retrying(&'a sealer::Error),
-    /// It has failed, and begins again after this time.
+    /// The sealer has failed, and restarts after this backoff.
     Failed(&'a sealer::Error, Duration),
-    /// The keeper has failed for a new reason, and tries again.
+    /// Maintenance failed with a new error, and will be retried.
     UpkeepFailed(&'a sealer::Error),
 }
 
 /// Whether a dataset is sealed in this process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Sealing {
-    /// Another process seals it, or none does.
+    /// Another process seals the dataset, or none does.
     Elsewhere,
-    /// It is sealed here. A first chunk with mostly rejected records is refused.
+    /// This process seals the dataset, but fails if most records of the first chunk are rejected.
     Here,
-    /// It is sealed here, whatever the first chunk looks like.
+    /// This process seals the dataset, without checking the first chunk.
     Forced,
 }
 
 /// How a stream becomes a dataset.
 #[derive(Clone, Debug)]
 pub struct OutputSettings {
-    /// The name of the plan, such as the path of its file. An output with the same name stays the same one.
+    /// The name of the plan, such as its file path. The name identifies the output across reloads.
     pub name: String,
     /// The source of the plan.
     pub source: Arc<dyn PlanSource>,
-    /// Whether it is sealed here.
+    /// Whether this process seals the dataset.
     pub sealing: Sealing,
 }
 
@@ -128,8 +130,9 @@ pub struct OutputSettings {
 pub struct StoreSpace {
     /// The bytes that can be written before appends are rejected.
     pub(crate) spare: u64,
-    /// The bytes that an erasure may take for one chunk. They include half of the reserve, so it works on a full disk.
+    /// The bytes that an erasure may use to rewrite one chunk. Includes half of the reserve, so that erasure works on a
+    /// full disk.
     pub(crate) usable: u64,
-    /// Whether dead files should go before their grace period ends.
+    /// Whether disk space is so low that dead files should be deleted before their grace period ends.
     pub(crate) is_short: bool,
 }

@@ -1,4 +1,7 @@
-//! The keeper of an output. It runs where the sealer does, if the plan asks for upkeep.
+//! Table maintenance for an output: compaction, retention, erasure and the deletion of dead files.
+//!
+//! The work is done by the keeper (the compactor of the `sealer` crate). It runs in the process that seals the dataset,
+//! if the plan enables maintenance.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,13 +12,14 @@ use sealer::{Erased, Error, Keeper, Kept};
 use crate::crash::unless_crashed;
 use crate::output::{Event, Output, Sealing, Tables, Turn};
 
-/// The least and the most time between a failed step and the next one.
-const PAUSE: [Duration; 2] = [Duration::from_secs(2), Duration::from_mins(5)];
+/// The limits of the backoff after a failed maintenance step. The backoff equals the time since the first failure.
+const BACKOFF_MIN: Duration = Duration::from_secs(2);
+const BACKOFF_MAX: Duration = Duration::from_mins(5);
 
-/// The grace period while the disk of the store is nearly full.
+/// The grace period for dead files while the store's disk is nearly full.
 const SHORT_GRACE: Duration = Duration::from_secs(2);
 
-/// Appends and two keepers share the spare disk space.
+/// The number of writers that share the spare disk space: appends and two concurrent keepers.
 const WRITERS: u64 = 3;
 
 /// A keeper, and the tables that it was started with.
@@ -26,10 +30,11 @@ pub(super) struct Keeping {
 }
 
 impl Output {
-    /// Merges, expires and removes what is due. `None` if there is no upkeep here.
+    /// Runs one maintenance step: compaction, retention and the deletion of dead files, as far as they are due. Returns
+    /// `None` if this process does not maintain the store.
     ///
     /// # Errors
-    /// Those of [`Keeper::step`]. After any error the call can be repeated.
+    /// Those of [`Keeper::step`]. The call can be retried after any error.
     pub fn keep_up(&self) -> Result<Option<Kept>, Error> {
         let kept = self.change_store(Keeper::step)?;
         let source = &self.settings().source;
@@ -48,44 +53,55 @@ impl Output {
         Ok(())
     }
 
-    /// Lets the keeper change the store. When this returns, snapshots have the changes.
+    /// Runs `work` with the keeper, and then refreshes the tables so that snapshots see the changes. Returns `None` if
+    /// this process does not maintain the store.
     pub(crate) fn change_store<T>(
         &self,
         work: impl FnOnce(&mut Keeper) -> Result<T, Error>,
     ) -> Result<Option<T>, Error> {
-        let (settings, mut keeping) = (self.settings(), locked(&self.keeper));
-        let is_here = settings.sealing != Sealing::Elsewhere && locked(&self.upkeep).is_some();
-        if is_here {
-            // The source may learn of other bounds by this, and the plan brings them here.
+        let settings = self.settings();
+        let mut running = locked(&self.keeper);
+        let is_enabled = settings.sealing != Sealing::Elsewhere && locked(&self.upkeep).is_some();
+        let maintenance = if is_enabled {
+            // This check may give the source new retention limits, which reloading the plan then picks up.
             settings.source.expect_may_seal()?;
             self.plan()?;
-        }
-        let Some(mut upkeep) = locked(&self.upkeep).clone().filter(|_| is_here) else {
-            (*keeping, locked(&self.seen).expires_late_by) = (None, None);
+            locked(&self.upkeep).clone()
+        } else {
+            None
+        };
+        let Some(mut maintenance) = maintenance else {
+            *running = None;
+            locked(&self.seen).expires_late_by = None;
             return Ok(None);
         };
         let (tables, log) = self.tables()?;
-        keeping.take_if(|old| !Arc::ptr_eq(&old.tables, &tables));
-        let Keeping { keeper, tables } = keeping.get_or_insert_with(|| {
-            let keeper = Keeper::new((*tables.plan).clone(), upkeep.clone(), &tables.store, &self.log.clock);
+        running.take_if(|old| !Arc::ptr_eq(&old.tables, &tables));
+        let Keeping { keeper, tables } = running.get_or_insert_with(|| {
+            let keeper =
+                Keeper::new((*tables.plan).clone(), maintenance.clone(), &tables.store, &self.log.clock);
             Keeping { keeper: keeper.with_scratch(&self.scratch), tables }
         });
         let space = settings.source.store_space();
         if space.is_some_and(|space| space.is_short) {
-            upkeep.grace = upkeep.grace.min(SHORT_GRACE);
+            maintenance.grace = maintenance.grace.min(SHORT_GRACE);
         }
         keeper.limit_writes(space.map_or(u64::MAX, |space| space.spare / WRITERS));
-        keeper.configure(&upkeep);
-        let done = work(keeper);
+        keeper.configure(&maintenance);
+        let result = work(keeper);
         locked(&self.seen).expires_late_by = keeper.expires_late_by();
-        // Snapshots must not name a replaced chunk when its grace is over.
-        let is_known =
-            tables.live.outlook(&log).is_some_and(|known| known.dataset.version() >= keeper.version());
-        let refreshed = if is_known { Ok(()) } else { tables.live.refresh(&log) };
-        done.and_then(|done| refreshed.map(|()| Some(done)))
+        // Snapshots must stop referencing a replaced chunk before its grace period ends.
+        let is_up_to_date =
+            tables.live.outlook(&log).is_some_and(|outlook| outlook.dataset.version() >= keeper.version());
+        let refreshed = if is_up_to_date { Ok(()) } else { tables.live.refresh(&log) };
+        // The error of `work` takes precedence.
+        let value = result?;
+        refreshed?;
+        Ok(Some(value))
     }
 
-    /// Erases rows. If their chunks do not fit on the disk twice, it works in steps, and deletes the replaced files after each.
+    /// Erases the rows of `records`. If the disk has no space for a second copy of the affected chunks, works in
+    /// several passes, and deletes the replaced files after each.
     pub(crate) fn erase(&self, records: &[u64]) -> Result<Option<Erased>, Error> {
         let mut next_chunk_bytes = None;
         loop {
@@ -98,8 +114,10 @@ impl Output {
                 Ok((erased, keeper.deferred_bytes()))
             })?;
             let (error, bytes) = match erased {
-                Some((Err(error), Some(bytes))) => (error, bytes),
-                other => return other.map(|(erased, _)| erased).transpose(),
+                None => return Ok(None),
+                Some((Ok(erased), _)) => return Ok(Some(erased)),
+                Some((Err(error), None)) => return Err(error),
+                Some((Err(error), Some(deferred_bytes))) => (error, deferred_bytes),
             };
             self.delete_dead_files()?;
             if self.settings().source.store_space().is_some_and(|space| space.usable < bytes) {
@@ -109,43 +127,45 @@ impl Output {
         }
     }
 
-    /// Returns how long the files stay that were dead when an epoch began. `None` when they are gone.
+    /// Returns the remaining grace period of the files that were dead when the manifest epoch `epoch` began. Returns
+    /// `None` once they are deleted.
     pub(crate) fn files_stay_for(&self, epoch: u64) -> Option<Duration> {
-        let grace = locked(&self.upkeep).as_ref().map_or(Duration::MAX, |upkeep| upkeep.grace);
-        locked(&self.keeper).as_ref().map_or(Some(grace), |keeping| keeping.keeper.files_stay_for(epoch))
+        let grace = locked(&self.upkeep).as_ref().map_or(Duration::MAX, |maintenance| maintenance.grace);
+        locked(&self.keeper).as_ref().map_or(Some(grace), |running| running.keeper.files_stay_for(epoch))
     }
 
-    /// Takes a step of the upkeep, notes a failure, and returns when to do it again. [`Turn::Soon`] means that there
-    /// is nothing to do until the keeper is woken.
+    /// Runs one maintenance step, records a failure, and returns when to run the next step. [`Turn::Soon`] means that
+    /// nothing is due until the keeper is woken.
     pub(crate) fn take_upkeep_turn(&self) -> Turn {
-        let (kept, now) = (unless_crashed(|| self.keep_up()), self.now());
-        let error = match kept {
+        let result = unless_crashed(|| self.keep_up());
+        let now = self.now();
+        let error = match result {
             Ok(kept) => {
                 locked(&self.seen).upkeep_failure = None;
                 return kept.and_then(|kept| kept.next_in).map_or(Turn::Soon, Turn::After);
             }
             Err(error) => error,
         };
-        let before = locked(&self.seen).upkeep_failure.clone();
-        let since = before.as_ref().map_or(now, |(_, since)| *since);
-        let is_new = before.is_none_or(|(before, _)| before.to_string() != error.to_string());
+        let previous = locked(&self.seen).upkeep_failure.clone();
+        let since = previous.as_ref().map_or(now, |(_, since)| *since);
+        let is_new = previous.is_none_or(|(previous, _)| previous.to_string() != error.to_string());
         locked(&self.seen).upkeep_failure = Some((error.clone(), since));
         if is_new {
             self.settings().source.report(Event::UpkeepFailed(&error));
         }
-        Turn::After(now.saturating_sub(since).clamp(PAUSE[0], PAUSE[1]))
+        Turn::After(now.saturating_sub(since).clamp(BACKOFF_MIN, BACKOFF_MAX))
     }
 
     pub(crate) fn wake_keeper(&self) {
         self.has_upkeep.notify_one();
     }
 
-    /// Waits until the keeper's next turn.
-    pub(crate) async fn until_upkeep(&self, turn: Turn) {
-        match turn {
+    /// Waits until the next maintenance step is due, or the keeper is woken.
+    pub(crate) async fn until_upkeep(&self, next_step: Turn) {
+        match next_step {
             Turn::Now => {}
             Turn::Soon => self.has_upkeep.notified().await,
-            Turn::After(pause) => drop(tokio::time::timeout(pause, self.has_upkeep.notified()).await),
+            Turn::After(delay) => drop(tokio::time::timeout(delay, self.has_upkeep.notified()).await),
         }
     }
 }

@@ -1,4 +1,5 @@
-//! Measures the replaced and expired chunks that wait for the end of the grace period.
+//! Measures dead chunks: those that compaction or retention has made obsolete, and that await deletion after the grace
+//! period.
 
 use std::collections::{HashMap, HashSet};
 use std::path::{Path, PathBuf};
@@ -14,7 +15,8 @@ use crate::stream::Own;
 pub(super) struct DeadFiles(Mutex<Option<HashMap<PathBuf, u64>>>);
 
 impl DeadFiles {
-    /// `None` in a bucket, where each measurement would cost requests, and before the first one.
+    /// Returns the total size of the dead chunks. Returns `None` before the first measurement, and for a store in a
+    /// bucket, where measuring would cost requests.
     pub(super) fn bytes(&self) -> Option<u64> {
         Some(locked(&self.0).as_ref()?.values().sum())
     }
@@ -23,11 +25,11 @@ impl DeadFiles {
 impl Own {
     pub(super) fn measure_dead_files(&self) {
         let Own { named, output } = self;
-        let Some((disk, outlook)) = named.site.store_disk().zip(output.outlook()) else { return };
+        let (Some(disk), Some(outlook)) = (named.site.store_disk(), output.outlook()) else { return };
         let table = Path::new(&named.site.site.namespace).join(named.card().folder());
         let live: HashSet<&str> = outlook.dataset.chunks().iter().map(|chunk| chunk.path.as_str()).collect();
         let last_block = outlook.dataset.chunks().last().map(|chunk| chunk.last_block);
-        let known = locked(&named.dead_files.0).clone().unwrap_or_default();
+        let measured = locked(&named.dead_files.0).clone().unwrap_or_default();
         let mut dead = HashMap::new();
         for entry in disk.list(&table.join("chunks")).unwrap_or_default() {
             let name = entry.name.to_string_lossy();
@@ -38,7 +40,7 @@ impl Own {
             }
             let path = table.join(chunk);
             let measure = || disk.measure(&path).unwrap_or_default().iter().map(|(_, stat)| stat.len).sum();
-            let bytes = known.get(&path).copied().unwrap_or_else(measure);
+            let bytes = measured.get(&path).copied().unwrap_or_else(measure);
             dead.insert(path, bytes);
         }
         *locked(&named.dead_files.0) = Some(dead);

@@ -1,8 +1,9 @@
-//! `Deaths`: notices that the work on a table ends the process again and again, and pauses that table.
+//! `CrashLoopGuard`: pauses a table whose background work repeatedly crashes the process, for example by running out of
+//! memory.
 //!
-//! A heavy job has an empty file in its stream's folder while it runs. A file that a start finds stands for a death. The job then
-//! runs without other heavy ones, so that the second death is its own. No sync is needed, because the files outlive a process
-//! without one.
+//! While a memory-heavy job runs, it has an empty marker file in the stream's directory. A marker found at startup
+//! counts as one crash. That job then runs without other heavy jobs, so that a second crash can be attributed to it.
+//! Markers need no fsync, because they only have to survive the process.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -12,7 +13,7 @@ use sealer::WorkGuard;
 
 use crate::site::dir::StreamsDir;
 
-/// After so many deaths in one job, its table is paused.
+/// The number of crashes in the same job after which the table is paused.
 const DEATHS_MAX: u32 = 2;
 
 #[derive(Debug)]
@@ -20,27 +21,32 @@ pub(crate) struct Deaths {
     dir: Arc<StreamsDir>,
     table: String,
     name: String,
-    /// The jobs with their deaths. Never locked while the disk is used.
+    /// The crash count of each job. Never locked during disk I/O.
     known: Mutex<BTreeMap<String, u32>>,
-    /// The files of the jobs that run. `None` once the process is ending in good order.
+    /// The marker files of the running jobs. `None` once a clean shutdown has begun.
     running: Mutex<Option<Vec<String>>>,
 }
 
 impl Deaths {
     pub(crate) fn read(dir: &Arc<StreamsDir>, table: &str, name: &str) -> Deaths {
-        let mut known = BTreeMap::new();
-        for (job, number) in dir.work_marks(table).iter().filter_map(|mark| mark.rsplit_once('.')) {
-            let most = known.entry(job.to_owned()).or_default();
-            *most = number.parse().unwrap_or(0).max(*most);
+        let mut crashes = BTreeMap::new();
+        for (job, number) in dir.work_marks(table).iter().filter_map(|marker| marker.rsplit_once('.')) {
+            let count = crashes.entry(job.to_owned()).or_default();
+            *count = number.parse().unwrap_or(0).max(*count);
         }
-        let (known, running) = (Mutex::new(known), Mutex::new(Some(Vec::new())));
-        Deaths { dir: Arc::clone(dir), table: table.to_owned(), name: name.to_owned(), known, running }
+        Deaths {
+            dir: Arc::clone(dir),
+            table: table.to_owned(),
+            name: name.to_owned(),
+            known: Mutex::new(crashes),
+            running: Mutex::new(Some(Vec::new())),
+        }
     }
 
-    /// Says why the table is paused, if it is. It waits for nothing.
+    /// Returns the reason why the table is paused, or `None` if it is not. Does not block.
     pub(crate) fn pause(&self) -> Option<String> {
-        let known = locked(&self.known);
-        let (job, _) = known.iter().find(|(_, deaths)| **deaths >= DEATHS_MAX)?;
+        let crash_counts = locked(&self.known);
+        let (job, _) = crash_counts.iter().find(|(_, crashes)| **crashes >= DEATHS_MAX)?;
         let (kind, first) = job.split_once('-').unwrap_or((job, ""));
         let work = match kind {
             "part" | "seal" => format!("made rows of the records from {first} on"),
@@ -53,24 +59,27 @@ impl Deaths {
         ))
     }
 
-    /// Lets the table work again. Returns whether it was paused.
+    /// Resumes a paused table, and resets its crash counts. Returns whether the table was paused.
     pub(crate) fn resume(&self) -> bool {
         let is_paused = self.pause().is_some();
         if is_paused {
-            self.dir.work_marks(&self.table).iter().for_each(|mark| self.dir.unmark_work(&self.table, mark));
+            for marker in self.dir.work_marks(&self.table) {
+                self.dir.unmark_work(&self.table, &marker);
+            }
             locked(&self.known).clear();
         }
         is_paused
     }
 
-    /// The jobs that are still running are not to blame for this end of the process. A pause stays.
+    /// Removes the markers at a clean shutdown, so that running jobs do not count as crashes. A paused table stays
+    /// paused.
     pub(crate) fn close(&self) {
-        let mut marks = locked(&self.running).take().unwrap_or_default();
+        let mut markers = locked(&self.running).take().unwrap_or_default();
         if self.pause().is_none() && !locked(&self.known).is_empty() {
-            marks = self.dir.work_marks(&self.table);
+            markers = self.dir.work_marks(&self.table);
         }
-        for mark in marks {
-            self.dir.unmark_work(&self.table, &mark);
+        for marker in markers {
+            self.dir.unmark_work(&self.table, &marker);
         }
     }
 
@@ -81,24 +90,26 @@ impl Deaths {
 
 impl WorkGuard for Deaths {
     fn admit(&self, job: &str) -> Result<bool, sealer::Error> {
-        let Some(why) = self.pause() else { return Ok(self.deaths_in(job) > 0) };
-        let what = format!("{why}: `loghold stream resume` tries again");
+        let Some(reason) = self.pause() else { return Ok(self.deaths_in(job) > 0) };
+        let what = format!("{reason}: `loghold stream resume` tries again");
         Err(sealer::Error::Store { what, is_transient: false })
     }
 
     fn note_heavy(&self, job: &str) {
-        let mark = format!("{job}.{}", self.deaths_in(job) + 1);
+        let marker = format!("{job}.{}", self.deaths_in(job) + 1);
         if let Some(running) = &mut *locked(&self.running) {
-            self.dir.mark_work(&self.table, &mark);
-            running.push(mark);
+            self.dir.mark_work(&self.table, &marker);
+            running.push(marker);
         }
     }
 
     fn note_end(&self, job: &str) {
-        let deaths = locked(&self.known).remove(job).unwrap_or(0);
-        for mark in (1..=deaths + 1).map(|number| format!("{job}.{number}")) {
-            self.dir.unmark_work(&self.table, &mark);
-            locked(&self.running).iter_mut().for_each(|running| running.retain(|own| *own != mark));
+        let crashes = locked(&self.known).remove(job).unwrap_or(0);
+        for marker in (1..=crashes + 1).map(|number| format!("{job}.{number}")) {
+            self.dir.unmark_work(&self.table, &marker);
+            if let Some(running) = &mut *locked(&self.running) {
+                running.retain(|other| *other != marker);
+            }
         }
     }
 }
@@ -116,7 +127,7 @@ mod tests {
         let start = || Deaths::read(&dir, "a", "a");
         start().note_heavy("seal-1");
 
-        // Another job, and an end in good order, do not count.
+        // Neither a crash in another job nor a clean shutdown counts.
         let second = start();
         assert_eq!((second.admit("seal-1").unwrap(), second.admit("part-1").unwrap()), (true, false));
         second.note_heavy("part-1");
@@ -125,7 +136,7 @@ mod tests {
         third.close();
         assert!(!start().admit("seal-1").unwrap());
 
-        // The success of another job takes no death back.
+        // The success of another job does not reset the crash count.
         for _ in 0..2 {
             let run = start();
             run.note_heavy("part-1");

@@ -1,4 +1,5 @@
-//! The erased records that a log still has. Every reader skips them, so they are unreadable before their bytes are deleted.
+//! The erased records that are still physically in a log. Every reader skips them, so they are unreadable even before
+//! their bytes are deleted.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -11,7 +12,7 @@ use sha2::{Digest, Sha256};
 use crate::error::Error;
 use crate::stream::{Stream, refill};
 
-/// The ids of erased records at one moment. Cloning is cheap.
+/// A snapshot of the ids of erased records. Cloning is cheap.
 #[derive(Clone, Debug, Default)]
 pub struct ErasedRecords(Arc<[u64]>);
 
@@ -29,24 +30,26 @@ impl ErasedRecords {
 }
 
 impl Stream {
-    /// Returns the records that readers must skip. The first call after a change may wait for the disk and the store.
+    /// Returns the records that readers must skip. The first call after a change may block on the disk and the store.
     ///
     /// # Errors
-    /// Those of the disk and the store. No record may be served then.
+    /// Those of the disk and the store. The caller must not serve any record after an error.
     pub fn erased_records(&self) -> Result<ErasedRecords, Error> {
         let Some(named) = self.named() else { return Ok(ErasedRecords::default()) };
         let slot = named.erasures.erased_cache();
         if let Some(cached) = slot.get() {
             return Ok(ErasedRecords(Arc::clone(cached)));
         }
-        let (mut ids, unknown_upto) = named.erasures.in_current_log()?;
-        if unknown_upto > 0 {
-            ids.extend(self.ids_without_rows(unknown_upto)?);
+        let erased = named.erasures.in_current_log()?;
+        let mut ids = erased.ids;
+        if erased.unknown_upto > 0 {
+            ids.extend(self.ids_without_rows(erased.unknown_upto)?);
         }
         Ok(ErasedRecords(Arc::clone(slot.get_or_init(|| ErasedRecords::new(ids).0))))
     }
 
-    /// A directory that was restored from before an erasure does not know its ids, but the table's chunks have gaps there.
+    /// Returns the sealed record ids up to `last` that have no row in the table. A directory restored from before an
+    /// erasure does not know the erased ids, but the table's chunks have gaps at those ids.
     fn ids_without_rows(&self, last: u64) -> Result<Vec<u64>, Error> {
         let store = self.own()?.named.table_store();
         let first = self.reader()?.first_id().get();
@@ -54,21 +57,21 @@ impl Stream {
         chain.refresh()?;
         let mut missing = Vec::new();
         for chunk in chain.live().into_iter().filter(|chunk| !refill::is_whole(chunk)) {
-            let mut unseen = chunk.first_transid.max(first)..chunk.last_transid.min(last) + 1;
-            if unseen.is_empty() {
+            let mut unchecked = chunk.first_transid.max(first)..chunk.last_transid.min(last) + 1;
+            if unchecked.is_empty() {
                 continue;
             }
-            for record in refill::records(&store, unseen.clone()) {
+            for record in refill::records(&store, unchecked.clone()) {
                 let id = record?.id.get();
-                missing.extend(unseen.start..id);
-                unseen.start = id + 1;
+                missing.extend(unchecked.start..id);
+                unchecked.start = id + 1;
             }
-            missing.extend(unseen);
+            missing.extend(unchecked);
         }
         Ok(missing)
     }
 
-    /// Counts the keys of a compacted topic for which an older value becomes the latest if these records are erased.
+    /// Counts the keys of a compacted topic that would revert to an older value if `records` were erased.
     ///
     /// # Errors
     /// Those of the log.
@@ -94,7 +97,7 @@ impl Stream {
                 keys.insert(Sha256::digest(key), Key::default());
             }
         }
-        // No consumer gets a corrupt batch either.
+        // Corrupt batches are skipped, because consumers cannot read them either.
         for batch in log.batches(log.first_id()..log.next_id()).flatten() {
             for record in batch.records().filter(|record| !already_erased.contains(record.id)) {
                 let Some(Envelope { key: Some(key), value, .. }) =

@@ -1,6 +1,8 @@
-//! Erasures: take the values of some records out of a stream's table, its store, its log and the daemon's copies.
+//! Erasure (for example under the GDPR): deletes the values of specific records from a stream's table, store and log,
+//! and from the server's caches.
 //!
-//! An erasure is written down before it begins, and each of its steps can be repeated. So it continues after a restart.
+//! An erasure request is persisted before any work starts, and every step is idempotent, so an erasure resumes after a
+//! restart.
 
 use std::mem::take;
 use std::time::Duration;
@@ -15,42 +17,43 @@ use crate::error::{Error, blocking};
 use crate::log::group_name::is_of_group;
 use crate::log::trim::{Trim, trim};
 use crate::output::Turn;
-use crate::stream::requests::{Hindrances, Request};
+use crate::stream::requests::Request;
 use crate::stream::{Own, Stream};
 
-/// How many records may wait for their rows to be taken out of one table.
+/// The maximum number of records that may await erasure from one table.
 pub const ERASED_MAX: usize = 1_000_000;
 
-/// How many records the unfinished erasures of one stream may name. Their ids must fit into one file of 64 MiB.
+/// The maximum number of records in all unfinished erasures of one stream. Their ids must fit into one file of 64 MiB.
 pub const PENDING_ERASED_MAX: usize = 5_000_000;
 
-/// How often an erasure looks whether the consumers have moved, or tries again after a failure.
+/// How often a blocked or failed erasure is retried.
 const RETRY_EVERY: Duration = Duration::from_secs(5);
 
-/// How far the erasures of a stream have got. Each count is of records that were named.
+/// The progress of a stream's erasures. Each count is a number of records in unfinished requests.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Erasing {
-    /// Their rows may still be in the table.
+    /// Records whose rows may still be in the table.
     pub in_table: u64,
-    /// Their values may still be in replaced files of the store, or in copies of these.
+    /// Records whose values may still be in replaced files of the store, or in cached copies of those files.
     pub in_files: u64,
-    /// How long these files stay.
+    /// The time until the replaced files are deleted.
     pub files_stay_for: Option<Duration>,
-    /// They may still be in a file of the log.
+    /// Records that may still be in a data file of the log.
     pub in_log: u64,
-    /// Who keeps them there.
+    /// What prevents their removal from the log, such as the names of consumers.
     pub log_waits_for: Option<String>,
-    /// Whether the log keeps them for as long as its cleanup policy says so.
+    /// Whether the cleanup policy keeps the records in the log until the log's own retention removes them.
     pub is_log_kept: bool,
-    /// Why the last step has failed. It is tried again.
+    /// The error of the last step, which will be retried.
     pub failure: Option<String>,
-    /// When the daemon opened the stream, in Unix milliseconds. An erasure from before that may have been lost with its machine.
+    /// When the server opened the stream, in Unix milliseconds. An earlier erasure request may have been lost with its
+    /// machine.
     pub opened_ms: u64,
 }
 
 impl Stream {
-    /// Writes an erasure down. The stream's task carries it out.
+    /// Persists an erasure request. The stream's maintenance task carries it out.
     pub(crate) fn begin_erasure(&self, mut records: Vec<u64>, as_of: Option<Place>) -> Result<(), Error> {
         let Own { named, output } = self.own()?;
         records.sort_unstable();
@@ -58,31 +61,35 @@ impl Stream {
         if records.is_empty() {
             return Ok(());
         }
-        let (_aligned, log) = (self.aligned()?, self.log().writer()?);
-        let rows = log.next_id().get() - 1;
+        let _aligned = self.aligned()?;
+        let log = self.log().writer()?;
+        let last_id = log.next_id().get() - 1;
         self.expect_still(&log, as_of)?;
-        // A number that no record has yet would erase a later one.
-        if let Some(wrong) = records.iter().find(|record| !(1..=rows).contains(record)) {
-            let what = format!("the stream {} has no record {wrong}: its last one is {rows}", self.name());
-            return Err(Error::Invalid(what));
+        // An id that is not assigned yet would erase a future record.
+        if let Some(unknown) = records.iter().find(|record| !(1..=last_id).contains(record)) {
+            let message =
+                format!("the stream {} has no record {unknown}: its last one is {last_id}", self.name());
+            return Err(Error::Invalid(message));
         }
-        // A truncate would give the numbers to other records.
-        log.next_id().previous().map_or(Ok(()), |end| log.finalize(end))?;
+        // Finalizing forbids a truncation, which would reassign these ids to other records.
+        if let Some(last) = log.next_id().previous() {
+            log.finalize(last)?;
+        }
         let mut request = Request::of(records);
         request.place_in(log.reader());
-        named.erasures.change(|all| {
-            if all.iter().chain([&request]).map(|request| request.records.len()).sum::<usize>() > ERASED_MAX {
+        named.erasures.change(|pending| {
+            if pending.iter().chain([&request]).map(|request| request.records.len()).sum::<usize>() > ERASED_MAX {
                 return Err(Error::Later(format!(
                     "{} wait to be erased already",
                     counted(ERASED_MAX, "record")
                 )));
             }
-            if all.iter().chain([&request]).flat_map(Request::named).count() > PENDING_ERASED_MAX {
+            if pending.iter().chain([&request]).flat_map(Request::named).count() > PENDING_ERASED_MAX {
                 return Err(Error::TooLarge(format!(
                     "the unfinished erasures of a stream may have {PENDING_ERASED_MAX} records: wait until `loghold stream show` lists none"
                 )));
             }
-            all.push(request);
+            pending.push(request);
             Ok(())
         })?;
         locked(&named.erasures.hindrances).failure = None;
@@ -90,6 +97,8 @@ impl Stream {
         Ok(())
     }
 
+    /// Fails if the log no longer has the record at `as_of`, because the ids chosen at that point may now mean other
+    /// records.
     fn expect_still(&self, log: &Log, as_of: Option<Place>) -> Result<(), Error> {
         if let Some(place) = as_of
             && (place.id >= log.next_id() || log.reader().look(place)? != Likeness::Same)
@@ -102,34 +111,40 @@ impl Stream {
         Ok(())
     }
 
-    /// Returns the place of its last record, with the number that the table gives it.
+    /// Returns the place (id and timeline) of the stream's last record, after aligning the log's ids with the table's.
     ///
     /// # Errors
-    /// [`Error::OtherLog`] if the record at an earlier such place is gone. Those of the log, and of the store unless that has confirmed the numbers before.
+    /// [`Error::OtherLog`] if the record at `as_of`, an earlier result of this method, is gone. Those of the log, and
+    /// those of the store unless the ids were aligned before.
     pub fn last_place(&self, as_of: Option<Place>) -> Result<Option<Place>, Error> {
-        let (_aligned, log) = (self.aligned()?, self.log().writer()?);
+        let _aligned = self.aligned()?;
+        let log = self.log().writer()?;
         self.expect_still(&log, as_of)?;
         Ok(log.next_id().previous().map(|last| log.reader().place(last)))
     }
 
-    /// Returns how many other records the log would lose with these, because it loses whole files. `None` if it keeps all.
+    /// Returns how many other records erasing `records` would remove from the log, which is trimmed by whole data
+    /// files. Returns `None` for a compacted topic, whose log an erasure does not trim.
     ///
     /// # Errors
     /// Those of the log.
     pub fn others_leaving_with(&self, records: &[u64]) -> Result<Option<u64>, Error> {
-        let (log, mut records) = (self.log().writer()?, records.to_vec());
+        let log = self.log().writer()?;
+        let mut records = records.to_vec();
         records.retain(|record| (log.first_id().get()..log.next_id().get()).contains(record));
         records.sort_unstable();
         records.dedup();
-        let end = records
-            .last()
-            .and_then(|last| TransId::new(*last))
-            .map_or(Ok(log.first_id()), |last| log.file_end_of(last))?;
-        Ok((!self.is_compacted())
-            .then(|| end.get().saturating_sub(log.first_id().get() + records.len() as u64)))
+        let end = match records.last().copied().and_then(TransId::new) {
+            Some(last) => log.file_end_of(last)?,
+            None => log.first_id(),
+        };
+        if self.is_compacted() {
+            return Ok(None);
+        }
+        Ok(Some(end.get().saturating_sub(log.first_id().get() + records.len() as u64)))
     }
 
-    /// Returns how far its erasures have got.
+    /// Returns the progress of the stream's erasures.
     ///
     /// # Errors
     /// Those of the disk.
@@ -140,68 +155,80 @@ impl Stream {
 
     pub(crate) fn erasing_now(&self) -> Result<Erasing, Error> {
         let named = &self.own()?.named;
-        let Hindrances { failure, in_log, files_go_at } = locked(&named.erasures.hindrances).clone();
-        let (requests, now) = (named.erasures.all()?, self.log().clock.monotonic());
-        let count = |is_there: fn(&Request) -> bool| {
-            requests.iter().filter(|one| is_there(one)).map(|one| one.count).sum()
+        let obstacles = locked(&named.erasures.hindrances).clone();
+        let requests = named.erasures.all()?;
+        let now = self.log().clock.monotonic();
+        let count = |is_pending: fn(&Request) -> bool| -> u64 {
+            requests.iter().filter(|request| is_pending(request)).map(|request| request.count).sum()
         };
-        let (in_table, in_files) = (count(Request::is_in_table), count(Request::is_in_files));
-        let left = files_go_at
-            .filter(|_| in_table == 0)
-            .map_or(named.in_force().upkeep.grace, |at| at.saturating_sub(now));
-        let log_waits_for = in_log.filter(|_| count(Request::is_in_log) > 0);
-        let (files_stay_for, in_log) = ((in_files > 0).then_some(left), count(Request::is_in_log));
-        let (is_log_kept, opened_ms) = (self.is_compacted(), named.opened_ms);
+        let in_table = count(Request::is_in_table);
+        let in_files = count(Request::is_in_files);
+        let in_log = count(Request::is_in_log);
+        let grace_left = match obstacles.files_go_at {
+            Some(at) if in_table == 0 => at.saturating_sub(now),
+            _ => named.in_force().upkeep.grace,
+        };
         Ok(Erasing {
             in_table,
             in_files,
-            files_stay_for,
+            files_stay_for: (in_files > 0).then_some(grace_left),
             in_log,
-            log_waits_for,
-            is_log_kept,
-            failure,
-            opened_ms,
+            log_waits_for: if in_log > 0 { obstacles.in_log } else { None },
+            is_log_kept: self.is_compacted(),
+            failure: obstacles.failure,
+            opened_ms: named.opened_ms,
         })
     }
 
-    /// Takes the next steps of its erasures, and returns when to come again. The keeper's own turns end the grace.
-    pub(super) fn go_on_erasing(&self, own: &Own) -> Turn {
-        let erasures = &own.named.erasures;
-        let done = unless_crashed(|| {
+    /// Advances all pending erasures, and returns when to run again. Dead files are deleted by the regular maintenance
+    /// steps, once their grace period ends.
+    pub(super) fn go_on_erasing(&self, parts: &Own) -> Turn {
+        let erasures = &parts.named.erasures;
+        let result = unless_crashed(|| {
             if erasures.all()?.is_empty() {
-                let mut hindrances = locked(&erasures.hindrances);
-                (hindrances.in_log, hindrances.files_go_at) = (None, None);
+                let mut obstacles = locked(&erasures.hindrances);
+                obstacles.in_log = None;
+                obstacles.files_go_at = None;
                 return Ok(());
             }
             let _aligned = self.aligned()?;
-            own.note_erased()?;
-            // The log does not wait for the table, and neither waits for the copies.
+            parts.note_erased()?;
+            // Every step runs even if an earlier one fails, so that the log, the table and the caches do not block each
+            // other.
             let steps = [
-                unless_crashed(|| self.erase_from_log(own)),
-                unless_crashed(|| own.erase_from_table()),
-                unless_crashed(|| own.check_table().map(|()| erasures.note_table_checked())),
-                unless_crashed(|| own.erase_from_files()),
+                unless_crashed(|| self.erase_from_log(parts)),
+                unless_crashed(|| parts.erase_from_table()),
+                unless_crashed(|| {
+                    parts.check_table()?;
+                    erasures.note_table_checked();
+                    Ok(())
+                }),
+                unless_crashed(|| parts.erase_from_files()),
             ];
             steps.into_iter().collect::<Result<(), Error>>()
         });
-        let mut hindrances = locked(&erasures.hindrances);
-        hindrances.failure = done.err().map(|error| error.to_string());
-        let is_hindered = hindrances.failure.is_some() || hindrances.in_log.is_some();
-        let left = hindrances.files_go_at.map(|at| at.saturating_sub(own.now()));
-        is_hindered
-            .then_some(RETRY_EVERY)
-            .or(left.map(|left| left.max(RETRY_EVERY)))
-            .map_or(Turn::Soon, Turn::After)
+        let mut obstacles = locked(&erasures.hindrances);
+        obstacles.failure = result.err().map(|error| error.to_string());
+        if obstacles.failure.is_some() || obstacles.in_log.is_some() {
+            return Turn::After(RETRY_EVERY);
+        }
+        match obstacles.files_go_at {
+            Some(at) => Turn::After(at.saturating_sub(parts.now()).max(RETRY_EVERY)),
+            None => Turn::Soon,
+        }
     }
 
-    /// Takes the erased rows out again that a mended table has got from the log.
-    pub(super) fn check_mended_table(&self, own: &Own) -> Result<(), Error> {
+    /// Erases again any erased rows that a table repair has restored from the log, and then allows queries again.
+    pub(super) fn check_mended_table(&self, parts: &Own) -> Result<(), Error> {
         let _aligned = self.aligned()?;
-        own.check_table().map(|()| own.named.erasures.note_table_checked())
+        parts.check_table()?;
+        parts.named.erasures.note_table_checked();
+        Ok(())
     }
 
-    /// A consumer never gets an erased record, so it cannot commit one. Without this it would keep the last records of a
-    /// quiet stream in the log. Kafka's clients would reset their offsets, so their groups stay where they are.
+    /// Advances the consumers that block a trim before `end` past erased records. A consumer never receives an erased
+    /// record, so it cannot commit one, and would keep the last records of an idle stream in the log forever. Kafka
+    /// groups are not moved, because their clients would reset their offsets.
     fn move_consumers_over_erased(&self, log: &Log, end: TransId) -> Result<(), Error> {
         for name in log.who_blocks(end)?.into_iter().map(|blocker| blocker.consumer) {
             if !is_of_group(&name) && !self.is_own_consumer(&name) {
@@ -212,30 +239,34 @@ impl Stream {
         Ok(())
     }
 
-    /// Trims the log beyond the file with the last erased record, as soon as all consumers have seen that file.
+    /// Trims the log through the data file that contains the last erased record, once all consumers have read that
+    /// file.
     fn erase_from_log(&self, Own { named, output }: &Own) -> Result<(), Error> {
         let Some(last) = named.erasures.all()?.iter().filter_map(|request| request.last_in_log).max() else {
             return Ok(());
         };
         let log = self.writer_to_trim()?;
-        // Such a log loses no record for an erasure, so that ends only when the log's own bounds have passed the file.
+        // An erasure never trims a compacted topic, so it finishes only when the log's own retention has removed the
+        // file.
         if self.is_compacted()
             && log.file_end_of(TransId::new(last).unwrap_or(TransId::FIRST))? > log.first_id()
         {
             locked(&named.erasures.hindrances).in_log = Some("its cleanup-policy".to_owned());
             return Ok(());
         }
-        let end = TransId::new(last)
-            .min(log.next_id().previous())
-            .map_or(Ok(TransId::FIRST), |last| log.end_file_of(last))?;
-        // Readers, and so the sealer, may get the last records of that file only when the bucket has them.
+        let end = match TransId::new(last).min(log.next_id().previous()) {
+            Some(last) => log.end_file_of(last)?,
+            None => TransId::FIRST,
+        };
+        // With `--ack bucket`, the file's last records stay hidden from readers, including the sealer, until they are
+        // replicated.
         if end > log.next_id() {
             named.site.pass_journal(&named.table)?;
         }
         if log.who_blocks(end)?.iter().any(|blocker| chunk_store::is_sealer(log.reader(), &blocker.consumer))
         {
             output.seal_now()?;
-            // The table needs the records until it knows their chunks.
+            // Queries read these records from the log until the table has seen their chunks.
             output.refresh()?;
         }
         self.move_consumers_over_erased(&log, end)?;
@@ -243,13 +274,15 @@ impl Stream {
             log.who_blocks(end)?.into_iter().map(|blocker| blocker.consumer).collect();
         let is_read = end > log.first_id()
             && self.is_read_before(end, named.erasures.all()?.iter().any(|request| request.is_read));
-        named.erasures.change(|all| {
-            for request in all {
+        named.erasures.change(|pending| {
+            for request in pending {
                 request.is_read = is_read && request.is_in_log();
             }
             Ok(())
         })?;
-        blockers.extend(is_read.then(|| "a Kafka client that is reading".to_owned()));
+        if is_read {
+            blockers.push("a Kafka client that is reading".to_owned());
+        }
         locked(&named.erasures.hindrances).in_log = (!blockers.is_empty()).then(|| blockers.join(", "));
         if !blockers.is_empty() {
             return Ok(());
@@ -257,9 +290,9 @@ impl Stream {
         trim(&log, &Trim { before: Some(end.get()), ..Trim::default() })?;
         log.remove_freed_files()?;
         named.site.purge_journal(&named.table, end.get())?;
-        named.erasures.change(|all| {
-            for request in all {
-                request.last_in_log.take_if(|own| *own <= last);
+        named.erasures.change(|pending| {
+            for request in pending {
+                request.last_in_log.take_if(|id| *id <= last);
             }
             Ok(())
         })
@@ -267,21 +300,24 @@ impl Stream {
 }
 
 impl Own {
-    /// Tells the card how far the erasures reach, so that a directory from before them cleans its log when it is restored.
+    /// Records the highest erased id in the stream metadata, so that a directory restored from before the erasure
+    /// purges its log.
     fn note_erased(&self) -> Result<(), Error> {
-        let all = self.named.erasures.all()?;
-        let last = all.iter().filter_map(|request| request.records.last()).max().copied().unwrap_or(0);
-        self.named.decide(|card, _| card.erased_upto = card.erased_upto.max(last))
+        let requests = self.named.erasures.all()?;
+        let last = requests.iter().filter_map(|request| request.records.last()).max().copied().unwrap_or(0);
+        self.named.decide(|metadata, _| metadata.erased_upto = metadata.erased_upto.max(last))
     }
 
     fn erase_from_table(&self) -> Result<(), Error> {
-        let (requests, output) = (self.named.erasures.all()?, &self.output);
+        let requests = self.named.erasures.all()?;
+        let output = &self.output;
         let mut records: Vec<u64> = requests.iter().flat_map(|request| &request.records).copied().collect();
         records.sort_unstable();
         let Some(&last) = records.last() else { return Ok(()) };
-        // A successor has to know of an erasure that has begun, or its log would keep the values.
+        // The request must be replicated before the table changes. Otherwise the log of a new owner would keep the
+        // values after a failover.
         self.named.site.pass_journal(&self.named.table)?;
-        // One may have been written down a moment ago.
+        // A new request may have been persisted since the caller updated the metadata.
         self.note_erased()?;
         output.seal_now()?;
         let erased = output.erase(&records).map_err(|error| match error {
@@ -291,22 +327,26 @@ impl Own {
             error => error.into(),
         })?;
         let epoch = erased.ok_or(Error::Interrupted)?.epoch;
-        // The keeper's next turn says when the grace ends.
+        // The next maintenance step determines when the grace period ends.
         output.wake_keeper();
-        self.named.erasures.change(|all| {
-            for request in all.iter_mut().filter(|request| {
-                request.is_in_table() && requests.iter().any(|known| known.records == request.records)
+        self.named.erasures.change(|pending| {
+            for request in pending.iter_mut().filter(|request| {
+                request.is_in_table() && requests.iter().any(|handled| handled.records == request.records)
             }) {
                 request.taken_out = take(&mut request.records);
-                (request.epoch, request.is_checked, request.unseen_since) = (Some(epoch), true, self.now());
+                request.epoch = Some(epoch);
+                request.is_checked = true;
+                request.unseen_since = self.now();
             }
             Ok(())
         })
     }
 
-    /// Erases the rows again that have come back into the table while their erasure was not finished.
+    /// Erases again the rows that have reappeared in the table while their erasure was unfinished, for example after a
+    /// restore.
     fn check_table(&self) -> Result<(), Error> {
-        let (requests, output) = (self.named.erasures.all()?, &self.output);
+        let requests = self.named.erasures.all()?;
+        let output = &self.output;
         let unchecked = requests.iter().filter(|request| request.is_unchecked());
         let mut records: Vec<u64> = unchecked.flat_map(|request| &request.taken_out).copied().collect();
         if records.is_empty() {
@@ -318,21 +358,26 @@ impl Own {
         records.sort_unstable();
         let erased = output.erase(&records)?.ok_or(Error::Interrupted)?;
         output.wake_keeper();
-        self.named.erasures.change(|all| {
-            for request in all.iter_mut().filter(|request| {
-                request.is_unchecked() && requests.iter().any(|known| known.taken_out == request.taken_out)
+        self.named.erasures.change(|pending| {
+            for request in pending.iter_mut().filter(|request| {
+                request.is_unchecked()
+                    && requests.iter().any(|handled| handled.taken_out == request.taken_out)
             }) {
                 request.is_checked = true;
                 if erased.rows > 0 || request.epoch > Some(erased.epoch) {
-                    (request.epoch, request.unseen_since) = (Some(erased.epoch), self.now());
+                    request.epoch = Some(erased.epoch);
+                    request.unseen_since = self.now();
                 }
             }
             Ok(())
         })
     }
 
+    /// Finishes the file stage of the erasures whose replaced files the keeper has deleted, by evicting the cached
+    /// copies.
     fn erase_from_files(&self) -> Result<(), Error> {
-        let (Own { named, output }, requests) = (self, self.named.erasures.all()?);
+        let Own { named, output } = self;
+        let requests = named.erasures.all()?;
         let epochs = || requests.iter().filter_map(|request| request.epoch);
         let left = epochs().filter_map(|epoch| output.files_stay_for(epoch)).max();
         locked(&named.erasures.hindrances).files_go_at = left.map(|left| self.now().saturating_add(left));
@@ -342,8 +387,8 @@ impl Own {
         let done = requests.iter().filter(|request| request.epoch.is_some_and(|epoch| epoch <= swept));
         let unseen_since = done.map(|request| request.unseen_since).max().unwrap_or_default();
         named.site.copies.forget(&named.card().folder(), self.now().saturating_sub(unseen_since))?;
-        named.erasures.change(|all| {
-            for request in all {
+        named.erasures.change(|pending| {
+            for request in pending {
                 request.epoch.take_if(|epoch| *epoch <= swept);
             }
             Ok(())

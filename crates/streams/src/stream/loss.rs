@@ -1,4 +1,5 @@
-//! Recovery of a stream: seals again what its store has lost, as far as its log has it, and gives up the rest.
+//! Recovery from data loss (`loghold stream accept-loss`): rebuilds lost chunks from the log where possible, and gives
+//! up the rest.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -12,20 +13,20 @@ use crate::error::{Error, blocking};
 use crate::site::name::SEALER;
 use crate::stream::{Own, Stream};
 
-/// What a stream has lost.
+/// The data that a stream has lost.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Losses {
-    /// What its store lacks.
+    /// What is missing from the store.
     pub store: Loss,
-    /// For each lost chunk, how many of its rows the log can make again.
+    /// For each lost chunk, the number of rows that can be rebuilt from the log.
     pub rows_in_log: Vec<u64>,
-    /// The records of its log that are damaged, and not given up yet.
+    /// The corrupt records in the log whose loss has not been accepted yet.
     pub damaged: Vec<RangeInclusive<TransId>>,
 }
 
 impl Stream {
-    /// Reads its whole log, and examines its store. It changes nothing.
+    /// Scans the whole log and examines the store for lost data. Changes nothing.
     ///
     /// # Errors
     /// Those of the log and the store.
@@ -34,23 +35,26 @@ impl Stream {
         blocking(move || stream.unless_removed(|stream| stream.find_losses(stream.own()?))).await
     }
 
-    fn find_losses(&self, own: &Own) -> Result<Losses, Error> {
-        own.named.compare()?;
-        let (store, (plan, table, log)) = (self.loss_in_store(own)?, own.output.parts()?);
-        let mut rows_in_log = vec![0; store.chunks.len()];
-        if let Some(mender) = if store.chunks.is_empty() { None } else { Mender::open(&plan, &log, &table)? }
+    fn find_losses(&self, parts: &Own) -> Result<Losses, Error> {
+        parts.named.compare()?;
+        let loss = self.loss_in_store(parts)?;
+        let (plan, store, log) = parts.output.parts()?;
+        let mut rows_in_log = vec![0; loss.chunks.len()];
+        if !loss.chunks.is_empty()
+            && let Some(mender) = Mender::open(&plan, &log, &store)?
         {
-            let (erased, doubted_upto) = own.named.erasures.never_again()?;
-            let mender = mender.without(&erased, doubted_upto);
+            let erased = parts.named.erasures.never_again()?;
+            let mender = mender.without(&erased.ids, erased.unknown_upto);
             rows_in_log =
-                store.chunks.iter().map(|(chunk, _)| mender.rows_for(chunk)).collect::<Result<_, _>>()?;
+                loss.chunks.iter().map(|(chunk, _)| mender.rows_for(chunk)).collect::<Result<_, _>>()?;
         }
-        Ok(Losses { store, rows_in_log, damaged: damaged_in(&log)? })
+        Ok(Losses { store: loss, rows_in_log, damaged: damaged_in(&log)? })
     }
 
     fn loss_in_store(&self, Own { named, output }: &Own) -> Result<Loss, Error> {
-        // The position is read first, so that a sealer that runs does not seem to be ahead of the store.
-        let sealed = self.reader()?.consumer_status(SEALER)?.and_then(|own| own.position);
+        // The sealer's position is read before the store, so that a running sealer does not appear to be ahead of the
+        // store.
+        let sealed = self.reader()?.consumer_status(SEALER)?.and_then(|sealer| sealer.position);
         let mut loss = Loss::of(&named.table_store())?;
         if loss.broken_chain.is_some() || named.erasures.of_joining_log()?.is_some() {
             return Ok(loss);
@@ -59,8 +63,8 @@ impl Stream {
             Err(
                 error @ (Damaged { .. } | Halted(Halt::StoreBehind { .. } | Halt::TrimmedUnsealed { .. })),
             ) => {
-                // A lost file of the last chunk is among the lost chunks.
-                Some(error.to_string()).filter(|_| loss.chunks.is_empty())
+                // If the error is due to a lost file of the last chunk, the list of lost chunks already covers it.
+                loss.chunks.is_empty().then(|| error.to_string())
             }
             Err(Halted(Halt::LogDiffers { .. })) if loss.is_empty() => {
                 let advice = "start the daemon once with --take-over, which keeps the records of both";
@@ -69,10 +73,11 @@ impl Stream {
                     named.name
                 )));
             }
-            // A damaged record is found in the log.
+            // Corrupt records are reported by the scan of the log.
             Err(sealer::Error::Log(rtrans::Error::Corrupt(_))) => None,
-            refreshed => {
-                let unsealed = refreshed.map(|()| output.outlook().and_then(|known| known.first_unsealed))?;
+            Err(error) => return Err(error.into()),
+            Ok(()) => {
+                let unsealed = output.outlook().and_then(|outlook| outlook.first_unsealed);
                 unsealed
                     .filter(|first| Some(*first) <= sealed)
                     .map(|first| format!("those from record {first} on are missing"))
@@ -81,35 +86,35 @@ impl Stream {
         Ok(loss)
     }
 
-    /// Mends what can be mended, and gives up the rest, so that the table answers. Returns what was lost, and how many rows
-    /// of each chunk have come back.
+    /// Repairs what the log can rebuild and gives up the rest, so that the table can be queried again. Returns what was
+    /// lost, and how many rows of each chunk were recovered.
     pub(crate) fn accept_loss(&self) -> Result<Losses, Error> {
-        let own @ Own { named, output } = self.own()?;
-        let numbers = named.numbers.doubt();
-        let mut losses = self.find_losses(own)?;
+        let parts @ Own { named, output } = self.own()?;
+        let alignment_guard = named.numbers.doubt();
+        let mut losses = self.find_losses(parts)?;
         for ids in &losses.damaged {
             self.log().writer()?.give_up(*ids.start(), *ids.end())?;
         }
         if !losses.store.is_empty() {
             named.doubt_store();
             named.erasures.doubt_table()?;
-            // If this call fails halfway, the keeper's task checks the table.
+            // If this call fails halfway, the maintenance task still rechecks the table for erased rows.
             output.wake_keeper();
-            losses.rows_in_log = output.without_sealer(|| own.mend_store(&losses.store))?;
+            losses.rows_in_log = output.without_sealer(|| parts.mend_store(&losses.store))?;
             output.forget_store();
-            // A mended file may have the name of a damaged one.
+            // A rebuilt file may have the same name as a damaged one, so the cached copies are evicted.
             let _checked_by_the_cache = named.site.copies.forget(&named.card().folder(), Duration::MAX);
         }
-        drop(numbers);
+        drop(alignment_guard);
         output.wake();
         self.prepare_sealing()?;
         if output.refresh().is_err() {
-            // If the loss has hit a pin, a sealer has to make the rows again.
+            // If the loss affected the rewrite for a pin (a type override), the sealer has to redo that rewrite.
             output.seal()?;
             output.refresh()?;
         }
         if named.erasures.expect_table_checked().is_err() {
-            self.check_mended_table(own)?;
+            self.check_mended_table(parts)?;
         }
         output.look();
         Ok(losses)
@@ -119,49 +124,55 @@ impl Stream {
 impl Own {
     fn mend_store(&self, loss: &Loss) -> Result<Vec<u64>, Error> {
         let Own { named, output } = self;
-        let ((plan, store, log), clock) = (output.parts()?, &named.site.clock);
-        let (erased, doubted_upto) = named.erasures.never_again()?;
-        let mender = || {
-            Ok::<_, Error>(
-                Mender::open(&plan, &log, &store)?
-                    .map(|mender| mender.without(&erased, doubted_upto).with_scratch(output.scratch())),
-            )
+        let (plan, store, log) = output.parts()?;
+        let clock = &named.site.clock;
+        let erased = named.erasures.never_again()?;
+        let open_mender = || -> Result<_, Error> {
+            let mender = Mender::open(&plan, &log, &store)?;
+            Ok(mender.map(|mender| {
+                mender.without(&erased.ids, erased.unknown_upto).with_scratch(output.scratch())
+            }))
         };
         match abandon_pin(&store, clock) {
             Ok(_) | Err(Damaged { .. }) => {}
             Err(error) => return Err(error.into()),
         }
-        let mut returned = vec![0; loss.chunks.len()];
-        if let Some(mut mender) = mender()? {
-            // The chunks that count now may be others, if a pin was under way.
+        let mut recovered_rows = vec![0; loss.chunks.len()];
+        if let Some(mut mender) = open_mender()? {
+            // Abandoning an unfinished pin may have changed which chunks are live, so the loss is determined again.
             for (chunk, _) in Loss::of(&store)?.chunks {
-                let (rows, place) =
-                    (mender.mend(&chunk)?, loss.chunks.iter().position(|(lost, _)| *lost == chunk));
-                place.and_then(|place| returned.get_mut(place)).into_iter().for_each(|count| *count = rows);
+                let rows = mender.mend(&chunk)?;
+                if let Some(index) = loss.chunks.iter().position(|(lost, _)| *lost == chunk)
+                    && let Some(count) = recovered_rows.get_mut(index)
+                {
+                    *count = rows;
+                }
             }
         }
         accept_loss(&store, clock)?;
-        // Only its mark knows where a new log continues the table.
+        // A renumbered log that has not joined the table yet is left to `join_table`, which knows where it continues
+        // the table.
         if named.erasures.of_joining_log()?.is_none() {
-            let mut how = Continuation::default();
-            how.accepts_loss = true;
-            let continued = continue_store(&plan, &log, &store, how)?;
+            let mut continuation = Continuation::default();
+            continuation.accepts_loss = true;
+            let continued = continue_store(&plan, &log, &store, continuation)?;
             if continued.lost.is_some_and(|(first, _)| first == continued.first_in_store) {
                 skip_lost_numbers(&plan, &log, &store, clock)?;
             }
         }
-        // Chunks whose manifests were lost have left gaps, and so have those that could not be mended without them.
+        // Lost manifests leave gaps, and so do chunks that could not be rebuilt without those manifests.
         if loss.broken_chain.is_some()
-            && let Some(mut mender) = mender()?
+            && let Some(mut mender) = open_mender()?
         {
             mender.fill_gaps()?;
         }
-        Ok(returned)
+        Ok(recovered_rows)
     }
 }
 
 pub(super) fn damaged_in(log: &Reader) -> Result<Vec<RangeInclusive<TransId>>, Error> {
-    let (end, mut damaged) = (log.next_id(), Vec::new());
+    let end = log.next_id();
+    let mut damaged = Vec::new();
     let mut batches = log.batches(log.first_id()..end).in_passing();
     while let Some(first) = batches.position()
         && let Some(batch) = batches.next()
@@ -170,7 +181,9 @@ pub(super) fn damaged_in(log: &Reader) -> Result<Vec<RangeInclusive<TransId>>, E
             Ok(_) | Err(rtrans::Error::Trimmed { .. }) => {}
             Err(rtrans::Error::Corrupt(_)) => {
                 let last = batches.position().unwrap_or(end).min(end).previous().unwrap_or(first).max(first);
-                damaged.extend(Some(first..=last).filter(|ids| !is_given_up(log, ids.clone())));
+                if !is_given_up(log, first..=last) {
+                    damaged.push(first..=last);
+                }
             }
             Err(error) => return Err(error.into()),
         }

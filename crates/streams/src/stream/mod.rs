@@ -1,4 +1,4 @@
-//! `Stream`: one log, and the datasets that are made of it. A stream with a name has one table, which shapes itself.
+//! `Stream`: one log and the datasets produced from it. A named stream has exactly one table, whose schema is inferred.
 
 mod dead_files;
 mod deaths;
@@ -43,24 +43,25 @@ use crate::site::settings::Cleanup;
 use crate::stream::health::Watched;
 use crate::stream::named::Named;
 
-/// How often a reader looks for its beginning while the log is rolled back.
+/// How often a read retries finding its start position when concurrent rollbacks interfere.
 const ROLLBACKS_MAX: usize = 16;
 
-/// What is made of a stream, and what its log keeps.
+/// The outputs and the log retention of a single log.
 #[derive(Clone, Debug, Default)]
 pub struct StreamSettings {
-    /// The rules for what the log keeps. Without any, it keeps all records.
+    /// The log retention rules. Without any rule, the log keeps all records.
     pub keep: Vec<Keep>,
     /// The datasets.
     pub outputs: Vec<OutputSettings>,
-    /// The names of the followers in this process that keep the log from being trimmed.
+    /// The names of this process's followers. They are registered as consumers, so that retention keeps their unread
+    /// records.
     pub followers: Vec<String>,
 }
 
-/// One log, and the datasets that are made of it. Cloning is cheap.
+/// One log and the datasets produced from it. Cloning is cheap.
 ///
-/// It does nothing by itself: [`Streams`](crate::Streams) runs its tasks and lets changes in, and a simulation can run the
-/// tasks step by step. Methods that are not async may block the thread, unless they say otherwise.
+/// A stream is passive: [`Streams`](crate::Streams) runs its background tasks and applies changes, and a simulation can
+/// run the tasks step by step. Synchronous methods may block the thread, unless documented otherwise.
 #[derive(Clone, Debug)]
 pub struct Stream(Arc<Shared>);
 
@@ -68,7 +69,7 @@ pub struct Stream(Arc<Shared>);
 struct Shared {
     log: Arc<StreamLog>,
     scratch: Scratch,
-    /// `None` for a log that an option names.
+    /// `None` for a single log, as opposed to a named stream.
     own: Option<Own>,
     parts: Mutex<Parts>,
     progress: Mutex<Progress>,
@@ -76,79 +77,88 @@ struct Shared {
     partitions: topic::Partitions,
     readers: Mutex<readers::Readers>,
     turns: offsets::Turns,
-    /// Whether its log may keep its file handles.
+    /// Whether the log is active, and so may keep its file handles between steps.
     is_awake: AtomicBool,
-    /// Each step holds this, so that none is still running when it is true.
+    /// Whether the stream has ended. Each step holds the read lock, so no step is still running once this is true.
     is_ended: RwLock<bool>,
 }
 
-/// What only a stream with a name has.
+/// The parts that only a named stream has.
 #[derive(Debug)]
 pub(crate) struct Own {
     pub(crate) named: Arc<Named>,
-    /// Its table.
+    /// The output that produces the stream's table.
     pub(crate) output: Arc<Output>,
 }
 
 #[derive(Debug, Default)]
 struct Parts {
-    /// The rules of the settings, and those in effect. They differ after [`KeepForNow`](crate::KeepForNow).
+    /// The log retention rules from the settings.
     configured: Vec<Keep>,
+    /// The log retention rules in effect. They differ from the settings after an `OverrideLogRetention`.
     keep: Vec<Keep>,
     outputs: Vec<Arc<Output>>,
     followers: Vec<String>,
 }
 
 impl Parts {
-    fn take_keep(&mut self, keep: &[Keep]) {
-        if self.configured != keep {
-            (self.configured, self.keep) = (keep.to_vec(), keep.to_vec());
+    /// Adopts the retention rules from the settings if they have changed, which ends any override.
+    fn take_keep(&mut self, rules: &[Keep]) {
+        if self.configured != rules {
+            self.configured = rules.to_vec();
+            self.keep = rules.to_vec();
         }
     }
 }
 
 impl Stream {
-    /// Returns the stream of a log, without datasets. The log is opened when it is needed, and need not exist yet.
-    pub fn new(home: Home, scratch: &Scratch, clock: &Clock) -> Stream {
-        Stream::of(StreamLog::new(home, clock, &KeyRoom::default()), scratch, None)
+    /// Creates a stream for a single log, without outputs. The log is opened lazily, and need not exist yet.
+    pub fn new(location: Home, scratch: &Scratch, clock: &Clock) -> Stream {
+        Stream::of(StreamLog::new(location, clock, &KeyRoom::default()), scratch, None)
     }
 
-    /// Its log is not read yet, so that a thousand streams can start at once.
+    /// Creates a stream without reading its log, so that a thousand streams can start at once.
     pub(crate) fn of(log: StreamLog, scratch: &Scratch, named: Option<Named>) -> Stream {
-        let (log, (progress, watched, partitions, readers, turns, is_ended)) =
-            (Arc::new(log), Default::default());
-        let guarded = |named: &Named| scratch.guarded_by(Arc::<deaths::Deaths>::clone(&named.deaths));
-        let scratch = &named.as_ref().map_or_else(|| scratch.clone(), guarded);
-        let own = named.map(Arc::new).map(|named| {
+        let log = Arc::new(log);
+        let scratch = match &named {
+            Some(named) => scratch.guarded_by(Arc::<deaths::Deaths>::clone(&named.deaths)),
+            None => scratch.clone(),
+        };
+        let mut outputs = Vec::new();
+        let mut named_parts = None;
+        if let Some(named) = named {
+            let named = Arc::new(named);
             let source: Arc<dyn PlanSource> = Arc::<Named>::clone(&named);
             let settings = OutputSettings { name: RECORDS.to_owned(), source, sealing: Sealing::Forced };
-            let output = Output::new(&log, scratch, settings.clone());
+            let output = Arc::new(Output::new(&log, &scratch, settings.clone()));
             output.configure(settings);
-            Own { named, output: Arc::new(output) }
-        });
-        let outputs = own.iter().map(|own| Arc::clone(&own.output)).collect();
-        let (parts, is_awake) = (Mutex::new(Parts { outputs, ..Parts::default() }), own.is_none().into());
+            outputs.push(Arc::clone(&output));
+            named_parts = Some(Own { named, output });
+        }
+        let is_single_log = named_parts.is_none();
         Stream(Arc::new(Shared {
             log,
-            scratch: scratch.clone(),
-            own,
-            parts,
-            progress,
-            watched,
-            partitions,
-            readers,
-            turns,
-            is_awake,
-            is_ended,
+            scratch,
+            own: named_parts,
+            parts: Mutex::new(Parts { outputs, ..Parts::default() }),
+            progress: Mutex::default(),
+            watched: Mutex::default(),
+            partitions: topic::Partitions::default(),
+            readers: Mutex::default(),
+            turns: offsets::Turns::default(),
+            is_awake: AtomicBool::new(is_single_log),
+            is_ended: RwLock::new(false),
         }))
     }
 
-    /// Takes other settings for a stream without a name, and reads the plans again. What has not changed goes on as it is.
-    /// When this returns, each part that will read the log is a consumer of it, or no trim succeeds.
+    /// Applies new settings to a single log, and reloads the plans. Unchanged outputs are not interrupted.
+    ///
+    /// When this returns, every sealer and follower is registered as a consumer of the log, or else all trims fail
+    /// until it is.
     pub fn configure(&self, settings: StreamSettings) {
-        let known = self.outputs();
+        let existing = self.outputs();
         let output = |settings: OutputSettings| {
-            let same = known.iter().find(|output| output.settings().name == settings.name).cloned();
+            let same = existing.iter().find(|output| output.settings().name == settings.name).cloned();
             let output =
                 same.unwrap_or_else(|| Arc::new(Output::new(&self.0.log, &self.0.scratch, settings.clone())));
             output.configure(settings);
@@ -156,38 +166,41 @@ impl Stream {
         };
         let outputs = settings.outputs.into_iter().map(output).collect();
         {
-            let mut parts = locked(&self.0.parts);
-            parts.take_keep(&settings.keep);
-            (parts.outputs, parts.followers) = (outputs, settings.followers);
+            let mut config = locked(&self.0.parts);
+            config.take_keep(&settings.keep);
+            config.outputs = outputs;
+            config.followers = settings.followers;
         }
-        let _tried_before_each_trim = self.0.log.opened().map(|opened| self.register(&opened.reader));
+        if let Ok(opened) = self.0.log.opened() {
+            let _retried_before_each_trim = self.register(&opened.reader);
+        }
     }
 
-    /// Returns its name. That is empty for a log that an option names.
+    /// Returns the stream name, or an empty string for a single log.
     pub fn name(&self) -> &str {
-        self.0.own.as_ref().map_or("", |own| &own.named.name)
+        self.0.own.as_ref().map_or("", |parts| &parts.named.name)
     }
 
-    /// Returns whether this process has appended a record to it. It waits for nothing.
+    /// Returns whether this process has appended any record to the stream. Does not block.
     pub fn has_taken_records(&self) -> bool {
         locked(self.log().flow()).records > 0
     }
 
     pub(crate) fn named(&self) -> Option<&Named> {
-        self.0.own.as_ref().map(|own| &*own.named)
+        self.0.own.as_ref().map(|parts| &*parts.named)
     }
 
     pub(crate) fn own(&self) -> Result<&Own, Error> {
-        let lacks = || Error::Invalid(format!("{} is no named stream", self.home().called()));
-        self.0.own.as_ref().ok_or_else(lacks)
+        let not_named = || Error::Invalid(format!("{} is no named stream", self.home().called()));
+        self.0.own.as_ref().ok_or_else(not_named)
     }
 
-    /// Returns where its log is.
+    /// Returns the location of the stream's log.
     pub fn home(&self) -> &Home {
         &self.0.log.home
     }
 
-    /// Returns its datasets. It waits for nothing.
+    /// Returns the stream's outputs. Does not block.
     pub fn outputs(&self) -> Vec<Arc<Output>> {
         locked(&self.0.parts).outputs.clone()
     }
@@ -196,14 +209,17 @@ impl Stream {
         &self.0.log
     }
 
-    /// Returns the rules for what its log keeps. It waits for nothing.
+    /// Returns the log retention rules in effect. Does not block.
     pub(crate) fn keep(&self) -> Vec<Keep> {
-        let mut parts = locked(&self.0.parts);
-        self.named().iter().for_each(|named| parts.take_keep(&named.in_force().keep));
-        parts.keep.clone()
+        let mut config = locked(&self.0.parts);
+        if let Some(named) = self.named() {
+            config.take_keep(&named.in_force().keep);
+        }
+        config.keep.clone()
     }
 
-    /// Returns whether applications keep their state in its log, so that only its own rules remove records.
+    /// Returns whether the cleanup policy includes `compact`. Applications keep their state in such a log, so only its
+    /// own retention rules may remove records. Loghold performs no log compaction by key.
     pub(crate) fn is_compacted(&self) -> bool {
         self.named().is_some_and(|named| named.in_force().cleanup != Cleanup::Delete)
     }
@@ -218,19 +234,19 @@ impl Stream {
         Ok(())
     }
 
-    /// Applies other rules for what its log keeps. They count until its settings change.
-    pub(crate) fn keep_for_now(&self, keep: Vec<Keep>) -> Result<(), Error> {
+    /// Overrides the log retention rules until the stream settings next change, and applies them immediately.
+    pub(crate) fn keep_for_now(&self, rules: Vec<Keep>) -> Result<(), Error> {
         self.expect_not_compacted()?;
-        // This takes the present settings, so that they do not count as a change afterwards.
+        // Adopts the current settings first, so that they are not later mistaken for a change that ends the override.
         self.keep();
-        Keep::apply(&keep, &self.writer_to_trim()?)?;
-        locked(&self.0.parts).keep = keep;
+        Keep::apply(&rules, &self.writer_to_trim()?)?;
+        locked(&self.0.parts).keep = rules;
         locked(&self.0.watched).not_trimmed = None;
         Ok(())
     }
 
-    /// Returns the writer, after each part that will read the log has become a consumer. That is repeated before
-    /// each trim, because another log may have taken the place of the first.
+    /// Returns the writer for a trim, after registering all sealers and followers as consumers. Registration is
+    /// repeated before each trim, because the log may have been replaced.
     pub(crate) fn writer_to_trim(&self) -> Result<Log, Error> {
         let writer = self.0.log.writer()?;
         self.register(writer.reader())?;
@@ -238,7 +254,7 @@ impl Stream {
         Ok(writer)
     }
 
-    /// Returns the first failure, after all parts were tried.
+    /// Registers all sealers and followers as consumers. Tries all of them, and then returns the first error.
     fn register(&self, log: &Reader) -> Result<(), Error> {
         let followers = locked(&self.0.parts).followers.clone();
         let followers = followers.iter().map(|name| Ok(register(log, name, Role::Follower)?));
@@ -247,21 +263,27 @@ impl Stream {
         registered.into_iter().collect()
     }
 
-    /// Returns the records from where a reader wants to begin, and the rollback of the record that it has named, if
-    /// there was one. A consumer that does not exist is not made: [`Join`](crate::Join) does that.
+    /// Starts a read. Returns a follower of the log, and the rollback error if the record that the client named was
+    /// rolled back. Does not create a missing consumer: [`Join`](crate::Join) does that.
     ///
     /// # Errors
     /// [`Error::OtherLog`], and those of the log.
-    pub fn read(&self, read: &Read) -> Result<(Follow, Option<rtrans::Error>), Error> {
-        let opened = self.expect_numbered().and_then(|()| Ok(self.0.log.opened()?))?;
-        let (log, mut tries) = (&opened.reader, 0);
+    pub fn read(&self, params: &Read) -> Result<(Follow, Option<rtrans::Error>), Error> {
+        self.expect_numbered()?;
+        let opened = self.0.log.opened()?;
+        let log = &opened.reader;
+        let mut tries = 0;
         loop {
-            // Taken before anything is read, so that a rollback in the meantime is noticed.
+            // The log's state is captured before anything is read, so that a concurrent rollback is detected.
             let moment = log.moment();
-            let (from, rollback) = read.find(log)?;
+            let (from, rollback) = params.find(log)?;
             let follow = log.follow(from);
-            let Some(name) = &read.consumer else { return Ok((follow, rollback)) };
-            match from.previous().map_or(Ok(()), |last| log.expect_kept(last, moment)) {
+            let Some(name) = &params.consumer else { return Ok((follow, rollback)) };
+            let unchanged = match from.previous() {
+                Some(last) => log.expect_kept(last, moment),
+                None => Ok(()),
+            };
+            match unchanged {
                 Ok(()) => {
                     opened.readings.note(name, moment);
                     return Ok((follow, rollback));
@@ -272,7 +294,7 @@ impl Stream {
         }
     }
 
-    /// Returns a reader of the log that is in the stream's home now.
+    /// Returns a reader of the log that is currently at the stream's location.
     ///
     /// # Errors
     /// Those of [`Reader::open`].
@@ -280,17 +302,18 @@ impl Stream {
         Ok(self.0.log.opened()?.reader.clone())
     }
 
-    /// Returns a receiver that is told of each append and each rollback of this process.
+    /// Returns a receiver that is notified of each append and each rollback by this process.
     pub fn changes(&self) -> tokio::sync::watch::Receiver<()> {
         self.0.log.changes.subscribe()
     }
 
-    /// Returns whether other records depend on a consumer's position, because it is a sealer or a relay.
+    /// Returns whether the consumer `name` is a sealer or a relay, whose position records which data is sealed or
+    /// replicated.
     pub fn is_own_consumer(&self, name: &str) -> bool {
         self.reader().is_ok_and(|log| is_sealer(&log, name) || is_relay(&log, name))
     }
 
-    /// Returns the state of the log, with at most so many consumers: those with the most waiting records.
+    /// Returns the state of the log, with up to `consumers_max` consumers, chosen by largest lag.
     ///
     /// # Errors
     /// Those of the log.
@@ -320,30 +343,30 @@ impl Stream {
     ) -> LogState {
         let clock = &self.0.log.clock;
         let state = |status| {
-            let still_for = locked(&self.0.progress).still_for(&status, clock.monotonic());
-            ConsumerState::of(log, status, clock.wall(), still_for)
+            let stalled_for = locked(&self.0.progress).still_for(&status, clock.monotonic());
+            ConsumerState::of(log, status, clock.wall(), stalled_for)
         };
-        // This refreshes the reader, so it comes before the first record.
+        // `next_id` refreshes the reader, so it must be called before `first`.
         let next = log.next_id();
-        let (first, keep) = (log.first().filter(|first| *first < next), self.keep());
+        let first = log.first().filter(|first| *first < next);
+        let keep = self.keep();
         LogState { first, next, consumers: consumers.into_iter().map(state).collect(), keep }
     }
 
-    /// Returns how many records wait for the sealer of each dataset.
+    /// Returns the sealing backlog of each dataset.
     pub fn backlogs(&self) -> Vec<Backlog> {
         let backlog = |output: &Arc<Output>| {
             let plan = output.known_plan()?;
             let log = self.reader().ok()?;
-            // A sealer that has not begun yet is no consumer, and all records wait for it.
+            // A sealer that has not started yet is not a consumer, and its backlog is the whole log.
             let lag = log.next_id().get().saturating_sub(log.first_id().get());
-            let unbegun = || ConsumerStatus { name: plan.consumer.clone(), position: None, lag };
-            let status = log.consumer_status(&plan.consumer).ok()?.unwrap_or_else(unbegun);
+            let not_started = || ConsumerStatus { name: plan.consumer.clone(), position: None, lag };
+            let status = log.consumer_status(&plan.consumer).ok()?.unwrap_or_else(not_started);
             let sealer = self.state_with(&log, [status]).consumers.pop()?;
-            let (records, waits) = (sealer.status.lag, sealer.waits.unwrap_or_default());
             Some(Backlog {
                 dataset: plan.dataset.clone(),
-                records,
-                waits,
+                records: sealer.status.lag,
+                waits: sealer.waits.unwrap_or_default(),
                 rejected: output.rejected(),
                 misfits: output.misfits(),
             })
@@ -351,27 +374,28 @@ impl Stream {
         self.outputs().iter().filter_map(backlog).collect()
     }
 
-    /// Returns the writer's metrics, if this process writes the log. It waits for nothing.
+    /// Returns the writer's metrics, if this process writes the log. Does not block.
     pub fn metrics(&self) -> Option<Metrics> {
         self.0.log.last_opened()?.writer.as_ref().map(Log::metrics)
     }
 
-    /// Returns how many appends have failed. It waits for nothing.
+    /// Returns how many appends have failed. Does not block.
     pub fn appends_refused(&self) -> u64 {
         self.0.log.refused.load(Ordering::Relaxed)
     }
 
-    /// Does work on its log or its store, unless it has ended. Afterwards a quiet log has no file handles.
+    /// Runs `work` on the stream, or returns `None` if the stream has ended. Afterwards, an idle log releases its file
+    /// handles.
     pub(crate) fn step<T>(&self, work: impl FnOnce(&Stream) -> T) -> Option<T> {
         let is_ended = self.0.is_ended.read().unwrap_or_else(PoisonError::into_inner);
-        let done = (!*is_ended).then(|| work(self));
+        let result = (!*is_ended).then(|| work(self));
         if !self.is_awake().load(Ordering::Relaxed) {
             self.0.log.rest();
         }
-        done
+        result
     }
 
-    /// Like [`Stream::step`], for a caller who has to hear that the stream is gone.
+    /// Like [`Stream::step`], but returns an error if the stream was removed.
     pub(crate) fn unless_removed<T>(
         &self,
         work: impl FnOnce(&Stream) -> Result<T, Error>,
@@ -383,9 +407,11 @@ impl Stream {
         &self.0.is_awake
     }
 
-    /// Waits for the steps that run, and closes the log.
+    /// Ends the stream: aborts any rewrite for a pin, waits for the running steps, and closes the log.
     pub(crate) fn end(&self) {
-        self.named().iter().for_each(|named| named.stop_pins("the stream is removed"));
+        if let Some(named) = self.named() {
+            named.stop_pins("the stream is removed");
+        }
         *self.0.is_ended.write().unwrap_or_else(PoisonError::into_inner) = true;
         self.close_quietly();
     }
@@ -401,7 +427,9 @@ impl Stream {
     /// # Errors
     /// Those of [`Log::close`].
     pub fn close(&self) -> Result<(), Error> {
-        self.named().inspect(|named| named.deaths.close());
+        if let Some(named) = self.named() {
+            named.deaths.close();
+        }
         Ok(self.0.log.close()?)
     }
 }

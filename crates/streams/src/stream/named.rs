@@ -1,6 +1,7 @@
-//! `Named`: who a stream is, and the plan that follows from its card. It keeps that card in the directory and in the store.
+//! `NamedState`: the metadata of a named stream, and the plan derived from it.
 //!
-//! Nothing reads the table before the card has met that of the store, and nothing writes it before the store has the card.
+//! The metadata is stored twice, in the data directory and in the store. The table is not read until the two copies
+//! have been merged, and not written until the store has the current metadata.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
@@ -24,30 +25,38 @@ use crate::stream::numbers::Numbers;
 use crate::stream::pinning::Pinning;
 use crate::stream::requests::Erasures;
 
-/// Records of so many bytes are sealed, however young they are.
+/// Records are sealed once they reach this size, regardless of their age.
 pub(crate) const CHUNK_BYTES: u64 = 64 << 20;
 
-/// Small records take memory and time besides their bytes.
+/// The maximum number of records in a chunk. Small records cost memory and CPU time beyond their size.
 const CHUNK_RECORDS: u64 = 1_000_000;
 
-/// How often a card is written again because a late request of another daemon has taken its number.
+/// How often a metadata write is attempted when delayed requests of another server take its version number.
 const RACES_MAX: usize = 4;
 
-/// Its methods may wait for the disk and the store, unless they say otherwise.
+/// The stream metadata, with the settings derived from it.
+#[derive(Debug)]
+struct CurrentMetadata {
+    metadata: Arc<Card>,
+    settings: Arc<InForce>,
+}
+
+/// The state of a named stream. Methods may block on the disk and the store, unless documented otherwise.
 #[derive(Debug)]
 pub(crate) struct Named {
     pub(crate) name: String,
     pub(crate) table: String,
     pub(crate) site: Arc<OpenSite>,
     pub(super) opened_ms: u64,
-    /// The card, and what follows from it. Never locked for long.
-    now: Mutex<(Arc<Card>, Arc<InForce>)>,
+    /// Never locked during I/O.
+    now: Mutex<CurrentMetadata>,
     revision: AtomicU64,
-    /// Held while the card is changed and saved.
+    /// Held while the metadata is changed and saved.
     deciding: Mutex<()>,
-    /// What the store has. `None` while that is not known. Locked while the store is asked.
+    /// The store's copy of the metadata, or `None` while it is unknown. Locked during requests to the store.
     stored: Mutex<Option<Stored>>,
-    /// Set once the card has met that of the store. It is false if a later decision has removed this stream.
+    /// Set once the local metadata has been merged with the store's. `false` means that the store records a later
+    /// removal of this stream.
     is_current: OnceLock<bool>,
     pub(super) erasures: Erasures,
     pub(super) dead_files: DeadFiles,
@@ -57,91 +66,98 @@ pub(crate) struct Named {
 }
 
 impl Named {
-    /// Reads only its folder, and writes the card only if an option is new to it.
-    pub(crate) fn new(card: Card, site: &Arc<OpenSite>) -> Named {
-        let (table, in_force) = (table_of(&card.name), InForce::of(&card, &site.rules()));
-        let (numbers, (revision, deciding, stored, is_current)) =
-            (Numbers::new(card.id.is_none()), Default::default());
+    /// Opens a named stream. Reads only its local directory, and writes the metadata only to record a new command-line
+    /// option.
+    pub(crate) fn new(metadata: Card, node: &Arc<OpenSite>) -> Named {
+        let table = table_of(&metadata.name);
+        let settings = InForce::of(&metadata, &node.rules());
+        let is_legacy = metadata.id.is_none();
         let named = Named {
-            name: card.name.clone(),
-            erasures: Erasures::new(&site.dir, &table),
+            name: metadata.name.clone(),
+            erasures: Erasures::new(&node.dir, &table),
             dead_files: DeadFiles::default(),
-            pinning: Arc::new(Pinning::new(site)),
-            deaths: Arc::new(Deaths::read(&site.dir, &table, &card.name)),
-            site: Arc::clone(site),
-            opened_ms: site.now_ms(),
-            now: Mutex::new((Arc::new(card), Arc::new(in_force))),
+            pinning: Arc::new(Pinning::new(node)),
+            deaths: Arc::new(Deaths::read(&node.dir, &table, &metadata.name)),
+            site: Arc::clone(node),
+            opened_ms: node.now_ms(),
+            now: Mutex::new(CurrentMetadata { metadata: Arc::new(metadata), settings: Arc::new(settings) }),
             table,
-            revision,
-            deciding,
-            stored,
-            is_current,
-            numbers,
+            revision: AtomicU64::new(0),
+            deciding: Mutex::default(),
+            stored: Mutex::default(),
+            is_current: OnceLock::new(),
+            numbers: Numbers::new(is_legacy),
         };
         named.take_rules();
-        named.deaths.pause().inspect(|why| tracing::warn!("{why}"));
+        if let Some(reason) = named.deaths.pause() {
+            tracing::warn!("{reason}");
+        }
         named
     }
 
-    /// It waits for nothing.
+    /// Returns the current stream metadata. Does not block.
     pub(crate) fn card(&self) -> Arc<Card> {
-        Arc::clone(&locked(&self.now).0)
+        Arc::clone(&locked(&self.now).metadata)
     }
 
-    /// It waits for nothing.
+    /// Returns the effective settings. Does not block.
     pub(crate) fn in_force(&self) -> Arc<InForce> {
-        Arc::clone(&locked(&self.now).1)
+        Arc::clone(&locked(&self.now).settings)
     }
 
-    /// Returns the store of its table. That is a guess until the card is current.
+    /// Returns the store of the stream's table. The location is provisional until the metadata has been merged with the
+    /// store's.
     pub(crate) fn table_store(&self) -> Store {
         self.site.cards.store_in(&self.card().folder())
     }
 
-    /// Follows the rules for all streams as they are now.
+    /// Recomputes the effective settings from the current stream defaults.
     pub(crate) fn take_rules(&self) {
-        let _deciding = locked(&self.deciding);
+        let _guard = locked(&self.deciding);
         self.learn(Card::clone(&self.card()));
     }
 
-    /// Changes the card, durably in the directory. The store gets it before its table is written next.
+    /// Updates the metadata, and saves it durably in the data directory. `change` also receives the time in Unix
+    /// milliseconds. The store receives the update before the next write to the table.
     pub(crate) fn decide(&self, change: impl FnOnce(&mut Card, u64)) -> Result<(), Error> {
-        let (_deciding, before) = (locked(&self.deciding), self.card());
-        let mut card = Card::clone(&before);
-        change(&mut card, self.site.now_ms());
-        remember_option(&mut card, &self.site.rules(), self.site.now_ms());
-        if card != *before {
-            self.site.dir.save_card(&self.table, &card)?;
-            self.put(card);
+        let _guard = locked(&self.deciding);
+        let before = self.card();
+        let mut metadata = Card::clone(&before);
+        change(&mut metadata, self.site.now_ms());
+        remember_option(&mut metadata, &self.site.rules(), self.site.now_ms());
+        if metadata != *before {
+            self.site.dir.save_card(&self.table, &metadata)?;
+            self.put(metadata);
         }
         Ok(())
     }
 
-    /// Takes a card that has no new decision of a person. The next start would learn the same, so a full disk does not matter.
-    fn learn(&self, mut card: Card) {
-        remember_option(&mut card, &self.site.rules(), self.site.now_ms());
+    /// Adopts metadata that contains no new user change. A failed save, for example on a full disk, is harmless,
+    /// because the next start derives the same metadata.
+    fn learn(&self, mut metadata: Card) {
+        remember_option(&mut metadata, &self.site.rules(), self.site.now_ms());
         let before = self.card();
-        if card != *before
-            && !card.follows_from(&before)
-            && let Err(error) = self.site.dir.save_card(&self.table, &card)
+        if metadata != *before
+            && !metadata.follows_from(&before)
+            && let Err(error) = self.site.dir.save_card(&self.table, &metadata)
         {
             tracing::debug!(stream = self.name, %error, "its card was not saved");
         }
-        self.put(card);
+        self.put(metadata);
     }
 
-    fn put(&self, card: Card) {
-        let in_force = InForce::of(&card, &self.site.rules());
-        *locked(&self.now) = (Arc::new(card), Arc::new(in_force));
+    fn put(&self, metadata: Card) {
+        let settings = InForce::of(&metadata, &self.site.rules());
+        *locked(&self.now) = CurrentMetadata { metadata: Arc::new(metadata), settings: Arc::new(settings) };
         self.revision.fetch_add(1, Ordering::Release);
     }
 
-    /// Returns whether the card has met that of the store. It waits for nothing.
+    /// Returns whether the metadata has been merged with the store's. Does not block.
     pub(crate) fn is_current(&self) -> bool {
         self.is_current.get() == Some(&true)
     }
 
-    /// Fails if the store is known to have a later decision that has removed this stream. It waits for nothing.
+    /// Fails if the store is known to record a later removal of this stream. Does not block.
     pub(crate) fn expect_not_superseded(&self) -> Result<(), Error> {
         if self.is_current.get() != Some(&false) {
             return Ok(());
@@ -152,7 +168,7 @@ impl Named {
         )))
     }
 
-    /// Compares the card with that of the store, once.
+    /// Merges the local metadata with the store's, unless that was done before. Fails if the stream was superseded.
     pub(crate) fn compare(&self) -> Result<(), Error> {
         if self.is_current.get().is_none() {
             self.read_into(&mut locked(&self.stored))?;
@@ -160,68 +176,82 @@ impl Named {
         self.expect_not_superseded()
     }
 
-    fn read_into(&self, known: &mut Option<Stored>) -> Result<Stored, Error> {
-        if let Some(known) = known {
-            return Ok(known.clone());
+    /// Returns the store's copy of the metadata. If `cached` is empty, reads that copy and merges it into the local
+    /// metadata.
+    fn read_into(&self, cached: &mut Option<Stored>) -> Result<Stored, Error> {
+        if let Some(cached) = cached {
+            return Ok(cached.clone());
         }
         let stored = self.site.cards.read(&self.table)?;
-        let without_card = stored.card.is_none() && self.card().is_younger_than_stream();
-        let (found, had) = if without_card { self.read_traces()? } else { (None, None) };
-        let (_deciding, own) = (locked(&self.deciding), self.card());
-        let met = own.meet(stored.card.as_ref().or(found.as_ref()));
-        if let Some(mut met) = met.clone() {
-            if let Some(had) = had {
-                remember_if_looser(&mut met, had, &self.site.rules(), self.site.now_ms());
+        let needs_inference = stored.card.is_none() && self.card().is_younger_than_stream();
+        let (inferred, last_retention) = if needs_inference { self.read_traces()? } else { (None, None) };
+        let _guard = locked(&self.deciding);
+        let local = self.card();
+        let merged = local.meet(stored.card.as_ref().or(inferred.as_ref()));
+        let is_current = merged.is_some();
+        if let Some(mut merged) = merged {
+            if let Some(last_retention) = last_retention {
+                remember_if_looser(&mut merged, last_retention, &self.site.rules(), self.site.now_ms());
             }
-            // The directory is from before an erasure, so its log may have the values again.
-            if met.erased_upto > own.erased_upto {
-                self.erasures.doubt_log_upto(met.erased_upto)?;
+            // The data directory predates an erasure, so its log may contain the erased values again.
+            if merged.erased_upto > local.erased_upto {
+                self.erasures.doubt_log_upto(merged.erased_upto)?;
             }
-            self.learn(met);
+            self.learn(merged);
         }
-        self.is_current.get_or_init(|| met.is_some());
-        met.ok_or_else(|| {
-            Error::Superseded(format!("the store has a later stream in the place of {}", self.name))
-        })?;
-        Ok(known.insert(stored).clone())
+        self.is_current.get_or_init(|| is_current);
+        if !is_current {
+            return Err(Error::Superseded(format!(
+                "the store has a later stream in the place of {}",
+                self.name
+            )));
+        }
+        Ok(cached.insert(stored).clone())
     }
 
-    /// Returns what the store knows without a card: whether its table is in a later folder, and which bounds its rows had.
+    /// Infers what it can from a store without metadata. Returns the metadata for a later table folder if the table is
+    /// there, and the retention limits that were last applied to the table.
     fn read_traces(&self) -> Result<(Option<Card>, Option<Vec<Expiry>>), Error> {
-        let (cards, own) = (&self.site.cards, self.card());
+        let metadata_store = &self.site.cards;
+        let local = self.card();
         let has_chunks = |store: &Store| Ok::<_, Error>(!store.place().folders("chunks")?.is_empty());
-        let is_lost = own.id.is_none() && !has_chunks(&self.table_store())?;
-        let found = if is_lost { cards.card_of_later_folder(&self.table)? } else { None };
-        let store = cards.store_in(&found.as_ref().unwrap_or(&own).folder());
-        let had = match has_chunks(&store)?.then(|| last_bounds(&store)).transpose() {
-            Err(sealer::Error::Damaged { .. }) => Some(Vec::new()),
-            read => read?,
+        let is_lost = local.id.is_none() && !has_chunks(&self.table_store())?;
+        let inferred = if is_lost { metadata_store.card_of_later_folder(&self.table)? } else { None };
+        let store = metadata_store.store_in(&inferred.as_ref().unwrap_or(&local).folder());
+        if !has_chunks(&store)? {
+            return Ok((inferred, None));
+        }
+        let last_retention = match last_bounds(&store) {
+            Err(sealer::Error::Damaged { .. }) => Vec::new(),
+            result => result?,
         };
-        Ok((found, had))
+        Ok((inferred, Some(last_retention)))
     }
 
-    /// Gives the store the card, unless it has it. The caller has checked that the namespace is this daemon's.
+    /// Writes the metadata to the store, unless the store already has it. The caller must have checked that this server
+    /// owns the namespace.
     pub(crate) fn publish(&self) -> Result<(), Error> {
-        let mut known = locked(&self.stored);
+        let mut cached = locked(&self.stored);
         for _ in 0..RACES_MAX {
-            let (stored, card) = (self.read_into(&mut known)?, self.card());
-            if stored.card.as_ref() == Some(&*card) && !stored.is_damaged {
+            let stored = self.read_into(&mut cached)?;
+            let metadata = self.card();
+            if stored.card.as_ref() == Some(&*metadata) && !stored.is_damaged {
                 return Ok(());
             }
-            // A write that fails may still have arrived.
-            *known = None;
-            *known = self.site.cards.write(&card, &stored)?;
+            // The cache is cleared first, because a write that returns an error may still have been applied.
+            *cached = None;
+            *cached = self.site.cards.write(&metadata, &stored)?;
         }
         Err(Error::Later(format!("another daemon writes the card of {} too", self.name)))
     }
 
-    /// Lets the next write of the table check whether the store still has the card.
+    /// Drops the cached copy, so that the next write to the table checks whether the store still has the metadata.
     pub(super) fn doubt_store(&self) {
         *locked(&self.stored) = None;
     }
 
-    pub(crate) fn stop_pins(&self, why: &str) {
-        self.pinning.stop(why);
+    pub(crate) fn stop_pins(&self, reason: &str) {
+        self.pinning.stop(reason);
     }
 
     fn expect_may_write(&self) -> Result<(), Error> {
@@ -237,7 +267,8 @@ impl Named {
 
 impl PlanSource for Named {
     fn plan(&self) -> Result<Plan, sealer::Error> {
-        let (file, columns) = (format!("{RECORDS}.parquet"), Columns::auto(&self.card().pins()));
+        let file = format!("{RECORDS}.parquet");
+        let columns = Columns::auto(&self.card().pins());
         Ok(Plan {
             dataset: self.name.clone(),
             store: self.table_store().url().to_owned(),
@@ -290,7 +321,7 @@ impl PlanSource for Named {
         Ok(self.table_store())
     }
 
-    /// The store was checked when the namespace was claimed.
+    /// Conditional writes were already verified when the namespace was claimed.
     fn is_store_trusted(&self) -> bool {
         true
     }
@@ -301,9 +332,13 @@ impl PlanSource for Named {
 
     fn report(&self, event: Event<'_>) {
         let stream = self.name.as_str();
-        let is_closing = matches!(event, Event::Failed(error, _) | Event::UpkeepFailed(error) if matches!(error, sealer::Error::Log(rtrans::Error::Closed)));
+        let is_closing = matches!(
+            event,
+            Event::Failed(sealer::Error::Log(rtrans::Error::Closed), _)
+                | Event::UpkeepFailed(sealer::Error::Log(rtrans::Error::Closed))
+        );
         match event {
-            // The daemon stops, or the stream's condition says more.
+            // Nothing is logged during shutdown, or for a paused table, whose health condition says more.
             _ if is_closing || self.deaths.pause().is_some() => {}
             Event::Sealed(chunk, _) => {
                 tracing::debug!(stream, last = chunk.last_transid, "records were sealed");

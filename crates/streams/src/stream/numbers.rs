@@ -1,7 +1,8 @@
-//! Gives the log of a stream the numbers of its table, so that a record has one number everywhere.
+//! Aligns the record ids of a stream's log with those of its table, so that a record has the same id everywhere.
 //!
-//! They differ when a log continues a table that has records of another one. No stored row may change, so a new log takes the
-//! place of the old one. It has a mark until the store knows it, and nothing is sealed or erased meanwhile.
+//! The ids differ when a log continues a table that has records from another log, for example after a restore. Stored
+//! rows are immutable, so a renumbered copy replaces the log. The copy is marked as joining until the store knows it,
+//! and nothing is sealed or erased meanwhile.
 
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -21,84 +22,94 @@ use crate::stream::loss::damaged_in;
 use crate::stream::requests::{Joint, Request};
 use crate::stream::{Own, Stream, refill};
 
-/// How often the sealer compares the numbers again, for as long as that fails.
+/// How often the sealer retries a failed alignment.
 const RETRY_EVERY: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
 pub(super) struct Numbers {
-    /// The generation of the log that was seen to have the numbers of the table. Work that relies on that holds this.
+    /// The generation of the log whose ids are known to match the table's. Work that relies on the match holds the read
+    /// lock.
     aligned: RwLock<Option<u64>>,
     tried_at: Mutex<Option<Duration>>,
-    /// Why the last new log could not be made.
+    /// The error of the last attempt to renumber the log.
     failure: Mutex<Option<String>>,
-    /// Whether its numbers may be about to change: an earlier program has written the log and they were not compared yet, or a
-    /// compacted log is being made again.
+    /// Whether record ids may be about to change: the log was written by an earlier version and has not been compared
+    /// with the table yet, or a compacted topic is being rebuilt from the table.
     is_unsettled: AtomicBool,
 }
 
 impl Numbers {
-    pub(super) fn new(is_of_earlier_program: bool) -> Numbers {
-        let (aligned, tried_at, failure) = Default::default();
-        Numbers { aligned, tried_at, failure, is_unsettled: is_of_earlier_program.into() }
+    pub(super) fn new(is_legacy: bool) -> Numbers {
+        Numbers {
+            aligned: RwLock::default(),
+            tried_at: Mutex::default(),
+            failure: Mutex::default(),
+            is_unsettled: AtomicBool::new(is_legacy),
+        }
     }
 
-    /// Waits for the work that relies on equal numbers, and keeps further work away. They are compared again afterwards.
+    /// Invalidates the alignment, so that the ids are compared again. Waits for work that relies on the alignment, and
+    /// blocks such work until the guard is dropped.
     pub(super) fn doubt(&self) -> RwLockWriteGuard<'_, Option<u64>> {
         let mut aligned = self.aligned.write().unwrap_or_else(PoisonError::into_inner);
-        (*aligned, *locked(&self.tried_at)) = (None, None);
+        *aligned = None;
+        *locked(&self.tried_at) = None;
         aligned
     }
 
+    /// Returns a read guard if the log of `generation` is aligned.
     fn of(&self, generation: u64) -> Option<RwLockReadGuard<'_, Option<u64>>> {
-        Some(self.aligned.read().unwrap_or_else(PoisonError::into_inner))
-            .filter(|known| **known == Some(generation))
+        let aligned = self.aligned.read().unwrap_or_else(PoisonError::into_inner);
+        if *aligned == Some(generation) { Some(aligned) } else { None }
     }
 
-    /// It waits for nothing.
+    /// Returns the error of the last attempt to renumber the log. Does not block.
     pub(super) fn failure(&self) -> Option<String> {
         locked(&self.failure).clone()
     }
 }
 
 impl Stream {
-    /// Fails while its records may still get other numbers, so that no client learns the old ones. It waits for nothing.
+    /// Fails while the stream's records may still be renumbered, so that no client sees the old ids. Does not block.
     ///
     /// # Errors
     /// [`Error::Later`].
     pub fn expect_numbered(&self) -> Result<(), Error> {
         if self.named().is_some_and(|named| named.numbers.is_unsettled.load(Ordering::Relaxed)) {
-            let why =
+            let reason =
                 "after an upgrade or a restore, its store has to say once which numbers its records have";
-            return Err(Error::Later(format!("the stream {} waits for its store: {why}", self.name())));
+            return Err(Error::Later(format!("the stream {} waits for its store: {reason}", self.name())));
         }
         Ok(())
     }
 
-    /// Returns a guard while which the log has the numbers of the table.
+    /// Aligns the log's ids with the table's if necessary. They stay aligned while the returned guard is held.
     pub(super) fn aligned(&self) -> Result<impl Sized + '_, Error> {
-        let own = self.own()?;
+        let parts = self.own()?;
         loop {
-            if let Some(guard) = own.named.numbers.of(self.log().opened()?.generation) {
+            if let Some(guard) = parts.named.numbers.of(self.log().opened()?.generation) {
                 return Ok(guard);
             }
-            let mut aligned = own.named.numbers.aligned.write().unwrap_or_else(PoisonError::into_inner);
+            let mut aligned = parts.named.numbers.aligned.write().unwrap_or_else(PoisonError::into_inner);
             if *aligned != Some(self.log().opened()?.generation) {
-                let generation = self.align(own, None);
-                // If the table is damaged, waiting does not help.
-                if generation
-                    .as_ref()
-                    .is_err_and(|error| own.named.is_current() && !error.clone().of_store().is_transient())
+                let generation = self.align(parts, None);
+                // After a permanent error, such as a damaged table, making clients wait does not help.
+                if let Err(error) = &generation
+                    && parts.named.is_current()
+                    && !error.clone().of_store().is_transient()
                 {
-                    own.named.numbers.is_unsettled.store(false, Ordering::Relaxed);
+                    parts.named.numbers.is_unsettled.store(false, Ordering::Relaxed);
                 }
                 *aligned = Some(generation?);
             }
         }
     }
 
-    /// Aligns the numbers for the sealer. It can do without, and says better what is wrong with a table.
+    /// Aligns the ids before a sealer step. Errors are ignored unless a renumbered log is joining, because the sealer
+    /// works without alignment and reports a table's problems more precisely.
     pub(crate) fn align_if_due(&self) -> Result<(), Error> {
-        let (Own { named, output }, now) = (self.own()?, self.log().clock.monotonic());
+        let Own { named, output } = self.own()?;
+        let now = self.log().clock.monotonic();
         if output.sealer_failure().is_some() {
             drop(named.numbers.doubt());
         } else if self.log().last_opened().is_some_and(|opened| named.numbers.of(opened.generation).is_some())
@@ -113,17 +124,20 @@ impl Stream {
         }
         *locked(&named.numbers.tried_at) = Some(now);
         output.note_work();
-        self.aligned().map(drop).or_else(|error| if is_joining() { Err(error) } else { Ok(()) })
+        match self.aligned() {
+            Err(error) if is_joining() => Err(error),
+            _ => Ok(()),
+        }
     }
 
-    /// Lets the log continue the table, whatever records of other logs that has.
+    /// Makes the log continue the table, even if the table has records from other logs.
     pub(crate) fn continue_table(&self) -> Result<(), Error> {
-        let own @ Own { named, output } = self.own()?;
+        let parts @ Own { named, output } = self.own()?;
         let mut aligned = named.numbers.doubt();
         named.site.tenure.expect_own()?;
         named.compare()?;
         self.withdraw_undated_pins()?;
-        own.join_table()?;
+        parts.join_table()?;
         let continued = output.without_sealer(|| {
             let (plan, store, log) = output.parts()?;
             continue_store(&plan, &log, &store, Continuation::default())
@@ -132,20 +146,22 @@ impl Stream {
             Ok(continued) => {
                 continued.is_changed.then(|| Joint::new(continued.first_in_log, continued.first_in_store))
             }
-            Err(unproved @ sealer::Error::Plan { .. }) => {
-                self.replace_log(own, self.joint_after_damage(own)?.ok_or(unproved)?)?;
+            Err(error @ sealer::Error::Plan { .. }) => {
+                let Some(joint) = self.joint_after_damage(parts)? else { return Err(error.into()) };
+                self.replace_log(parts, joint)?;
                 None
             }
             Err(error) => return Err(error.into()),
         };
-        *aligned = Some(self.align(own, joint)?);
+        *aligned = Some(self.align(parts, joint)?);
         Ok(())
     }
 
-    /// The timelines by which a store knows a log go with its only file. All records that it has got since are unsealed.
-    fn joint_after_damage(&self, own: &Own) -> Result<Option<Joint>, Error> {
-        let (log, sealed) =
-            (self.reader()?, SealedTables::of(&own.named.table_store()).look()?.last_sealed());
+    /// Finds the join point for a log whose only data file was damaged. The timelines by which the store recognizes the
+    /// log were lost with that file, and all records appended since then are unsealed.
+    fn joint_after_damage(&self, parts: &Own) -> Result<Option<Joint>, Error> {
+        let log = self.reader()?;
+        let sealed = SealedTables::of(&parts.named.table_store()).look()?.last_sealed();
         let position = log.consumer_status(SEALER)?.and_then(|sealer| sealer.position);
         Ok(match damaged_in(&log)?.as_slice() {
             [ids]
@@ -159,26 +175,32 @@ impl Stream {
         })
     }
 
-    /// Returns the generation of the log that has the numbers of the table. The caller keeps all others away.
-    fn align(&self, own: &Own, known: Option<Joint>) -> Result<u64, Error> {
-        let named = &own.named;
-        own.join_table()?;
-        let joint = known.map_or_else(|| self.find_joint(own), Ok)?;
+    /// Aligns the ids, by renumbering the log if necessary, and returns the generation of the aligned log. The caller
+    /// must hold the write lock of the alignment.
+    fn align(&self, parts: &Own, joint: Option<Joint>) -> Result<u64, Error> {
+        let named = &parts.named;
+        parts.join_table()?;
+        let joint = match joint {
+            Some(joint) => joint,
+            None => self.find_joint(parts)?,
+        };
         if joint.shift.is_none() {
             let log = self.reader()?;
-            named
-                .erasures
-                .change(|all| all.iter_mut().try_for_each(|one| renumber(one, joint, [&log, &log])))?;
+            named.erasures.change(|requests| renumber(requests, joint, &log, &log))?;
         } else {
-            // The table gets all records first, so that the new log may do without some.
-            let sealed = own.output.seal_now().map_err(Error::from);
-            let replaced = sealed.and_then(|()| self.replace_log(own, joint)).and_then(|()| own.join_table());
+            let renumber_log = || -> Result<(), Error> {
+                // All records are sealed first, so that the new log may omit some of them.
+                parts.output.seal_now()?;
+                self.replace_log(parts, joint)?;
+                parts.join_table()
+            };
+            let replaced = renumber_log();
             *locked(&named.numbers.failure) = replaced.as_ref().err().map(ToString::to_string);
             replaced?;
         }
         *locked(&named.numbers.failure) = None;
         named.numbers.is_unsettled.store(false, Ordering::Relaxed);
-        // A crash may have left a log that was not finished.
+        // A crash may have left an unfinished renumbered log behind.
         named.site.dir.remove_next_log(&named.table)?;
         Ok(self.log().opened()?.generation)
     }
@@ -187,82 +209,99 @@ impl Stream {
         output.refresh()?;
         let unjoined = || Error::Invalid(format!("the log of {} does not continue its table", named.name));
         let outlook = output.outlook().ok_or_else(unjoined)?;
-        let (in_log, sealed) = (outlook.first_unsealed.ok_or_else(unjoined)?, outlook.dataset.last_sealed());
-        // A table without a chunk takes the numbers of its log.
-        let shift = Shift([in_log, TransId::new(sealed).map_or(in_log, TransId::next)]);
+        let in_log = outlook.first_unsealed.ok_or_else(unjoined)?;
+        let sealed = outlook.dataset.last_sealed();
+        // A table without chunks adopts the ids of its log.
+        let shift = Shift { old: in_log, new: TransId::new(sealed).map_or(in_log, TransId::next) };
         let start = if shift.is_none() {
             in_log
         } else {
-            first_in_step(&self.reader()?, &named.table_store(), shift.0)?
+            first_in_step(&self.reader()?, &named.table_store(), [shift.old, shift.new])?
         };
-        Ok(Joint { start, shift, sealed: shift.0[1].get() - 1, is_new: false })
+        Ok(Joint { start, shift, sealed: shift.new.get() - 1, is_new: false })
     }
 
-    fn replace_log(&self, own: &Own, joint: Joint) -> Result<(), Error> {
-        let Own { named, output } = own;
-        let (old, dir) = (self.log().writer()?, &named.site.dir);
+    /// Replaces the log with a renumbered copy. Most records are copied while appends continue, and the rest while they
+    /// wait.
+    fn replace_log(&self, parts: &Own, joint: Joint) -> Result<(), Error> {
+        let Own { named, output } = parts;
+        let old = self.log().writer()?;
+        let dir = &named.site.dir;
         let after_gaps =
             old.reader().gaps()?.into_iter().map(|(_, last)| last.next()).fold(old.first_id(), TransId::max);
         let first = joint.start.max(after_gaps);
-        let unread =
-            old.consumers()?.iter().map(|one| TransId::after(one.position)).min().unwrap_or(first).max(first);
-        let take_room = |bytes| named.site.take_room(bytes);
-        let copy = |first: TransId| {
-            let (home, clock) = (dir.next_home(&named.table)?, &named.site.clock);
-            let refilled = own.refilled(joint.shift.apply(first.get()))?;
+        let unread = old
+            .consumers()?
+            .iter()
+            .map(|consumer| TransId::after(consumer.position))
+            .min()
+            .unwrap_or(first)
+            .max(first);
+        let reserve_space = |bytes| named.site.take_room(bytes);
+        let copy = |first: TransId| -> Result<Renumbered, Error> {
+            let location = dir.next_home(&named.table)?;
+            let clock = &named.site.clock;
+            let refilled = parts.refilled(joint.shift.apply(first.get()))?;
             let mut new = if refilled.is_empty() {
-                Renumbered::begin(&home, clock, joint.shift, first)?
+                Renumbered::begin(&location, clock, joint.shift, first)?
             } else {
-                // An application that read the old log now would go on with a part of its state.
+                // An application that read the old log now would restore only part of its state, so reads are rejected
+                // meanwhile.
                 named.numbers.is_unsettled.store(true, Ordering::Relaxed);
                 let earlier = refill::records(&named.table_store(), refilled);
-                Renumbered::after(earlier, &take_room, (&home, clock), joint.shift, first)?
+                Renumbered::after(earlier, &reserve_space, &location, clock, joint.shift, first)?
             };
-            new.catch_up(&old, &take_room).map(|()| new)
+            new.catch_up(&old, &reserve_space)?;
+            Ok(new)
         };
-        let mut new = copy(first).or_else(|error| if unread > first { copy(unread) } else { Err(error) })?;
+        let mut new = match copy(first) {
+            // The full copy may not fit on the disk. Falls back to the records that some consumer has not read yet.
+            Err(_) if unread > first => copy(unread)?,
+            result => result?,
+        };
         drop(old);
         output.without_sealer(|| {
             self.log().replace(|old| {
-                // These few records were acknowledged meanwhile, so they need no permission.
+                // These few records were acknowledged during the copy, so they bypass the disk space check.
                 new.catch_up(&old, &|_| Ok(()))?;
                 let mut erasures = named.erasures.all()?;
-                erasures
-                    .iter_mut()
-                    .try_for_each(|one| renumber(one, joint, [old.reader(), new.log().reader()]))?;
+                renumber(&mut erasures, joint, old.reader(), new.log().reader())?;
                 warn_of_skipped(&named.name, &old, &new)?;
                 if self.is_compacted() && new.log().first_id() > old.first_id() {
-                    let what = "its compacted topic lacks records that are only in the table: applications would restore less than their state";
-                    tracing::warn!(stream = named.name, "{what}");
+                    let message = "its compacted topic lacks records that are only in the table: applications would restore less than their state";
+                    tracing::warn!(stream = named.name, "{message}");
                 }
                 if new.is_refilled() {
-                    let what = "its log is made again from its table: a Kafka group whose commits were lost begins where its auto.offset.reset says";
-                    tracing::warn!(stream = named.name, "{what}");
+                    let message = "its log is made again from its table: a Kafka group whose commits were lost begins where its auto.offset.reset says";
+                    tracing::warn!(stream = named.name, "{message}");
                 }
                 new.finish(&old)?;
                 old.close()?;
-let joined = dir.begin_joining(&named.table, &erasures);
-named.erasures.invalidate_erased_cache();
-joined
+                let joined = dir.begin_joining(&named.table, &erasures);
+                named.erasures.invalidate_erased_cache();
+                joined
             })
         })
     }
 }
 
 impl Own {
-    /// Returns the numbers of the records that a new log gets from the table, if those of the old log follow from `end` on.
+    /// Returns the range of record ids that a new log restores from the table, if the old log's records follow from the
+    /// id `end` on. The range is empty unless the cleanup policy is `compact`.
     fn refilled(&self, end: u64) -> Result<Range<u64>, Error> {
         let named = &self.named;
-        let Some(before) = TransId::new(end).filter(|_| named.in_force().cleanup == Cleanup::Compact) else {
+        let Some(before) = TransId::new(end) else { return Ok(end..end) };
+        if named.in_force().cleanup != Cleanup::Compact {
             return Ok(end..end);
-        };
-        // A record that is being erased must not come back.
+        }
+        // A record that is being erased must not be restored.
         let erased = named.erasures.all()?.iter().flat_map(Request::named).filter(|id| *id < end).max();
         let first = refill::first_without_hole(&named.table_store(), before)?.get();
         Ok(first.max(erased.map_or(0, |id| id + 1))..end)
     }
 
-    /// Tells the store of a new log, if there is one.
+    /// Registers a renumbered log with the store, if one is marked as joining, and adopts its renumbered erasure
+    /// requests.
     fn join_table(&self) -> Result<(), Error> {
         let Own { named, output } = self;
         let Some(erasures) = named.erasures.of_joining_log()? else { return Ok(()) };
@@ -273,14 +312,16 @@ impl Own {
             let mut chain = ManifestChain::of(&store);
             chain.refresh()?;
             Origin::of(&mut chain)?.expect_whole()?;
-            // The ids before its first record count as trimmed, and the store cannot know that it has these records.
+            // The ids before the new log's first record look like trimmed unsealed records, although the store has
+            // them. So the apparent loss is accepted.
             let sealed = log.consumer_status(SEALER)?.and_then(|sealer| sealer.position);
-            let mut how = Continuation::default();
-            (how.from, how.accepts_loss) = (Some(TransId::after(sealed).max(log.first_id())), true);
-            continue_store(&plan, &log, &store, how)
+            let mut continuation = Continuation::default();
+            continuation.from = Some(TransId::after(sealed).max(log.first_id()));
+            continuation.accepts_loss = true;
+            continue_store(&plan, &log, &store, continuation)
         })?;
-        named.erasures.change(|all| {
-            *all = erasures;
+        named.erasures.change(|requests| {
+            *requests = erasures;
             Ok(())
         })?;
         named.site.dir.end_joining(&named.table)?;
@@ -289,16 +330,22 @@ impl Own {
     }
 }
 
-fn renumber(request: &mut Request, joint: Joint, [old, new]: [&Reader; 2]) -> Result<(), Error> {
-    request.renumber(old, joint).map(|()| request.place_in(new))
+/// Translates the record ids of erasure requests from the `old` log to the `new` one.
+fn renumber(requests: &mut [Request], joint: Joint, old: &Reader, new: &Reader) -> Result<(), Error> {
+    for request in requests {
+        request.renumber(old, joint)?;
+        request.place_in(new);
+    }
+    Ok(())
 }
 
 fn warn_of_skipped(stream: &str, old: &Log, new: &Renumbered) -> Result<(), Error> {
-    for consumer in old.consumers()?.iter().filter(|one| !is_sealer(old.reader(), &one.name)) {
+    for consumer in old.consumers()?.iter().filter(|consumer| !is_sealer(old.reader(), &consumer.name)) {
         let next = TransId::after(consumer.position).max(old.first_id());
         let first = if new.is_refilled() { new.log().first_id() } else { new.first };
         if next < first && next <= new.first {
-            let (consumer, records) = (&consumer.name, first.get() - next.get());
+            let consumer = &consumer.name;
+            let records = first.get() - next.get();
             tracing::warn!(
                 stream,
                 consumer,

@@ -1,8 +1,11 @@
-//! The offsets that a group has committed in a topic.
+//! The committed offsets of Kafka consumer groups.
 //!
-//! The group's consumer says which records it no longer needs, and that is all for one partition without a text. Otherwise a file
-//! has the offset and the text of each partition. It counts only while the consumer is where the file has put it, so a rollback, a
-//! backup and a person who moves the consumer need not know of the file. The offsets then follow from the consumer.
+//! Each group is a consumer of the log, whose position says which records the group no longer needs. That suffices for
+//! a topic with one partition and no commit metadata. Otherwise a file holds the offset and metadata string of each
+//! partition.
+//!
+//! The file is valid only while the consumer is at the position recorded in it. So a rollback, a backup, or an operator
+//! who moves the consumer need not know about the file: the offsets are then derived from the consumer's position.
 
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
@@ -19,10 +22,10 @@ use crate::log::record_ref::RecordRef;
 use crate::stream::Stream;
 use crate::stream::topic::Topic;
 
-/// The commits of one group take turns. Groups share these few locks.
+/// Striped locks that serialize the commits of each group.
 pub(super) type Turns = [Mutex<()>; 8];
 
-/// The offset and the text of each partition.
+/// The committed offset and metadata string of each partition.
 pub type Offsets = BTreeMap<u32, (u64, String)>;
 
 /// What a group commits for one partition.
@@ -30,54 +33,62 @@ pub type Offsets = BTreeMap<u32, (u64, String)>;
 pub struct Offset {
     /// The partition.
     pub partition: u32,
-    /// Where the group is in it.
+    /// The position to commit.
     pub position: GroupPosition,
-    /// The epoch of the last record that it has read, if its client says so.
+    /// The leader epoch of the last record that the group has read, if the client sent one.
     pub epoch: Option<i32>,
-    /// What its client wants to get back with the offset.
+    /// Kafka's commit metadata: an opaque string that is returned with the offset.
     pub text: String,
 }
 
-/// Where a group is in a partition.
+/// The position of a group in a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum GroupPosition {
-    /// It reads this offset next.
+    /// The group reads this offset next.
     Before(u64),
-    /// It is before the first record that the partition has now.
+    /// The group is at the partition's earliest retained offset.
     First,
-    /// It has no position.
+    /// The group has no committed offset.
     Nowhere,
 }
 
-/// What a commit has done.
+/// The result of an offset commit.
 #[derive(Debug)]
 pub struct GroupCommitted {
     /// The outcome of each offset.
     pub outcomes: Vec<Result<(), Error>>,
-    /// Whether the group had a position in the stream before, and whether it has one now.
+    /// Whether the group had a position in the stream before the commit, and whether it has one afterwards.
     pub has_position: [bool; 2],
 }
 
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Stored {
-    /// The consumer's position before this file was written, and after that. A crash may come between the two.
+    /// The consumer's position before and after the commit. The file is written first, and a crash may come before the
+    /// consumer moves, so both positions are valid.
     positions: [Option<u64>; 2],
     offsets: Offsets,
 }
 
+/// A group's committed state in one topic.
+struct GroupState {
+    /// The position of the group's consumer in the log.
+    position: u64,
+    offsets: Offsets,
+}
+
 impl Stream {
-    /// Returns the offsets of a group.
+    /// Returns the committed offsets of a group.
     ///
     /// # Errors
     /// Those of [`Stream::topic`].
     pub fn offsets_of(&self, group: &str) -> Result<Offsets, Error> {
         let consumer = consumer_of(group);
-        let _turn = self.turn_of(&consumer);
-        Ok(self.read_offsets(&self.topic()?, &consumer)?.map(|(_, offsets)| offsets).unwrap_or_default())
+        let _guard = self.turn_of(&consumer);
+        Ok(self.read_offsets(&self.topic()?, &consumer)?.map(|state| state.offsets).unwrap_or_default())
     }
 
-    /// Returns the position of a consumer with its offsets, if there is one.
-    fn read_offsets(&self, topic: &Topic, consumer: &str) -> Result<Option<(u64, Offsets)>, Error> {
+    /// Returns the committed state of a group's consumer, or `None` if that consumer does not exist.
+    fn read_offsets(&self, topic: &Topic, consumer: &str) -> Result<Option<GroupState>, Error> {
         let named = &self.own()?.named;
         let Some(status) = topic.log.consumer_status(consumer)? else { return Ok(None) };
         let position = status.position.map_or(0, TransId::get);
@@ -86,36 +97,41 @@ impl Stream {
             Some(stored) => stored.offsets,
             None if topic.partitions == 1 => [(0, (position, String::new()))].into(),
             None => {
-                let mark = topic.at(TransId::after(status.position))?;
-                // A group that has fallen behind a trim has to hear of it from its next fetch.
-                let missed = (mark.id().get() - 1).saturating_sub(position);
+                let entry = topic.at(TransId::after(status.position))?;
+                // A group that has fallen behind a trim gets offsets that are out of range, so that its next fetch
+                // reports the gap.
+                let missed = (entry.id().get() - 1).saturating_sub(position);
                 (0..topic.partitions)
-                    .map(|own| (own, (mark.offset(own).saturating_sub(missed), String::new())))
+                    .map(|partition| {
+                        (partition, (entry.offset(partition).saturating_sub(missed), String::new()))
+                    })
                     .collect()
             }
         };
-        Ok(Some((position, offsets)))
+        Ok(Some(GroupState { position, offsets }))
     }
 
     pub(crate) fn commit_offsets(&self, group: &str, commits: Vec<Offset>) -> Result<GroupCommitted, Error> {
         let consumer = consumer_of(group);
-        let (_turn, topic) = (self.turn_of(&consumer), self.topic()?);
-        let known = self.read_offsets(&topic, &consumer)?;
-        let mut offsets = known.as_ref().map(|(_, offsets)| offsets.clone()).unwrap_or_default();
-        let mut take = |commit: Offset| {
+        let _guard = self.turn_of(&consumer);
+        let topic = self.topic()?;
+        let previous = self.read_offsets(&topic, &consumer)?;
+        let mut offsets = previous.as_ref().map(|state| state.offsets.clone()).unwrap_or_default();
+        let apply = |commit: Offset| {
             match self.checked(&topic, &commit)? {
                 Some(offset) => offsets.insert(commit.partition, (offset, commit.text)),
                 None => offsets.remove(&commit.partition),
             };
             Ok(())
         };
-        let outcomes = commits.into_iter().map(&mut take).collect();
-        let has_position = [known.is_some(), !offsets.is_empty()];
-        self.write_offsets(&topic, &consumer, known, offsets)
-            .map(|()| GroupCommitted { outcomes, has_position })
+        let outcomes = commits.into_iter().map(apply).collect();
+        let has_position = [previous.is_some(), !offsets.is_empty()];
+        self.write_offsets(&topic, &consumer, previous, offsets)?;
+        Ok(GroupCommitted { outcomes, has_position })
     }
 
-    /// Returns the offset of a commit, unless it may be that of a record which is gone.
+    /// Returns the offset to commit, or `None` to delete the partition's offset. Fails if the offset may refer to a
+    /// rolled-back record.
     fn checked(&self, topic: &Topic, commit: &Offset) -> Result<Option<u64>, Error> {
         let offsets = topic.offsets(commit.partition);
         let offset = match commit.position {
@@ -123,20 +139,22 @@ impl Stream {
             GroupPosition::First => return Ok(Some(offsets.start)),
             GroupPosition::Nowhere => return Ok(None),
         };
-        let end =
-            commit.epoch.map_or(Ok(offsets.end), |epoch| topic.end_of_epoch(commit.partition, epoch))?;
+        let end = match commit.epoch {
+            Some(epoch) => topic.end_of_epoch(commit.partition, epoch)?,
+            None => offsets.end,
+        };
         if offset > end {
             return Err(Error::OldId(format!(
                 "the offset {offset} is beyond the end of its partition, or of its epoch, at {end}"
             )));
         }
         let next = topic.before(commit.partition, offset).id();
-        // Without an epoch, the client may have read this offset before a rollback.
+        // Without a leader epoch, the client may have read this offset before a rollback.
         if commit.epoch.is_none() && offset > offsets.start && !self.was_got(next) {
             let opened = self.log().opened()?;
-            next.previous().map_or(Ok(()), |last| {
-                expect_unambiguous((&opened.reader, opened.is_foreign), last, None, &self.log().clock)
-            })?;
+            if let Some(last) = next.previous() {
+                expect_unambiguous(&opened.reader, opened.is_foreign, last, None, &self.log().clock)?;
+            }
         }
         Ok(Some(offset))
     }
@@ -145,26 +163,31 @@ impl Stream {
         &self,
         topic: &Topic,
         consumer: &str,
-        known: Option<(u64, Offsets)>,
+        previous: Option<GroupState>,
         offsets: Offsets,
     ) -> Result<(), Error> {
-        let (named, opened) = (&self.own()?.named, self.log().opened()?);
+        let named = &self.own()?.named;
+        let opened = self.log().opened()?;
         let needed = |(partition, (offset, _)): (&u32, &(u64, String))| {
             if topic.partitions == 1 { *offset } else { topic.before(*partition, *offset).id().get() - 1 }
         };
         let Some(position) = offsets.iter().map(needed).min() else {
-            return known.map_or(Ok(()), |_| self.remove_consumer(consumer));
+            if previous.is_some() {
+                self.remove_consumer(consumer)?;
+            }
+            return Ok(());
         };
-        // The group may not have got to its other partitions yet.
+        // Partitions without a committed offset hold the consumer back, because the group may not have reached them
+        // yet.
         let unread = (0..topic.partitions).filter(|partition| !offsets.contains_key(partition));
         let position = unread
-            .map(|own| topic.before(own, topic.offsets(own).start).id().get() - 1)
+            .map(|partition| topic.before(partition, topic.offsets(partition).start).id().get() - 1)
             .fold(position, u64::min);
-        let before = known.as_ref().map(|(position, _)| *position);
-        if known.is_some_and(|known| (known.0, &known.1) == (position, &offsets)) {
+        let before = previous.as_ref().map(|state| state.position);
+        if previous.is_some_and(|state| state.position == position && state.offsets == offsets) {
             return Ok(());
         }
-        let is_plain = topic.partitions == 1 && offsets.values().all(|(_, text)| text.is_empty());
+        let is_plain = topic.partitions == 1 && offsets.values().all(|(_, metadata)| metadata.is_empty());
         let stored = (!is_plain).then_some(Stored { positions: [before, Some(position)], offsets });
         named.site.dir.save_offsets(&named.table, consumer, stored.as_ref())?;
         if before != Some(position) {
@@ -179,21 +202,27 @@ impl Stream {
         Ok(())
     }
 
-    /// Removes a consumer, with its offsets if it is that of a group.
+    /// Removes a consumer, and its offsets file if it belongs to a Kafka group.
     pub(crate) fn remove_consumer(&self, consumer: &str) -> Result<(), Error> {
         let opened = self.log().opened()?;
-        opened.readings.leave(&opened.reader, consumer).and_then(|()| self.forget_offsets(consumer))
+        opened.readings.leave(&opened.reader, consumer)?;
+        self.forget_offsets(consumer)
     }
 
-    /// Lets the offsets of a group follow from its consumer, which somebody else is about to move.
+    /// Deletes a group's offsets file, so that its offsets are derived from the consumer's position. Called before the
+    /// consumer is moved by something other than a group commit.
     pub(crate) fn forget_offsets(&self, consumer: &str) -> Result<(), Error> {
-        let named = self.named().filter(|_| is_of_group(consumer));
-        named.map_or(Ok(()), |named| named.site.dir.save_offsets(&named.table, consumer, None::<&Stored>))
+        if let Some(named) = self.named()
+            && is_of_group(consumer)
+        {
+            named.site.dir.save_offsets(&named.table, consumer, None::<&Stored>)?;
+        }
+        Ok(())
     }
 
     fn turn_of(&self, consumer: &str) -> impl Sized + use<'_> {
-        let (turns, hash) =
-            (&self.0.turns, BuildHasherDefault::<DefaultHasher>::default().hash_one(consumer));
-        turns.get(usize::from(hash.to_le_bytes()[0]) % turns.len()).map(locked)
+        let locks = &self.0.turns;
+        let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one(consumer);
+        locks.get(usize::from(hash.to_le_bytes()[0]) % locks.len()).map(locked)
     }
 }

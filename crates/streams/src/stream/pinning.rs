@@ -1,4 +1,5 @@
-//! Pins: choose the type of a column. One that writes all rows again checks its room first, and can be taken back.
+//! Pins (type overrides for columns). A pin that rewrites the table checks for disk space first, and can be cancelled
+//! or rolled back.
 
 use std::sync::{Arc, Mutex};
 
@@ -10,23 +11,23 @@ use crate::error::Error;
 use crate::site::OpenSite;
 use crate::stream::{Own, Stream};
 
-/// Stops the pins of one stream.
+/// Lets the pending pins of one stream be aborted.
 #[derive(Debug)]
 pub(super) struct Pinning {
     site: Arc<OpenSite>,
-    /// Why the pins that the table lacks have to be taken back, until that is done.
+    /// Why the pending pins must be rolled back. Cleared once the rollback is done.
     stop: Mutex<Option<String>>,
-    /// Why the last ones were taken back.
+    /// The reason for the last rollback.
     taken_back: Mutex<String>,
 }
 
 impl Pinning {
-    pub(super) fn new(site: &Arc<OpenSite>) -> Pinning {
-        Pinning { site: Arc::clone(site), stop: Mutex::default(), taken_back: Mutex::default() }
+    pub(super) fn new(node: &Arc<OpenSite>) -> Pinning {
+        Pinning { site: Arc::clone(node), stop: Mutex::default(), taken_back: Mutex::default() }
     }
 
-    pub(super) fn stop(&self, why: &str) {
-        locked(&self.stop).get_or_insert_with(|| why.to_owned());
+    pub(super) fn stop(&self, reason: &str) {
+        locked(&self.stop).get_or_insert_with(|| reason.to_owned());
     }
 
     pub(super) fn is_stopped(&self) -> bool {
@@ -36,53 +37,63 @@ impl Pinning {
 
 impl PinGuard for Pinning {
     fn expect_may_write(&self, bytes: u64) -> Result<(), sealer::Error> {
-        if self.site.room_in_store().is_some_and(|room| room < bytes) {
+        if self.site.room_in_store().is_some_and(|free| free < bytes) {
             self.stop("the disk of the store has no room for a second copy of the rows");
         }
-        let stopped =
-            |why| sealer::Error::Store { what: format!("a pin was stopped: {why}"), is_transient: true };
-        locked(&self.stop).clone().map_or(Ok(()), |why| Err(stopped(why)))
+        match &*locked(&self.stop) {
+            Some(reason) => {
+                Err(sealer::Error::Store { what: format!("a pin was stopped: {reason}"), is_transient: true })
+            }
+            None => Ok(()),
+        }
     }
 }
 
 impl Stream {
-    /// Chooses the type of a column, and returns when the table has it. If the store is away or the daemon crashes, the sealer
-    /// goes on with it.
+    /// Overrides the type of a column, and returns once the table has the new type. If the store is unreachable or the
+    /// server crashes, the sealer resumes the work later.
     pub(crate) fn pin(&self, pin: Pin) -> Result<(), Error> {
         let Own { named, output } = self.own()?;
         self.prepare_sealing()?;
         let table = output.snapshot()?;
-        let pin = table.shape().iter().fold(pin, |pin, shape| shape.with_keys(pin));
-        if let Some(why) = table.shape().and_then(|shape| shape.obstacle_to(&pin)) {
-            return Err(Error::Invalid(why));
+        let mut pin = pin;
+        if let Some(schema) = table.shape() {
+            pin = schema.with_keys(pin);
+            if let Some(reason) = schema.obstacle_to(&pin) {
+                return Err(Error::Invalid(reason));
+            }
         }
-        if table.shape().is_some_and(|shape| shape.is_rewritten_by(&pin)) {
+        if table.shape().is_some_and(|schema| schema.is_rewritten_by(&pin)) {
             let needed = table.sealed_bytes();
             let dead = named.dead_files.bytes().unwrap_or(0);
-            if named.site.room_in_store().is_some_and(|room| room < needed && needed <= room + dead) {
+            if named.site.room_in_store().is_some_and(|free| free < needed && needed <= free + dead) {
                 output.delete_dead_files()?;
             }
-            if let Some(room) = named.site.room_in_store().filter(|room| *room < needed) {
-                let [needed, room] = [needed, room].map(show_bytes);
+            if let Some(free) = named.site.room_in_store()
+                && free < needed
+            {
+                let needed = show_bytes(needed);
+                let free = show_bytes(free);
                 return Err(Error::NoRoom(format!(
-                    "this pin writes the {needed} of {} again, and the disk of the store has {room} to spare",
+                    "this pin writes the {needed} of {} again, and the disk of the store has {free} to spare",
                     named.name
                 )));
             }
-            // Engines have seen the columns of the unsealed records, so these keep their field ids.
+            // Engines have already seen the columns of the unsealed records. Sealing those records first preserves
+            // their field ids.
             if !table.chunks().is_empty() && !self.waiting_pins()?.contains(&pin) {
                 output.seal_now()?;
             }
         }
-        named.decide(|card, now_ms| card.pin(pin.clone(), now_ms))?;
+        named.decide(|metadata, now_ms| metadata.pin(pin.clone(), now_ms))?;
         output.wake();
         // A sealer with a new plan applies its pins first.
         let sealed = output.seal();
         self.take_back_failed_pins(sealed.as_ref().err());
         if !named.card().pins().iter().any(|kept| kept.path() == pin.path() && *kept == pin) {
-            let why = locked(&named.pinning.taken_back).clone();
+            let reason = locked(&named.pinning.taken_back).clone();
             return Err(Error::TakenBack(format!(
-                "the pin was taken back, and the table is as before: {why}"
+                "the pin was taken back, and the table is as before: {reason}"
             )));
         }
         sealed.map_err(|error| match error {
@@ -99,13 +110,14 @@ impl Stream {
         Ok(())
     }
 
+    /// Adds `pins` to a stream that has never had a record. Columns that are already pinned keep their type.
     pub(crate) fn furnish(&self, pins: Vec<Pin>) -> Result<(), Error> {
         let Own { named, output } = self.own()?;
         if self.state(0)?.next.previous().is_none() {
-            named.decide(|card, now_ms| {
-                let known: Vec<String> = card.pins().iter().map(Pin::path).collect();
-                for pin in pins.into_iter().filter(|pin| !known.contains(&pin.path())) {
-                    card.pin(pin, now_ms);
+            named.decide(|metadata, now_ms| {
+                let pinned: Vec<String> = metadata.pins().iter().map(Pin::path).collect();
+                for pin in pins.into_iter().filter(|pin| !pinned.contains(&pin.path())) {
+                    metadata.pin(pin, now_ms);
                 }
             })?;
             output.wake();
@@ -113,20 +125,21 @@ impl Stream {
         Ok(())
     }
 
-    /// Stops the pins that the table does not have yet, removes their files, and returns them.
+    /// Cancels the pins that the table does not have yet, and deletes their partial files. Returns the cancelled pins.
     pub(crate) fn cancel_pins(&self) -> Result<Vec<Pin>, Error> {
-        let (named, before) = (&self.own()?.named, self.waiting_pins()?);
+        let named = &self.own()?.named;
+        let before = self.waiting_pins()?;
         if !before.is_empty() {
             named.pinning.stop("it was cancelled");
             self.take_back_pins()?;
         }
-        // A pin may have been finished meanwhile.
+        // A pin may have completed in the meantime.
         let kept = named.card().pins();
         Ok(before.into_iter().filter(|pin| !kept.contains(pin)).collect())
     }
 
-    /// Takes the pins back if they were stopped, or have met a damaged file: no record is sealed while one waits. Returns
-    /// whether it has done so.
+    /// Rolls back the pending pins if they were aborted or hit a damaged file, because a pending pin blocks all
+    /// sealing. Returns whether a rollback was done.
     pub(super) fn take_back_failed_pins(&self, failure: Option<&sealer::Error>) -> bool {
         let Some(named) = self.named() else { return false };
         if let Some(damaged @ sealer::Error::Damaged { name, .. }) = failure
@@ -141,43 +154,59 @@ impl Stream {
     pub(super) fn take_back_pins(&self) -> Result<(), Error> {
         let Own { named, output } = self.own()?;
         output.without_sealer(|| {
-            let Some(why) = locked(&named.pinning.stop).clone() else { return Ok(()) };
+            let Some(reason) = locked(&named.pinning.stop).clone() else { return Ok(()) };
             named.site.tenure.expect_own()?;
             named.compare()?;
-            // The files go first, because the card needs room too.
+            // The partial files are deleted first, because saving the metadata needs disk space too.
             abandon_pin(&named.table_store(), &named.site.clock)?;
-            // A table that a loss has torn has no shape. Only the sealer can mend that, and it must not be stopped.
-            let shape = self.sealed_shape().inspect_err(|_| *locked(&named.pinning.stop) = None)?;
+            let schema = match self.sealed_shape() {
+                Ok(schema) => schema,
+                Err(error) => {
+                    // After data loss the table may have no readable schema. Only the sealer can repair that, so the
+                    // abort is lifted.
+                    *locked(&named.pinning.stop) = None;
+                    return Err(error);
+                }
+            };
             let before = named.card();
-            named.decide(|card, now_ms| shape.iter().for_each(|shape| card.withdraw_pins(shape, now_ms)))?;
+            named.decide(|metadata, now_ms| {
+                if let Some(schema) = &schema {
+                    metadata.withdraw_pins(schema, now_ms);
+                }
+            })?;
             if named.card() != before {
-                tracing::warn!(stream = named.name, "a pin was taken back: {why}");
+                tracing::warn!(stream = named.name, "a pin was taken back: {reason}");
             }
-            *locked(&named.pinning.taken_back) = why;
+            *locked(&named.pinning.taken_back) = reason;
             *locked(&named.pinning.stop) = None;
             output.wake();
             Ok(())
         })
     }
 
-    /// Lets the table keep its pins if an earlier program has written others into the directory, which may be a backup.
+    /// Withdraws the undated pins that the table lacks. An earlier version wrote them into the data directory, which
+    /// may be an old backup, so the table's own pins win.
     pub(super) fn withdraw_undated_pins(&self) -> Result<(), Error> {
         let named = &self.own()?.named;
-        let shape = if named.card().has_undated_pins() { self.sealed_shape()? } else { None };
-        named.decide(|card, now_ms| shape.iter().for_each(|shape| card.withdraw_undated_pins(shape, now_ms)))
+        let schema = if named.card().has_undated_pins() { self.sealed_shape()? } else { None };
+        named.decide(|metadata, now_ms| {
+            if let Some(schema) = &schema {
+                metadata.withdraw_undated_pins(schema, now_ms);
+            }
+        })
     }
 
-    /// Returns the pins that were chosen, and that a table of this shape does not have yet. It waits for nothing.
-    pub fn pins_missing_in(&self, shape: &Shape) -> Vec<Pin> {
+    /// Returns the requested pins that a table with `schema` does not have yet. Does not block.
+    pub fn pins_missing_in(&self, schema: &Shape) -> Vec<Pin> {
         let pins = self.named().map(|named| named.card().pins()).unwrap_or_default();
-        pins.into_iter().filter(|pin| !shape.has_pin(pin)).collect()
+        pins.into_iter().filter(|pin| !schema.has_pin(pin)).collect()
     }
 
     fn waiting_pins(&self) -> Result<Vec<Pin>, Error> {
         let named = &self.own()?.named;
         named.compare()?;
-        let shape = if named.card().pins().is_empty() { None } else { self.sealed_shape()? };
-        Ok(shape.map(|shape| self.pins_missing_in(&shape)).unwrap_or_default())
+        let schema = if named.card().pins().is_empty() { None } else { self.sealed_shape()? };
+        Ok(schema.map(|schema| self.pins_missing_in(&schema)).unwrap_or_default())
     }
 
     fn sealed_shape(&self) -> Result<Option<Shape>, Error> {

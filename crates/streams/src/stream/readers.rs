@@ -1,4 +1,7 @@
-//! `Readers`: how far the connections have come that read a stream without a position, or ahead of it.
+//! `ActiveReaders`: tracks the fetch positions of Kafka connections, which may have no committed offset or be ahead of
+//! it.
+//!
+//! Erasure uses the positions to avoid trimming records that a connection is still reading.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
@@ -10,57 +13,72 @@ use rtrans::TransId;
 use crate::stream::Stream;
 use crate::stream::topic::Topic;
 
-/// A connection that has not asked for records for this long no longer counts. Kafka's clients may pause for as long by default.
+/// A connection that has not fetched for this long no longer counts as reading. This is Kafka's default
+/// `max.poll.interval.ms`.
 const READING_FOR: Duration = Duration::from_mins(5);
+
+/// The position of one connection in one partition.
+#[derive(Debug)]
+struct FetchPosition {
+    /// Dangles once the connection is closed.
+    connection: Weak<()>,
+    next: TransId,
+    fetched_at: Duration,
+}
 
 #[derive(Debug, Default)]
 pub(super) struct Readers {
-    /// By the address of what stands for the connection, and by partition: its next record, and when it asked for that.
-    reading: HashMap<(usize, u32), (Weak<()>, TransId, Duration)>,
-    /// How many there were after those were last forgotten that have gone.
+    /// Keyed by the address of the connection's liveness token, and by partition.
+    reading: HashMap<(usize, u32), FetchPosition>,
+    /// The number of positions left after the last pruning. The map is pruned again when it has doubled.
     counted: usize,
-    /// A first epoch of the log, and the record after the last one that anybody has got in it.
+    /// The log's first leader epoch, and the id after the last record delivered to any client since that epoch began.
     got: Option<(i32, TransId)>,
-    /// Until when those may come back that were reading before the start.
+    /// The deadline for clients that were reading before a restart to reconnect.
     awaited_until: Option<Duration>,
 }
 
 impl Readers {
     fn forget_gone(&mut self, now: Duration) {
-        self.reading
-            .retain(|_, (alive, _, at)| alive.strong_count() > 0 && now.saturating_sub(*at) < READING_FOR);
+        self.reading.retain(|_, position| {
+            position.connection.strong_count() > 0 && now.saturating_sub(position.fetched_at) < READING_FOR
+        });
         self.counted = self.reading.len();
     }
 }
 
-/// These methods wait for nothing.
+/// None of these methods blocks.
 impl Stream {
-    /// Notes that a connection needs the records of a partition from this one on. It counts for as long as `alive` does.
+    /// Records that a connection needs the records of `partition` starting at `from`. The position is tracked until
+    /// `alive` is dropped.
     pub fn note_reading(&self, alive: &Arc<()>, partition: u32, from: TransId) {
-        let (now, mut readers) = (self.log().clock.monotonic(), locked(&self.0.readers));
-        readers.reading.insert((Arc::as_ptr(alive).addr(), partition), (Arc::downgrade(alive), from, now));
+        let now = self.log().clock.monotonic();
+        let mut readers = locked(&self.0.readers);
+        let position = FetchPosition { connection: Arc::downgrade(alive), next: from, fetched_at: now };
+        readers.reading.insert((Arc::as_ptr(alive).addr(), partition), position);
         if readers.reading.len() > 2 * readers.counted {
             readers.forget_gone(now);
         }
     }
 
-    /// Notes that a reader has got records of a topic up to this one.
+    /// Records that the records of `topic` before `next` have been delivered to a client.
     pub fn note_got(&self, topic: &Topic, next: TransId) {
         let mut readers = locked(&self.0.readers);
         readers.got = readers.got.max(Some((topic.first_epoch, next)));
     }
 
-    /// Returns whether anybody has got the record before this one, since the log may last have gone back.
+    /// Returns whether the records before `next` have been delivered to some client since the last possible truncation.
     pub(super) fn was_got(&self, next: TransId) -> bool {
         locked(&self.0.readers).got >= Some((self.log().first_epoch(), next))
     }
 
-    /// Returns whether a connection still needs a record before this one. `was_read` says so for the time before the start, and
-    /// counts in the first call.
+    /// Returns whether a connection still needs a record before `id`. `was_read` says whether that was so before the
+    /// restart. Only the first call uses it, to give such clients time to reconnect.
     pub(super) fn is_read_before(&self, id: TransId, was_read: bool) -> bool {
-        let (now, mut readers) = (self.log().clock.monotonic(), locked(&self.0.readers));
+        let now = self.log().clock.monotonic();
+        let mut readers = locked(&self.0.readers);
         readers.forget_gone(now);
         let until = *readers.awaited_until.get_or_insert(if was_read { now + READING_FOR } else { now });
-        now < until || readers.reading.values().any(|(_, from, _)| *from < id)
+        now < until || readers.reading.values().any(|position| position.next < id)
     }
 }

@@ -1,4 +1,5 @@
-//! Gets the records of a compacted topic back from its table. Applications keep their state there, and restore it from the first offset on.
+//! Restores the records of a compacted topic from its table. Applications keep their state in such a topic, and rebuild
+//! that state by reading from the first offset.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -9,9 +10,11 @@ use sealer::{Line, Reading};
 
 use crate::error::Error;
 
-/// Returns the first number from which a table has every record before `end`. A log cannot have a hole, so it begins no earlier.
+/// Returns the lowest id from which the table has every record before `end`. A log cannot have holes, so a restored log
+/// cannot start earlier.
 pub(super) fn first_without_hole(store: &Store, end: TransId) -> Result<TransId, Error> {
-    let (mut chain, mut first) = (ManifestChain::of(store), end.get());
+    let mut chain = ManifestChain::of(store);
+    let mut first = end.get();
     chain.refresh()?;
     for chunk in chain.live().into_iter().rev().filter(|chunk| chunk.first_transid < end.get()) {
         if chunk.last_transid + 1 < first {
@@ -20,8 +23,9 @@ pub(super) fn first_without_hole(store: &Store, end: TransId) -> Result<TransId,
         if !is_whole(chunk) {
             let ids = records(store, chunk.first_transid..first).map(|record| Ok(record?.id.get()));
             let ids = ids.collect::<Result<Vec<_>, Error>>()?;
-            first -= ids.iter().rev().zip((0..first).rev()).take_while(|(id, wanted)| *id == wanted).count()
-                as u64;
+            let consecutive =
+                ids.iter().rev().zip((0..first).rev()).take_while(|(id, expected)| *id == expected).count();
+            first -= consecutive as u64;
             break;
         }
         first = chunk.first_transid;
@@ -33,12 +37,10 @@ pub(super) fn is_whole(chunk: &Manifest) -> bool {
     chunk.files.values().map(|file| file.rows).sum::<u64>() == chunk.last_transid - chunk.first_transid + 1
 }
 
-/// Returns the records with these numbers that a table has. In a stream, the block of a record is its number minus one.
-pub(super) fn records(
-    store: &Store,
-    numbers: Range<u64>,
-) -> impl Iterator<Item = Result<Record, Error>> + use<> {
-    let mut reading = Reading::new(store, None, numbers.start - 1..numbers.end - 1);
+/// Reads the records with the given ids from the table, as far as it has them. In a named stream, a record's block
+/// number is its id minus one.
+pub(super) fn records(store: &Store, ids: Range<u64>) -> impl Iterator<Item = Result<Record, Error>> + use<> {
+    let mut reading = Reading::new(store, None, ids.start - 1..ids.end - 1);
     std::iter::from_fn(move || reading.next_within(Duration::ZERO).transpose()).filter_map(
         |line| match line {
             Ok(Line::Record { record, .. }) => Some(Ok(record)),

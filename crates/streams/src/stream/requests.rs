@@ -1,4 +1,4 @@
-//! `Erasures`: the erasures of one stream that are not finished, as its directory has them.
+//! `Erasures`: the unfinished erasure requests of one stream, persisted in its data directory.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
@@ -12,31 +12,35 @@ use crate::error::Error;
 use crate::log::renumbering::Shift;
 use crate::site::dir::StreamsDir;
 
-/// One erasure.
+/// One erasure request and its progress.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Request {
-    /// How many records were named.
+    /// The number of records in the original request.
     pub(super) count: u64,
-    /// The records in order, for as long as their rows may be in the table.
+    /// The sorted ids of the records whose rows may still be in the table.
     pub(super) records: Vec<u64>,
-    /// The records that have left the table. A store that was restored or has lost manifests may get them from the log again.
+    /// The ids of the records that have been removed from the table. They are kept because a store that was restored or
+    /// lost manifests may seal them from the log again.
     #[serde(default)]
     pub(super) taken_out: Vec<u64>,
-    /// The timeline of the last of these records in the log. It tells them from later records with the same numbers.
+    /// The timeline of the request's last record in the log. It distinguishes these records from later ones that reuse
+    /// their ids.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) timeline: Option<u64>,
-    /// Whether this process has seen the table without them.
+    /// Whether this process has verified that the table does not contain the records.
     #[serde(skip)]
     pub(super) is_checked: bool,
-    /// The epoch that began after the rows had left the table, until its dead files and their copies are gone.
+    /// The manifest epoch that began after the rows were removed. Cleared once the replaced files and their cached
+    /// copies are deleted.
     pub(super) epoch: Option<u64>,
-    /// No later record of the log is among them. `None` when they have left the log.
+    /// An upper limit on the ids of the request's records in the log. `None` once they have been trimmed from the log.
     pub(super) last_in_log: Option<u64>,
-    /// Whether a connection is reading those records, which has to find them after a restart too.
+    /// Whether a Kafka connection is reading the records that the trim would remove. Persisted, so that they are kept
+    /// after a restart too.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_read: bool,
-    /// Since when no snapshot has the rows, by the clock that never jumps.
+    /// The monotonic time since which no new snapshot contains the rows.
     #[serde(skip)]
     pub(super) unseen_since: Duration,
 }
@@ -45,10 +49,10 @@ pub(super) struct Request {
 pub(super) struct Erasures {
     dir: Arc<StreamsDir>,
     table: String,
-    /// `None` until they were read. Locked while they are written.
+    /// `None` until the requests are loaded. Locked while they are written.
     requests: Mutex<Option<Vec<Request>>>,
     pub(super) hindrances: Mutex<Hindrances>,
-    /// Whether the table may have rows again that had left it.
+    /// Whether erased rows may have reappeared in the table. Snapshots fail while this is set.
     may_be_back: AtomicBool,
     erased_cache: Mutex<ErasedCache>,
 }
@@ -56,31 +60,43 @@ pub(super) struct Erasures {
 /// The ids that readers skip. Each change installs a new cell, so a reader that fills an old one caches nothing stale.
 type ErasedCache = Arc<OnceLock<Arc<[u64]>>>;
 
-/// The findings of the last step.
+/// What kept the erasures from finishing at the last step.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Hindrances {
     pub(super) failure: Option<String>,
     pub(super) in_log: Option<String>,
-    /// When the last of the dead files go, by the clock that never jumps.
+    /// The monotonic time at which the last replaced file will be deleted.
     pub(super) files_go_at: Option<Duration>,
 }
 
-/// How the records of a log relate to the rows of a table.
+/// The records that must be neither served nor sealed again.
+#[derive(Debug)]
+pub(super) struct ErasedIds {
+    /// The ids in the unfinished requests, sorted.
+    pub(super) ids: Vec<u64>,
+    /// Any record up to this id may have been erased too, by a request that this directory does not have. 0 if there is
+    /// none.
+    pub(super) unknown_upto: u64,
+}
+
+/// The point at which a log continues a table, and the mapping between their record ids.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Joint {
-    /// From this record on, the table has the records of the log under shifted numbers. It has earlier ones under their ids.
+    /// From this record on, the table has the log's records under shifted ids. Earlier records have the same ids in
+    /// both.
     pub(super) start: TransId,
     pub(super) shift: Shift,
-    /// The last number that the table had given to a record when the log came to it.
+    /// The last record id in the table when the log joined it.
     pub(super) sealed: u64,
-    /// Whether the log has only now been allowed to continue the table.
+    /// Whether the log has only just been allowed to continue the table.
     pub(super) is_new: bool,
 }
 
 impl Joint {
-    /// Returns the joint of a log that continues a table from now on, with this record under that number.
+    /// Creates the join point for a log that continues a table from now on. The record `in_log` gets the id `in_table`.
     pub(super) fn new(in_log: TransId, in_table: TransId) -> Joint {
-        Joint { start: in_log, shift: Shift([in_log, in_table]), sealed: in_table.get() - 1, is_new: true }
+        let shift = Shift { old: in_log, new: in_table };
+        Joint { start: in_log, shift, sealed: in_table.get() - 1, is_new: true }
     }
 }
 
@@ -97,18 +113,25 @@ impl Erasures {
     }
 
     pub(super) fn all(&self) -> Result<Vec<Request>, Error> {
-        let mut known = locked(&self.requests);
-        let requests = known.take().map_or_else(|| self.dir.erasures(&self.table), Ok)?;
-        Ok(known.insert(requests).clone())
+        let mut cached = locked(&self.requests);
+        let requests = match cached.take() {
+            Some(requests) => requests,
+            None => self.dir.erasures(&self.table)?,
+        };
+        Ok(cached.insert(requests).clone())
     }
 
-    /// Changes the requests durably, and forgets those that are finished.
+    /// Updates the requests durably, and drops the finished ones. After an error, the requests are reloaded from disk
+    /// at their next use.
     pub(super) fn change(
         &self,
         change: impl FnOnce(&mut Vec<Request>) -> Result<(), Error>,
     ) -> Result<(), Error> {
-        let mut known = locked(&self.requests);
-        let before = known.take().map_or_else(|| self.dir.erasures(&self.table), Ok)?;
+        let mut cached = locked(&self.requests);
+        let before = match cached.take() {
+            Some(requests) => requests,
+            None => self.dir.erasures(&self.table)?,
+        };
         let mut requests = before.clone();
         change(&mut requests)?;
         requests.retain(|request| request.is_in_files() || request.is_in_log() || request.is_unchecked());
@@ -116,32 +139,33 @@ impl Erasures {
             self.invalidate_erased_cache();
             self.dir.save_erasures(&self.table, &requests)?;
         }
-        *known = Some(requests);
+        *cached = Some(requests);
         Ok(())
     }
 
-    /// Adds an erasure of records of a log, which are in order.
+    /// Adds a request to erase `records`, which are sorted ids in `log`.
     pub(super) fn add_of(&self, records: Vec<u64>, log: &Reader) -> Result<(), Error> {
         let mut request = Request::of(records);
         request.place_in(log);
-        self.change(|all| {
-            all.push(request);
+        self.change(|requests| {
+            requests.push(request);
             Ok(())
         })
     }
 
-    /// Takes all records up to this one out of the log, because nobody knows which of them were erased.
+    /// Adds a request to trim all records up to `last` from the log, because it is unknown which of them were erased.
     pub(super) fn doubt_log_upto(&self, last: u64) -> Result<(), Error> {
-        self.change(|all| {
-            all.push(Request { last_in_log: Some(last), ..Request::default() });
+        self.change(|requests| {
+            requests.push(Request { last_in_log: Some(last), ..Request::default() });
             Ok(())
         })
     }
 
-    /// Lets the erasures check the table again, because records will be sealed a second time. Nobody sees it until then.
+    /// Makes the erasures recheck the table, because records are about to be sealed a second time. If erased rows could
+    /// reappear, snapshots fail until the check is done.
     pub(super) fn doubt_table(&self) -> Result<(), Error> {
-        self.change(|all| {
-            for request in all {
+        self.change(|requests| {
+            for request in requests {
                 request.is_checked = false;
                 self.may_be_back.fetch_or(request.is_unchecked(), Ordering::SeqCst);
             }
@@ -153,7 +177,7 @@ impl Erasures {
         self.may_be_back.store(false, Ordering::SeqCst);
     }
 
-    /// It waits for nothing.
+    /// Fails while erased rows may have reappeared in the table. Does not block.
     pub(super) fn expect_table_checked(&self) -> Result<(), Error> {
         if self.may_be_back.load(Ordering::SeqCst) {
             return Err(Error::Later(
@@ -163,14 +187,18 @@ impl Erasures {
         Ok(())
     }
 
-    /// Returns the records that must get no row again: some by their numbers, in order, and all up to one.
-    pub(super) fn never_again(&self) -> Result<(Vec<u64>, u64), Error> {
+    /// Returns the records that must never get a row again.
+    pub(super) fn never_again(&self) -> Result<ErasedIds, Error> {
         Ok(ids_of(&self.all()?))
     }
 
-    /// Like [`Erasures::never_again`], with the ids of the log that readers get now.
-    pub(super) fn in_current_log(&self) -> Result<(Vec<u64>, u64), Error> {
-        let requests = self.of_joining_log()?.map_or_else(|| self.all(), Ok)?;
+    /// Like [`Erasures::never_again`], but with the ids of the log that readers currently see, which may be a
+    /// renumbered one.
+    pub(super) fn in_current_log(&self) -> Result<ErasedIds, Error> {
+        let requests = match self.of_joining_log()? {
+            Some(requests) => requests,
+            None => self.all()?,
+        };
         Ok(ids_of(&requests))
     }
 
@@ -182,26 +210,28 @@ impl Erasures {
         *locked(&self.erased_cache) = ErasedCache::default();
     }
 
-    /// Returns the erasures that came with the stream's log, if the store may not know that log yet.
+    /// Returns the renumbered requests if the stream's log is joining, which means that the store may not know that log
+    /// yet.
     pub(super) fn of_joining_log(&self) -> Result<Option<Vec<Request>>, Error> {
         self.dir.joining(&self.table)
     }
 
-    /// Returns why they do not get on. It waits for nothing.
+    /// Returns the error of the last erasure step. Does not block.
     pub(super) fn failure(&self) -> Option<String> {
         locked(&self.hindrances).failure.clone()
     }
 }
 
-fn ids_of(requests: &[Request]) -> (Vec<u64>, u64) {
-    let mut named: Vec<u64> = requests.iter().flat_map(Request::named).collect();
-    named.sort_unstable();
-    let unnamed = requests.iter().filter(|request| request.named().next().is_none());
-    (named, unnamed.filter_map(|request| request.last_in_log).max().unwrap_or(0))
+fn ids_of(requests: &[Request]) -> ErasedIds {
+    let mut ids: Vec<u64> = requests.iter().flat_map(Request::named).collect();
+    ids.sort_unstable();
+    let without_ids = requests.iter().filter(|request| request.named().next().is_none());
+    let unknown_upto = without_ids.filter_map(|request| request.last_in_log).max().unwrap_or(0);
+    ErasedIds { ids, unknown_upto }
 }
 
 impl Request {
-    /// Returns the erasure of some records, which are in order.
+    /// Creates a request to erase `records`, which must be sorted.
     pub(super) fn of(records: Vec<u64>) -> Request {
         Request {
             count: records.len() as u64,
@@ -215,15 +245,16 @@ impl Request {
         self.records.iter().chain(&self.taken_out).copied()
     }
 
-    /// Notes which log its numbers are of.
+    /// Records the timeline in `log` that the request's ids refer to.
     pub(super) fn place_in(&mut self, log: &Reader) {
         self.timeline = self.named().max().and_then(TransId::new).map(|last| log.place(last).timeline());
     }
 
-    /// Gives it the numbers that its records have in the table. A record that neither the log nor the table has is left out,
-    /// because its number goes to another one.
+    /// Translates the request's ids from the `old` log to the table's numbering. A record that is in neither the log
+    /// nor the table is dropped, because its id will be reused for another record.
     pub(super) fn renumber(&mut self, old: &Reader, joint: Joint) -> Result<(), Error> {
-        let (last, end) = (self.named().max().and_then(TransId::new), old.next_id().get() - 1);
+        let last = self.named().max().and_then(TransId::new);
+        let end = old.next_id().get() - 1;
         let (in_log, in_table) = match last.zip(self.timeline) {
             Some((last, timeline)) => match old.look(Place::new(last, timeline))? {
                 Likeness::Same => (last.get().min(end), joint.sealed),
@@ -231,20 +262,22 @@ impl Request {
                 Likeness::Other => (0, joint.sealed),
             },
             None if joint.is_new => (end, joint.sealed),
-            // An earlier program has written it, with the numbers of this table.
+            // An earlier version wrote the request, and already used the table's ids.
             None => (0, u64::MAX),
         };
         let is_shifted = |id| (joint.start.get()..=in_log).contains(&id);
-        let number = |id: &u64| {
+        let translate = |id: &u64| {
             if is_shifted(*id) { Some(joint.shift.apply(*id)) } else { (*id <= in_table).then_some(*id) }
         };
-        for numbers in [&mut self.records, &mut self.taken_out] {
-            *numbers = numbers.iter().filter_map(number).collect();
-            numbers.sort_unstable();
+        for ids in [&mut self.records, &mut self.taken_out] {
+            *ids = ids.iter().filter_map(translate).collect();
+            ids.sort_unstable();
         }
-        let last_in_log = self.last_in_log.map(|last| last.min(end));
-        self.last_in_log = last_in_log.filter(|last| joint.shift.is_none() || *last >= joint.start.get());
-        self.last_in_log = self.last_in_log.map(|last| joint.shift.apply(last));
+        self.last_in_log = self
+            .last_in_log
+            .map(|last| last.min(end))
+            .filter(|last| joint.shift.is_none() || *last >= joint.start.get())
+            .map(|last| joint.shift.apply(last));
         Ok(())
     }
 

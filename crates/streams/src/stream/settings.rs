@@ -1,4 +1,4 @@
-//! Changes the settings of a stream. One that would remove rows needs the consent of a person.
+//! Updates stream settings. A stricter retention that would delete rows requires the user's confirmation.
 
 use quantity::counted;
 use rtrans::TransId;
@@ -9,28 +9,30 @@ use crate::site::card::Card;
 use crate::site::settings::{EXPIRE, InForce, KEEP, PARTITIONS, Setting};
 use crate::stream::{Own, Stream};
 
-/// What to do about settings that would remove rows.
+/// Whether the user has confirmed settings that would delete rows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Consent {
-    /// They are refused.
+    /// Not confirmed: such settings are rejected.
     Missing,
-    /// They are taken.
+    /// Confirmed: such settings are applied.
     Given,
-    /// No setting is taken, and the rows are only counted.
+    /// Applies nothing, and only counts the rows that would be deleted.
     DryRun,
 }
 
 impl Stream {
-    /// Stores all of some settings or none. Returns how many rows they remove at the most.
-    pub(crate) fn set(&self, settings: &[Setting], consent: Consent) -> Result<u64, Error> {
-        let own @ Own { named, output } = self.own()?;
+    /// Applies `settings` atomically. Returns an upper estimate of the rows that they delete.
+    pub(crate) fn set(&self, settings: &[Setting], confirmation: Consent) -> Result<u64, Error> {
+        let parts @ Own { named, output } = self.own()?;
         named.compare()?;
-        let mut card = Card::clone(&named.card());
+        let mut metadata = Card::clone(&named.card());
         for setting in settings {
-            setting.apply(&mut card, 0);
+            setting.apply(&mut metadata, 0);
         }
-        // An option that names the stream counts only for this run, and nobody is asked when the next one begins.
-        let InForce { upkeep: after, partitions, .. } = InForce::without_options(&card, &named.site.rules());
+        // Command-line options for this stream are ignored here: they apply only to this run, and nobody is asked to
+        // confirm when the server restarts without them.
+        let InForce { upkeep: after, partitions, .. } =
+            InForce::without_options(&metadata, &named.site.rules());
         if partitions < self.partitions() {
             return Err(Error::Invalid(format!(
                 "{} has {} partitions, and that number can only grow",
@@ -40,8 +42,8 @@ impl Stream {
         }
         let has = |name| settings.iter().any(|setting| setting.name == name);
         let is_stricter = has(EXPIRE) && after.is_stricter_than(&named.in_force().upkeep);
-        let rows = if is_stricter { self.rows_beyond(own, &after)? } else { 0 };
-        match consent {
+        let rows = if is_stricter { self.rows_beyond(parts, &after)? } else { 0 };
+        match confirmation {
             Consent::DryRun => return Ok(rows),
             Consent::Missing if rows > 0 => {
                 let rows = counted(rows, "row");
@@ -50,14 +52,17 @@ impl Stream {
                     named.name
                 )));
             }
-            _ if partitions > 1 => self.store_first_marks(own)?,
+            _ if partitions > 1 => self.store_first_marks(parts)?,
             _ => {}
         }
-        named.decide(|card, now_ms| {
-            let before = InForce::of(card, &named.site.rules()).partitions;
-            // Another request may have raised the number meanwhile.
-            let taken = settings.iter().filter(|setting| setting.name != PARTITIONS || partitions >= before);
-            taken.for_each(|setting| setting.apply(card, now_ms));
+        named.decide(|metadata, now_ms| {
+            let before = InForce::of(metadata, &named.site.rules()).partitions;
+            // A concurrent request may have raised the partition count in the meantime.
+            let accepted =
+                settings.iter().filter(|setting| setting.name != PARTITIONS || partitions >= before);
+            for setting in accepted {
+                setting.apply(metadata, now_ms);
+            }
         })?;
         if has(KEEP) {
             host::locked(&self.0.parts).keep.clone_from(&named.in_force().keep);
@@ -69,22 +74,23 @@ impl Stream {
         Ok(rows)
     }
 
-    fn rows_beyond(&self, Own { output, .. }: &Own, upkeep: &Upkeep) -> Result<u64, Error> {
-        // The position is read first, so that records which are sealed meanwhile are not missed.
-        let (log, now) = (self.reader()?, self.log().clock.wall());
+    /// Counts the sealed and unsealed rows that the retention limits in `maintenance` would delete.
+    fn rows_beyond(&self, Own { output, .. }: &Own, maintenance: &Upkeep) -> Result<u64, Error> {
+        // The sealer's position is read before the chunks, so that records sealed in between are not missed.
+        let log = self.reader()?;
+        let now = self.log().clock.wall();
         let sealer = log.consumer_status(&output.plan()?.consumer)?.and_then(|sealer| sealer.position);
-        let (first, next) = (TransId::after(sealer).max(log.first_id()), log.next_id());
+        let first = TransId::after(sealer).max(log.first_id());
+        let next = log.next_id();
         let mut kept = first;
-        for bound in &upkeep.expire {
-            kept = kept.max(match bound {
-                Expiry::Age(age) => match now.checked_sub(*age) {
-                    Some(oldest) => log.seek_time(oldest)?.unwrap_or(next),
-                    None => first,
-                },
-                _ => first,
-            });
+        for limit in &maintenance.expire {
+            if let Expiry::Age(age) = limit
+                && let Some(oldest) = now.checked_sub(*age)
+            {
+                kept = kept.max(log.seek_time(oldest)?.unwrap_or(next));
+            }
         }
-        let in_chunks = output.change_store(|keeper| keeper.rows_beyond(upkeep))?.unwrap_or(0);
+        let in_chunks = output.change_store(|keeper| keeper.rows_beyond(maintenance))?.unwrap_or(0);
         Ok(in_chunks + (kept.get() - first.get()))
     }
 }

@@ -1,7 +1,8 @@
-//! Carries over what a directory had before its stream was taken from the journal.
+//! Recovers the records of a diverged log: the local log that was set aside when its stream was restored from the
+//! journal.
 //!
-//! A daemon that acknowledges from its disk may have records that never reached the bucket, while its successor has put others
-//! there under the same numbers. Both are kept: those of the directory follow, and get the next numbers.
+//! A server that acknowledges from its disk may have records that never reached the bucket, while its successor has
+//! written other records under the same ids. Both sets are kept: the local records are appended again, with new ids.
 
 use std::borrow::Cow;
 
@@ -18,39 +19,46 @@ use crate::stream::Stream;
 use crate::stream::requests::Request;
 
 impl Stream {
-    /// It can be repeated after a crash, because each append has a key.
+    /// Appends the records that only the diverged log has, and carries over its metadata and erasures. Safe to retry
+    /// after a crash, because each append has an idempotency key.
     pub(crate) fn take_from_stray(&self) -> Result<(), Error> {
         let named = &self.own()?.named;
-        let (card, erasures, home) = named.site.dir.stray::<Request>(&named.table)?;
+        let (metadata, erasures, location) = named.site.dir.stray::<Request>(&named.table)?;
         named.compare()?;
         let removed = || Error::Superseded("it was removed after this directory was copied".to_owned());
-        let met =
-            card.meet(Some(&named.card())).filter(|met| met.id == named.card().id).ok_or_else(removed)?;
-        named.decide(|own, _| *own = met)?;
-        let (old, log) = (home.reader()?, self.log().writer()?);
-        let shared = first_unshared(&old, log.reader())?;
+        let merged = metadata
+            .meet(Some(&named.card()))
+            .filter(|merged| merged.id == named.card().id)
+            .ok_or_else(removed)?;
+        named.decide(|current, _| *current = merged)?;
+        let old = location.reader()?;
+        let log = self.log().writer()?;
+        let diverged_at = first_unshared(&old, log.reader())?;
         let mut erased: Vec<u64> = erasures.iter().flat_map(Request::named).collect();
         erased.sort_unstable();
         let mut chain = ManifestChain::of(&named.table_store());
         chain.refresh()?;
         let sealer = TransId::after(old.consumer_status(SEALER)?.and_then(|sealer| sealer.position));
         let unsealed = Origin::of(&mut chain)?.first_unsealed(&old).unwrap_or(sealer);
-        let (known, mut count, mut end) = (log.keyed_appends()?, 0, None);
-        for batch in old.batches(shared.max(unsealed).max(old.first_id())..old.next_id()) {
+        let keyed_appends = log.keyed_appends()?;
+        let mut count = 0;
+        let mut end = None;
+        for batch in old.batches(diverged_at.max(unsealed).max(old.first_id())..old.next_id()) {
             let batch = batch?;
             let key = key_of(&old, batch.first());
-            let kept = batch.records().filter(|record| erased.binary_search(&record.id.get()).is_err());
-            if known.iter().all(|append| append.key != key) {
-                let kept =
-                    kept.map(|record| self.restamped(record, &mut end)).collect::<Result<Vec<_>, _>>()?;
-                count += log
-                    .append_batch(
-                        &kept
-                            .iter()
-                            .fold(Batch::new().key(key), |all, (type_no, bytes)| all.push(*type_no, bytes)),
-                    )?
-                    .count;
+            if keyed_appends.iter().any(|append| append.key == key) {
+                continue;
             }
+            let records = batch
+                .records()
+                .filter(|record| erased.binary_search(&record.id.get()).is_err())
+                .map(|record| self.restamped(record, &mut end))
+                .collect::<Result<Vec<_>, _>>()?;
+            let mut copy = Batch::new().key(key);
+            for (type_no, bytes) in &records {
+                copy = copy.push(*type_no, bytes);
+            }
+            count += log.append_batch(&copy)?.count;
         }
         if count > 0 {
             let records = counted(count, "record");
@@ -59,12 +67,13 @@ impl Stream {
                 "the journal lacked {records} of this directory, which follow under new numbers"
             );
         }
-        // The journal may lack an erasure too. Its records have the same numbers in both logs.
-        erased.retain(|record| *record < shared.get());
+        // The journal may have missed an erasure too. Records before the divergence have the same ids in both logs.
+        erased.retain(|record| *record < diverged_at.get());
         named.erasures.add_of(erased, log.reader())
     }
 
-    /// Gives a record the next offset of its partition, because others may have its own by now. `end` has the next offsets.
+    /// Reassigns a record the next offset of its partition, because its original offset may be taken by now. `end`
+    /// caches the next offsets between calls.
     fn restamped<'r>(
         &self,
         record: RecordRef<'r>,
@@ -75,32 +84,47 @@ impl Stream {
         };
         let end = match end {
             Some(end) => end,
-            none => none.insert(self.topic().and_then(|topic| topic.at(topic.ids().end))?),
+            none => {
+                let topic = self.topic()?;
+                none.insert(topic.at(topic.ids().end)?)
+            }
         };
-        let (stamp, mut bytes) = (end.stamp(partition), record.bytes.to_vec());
+        let stamp = end.stamp(partition);
+        let mut bytes = record.bytes.to_vec();
         stamp.put_on(&mut bytes);
         end.set(partition, stamp.count + 1);
         Ok((record.type_no, bytes.into()))
     }
 }
 
-/// Returns the first record of a log that another one does not have under the same id.
+/// Finds by binary search the first record of `old` that `new` does not have under the same id. Returns the very first
+/// id if the logs share no record.
 fn first_unshared(old: &Reader, new: &Reader) -> Result<TransId, Error> {
-    let (mut low, mut high) = (old.first_id().get(), old.next_id().min(new.next_id()).get());
+    let mut low = old.first_id().get();
+    let mut high = old.next_id().min(new.next_id()).get();
     if low >= high {
-        // The ranges do not overlap, so the last record of the lower one says whether they have one history.
-        let last = TransId::new(high - 1).map(|last| new.look(old.place(last))).transpose()?;
-        return Ok(TransId::new(high).filter(|_| last == Some(Likeness::Same)).unwrap_or(TransId::FIRST));
+        // The id ranges do not overlap, so the last record of the lower range decides whether the logs share a history.
+        if let Some(last) = TransId::new(high - 1)
+            && new.look(old.place(last))? == Likeness::Same
+        {
+            return Ok(last.next());
+        }
+        return Ok(TransId::FIRST);
     }
     let first = low;
-    while let Some(middle) = TransId::new(low.midpoint(high)).filter(|_| low < high) {
+    while low < high
+        && let Some(middle) = TransId::new(low.midpoint(high))
+    {
         if new.look(old.place(middle))? == Likeness::Same {
             low = middle.get() + 1;
         } else {
             high = middle.get();
         }
     }
-    Ok(TransId::new(low).filter(|_| low > first).unwrap_or(TransId::FIRST))
+    match TransId::new(low) {
+        Some(id) if low > first => Ok(id),
+        _ => Ok(TransId::FIRST),
+    }
 }
 
 fn key_of(old: &Reader, first: TransId) -> AppendKey {

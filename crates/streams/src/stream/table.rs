@@ -1,4 +1,4 @@
-//! The table of a stream with a name: reads it, and takes the turns of its sealer and its keeper.
+//! The table of a named stream: snapshots for queries, and the steps of sealing and maintenance.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,49 +13,51 @@ use crate::site::claim::IfClaimed;
 use crate::site::settings::InForce;
 use crate::stream::{Own, Stream};
 
-/// Who a stream is, and what holds for it.
+/// The identity and effective settings of a named stream.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct About {
-    /// No other stream has had it. `None` for a stream of an earlier program, until the store has answered.
+    /// The unique id of the stream. `None` for a stream created by an earlier version, until the store has been read.
     pub id: Option<String>,
-    /// The URL of the store of its table.
+    /// The URL of the table's store.
     pub store: String,
-    /// Its settings.
+    /// The effective settings.
     pub settings: InForce,
 }
 
 impl Stream {
-    /// Returns who it is. It waits for nothing.
+    /// Returns the stream's identity and settings. Does not block.
     ///
     /// # Errors
-    /// [`Error::Invalid`] for a stream without a name, as in all methods about its table.
+    /// [`Error::Invalid`] for a single log, as in all methods that concern the table of a named stream.
     pub fn about(&self) -> Result<About, Error> {
         let named = &self.own()?.named;
-        let (store, settings) = (named.table_store().url().to_owned(), InForce::clone(&named.in_force()));
+        let store = named.table_store().url().to_owned();
+        let settings = InForce::clone(&named.in_force());
         Ok(About { id: named.card().id.clone(), store, settings })
     }
 
-    /// Returns its table with every record that was acknowledged before this call.
+    /// Returns the stream's table with every record that was acknowledged before this call.
     ///
     /// # Errors
-    /// Those of [`Output::snapshot`], also if the store is needed and has been silent for some seconds.
+    /// Those of [`Output::snapshot`]. Also fails if the store is needed and has been unresponsive for several seconds.
     pub async fn snapshot(&self) -> Result<Dataset, Error> {
         self.own()?.named.site.expect_current().await?;
         self.for_query(Output::snapshot).await
     }
 
-    /// Returns the last rows of its table.
+    /// Returns the newest `count` rows of the stream's table.
     ///
     /// # Errors
     /// Those of [`Stream::snapshot`] and of [`Dataset::newest_rows`].
     pub async fn newest_rows(&self, count: usize) -> Result<NewestRows, Error> {
-        let (table, store) = (self.snapshot().await?, self.own()?.named.table_store());
+        let table = self.snapshot().await?;
+        let store = self.own()?.named.table_store();
         let scratch = self.0.scratch.clone();
         blocking(move || Ok(table.newest_rows_within(&scratch, &store, count)?)).await
     }
 
-    /// Returns the folder of its table in the namespace.
+    /// Returns the table's folder within the namespace. Merges the metadata with the store's first, if necessary.
     pub(crate) async fn folder(&self) -> Result<String, Error> {
         let named = &self.own()?.named;
         if !named.is_current() {
@@ -69,11 +71,11 @@ impl Stream {
         work: fn(&Output) -> Result<T, sealer::Error>,
     ) -> Result<T, Error> {
         let output = &self.own()?.output;
-        let own = Arc::clone(output);
-        output.unless_silent(blocking(move || Ok(work(&own)?))).await
+        let task_output = Arc::clone(output);
+        output.unless_silent(blocking(move || Ok(work(&task_output)?))).await
     }
 
-    /// Lets a paused table work again. Returns whether it was paused.
+    /// Resumes a table that the crash loop guard has paused. Returns whether the table was paused.
     pub(crate) fn resume(&self) -> Result<bool, Error> {
         let Own { named, output } = self.own()?;
         let was_paused = named.deaths.resume();
@@ -82,23 +84,23 @@ impl Stream {
         Ok(was_paused)
     }
 
-    /// Takes a step of the sealer of one of its datasets, and returns when to do it again.
+    /// Runs one sealer step for `output`, and returns when to run the next step.
     pub(crate) fn take_sealing_turn(&self, output: &Output) -> Turn {
-        let mut turn = output.take_turn(|| self.prepare_sealing().map_err(Error::of_store));
-        let Some(named) = self.named() else { return turn };
-        // The daemon before may have sealed a last chunk during the take-over.
+        let mut next_step = output.take_turn(|| self.prepare_sealing().map_err(Error::of_store));
+        let Some(named) = self.named() else { return next_step };
+        // The previous owner may have sealed one last chunk during the failover.
         let may_continue = named.site.site.if_claimed == IfClaimed::TakeOver && output.has_other_history();
         if (may_continue && self.continue_table().is_ok())
             || self.take_back_failed_pins(output.sealer_failure().as_ref())
         {
-            turn = Turn::After(Duration::ZERO);
+            next_step = Turn::After(Duration::ZERO);
         }
         let unsealed = self.backlogs().pop().map_or(0, |backlog| backlog.records);
         locked(self.log().flow()).note_unsealed(unsealed);
-        turn
+        next_step
     }
 
-    /// Does what has to come before its sealer takes a step.
+    /// Prepares a sealer step: rolls back aborted pins, and aligns the record ids of the log and the table.
     pub(super) fn prepare_sealing(&self) -> Result<(), Error> {
         let Ok(Own { named, .. }) = self.own() else { return Ok(()) };
         if named.pinning.is_stopped() {
@@ -107,25 +109,31 @@ impl Stream {
         self.align_if_due()
     }
 
-    /// Takes a step of the keeper of one of its datasets, and returns when to do it again.
+    /// Runs one maintenance step for `output` (compaction, retention and erasure), and returns when to run the next
+    /// step.
     pub(crate) fn take_upkeep_turn(&self, output: &Output) -> Turn {
-        let of_keeper = output.take_upkeep_turn();
-        let Ok(own) = self.own() else { return of_keeper };
-        self.trim_expired(own);
-        let of_erasures = self.go_on_erasing(own);
-        own.measure_dead_files();
-        of_keeper.earlier(of_erasures)
+        let next_maintenance = output.take_upkeep_turn();
+        let Ok(parts) = self.own() else { return next_maintenance };
+        self.trim_expired(parts);
+        let next_erasure = self.go_on_erasing(parts);
+        parts.measure_dead_files();
+        next_maintenance.earlier(next_erasure)
     }
 
-    /// Removes the records of expired rows from the log, as far as the consumers have seen them.
+    /// Applies the table's retention to the log: trims the records of expired rows, as far as all consumers have read
+    /// them.
     fn trim_expired(&self, Own { named, output }: &Own) {
-        let known = output.outlook().filter(|_| !named.in_force().upkeep.expire.is_empty());
-        let Some((table, next)) = known.and_then(|known| Some((known.dataset, known.first_unsealed?))) else {
+        let Some(outlook) = output.outlook() else { return };
+        if named.in_force().upkeep.expire.is_empty() {
             return;
-        };
+        }
+        let Some(next) = outlook.first_unsealed else { return };
+        let chunks = outlook.dataset.chunks();
         let has_rows = |chunk: &&Manifest| chunk.files.values().any(|file| file.rows > 0);
-        let (first, last) = (table.chunks().iter().find(has_rows), table.chunks().last());
-        // The log may not have the numbers of the table yet, so the records are counted back from the last sealed one.
+        let first = chunks.iter().find(has_rows);
+        let last = chunks.last();
+        // The log's ids may not be aligned with the table's yet, so the retained records are counted back from the last
+        // sealed one.
         let sealed_and_kept =
             first.zip(last).map_or(0, |(first, last)| last.last_transid - first.first_transid + 1);
         let before = next.get().saturating_sub(sealed_and_kept);

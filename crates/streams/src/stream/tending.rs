@@ -1,5 +1,7 @@
-//! The tasks that keep a stream up to date. Each kind has its own pace and its own turns, so a store that hangs delays no look at
-//! a log.
+//! The background tasks of a stream: health checks, log retention, table polling, sealing and maintenance.
+//!
+//! Each kind of task has its own interval and concurrency limit, so that a hung store does not delay the health checks
+//! of logs.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,135 +15,171 @@ use crate::log::trim::Trim;
 use crate::output::{Output, Sealing, Turn};
 use crate::stream::Stream;
 
-/// How the tasks of some streams share the time. Each pair has the least and the most time between two steps.
+/// The minimum and maximum time between two steps of a task.
+#[derive(Debug)]
+struct Interval {
+    min: Duration,
+    max: Duration,
+}
+
+impl Interval {
+    fn from_millis(min: u64, max: u64) -> Interval {
+        Interval { min: Duration::from_millis(min), max: Duration::from_millis(max) }
+    }
+}
+
+/// The intervals and concurrency limits that the background tasks of a set of streams share.
 #[derive(Debug)]
 pub(crate) struct Pace {
-    log: [Duration; 2],
-    table: [Duration; 2],
-    seal: [Duration; 2],
-    /// Whether a step comes early after an append.
+    log: Interval,
+    table: Interval,
+    seal: Interval,
+    /// Whether an append triggers the next poll of the table early.
     looks_after_appends: bool,
-    /// The steps that may run at a time. Those that make files also wait for their memory.
+    /// The concurrency limit for each kind of step. Steps that write files also wait for the memory budget.
     logs: Semaphore,
     tables: Semaphore,
     sealers: Semaphore,
     keepers: Semaphore,
 }
 
-/// The pause after a step that has panicked. It has printed its message.
+/// The delay after a step has panicked. The panic has already printed its message.
 const AFTER_PANIC: Duration = Duration::from_secs(2);
 
-/// A sealer that knows when its chunk is due by age looks at new records only after so many bytes, because they may fill it earlier.
+/// A sealer that knows when its chunk is due by age is woken earlier only after this many new bytes, which may fill the
+/// chunk.
 const UNSEEN_BYTES_MAX: u64 = 4 << 20;
 
 impl Pace {
-    /// For streams with a name. There may be a thousand, and only this process writes them, so a quiet one is looked at rarely.
+    /// Returns the schedule for named streams. There may be a thousand, and only this process writes them, so idle ones
+    /// are polled rarely.
     pub(crate) fn of_named() -> Pace {
-        let [logs, tables, sealers, keepers] = [4, 4, 4, 2].map(Semaphore::new);
-        let [log, table, seal] =
-            [[1000, 10_000], [2000, 60_000], [50, 5000]].map(|pair| pair.map(Duration::from_millis));
-        Pace { log, table, seal, looks_after_appends: true, logs, tables, sealers, keepers }
+        Pace {
+            log: Interval::from_millis(1000, 10_000),
+            table: Interval::from_millis(2000, 60_000),
+            seal: Interval::from_millis(50, 5000),
+            looks_after_appends: true,
+            logs: Semaphore::new(4),
+            tables: Semaphore::new(4),
+            sealers: Semaphore::new(4),
+            keepers: Semaphore::new(2),
+        }
     }
 
-    /// For the few logs that options name. Nothing tells this process of the appends of another one, and each may have a disk
-    /// and a store of its own.
+    /// Returns the schedule for single logs. They are polled often, because other processes may append without
+    /// notifying this one. Concurrency is unlimited, because there are few, and each may have its own disk and store.
     pub(crate) fn of_shared() -> Pace {
-        let [logs, tables, sealers, keepers] = [Semaphore::MAX_PERMITS; 4].map(Semaphore::new);
-        let [log, table, seal] =
-            [[1000, 1000], [250, 2250], [10, 260]].map(|pair| pair.map(Duration::from_millis));
-        Pace { log, table, seal, looks_after_appends: false, logs, tables, sealers, keepers }
+        Pace {
+            log: Interval::from_millis(1000, 1000),
+            table: Interval::from_millis(250, 2250),
+            seal: Interval::from_millis(10, 260),
+            looks_after_appends: false,
+            logs: Semaphore::new(Semaphore::MAX_PERMITS),
+            tables: Semaphore::new(Semaphore::MAX_PERMITS),
+            sealers: Semaphore::new(Semaphore::MAX_PERMITS),
+            keepers: Semaphore::new(Semaphore::MAX_PERMITS),
+        }
     }
 }
 
-/// Looks after the log of a stream. It never ends.
-pub(crate) async fn tend_log(stream: Stream, pace: Arc<Pace>) {
-    let is_short = || {
+/// Runs the health checks and the retention of a stream's log. While disk space is low, also trims the records that all
+/// consumers have read. Never returns.
+pub(crate) async fn tend_log(stream: Stream, schedule: Arc<Pace>) {
+    let is_disk_low = || {
         stream.named().is_some_and(|named| named.site.room.is_short() && !named.in_force().is_kept_for_ever)
     };
-    let look = async {
+    let check = async {
         let mut changes = stream.changes();
         loop {
-            step(&stream, &pace.logs, Stream::take_look).await;
-            sleep(pace.log[0]).await;
-            if is_short() {
-                step(&stream, &pace.logs, |stream| {
+            step(&stream, &schedule.logs, Stream::take_look).await;
+            sleep(schedule.log.min).await;
+            if is_disk_low() {
+                step(&stream, &schedule.logs, |stream| {
                     stream.take_trim(&Trim { seen_by_all: true, ..Trim::default() });
                 })
                 .await;
             } else {
-                until_change(&mut changes, pace.log[1].saturating_sub(pace.log[0])).await;
+                until_change(&mut changes, schedule.log.max.saturating_sub(schedule.log.min)).await;
             }
         }
     };
-    let retain = async {
+    let retention = async {
         loop {
             let began = Instant::now();
-            step(&stream, &pace.logs, Stream::retain).await;
+            step(&stream, &schedule.logs, Stream::retain).await;
             tokio::time::sleep_until(began + Keep::EVERY).await;
         }
     };
-    tokio::join!(look, retain);
+    tokio::join!(check, retention);
 }
 
-/// Looks after one dataset of a stream. It never ends.
-pub(crate) async fn tend_output(stream: Stream, output: Arc<Output>, pace: Arc<Pace>) {
-    let keep_up = async {
+/// Runs the polling, sealing and maintenance of one output. Never returns.
+pub(crate) async fn tend_output(stream: Stream, output: Arc<Output>, schedule: Arc<Pace>) {
+    let maintenance = async {
         loop {
-            let own = Arc::clone(&output);
-            let turn = step(&stream, &pace.keepers, move |stream| stream.take_upkeep_turn(&own)).await;
-            output.until_upkeep(turn.unwrap_or(Turn::After(AFTER_PANIC))).await;
+            let task_output = Arc::clone(&output);
+            let next_step =
+                step(&stream, &schedule.keepers, move |stream| stream.take_upkeep_turn(&task_output)).await;
+            output.until_upkeep(next_step.unwrap_or(Turn::After(AFTER_PANIC))).await;
         }
     };
-    tokio::join!(look_at_table(&stream, &output, &pace), seal(&stream, &output, &pace), keep_up);
+    tokio::join!(look_at_table(&stream, &output, &schedule), seal(&stream, &output, &schedule), maintenance);
 }
 
-async fn look_at_table(stream: &Stream, output: &Arc<Output>, pace: &Pace) {
+async fn look_at_table(stream: &Stream, output: &Arc<Output>, schedule: &Pace) {
     let mut changes = stream.changes();
     loop {
-        let (sealed, own) = (output.sealed.notified(), Arc::clone(output));
-        step(stream, &pace.tables, move |_| own.take_look()).await;
-        // After a chunk the head can let go of its records, but a fast sealer makes many chunks.
-        sleep(pace.table[0]).await;
-        if output.is_well() || !pace.looks_after_appends {
+        let sealed = output.sealed.notified();
+        let task_output = Arc::clone(output);
+        step(stream, &schedule.tables, move |_| task_output.take_look()).await;
+        // A new chunk lets the head drop its records, but a fast sealer produces many chunks, so polls are
+        // rate-limited.
+        sleep(schedule.table.min).await;
+        if output.is_well() || !schedule.looks_after_appends {
             tokio::select! {
-                _ = changes.changed(), if pace.looks_after_appends => {}
-                () = sleep(pace.table[1].saturating_sub(pace.table[0])) => {}
-                () = sealed => {}
-            }
+                            _ = changes.changed(), if schedule.looks_after_appends => {}
+            () = sleep(schedule.table.max.saturating_sub(schedule.table.min)) => {}
+                            () = sealed => {}
+                        }
         }
     }
 }
 
-async fn seal(stream: &Stream, output: &Arc<Output>, pace: &Pace) {
+async fn seal(stream: &Stream, output: &Arc<Output>, schedule: &Pace) {
     let mut changes = stream.changes();
     loop {
         changes.mark_unchanged();
-        let own = Arc::clone(output);
+        let task_output = Arc::clone(output);
         let work = move |stream: &Stream| {
-            (stream.take_sealing_turn(&own), locked(stream.log().flow()).unsealed > 0, own.due_in())
+            let next_step = stream.take_sealing_turn(&task_output);
+            // The temporary guard is held while `due_in` takes the sealer lock.
+            (next_step, locked(stream.log().flow()).unsealed > 0, task_output.due_in())
         };
-        let (turn, has_records, due_in) =
-            step(stream, &pace.sealers, work).await.unwrap_or((Turn::After(AFTER_PANIC), false, None));
-        match turn {
+        let (next_step, has_records, due_in) =
+            step(stream, &schedule.sealers, work).await.unwrap_or((Turn::After(AFTER_PANIC), false, None));
+        match next_step {
             Turn::Now => output.sealed.notify_waiters(),
-            Turn::After(pause) => drop(timeout(pause.max(pace.seal[0]), output.configured.notified()).await),
+            Turn::After(delay) => {
+                drop(timeout(delay.max(schedule.seal.min), output.configured.notified()).await);
+            }
             Turn::Soon if output.settings().sealing == Sealing::Elsewhere => {
                 output.configured.notified().await;
             }
             Turn::Soon => {
-                // Nothing tells a sealer that records have become old, or that a relay has confirmed them.
-                let pause = match stream.named() {
-                    Some(named) if has_records => {
-                        due_in.unwrap_or(named.in_force().seal_after / 20).clamp(pace.seal[0], pace.seal[1])
-                    }
-                    Some(_) => pace.table[1],
-                    None => pace.seal[1],
+                // No event signals that records are old enough to seal, or that a relay has confirmed them, so a timer
+                // is needed.
+                let delay = match stream.named() {
+                    Some(named) if has_records => due_in
+                        .unwrap_or(named.in_force().seal_after / 20)
+                        .clamp(schedule.seal.min, schedule.seal.max),
+                    Some(_) => schedule.table.max,
+                    None => schedule.seal.max,
                 };
-                let may_rest = due_in.is_some() && stream.named().is_some();
-                let bytes_min = if may_rest { UNSEEN_BYTES_MAX } else { 0 };
-                let news = until_news(stream, &mut changes, (pace.seal[0], bytes_min));
+                let knows_deadline = due_in.is_some() && stream.named().is_some();
+                let bytes_min = if knows_deadline { UNSEEN_BYTES_MAX } else { 0 };
+                let appends = until_news(stream, &mut changes, schedule.seal.min, bytes_min);
                 tokio::select! {
-                    _ = timeout(pause.max(pace.seal[0]), news) => {}
+                    _ = timeout(delay.max(schedule.seal.min), appends) => {}
                     () = output.configured.notified() => {}
                 }
             }
@@ -149,21 +187,21 @@ async fn seal(stream: &Stream, output: &Arc<Output>, pace: &Pace) {
     }
 }
 
-/// Waits for a pause, and then for a change of the log. Appends count only once they have brought so many bytes.
-async fn until_news(stream: &Stream, changes: &mut watch::Receiver<()>, (pause, bytes_min): (Duration, u64)) {
+/// Sleeps for `pause`, and then waits for a change of the log. Appends end the wait only once they total `bytes_min`.
+async fn until_news(stream: &Stream, changes: &mut watch::Receiver<()>, pause: Duration, bytes_min: u64) {
     let unsealed = || locked(stream.log().flow()).unsealed_bytes;
-    let at_first = unsealed();
-    let mut before = at_first;
+    let initial = unsealed();
+    let mut previous = initial;
     sleep(pause).await;
     while changes.changed().await.is_ok() && bytes_min > 0 {
-        // An append is counted a moment after its change.
+        // An append's bytes may be counted shortly after its change notification.
         sleep(pause).await;
         changes.mark_unchanged();
-        let now = unsealed();
-        if now <= before || now - at_first >= bytes_min {
+        let current = unsealed();
+        if current <= previous || current - initial >= bytes_min {
             break;
         }
-        before = now;
+        previous = current;
     }
 }
 
@@ -171,12 +209,14 @@ async fn until_change(changes: &mut watch::Receiver<()>, time_max: Duration) {
     drop(timeout(time_max, changes.changed()).await);
 }
 
-/// Runs a step in a thread when it is its turn. `None` if it has panicked, or the stream has ended.
+/// Runs `work` on a blocking thread after acquiring one of `permits`. Returns `None` if it panicked or the stream has
+/// ended.
 async fn step<T: Send + 'static>(
     stream: &Stream,
-    turns: &Semaphore,
+    permits: &Semaphore,
     work: impl FnOnce(&Stream) -> T + Send + 'static,
 ) -> Option<T> {
-    let (_turn, stream) = (turns.acquire().await, stream.clone());
+    let _permit = permits.acquire().await;
+    let stream = stream.clone();
     chunk_store::spawn_store_work(move || stream.step(work)).await.ok().flatten()
 }

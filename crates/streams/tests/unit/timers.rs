@@ -1,5 +1,5 @@
-//! Tests when the conditions of a stream come and go, on a clock that is moved by hand. The test takes the steps
-//! that the daemon's tasks would take, and each timer is tried just before and at its end.
+//! Tests when a stream's health conditions appear and clear, using a manual clock. The tests run the steps of the
+//! background tasks themselves, and check each timeout just before and exactly at its deadline.
 
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -15,12 +15,12 @@ use crate::output::{Event, Turn};
 
 const MOMENT: Duration = Duration::from_millis(1);
 
-/// A store that counts its requests, and refuses writes on demand.
+/// A store that counts its requests, and can be made to reject writes.
 #[derive(Debug)]
 struct Bucket {
     objects: Store,
     requests: Mutex<u64>,
-    /// Set while writes fail. It says whether that failure may pass.
+    /// Set while writes fail. The value says whether the error is transient.
     refusal: Mutex<Option<bool>>,
 }
 
@@ -91,7 +91,8 @@ struct World {
 
 impl World {
     fn new(sealing: Sealing) -> World {
-        let (time, disk) = (ManualClock::new(UNIX_EPOCH + Duration::from_hours(1)), SimDisk::new(1).disk());
+        let time = ManualClock::new(UNIX_EPOCH + Duration::from_hours(1));
+        let disk = SimDisk::new(1).disk();
         drop(
             Log::open_on(&disk, &time.clock(), Options { threads: Threads::None, ..Options::default() })
                 .unwrap(),
@@ -122,7 +123,7 @@ impl World {
         }
     }
 
-    /// Lets time pass, takes one step of each task, and returns the conditions.
+    /// Advances the clock, runs one step of each task, and returns the conditions.
     fn after(&self, time: Duration) -> Vec<Concern> {
         self.time.advance(time);
         self.output().take_turn(|| Ok(()));
@@ -210,7 +211,7 @@ fn a_rejected_record_is_a_condition_for_ten_minutes_without_a_query() {
 
 #[test]
 fn a_consumer_that_stands_still_is_stuck_after_five_minutes_and_a_relay_after_ten_seconds() {
-    for (role, time, concern) in [
+    for (role, time, kind) in [
         (Role::Follower, Duration::from_mins(5), Concern::ConsumerStuck),
         (Role::Relay, Duration::from_secs(10), Concern::RelayStuck),
     ] {
@@ -219,7 +220,7 @@ fn a_consumer_that_stands_still_is_stuck_after_five_minutes_and_a_relay_after_te
         register(&log, "still", role).unwrap();
         world.expect_change(&[], 2 * time, &[]);
         world.append(1, FITTING);
-        world.expect_change(&[], time, &[concern]);
+        world.expect_change(&[], time, &[kind]);
         log.consumer("still").unwrap().commit(log.last().unwrap()).unwrap();
         assert_eq!(world.after(Duration::ZERO), []);
     }
