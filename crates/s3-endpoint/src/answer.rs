@@ -1,4 +1,4 @@
-//! Responses: their bodies, the errors of S3, and `Answers`, which counts them.
+//! Response bodies, S3 error responses, and response counters.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -18,20 +18,20 @@ use quick_xml::escape::escape;
 pub type Body = UnsyncBoxBody<Bytes, object_store::Error>;
 pub(crate) type Answer = Result<Response<Body>, Refusal>;
 
-/// Why a request is refused, with S3's code and a text of ours.
+/// An S3 error response: the HTTP status, the S3 error code, and a message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Refusal {
     pub(crate) status: u16,
     pub(crate) code: &'static str,
     message: Cow<'static, str>,
-    /// The size of the object, if the range is beyond it.
+    /// The object's size, for the `Content-Range` header of a 416 response.
     size: Option<u64>,
 }
 
 impl Refusal {
     pub(crate) const READ_ONLY: Refusal =
         Refusal::new(403, "AccessDenied", "this endpoint only reads: send writes to the bucket itself");
-    /// Not 404, because clients take that for a bucket without data.
+    /// An unknown bucket gets 403, because clients treat 404 as an empty bucket.
     pub(crate) const NOT_SERVED: Refusal = Refusal::new(
         403,
         "AccessDenied",
@@ -101,14 +101,13 @@ impl Refusal {
         Refusal { status, code, message: Cow::Borrowed(message), size: None }
     }
 
-    /// Returns the refusal for a range that is not within an object of this size.
+    /// Returns the 416 error for a range outside an object of this size.
     pub(crate) fn beyond(size: u64) -> Refusal {
-        let refusal = Refusal::new(416, "InvalidRange", "the range is not satisfiable");
-        Refusal { size: Some(size), ..refusal }
+        let error = Refusal::new(416, "InvalidRange", "the range is not satisfiable");
+        Refusal { size: Some(size), ..error }
     }
 
-    /// Returns the refusal for an error of a store. Engines only repeat a request after a 503, and treat 404
-    /// as a final answer.
+    /// Maps an object store error to an S3 error. Query engines retry only after a 503, and treat 404 as final.
     pub(crate) fn of(error: &object_store::Error) -> Refusal {
         use object_store::Error as Store;
         match error {
@@ -125,7 +124,7 @@ impl Refusal {
                     None if matches!(error, Store::PermissionDenied { .. }) => (403, "AccessDenied"),
                     Some(404) => (404, "NoSuchBucket"),
                     _ if reason.is_transient() => (503, "SlowDown"),
-                    // A person has to do something, so clients should not repeat the request.
+                    // The error needs an operator's attention, so clients should not retry.
                     _ => (400, "InvalidRequest"),
                 };
                 Refusal { status, code, message: reason.to_string().into(), size: None }
@@ -133,7 +132,7 @@ impl Refusal {
         }
     }
 
-    /// Returns the response. `DuckDB` only shows the text of its status line.
+    /// Builds the HTTP response. The message is also put into the status line, because `DuckDB` shows only that.
     pub(crate) fn answer(&self, is_head: bool, resource: &str, request_id: &str) -> Response<Body> {
         let text = format!(
             "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<Error><Code>{}</Code><Message>{}</Message><Resource>{}</Resource>\
@@ -142,22 +141,22 @@ impl Refusal {
             escape(&*self.message),
             escape(resource)
         );
-        let mut answer = xml(if is_head { String::new() } else { text });
-        *answer.status_mut() = StatusCode::from_u16(self.status).unwrap_or(StatusCode::BAD_REQUEST);
+        let mut response = xml(if is_head { String::new() } else { text });
+        *response.status_mut() = StatusCode::from_u16(self.status).unwrap_or(StatusCode::BAD_REQUEST);
         if let Ok(phrase) = ReasonPhrase::try_from(format!("{}: {}", self.code, self.message).as_bytes()) {
-            answer.extensions_mut().insert(phrase);
+            response.extensions_mut().insert(phrase);
         }
         if let Some(Ok(range)) = self.size.map(|size| HeaderValue::from_str(&format!("bytes */{size}"))) {
-            answer.headers_mut().insert(CONTENT_RANGE, range);
+            response.headers_mut().insert(CONTENT_RANGE, range);
         }
-        answer
+        response
     }
 }
 
 pub(crate) fn xml(text: String) -> Response<Body> {
-    let mut answer = Response::new(whole(text.into()));
-    answer.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/xml"));
-    answer
+    let mut response = Response::new(whole(text.into()));
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/xml"));
+    response
 }
 
 /// Returns a body with these bytes.
@@ -165,7 +164,7 @@ pub fn whole(bytes: Bytes) -> Body {
     Full::new(bytes).map_err(|never| match never {}).boxed_unsync()
 }
 
-/// Counts responses by bucket and class of status. Cloning is cheap.
+/// Response counters by bucket and status class. Clones share the counters.
 #[derive(Clone, Debug)]
 pub struct Answers(Arc<BTreeMap<String, Arc<[AtomicU64; 4]>>>);
 
@@ -174,17 +173,20 @@ impl Answers {
         Answers(Arc::new(buckets.map(|name| (name.clone(), Arc::default())).collect()))
     }
 
-    /// Returns counters for the same buckets. Those that `before` has too are shared with it.
-    pub(crate) fn after(&self, before: &Answers) -> Answers {
-        let counters =
-            self.0.iter().map(|(name, own)| (name.clone(), Arc::clone(before.0.get(name).unwrap_or(own))));
+    /// Returns counters for the same buckets, reusing those of `previous` where it has the bucket.
+    pub(crate) fn after(&self, previous: &Answers) -> Answers {
+        let counters = self
+            .0
+            .iter()
+            .map(|(name, fresh)| (name.clone(), Arc::clone(previous.0.get(name).unwrap_or(fresh))));
         Answers(Arc::new(counters.collect()))
     }
 
     pub(crate) fn note(&self, bucket: &str, status: u16) {
-        let class = usize::from(status / 100).checked_sub(2);
-        let counters = self.0.get(bucket);
-        if let Some(counter) = counters.zip(class).and_then(|(counters, class)| counters.get(class)) {
+        if let Some(counters) = self.0.get(bucket)
+            && let Some(class) = usize::from(status / 100).checked_sub(2)
+            && let Some(counter) = counters.get(class)
+        {
             counter.fetch_add(1, Ordering::Relaxed);
         }
     }

@@ -1,4 +1,4 @@
-//! `Endpoint`: serves buckets at an address, and passes each request to the part that answers it.
+//! `Endpoint`: the S3 server. Performs authentication and authorization, and routes each request to its bucket.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -23,17 +23,17 @@ use crate::keys::{Keys, Proxy};
 use crate::request::Call;
 use crate::{listing, other_service, request};
 
-/// A request with this header wants an object that is encrypted with the client's own key.
+/// The header of a request for an object that is encrypted with a customer-provided key (SSE-C).
 const CUSTOMER_KEY: HeaderName = HeaderName::from_static("x-amz-server-side-encryption-customer-key");
 
-/// Answers requests whose path begins with a certain word, which is not the name of a bucket.
+/// A handler for requests whose first path segment is a reserved word instead of a bucket name.
 pub type Route = Arc<dyn Fn(Request<Incoming>) -> BoxFuture<'static, Response<Body>> + Send + Sync>;
 
-/// Takes an access key, a bucket, and the key of an object or the prefix of a list, and returns whether the first may read
-/// that. Without the last one, it is asked whether the bucket may be seen at all.
+/// The authorization check. Takes an access key, a bucket name, and an object key or listing prefix, and returns
+/// whether the access key may read that. Without the last argument, it decides whether the bucket is visible.
 pub type Gate = Arc<dyn Fn(&str, &str, Option<&str>) -> bool + Send + Sync>;
 
-/// Serves buckets at an address. Cloning is cheap.
+/// A read-only S3 server for a set of buckets. Cloning is cheap.
 #[derive(Clone)]
 pub struct Endpoint {
     buckets: Arc<BTreeMap<String, Bucket>>,
@@ -52,76 +52,75 @@ impl Endpoint {
     /// Creates an endpoint for these buckets, given with their names.
     pub fn new(buckets: impl IntoIterator<Item = (String, Bucket)>) -> Endpoint {
         let buckets: BTreeMap<String, Bucket> = buckets.into_iter().collect();
-        let (answers, buckets) = (Answers::of(buckets.keys()), Arc::new(buckets));
-        let (server, clock, requests) = (Server::default(), Clock::system(), Arc::default());
+        let counters = Answers::of(buckets.keys());
         Endpoint {
-            buckets,
+            buckets: Arc::new(buckets),
             keys: None,
             gate: None,
             proxy: None,
-            server,
-            clock,
-            requests,
+            server: Server::default(),
+            clock: Clock::system(),
+            requests: Arc::default(),
             route: None,
-            answers,
+            answers: counters,
             refuses_own: false,
         }
     }
 
-    /// Only answers requests that are signed with one of these keys, under any host name that leads here.
-    /// Needed if other machines can reach the address.
+    /// Turns on authentication: requests must be signed with one of these keys, and may then use any host name.
+    /// Required if other machines can reach the address.
     #[must_use]
     pub fn with_keys(self, keys: Keys) -> Endpoint {
         Endpoint { keys: Some(keys), ..self }
     }
 
-    /// Asks a gate what each key may read.
+    /// Sets the authorization check, which decides what each access key may read.
     #[must_use]
-    pub fn with_gate(self, gate: Gate) -> Endpoint {
-        Endpoint { gate: Some(gate), ..self }
+    pub fn with_gate(self, authorizer: Gate) -> Endpoint {
+        Endpoint { gate: Some(authorizer), ..self }
     }
 
-    /// Also takes requests that were signed for the address of a proxy.
+    /// Also accepts requests that were signed for the address of a reverse proxy.
     #[must_use]
     pub fn behind(self, proxy: Proxy) -> Endpoint {
         Endpoint { proxy: Some(proxy), ..self }
     }
 
-    /// Leaves requests for `/first/...` to `route`, which has to check [`Keys`] itself.
+    /// Sends requests for `/{segment}/...` to `route`, which must do its own authentication with [`Keys`].
     #[must_use]
-    pub fn with_route(self, first: &str, route: Route) -> Endpoint {
-        Endpoint { route: Some((format!("/{first}/"), route)), ..self }
+    pub fn with_route(self, segment: &str, route: Route) -> Endpoint {
+        Endpoint { route: Some((format!("/{segment}/"), route)), ..self }
     }
 
-    /// Uses this server, such as one with TLS.
+    /// Uses this HTTP server, for example one with TLS.
     #[must_use]
     pub fn with_server(self, server: Server) -> Endpoint {
         Endpoint { server, ..self }
     }
 
-    /// Refuses the requests that this process sends to its own stores. One of them comes here if a store's
-    /// address leads to this endpoint, and its answer would send the next.
+    /// Rejects the requests that this process sends to its own stores. If a store's address points at this endpoint,
+    /// they would otherwise loop forever.
     #[must_use]
     pub fn refusing_own_requests(self) -> Endpoint {
         Endpoint { refuses_own: true, ..self }
     }
 
-    /// Continues the counters of an endpoint that this one replaces.
+    /// Continues the counters of the endpoint that this one replaces.
     #[must_use]
-    pub fn counting_on(self, before: &Endpoint) -> Endpoint {
+    pub fn counting_on(self, previous: &Endpoint) -> Endpoint {
         Endpoint {
-            answers: self.answers.after(&before.answers),
-            requests: Arc::clone(&before.requests),
+            answers: self.answers.after(&previous.answers),
+            requests: Arc::clone(&previous.requests),
             ..self
         }
     }
 
-    /// Returns how long responses take to begin.
+    /// Returns the latency statistics: the time until each response begins.
     pub fn times(&self) -> Times {
         self.server.times()
     }
 
-    /// Returns the counters of responses.
+    /// Returns the response counters.
     pub fn answers(&self) -> Answers {
         self.answers.clone()
     }
@@ -132,30 +131,30 @@ impl Endpoint {
         self.server.serve(listener, move |request| Arc::clone(&endpoint).answer(request), stop).await;
     }
 
-    /// Answers one request, for a caller that accepts the connections itself.
+    /// Handles one request, for a caller that accepts the connections itself.
     pub async fn answer(self: Arc<Self>, request: Request<Incoming>) -> Response<Body> {
         let is_head = request.method() == Method::HEAD;
         let id = self.request_id();
         let route = self.route.as_ref().filter(|(path, _)| request.uri().path().starts_with(path.as_str()));
         if let Some((_, route)) = route {
-            // As for buckets, no web page may read here.
+            // As for buckets, check the host to prevent DNS rebinding by a web page.
             if self.keys.is_none() && !header(request.headers(), HOST).is_some_and(is_this_machine) {
                 return Refusal::OTHER_HOST.answer(is_head, request.uri().path(), &id);
             }
             return route(request).await;
         }
-        if let Some(refusal) = other_service::refusal(request.headers()) {
-            return refusal;
+        if let Some(error) = other_service::refusal(request.headers()) {
+            return error;
         }
-        let answer = self.answered(&request).await;
-        let mut answer = answer.unwrap_or_else(|refusal| refusal.answer(is_head, request.uri().path(), &id));
+        let response = self.answered(&request).await;
+        let mut response = response.unwrap_or_else(|error| error.answer(is_head, request.uri().path(), &id));
         if let Ok(id) = HeaderValue::try_from(id) {
-            answer.headers_mut().insert(const { HeaderName::from_static("x-amz-request-id") }, id);
+            response.headers_mut().insert(const { HeaderName::from_static("x-amz-request-id") }, id);
         }
-        answer
+        response
     }
 
-    /// Returns a different id for each request, also after a restart.
+    /// Returns a request id that is unique even across restarts.
     fn request_id(&self) -> String {
         let since = self.clock.wall().duration_since(UNIX_EPOCH).unwrap_or_default();
         format!("{:X}{:04X}", since.as_micros(), self.requests.fetch_add(1, Ordering::Relaxed) & 0xffff)
@@ -166,23 +165,32 @@ impl Endpoint {
         if self.refuses_own && request.headers().get_all(VIA).iter().any(is_own) {
             return Err(Refusal::ITSELF);
         }
-        // This is checked before the signature, so that a client that tries to write does not look for a
-        // mistake in its key.
+        // Checked before authentication, so that a client that tries to write does not get a misleading signature
+        // error.
         if !matches!(*request.method(), Method::GET | Method::HEAD) {
             return Err(Refusal::READ_ONLY);
         }
-        let check =
-            |keys: &Keys| keys.signer(request, self.proxy.as_ref(), DateTime::from(self.clock.wall()));
-        let signer = self.keys.as_ref().map(check).transpose()?;
+        let signer = match &self.keys {
+            Some(keys) => {
+                Some(keys.signer(request, self.proxy.as_ref(), DateTime::from(self.clock.wall()))?)
+            }
+            None => None,
+        };
         let may_read = |bucket: &str, path: Option<&str>| {
-            self.gate.as_ref().zip(signer.as_ref()).is_none_or(|(gate, key)| gate(key, bucket, path))
+            self.gate
+                .as_ref()
+                .zip(signer.as_ref())
+                .is_none_or(|(authorize, key)| authorize(key, bucket, path))
         };
         if request.headers().contains_key(CUSTOMER_KEY) {
             return Err(Refusal::CUSTOMER_KEY);
         }
-        let host = (header(request.headers(), HOST), self.keys.is_some());
+        let host = header(request.headers(), HOST);
+        let is_signed = self.keys.is_some();
         let is_bucket = |name: &str| self.buckets.contains_key(name);
-        let Some((name, call)) = request::read(request.method(), request.uri(), host, is_bucket)? else {
+        let Some((name, operation)) =
+            request::read(request.method(), request.uri(), host, is_signed, is_bucket)?
+        else {
             let prefix = request::bucket_prefix(request.uri())?;
             let listed = self.buckets.iter().filter(|(name, bucket)| {
                 !bucket.is_for_others() && name.starts_with(&prefix) && may_read(name, None)
@@ -190,7 +198,7 @@ impl Endpoint {
             return Ok(xml(listing::buckets(listed.map(|(name, _)| name.as_str()))));
         };
         let bucket = self.buckets.get(&name).ok_or(Refusal::NOT_SERVED)?;
-        let path = match &call {
+        let path = match &operation {
             Call::List(list) => Some(list.prefix.as_str()),
             Call::Object(object) => Some(object.key.as_str()),
             Call::Head | Call::Location | Call::Versioning => None,
@@ -199,10 +207,11 @@ impl Endpoint {
             self.answers.note(&name, Refusal::NOT_FOR_KEY.status);
             return Err(Refusal::NOT_FOR_KEY);
         }
-        let answer = bucket.answer(&name, call, request.headers(), self.server.has_tls()).await;
-        let status = answer.as_ref().map_or_else(|refusal| refusal.status, |answer| answer.status().as_u16());
+        let response = bucket.answer(&name, operation, request.headers(), self.server.has_tls()).await;
+        let status =
+            response.as_ref().map_or_else(|error| error.status, |response| response.status().as_u16());
         self.answers.note(&name, status);
-        answer
+        response
     }
 }
 

@@ -1,7 +1,7 @@
-//! `Keys`: the access keys of an endpoint, and the check of signatures.
+//! Authentication: the endpoint's access keys, and the verification of AWS signatures.
 //!
-//! Signatures of version 4 are accepted in a header and in the URL, and those of version 2 in the URL: boto3
-//! and the AWS command line still sign URLs with them, for endpoints that are not Amazon's.
+//! Signature Version 4 is accepted in a header and in a presigned URL. Version 2 is accepted in a presigned URL,
+//! because boto3 and the AWS CLI still use it for endpoints outside AWS.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -21,22 +21,22 @@ use crate::answer::Refusal;
 use crate::request::{pairs, value_of};
 
 const ALGORITHM: &str = "AWS4-HMAC-SHA256";
-/// How much the client's clock may differ.
+/// The allowed clock skew between client and server.
 const SKEW_MAX: TimeDelta = TimeDelta::minutes(15);
-/// The longest time for which a signed URL may be valid.
+/// The maximum lifetime of a presigned URL, in seconds.
 const EXPIRY_S_MAX: i64 = 7 * 24 * 3600;
 
-/// Stands for the digest of the body.
+/// The placeholder for the payload digest if the body is not signed.
 const UNSIGNED: &str = "UNSIGNED-PAYLOAD";
 
-/// The text that a token signs.
+/// The fixed message whose HMAC under a key's secret forms that key's bearer token.
 const TOKEN: &[u8] = b"loghold catalog";
 
-/// The characters that are not encoded for a signature, and in the keys of a listing.
+/// The characters to percent-encode in signatures and listing keys: all but the unreserved ones.
 const PLAIN: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
 pub(crate) const PLAIN_PATH: &AsciiSet = &PLAIN.remove(b'/');
 
-/// Access keys, each with its secret. Cloning is cheap, and all clones change together.
+/// Access keys with their secrets. Clones share their state.
 #[derive(Clone)]
 pub struct Keys(Arc<ArcSwap<HashMap<String, String>>>);
 
@@ -51,31 +51,30 @@ impl Keys {
         self.0.store(other.0.load_full());
     }
 
-    /// Returns a token that a client of another protocol can send instead of signatures. `None` if the secret
-    /// is wrong.
+    /// Issues a bearer token, which clients of another protocol can send instead of signatures. Returns `None` if the
+    /// key is unknown or the secret is wrong.
     pub fn token(&self, key: &str, secret: &str) -> Option<String> {
         let secrets = self.0.load();
-        let known = secrets.get(key)?;
-        let signing = hmac::Key::new(hmac::HMAC_SHA256, known.as_bytes());
-        // The comparison takes the same time for all digests of one length, so it reveals nothing about the
-        // secrets.
-        let given = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes()), TOKEN);
-        hmac::verify(&signing, TOKEN, given.as_ref()).ok()?;
-        Some(format!("{key}:{}", hex::encode(given)))
+        let expected_secret = secrets.get(key)?;
+        let signing = hmac::Key::new(hmac::HMAC_SHA256, expected_secret.as_bytes());
+        // Comparing HMACs in constant time reveals nothing about the secret.
+        let mac = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes()), TOKEN);
+        hmac::verify(&signing, TOKEN, mac.as_ref()).ok()?;
+        Some(format!("{key}:{}", hex::encode(mac)))
     }
 
-    /// Returns the access key and the secret that belong to a token. `None` if the token is not valid.
+    /// Verifies a bearer token, and returns its access key and secret. Returns `None` if the token is invalid.
     pub fn of_token(&self, token: &str) -> Option<(String, String)> {
-        let (key, made) = token.rsplit_once(':')?;
+        let (key, mac) = token.rsplit_once(':')?;
         let secrets = self.0.load();
         let (key, secret) = secrets.get_key_value(key)?;
         let signing = hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes());
-        hmac::verify(&signing, TOKEN, &hex::decode(made).ok()?).ok()?;
+        hmac::verify(&signing, TOKEN, &hex::decode(mac).ok()?).ok()?;
         Some((key.clone(), secret.clone()))
     }
 
-    /// Checks that a request was signed with one of the keys, and not long ago. Returns that key. The client may have signed it
-    /// for the address of a proxy.
+    /// Verifies a request's signature and timestamp, and returns the access key that signed it. The client may have
+    /// signed for the address of a reverse proxy.
     pub(crate) fn signer<B>(
         &self,
         request: &Request<B>,
@@ -83,7 +82,7 @@ impl Keys {
         now: DateTime<Utc>,
     ) -> Result<String, Refusal> {
         match self.signer_at(request, None, now) {
-            Err(refusal) if refusal == Refusal::OTHER_SIGNATURE && proxy.is_some() => {
+            Err(error) if error == Refusal::OTHER_SIGNATURE && proxy.is_some() => {
                 self.signer_at(request, proxy, now)
             }
             checked => checked,
@@ -102,7 +101,7 @@ impl Keys {
             Some(Err(_)) => None,
             None if value_of(&query, "X-Amz-Signature").is_some() => Signature::of_query(&query),
             None if value_of(&query, "Signature").is_some() => {
-                return self.check_old(request, (&query, proxy), now);
+                return self.check_old(request, &query, proxy, now);
             }
             None => return Err(Refusal::NO_SIGNATURE),
         };
@@ -110,62 +109,64 @@ impl Keys {
         let age = now - signature.time;
         let is_current = match signature.good_for {
             None => age.abs() <= SKEW_MAX,
-            Some(good_for) => -SKEW_MAX <= age && age <= good_for,
+            Some(lifetime) => -SKEW_MAX <= age && age <= lifetime,
         };
         if !is_current {
             return Err(Refusal::OLD_SIGNATURE);
         }
         let secrets = self.0.load();
         let secret = secrets.get(signature.key).ok_or(Refusal::NO_SUCH_KEY)?;
-        let text = signature.text(request, &query, proxy).ok_or(Refusal::BAD_SIGNATURE)?;
-        let made = hex::decode(signature.made).map_err(|_| Refusal::BAD_SIGNATURE)?;
+        let string_to_sign = signature.text(request, &query, proxy).ok_or(Refusal::BAD_SIGNATURE)?;
+        let mac = hex::decode(signature.made).map_err(|_| Refusal::BAD_SIGNATURE)?;
         let signing = hmac::Key::new(hmac::HMAC_SHA256, &signature.signing_key(secret));
-        hmac::verify(&signing, text.as_bytes(), &made).map_err(|_| Refusal::OTHER_SIGNATURE)?;
+        hmac::verify(&signing, string_to_sign.as_bytes(), &mac).map_err(|_| Refusal::OTHER_SIGNATURE)?;
         Ok(signature.key.to_owned())
     }
 
-    /// Like `signer_at`, for a URL with a signature of version 2.
+    /// Verifies a presigned URL with Signature Version 2, and returns its access key.
     fn check_old<B>(
         &self,
         request: &Request<B>,
-        (query, proxy): (&[(String, String)], Option<&Proxy>),
+        query: &[(String, String)],
+        proxy: Option<&Proxy>,
         now: DateTime<Utc>,
     ) -> Result<String, Refusal> {
         let value = |name: &str| value_of(query, name).ok_or(Refusal::BAD_SIGNATURE);
         let expires = value("Expires")?;
-        let end: i64 = expires.parse().map_err(|_| Refusal::BAD_SIGNATURE)?;
-        if !(now.timestamp()..=now.timestamp().saturating_add(EXPIRY_S_MAX)).contains(&end) {
+        let expires_at: i64 = expires.parse().map_err(|_| Refusal::BAD_SIGNATURE)?;
+        if !(now.timestamp()..=now.timestamp().saturating_add(EXPIRY_S_MAX)).contains(&expires_at) {
             return Err(Refusal::OLD_SIGNATURE);
         }
         let secrets = self.0.load();
         let secret = secrets.get(value("AWSAccessKeyId")?).ok_or(Refusal::NO_SUCH_KEY)?;
-        let made = BASE64.decode(value("Signature")?).map_err(|_| Refusal::BAD_SIGNATURE)?;
-        let mut asked: Vec<String> = query
+        let mac = BASE64.decode(value("Signature")?).map_err(|_| Refusal::BAD_SIGNATURE)?;
+        let mut subresources: Vec<String> = query
             .iter()
             .filter(|(name, _)| name.starts_with("response-") || name == "partNumber" || name == "versionId")
             .map(|(name, value)| format!("{name}={value}"))
             .collect();
-        asked.sort_unstable();
-        let asked = if asked.is_empty() { String::new() } else { format!("?{}", asked.join("&")) };
+        subresources.sort_unstable();
+        let subresources =
+            if subresources.is_empty() { String::new() } else { format!("?{}", subresources.join("&")) };
         let signing = hmac::Key::new(hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY, secret.as_bytes());
         let path = Proxy::path_of(proxy, request);
         // The bucket may be part of the host name.
         let host = header(request.headers(), HOST).unwrap_or_default();
         let resources = [path.clone(), format!("/{}{path}", host.split('.').next().unwrap_or_default())];
         let is_signed = resources.iter().any(|resource| {
-            let text = format!("{}\n\n\n{expires}\n{resource}{asked}", request.method());
-            hmac::verify(&signing, text.as_bytes(), &made).is_ok()
+            let text = format!("{}\n\n\n{expires}\n{resource}{subresources}", request.method());
+            hmac::verify(&signing, text.as_bytes(), &mac).is_ok()
         });
         if is_signed { value("AWSAccessKeyId").map(str::to_owned) } else { Err(Refusal::OTHER_SIGNATURE) }
     }
 }
 
-/// The address at which clients reach the endpoint through a proxy.
+/// The public address of a reverse proxy in front of the endpoint.
 #[derive(Clone, Debug)]
 pub struct Proxy {
-    /// With its port, unless that is the default.
+    /// The host name, with the port unless it is the default.
     pub host: String,
-    /// What the proxy removes from the start of each path, without a slash at its end.
+    /// The path prefix that the proxy strips, without a trailing slash.
     pub prefix: String,
 }
 
@@ -181,17 +182,17 @@ impl fmt::Debug for Keys {
     }
 }
 
-/// The signature of a request, and what it applies to.
+/// The parsed fields of a Signature Version 4.
 struct Signature<'a> {
     key: &'a str,
-    /// Day, region, service and an end mark: the scope of the signing key.
+    /// The credential scope: date, region, service and `aws4_request`.
     scope: &'a str,
     /// The names of the signed headers, separated by `;`.
     headers: &'a str,
     made: &'a str,
     time_text: &'a str,
     time: DateTime<Utc>,
-    /// How long a signed URL is valid. `None` for a signature in a header.
+    /// The lifetime of a presigned URL. `None` for a signature in a header.
     good_for: Option<TimeDelta>,
     body: &'a str,
 }
@@ -208,31 +209,41 @@ impl<'a> Signature<'a> {
 
     fn of_query(query: &'a [(String, String)]) -> Option<Signature<'a>> {
         let field = |name: &str| value_of(query, &format!("X-Amz-{name}"));
+        if field("Algorithm") != Some(ALGORITHM) {
+            return None;
+        }
         let seconds: i64 = field("Expires")?.parse().ok()?;
-        let good_for = Some(TimeDelta::seconds(seconds.clamp(0, EXPIRY_S_MAX)));
-        let signature = Signature::of(field, field("Date")?, good_for, UNSIGNED);
-        signature.filter(|_| field("Algorithm") == Some(ALGORITHM))
+        let lifetime = Some(TimeDelta::seconds(seconds.clamp(0, EXPIRY_S_MAX)));
+        Signature::of(field, field("Date")?, lifetime, UNSIGNED)
     }
 
     fn of(
         field: impl Fn(&str) -> Option<&'a str>,
         time_text: &'a str,
-        good_for: Option<TimeDelta>,
-        body: &'a str,
+        lifetime: Option<TimeDelta>,
+        payload_digest: &'a str,
     ) -> Option<Signature<'a>> {
         let (key, scope) = field("Credential")?.split_once('/')?;
-        let (headers, made, time) = (field("SignedHeaders")?, field("Signature")?, time_of(time_text)?);
-        Some(Signature { key, scope, headers, made, time_text, time, good_for, body })
+        Some(Signature {
+            key,
+            scope,
+            headers: field("SignedHeaders")?,
+            made: field("Signature")?,
+            time_text,
+            time: time_of(time_text)?,
+            good_for: lifetime,
+            body: payload_digest,
+        })
     }
 
-    /// Returns the text that was signed.
+    /// Returns the string to sign, which contains the digest of the canonical request.
     fn text<B>(
         &self,
         request: &Request<B>,
         query: &[(String, String)],
         proxy: Option<&Proxy>,
     ) -> Option<String> {
-        // The host decides which bucket is meant, so it has to be signed.
+        // The host can select the bucket, so it must be signed.
         if !self.headers.split(';').any(|name| name == "host") {
             return None;
         }
@@ -247,14 +258,16 @@ impl<'a> Signature<'a> {
         query.sort_unstable();
         let query: Vec<String> = query.iter().map(|(name, value)| format!("{name}={value}")).collect();
         let headers = self.headers.split(';').map(|name| {
-            if let Some(proxy) = proxy.filter(|_| name == "host") {
+            if name == "host"
+                && let Some(proxy) = proxy
+            {
                 return Some(format!("host:{}\n", proxy.host));
             }
             let values = request.headers().get_all(name).iter().map(|value| value.to_str().ok());
             let values = values.collect::<Option<Vec<&str>>>()?.join(",");
             Some(format!("{name}:{}\n", values.split_whitespace().collect::<Vec<_>>().join(" ")))
         });
-        let whole = [
+        let canonical_request = [
             request.method().as_str(),
             &encoded(&path, PLAIN_PATH),
             &query.join("&"),
@@ -263,7 +276,7 @@ impl<'a> Signature<'a> {
             self.body,
         ]
         .join("\n");
-        let digest = ring::digest::digest(&ring::digest::SHA256, whole.as_bytes());
+        let digest = ring::digest::digest(&ring::digest::SHA256, canonical_request.as_bytes());
         Some(format!("{ALGORITHM}\n{}\n{}\n{}", self.time_text, self.scope, hex::encode(digest)))
     }
 
@@ -283,7 +296,7 @@ fn time_of(text: &str) -> Option<DateTime<Utc>> {
 mod tests {
     use super::*;
 
-    /// The example of Amazon's own page on signatures in a header: `GET Object`.
+    /// The `GET Object` example from the AWS documentation of signatures in a header.
     const AUTHORIZATION: &str = "AWS4-HMAC-SHA256 Credential=AKIAIOSFODNN7EXAMPLE/20130524/us-east-1/s3/aws4_request,\
         SignedHeaders=host;range;x-amz-content-sha256;x-amz-date,\
         Signature=f0e8bdb87c964420e857bd35b5d6ed310bd44f0170aba48dd91039c6036bdb41";
@@ -339,7 +352,7 @@ mod tests {
 
     #[test]
     fn an_address_may_be_signed_by_the_old_version() {
-        // The example of Amazon's page on query strings of version 2.
+        // The example from the AWS documentation of Signature Version 2 in query strings.
         let address = "/photos/puppy.jpg?AWSAccessKeyId=AKIAIOSFODNN7EXAMPLE&Signature=NpgCjnDzrM%2BWFzoENXmpNDUsSn8%3D&Expires=1175139620";
         let keys = keys("wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY");
         let at = |seconds| DateTime::from_timestamp(seconds, 0).unwrap();
@@ -354,7 +367,7 @@ mod tests {
 
     #[test]
     fn a_signed_address_is_good_until_it_expires() {
-        // The example of Amazon's page on signatures in a URL.
+        // The example from the AWS documentation of presigned URLs.
         let address = "/test.txt?X-Amz-Algorithm=AWS4-HMAC-SHA256&X-Amz-Credential=AKIAIOSFODNN7EXAMPLE%2F20130524%2Fus-east-1%2Fs3%2Faws4_request\
             &X-Amz-Date=20130524T000000Z&X-Amz-Expires=86400&X-Amz-SignedHeaders=host\
             &X-Amz-Signature=aeeed9bbccd4d02ee5c0109b86d86835f995330da4c265957d157751f604d404";

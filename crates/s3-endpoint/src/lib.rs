@@ -1,5 +1,5 @@
-//! Serves object stores by the part of the S3 protocol with which query engines read: objects, ranges of
-//! them, and listings.
+//! Serves object stores over the read-only subset of the S3 protocol that query engines use: objects, byte ranges and
+//! listings.
 //!
 //! ```no_run
 //! # async fn serve() -> std::io::Result<()> {
@@ -16,9 +16,9 @@
 //! # }
 //! ```
 //!
-//! Nothing can be written, and only the given buckets can be read. Everybody who reaches the address can read
-//! them, unless there are [`Keys`]: then signatures are checked. Without keys, the `Host` of a request has to
-//! be this machine, so that no web page can read here.
+//! Only the given buckets can be read. With [`Keys`], requests need authentication by an AWS signature. Without keys,
+//! anyone who reaches the address can read, but the `Host` header must name this machine, which prevents DNS
+//! rebinding by a web page.
 
 mod answer;
 mod bucket;

@@ -1,4 +1,4 @@
-//! `Lister`: makes the pages of a bucket's lists. `Walked` makes them for a store that has no pages of its own.
+//! `Lister` produces the pages of a bucket's listings. `Paginator` implements it for stores without native pagination.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
@@ -13,34 +13,34 @@ use host::{Clock, locked};
 use object_store::path::Path;
 use object_store::{Error, ObjectStore, Result};
 
-/// How the tokens of a [`Walked`] begin.
+/// The prefix of the continuation tokens that a [`Walked`] issues.
 const TOKEN: &str = "walk ";
 
-/// The highest number of lines that wait for their page, in all lists together, and the highest number of lists.
+/// The limits on read-ahead: buffered entries across all listings, and the number of buffered listings.
 const WAITING_MAX: usize = 400_000;
 const LISTS_MAX: usize = 64;
 
-/// Makes the pages of a bucket's lists.
+/// Produces the pages of a bucket's listings.
 pub trait Lister: fmt::Debug + Send + Sync + 'static {
-    /// Returns one page. With a token, `after` is the last key of the page before.
+    /// Returns one page. If the query has a continuation token, its `after` is the last key of the previous page.
     fn page<'a>(&'a self, query: &'a Query) -> BoxFuture<'a, Result<Page>>;
 }
 
-/// Finds the lines of a list in a store that has no pages.
+/// Enumerates the entries of a listing in a store without native pagination.
 pub trait Walk: fmt::Debug + Send + Sync + 'static {
-    /// Returns the first `count` lines of a list in the order of their keys, or all if there are fewer.
+    /// Returns up to `count` entries from the start of the listing, in key order.
     fn lines<'a>(&'a self, query: &'a Query, count: usize) -> BoxFuture<'a, Result<Vec<Line>>>;
 
-    /// Returns how many lines to find for a page and those that follow it, and how long they may wait.
+    /// Returns how many entries to read ahead for later pages, and how long they may stay buffered.
     fn ahead(&self, query: &Query) -> (usize, Duration);
 }
 
-/// Cuts the lines of a [`Walk`] into pages. The lines after a page wait for the token of that page, so no other
-/// list gets them.
+/// Splits the entries of a [`Walk`] into pages. Entries that were read ahead are buffered under the page's continuation
+/// token, so no other listing gets them.
 #[derive(Debug)]
 pub struct Walked<W> {
     walk: W,
-    /// The oldest first.
+    /// The read-ahead buffers, oldest first, each with the query that continues it.
     rests: Mutex<VecDeque<(Query, Rest)>>,
     clock: Clock,
 }
@@ -48,56 +48,61 @@ pub struct Walked<W> {
 #[derive(Debug)]
 struct Rest {
     lines: VecDeque<Line>,
-    /// Whether the list ends with them.
+    /// Whether these entries reach the end of the listing.
     is_all: bool,
     until: Duration,
 }
 
-/// Returns true for a token that a [`Walked`] has made.
+/// Returns whether a continuation token was issued by a [`Walked`].
 pub fn is_token_of_a_walk(token: &str) -> bool {
     token.starts_with(TOKEN)
 }
 
 impl<W: Walk> Walked<W> {
-    /// Makes pages of the lines of this walk.
+    /// Creates a paginator over the entries of `walk`.
     pub fn new(walk: W) -> Walked<W> {
         Walked { walk, rests: Mutex::default(), clock: Clock::system() }
     }
 
     fn take_rest(&self, query: &Query) -> Option<Rest> {
-        let mut rests = locked(&self.rests);
-        rests.retain(|(_, rest)| self.clock.monotonic() < rest.until);
-        let place = rests.iter().position(|(next, _)| *next == Query { lines_max: 0, ..query.clone() })?;
-        rests
-            .remove(place)
-            .map(|(_, rest)| rest)
-            .filter(|rest| rest.is_all || rest.lines.len() > query.lines_max)
+        let mut buffers = locked(&self.rests);
+        buffers.retain(|(_, buffer)| self.clock.monotonic() < buffer.until);
+        let index = buffers.iter().position(|(next, _)| *next == Query { lines_max: 0, ..query.clone() })?;
+        buffers
+            .remove(index)
+            .map(|(_, buffer)| buffer)
+            .filter(|buffer| buffer.is_all || buffer.lines.len() > query.lines_max)
     }
 
-    fn keep_rest(&self, next: Query, rest: Rest) {
-        let mut rests = locked(&self.rests);
-        rests.push_back((next, rest));
-        while rests.len() > LISTS_MAX
-            || rests.iter().map(|(_, rest)| rest.lines.capacity()).sum::<usize>() > WAITING_MAX
+    fn keep_rest(&self, next: Query, buffer: Rest) {
+        let mut buffers = locked(&self.rests);
+        buffers.push_back((next, buffer));
+        while buffers.len() > LISTS_MAX
+            || buffers.iter().map(|(_, buffer)| buffer.lines.capacity()).sum::<usize>() > WAITING_MAX
         {
-            rests.pop_front();
+            buffers.pop_front();
         }
     }
 
     async fn cut(&self, query: &Query) -> Result<Page> {
-        let mut rest = if let Some(rest) = self.take_rest(query) {
-            rest
+        let mut buffer = if let Some(buffer) = self.take_rest(query) {
+            buffer
         } else {
-            let ((ahead, time), began) = (self.walk.ahead(query), self.clock.monotonic());
+            let (ahead, lifetime) = self.walk.ahead(query);
+            let started_at = self.clock.monotonic();
             let count = if query.needs_order { 0 } else { ahead }.max(query.lines_max + 1);
             let lines = self.walk.lines(query, count).await?;
-            Rest { is_all: lines.len() < count, lines: lines.into(), until: began + time }
+            Rest { is_all: lines.len() < count, lines: lines.into(), until: started_at + lifetime }
         };
-        let lines: Vec<Line> = rest.lines.drain(..query.lines_max.min(rest.lines.len())).collect();
+        let lines: Vec<Line> = buffer.lines.drain(..query.lines_max.min(buffer.lines.len())).collect();
         let last = lines.last().map(|line| line.key.clone());
-        let token = (!rest.lines.is_empty()).then(|| format!("{TOKEN}{:x}", RandomState::new().hash_one(())));
-        if let Some(after) = last.clone().filter(|_| token.is_some() && !query.needs_order) {
-            self.keep_rest(Query { after, token: token.clone(), lines_max: 0, ..query.clone() }, rest);
+        let token =
+            (!buffer.lines.is_empty()).then(|| format!("{TOKEN}{:x}", RandomState::new().hash_one(())));
+        if token.is_some()
+            && !query.needs_order
+            && let Some(after) = last.clone()
+        {
+            self.keep_rest(Query { after, token: token.clone(), lines_max: 0, ..query.clone() }, buffer);
         }
         Ok(Page { lines, token, last })
     }
@@ -109,7 +114,7 @@ impl<W: Walk> Lister for Walked<W> {
     }
 }
 
-/// Walks any store by reading the whole folder in which a prefix ends.
+/// Lists any object store by reading the whole folder that contains the prefix.
 #[derive(Debug)]
 pub struct WholeFolder(pub Arc<dyn ObjectStore>);
 
@@ -118,11 +123,11 @@ impl WholeFolder {
         let folder = query.prefix.rsplit_once('/').map_or("", |(folder, _)| folder);
         let Ok(folder) = Path::parse(folder) else { return Ok(Vec::new()) };
         let folder = Some(&folder).filter(|folder| !folder.as_ref().is_empty());
-        let mut first = BTreeMap::new();
-        let mut add = |line: Line| {
-            first.extend(query.line_for(line).map(|line| (line.key, line.object)));
-            if first.len() > count {
-                first.pop_last();
+        let mut entries = BTreeMap::new();
+        let mut add = |entry: Line| {
+            entries.extend(query.line_for(entry).map(|entry| (entry.key, entry.object)));
+            if entries.len() > count {
+                entries.pop_last();
             }
         };
         let by_folder =
@@ -147,7 +152,7 @@ impl WholeFolder {
             }
             Some(Err(error)) => return Err(error),
         }
-        Ok(first.into_iter().map(|(key, object)| Line { key, object }).collect())
+        Ok(entries.into_iter().map(|(key, object)| Line { key, object }).collect())
     }
 }
 
@@ -156,7 +161,7 @@ impl Walk for WholeFolder {
         Box::pin(self.first(query, count))
     }
 
-    /// All pages come from one look at the store, because the files of a live dataset only fit together then.
+    /// Reads far ahead, because the files of a live dataset are only consistent if all pages come from one listing.
     fn ahead(&self, _: &Query) -> (usize, Duration) {
         (WAITING_MAX / 2, Duration::from_mins(1))
     }
@@ -175,13 +180,13 @@ mod tests {
         for key in ["a/0", "a/1", "a/2", "b"] {
             store.put(&key.into(), "".into()).await.unwrap();
         }
-        let walked = Walked::new(WholeFolder(Arc::clone(&store) as Arc<dyn ObjectStore>));
+        let paginator = Walked::new(WholeFolder(Arc::clone(&store) as Arc<dyn ObjectStore>));
         let query = Query { prefix: "a".into(), lines_max: 1, ..Query::default() };
-        let token = walked.page(&query).await.unwrap().token;
+        let token = paginator.page(&query).await.unwrap().token;
         store.delete(&"a/1".into()).await.unwrap();
         let new = Query { after: "a/0".into(), lines_max: 9, ..query };
         for (query, keys) in [(new.clone(), "a/2"), (Query { token, ..new }, "a/1 a/2")] {
-            let page = walked.page(&query).await.unwrap();
+            let page = paginator.page(&query).await.unwrap();
             let found: Vec<_> = page.lines.into_iter().map(|line| line.key).collect();
             assert_eq!((found.join(" ").as_str(), page.token), (keys, None));
         }

@@ -1,4 +1,4 @@
-//! Writes lists in the format of S3.
+//! Renders listings as S3's XML.
 
 use std::fmt::Write;
 use std::time::Duration;
@@ -19,51 +19,58 @@ use crate::request::{List, token_of};
 const HEAD: &str = "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n";
 const NAMESPACE: &str = "http://s3.amazonaws.com/doc/2006-03-01/";
 
-/// How long a listing is repeated if its responses break off. If a store does not answer at all, the first
-/// attempt has already taken longer.
+/// The timeout for retrying a listing whose response is cut off. If the store does not respond at all, the first
+/// attempt already exceeds it.
 const BROKEN_TIME_MAX: Duration = Duration::from_secs(5);
 
-/// The element that says that the keys of a page are encoded as in a URL.
+/// The XML element that marks a page's keys as URL-encoded.
 const ENCODED: &str = "<EncodingType>url</EncodingType>";
 
-/// Returns the requested page. Repeats the request if its response breaks off after a good beginning, which the
-/// store's client does not do: engines would give up after the third error.
+/// Fetches and renders the requested page. Retries a response that is cut off midway, because the store's client does
+/// not, and query engines give up after three errors.
 pub(crate) async fn page(name: &str, lister: &dyn Lister, list: &List) -> Result<String, Error> {
     if list.keys_max == 0 {
         return Ok(written(name, list, &Page::default()));
     }
-    let (began, mut query) = (Instant::now(), list.query());
+    let started_at = Instant::now();
+    let mut query = list.query();
     loop {
         match lister.page(&query).await {
-            Err(error) if is_broken_off(&error) && began.elapsed() < BROKEN_TIME_MAX => {}
-            // Some clients take an empty page for the end.
+            Err(error) if is_broken_off(&error) && started_at.elapsed() < BROKEN_TIME_MAX => {}
+            // Skip empty pages, because some clients treat one as the end of the listing.
             Ok(page) if page.lines.is_empty() && page.token.is_some() && page.token != query.token => {
                 query.token = page.token;
             }
-            found => return found.map(|page| written(name, list, &page)),
+            result => return result.map(|page| written(name, list, &page)),
         }
     }
 }
 
-/// Returns true if the same request may succeed at once.
+/// Returns whether an immediate retry may succeed: the error is transient, and the store is not known to be down.
 fn is_broken_off(error: &Error) -> bool {
     Reason::of(error).is_transient()
         && !std::error::Error::source(error).is_some_and(<dyn std::error::Error>::is::<Away>)
 }
 
-/// Returns text for XML. Control characters are written by their numbers, as S3 does.
+/// Escapes a string for XML. Control characters become numeric character references, as in S3.
 fn escaped(text: &str) -> String {
     let text = escape(text);
-    if !text.contains(|one: char| one.is_ascii_control()) {
+    if !text.contains(|character: char| character.is_ascii_control()) {
         return text.into_owned();
     }
     text.chars()
-        .map(|one| if one.is_ascii_control() { format!("&#x{:x};", u32::from(one)) } else { one.into() })
+        .map(|character| {
+            if character.is_ascii_control() {
+                format!("&#x{:x};", u32::from(character))
+            } else {
+                character.into()
+            }
+        })
         .collect()
 }
 
 fn written(name: &str, list: &List, page: &Page) -> String {
-    let shown = |key: &str| {
+    let encode = |key: &str| {
         if list.encodes_keys { utf8_percent_encode(key, PLAIN_PATH).to_string() } else { escaped(key) }
     };
     let mut text = format!("{HEAD}<ListBucketResult xmlns=\"{NAMESPACE}\">");
@@ -72,66 +79,70 @@ fn written(name: &str, list: &List, page: &Page) -> String {
         let _written = write!(text, "<{tag}>{value}</{tag}>");
     };
     put("Name", &escape(name));
-    // In the first version, some clients decode the prefix and others do not. It is left as it is if that suits both.
-    let is_special = |one: char| {
-        matches!(one, '%' | '+') || (one.is_ascii_control() && !matches!(one, '\t' | '\n' | '\r'))
+    // With `ListObjects` version 1, only some clients decode the prefix. It stays unencoded if that works for both
+    // kinds.
+    let is_special = |character: char| {
+        matches!(character, '%' | '+')
+            || (character.is_ascii_control() && !matches!(character, '\t' | '\n' | '\r'))
     };
     let is_plain = list.is_first_version && !list.prefix.contains(is_special);
-    put("Prefix", &if is_plain { escaped(&list.prefix) } else { shown(&list.prefix) });
+    put("Prefix", &if is_plain { escaped(&list.prefix) } else { encode(&list.prefix) });
     // Some clients compare these values with their request.
-    list.token.iter().for_each(|token| put("ContinuationToken", token));
+    if let Some(token) = &list.token {
+        put("ContinuationToken", token);
+    }
     if !list.after.is_empty() || list.is_first_version {
-        put(if list.is_first_version { "Marker" } else { "StartAfter" }, &shown(&list.after));
+        put(if list.is_first_version { "Marker" } else { "StartAfter" }, &encode(&list.after));
     }
     put("MaxKeys", &list.keys_max.to_string());
     put("IsTruncated", if page.token.is_some() { "true" } else { "false" });
     if !list.delimiter.is_empty() {
-        put("Delimiter", &shown(&list.delimiter));
+        put("Delimiter", &encode(&list.delimiter));
     }
     if list.encodes_keys {
         put("EncodingType", "url");
     }
     let last_key = page.last.as_deref().unwrap_or_default();
     match &page.token {
-        Some(_) if list.is_first_version => put("NextMarker", &shown(last_key)),
+        Some(_) if list.is_first_version => put("NextMarker", &encode(last_key)),
         Some(token) => put("NextContinuationToken", &token_of(last_key, token, &digest(list.before(), page))),
         None => {}
     }
     if !list.is_first_version {
         put("KeyCount", &page.lines.len().to_string());
     }
-    for (key, object) in page.lines.iter().filter_map(|line| Some((&line.key, line.object.as_ref()?))) {
+    for (key, object) in page.lines.iter().filter_map(|entry| Some((&entry.key, entry.object.as_ref()?))) {
         let modified = object.modified.to_rfc3339_opts(SecondsFormat::Millis, true);
         let inner = format!(
             "<Key>{}</Key><LastModified>{modified}</LastModified><ETag>{}</ETag><Size>{}</Size>\
              <StorageClass>{}</StorageClass>",
-            shown(key),
+            encode(key),
             escape(object.etag.as_deref().map(quoted).unwrap_or_default()),
             object.size,
             escape(object.class.as_deref().unwrap_or("STANDARD")),
         );
         put("Contents", &inner);
     }
-    for group in page.lines.iter().filter(|line| line.object.is_none()) {
-        put("CommonPrefixes", &format!("<Prefix>{}</Prefix>", shown(&group.key)));
+    for group in page.lines.iter().filter(|entry| entry.object.is_none()) {
+        put("CommonPrefixes", &format!("<Prefix>{}</Prefix>", encode(&group.key)));
     }
     text + "</ListBucketResult>"
 }
 
-/// Returns a digest of the keys and versions on a page and on those before it.
-fn digest(before: &str, page: &Page) -> String {
-    let lines = page.lines.iter().flat_map(|line| {
+/// Returns a running digest of the keys and `ETag`s on this page and all previous pages.
+fn digest(previous_digest: &str, page: &Page) -> String {
+    let entries = page.lines.iter().flat_map(|entry| {
         [
-            &line.key,
+            &entry.key,
             "\0",
-            line.object.as_ref().and_then(|object| object.etag.as_deref()).unwrap_or_default(),
+            entry.object.as_ref().and_then(|object| object.etag.as_deref()).unwrap_or_default(),
             "\0",
         ]
     });
-    sum_of(&[before].into_iter().chain(lines).collect::<String>())
+    sum_of(&[previous_digest].into_iter().chain(entries).collect::<String>())
 }
 
-/// Returns a remembered page as the answer to this request, whose token may be another one for the same place.
+/// Rewrites a cached page to echo this request's continuation token, which may differ for the same position.
 pub(crate) fn for_request(page: String, list: &List) -> String {
     let parts = page
         .split_once("<ContinuationToken>")
@@ -142,7 +153,7 @@ pub(crate) fn for_request(page: String, list: &List) -> String {
     }
 }
 
-/// Returns the keys of the objects on a page, and their versions.
+/// Returns the key and `ETag` of each object on a rendered page.
 pub(crate) fn versions(page: &str) -> Vec<(String, String)> {
     let is_encoded = page.contains(ENCODED);
     let versions = split_page(page, |_| true).1.into_iter().filter_map(|line| {
@@ -156,7 +167,7 @@ pub(crate) fn versions(page: &str) -> Vec<(String, String)> {
     versions.collect()
 }
 
-/// Returns the list of all buckets in the format of S3.
+/// Renders the `ListBuckets` response.
 pub(crate) fn buckets<'a>(names: impl Iterator<Item = &'a str>) -> String {
     let names = names.map(|name| {
         format!(
@@ -170,7 +181,7 @@ pub(crate) fn buckets<'a>(names: impl Iterator<Item = &'a str>) -> String {
     )
 }
 
-/// Returns an answer without content, such as the default region, which has no name.
+/// Renders a response with one empty element, such as the location of the default region.
 pub(crate) fn empty(tag: &str) -> String {
     format!("{HEAD}<{tag} xmlns=\"{NAMESPACE}\"/>")
 }
@@ -184,7 +195,8 @@ mod tests {
     #[test]
     fn the_versions_on_a_page_are_those_that_were_written() {
         let object = |key: &str, etag: Option<&str>| {
-            let (modified, etag) = (chrono::DateTime::UNIX_EPOCH, etag.map(str::to_owned));
+            let modified = chrono::DateTime::UNIX_EPOCH;
+            let etag = etag.map(str::to_owned);
             Line { key: key.into(), object: Some(Listed { size: 1, modified, etag, class: None }) }
         };
         let lines = vec![

@@ -1,4 +1,4 @@
-//! `Pages`: remembers the last answers to requests for lists, for the time in which the store does not answer.
+//! `ListingCache`: caches listing responses, and serves them stale while the store is unreachable.
 
 use std::collections::HashMap;
 use std::future::Future;
@@ -15,45 +15,45 @@ use crate::listing;
 use crate::page_files::{Kept, PageFiles, decoded, encoded, sum_of};
 use crate::request::List;
 
-/// If a page takes longer, a second request checks whether the store answers at all.
+/// The timeout after which a second request checks whether the store responds at all.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// The others are not asked for a list if the one that is remembered here is newer than this.
+/// Peers are not queried for a listing if the local copy is younger than this.
 const RECENT_MAX: Duration = Duration::from_mins(2);
 
-/// How often a list is read again so that it stays recent, and how many times after its last reader: for an
-/// hour. If the store falls silent, readers get this list, and miss little.
+/// The refresh interval of a listing in use, and the number of refreshes after its last use (one hour). If the store
+/// becomes unresponsive, clients get a listing that is nearly current.
 pub(crate) const READ_EVERY: Duration = Duration::from_secs(100);
 pub(crate) const READS_MAX: u32 = 36;
 
-/// How many lists are kept recent.
+/// The limit on listings that are refreshed in the background.
 const IN_USE_MAX: usize = 32;
 
-/// An answer of the others takes less than this. It is added to the age of a list that is passed on, and rounds it
-/// up. Otherwise a list would become a little younger each time, and never too old.
+/// An upper bound on the transfer time and rounding error when a peer fetches a listing. It is added to the age, or a
+/// listing would get slightly younger with each transfer and never expire.
 const PASSING_MAX: Duration = Duration::from_secs(2);
 
-/// If the store is silent for this long, the others are asked for a list too.
+/// How long to wait for the store before also querying the peers for a listing.
 const OTHERS_AFTER: Duration = Duration::from_secs(1);
 
-/// How many versions of objects in remembered lists are known.
+/// The limit on the object versions that are tracked for stale listings.
 const VERSIONS_MAX: usize = 200_000;
 
-/// Asks others that serve the same bucket for a list that they remember. The list is named by
-/// [`file_name`], and returned as by [`Pages::shared`].
+/// Fetches a cached listing from the peers that serve the same bucket. Takes the name from [`file_name`], and returns
+/// each peer's copy as encoded by [`Pages::shared`].
 pub type Others = Arc<dyn Fn(String) -> BoxFuture<'static, Vec<String>> + Send + Sync>;
 
 pub(crate) struct Pages {
     source: Arc<dyn ObjectStore>,
     outage: Arc<Outage>,
-    /// The last answers, by [`file_name`].
+    /// The cached pages, by [`file_name`].
     files: Arc<PageFiles>,
-    /// If there are others, a remembered list is better than waiting for a silent store.
+    /// With peers, serving a cached listing is better than waiting for an unresponsive store.
     others: Option<Others>,
-    /// The lists that are kept recent, and how often each was read since its last reader.
+    /// The listings that are refreshed in the background, each with its number of refreshes since its last use.
     in_use: Mutex<HashMap<List, u32>>,
-    /// The versions of objects in lists that were answered from memory, by their keys. Copies of these
-    /// objects are shown with the same versions. Otherwise engines believe that the objects were replaced.
+    /// The `ETag` of each object in the stale listings that were served, by key. Copies of these objects must be served
+    /// with the same `ETag`, or query engines conclude that the objects were replaced.
     versions: Mutex<HashMap<String, String>>,
     clock: Clock,
 }
@@ -63,53 +63,61 @@ impl Pages {
         source: Arc<dyn ObjectStore>,
         outage: Arc<Outage>,
         files: PageFiles,
-        others: Option<Others>,
+        peers: Option<Others>,
     ) -> Pages {
-        let (in_use, versions) = Default::default();
-        Pages { source, outage, files: Arc::new(files), others, in_use, versions, clock: Clock::system() }
+        Pages {
+            source,
+            outage,
+            files: Arc::new(files),
+            others: peers,
+            in_use: Mutex::default(),
+            versions: Mutex::default(),
+            clock: Clock::system(),
+        }
     }
 
     pub(crate) fn is_away(&self) -> bool {
         self.outage.is_away() || self.outage.is_silent()
     }
 
-    /// Returns the answer of the store, or its last one if it does not answer.
+    /// Returns the store's response and caches it. During an outage, returns the cached page instead.
     pub(crate) async fn ask(
         &self,
         list: &List,
-        answer: impl Future<Output = Result<String, Error>>,
+        response: impl Future<Output = Result<String, Error>>,
     ) -> Result<(String, Option<FromMemory>), Error> {
-        let told = self.clock.wall();
-        let answer = tokio::select! {
+        let fetched_at = self.clock.wall();
+        let response = tokio::select! {
             biased;
-            answer = self.outage.ask(|| self.clock.monotonic(), PATIENCE, answer, || probe(&*self.source)) => answer,
+            response = self.outage.ask(|| self.clock.monotonic(), PATIENCE, response, || probe(&*self.source)) => response,
             newest = self.while_silent(list) => {
                 self.look();
                 return Ok(self.remembered(newest, list));
             }
         };
-        let page = match answer {
+        let page = match response {
             None => {
                 return Ok(self.remembered(self.newest(list).await.ok_or_else(|| self.outage.error())?, list));
             }
             Some(Ok(page)) => page,
             Some(Err(error)) => {
-                // A list that is refused must not come back during an outage.
+                // Evict a listing that the store has rejected, so that it is not served during a later outage.
                 if matches!(Reason::of(&error).status(), Some(401 | 403 | 404)) {
-                    let (files, name) = (Arc::clone(&self.files), file_name(list));
+                    let files = Arc::clone(&self.files);
+                    let name = file_name(list);
                     spawn_blocking(move || files.forget(&name)).await?;
                 }
                 return Err(error);
             }
         };
-        // The store shows the versions itself again.
+        // The store responds again, so it provides the versions itself.
         locked(&self.versions).clear();
-        Ok((self.keep(list, Kept { page, told }).await?.page, None))
+        Ok((self.keep(list, Kept { page, told: fetched_at }).await?.page, None))
     }
 
-    /// Returns the newest list after two seconds without any answer of the store, if there are others: they have
-    /// the objects too. Otherwise this never returns, and the reader waits until it is known whether the store is
-    /// away, or only slow.
+    /// Returns the newest cached page once the store has been unresponsive for two seconds, if there are peers, which
+    /// also have the objects. Otherwise never returns, and the client waits until it is known whether the store is down
+    /// or only slow.
     async fn while_silent(&self, list: &List) -> Kept {
         if self.others.is_some() {
             let newest = async {
@@ -124,98 +132,106 @@ impl Pages {
         std::future::pending().await
     }
 
-    /// Returns the newest list that is remembered here or by others, unless it is too old. The others are not
-    /// asked if the one from here is recent.
+    /// Returns the newest copy of a listing, local or from a peer, unless it has expired. Peers are not queried if the
+    /// local copy is recent.
     async fn newest(&self, list: &List) -> Option<Kept> {
         let name = file_name(list);
-        let kept = self.kept(&name).await;
-        let others = self.others.as_ref().filter(|_| !kept.as_ref().is_some_and(|kept| self.is_recent(kept)));
-        let counts = |kept: &Kept| self.outage.remembers(self.age(kept));
-        let Some(others) = others else { return kept.filter(counts) };
-        let theirs = others(name).await;
-        let theirs = theirs.iter().filter_map(|text| {
+        let local = self.kept(&name).await;
+        let is_recent = local.as_ref().is_some_and(|cached| self.is_recent(cached));
+        let is_unexpired = |cached: &Kept| self.outage.remembers(self.age(cached));
+        let fetch_from_peers = match &self.others {
+            Some(peers) if !is_recent => peers,
+            _ => return local.filter(is_unexpired),
+        };
+        let responses = fetch_from_peers(name).await;
+        let from_peers = responses.iter().filter_map(|text| {
             let (age, page) = decoded(text)?;
             Some(Kept { page: page.to_owned(), told: self.clock.wall().checked_sub(age)? })
         });
-        let newest = theirs.chain(kept).max_by_key(|kept| kept.told)?;
-        self.keep(list, newest).await.ok().filter(counts)
+        let newest = from_peers.chain(local).max_by_key(|cached| cached.told)?;
+        self.keep(list, newest).await.ok().filter(is_unexpired)
     }
 
-    /// Returns a list that is remembered here, after its age, for others. Their clocks may differ.
+    /// Returns a cached listing for a peer. It carries an age instead of a timestamp, because the clocks may differ.
     pub(crate) async fn shared(&self, name: &str) -> Option<String> {
-        let is_name = name.bytes().all(|byte| byte.is_ascii_hexdigit());
-        let kept = self.kept(Some(name).filter(|_| is_name)?).await?;
-        Some(encoded(self.age(&kept).saturating_add(PASSING_MAX), &kept.page))
+        if !name.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+            return None;
+        }
+        let cached = self.kept(name).await?;
+        Some(encoded(self.age(&cached).saturating_add(PASSING_MAX), &cached.page))
     }
 
-    /// Finds out whether the store is away, although no reader waits for it.
+    /// Probes the store in the background, so that an outage is detected even though no client is waiting.
     fn look(&self) {
-        let (outage, source, clock) =
-            (Arc::clone(&self.outage), Arc::clone(&self.source), self.clock.clone());
+        let outage = Arc::clone(&self.outage);
+        let source = Arc::clone(&self.source);
+        let clock = self.clock.clone();
         tokio::spawn(async move {
             outage.ask(|| clock.monotonic(), PATIENCE, probe(&*source), || probe(&*source)).await
         });
     }
 
-    fn remembered(&self, kept: Kept, list: &List) -> (String, Option<FromMemory>) {
+    fn remembered(&self, cached: Kept, list: &List) -> (String, Option<FromMemory>) {
         self.outage.count_from_memory();
         let mut versions = locked(&self.versions);
         if self.others.is_some() && versions.len() < VERSIONS_MAX {
-            versions.extend(listing::versions(&kept.page));
+            versions.extend(listing::versions(&cached.page));
         }
-        let age = self.age(&kept);
-        (listing::for_request(kept.page, list), Some(FromMemory { age }))
+        let age = self.age(&cached);
+        (listing::for_request(cached.page, list), Some(FromMemory { age }))
     }
 
-    /// Returns the version that an object has in the lists that were answered from memory.
+    /// Returns the `ETag` that an object had in the stale listings that were served.
     pub(crate) fn version(&self, key: &str) -> Option<String> {
         locked(&self.versions).get(key).cloned()
     }
 
-    /// Notes that a reader asks for a list. Returns true if this list has to be kept recent from now on.
+    /// Records a client's use of a listing. Returns true if the caller must start refreshing the listing.
     pub(crate) fn begins_use(&self, list: &List) -> bool {
         let mut in_use = locked(&self.in_use);
         let is_new = !in_use.contains_key(list);
-        let is_kept_recent = !is_new || self.others.is_some() && in_use.len() < IN_USE_MAX;
-        if is_kept_recent {
+        let is_refreshed = !is_new || self.others.is_some() && in_use.len() < IN_USE_MAX;
+        if is_refreshed {
             in_use.insert(list.clone(), 0);
         }
-        is_new && is_kept_recent
+        is_new && is_refreshed
     }
 
-    /// Waits until a list has to be read again. Returns false if readers no longer ask for it.
+    /// Waits until a listing's next refresh is due. Returns false if clients no longer use the listing.
     pub(crate) async fn is_still_in_use(&self, list: &List) -> bool {
         tokio::time::sleep(READ_EVERY).await;
         let mut in_use = locked(&self.in_use);
-        let is_still = in_use.get_mut(list).is_some_and(|reads| {
-            *reads += 1;
-            *reads <= READS_MAX
+        let is_in_use = in_use.get_mut(list).is_some_and(|refreshes| {
+            *refreshes += 1;
+            *refreshes <= READS_MAX
         });
-        if !is_still {
+        if !is_in_use {
             in_use.remove(list);
         }
-        is_still
+        is_in_use
     }
 
-    fn is_recent(&self, kept: &Kept) -> bool {
-        self.age(kept) < RECENT_MAX
+    fn is_recent(&self, cached: &Kept) -> bool {
+        self.age(cached) < RECENT_MAX
     }
 
-    fn age(&self, kept: &Kept) -> Duration {
-        self.clock.wall().duration_since(kept.told).unwrap_or_default()
+    fn age(&self, cached: &Kept) -> Duration {
+        self.clock.wall().duration_since(cached.told).unwrap_or_default()
     }
 
     async fn kept(&self, name: &str) -> Option<Kept> {
-        let (files, name) = (Arc::clone(&self.files), name.to_owned());
+        let files = Arc::clone(&self.files);
+        let name = name.to_owned();
         spawn_blocking(move || files.read(&name)).await.ok()?
     }
 
-    async fn keep(&self, list: &List, kept: Kept) -> Result<Kept, Error> {
-        let (files, name) = (Arc::clone(&self.files), file_name(list));
-        let is_later = list.place().is_some() || (list.is_first_version && !list.after.is_empty());
+    async fn keep(&self, list: &List, cached: Kept) -> Result<Kept, Error> {
+        let files = Arc::clone(&self.files);
+        let name = file_name(list);
+        let is_continuation = list.place().is_some() || (list.is_first_version && !list.after.is_empty());
         let write = move || {
-            files.write(&name, &kept, is_later);
-            kept
+            files.write(&name, &cached, is_continuation);
+            cached
         };
         Ok(spawn_blocking(write).await?)
     }
@@ -227,9 +243,11 @@ impl std::fmt::Debug for Pages {
     }
 }
 
-/// Returns the name under which a page is kept, and under which other workers ask for it. A store may give
-/// another token each time, so a later page is known by the lines before it. So it never continues a list that has
-/// changed since. The text is part of the format.
+/// Returns a page's cache key, which is also the name that peers request. The hashed string is part of the stored
+/// format.
+///
+/// A store may issue a different continuation token each time, so a later page is identified by the digest of the
+/// entries before it. A cached page therefore never continues a listing that has changed since.
 pub(crate) fn file_name(list: &List) -> String {
     let List { prefix, delimiter, keys_max, encodes_keys, is_first_version, .. } = list;
     let (after, token) = match list.place() {
@@ -254,18 +272,22 @@ mod tests {
 
     use super::*;
 
-    /// Returns pages that remember one list of this age.
+    /// Returns a listing cache that contains one listing of this age.
     fn remembering(
         source: &Arc<dyn ObjectStore>,
-        others: Option<Others>,
+        peers: Option<Others>,
         age: Duration,
     ) -> (Pages, tempfile::TempDir) {
         let dir = tempfile::tempdir().unwrap();
         let files = PageFiles::open(host::Disk::open(dir.path()).unwrap(), u64::MAX);
-        let told = Clock::system().wall().checked_sub(age).unwrap();
-        files.write(&file_name(&List::default()), &Kept { page: "a page".to_owned(), told }, false);
+        let fetched_at = Clock::system().wall().checked_sub(age).unwrap();
+        files.write(
+            &file_name(&List::default()),
+            &Kept { page: "a page".to_owned(), told: fetched_at },
+            false,
+        );
         let outage = Arc::new(Outage::default().reached_by(Arc::clone(source)));
-        (Pages::new(Arc::clone(source), outage, files, others), dir)
+        (Pages::new(Arc::clone(source), outage, files, peers), dir)
     }
 
     #[tokio::test(start_paused = true)]
@@ -274,24 +296,28 @@ mod tests {
         let silent =
             ThrottleConfig { wait_get_per_call: HOUR, wait_list_per_call: HOUR, ..Default::default() };
         let silent: Arc<dyn ObjectStore> = Arc::new(ThrottledStore::new(InMemory::new(), silent));
-        let others: Others = Arc::new(|_| Box::pin(async { Vec::new() }));
-        for (others, age, takes, is_shown) in [
-            (Some(Arc::clone(&others)), 5 * HOUR, 1, true),
-            (Some(others), 25 * HOUR, 10, false),
+        let peers: Others = Arc::new(|_| Box::pin(async { Vec::new() }));
+        for (peers, age, takes, is_shown) in [
+            (Some(Arc::clone(&peers)), 5 * HOUR, 1, true),
+            (Some(peers), 25 * HOUR, 10, false),
             (None, 5 * HOUR, 10, true),
         ] {
-            let (pages, _dir) = remembering(&silent, others, age);
-            let began = tokio::time::Instant::now();
-            let answer = pages.ask(&List::default(), std::future::pending()).await;
-            assert_eq!((began.elapsed().as_secs(), answer.is_ok()), (takes, is_shown), "{age:?}: {answer:?}");
+            let (listings, _dir) = remembering(&silent, peers, age);
+            let started_at = tokio::time::Instant::now();
+            let response = listings.ask(&List::default(), std::future::pending()).await;
+            assert_eq!(
+                (started_at.elapsed().as_secs(), response.is_ok()),
+                (takes, is_shown),
+                "{age:?}: {response:?}"
+            );
         }
     }
 
     #[tokio::test]
     async fn a_list_never_becomes_younger_when_it_is_passed_on() {
         let age = Duration::from_millis(119_900);
-        let (pages, _dir) = remembering(&(Arc::new(InMemory::new()) as Arc<dyn ObjectStore>), None, age);
-        let passed_on = pages.shared(&file_name(&List::default())).await.unwrap();
+        let (listings, _dir) = remembering(&(Arc::new(InMemory::new()) as Arc<dyn ObjectStore>), None, age);
+        let passed_on = listings.shared(&file_name(&List::default())).await.unwrap();
         assert!(decoded(&passed_on).unwrap().0 > age, "{passed_on}");
     }
 }

@@ -1,4 +1,4 @@
-//! Parses requests.
+//! Parses HTTP requests into S3 operations.
 
 use buckets::Query as PageQuery;
 use http_server::{is_this_machine, without_port};
@@ -7,61 +7,60 @@ use percent_encoding::percent_decode_str;
 
 use crate::answer::Refusal;
 
-/// The highest number of lines in a page. S3 returns no more either.
+/// The maximum number of entries per page, as in S3.
 const KEYS_MAX: usize = 1000;
 
-/// Separates the parts of a token.
+/// Separates the parts of a continuation token.
 const IN_TOKEN: char = 'z';
 
-/// What is asked about a bucket.
+/// An S3 operation on a bucket.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Call {
-    /// Whether it is there.
+    /// `HeadBucket`: whether the bucket exists.
     Head,
-    /// Its region.
+    /// `GetBucketLocation`: the bucket's region.
     Location,
-    /// Whether old versions are kept.
+    /// `GetBucketVersioning`: whether old object versions are kept.
     Versioning,
     List(List),
     Object(ObjectCall),
 }
 
-/// A request for an object, or a part of it.
+/// A `GetObject` or `HeadObject` request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ObjectCall {
     pub(crate) key: String,
     pub(crate) is_head: bool,
-    /// Whether all of it was requested as its first part.
+    /// Whether the request has `partNumber=1`, which means the whole object.
     pub(crate) is_first_part: bool,
     pub(crate) version: Option<String>,
-    /// Headers that a signed URL adds to the response.
+    /// The response headers set by `response-*` query parameters.
     pub(crate) shown: Vec<(&'static str, String)>,
 }
 
-/// A request for a page of a listing.
+/// A `ListObjects` or `ListObjectsV2` request for one page.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct List {
     pub(crate) prefix: String,
-    /// Keys that have this text after the prefix are shown as one line. It may be empty.
+    /// Keys that contain the delimiter after the prefix are grouped into a common prefix. Empty for no grouping.
     pub(crate) delimiter: String,
     pub(crate) keys_max: usize,
-    /// The list begins after this key.
+    /// The listing starts after this key.
     pub(crate) after: String,
-    /// The token of the page before, as the client has sent it.
+    /// The continuation token, as sent by the client.
     pub(crate) token: Option<String>,
     pub(crate) encodes_keys: bool,
-    /// Whether the first version of the call was used, as by rclone.
+    /// Whether the client used `ListObjects` version 1, as rclone does.
     pub(crate) is_first_version: bool,
 }
 
 impl List {
-    /// Returns the request to the store.
+    /// Returns the equivalent query for the store.
     pub(crate) fn query(&self) -> PageQuery {
         let (after, token) = self.place().unwrap_or_else(|| (self.after.clone(), None));
-        let (prefix, delimiter) = (self.prefix.clone(), self.delimiter.clone());
         PageQuery {
-            prefix,
-            delimiter,
+            prefix: self.prefix.clone(),
+            delimiter: self.delimiter.clone(),
             after,
             token,
             lines_max: self.keys_max,
@@ -69,46 +68,47 @@ impl List {
         }
     }
 
-    /// Returns what its token has: the last key of the page before, and the store's token. The tokens of released
-    /// programs have only the key.
+    /// Decodes the continuation token into the previous page's last key and the store's own token. Tokens from earlier
+    /// releases contain only the key.
     pub(crate) fn place(&self) -> Option<(String, Option<String>)> {
-        let text = |digits: &str| String::from_utf8(hex::decode(digits).ok()?).ok();
+        let decode = |digits: &str| String::from_utf8(hex::decode(digits).ok()?).ok();
         let token = self.token.as_deref().filter(|token| !token.is_empty())?;
         match token.split(IN_TOKEN).collect::<Vec<_>>().as_slice() {
-            [key, token, before] if !token.is_empty() && hex::decode(before).is_ok() => {
-                Some((text(key)?, Some(text(token)?)))
+            [key, token, digest] if !token.is_empty() && hex::decode(digest).is_ok() => {
+                Some((decode(key)?, Some(decode(token)?)))
             }
-            [key] => Some((text(key)?, None)),
+            [key] => Some((decode(key)?, None)),
             _ => None,
         }
     }
 
-    /// Returns the digest of the lines of all pages before this one. It is empty if the token has none.
+    /// Returns the digest of all previous pages from the continuation token, or an empty string if it has none.
     pub(crate) fn before(&self) -> &str {
         self.token.as_deref().and_then(|token| token.rsplit_once(IN_TOKEN)).map_or("", |(_, digest)| digest)
     }
 }
 
-/// Parses a request to a host, which may be signed. Returns the name of a bucket and what is asked about it,
-/// or `None` if all buckets are asked for. `is_bucket` returns whether there is a bucket with a name.
+/// Parses a request into a bucket name and an operation, or `None` for `ListBuckets`. `is_signed` says that the request
+/// passed authentication, and `is_bucket` whether a bucket exists.
 pub(crate) fn read(
     method: &Method,
     uri: &Uri,
-    (host, is_signed): (Option<&str>, bool),
+    host: Option<&str>,
+    is_signed: bool,
     is_bucket: impl Fn(&str) -> bool,
 ) -> Result<Option<(String, Call)>, Refusal> {
     let is_head = *method == Method::HEAD;
     if !is_head && *method != Method::GET {
         return Err(Refusal::READ_ONLY);
     }
-    let named = match bucket_of_host(uri.host().or(host), &is_bucket) {
-        // A client that signs its request means this endpoint, whatever host name it uses for it.
-        Err(refusal) if is_signed && refusal == Refusal::OTHER_HOST => None,
-        named => named?,
+    let host_bucket = match bucket_of_host(uri.host().or(host), &is_bucket) {
+        // A signed request cannot come from DNS rebinding, so any host name is accepted.
+        Err(error) if is_signed && error == Refusal::OTHER_HOST => None,
+        host_bucket => host_bucket?,
     };
     let path = decoded(uri.path())?;
     let path = path.strip_prefix('/').unwrap_or(&path);
-    let (bucket, key) = match (&named, path.split_once('/')) {
+    let (bucket, key) = match (&host_bucket, path.split_once('/')) {
         (Some(bucket), _) => (bucket.as_str(), path),
         (None, Some((bucket, key))) => (bucket, key),
         (None, None) => (path, ""),
@@ -120,24 +120,23 @@ pub(crate) fn read(
         return Err(Refusal::NOT_SERVED);
     }
     let query = Query::of(uri)?;
-    let call = match key {
+    let operation = match key {
         "" if is_head => Call::Head,
         "" if query.get("location").is_some() => Call::Location,
         "" if query.get("versioning").is_some() => Call::Versioning,
         "" => Call::List(query.list()?),
         key => Call::Object(ObjectCall { is_head, ..query.object(key, is_signed)? }),
     };
-    Ok(Some((bucket.to_owned(), call)))
+    Ok(Some((bucket.to_owned(), operation)))
 }
 
-/// Returns how the names begin that a request for the list of buckets asks for.
+/// Returns the `prefix` parameter of a `ListBuckets` request.
 pub(crate) fn bucket_prefix(uri: &Uri) -> Result<String, Refusal> {
     Ok(Query::of(uri)?.get("prefix").unwrap_or_default().to_owned())
 }
 
-/// Returns the bucket that a host names, as in `data.localhost`. Hosts other than this machine are refused: a
-/// web page can make its own host name lead here, and would read with the credentials of the user who runs
-/// this.
+/// Returns the bucket of a virtual-hosted-style request, such as `data.localhost`. Rejects hosts other than this
+/// machine, because through DNS rebinding a web page could read with the server's credentials.
 fn bucket_of_host(host: Option<&str>, is_bucket: &impl Fn(&str) -> bool) -> Result<Option<String>, Refusal> {
     let host = host.ok_or(Refusal::NO_HOST)?.to_ascii_lowercase();
     if is_this_machine(&host) {
@@ -155,7 +154,7 @@ fn decoded(text: &str) -> Result<String, Refusal> {
     Ok(text.into_owned())
 }
 
-/// Returns the names and values of a query, decoded. A plus stays a plus, as in signatures.
+/// Returns the percent-decoded parameters of a query string. A `+` is kept, as signatures require.
 pub(crate) fn pairs(query: &str) -> Result<Vec<(String, String)>, Refusal> {
     let pairs = query.split('&').filter(|pair| !pair.is_empty());
     let pairs = pairs.map(|pair| pair.split_once('=').unwrap_or((pair, "")));
@@ -163,15 +162,15 @@ pub(crate) fn pairs(query: &str) -> Result<Vec<(String, String)>, Refusal> {
 }
 
 pub(crate) fn value_of<'a>(query: &'a [(String, String)], name: &str) -> Option<&'a str> {
-    query.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
+    query.iter().find(|(key, _)| key == name).map(|(_, value)| value.as_str())
 }
 
 struct Query(Vec<(String, String)>);
 
 impl Query {
-    /// Fails if a name has two different values, because only one of them could count.
+    /// Parses the query string. Fails if a parameter has two different values, because that is ambiguous.
     fn of(uri: &Uri) -> Result<Query, Refusal> {
-        // Forms write a blank as `+`, and a plus as `%2B`.
+        // Form encoding writes a space as `+`, and a plus sign as `%2B`.
         let pairs = pairs(&uri.query().unwrap_or_default().replace('+', " "))?;
         let mut sorted: Vec<_> = pairs.iter().collect();
         sorted.sort_unstable();
@@ -181,7 +180,7 @@ impl Query {
         Ok(Query(pairs))
     }
 
-    /// Returns a value that is not empty. Clients send empty ones for options that they do not use.
+    /// Returns a parameter's value unless it is empty. Clients send empty values for options that they do not use.
     fn given(&self, name: &str) -> Option<&str> {
         self.get(name).filter(|value| !value.is_empty())
     }
@@ -190,9 +189,9 @@ impl Query {
         value_of(&self.0, name)
     }
 
-    /// Returns the request for an object.
+    /// Parses the parameters of an object request.
     ///
-    /// Other data about an object is refused: a client that asks for its permissions must not get its bytes.
+    /// Unknown subresources are rejected: a client that requests an object's ACL must not get its content.
     fn object(&self, key: &str, is_signed: bool) -> Result<ObjectCall, Refusal> {
         const SIGNATURE: [&str; 3] = ["awsaccesskeyid", "signature", "expires"];
         let is_known = |(name, _): &(String, String)| {
@@ -215,16 +214,23 @@ impl Query {
             ("response-cache-control", "cache-control"),
             ("response-expires", "expires"),
         ];
-        // Without keys anybody can make such a URL. A page that it shows as HTML could read all buckets here.
+        // Without authentication, only `Content-Disposition` can be overridden. Anyone could craft a URL that renders
+        // an object as HTML, and that page could read all buckets.
         let headers = headers.into_iter().take(if is_signed { usize::MAX } else { 1 });
-        let shown = headers.filter_map(|(asked, header)| Some((header, self.get(asked)?.to_owned())));
-        let (key, shown) = (key.to_owned(), shown.collect());
+        let overrides =
+            headers.filter_map(|(parameter, header)| Some((header, self.get(parameter)?.to_owned())));
         let version = self.0.iter().find(|(name, _)| name.eq_ignore_ascii_case("versionid"));
         if version.is_some_and(|(_, version)| version.is_empty()) {
             return Err(Refusal::BAD_ARGUMENT);
         }
         let version = version.map(|(_, version)| version.clone());
-        Ok(ObjectCall { key, is_head: false, is_first_part: part.is_some(), version, shown })
+        Ok(ObjectCall {
+            key: key.to_owned(),
+            is_head: false,
+            is_first_part: part.is_some(),
+            version,
+            shown: overrides.collect(),
+        })
     }
 
     fn list(&self) -> Result<List, Refusal> {
@@ -254,24 +260,25 @@ impl Query {
             Some("2") => false,
             Some(_) => return Err(Refusal::BAD_ARGUMENT),
         };
-        // Each version has its own ways to say where a page begins. With one of the other version, the client
-        // would get the first page again and again.
-        let (own, others): (_, &[_]) = if is_first_version {
+        // Each API version has its own pagination parameters. Those of the other version are rejected, because ignoring
+        // them would return the first page forever.
+        let (start_parameter, forbidden): (_, &[_]) = if is_first_version {
             ("marker", &["start-after", "continuation-token"])
         } else {
             ("start-after", &["marker"])
         };
         let encoding = self.given("encoding-type");
-        if others.iter().any(|name| self.given(name).is_some()) || encoding.is_some_and(|name| name != "url")
+        if forbidden.iter().any(|name| self.given(name).is_some())
+            || encoding.is_some_and(|name| name != "url")
         {
             return Err(Refusal::BAD_ARGUMENT);
         }
-        let token = self.get("continuation-token").filter(|_| !is_first_version);
+        let token = if is_first_version { None } else { self.get("continuation-token") };
         let list = List {
             prefix: self.get("prefix").unwrap_or_default().to_owned(),
             delimiter: self.get("delimiter").unwrap_or_default().to_owned(),
             keys_max: keys_max.min(KEYS_MAX),
-            after: self.get(own).unwrap_or_default().to_owned(),
+            after: self.get(start_parameter).unwrap_or_default().to_owned(),
             token: token.map(str::to_owned),
             encodes_keys: encoding.is_some(),
             is_first_version,
@@ -281,14 +288,14 @@ impl Query {
     }
 }
 
-/// Returns the token for the page after a key, with the store's own and the digest of all lines so far. It consists of letters and digits, because
-/// some engines encode it twice.
-pub(crate) fn token_of(key: &str, of_store: &str, digest: &str) -> String {
-    format!("{}{IN_TOKEN}{}{IN_TOKEN}{digest}", hex::encode(key), hex::encode(of_store))
+/// Builds a continuation token from the page's last key, the store's own token, and the digest of all entries so far.
+/// The token is alphanumeric, because some engines URL-encode it twice.
+pub(crate) fn token_of(key: &str, store_token: &str, digest: &str) -> String {
+    format!("{}{IN_TOKEN}{}{IN_TOKEN}{digest}", hex::encode(key), hex::encode(store_token))
 }
 
-/// Parses the range in a header: `bytes=a-b`, `a-` or `-n`. Anything else, such as several ranges, is
-/// ignored, as the protocol demands.
+/// Parses a `Range` header: `bytes=a-b`, `a-` or `-n`. Anything else, such as multiple ranges, is ignored, as the
+/// protocol requires.
 pub(crate) fn range(header: Option<&str>) -> Option<object_store::GetRange> {
     use object_store::GetRange;
     let (first, last) = header?.trim().strip_prefix("bytes=")?.split_once('-')?;
@@ -297,7 +304,8 @@ pub(crate) fn range(header: Option<&str>) -> Option<object_store::GetRange> {
         ("", last) => Some(GetRange::Suffix(number(last)?)),
         (first, "") => Some(GetRange::Offset(number(first)?)),
         (first, last) => {
-            let (first, last) = (number(first)?, number(last)?);
+            let first = number(first)?;
+            let last = number(last)?;
             (first <= last).then(|| GetRange::Bounded(first..last.saturating_add(1)))
         }
     }
@@ -312,7 +320,7 @@ mod tests {
     type Read = Result<Option<(String, Call)>, Refusal>;
 
     fn call(method: &Method, target: &str, host: &str) -> Read {
-        read(method, &target.parse().unwrap(), (Some(host), false), |name| name == "data")
+        read(method, &target.parse().unwrap(), Some(host), false, |name| name == "data")
     }
 
     fn get(target: &str) -> Read {
@@ -349,16 +357,17 @@ mod tests {
         {
             assert_eq!(call(&Method::GET, "/data/a", host), Err(Refusal::OTHER_HOST), "{host}");
         }
-        let from = |host| read(&Method::GET, &"/data/a".parse().unwrap(), host, |_| true);
-        assert_eq!(from((None, false)), Err(Refusal::NO_HOST));
-        assert_eq!(from((Some("store.example"), true)), Ok(Some(object("a"))));
+        let from =
+            |host, is_signed| read(&Method::GET, &"/data/a".parse().unwrap(), host, is_signed, |_| true);
+        assert_eq!(from(None, false), Err(Refusal::NO_HOST));
+        assert_eq!(from(Some("store.example"), true), Ok(Some(object("a"))));
     }
 
     #[test]
     fn a_page_goes_on_behind_the_one_before() {
         let list = |query: &str| match get(&format!("/data?{query}")) {
             Ok(Some((_, Call::List(list)))) => Ok(list),
-            Err(refusal) => Err(refusal),
+            Err(error) => Err(error),
             other => panic!("{other:?}"),
         };
         let token = token_of("a/é", "1+/=", "07");

@@ -1,4 +1,5 @@
-//! Access to the addresses: local programs only, or any program with a key.
+//! The listening sockets, and the credentials for authentication and TLS. A port without authentication may only listen
+//! on a loopback address.
 
 use std::net::{SocketAddr, TcpListener as Socket};
 use std::path::Path;
@@ -22,17 +23,16 @@ use crate::terminal::notes::Notes;
 
 const KAFKA_PORT: u16 = 9092;
 
-/// The contents of the files with keys, token and certificate. They can be read again while the addresses are
-/// served.
+/// The access keys, tokens and TLS certificate. A reload replaces them while the ports stay open.
 #[derive(Debug)]
 pub(super) struct Credentials {
-    /// For the buckets. Without keys, any program on this machine may read them.
+    /// Authentication on the S3 port. Without keys, any local process may read the buckets.
     pub(super) keys: Option<EngineKeys>,
-    /// For the operators' address, and for Kafka's clients.
+    /// Authentication on the HTTP API port and the Kafka port.
     pub(super) token: Option<Tokens>,
-    /// For all addresses.
+    /// The TLS configuration of all ports.
     pub(super) tls: Option<Tls>,
-    /// When the certificate ends.
+    /// When the certificate expires.
     pub(super) certificate_ends: watch::Sender<Option<SystemTime>>,
 }
 
@@ -46,7 +46,7 @@ impl Credentials {
         })
     }
 
-    /// Takes the contents of newer files.
+    /// Swaps in the credentials that a reload has read.
     pub(super) fn replace(&self, newer: Credentials) {
         if let Some((keys, newer)) = self.keys.as_ref().zip(newer.keys) {
             keys.replace(&newer);
@@ -60,33 +60,52 @@ impl Credentials {
         }
     }
 
-    /// Returns a server that uses TLS if there is a certificate.
+    /// Returns an HTTP server, which uses TLS if a certificate is configured.
     pub(super) fn server(&self, budget: &Budget) -> Server {
         Server::new(self.tls.clone()).with_connections_max(budget.connections)
     }
 }
 
 fn tls_of(arguments: &ServeArguments) -> Outcome<Option<ServerConfig>> {
-    let files = arguments.tls_cert.as_ref().zip(arguments.tls_key.as_ref());
-    let config = files.map(|(certificates, key)| connections::server_config(certificates, key)).transpose();
-    config.map_err(|error| Failure::usage(error.to_string()))
+    let (Some(certificates), Some(key)) = (&arguments.tls_cert, &arguments.tls_key) else {
+        return Ok(None);
+    };
+    let config =
+        connections::server_config(certificates, key).map_err(|error| Failure::usage(error.to_string()))?;
+    Ok(Some(config))
 }
 
 fn read_token(file: &Path) -> Outcome<Tokens> {
     let text = String::from_utf8(read_secrets(file, FILE_BYTES_MAX)?).unwrap_or_default();
-    Tokens::parse(&text).map_err(|what| {
-        Failure::usage(format!("{} {what}", shown(file)))
+    Tokens::parse(&text).map_err(|reason| {
+        Failure::usage(format!("{} {reason}", shown(file)))
             .hint("a line is TOKEN, or TOKEN name=NAME and scopes; `openssl rand -hex 32` makes a token")
     })
 }
 
-/// The sockets. Each stays open for as long as this or one of its listeners does.
+/// A value for each of the server's ports, such as its address. A port that is not open has `None`.
+#[derive(Debug)]
+pub(super) struct PerPort<T> {
+    pub(super) s3: Option<T>,
+    pub(super) http: Option<T>,
+    pub(super) kafka: Option<T>,
+}
+
+/// The error text for a port that would be exposed to the network without authentication.
+#[derive(Clone, Copy)]
+struct Exposure {
+    /// What an unauthenticated client could do.
+    danger: &'static str,
+    hint: &'static str,
+}
+
+/// The listening sockets. A socket stays open until this struct and all listeners cloned from it are dropped.
 #[derive(Debug)]
 pub(super) struct Sockets {
     engines: Option<Socket>,
     operators: Option<Socket>,
     kafka: Option<Socket>,
-    /// Whether systemd has passed one of them.
+    /// Whether systemd passed in a socket (socket activation).
     pub(super) is_handed: bool,
 }
 
@@ -96,106 +115,127 @@ impl Sockets {
         credentials: &Credentials,
         notes: &Notes,
     ) -> Outcome<Sockets> {
-        let serves_engines = !arguments.bucket.is_empty();
-        let [for_engines, for_operators] = handed(serves_engines)?;
-        let is_handed = for_engines.is_some() || for_operators.is_some();
-        let engines = (serves_engines || for_engines.is_some()).then(|| {
-            let hint = "use an address at 127.0.0.1, or limit access with --keys";
-            let danger = ("read the buckets with your credentials", hint);
-            listen((arguments.s3, "--s3"), for_engines, credentials.keys.is_some(), danger)
+        let serves_s3 = !arguments.bucket.is_empty();
+        let inherited = handed(serves_s3)?;
+        let is_inherited = inherited.s3.is_some() || inherited.http.is_some();
+        let s3 = (serves_s3 || inherited.s3.is_some()).then(|| {
+            let exposure = Exposure {
+                danger: "read the buckets with your credentials",
+                hint: "use an address at 127.0.0.1, or limit access with --keys",
+            };
+            listen(arguments.s3, "--s3", inherited.s3, credentials.keys.is_some(), exposure)
         });
-        let operators = arguments.http.map(|address| {
-            let hint = "let it listen at 127.0.0.1, or name a file with a token with --http-token";
-            let danger = ("see what is here", hint);
-            listen((address, "--http"), for_operators, credentials.token.is_some(), danger)
+        let http = arguments.http.map(|address| {
+            let exposure = Exposure {
+                danger: "see what is here",
+                hint: "let it listen at 127.0.0.1, or name a file with a token with --http-token",
+            };
+            listen(address, "--http", inherited.http, credentials.token.is_some(), exposure)
         });
-        let (engines, operators) = (engines.transpose()?, operators.transpose()?);
-        Ok(Sockets { engines, operators, kafka: listen_to_kafka(arguments, credentials, notes)?, is_handed })
+        Ok(Sockets {
+            engines: s3.transpose()?,
+            operators: http.transpose()?,
+            kafka: listen_to_kafka(arguments, credentials, notes)?,
+            is_handed: is_inherited,
+        })
     }
 
-    /// Returns the address for engines.
+    /// Returns the address of the S3 port.
     pub(super) fn of_engines(&self) -> Option<SocketAddr> {
         self.engines.as_ref()?.local_addr().ok()
     }
 
-    /// Lets the system refuse new connections at once, although this is not dropped yet. Systemd's sockets keep theirs.
+    /// Shuts the sockets down, so that the kernel rejects new connections before the process exits. Does nothing under
+    /// socket activation, where new connections queue for the next process.
     pub(super) fn refuse(&self) {
-        for socket in
-            [&self.engines, &self.operators, &self.kafka].into_iter().flatten().filter(|_| !self.is_handed)
-        {
+        if self.is_handed {
+            return;
+        }
+        for socket in [&self.engines, &self.operators, &self.kafka].into_iter().flatten() {
             let _ends_with_the_process = rustix::net::shutdown(socket, rustix::net::Shutdown::Read);
         }
     }
 
-    /// Returns the addresses for engines, for operators and for Kafka's clients.
-    pub(super) fn addresses(&self) -> [Option<SocketAddr>; 3] {
-        [&self.engines, &self.operators, &self.kafka].map(|socket| socket.as_ref()?.local_addr().ok())
+    pub(super) fn addresses(&self) -> PerPort<SocketAddr> {
+        let address = |socket: &Option<Socket>| socket.as_ref()?.local_addr().ok();
+        PerPort { s3: address(&self.engines), http: address(&self.operators), kafka: address(&self.kafka) }
     }
 
-    /// Returns the listeners for engines, for operators and for Kafka's clients. Needs a tokio runtime around it.
-    pub(super) fn listeners(&self) -> Outcome<[Option<TcpListener>; 3]> {
-        let [engines, operators, kafka] = [&self.engines, &self.operators, &self.kafka]
-            .map(|socket| socket.as_ref().map(listener_of).transpose());
-        Ok([engines?, operators?, kafka?])
+    /// Clones the sockets as async listeners. Must be called within a tokio runtime.
+    pub(super) fn listeners(&self) -> Outcome<PerPort<TcpListener>> {
+        let listener = |socket: &Option<Socket>| socket.as_ref().map(listener_of).transpose();
+        Ok(PerPort {
+            s3: listener(&self.engines)?,
+            http: listener(&self.operators)?,
+            kafka: listener(&self.kafka)?,
+        })
     }
 }
 
-/// Nobody has asked for the default port, so the daemon runs without it if Kafka itself or another daemon has it.
+/// Opens the Kafka port. Failing to bind the default port is only a warning: the user did not request it, and a Kafka
+/// broker or another server may be using it.
 fn listen_to_kafka(
     arguments: &ServeArguments,
     credentials: &Credentials,
     notes: &Notes,
 ) -> Outcome<Option<Socket>> {
-    let danger = (
-        "read and write all streams",
-        "let it listen at 127.0.0.1, or name a file with a token with --http-token",
-    );
-    let open = |address| listen((address, "--kafka"), None, credentials.token.is_some(), danger);
+    let exposure = Exposure {
+        danger: "read and write all streams",
+        hint: "let it listen at 127.0.0.1, or name a file with a token with --http-token",
+    };
+    let open = |address| listen(address, "--kafka", None, credentials.token.is_some(), exposure);
     match arguments.kafka {
         Some(KafkaAddress::At(address)) => open(address).map(Some),
-        None if arguments.dir.is_some() => {
-            let say = |failure: &Failure| {
+        None if arguments.dir.is_some() => match open(SocketAddr::from(([127, 0, 0, 1], KAFKA_PORT))) {
+            Ok(socket) => Ok(Some(socket)),
+            Err(error) => {
                 notes.say(&format!(
                     "Kafka's clients cannot connect, until --kafka names a free address: {}",
-                    failure.message
+                    error.message
                 ));
-            };
-            Ok(open(SocketAddr::from(([127, 0, 0, 1], KAFKA_PORT))).inspect_err(say).ok())
-        }
+                Ok(None)
+            }
+        },
         Some(KafkaAddress::Off) | None => Ok(None),
     }
 }
 
-/// Returns the sockets that systemd passed: the first for engines, the second for operators. A single socket
-/// is for engines if there are buckets, and for operators otherwise.
-fn handed(serves_engines: bool) -> Outcome<[Option<Socket>; 2]> {
-    let mut all = ListenFd::from_env();
-    let mut take = |place| {
-        let taken = if place < all.len() { all.take_tcp_listener(place) } else { Ok(None) };
+/// Returns the sockets passed by systemd (socket activation): first the S3 port, then the HTTP API port. A single
+/// socket is the S3 port if buckets are served, and the HTTP API port otherwise.
+fn handed(serves_s3: bool) -> Outcome<PerPort<Socket>> {
+    let mut inherited = ListenFd::from_env();
+    let mut take = |index| {
+        let taken = if index < inherited.len() { inherited.take_tcp_listener(index) } else { Ok(None) };
         taken.map_err(|error| Failure::io("taking over a socket of LISTEN_FDS", &error))
     };
     match take(1)? {
-        None if !serves_engines => Ok([None, take(0)?]),
-        second => Ok([take(0)?, second]),
+        None if !serves_s3 => Ok(PerPort { s3: None, http: take(0)?, kafka: None }),
+        second => Ok(PerPort { s3: take(0)?, http: second, kafka: None }),
     }
 }
 
-/// Returns the socket from systemd, if there is one, and otherwise a new one. Systemd keeps its socket open
-/// while this program is replaced, so no connection is refused. Without a secret, only programs on this
-/// machine may reach the socket.
+/// Returns the socket inherited from systemd, or binds a new one. Systemd keeps its socket open across restarts, so no
+/// connection is rejected. Without authentication, the address must be a loopback address.
 fn listen(
-    (address, option): (SocketAddr, &str),
-    handed: Option<Socket>,
-    has_secret: bool,
-    (danger, hint): (&str, &str),
+    address: SocketAddr,
+    option: &str,
+    inherited: Option<Socket>,
+    has_authentication: bool,
+    exposure: Exposure,
 ) -> Outcome<Socket> {
-    // The socket from systemd may have any address.
-    let held = handed.as_ref().map_or(Ok(address), Socket::local_addr);
-    let held = held.map_err(|error| Failure::io("looking at the socket", &error))?;
-    if !has_secret && !held.ip().is_loopback() {
-        return Err(Failure::usage(format!("whoever reaches {held} would {danger}")).hint(hint));
+    // An inherited socket may be bound to a different address than the option names.
+    let bound = match &inherited {
+        Some(socket) => socket.local_addr().map_err(|error| Failure::io("looking at the socket", &error))?,
+        None => address,
+    };
+    if !has_authentication && !bound.ip().is_loopback() {
+        let Exposure { danger, hint } = exposure;
+        return Err(Failure::usage(format!("whoever reaches {bound} would {danger}")).hint(hint));
     }
-    handed.map_or_else(|| bind(address, option), Ok)
+    match inherited {
+        Some(socket) => Ok(socket),
+        None => bind(address, option),
+    }
 }
 
 fn bind(address: SocketAddr, option: &str) -> Outcome<Socket> {
@@ -210,21 +250,24 @@ fn bind(address: SocketAddr, option: &str) -> Outcome<Socket> {
 }
 
 fn listener_of(socket: &Socket) -> Outcome<TcpListener> {
-    let listener = socket.set_nonblocking(true).and_then(|()| TcpListener::from_std(socket.try_clone()?));
-    listener.map_err(|error| Failure::io("listening", &error))
+    let failed = |error: std::io::Error| Failure::io("listening", &error);
+    socket.set_nonblocking(true).map_err(failed)?;
+    TcpListener::from_std(socket.try_clone().map_err(failed)?).map_err(failed)
 }
 
-/// Opens the socket at which `loghold log append`, `trim` and `truncate` reach a log from any shell of this
-/// user. Without it, they can write to the log only while this process does not. Needs a tokio runtime around
-/// it.
+/// Opens the Unix socket through which this user's `loghold log append`, `trim` and `truncate` commands reach the log.
+/// Without the socket, they cannot write while the server has the log open. Must be called within a tokio runtime.
 pub(super) fn listen_to_shells(log_dir: &Path, notes: &Notes) -> Option<UnixListener> {
     let listener = address_of(log_dir).and_then(|address| {
         let listener = std::os::unix::net::UnixListener::bind_addr(&address)?;
         listener.set_nonblocking(true)?;
         UnixListener::from_std(listener)
     });
-    let say = |error: &std::io::Error| {
-        notes.say(&format!("`loghold log append` cannot write while this process runs: {error}"));
-    };
-    listener.inspect_err(say).ok()
+    match listener {
+        Ok(listener) => Some(listener),
+        Err(error) => {
+            notes.say(&format!("`loghold log append` cannot write while this process runs: {error}"));
+            None
+        }
+    }
 }

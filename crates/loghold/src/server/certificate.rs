@@ -1,4 +1,4 @@
-//! When the certificate of this server ends, and the condition that reports it in time.
+//! Reads when the server's TLS certificate expires, and raises a health condition ahead of time.
 
 use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -12,17 +12,22 @@ use quantity::show_duration;
 
 use crate::health::trouble::Trouble;
 
-/// How long before its end a certificate is reported.
+/// How long before the certificate expires the health condition is raised.
 const NOTICE: Duration = Duration::from_hours(14 * 24);
 
-/// Returns when the first certificate of a PEM file ends, or `None` if it cannot be read.
+/// Returns when the first certificate in a PEM file expires, or `None` if it cannot be read.
 pub(super) fn end_of(file: &Path) -> Option<SystemTime> {
     let certificates = connections::read_certificates(file).ok()?;
     let certificate = ParsedCertificate::try_from(certificates.first()?).ok()?;
-    // Every certificate has ended by then, and the refusal says when.
-    let last = UnixTime::since_unix_epoch(Duration::MAX);
-    let checked =
-        verify_server_cert_signed_by_trust_anchor(&certificate, &RootCertStore::empty(), &[], last, &[]);
+    // Verification at the latest possible time always fails, and the error contains the expiry time.
+    let far_future = UnixTime::since_unix_epoch(Duration::MAX);
+    let checked = verify_server_cert_signed_by_trust_anchor(
+        &certificate,
+        &RootCertStore::empty(),
+        &[],
+        far_future,
+        &[],
+    );
     match checked {
         Err(Error::InvalidCertificate(CertificateError::ExpiredContext { not_after, .. })) => {
             Some(UNIX_EPOCH + Duration::from_secs(not_after.as_secs()))
@@ -31,9 +36,9 @@ pub(super) fn end_of(file: &Path) -> Option<SystemTime> {
     }
 }
 
-/// Returns a condition if the certificate ends soon, or has ended.
-pub(super) fn trouble(ends: Option<SystemTime>) -> Option<Trouble> {
-    let (code, what) = match ends?.duration_since(Clock::system().wall()) {
+/// Returns a health condition if the certificate has expired or expires soon.
+pub(super) fn trouble(expiry: Option<SystemTime>) -> Option<Trouble> {
+    let (code, message) = match expiry?.duration_since(Clock::system().wall()) {
         Ok(left) if left <= NOTICE => {
             ("certificate_ends", format!("the certificate of this server ends in {}", show_duration(left)))
         }
@@ -42,7 +47,7 @@ pub(super) fn trouble(ends: Option<SystemTime>) -> Option<Trouble> {
     };
     Some(Trouble::new(
         code,
-        what,
+        message,
         "Renew it, and reload the service. Clients cannot connect once it has ended.",
     ))
 }

@@ -1,4 +1,4 @@
-//! `Chosen`: what the command line, the environment and the files ask the daemon to do.
+//! `ServerConfig`: the server's configuration, from the command line, the environment and the config file.
 
 use std::path::PathBuf;
 
@@ -19,19 +19,19 @@ use crate::process::exit::{Failure, Outcome};
 use crate::server::named::Location;
 use crate::terminal::notes::Notes;
 
-/// All settings of the daemon at one moment.
+/// The complete configuration, as read at startup or by one reload.
 #[derive(Debug)]
 pub(super) struct Chosen {
     pub(super) arguments: ServeArguments,
     pub(super) settings: Settings,
     pub(super) config: Config,
-    /// The plan of `--plan`, and its log.
+    /// The plan given by `--plan`, and the directory of its log.
     pub(super) served: Option<(Plan, PathBuf)>,
-    /// Where the named streams are.
+    /// Where the named streams are stored. `None` without DIR.
     pub(super) location: Option<Location>,
 }
 
-/// The bounds of each query.
+/// The limits for SQL queries: concurrency, and the memory limit and timeout of each query.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct QueryLimits {
     pub(super) at_once: usize,
@@ -40,10 +40,10 @@ pub(super) struct QueryLimits {
 }
 
 impl Chosen {
-    /// Reads the settings as they are now, and checks what can be checked without a change.
+    /// Reads the current configuration, and runs the validations that have no side effects.
     pub(super) fn read() -> Outcome<Chosen> {
-        let (all, config) = config::completed(&args::command().get_matches())?;
-        let Arguments { command: Command::Serve(mut arguments), mut global } = all else {
+        let (parsed, config) = config::completed(&args::command().get_matches())?;
+        let Arguments { command: Command::Serve(mut arguments), mut global } = parsed else {
             return Err(Failure::usage("the command line is none of `serve`"));
         };
         let location = Location::read(&mut arguments, &mut global)?;
@@ -55,9 +55,12 @@ impl Chosen {
                 Failure::usage("no log is named").hint("give --log DIR, or set LOGHOLD_LOG")
             })?;
             Reader::open(&log).map_err(sealer::Error::from)?;
-            // Programs append at `--http`. Without it, the variable leaves the log to other writers.
-            arguments.log = arguments.log.or_else(|| arguments.http.map(|_| log.clone()));
-            // The bucket that a log is sealed into is served too.
+            // With `--http` the server accepts appends, so it becomes the log's writer. Otherwise a log that only
+            // `LOGHOLD_LOG` names is left to other writers.
+            if arguments.log.is_none() && arguments.http.is_some() {
+                arguments.log = Some(log.clone());
+            }
+            // Also serve the bucket that the log is sealed into.
             arguments.bucket.extend(bucket_of(&plan, &arguments)?);
             served = Some((plan, log));
         } else if let Some(log) = &arguments.log {
@@ -70,22 +73,22 @@ impl Chosen {
         Ok(Chosen { arguments, settings, config, served, location })
     }
 
-    /// Fails if other settings cannot be served at the sockets that were opened for these.
+    /// Fails if `newer` changes a setting that a reload cannot apply, such as an address or the memory budget.
     pub(super) fn expect_same_door(&self, newer: &Chosen) -> Outcome<()> {
         if newer.location != self.location {
             return Err(Failure::usage(
                 "another directory, store or namespace for the streams needs a restart",
             ));
         }
-        let fixed = |of: &ServeArguments| {
+        let fixed = |arguments: &ServeArguments| {
             (
-                of.memory,
-                of.s3_advertised.clone(),
-                of.journal(0),
-                of.advertise.clone(),
-                of.queries,
-                of.query_memory,
-                of.query_time,
+                arguments.memory,
+                arguments.s3_advertised.clone(),
+                arguments.journal(0),
+                arguments.advertise.clone(),
+                arguments.queries,
+                arguments.query_memory,
+                arguments.query_time,
             )
         };
         if fixed(&newer.arguments) != fixed(&self.arguments) {
@@ -93,11 +96,12 @@ impl Chosen {
                 "another value of memory, ack, put-every, advertise, s3-advertised or a limit of queries needs a restart",
             ));
         }
-        let door = |of: &ServeArguments| {
-            let has = (of.keys.is_some(), of.http_token.is_some(), of.tls_cert.is_some());
-            (of.s3, of.http, of.kafka, of.bucket.is_empty(), has)
+        let ports = |arguments: &ServeArguments| {
+            let has_credentials =
+                (arguments.keys.is_some(), arguments.http_token.is_some(), arguments.tls_cert.is_some());
+            (arguments.s3, arguments.http, arguments.kafka, arguments.bucket.is_empty(), has_credentials)
         };
-        if door(&newer.arguments) == door(&self.arguments) {
+        if ports(&newer.arguments) == ports(&self.arguments) {
             return Ok(());
         }
         Err(Failure::usage(
@@ -105,13 +109,13 @@ impl Chosen {
         ))
     }
 
-    /// Fails if the plan of a sealer is there and cannot be read. A sealer waits for one that is not there yet.
+    /// Fails if a sealer's plan file exists but is invalid. A missing file is allowed, because the sealer waits for it.
     pub(super) fn expect_plans(&self) -> Outcome<()> {
         let plans = self.config.sealers.iter().map(|job| &job.arguments.plan);
         plans.filter(|plan| plan.exists()).try_for_each(|plan| read_plan(plan).map(drop))
     }
 
-    /// Returns the memory that the daemon may take. The page cache and other programs need a part of what there is.
+    /// Returns the size of the memory budget. The default leaves memory for the page cache and other processes.
     pub(super) fn memory(&self) -> u64 {
         let MemoryLimits { machine, group } = host::memory_limits();
         self.arguments
@@ -121,9 +125,11 @@ impl Chosen {
 
     pub(super) fn budget(&self, notes: &Notes) -> Budget {
         let MemoryLimits { machine, group } = host::memory_limits();
-        let (bytes, limit) = (self.memory(), group.unwrap_or(machine));
+        let bytes = self.memory();
+        let limit = group.unwrap_or(machine);
         if bytes > limit {
-            let (bytes, limit) = (show_bytes(bytes), show_bytes(limit));
+            let bytes = show_bytes(bytes);
+            let limit = show_bytes(limit);
             notes.say(&format!(
                 "the daemon may take {bytes} of memory, and the system ends it at {limit}: see --memory"
             ));
@@ -131,12 +137,14 @@ impl Chosen {
         Budget::new(bytes)
     }
 
-    /// The engines share the memory that the daemon leaves.
+    /// Returns the query limits. By default, the engine processes divide the memory outside the server's budget.
     pub(super) fn limits_of_queries(&self) -> QueryLimits {
-        let (MemoryLimits { machine, group }, given) = (host::memory_limits(), &self.arguments);
-        let each = group.unwrap_or(machine).saturating_sub(self.memory()) / given.queries.max(1) as u64;
-        let memory = given.query_memory.unwrap_or(each.clamp(QUERY_BYTES_MIN, 1 << 30));
-        QueryLimits { at_once: given.queries, memory, time: given.query_time }
+        let MemoryLimits { machine, group } = host::memory_limits();
+        let arguments = &self.arguments;
+        let per_query =
+            group.unwrap_or(machine).saturating_sub(self.memory()) / arguments.queries.max(1) as u64;
+        let memory = arguments.query_memory.unwrap_or(per_query.clamp(QUERY_BYTES_MIN, 1 << 30));
+        QueryLimits { at_once: arguments.queries, memory, time: arguments.query_time }
     }
 
     /// Returns the warnings about options that cover less than their names suggest.
@@ -159,8 +167,8 @@ impl Chosen {
     }
 }
 
-/// Returns the bucket that the log is sealed into, named after the dataset. Returns `None` if a configured
-/// bucket already contains that place.
+/// Returns the bucket that the log is sealed into, named after the dataset. Returns `None` if a configured bucket
+/// already contains the plan's store.
 fn bucket_of(plan: &Plan, arguments: &ServeArguments) -> Outcome<Option<BucketArgument>> {
     let url = Url::parse(&plan.store).map_err(|error| Failure::usage(error.to_string()))?;
     if arguments.bucket.iter().any(|bucket| path_in(&url, &bucket.url).is_some()) {

@@ -1,4 +1,4 @@
-//! `Daemon`: everything that requests are answered from.
+//! `ServerState`: the state that all request handlers share.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, OnceLock, Weak};
@@ -29,10 +29,10 @@ use crate::server::s3::Engines;
 use crate::server::worker::Worker;
 use crate::terminal::notes::Notes;
 
-/// How often followers and failed datasets are looked at.
+/// The interval of the periodic checks of followers, idle query engines and the catalog.
 const LOOK_EVERY: Duration = Duration::from_secs(2);
 
-/// What stays for as long as the process does.
+/// The shared state that lives as long as the process.
 #[derive(Debug)]
 pub(super) struct Daemon {
     pub(super) streams: Streams,
@@ -42,19 +42,20 @@ pub(super) struct Daemon {
     pub(super) budget: Budget,
     pub(super) refusals: Refusals,
     pub(super) queries: Arc<Queries>,
-    /// The address for Kafka's clients, once it is served.
+    /// The address of the Kafka port. Set before the listener starts.
     pub(super) kafka: OnceLock<SocketAddr>,
-    /// What engines connect to.
+    /// The HTTP server of the S3 port.
     pub(super) engines_server: Server,
-    /// Why the last settings were not applied.
+    /// Why the last reload was rejected. `None` if it succeeded.
     pub(super) refused: Mutex<Option<String>>,
     now: ArcSwap<Now>,
     jobs: Mutex<Vec<Arc<JobState>>>,
-    /// Dropping the sender ends everything that serves.
-    running: (Mutex<Option<watch::Sender<()>>>, watch::Receiver<()>),
+    /// Dropping this sender is the shutdown signal for all listeners.
+    shutdown_sender: Mutex<Option<watch::Sender<()>>>,
+    running: watch::Receiver<()>,
 }
 
-/// What a reload may replace. The parts that it leaves alone are shared with the one before.
+/// The state that a reload replaces atomically. Unchanged parts are shared with the previous value.
 #[derive(Debug)]
 pub(super) struct Now {
     pub(super) chosen: Arc<Chosen>,
@@ -65,10 +66,11 @@ pub(super) struct Now {
 
 impl Now {
     pub(super) fn engines_url(&self) -> Option<String> {
-        let advertised =
-            self.chosen.arguments.s3_advertised.as_ref().map(|url| url.as_str().trim_end_matches('/'));
-        let own = |address| format!("{}://{address}", self.chosen.scheme());
-        self.engines.address.map(|address| advertised.map_or_else(|| own(address), str::to_owned))
+        let address = self.engines.address?;
+        Some(match &self.chosen.arguments.s3_advertised {
+            Some(url) => url.as_str().trim_end_matches('/').to_owned(),
+            None => format!("{}://{address}", self.chosen.scheme()),
+        })
     }
 }
 
@@ -76,25 +78,27 @@ impl Daemon {
     pub(super) fn new(
         streams: Streams,
         catalog: Catalog,
-        (credentials, engines_server): (Credentials, Server),
+        credentials: Credentials,
+        s3_server: Server,
         budget: Budget,
-        now: Now,
+        current: Now,
     ) -> Arc<Daemon> {
         let (sender, running) = watch::channel(());
-        Arc::new_cyclic(|own: &Weak<Daemon>| Daemon {
+        Arc::new_cyclic(|weak: &Weak<Daemon>| Daemon {
             streams,
             catalog,
             credentials,
-            health: Health::of(Weak::clone(own) as _),
+            health: Health::of(Weak::clone(weak) as _),
             refusals: Refusals::default(),
-            queries: Queries::new(now.chosen.limits_of_queries(), &budget.answers),
+            queries: Queries::new(current.chosen.limits_of_queries(), &budget.answers),
             budget,
             kafka: OnceLock::new(),
-            engines_server,
+            engines_server: s3_server,
             refused: Mutex::default(),
             jobs: Mutex::default(),
-            now: ArcSwap::from_pointee(now),
-            running: (Mutex::new(Some(sender)), running),
+            now: ArcSwap::from_pointee(current),
+            shutdown_sender: Mutex::new(Some(sender)),
+            running,
         })
     }
 
@@ -102,8 +106,8 @@ impl Daemon {
         self.now.load_full()
     }
 
-    pub(super) fn replace(&self, now: Now) {
-        self.now.store(Arc::new(now));
+    pub(super) fn replace(&self, current: Now) {
+        self.now.store(Arc::new(current));
     }
 
     pub(super) fn jobs(&self) -> Vec<Arc<JobState>> {
@@ -118,24 +122,27 @@ impl Daemon {
         Notes::new(&self.now().chosen.settings)
     }
 
-    /// Counts an append that was refused for a reason, and returns a message now and then. A client can make up any name, so that of a
-    /// stream counts only if it exists, or if the client may make it.
-    pub(super) fn note_refused(&self, stream: &str, sender: &Sender, reason: (&str, &str)) -> Option<String> {
-        let may_make = || sender.rights.has_for(Scope::Append, stream) && expect_stream_name(stream).is_ok();
-        let stream = if self.streams.find(stream).is_ok() || may_make() { stream } else { "" };
-        self.refusals.note(stream, sender, reason)
+    /// Counts a rejected append, and returns a rate-limited log message. `reason` is the error code and its message.
+    ///
+    /// The stream name is recorded only if the stream exists or the client may create it, because clients can invent
+    /// any number of names.
+    pub(super) fn note_refused(&self, stream: &str, client: &Sender, reason: (&str, &str)) -> Option<String> {
+        let may_create =
+            || client.rights.has_for(Scope::Append, stream) && expect_stream_name(stream).is_ok();
+        let stream = if self.streams.find(stream).is_ok() || may_create() { stream } else { "" };
+        self.refusals.note(stream, client, reason)
     }
 
-    /// Returns a receiver whose sender is dropped when the daemon stops.
+    /// Returns the shutdown signal: a receiver whose sender is dropped when the server stops.
     pub(super) fn running(&self) -> watch::Receiver<()> {
-        self.running.1.clone()
+        self.running.clone()
     }
 
     pub(super) fn stop(&self) {
-        locked(&self.running.0).take();
+        locked(&self.shutdown_sender).take();
     }
 
-    /// Looks at the parts that have no task of their own for that. It never ends.
+    /// Runs the periodic checks of the components that have no background task of their own. Never returns.
     pub(super) async fn keep_looking(self: Arc<Daemon>) {
         loop {
             let fetched_bytes = self.now().worker.hold.totals().fetched_bytes;
@@ -146,7 +153,8 @@ impl Daemon {
         }
     }
 
-    /// Lets a worker of a fleet know the tables of its chunks. It never ends.
+    /// Periodically registers the stores of the fleet's placement plan in the catalog, so that a worker can serve their
+    /// tables. Never returns.
     pub(super) async fn keep_learning(self: Arc<Daemon>) {
         loop {
             for store in self.health.fleet.newest_plan().iter().flat_map(|plan| &plan.stores) {
@@ -156,50 +164,48 @@ impl Daemon {
         }
     }
 
-    /// Returns the figures of the named streams. It may wait for the disk. `None` without DIR.
+    /// Returns the statistics of the named streams, or `None` without DIR. May block on disk I/O.
     pub(super) fn report_on_streams(&self) -> Option<StreamsReport> {
-        let (now, all) = (self.now(), &self.streams);
-        all.site().map(|site| StreamsReport {
-            namespace: site.namespace.clone(),
-            store: without_secrets(site.store.url()),
-            dir: std::path::absolute(&site.dir).unwrap_or_else(|_| site.dir.clone()).display().to_string(),
-            free_bytes: all.free_bytes(),
-            engines: now.engines_url(),
-            kafka: self.kafka.get().map(|own| {
-                now.chosen
-                    .arguments
-                    .kafka_advertised
-                    .clone()
-                    .map_or_else(|| own.to_string(), |named| named.to_string())
+        let current = self.now();
+        let streams = &self.streams;
+        streams.site().map(|node| StreamsReport {
+            namespace: node.namespace.clone(),
+            store: without_secrets(node.store.url()),
+            dir: std::path::absolute(&node.dir).unwrap_or_else(|_| node.dir.clone()).display().to_string(),
+            free_bytes: streams.free_bytes(),
+            engines: current.engines_url(),
+            kafka: self.kafka.get().map(|address| match &current.chosen.arguments.kafka_advertised {
+                Some(advertised) => advertised.to_string(),
+                None => address.to_string(),
             }),
-            needs_key: now.chosen.arguments.keys.is_some(),
-            warnings: now.chosen.warnings(),
-            waits_for_bucket: all.holds_answers(),
-            journal_behind_ms: all.journal_behind().map(quantity::milliseconds),
-            streams: all.named().iter().map(|stream| StreamRow::of(stream, &site.namespace)).collect(),
+            needs_key: current.chosen.arguments.keys.is_some(),
+            warnings: current.chosen.warnings(),
+            waits_for_bucket: streams.holds_answers(),
+            journal_behind_ms: streams.journal_behind().map(quantity::milliseconds),
+            streams: streams.named().iter().map(|stream| StreamRow::of(stream, &node.namespace)).collect(),
         })
     }
 
-    /// Returns what an operation on the hold needs.
+    /// Returns the context for running an operation on the hold (chunk cache).
     pub(super) fn work(&self, notes: Notes, until: Until) -> Work {
-        let now = self.now();
-        now.worker.work(&now.chosen.settings, &self.health, notes, until)
+        let current = self.now();
+        current.worker.work(&current.chosen.settings, &self.health, notes, until)
     }
 }
 
 impl Parts for Daemon {
     fn troubles(&self) -> Vec<Trouble> {
-        let now = self.now();
-        let mut troubles = now.worker.troubles();
-        troubles.extend(certificate::trouble(*self.credentials.certificate_ends.borrow()));
-        troubles.extend(now.engines.troubles());
-        troubles.extend(self.streams.health().into_iter().chain(self.catalog.health()).map(Trouble::from));
-        troubles.extend(self.jobs().iter().filter_map(|job| job.trouble()));
-        troubles.extend(locked(&self.refused).as_ref().map(|why| {
-            let what = format!("the daemon runs with its earlier settings: {why}");
-            Trouble::new("settings_refused", what, "Correct the file, and reload the service.")
+        let current = self.now();
+        let mut conditions = current.worker.troubles();
+        conditions.extend(certificate::trouble(*self.credentials.certificate_ends.borrow()));
+        conditions.extend(current.engines.troubles());
+        conditions.extend(self.streams.health().into_iter().chain(self.catalog.health()).map(Trouble::from));
+        conditions.extend(self.jobs().iter().filter_map(|job| job.trouble()));
+        conditions.extend(locked(&self.refused).as_ref().map(|reason| {
+            let message = format!("the daemon runs with its earlier settings: {reason}");
+            Trouble::new("settings_refused", message, "Correct the file, and reload the service.")
         }));
-        troubles
+        conditions
     }
 
     fn streams(&self) -> Option<StreamsReport> {

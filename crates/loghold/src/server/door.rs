@@ -1,4 +1,4 @@
-//! Says how other daemons reach this one.
+//! Builds the `Endpoints` that this server advertises in its claim, so that other servers can proxy requests to it.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 
@@ -9,24 +9,24 @@ use crate::server::access::Sockets;
 use crate::server::chosen::Chosen;
 use crate::server::named::machine;
 
-/// An address of the documentation, which stands for the world outside. No packet is sent to it.
+/// An address reserved for documentation (RFC 5737), used to look up the default route. No packet is sent to it.
 const OUTSIDE: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1));
 
-/// Returns the door for the claim of a daemon.
-pub(super) fn door_of(chosen: &Chosen, sockets: &Sockets) -> Door {
-    door_with(chosen, sockets, |address| match &chosen.arguments.advertise {
+/// Returns the endpoints that other servers use to reach this one.
+pub(super) fn door_of(config: &Chosen, sockets: &Sockets) -> Door {
+    door_with(config, sockets, |address| match &config.arguments.advertise {
         Some(host) => format!("{host}:{}", address.port()),
-        None if address.ip().is_unspecified() => own_address(chosen).map_or_else(
-            || format!("{}:{}", machine(), address.port()),
-            |ip| SocketAddr::new(ip, address.port()).to_string(),
-        ),
+        None if address.ip().is_unspecified() => match own_address(config) {
+            Some(ip) => SocketAddr::new(ip, address.port()).to_string(),
+            None => format!("{}:{}", machine(), address.port()),
+        },
         None => address.to_string(),
     })
 }
 
-/// Returns the door at which a daemon reaches itself.
-pub(super) fn own_door_of(chosen: &Chosen, sockets: &Sockets) -> Door {
-    door_with(chosen, sockets, |address| match address.ip() {
+/// Returns the endpoints at which this server reaches itself. Wildcard addresses become loopback addresses.
+pub(super) fn own_door_of(config: &Chosen, sockets: &Sockets) -> Door {
+    door_with(config, sockets, |address| match address.ip() {
         IpAddr::V4(Ipv4Addr::UNSPECIFIED) => {
             SocketAddr::from((Ipv4Addr::LOCALHOST, address.port())).to_string()
         }
@@ -37,38 +37,48 @@ pub(super) fn own_door_of(chosen: &Chosen, sockets: &Sockets) -> Door {
     })
 }
 
-fn door_with(chosen: &Chosen, sockets: &Sockets, shown: impl Fn(SocketAddr) -> String) -> Door {
-    let (arguments, [engines, http, kafka]) =
-        (&chosen.arguments, sockets.addresses().map(|address| address.map(&shown)));
-    let (rules, is_held) = (arguments.rules(&chosen.settings.given), arguments.ack == Some(Ack::Bucket));
-    let mut options = vec![format!("--ack {}", if is_held { "bucket" } else { "disk" })];
-    options.extend(rules.expire.iter().map(|rule| format!("--expire {rule}")));
-    options.extend(rules.keep.iter().map(|rule| format!("--keep {rule}")));
+fn door_with(config: &Chosen, sockets: &Sockets, format_address: impl Fn(SocketAddr) -> String) -> Door {
+    let arguments = &config.arguments;
+    let addresses = sockets.addresses();
+    let defaults = arguments.rules(&config.settings.given);
+    let acks_from_bucket = arguments.ack == Some(Ack::Bucket);
+    let mut options = vec![format!("--ack {}", if acks_from_bucket { "bucket" } else { "disk" })];
+    options.extend(defaults.expire.iter().map(|rule| format!("--expire {rule}")));
+    options.extend(defaults.keep.iter().map(|rule| format!("--keep {rule}")));
     options.sort_unstable();
     let certificates = arguments.tls_cert.as_deref().map(connections::read_certificates);
     let certificate =
         certificates.map(|read| read.iter().flatten().next().map(hex::encode).unwrap_or_default());
-    let (has_tokens, has_keys) = (arguments.http_token.is_some(), arguments.keys.is_some());
-    Door { http, engines, kafka, certificate, has_tokens, has_keys, options }
+    Door {
+        http: addresses.http.map(&format_address),
+        engines: addresses.s3.map(&format_address),
+        kafka: addresses.kafka.map(&format_address),
+        certificate,
+        has_tokens: arguments.http_token.is_some(),
+        has_keys: arguments.keys.is_some(),
+        options,
+    }
 }
 
-/// Returns the address from which this machine reaches the store, or else the world. No name is looked up, because that may hang.
-fn own_address(chosen: &Chosen) -> Option<IpAddr> {
-    let named = ["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"]
+/// Returns the local IP address of the route to the object store, or else of the default route. Does no DNS lookup,
+/// because that can hang.
+fn own_address(config: &Chosen) -> Option<IpAddr> {
+    let from_environment = ["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"]
         .into_iter()
         .find_map(|name| Url::parse(&std::env::var(name).ok()?).ok());
-    let store = chosen
+    let store = config
         .arguments
         .source
         .clone()
-        .or(named)
+        .or(from_environment)
         .and_then(|url| url.host_str()?.trim_matches(['[', ']']).parse().ok());
-    let towards = |far: IpAddr| {
+    let source_ip_for = |destination: IpAddr| {
         let any: IpAddr =
-            if far.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+            if destination.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
         let socket = UdpSocket::bind((any, 0)).ok()?;
-        socket.connect((far, 9)).and_then(|()| socket.local_addr()).ok().map(|own| own.ip())
+        socket.connect((destination, 9)).ok()?;
+        Some(socket.local_addr().ok()?.ip())
     };
-    let to_store = store.and_then(towards);
-    to_store.filter(|own| !own.is_loopback()).or_else(|| towards(OUTSIDE)).or(to_store)
+    let to_store = store.and_then(source_ip_for);
+    to_store.filter(|local| !local.is_loopback()).or_else(|| source_ip_for(OUTSIDE)).or(to_store)
 }

@@ -1,4 +1,4 @@
-//! `Peer`: one port of another daemon, to which this one passes requests on.
+//! `Peer`: the proxy's client for one port of another server, with a connection pool and certificate pinning.
 
 use std::io;
 use std::path::PathBuf;
@@ -23,170 +23,195 @@ use tokio_rustls::TlsConnector;
 
 use crate::process::stop_signal::end_of;
 
-/// An owner answers the probe of another daemon with the id of its claim.
+/// The response header in which an owner returns the id of its claim to another server's probe.
 pub(super) const OWNER: HeaderName = HeaderName::from_static("loghold-owner");
 
+/// The timeout for connecting to a peer. It also applies to the TLS handshake and to a new connection's first probe.
 const CONNECT_MAX: Duration = Duration::from_secs(2);
 
-/// How many connections wait for the next request, and how long. A daemon that stops waits for them, see [`FORWARDED`].
+/// The size and idle timeout of the connection pool. The timeout is short, because a stopping server waits for proxy
+/// connections to close; see [`FORWARDED`].
 const IDLE_COUNT_MAX: usize = 64;
 const IDLE_MAX: Duration = Duration::from_millis(200);
 
-/// The connections that wait, each with the time at which it began to.
+/// The pool of idle connections, each with the time at which it became idle.
 type Idle = Arc<Mutex<Vec<(SendRequest<Body>, Instant)>>>;
 
-/// Dropping it, or [`Peer::give_up`], ends all its connections.
+/// One port of another server, as a proxy target. Dropping it or calling `disconnect` closes all its connections.
 #[derive(Debug)]
 pub(super) struct Peer {
     pub(super) address: String,
-    /// The certificate in its claim. It may have the one of this daemon's file instead, after both were renewed.
-    tls: Option<(Vec<u8>, Option<PathBuf>)>,
+    tls: Option<PinnedCertificates>,
     idle: Idle,
-    running: (Mutex<Option<watch::Sender<()>>>, watch::Receiver<()>),
+    /// Dropping this sender closes all connections.
+    disconnect_sender: Mutex<Option<watch::Sender<()>>>,
+    running: watch::Receiver<()>,
 }
 
-/// A connection that takes a request.
+/// The certificates that a peer may present.
 #[derive(Debug)]
-pub(super) struct Line(SendRequest<Body>, Idle);
+struct PinnedCertificates {
+    /// The certificate in the peer's claim.
+    claimed: Vec<u8>,
+    /// This server's certificate file. The peer presents the same certificate after both servers have renewed theirs.
+    local_file: Option<PathBuf>,
+}
+
+/// A proxy connection that is ready for a request.
+#[derive(Debug)]
+pub(super) struct Line {
+    sender: SendRequest<Body>,
+    pool: Idle,
+}
 
 impl Peer {
-    pub(super) fn new(address: &str, door: &Door, own_certificate: Option<PathBuf>) -> Peer {
-        let tls = door
-            .certificate
-            .as_ref()
-            .map(|digits| (hex::decode(digits).unwrap_or_default(), own_certificate));
+    pub(super) fn new(address: &str, endpoints: &Door, local_certificate: Option<PathBuf>) -> Peer {
+        let tls = endpoints.certificate.as_ref().map(|digits| PinnedCertificates {
+            claimed: hex::decode(digits).unwrap_or_default(),
+            local_file: local_certificate,
+        });
         let (sender, running) = watch::channel(());
         Peer {
             address: address.to_owned(),
             tls,
             idle: Arc::default(),
-            running: (Mutex::new(Some(sender)), running),
+            disconnect_sender: Mutex::new(Some(sender)),
+            running,
         }
     }
 
     pub(super) fn give_up(&self) {
-        locked(&self.running.0).take();
+        locked(&self.disconnect_sender).take();
     }
 
-    /// Returns when it is given up.
+    /// Returns a future that completes when this peer is disconnected or dropped.
     pub(super) fn until_given_up(&self) -> impl Future<Output = ()> + use<> {
-        end_of(self.running.1.clone())
+        end_of(self.running.clone())
     }
 
-    /// Returns a connection for a client's own bytes, with its TLS.
+    /// Opens a plain TCP connection. The TCP proxy uses it to pass a client's bytes through, including the client's
+    /// TLS.
     pub(super) async fn dial(&self) -> io::Result<TcpStream> {
         let socket = timeout(CONNECT_MAX, TcpStream::connect(&self.address)).await??;
-        socket.set_nodelay(true).map(|()| socket)
+        socket.set_nodelay(true)?;
+        Ok(socket)
     }
 
-    /// Returns a connection. Nothing was sent if this fails, so the caller may try another peer.
+    /// Returns a pooled or new HTTP connection. On failure nothing was sent, so the caller may retry with another peer.
     pub(super) async fn line(&self) -> io::Result<Line> {
         match self.idle_line() {
-            Some(line) => Ok(line),
+            Some(connection) => Ok(connection),
             None => self.new_line().await,
         }
     }
 
-    /// Returns a connection to the port for operators on which the daemon has answered, so that even its stop lets one more
-    /// request in. The kernel takes new connections that the daemon may never accept.
+    /// Returns a connection to the HTTP API port on which the peer has already responded. Such a connection serves one
+    /// more request even during shutdown, whereas a new one may wait in the kernel's backlog and never be accepted.
     pub(super) async fn accepted_line(&self) -> io::Result<Line> {
-        if let Some(line) = self.idle_line() {
-            return Ok(line);
+        if let Some(connection) = self.idle_line() {
+            return Ok(connection);
         }
-        let mut line = self.new_line().await?;
-        let is_open = async { io::Result::Ok(!closes(&line.probe().await?) && line.0.ready().await.is_ok()) };
-        timeout(CONNECT_MAX, is_open)
-            .await??
-            .then_some(line)
-            .ok_or_else(|| io::Error::other("it is stopping"))
+        let mut connection = self.new_line().await?;
+        let is_open = async {
+            let headers = connection.probe().await?;
+            io::Result::Ok(!closes(&headers) && connection.sender.ready().await.is_ok())
+        };
+        if timeout(CONNECT_MAX, is_open).await?? {
+            Ok(connection)
+        } else {
+            Err(io::Error::other("it is stopping"))
+        }
     }
 
     fn idle_line(&self) -> Option<Line> {
         std::iter::from_fn(|| locked(&self.idle).pop())
             .find(|(sender, since)| sender.is_ready() && since.elapsed() < IDLE_MAX)
-            .map(|(sender, _)| Line(sender, Arc::clone(&self.idle)))
+            .map(|(sender, _)| Line { sender, pool: Arc::clone(&self.idle) })
     }
 
     async fn new_line(&self) -> io::Result<Line> {
         let sender = match &self.tls {
             None => self.speak(self.dial().await?).await?,
-            Some((claimed, own)) => {
-                let own = own
-                    .iter()
-                    .filter_map(|file| connections::read_certificates(file).ok()?.into_iter().next());
-                let config = connections::client_config_for(own.chain([claimed.clone().into()]).collect());
-                let (connector, socket) =
-                    (TlsConnector::from(Arc::new(config.map_err(io::Error::other)?)), self.dial().await?);
+            Some(PinnedCertificates { claimed, local_file }) => {
+                let local = local_file
+                    .as_ref()
+                    .and_then(|file| connections::read_certificates(file).ok()?.into_iter().next());
+                let config = connections::client_config_for(
+                    local.into_iter().chain([claimed.clone().into()]).collect(),
+                );
+                let connector = TlsConnector::from(Arc::new(config.map_err(io::Error::other)?));
+                let socket = self.dial().await?;
                 let name = ServerName::from(socket.peer_addr()?.ip());
                 self.speak(timeout(CONNECT_MAX, connector.connect(name, socket)).await??).await?
             }
         };
-        Ok(Line(sender, Arc::clone(&self.idle)))
+        Ok(Line { sender, pool: Arc::clone(&self.idle) })
     }
 
     async fn speak(
         &self,
         socket: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     ) -> io::Result<SendRequest<Body>> {
-        let ((sender, connection), end) =
-            (handshake(TokioIo::new(socket)).await.map_err(io::Error::other)?, self.until_given_up());
+        let (sender, connection) = handshake(TokioIo::new(socket)).await.map_err(io::Error::other)?;
+        let disconnected = self.until_given_up();
         tokio::spawn(async move {
             tokio::select! {
                 _ended = connection => {}
-                () = end => {}
+                () = disconnected => {}
             }
         });
         Ok(sender)
     }
 
-    /// Fails unless the daemon at this address has the claim with this id.
+    /// Probes the peer, and fails unless it is the owner with this claim id.
     pub(super) async fn expect_owner(&self, id: &str) -> io::Result<()> {
-        let mut line = self.line().await?;
-        let headers = line.probe().await?;
-        line.keep(&headers);
-        let is_owner = headers.get(OWNER).is_some_and(|own| own == id);
-        is_owner.then_some(()).ok_or_else(|| io::Error::other("another program answers there"))
+        let mut connection = self.line().await?;
+        let headers = connection.probe().await?;
+        connection.keep(&headers);
+        let is_owner = headers.get(OWNER).is_some_and(|value| value == id);
+        if is_owner { Ok(()) } else { Err(io::Error::other("another program answers there")) }
     }
 }
 
 impl Line {
-    /// Passes a request on. After a failure nobody knows whether it has arrived.
+    /// Proxies a request. After an error it is unknown whether the peer received the request.
     pub(super) async fn send(mut self, request: Request<Body>) -> io::Result<Response<Incoming>> {
-        let answer = self.ask(request).await?;
-        self.keep(answer.headers());
-        Ok(answer)
+        let response = self.ask(request).await?;
+        self.keep(response.headers());
+        Ok(response)
     }
 
     async fn ask(&mut self, mut request: Request<Body>) -> io::Result<Response<Incoming>> {
         request.headers_mut().remove(EXPECT);
         request.headers_mut().insert(FORWARDED, HeaderValue::from_static("1"));
-        self.0.send_request(request).await.map_err(io::Error::other)
+        self.sender.send_request(request).await.map_err(io::Error::other)
     }
 
-    /// Asks whether the daemon lives, and returns the headers of its answer.
+    /// Sends a liveness probe, and returns the response headers.
     async fn probe(&mut self) -> io::Result<HeaderMap> {
         let probe =
             Request::get("/livez").header(HOST, "localhost").body(Body::empty()).map_err(io::Error::other)?;
         let (head, body) = self.ask(probe).await?.into_parts();
-        // Only a connection whose answer was read takes another request.
+        // The connection can be reused only after the body has been read.
         drop(axum::body::to_bytes(Body::new(body), 1 << 10).await);
         Ok(head.headers)
     }
 
-    /// Lets the connection wait for another request, once the answer with these headers is read.
+    /// Returns the connection to the pool once the response has been read, unless its headers close the connection.
     fn keep(self, headers: &HeaderMap) {
-        let (Line(mut sender, idle), is_last) = (self, closes(headers));
+        let Line { mut sender, pool } = self;
+        let is_last = closes(headers);
         tokio::spawn(async move {
-            if sender.ready().await.is_err() || is_last || locked(&idle).len() >= IDLE_COUNT_MAX {
+            if sender.ready().await.is_err() || is_last || locked(&pool).len() >= IDLE_COUNT_MAX {
                 return;
             }
-            locked(&idle).push((sender, Instant::now()));
+            locked(&pool).push((sender, Instant::now()));
             sleep(IDLE_MAX).await;
-            locked(&idle).retain(|(_, since)| since.elapsed() < IDLE_MAX);
+            locked(&pool).retain(|(_, since)| since.elapsed() < IDLE_MAX);
         });
     }
 }
 
 fn closes(headers: &HeaderMap) -> bool {
-    headers.get(CONNECTION).is_some_and(|own| own == "close")
+    headers.get(CONNECTION).is_some_and(|value| value == "close")
 }

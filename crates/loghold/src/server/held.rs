@@ -1,9 +1,9 @@
-//! Bytes of an answer that keep their share of the memory until the client has taken them.
+//! Response buffers that keep their memory reservation until they have been sent to the client.
 
 use budget::{Busy, Room, Share};
 use bytes::Bytes;
 
-/// A shorter answer counts as part of its connection.
+/// Responses up to this size need no reservation: they count as part of their connection's memory.
 pub(super) const SHORT_BYTES_MAX: usize = 16 << 10;
 
 struct Held<M> {
@@ -17,17 +17,18 @@ impl<M> AsRef<[u8]> for Held<M> {
     }
 }
 
-/// Returns the same bytes, which keep some memory until they are dropped.
+/// Attaches a memory reservation to `bytes`. It is released when the last clone of the result is dropped.
 pub(super) fn holding(bytes: Bytes, memory: impl Send + 'static) -> Bytes {
     Bytes::from_owner(Held { bytes, _memory: memory })
 }
 
-/// Takes the memory for an answer whose size only showed when it was made. It does not wait, because the answer takes its
-/// memory already.
-pub(super) fn within(room: &Room, bytes: Bytes) -> Result<Bytes, Busy> {
+/// Reserves memory for a response that has already been built. Fails instead of waiting, because the response already
+/// occupies the memory.
+pub(super) fn within(pool: &Room, bytes: Bytes) -> Result<Bytes, Busy> {
     if bytes.len() <= SHORT_BYTES_MAX {
         return Ok(bytes);
     }
-    let mut share = Share::default();
-    room.grow_at_once(&mut share, bytes.len()).map(|()| holding(bytes, share))
+    let mut reservation = Share::default();
+    pool.grow_at_once(&mut reservation, bytes.len())?;
+    Ok(holding(bytes, reservation))
 }

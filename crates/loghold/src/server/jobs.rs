@@ -1,4 +1,5 @@
-//! Followers and the fleet's worker, which run inside `serve`. If one ends, it is started again.
+//! Background jobs inside `serve`: followers of a store, and the fleet worker. A job that exits is restarted with
+//! exponential backoff.
 
 use std::net::SocketAddr;
 use std::sync::mpsc::{Receiver, sync_channel};
@@ -31,18 +32,18 @@ use crate::server::worker::Worker;
 use crate::terminal::notes::Notes;
 use crate::terminal::output::Stream;
 
-/// The pause before a failed command is started again. It doubles with each further failure, until the command
-/// has run for longer than the longest pause.
+/// The initial and maximum backoff before a failed job restarts. The backoff doubles with each failure, and resets
+/// after a run that lasts longer than the maximum.
 const PAUSE: Duration = Duration::from_secs(5);
 const PAUSE_MAX: Duration = Duration::from_mins(5);
 
-/// A job that has failed counts as failing until a run has lasted this long. A gap at each try would reset an alert.
+/// A restarted job is reported as failing until it has run this long. Otherwise every retry would clear the alert.
 const PROVEN_AFTER: Duration = Duration::from_secs(5);
 
-/// How long a follower's store may be silent. A follower asks it every five seconds at least.
+/// The timeout after which a follower's store counts as unresponsive. A follower polls it at least every five seconds.
 const SILENCE_MAX: Duration = Duration::from_secs(12);
 
-/// How long chunks may be missing while no byte arrives.
+/// The timeout after which a follower that lacks chunks and downloads nothing counts as stuck.
 const STILL_MAX: Duration = Duration::from_secs(30);
 
 /// A command that runs inside `serve`. Its fields are stable.
@@ -58,69 +59,89 @@ pub(super) struct JobReport {
 /// The URL of a follower's store, and how far behind the follower is.
 pub(super) type FollowerLag = (String, Lag);
 
-/// What a job is to do.
+/// The command that a job runs.
 #[derive(Debug)]
 enum Duty {
     Follow(ApplyArguments),
     Join(JoinArguments),
 }
 
-/// A job, and how it is getting on.
+/// A job's definition and progress.
 #[derive(Debug)]
 pub(super) struct JobState {
-    /// The command that would do the same in a process of its own. Jobs with the same one are the same.
+    /// The equivalent command line. It identifies the job across reloads.
     shown: String,
     duty: Duty,
     global: GlobalArguments,
-    /// The last failure, and when the job was started again, if it was.
-    failure: Mutex<Option<(Failure, Option<Duration>)>>,
+    last_error: Mutex<Option<LastError>>,
     /// How far behind a follower is.
     lag: watch::Sender<Option<Lag>>,
     moves: Mutex<Moves>,
 }
 
-/// When a follower last showed that it gets on, by the clock that never jumps.
+/// The error with which a job's last run ended.
+#[derive(Debug)]
+struct LastError {
+    error: Failure,
+    /// When the job was restarted, on the monotonic clock. `None` during the backoff.
+    retried_at: Option<Duration>,
+}
+
+/// When a follower last made progress, on the monotonic clock.
 #[derive(Debug, Default)]
 struct Moves {
-    /// The last report, and when it was first seen.
+    /// The follower's last lag report, and when it was first seen.
     reported: Option<(Option<Lag>, Duration)>,
-    /// The missing records and the fetched bytes, and since when they have been the same.
-    still: Option<((u64, u64), Duration)>,
+    /// The download counters, and since when they have been unchanged. `None` if no records are missing.
+    still: Option<(DownloadCounters, Duration)>,
+}
+
+/// The counters that change while a follower is catching up.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct DownloadCounters {
+    missing_records: u64,
+    fetched_bytes: u64,
 }
 
 /// A running job.
 #[derive(Debug)]
 pub(super) struct Job {
     pub(super) state: Arc<JobState>,
-    /// Dropping it tells the job to end.
+    /// Dropping this sender stops the job.
     running: watch::Sender<()>,
-    /// Its sender is dropped when the job has ended.
+    /// Disconnects when the job's thread has finished.
     ended: Receiver<()>,
 }
 
 impl JobState {
-    /// Returns the jobs that the settings ask for. `address` is where other workers can read from this one.
-    pub(super) fn all(chosen: &Chosen, address: Option<SocketAddr>) -> Outcome<Vec<JobState>> {
-        let state = |shown, duty, global| {
-            let (failure, lag, moves) = Default::default();
-            JobState { shown, duty, global, failure, lag, moves }
+    /// Returns the configured jobs. `address` is the S3 port, at which other fleet workers can read from this server.
+    pub(super) fn all(config: &Chosen, address: Option<SocketAddr>) -> Outcome<Vec<JobState>> {
+        let state = |command_line, command, global| JobState {
+            shown: command_line,
+            duty: command,
+            global,
+            last_error: Mutex::default(),
+            lag: watch::Sender::default(),
+            moves: Mutex::default(),
         };
-        let followers = chosen.config.followers.iter().cloned();
-        let mut all: Vec<_> =
+        let followers = config.config.followers.iter().cloned();
+        let mut jobs: Vec<_> =
             followers.map(|job| state(job.shown, Duty::Follow(job.arguments), job.global)).collect();
-        if let Some(fleet) = &chosen.arguments.fleet {
+        if let Some(fleet) = &config.arguments.fleet {
             let mut arguments = JoinArguments::of_environment(fleet.clone()).map_err(Failure::usage)?;
-            let mut shown = format!("fleet join --fleet {fleet}");
+            let mut command_line = format!("fleet join --fleet {fleet}");
             // Other workers cannot connect to an unspecified address, such as 0.0.0.0.
-            if let Some(address) =
-                address.filter(|address| !address.ip().is_unspecified() && arguments.address.is_none())
+            if let Some(address) = address
+                && !address.ip().is_unspecified()
+                && arguments.address.is_none()
             {
-                let url = format!("{}://{address}", chosen.scheme());
-                (arguments.address, shown) = (url.parse().ok(), format!("{shown} --address {url}"));
+                let url = format!("{}://{address}", config.scheme());
+                arguments.address = url.parse().ok();
+                command_line = format!("{command_line} --address {url}");
             }
-            all.push(state(shown, Duty::Join(arguments), GlobalArguments::default()));
+            jobs.push(state(command_line, Duty::Join(arguments), GlobalArguments::default()));
         }
-        Ok(all)
+        Ok(jobs)
     }
 
     pub(super) fn is_like(&self, other: &JobState) -> bool {
@@ -128,8 +149,8 @@ impl JobState {
     }
 
     pub(super) fn report(&self) -> JobReport {
-        let failed_with = match &*locked(&self.failure) {
-            Some((failure, None)) => Some(failure.exit as u8),
+        let failed_with = match &*locked(&self.last_error) {
+            Some(LastError { error, retried_at: None }) => Some(error.exit as u8),
             _ => None,
         };
         JobReport { name: self.name(), command: shown_without_secrets(&self.shown), failed_with }
@@ -144,7 +165,8 @@ impl JobState {
         }
     }
 
-    /// Returns how far behind a follower is. While its store hangs it reports nothing, so that time is added.
+    /// Returns a follower's lag. A follower sends no report while its store hangs, so the age of the last report is
+    /// added.
     pub(super) fn lag(&self) -> Option<FollowerLag> {
         let Duty::Follow(arguments) = &self.duty else { return None };
         let mut lag = (*self.lag.borrow())?;
@@ -153,93 +175,98 @@ impl JobState {
     }
 
     fn unreported_for(&self) -> Duration {
-        let (lag, now) = (*self.lag.borrow(), Clock::system().monotonic());
+        let lag = *self.lag.borrow();
+        let now = Clock::system().monotonic();
         let reported = &mut locked(&self.moves).reported;
-        reported.take_if(|(known, _)| *known != lag);
+        reported.take_if(|(previous, _)| *previous != lag);
         now.saturating_sub(reported.get_or_insert((lag, now)).1)
     }
 
-    /// Notes whether a follower gets on. The hold has fetched so many bytes so far.
+    /// Samples a follower's progress. `fetched_bytes` is the total that the hold (chunk cache) has downloaded.
     pub(super) fn look(&self, fetched_bytes: u64) {
-        let lag = self.lag().map(|(_, lag)| (lag.records, fetched_bytes)).filter(|(records, _)| *records > 0);
+        let missing_records = self.lag().map_or(0, |(_, lag)| lag.records);
         self.unreported_for();
-        let still = &mut locked(&self.moves).still;
-        *still = still
-            .filter(|(known, _)| Some(*known) == lag)
-            .or(lag.map(|lag| (lag, Clock::system().monotonic())));
+        let counters = DownloadCounters { missing_records, fetched_bytes };
+        let stalled = &mut locked(&self.moves).still;
+        if missing_records == 0 {
+            *stalled = None;
+        } else if stalled.is_none_or(|(previous, _)| previous != counters) {
+            *stalled = Some((counters, Clock::system().monotonic()));
+        }
     }
 
     pub(super) fn trouble(&self) -> Option<Trouble> {
-        if let Some((failure, retried_at)) = &*locked(&self.failure)
+        if let Some(LastError { error, retried_at }) = &*locked(&self.last_error)
             && retried_at.is_none_or(|at| Clock::system().monotonic() < at + PROVEN_AFTER)
         {
-            let what =
-                format!("no new chunks arrive, because {} has failed: {}", self.name(), failure.message);
+            let message =
+                format!("no new chunks arrive, because {} has failed: {}", self.name(), error.message);
             return Some(Trouble::new(
                 "job_failing",
-                what,
+                message,
                 "Remove the cause. The daemon tries again by itself.",
             ));
         }
         let Duty::Follow(_) = self.duty else { return None };
         let silent_for = self.lag().map_or_else(|| self.unreported_for(), |(_, lag)| lag.answered_ago);
-        let still_for =
+        let stalled_for =
             locked(&self.moves).still.map(|(_, since)| Clock::system().monotonic().saturating_sub(since));
-        let why = if silent_for > SILENCE_MAX {
+        let reason = if silent_for > SILENCE_MAX {
             "its store does not answer"
-        } else if still_for > Some(STILL_MAX) {
+        } else if stalled_for > Some(STILL_MAX) {
             "its chunks do not arrive"
         } else {
             return None;
         };
         Some(Trouble::new(
             "follower_stuck",
-            format!("{} gets no new chunks: {why}", self.name()),
+            format!("{} gets no new chunks: {reason}", self.name()),
             "Check the store and the network. Until then, queries on this machine lack the newest records.",
         ))
     }
 
-    fn run(
-        &self,
-        (worker, health): (&Worker, &Health),
-        settings: &Settings,
-        until: &Until,
-        runtime: &Handle,
-    ) {
+    fn run(&self, worker: &Worker, health: &Health, settings: &Settings, until: &Until, runtime: &Handle) {
         let name = self.shown.split(' ').next().unwrap_or_default();
         let notes = Notes::of_job(name, settings);
-        let (clock, mut last_pause) = (Clock::system(), None);
+        let clock = Clock::system();
+        let mut last_backoff = None;
         loop {
-            if let Some((_, retried_at)) = &mut *locked(&self.failure) {
-                *retried_at = Some(clock.monotonic());
+            if let Some(last_error) = &mut *locked(&self.last_error) {
+                last_error.retried_at = Some(clock.monotonic());
             }
             *locked(&self.moves) = Moves::default();
             self.lag.send_replace(None);
-            let (began, mut out) = (clock.monotonic(), Stream::to_notes(&notes));
+            let started_at = clock.monotonic();
+            let mut out = Stream::to_notes(&notes);
             let work =
                 Work { lag: self.lag.clone(), ..worker.work(settings, health, notes.clone(), until.clone()) };
-            let ended = match &self.duty {
+            let result = match &self.duty {
                 Duty::Follow(arguments) => apply::apply(arguments, &work, &mut out),
                 Duty::Join(arguments) => join::join(arguments, &work, &mut out),
             };
-            let pause = pause_after(clock.monotonic().saturating_sub(began), last_pause);
+            let backoff = pause_after(clock.monotonic().saturating_sub(started_at), last_backoff);
             worker.settle();
-            let failure = ended.inspect_err(|failure| notes.fail(failure));
-            let failure = failure.map_or_else(|failure| failure, |exit| Failure::new(exit, "it has ended"));
-            if matches!(failure.exit, Exit::Interrupted | Exit::Terminated) {
+            let error = match result {
+                Ok(exit) => Failure::new(exit, "it has ended"),
+                Err(error) => {
+                    notes.fail(&error);
+                    error
+                }
+            };
+            if matches!(error.exit, Exit::Interrupted | Exit::Terminated) {
                 return;
             }
             notes.say(&format!(
                 "`{name}` has ended with {}, and is run again in {}",
-                failure.exit as u8,
-                show_duration(pause)
+                error.exit as u8,
+                show_duration(backoff)
             ));
-            *locked(&self.failure) = Some((failure, None));
+            *locked(&self.last_error) = Some(LastError { error, retried_at: None });
             let mut until = until.clone();
-            if runtime.block_on(async { timeout(pause, until.over()).await }).is_ok() {
+            if runtime.block_on(async { timeout(backoff, until.over()).await }).is_ok() {
                 return;
             }
-            last_pause = Some(pause);
+            last_backoff = Some(backoff);
         }
     }
 }
@@ -247,43 +274,51 @@ impl JobState {
 impl Job {
     pub(super) fn start(
         state: JobState,
-        (worker, health): (&Arc<Worker>, &Health),
-        of_serve: &Settings,
+        worker: &Arc<Worker>,
+        health: &Health,
+        server_settings: &Settings,
         runtime: &Handle,
     ) -> Outcome<Job> {
-        let ((running, until), (is_running, ended)) = (watch::channel(()), sync_channel(0));
-        let settings = Settings::resolve(&state.global, |name| std::env::var_os(name)).in_dirs_of(of_serve);
+        let (running, until) = watch::channel(());
+        let (is_running, ended) = sync_channel(0);
+        let settings =
+            Settings::resolve(&state.global, |name| std::env::var_os(name)).in_dirs_of(server_settings);
         let state = Arc::new(state);
-        let (own, worker, health, runtime) =
-            (Arc::clone(&state), Arc::clone(worker), health.clone(), runtime.clone());
+        let thread_state = Arc::clone(&state);
+        let worker = Arc::clone(worker);
+        let health = health.clone();
+        let runtime = runtime.clone();
         start_thread("job", move || {
-            own.run((&worker, &health), &settings, &Until::gone([until]), &runtime);
+            thread_state.run(&worker, &health, &settings, &Until::gone([until]), &runtime);
             drop(is_running);
         })?;
         Ok(Job { state, running, ended })
     }
 
-    /// Ends jobs. Waits for them for a limited time, because a store may hang.
-    pub(super) fn end(jobs: Vec<Job>, time_max: Duration) {
-        let end = Clock::system().monotonic() + time_max;
-        let told = jobs.into_iter().map(|Job { running, ended, .. }| {
+    /// Stops the jobs and waits for them, with a timeout, because a store can hang.
+    pub(super) fn end(jobs: Vec<Job>, timeout: Duration) {
+        let deadline = Clock::system().monotonic() + timeout;
+        let stopping = jobs.into_iter().map(|Job { running, ended, .. }| {
             drop(running);
             ended
         });
-        for ended in told.collect::<Vec<_>>() {
-            let _ends_later = ended.recv_timeout(end.saturating_sub(Clock::system().monotonic()));
+        for ended in stopping.collect::<Vec<_>>() {
+            let _ends_later = ended.recv_timeout(deadline.saturating_sub(Clock::system().monotonic()));
         }
     }
 }
 
-/// Returns a command whose URLs have no credentials.
+/// Removes the credentials from the URLs in a command line.
 pub(super) fn shown_without_secrets(command: &str) -> String {
     command.split(' ').map(without_secrets).collect::<Vec<_>>().join(" ")
 }
 
-/// Returns the pause after a run of this length.
-fn pause_after(run: Duration, last_pause: Option<Duration>) -> Duration {
-    last_pause.filter(|_| run <= PAUSE_MAX).map_or(PAUSE, |last| (last * 2).min(PAUSE_MAX))
+/// Returns the backoff after a job has run for `run_time`.
+fn pause_after(run_time: Duration, last_backoff: Option<Duration>) -> Duration {
+    match last_backoff {
+        Some(last) if run_time <= PAUSE_MAX => (last * 2).min(PAUSE_MAX),
+        _ => PAUSE,
+    }
 }
 
 #[cfg(test)]
@@ -292,12 +327,13 @@ mod tests {
 
     #[test]
     fn a_command_that_has_run_for_long_is_soon_started_again() {
-        let (mut pause, mut pauses) = (None, Vec::new());
+        let mut backoff = None;
+        let mut backoffs = Vec::new();
         for _ in 0..8 {
-            pause = Some(pause_after(Duration::ZERO, pause));
-            pauses.extend(pause.map(|pause| pause.as_secs()));
+            backoff = Some(pause_after(Duration::ZERO, backoff));
+            backoffs.extend(backoff.map(|backoff| backoff.as_secs()));
         }
-        assert_eq!(pauses, [5, 10, 20, 40, 80, 160, 300, 300]);
-        assert_eq!(pause_after(Duration::from_hours(1), pause), PAUSE);
+        assert_eq!(backoffs, [5, 10, 20, 40, 80, 160, 300, 300]);
+        assert_eq!(pause_after(Duration::from_hours(1), backoff), PAUSE);
     }
 }

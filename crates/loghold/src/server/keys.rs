@@ -1,4 +1,4 @@
-//! The keys of engines: their file, and which tables each may read.
+//! Authentication and authorization on the S3 port: the `--keys` file, and the tables that each access key may read.
 
 use std::collections::HashMap;
 use std::path::Path;
@@ -13,10 +13,10 @@ use crate::process::input::{read_secrets, shown};
 use crate::server::named::BUCKET;
 use crate::server::rights::{Rights, Scope, has_rights_in};
 
-/// A longer file cannot be a file of keys or tokens.
+/// The size limit for a file of keys or tokens.
 pub(super) const FILE_BYTES_MAX: usize = 1 << 20;
 
-/// One line of the file.
+/// One line of the `--keys` file.
 #[derive(Debug, PartialEq, Eq)]
 struct Line {
     key: String,
@@ -24,7 +24,7 @@ struct Line {
     rights: Rights,
 }
 
-/// The keys, each with its rights. All clones change together.
+/// The access keys, with their secrets and permissions. Clones share their state, so a reload updates all of them.
 #[derive(Clone, Debug)]
 pub(super) struct EngineKeys {
     pub(super) secrets: Keys,
@@ -33,10 +33,11 @@ pub(super) struct EngineKeys {
 
 impl EngineKeys {
     pub(super) fn read(file: &Path) -> Outcome<EngineKeys> {
-        let all = read(file)?;
-        let rights = all.iter().map(|one| (one.key.clone(), Arc::new(one.rights.clone()))).collect();
-        let secrets = Keys::new(all.into_iter().map(|one| (one.key, one.secret)));
-        Ok(EngineKeys { secrets, rights: Arc::new(ArcSwap::from_pointee(rights)) })
+        let entries = read(file)?;
+        let permissions =
+            entries.iter().map(|entry| (entry.key.clone(), Arc::new(entry.rights.clone()))).collect();
+        let secrets = Keys::new(entries.into_iter().map(|entry| (entry.key, entry.secret)));
+        Ok(EngineKeys { secrets, rights: Arc::new(ArcSwap::from_pointee(permissions)) })
     }
 
     pub(super) fn replace(&self, newer: &EngineKeys) {
@@ -44,68 +45,77 @@ impl EngineKeys {
         self.secrets.replace(&newer.secrets);
     }
 
-    /// A key that a reload has just removed may do nothing.
+    /// Returns the permissions of an access key. A key that a reload has just removed has none.
     pub(super) fn rights_of(&self, key: &str) -> Arc<Rights> {
         self.rights.load().get(key).cloned().unwrap_or_default()
     }
 
-    /// Returns the gate that lets a key with patterns read only below the folders of its streams.
+    /// Returns the authorization check for S3 requests. A key that is limited to stream patterns may only read the
+    /// folders of the matching streams.
     pub(super) fn gate(&self, streams: &Streams) -> Gate {
-        let (keys, streams) = (self.clone(), streams.clone());
+        let keys = self.clone();
+        let streams = streams.clone();
         Arc::new(move |key, bucket, path| {
-            let rights = keys.rights_of(key);
-            let is_own = |path| {
+            let permissions = keys.rights_of(key);
+            let is_permitted = |path| {
                 let stream =
-                    streams.site().and_then(|site| streams.name_of_folder(folder_of(path, &site.namespace)?));
-                stream.is_some_and(|stream| rights.has_for(Scope::Read, &stream))
+                    streams.site().and_then(|node| streams.name_of_folder(folder_of(path, &node.namespace)?));
+                stream.is_some_and(|stream| permissions.has_for(Scope::Read, &stream))
             };
-            rights.has(Scope::Read) || (bucket == BUCKET && path.is_none_or(is_own))
+            permissions.has(Scope::Read) || (bucket == BUCKET && path.is_none_or(is_permitted))
         })
     }
 }
 
-/// Returns the folder of a namespace that a path cannot leave.
+/// Returns the folder of `namespace` that contains `path`. Returns `None` if the path could escape that folder (path
+/// traversal).
 fn folder_of<'p>(path: &'p str, namespace: &str) -> Option<&'p str> {
     let (folder, rest) = path.strip_prefix(namespace)?.strip_prefix('/')?.split_once('/')?;
     (!rest.contains(['%', '\\']) && rest.split('/').all(|part| part != "..")).then_some(folder)
 }
 
-/// Returns the keys of a file that may read everything, each with its secret, in their order.
+/// Returns the (access key, secret) pairs that may read everything, in file order.
 pub(super) fn read_unlimited(file: &Path) -> Outcome<Vec<(String, String)>> {
-    let all = read(file)?.into_iter().filter(|one| one.rights.has(Scope::Read));
-    Ok(all.map(|one| (one.key, one.secret)).collect())
+    let entries = read(file)?.into_iter().filter(|entry| entry.rights.has(Scope::Read));
+    Ok(entries.map(|entry| (entry.key, entry.secret)).collect())
 }
 
 fn read(file: &Path) -> Outcome<Vec<Line>> {
     let text = String::from_utf8(read_secrets(file, FILE_BYTES_MAX)?).unwrap_or_default();
-    parse(&text).map_err(|what| Failure::usage(format!("{} {what}", shown(file))))
+    parse(&text).map_err(|reason| Failure::usage(format!("{} {reason}", shown(file))))
 }
 
-/// Skips blank lines and comments. A secret may have blanks, so it only ends at a word that gives a name or streams.
+/// Parses the `--keys` file, skipping blank lines and comments. A secret may contain spaces, so it ends only at a word
+/// such as `name=` or `read=`.
 fn parse(text: &str) -> Result<Vec<Line>, String> {
     let lines =
         (1..).zip(text.lines().map(str::trim)).filter(|(_, line)| !line.is_empty() && !line.starts_with('#'));
-    let mut all: Vec<Line> = Vec::new();
+    let mut entries: Vec<Line> = Vec::new();
     for (number, line) in lines {
-        let no_pair = || format!("has no ACCESS_KEY:SECRET in line {number}");
+        let missing_pair = || format!("has no ACCESS_KEY:SECRET in line {number}");
         let (key, rest) =
-            line.split_once(':').map(|(key, rest)| (key.trim(), rest.trim())).ok_or_else(no_pair)?;
-        let begins_rights = |at: &usize| {
-            let word = rest.split_at(*at).1.trim_start();
+            line.split_once(':').map(|(key, rest)| (key.trim(), rest.trim())).ok_or_else(missing_pair)?;
+        let starts_permissions = |index: &usize| {
+            let word = rest.split_at(*index).1.trim_start();
             ["name=", "read=", "append=", "administer="].iter().any(|start| word.starts_with(start))
         };
-        let end = rest.match_indices([' ', '\t']).map(|(at, _)| at).find(begins_rights).unwrap_or(rest.len());
+        let end = rest
+            .match_indices([' ', '\t'])
+            .map(|(index, _)| index)
+            .find(starts_permissions)
+            .unwrap_or(rest.len());
         let (secret, words) = rest.split_at(end);
         if key.is_empty() || secret.is_empty() {
-            return Err(no_pair());
+            return Err(missing_pair());
         }
         if !words.is_empty() && secret.contains(" #") {
             return Err(format!(
                 "has a # before the rights in line {number}, and a comment needs a line of its own"
             ));
         }
-        let is_like_rights = |word: &str| word.ends_with('*') || word.trim_end_matches('=').contains('=');
-        if has_rights_in(secret) || secret.split_whitespace().skip(1).any(is_like_rights) {
+        let looks_like_permissions =
+            |word: &str| word.ends_with('*') || word.trim_end_matches('=').contains('=');
+        if has_rights_in(secret) || secret.split_whitespace().skip(1).any(looks_like_permissions) {
             return Err(format!("has rights in line {number} that are not a blank and then name= or read="));
         }
         if words
@@ -116,13 +126,13 @@ fn parse(text: &str) -> Result<Vec<Line>, String> {
                 "has a word in line {number} that is neither name= nor read=, and a key only reads"
             ));
         }
-        let rights = Rights::parse(words).map_err(|what| format!("{what}, in line {number}"))?;
-        if all.iter().any(|known| known.key == key && known.rights != rights) {
+        let permissions = Rights::parse(words).map_err(|reason| format!("{reason}, in line {number}"))?;
+        if entries.iter().any(|entry| entry.key == key && entry.rights != permissions) {
             return Err(format!("has the key of line {number} twice, with different rights"));
         }
-        all.push(Line { key: key.to_owned(), secret: secret.to_owned(), rights });
+        entries.push(Line { key: key.to_owned(), secret: secret.to_owned(), rights: permissions });
     }
-    if all.is_empty() { Err("has no line with ACCESS_KEY:SECRET".to_owned()) } else { Ok(all) }
+    if entries.is_empty() { Err("has no line with ACCESS_KEY:SECRET".to_owned()) } else { Ok(entries) }
 }
 
 #[cfg(test)]
@@ -131,10 +141,12 @@ mod tests {
 
     #[test]
     fn keys_are_pairs_on_lines_and_nothing_else() {
-        let read =
+        let entries =
             parse("# readers\r\n\r\none:a/b+c=\r\n two : d:e f \nthree:g  name=ann read=a*\n").unwrap();
-        let found: Vec<_> =
-            read.iter().map(|one| (&*one.key, &*one.secret, one.rights.has(Scope::Read))).collect();
+        let found: Vec<_> = entries
+            .iter()
+            .map(|entry| (&*entry.key, &*entry.secret, entry.rights.has(Scope::Read)))
+            .collect();
         assert_eq!(found, [("one", "a/b+c=", true), ("two", "d:e f", true), ("three", "g", false)]);
         for text in
             ["", "# none\n", "one", "one:\n", ":secret", "one:a\ntwo", "a:b append=c", "a:b name=c raed=d"]

@@ -1,5 +1,5 @@
-//! `loghold serve`: the daemon. It owns a hold and some streams, and translates the requests of engines, programs
-//! and shells into calls of them.
+//! `loghold serve`: the server's startup, main loop and shutdown. The server owns the streams and a hold (chunk cache),
+//! and translates HTTP, S3, Kafka and command-line requests into calls on them.
 
 mod access;
 mod away;
@@ -35,7 +35,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use futures_util::future::{OptionFuture, maybe_done};
+use futures_util::future::maybe_done;
 use host::locked;
 use http_server::Patience;
 use rustix::process::Signal;
@@ -52,7 +52,7 @@ use crate::process::exit::{Exit, Failure, Outcome};
 use crate::process::runtime::{server_runtime, start_thread};
 use crate::process::secrets::without_secrets;
 use crate::process::stop_signal::{Signals, StopSignal, end_of};
-use crate::server::access::Sockets;
+use crate::server::access::{PerPort, Sockets};
 use crate::server::chosen::Chosen;
 use crate::server::daemon::Daemon;
 use crate::server::standby::Next;
@@ -60,27 +60,31 @@ use crate::server::supervisor::Supervisor;
 use crate::terminal::notes::Notes;
 use crate::terminal::output::{print_object, say_json};
 
-/// How long the hold and the logs may take to close. Answers that have begun get 8 s before that, and the whole
-/// stop takes 10 s at most. What is not closed by then is left as a kill would leave it, which loses nothing.
+/// The timeout for closing the hold and the logs. In-flight responses get 8 s before that, so a shutdown takes at most
+/// 10 s. Whatever is still open then is left as after a crash, which loses no data.
 const CLOSE_MAX: Duration = Duration::from_millis(1500);
 
-/// The journal's farewell may take until this long after the signal, and at least the second time.
-const FAREWELL_MAX: [Duration; 2] = [Duration::from_millis(8500), Duration::from_millis(500)];
+/// The timeout for writing the handover to the journal, counted from the stop signal.
+const HANDOVER_TIMEOUT: Duration = Duration::from_millis(8500);
 
-/// If answers wait for the bucket, the farewell waits only this long for them, because a standby waits for it.
+/// The time that the handover gets even if draining the requests has used up [`HANDOVER_TIMEOUT`].
+const HANDOVER_TIME_MIN: Duration = Duration::from_millis(500);
+
+/// With `--ack bucket`, the timeout for draining requests before the handover. It is short, because a standby is
+/// waiting for the handover.
 const HELD_DRAIN_MAX: Duration = Duration::from_millis(600);
 
-/// An engine that takes no byte for this long is disconnected, because its answer keeps a file in the cache.
+/// The timeout for an S3 client that has stopped reading. Its response pins a file in the bucket cache.
 const STALL_MAX: Duration = Duration::from_mins(1);
 
-/// Printed once engines can connect. Its fields are an interface.
+/// The startup report, printed once clients can connect. Its fields are a stable interface.
 #[derive(Debug, Serialize)]
 struct Serving {
     /// `None` if no bucket is served.
     s3: Option<String>,
-    /// The address for operators.
+    /// The URL of the HTTP API port.
     http: Option<String>,
-    /// The address for Kafka's clients.
+    /// The address of the Kafka port.
     #[serde(skip_serializing_if = "Option::is_none")]
     kafka: Option<SocketAddr>,
     buckets: Vec<Served>,
@@ -98,159 +102,172 @@ pub(crate) fn run(arguments: &ServeArguments) -> Outcome<Exit> {
         say_json();
     }
     let runtime = server_runtime()?;
-    let ended = start(&runtime);
-    // Open requests to stores are abandoned.
+    let result = start(&runtime);
+    // Abandons in-flight requests to object stores.
     runtime.shutdown_background();
-    ended
+    result
 }
 
 fn start(runtime: &Runtime) -> Outcome<Exit> {
-    let chosen = Arc::new(Chosen::read()?);
-    if let Some(location) = &chosen.location {
+    let config = Arc::new(Chosen::read()?);
+    if let Some(location) = &config.location {
         location.ensure_no_foreign_entries()?;
     }
-    for warning in chosen.warnings() {
+    for warning in config.warnings() {
         tracing::warn!("{warning}");
     }
-    let (may_stand_by, mut stood_by) =
-        match standby::wait(&chosen, runtime, |sockets| report(&chosen, sockets)) {
-            Err(failure) => return standby::after_failure(failure, None, (&chosen, runtime)),
+    let (may_stand_by, mut promoted) =
+        match standby::wait(&config, runtime, |sockets| report(&config, sockets)) {
+            Err(error) => return standby::after_failure(error, None, &config, runtime),
             Ok(Next::Start { may_stand_by }) => (may_stand_by, None),
-            Ok(Next::TakeOver(stood_by)) => (true, Some(stood_by)),
+            Ok(Next::TakeOver(promoted)) => (true, Some(promoted)),
             Ok(Next::End(exit)) => return Ok(exit),
         };
-    let sockets = stood_by.as_mut().and_then(|stood_by| stood_by.sockets.take());
-    let (supervisor, sockets) = match Supervisor::start(Arc::clone(&chosen), sockets, runtime.handle()) {
-        Err(failure) if may_stand_by && named::is_of_namespace(&failure) => return Err(begin_again()),
-        Err(failure) => return standby::after_failure(failure, stood_by, (&chosen, runtime)),
+    let sockets = promoted.as_mut().and_then(|promoted| promoted.sockets.take());
+    let (supervisor, sockets) = match Supervisor::start(Arc::clone(&config), sockets, runtime.handle()) {
+        Err(error) if may_stand_by && named::is_of_namespace(&error) => return Err(begin_again()),
+        Err(error) => return standby::after_failure(error, promoted, &config, runtime),
         Ok(started) => started,
     };
-    let is_handed = sockets.is_handed;
-    let ended = runtime.block_on(async {
-        // Signals are heard before the start is reported, because a caller that sees the report may send one at once.
-        let (has_reported, hangups) =
-            (stood_by.as_ref().is_some_and(|own| own.has_reported), Signals::listen(&[Signal::HUP])?);
-        let stop = stood_by.map_or_else(StopSignal::listen, |stood_by| Ok(stood_by.hand_over()))?;
-        if let [.., Some(kafka)] = sockets.addresses() {
+    let is_socket_activated = sockets.is_handed;
+    let result = runtime.block_on(async {
+        let has_reported = promoted.as_ref().is_some_and(|promoted| promoted.has_reported);
+        // Install the signal handlers first: a caller may send a signal as soon as it sees the startup report.
+        let hangups = Signals::listen(&[Signal::HUP])?;
+        let stop = match promoted {
+            Some(promoted) => promoted.hand_over(),
+            None => StopSignal::listen()?,
+        };
+        if let Some(kafka) = sockets.addresses().kafka {
             supervisor.daemon.kafka.get_or_init(|| kafka);
         }
         if !has_reported {
-            report(&chosen, &sockets)?;
+            report(&config, &sockets)?;
             say(&supervisor.daemon, &sockets);
         }
         let listeners = sockets.listeners()?;
         drop(sockets);
-        Outcome::Ok(serve(supervisor, listeners, (stop, hangups)).await)
+        Outcome::Ok(serve(supervisor, listeners, stop, hangups).await)
     })?;
-    match ended {
-        // Systemd starts it again, with its sockets.
-        Err(streams::Error::Claimed(why)) if !is_handed => {
-            Notes::new(&chosen.settings).tell(&format!("{why}, so this one stands by"));
+    match result {
+        // A fenced server restarts itself as a standby. Under socket activation it exits, and systemd restarts it.
+        Err(streams::Error::Claimed(reason)) if !is_socket_activated => {
+            Notes::new(&config.settings).tell(&format!("{reason}, so this one stands by"));
             Err(begin_overtaken())
         }
-        ended => Ok(ended?),
+        result => Ok(result?),
     }
 }
 
-/// Returns an error if the daemon has become unable to confirm changes.
+/// Serves all ports until shutdown. Returns an error if the server can no longer acknowledge writes, for example
+/// because it was fenced.
 async fn serve(
     supervisor: Supervisor,
-    [for_engines, operators, for_kafka]: [Option<TcpListener>; 3],
-    (mut stop, hangups): (StopSignal, Signals),
+    listeners: PerPort<TcpListener>,
+    mut stop: StopSignal,
+    hangups: Signals,
 ) -> Result<Exit, streams::Error> {
-    let (daemon, http, others) =
-        (Arc::clone(&supervisor.daemon), supervisor.http.clone(), Arc::clone(&supervisor.others));
-    tokio::spawn(Arc::clone(&daemon).keep_looking());
-    tokio::spawn(Arc::clone(&daemon).keep_learning());
+    let PerPort { s3: s3_listener, http: http_listener, kafka: kafka_listener } = listeners;
+    let server = Arc::clone(&supervisor.daemon);
+    let http = supervisor.http.clone();
+    let proxy = Arc::clone(&supervisor.others);
+    tokio::spawn(Arc::clone(&server).keep_looking());
+    tokio::spawn(Arc::clone(&server).keep_learning());
     tokio::spawn(http.clone().keep_watching());
     let supervisor = Arc::new(Mutex::new(supervisor));
-    let engines = async {
-        let Some(listener) = for_engines else { return };
-        let patience =
-            Patience { stall_max: Some(STALL_MAX), ..patience::while_nobody_waits([&daemon.budget.answers]) };
-        let (asked, server) = (Arc::clone(&daemon), daemon.engines_server.clone().with_patience(patience));
-        let answer = move |request| {
-            let endpoint = Arc::clone(&asked.now().engines.endpoint);
-            let of_owner = others.may_want(&request).then(|| Box::pin(Arc::clone(&others).answer(&request)));
+    let s3 = async {
+        let Some(listener) = s3_listener else { return };
+        let timeouts =
+            Patience { stall_max: Some(STALL_MAX), ..patience::while_nobody_waits([&server.budget.answers]) };
+        let state = Arc::clone(&server);
+        let s3_server = server.engines_server.clone().with_patience(timeouts);
+        let handler = move |request| {
+            let endpoint = Arc::clone(&state.now().engines.endpoint);
+            let proxied = proxy.may_want(&request).then(|| Box::pin(Arc::clone(&proxy).answer(&request)));
             async move {
-                match OptionFuture::from(of_owner).await.flatten() {
-                    Some(answer) => answer,
-                    None => endpoint.answer(request).await,
+                if let Some(proxied) = proxied
+                    && let Some(response) = proxied.await
+                {
+                    return response;
                 }
+                endpoint.answer(request).await
             }
         };
-        server.serve(listener, answer, end_of(daemon.running())).await;
+        s3_server.serve(listener, handler, end_of(server.running())).await;
     };
-    let mut served = pin!(maybe_done(async {
-        tokio::join!(engines, http.serve_operators(operators), kafka::serve(&daemon, for_kafka))
+    let mut listening = pin!(maybe_done(async {
+        tokio::join!(s3, http.serve_operators(http_listener), kafka::serve(&server, kafka_listener))
     }));
-    let ended = tokio::select! {
+    let result = tokio::select! {
         exit = stop.received() => Ok(exit),
-        () = keep_up(&supervisor, &daemon, hangups) => Ok(Exit::Terminated),
-        // The hold could not be opened again.
-        () = end_of(daemon.running()) => Ok(Exit::Error),
-        why = daemon.streams.until_unable() => Err(why),
-        () = served.as_mut().then(|()| std::future::pending()) => Ok(Exit::Error),
+        () = keep_up(&supervisor, &server, hangups) => Ok(Exit::Terminated),
+        // The supervisor stops the server if it cannot reopen the hold.
+        () = end_of(server.running()) => Ok(Exit::Error),
+        reason = server.streams.until_unable() => Err(reason),
+        () = listening.as_mut().then(|()| std::future::pending()) => Ok(Exit::Error),
     };
-    daemon.stop();
+    server.stop();
     let stopped_at = Instant::now();
-    if daemon.streams.holds_answers() {
-        drop(timeout(HELD_DRAIN_MAX, served.as_mut()).await);
+    if server.streams.holds_answers() {
+        drop(timeout(HELD_DRAIN_MAX, listening.as_mut()).await);
     } else {
-        served.as_mut().await;
+        listening.as_mut().await;
     }
-    if ended.is_ok() {
-        tokio::join!(say_farewell(&daemon, stopped_at), served);
+    if result.is_ok() {
+        tokio::join!(say_farewell(&server, stopped_at), listening);
     }
     drop(timeout(CLOSE_MAX, aside(&supervisor, Supervisor::close)).await);
-    ended.map(|exit| if exit == Exit::Terminated { Exit::Done } else { exit })
+    result.map(|exit| if exit == Exit::Terminated { Exit::Done } else { exit })
 }
 
-async fn say_farewell(daemon: &Daemon, stopped_at: Instant) {
-    let streams = daemon.streams.clone();
-    let end = (stopped_at + FAREWELL_MAX[0]).max(Instant::now() + FAREWELL_MAX[1]);
-    let why = match timeout_at(end, chunk_store::spawn_store_work(move || streams.say_farewell())).await {
-        Ok(Ok(Ok(()))) => return,
-        Ok(Ok(Err(error))) => error.to_string(),
-        _ => "it does not answer in time".to_owned(),
-    };
-    daemon.notes().tell(&if daemon.streams.holds_answers() {
-        format!("the bucket has not heard of this stop, so a successor waits for some seconds: {why}")
+async fn say_farewell(server: &Daemon, stopped_at: Instant) {
+    let streams = server.streams.clone();
+    let deadline = (stopped_at + HANDOVER_TIMEOUT).max(Instant::now() + HANDOVER_TIME_MIN);
+    let reason =
+        match timeout_at(deadline, chunk_store::spawn_store_work(move || streams.say_farewell())).await {
+            Ok(Ok(Ok(()))) => return,
+            Ok(Ok(Err(error))) => error.to_string(),
+            _ => "it does not answer in time".to_owned(),
+        };
+    server.notes().tell(&if server.streams.holds_answers() {
+        format!("the bucket has not heard of this stop, so a successor waits for some seconds: {reason}")
     } else {
-        format!("the bucket may lack the last changes, so keep the directory, and start the next daemon in it: {why}")
+        format!("the bucket may lack the last changes, so keep the directory, and start the next daemon in it: {reason}")
     });
 }
 
-/// Follows the files of settings and the mounts of the disks. Returns when the terminal is closed.
-async fn keep_up(supervisor: &Arc<Mutex<Supervisor>>, daemon: &Daemon, mut hangups: Signals) {
+/// Reloads the configuration on SIGHUP, and reopens the hold when mounts change. Returns when the terminal is closed.
+async fn keep_up(supervisor: &Arc<Mutex<Supervisor>>, server: &Daemon, mut hangups: Signals) {
     let had_terminal = stderr().is_terminal();
     loop {
         let work = tokio::select! {
-            // A closed terminal sends the same signal, and is no terminal afterwards.
+            // Closing the terminal also sends SIGHUP. In that case stderr is no longer a terminal.
             _ = hangups.received() => if had_terminal && !stderr().is_terminal() { return } else { Supervisor::reload },
-            () = away::changed(daemon) => Supervisor::follow_mounts,
+            () = away::changed(server) => Supervisor::follow_mounts,
         };
-        if let Err(failure) = aside(supervisor, work).await {
-            daemon.notes().say(&failure.message);
+        if let Err(error) = aside(supervisor, work).await {
+            server.notes().say(&error.message);
         }
     }
 }
 
-/// Lets the supervisor work in a thread of its own, so that requests and signals are answered meanwhile.
+/// Runs a blocking supervisor method on its own thread, so that requests and signals are still handled.
 async fn aside(supervisor: &Arc<Mutex<Supervisor>>, work: fn(&mut Supervisor)) -> Outcome<()> {
-    let (supervisor, (done, heard)) = (Arc::clone(supervisor), oneshot::channel());
+    let supervisor = Arc::clone(supervisor);
+    let (done, finished) = oneshot::channel();
     start_thread("supervisor", move || {
         work(&mut locked(&supervisor));
         let _nobody_waits = done.send(());
     })?;
-    heard.await.map_err(|_| {
+    finished.await.map_err(|_| {
         Failure::new(Exit::Error, "the settings could not be applied, because of a fault of the program")
     })
 }
 
-/// Prints the addresses, once clients can be served at them.
-fn report(chosen: &Chosen, sockets: &Sockets) -> Outcome<()> {
-    let (Chosen { arguments, settings, .. }, [engines, http, kafka]) = (chosen, sockets.addresses());
+/// Prints the startup report with the addresses, and notifies systemd that the server is ready.
+fn report(config: &Chosen, sockets: &Sockets) -> Outcome<()> {
+    let Chosen { arguments, settings, .. } = config;
+    let PerPort { s3, http, kafka } = sockets.addresses();
     if arguments.tls_cert.is_none() && http.iter().chain(&kafka).any(|address| !address.ip().is_loopback()) {
         Notes::new(settings)
             .say("tokens and records cross the network unencrypted: --tls-cert protects them");
@@ -258,13 +275,14 @@ fn report(chosen: &Chosen, sockets: &Sockets) -> Outcome<()> {
     let served = arguments
         .bucket
         .iter()
-        .filter(|bucket| chosen.location.is_none() || bucket.name != named::BUCKET)
+        .filter(|bucket| config.location.is_none() || bucket.name != named::BUCKET)
         .map(|bucket| Served { name: bucket.name.clone(), url: without_secrets(bucket.url.as_str()) });
-    // A socket from systemd is there without buckets too.
-    let addresses = [engines.filter(|_| !arguments.bucket.is_empty()), http];
-    let [s3, http] = addresses.map(|address| Some(format!("{}://{}", chosen.scheme(), address?)));
-    let serving = Serving { s3, http, kafka, buckets: served.collect() };
-    // Whoever has read the first report may have closed the pipe since.
+    let url = |address: SocketAddr| format!("{}://{address}", config.scheme());
+    // Under socket activation, the S3 socket exists even if no bucket is served.
+    let s3 = if arguments.bucket.is_empty() { None } else { s3.map(url) };
+    let serving = Serving { s3, http: http.map(url), kafka, buckets: served.collect() };
+    // A server that restarted after being fenced prints nothing: the reader of the first report may have closed the
+    // pipe.
     if !was_overtaken() {
         print_object(settings.format, &serving, || {
             let buckets =
@@ -275,20 +293,21 @@ fn report(chosen: &Chosen, sockets: &Sockets) -> Outcome<()> {
             address.into_iter().chain(http).chain(kafka).chain(buckets.map(|line| ("bucket", line))).collect()
         })?;
     }
-    // Without systemd there is nobody to notify.
+    // Does nothing without systemd.
     let _nobody_waits = sd_notify::notify(&[NotifyState::Ready]);
     Ok(())
 }
 
-/// Says what people can do next.
-fn say(daemon: &Daemon, sockets: &Sockets) {
-    let (now, [_, http, _]) = (daemon.now(), sockets.addresses());
-    daemon.notes().say(&match (daemon.streams.site().zip(http), now.engines.address) {
-        (Some((site, http)), _) => format!(
+/// Prints a hint on how to use the running server.
+fn say(server: &Daemon, sockets: &Sockets) {
+    let current = server.now();
+    let http = sockets.addresses().http;
+    server.notes().say(&match (server.streams.site().zip(http), current.engines.address) {
+        (Some((node, http)), _) => format!(
             "send records to {}://{http}/v1/streams/NAME/records, and query them with `loghold query`; their Parquet goes to {}/{}; ^C stops",
-            now.chosen.scheme(),
-            without_secrets(site.store.url()),
-            site.namespace
+            current.chosen.scheme(),
+            without_secrets(node.store.url()),
+            node.namespace
         ),
         (None, Some(_)) => "engines can read now; ^C stops (`loghold serve --help` has their settings)".to_owned(),
         (None, None) => "other commands can use this data directory; no bucket is served, as none is named; ^C stops".to_owned(),

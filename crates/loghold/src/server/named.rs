@@ -1,4 +1,4 @@
-//! Turns `serve DIR` and its options into the settings of named streams.
+//! Derives the node configuration for named streams from `serve DIR` and its options.
 
 use std::ffi::OsString;
 use std::net::SocketAddr;
@@ -18,43 +18,46 @@ use crate::process::exit::{Exit, Failure, Outcome};
 use crate::server::chosen::Chosen;
 use crate::terminal::notes::Notes;
 
-/// The name under which engines read the store of the streams.
+/// The bucket name under which the S3 port serves the streams' store.
 pub(super) const BUCKET: &str = "loghold";
 
-/// The hint of a start that has failed for a reason that may pass.
+/// The hint for a startup error caused by a store outage. `is_store_outage` recognizes such errors by this text.
 const AFTER_OUTAGE: &str = "start it again when the store answers";
 
 const API_PORT: u16 = 9700;
 
-/// Where the named streams are. It cannot change while the daemon runs.
+/// The data directory, store and namespace of the named streams. A reload cannot change them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Location {
     pub(super) dir: PathBuf,
-    /// `None` for the store in the directory.
+    /// `None` for the default store inside the data directory.
     store: Option<Url>,
     pub(super) namespace: String,
 }
 
 impl Location {
-    /// Reads where the streams are, and adds what follows from that to the other arguments. `None` without DIR.
+    /// Resolves the location, and adds the defaults that it implies to the other arguments. Returns `None` without DIR.
     pub(super) fn read(
         arguments: &mut ServeArguments,
         global: &mut GlobalArguments,
     ) -> Outcome<Option<Location>> {
-        let Some(dir) = arguments.dir.clone() else { return expect_no_options(arguments).map(|()| None) };
+        let Some(dir) = arguments.dir.clone() else {
+            expect_no_options(arguments)?;
+            return Ok(None);
+        };
         arguments.rules(global).check().map_err(Failure::usage)?;
-        let known = match Identity::of(&dir) {
-            // The options say all that the damaged file did.
+        let claim = match Identity::of(&dir) {
+            // A corrupt identity file is ignored if the options supply everything that it contained.
             Err(streams::Error::Invalid(_)) if arguments.take_over && arguments.store.is_some() => None,
             read => read?.and_then(|identity| identity.claim),
         };
-        let known_store = known.as_ref().and_then(|known| Url::parse(known.store.as_ref()?).ok());
+        let claimed_store = claim.as_ref().and_then(|claim| Url::parse(claim.store.as_ref()?).ok());
         let location = Location {
-            store: arguments.store.clone().or(known_store),
+            store: arguments.store.clone().or(claimed_store),
             namespace: arguments
                 .namespace
                 .clone()
-                .or(known.map(|known| known.namespace))
+                .or(claim.map(|claim| claim.namespace))
                 .unwrap_or(NAMESPACE.to_owned()),
             dir,
         };
@@ -64,7 +67,7 @@ impl Location {
                 "give a new DIR a bucket with --store s3://BUCKET/PREFIX, or leave out --ack and LOGHOLD_ACK",
             ));
         }
-        // Two daemons with this option would take the namespace from each other for ever.
+        // A fenced server ignores `--take-over`. Otherwise two servers with that option would fence each other forever.
         arguments.take_over &= !was_overtaken();
         if arguments.bucket.iter().any(|bucket| bucket.name == BUCKET) {
             let message = format!("the bucket {BUCKET} has the tables of the streams");
@@ -72,7 +75,8 @@ impl Location {
         }
         arguments.bucket.push(BucketArgument { name: BUCKET.to_owned(), url: location.store_url()? });
         arguments.http.get_or_insert(SocketAddr::from(([127, 0, 0, 1], API_PORT)));
-        // The container image names its volume in the variable, and the two uses of it would lock each other out.
+        // The container image sets the variable to its volume. If that is also DIR, the hold (chunk cache) moves into a
+        // subdirectory, or its lock would conflict with the streams' lock.
         let is_free = |dirs: OsString| dirs.is_empty() || location.dir == Path::new(&dirs);
         if global.data_dir.is_empty() && std::env::var_os(DATA_DIR_VARIABLE).is_none_or(is_free) {
             global.data_dir.push(location.dir.join(HOLD_DIR));
@@ -85,14 +89,17 @@ impl Location {
     }
 
     pub(super) fn store_url(&self) -> Outcome<Url> {
-        let own = || directory_url(&self.dir.join(Site::STORE).to_string_lossy()).map_err(Failure::usage);
-        self.store.clone().map_or_else(own, Ok)
+        match &self.store {
+            Some(url) => Ok(url.clone()),
+            None => directory_url(&self.dir.join(Site::STORE).to_string_lossy()).map_err(Failure::usage),
+        }
     }
 
-    /// Returns the site, which other daemons reach at a door.
-    pub(super) fn site(&self, chosen: &Chosen, door: Option<Door>) -> Outcome<Site> {
-        let (Chosen { arguments, settings, .. }, url) = (chosen, self.store_url()?);
-        let endpoint = arguments.source.as_ref().filter(|_| self.has_journal());
+    /// Returns the node configuration. `endpoints` are the addresses that the claim advertises to other servers.
+    pub(super) fn site(&self, config: &Chosen, endpoints: Option<Door>) -> Outcome<Site> {
+        let Chosen { arguments, settings, .. } = config;
+        let url = self.store_url()?;
+        let endpoint = if self.has_journal() { arguments.source.as_ref() } else { None };
         Ok(Site {
             dir: self.dir.clone(),
             store: settings.store_at(url.as_str(), endpoint.map(|url| url.as_str().trim_end_matches('/')))?,
@@ -100,8 +107,8 @@ impl Location {
             namespace: self.namespace.clone(),
             if_claimed: if arguments.take_over { IfClaimed::TakeOver } else { IfClaimed::Refuse },
             machine: machine(),
-            door,
-            journal: self.has_journal().then(|| arguments.journal(chosen.memory())),
+            door: endpoints,
+            journal: self.has_journal().then(|| arguments.journal(config.memory())),
         })
     }
 
@@ -109,17 +116,20 @@ impl Location {
         self.store.as_ref().is_some_and(|url| url.scheme() != "file")
     }
 
-    /// Opens the streams. It blocks the thread.
-    pub(super) fn enter(&self, chosen: &Chosen, door: Door, streams: &Streams) -> Outcome<()> {
-        let was_known =
-            Identity::of(&self.dir).is_ok_and(|known| known.is_some_and(|known| known.claim.is_some()));
+    /// Claims the namespace and opens the named streams. Blocks the thread.
+    pub(super) fn enter(&self, config: &Chosen, endpoints: Door, streams: &Streams) -> Outcome<()> {
+        let had_claim = Identity::of(&self.dir)
+            .is_ok_and(|identity| identity.is_some_and(|identity| identity.claim.is_some()));
         streams
-            .enter(self.site(chosen, Some(door))?, chosen.arguments.rules(&chosen.settings.given))
+            .enter(self.site(config, Some(endpoints))?, config.arguments.rules(&config.settings.given))
             .map_err(failure_of_start)?;
-        // A store that people have made may be open to all users, so a new namespace gets a private folder in it.
-        let store =
-            self.store.as_ref().and_then(|url| url.to_file_path().ok()).filter(|_| !self.has_journal());
-        if let Some(store) = store.filter(|store| Disk::open_existing(store).is_ok() && !was_known) {
+        // A store directory created by the user may be world-readable, so a new namespace gets a private folder in it.
+        if !self.has_journal()
+            && let Some(url) = &self.store
+            && let Ok(store) = url.to_file_path()
+            && Disk::open_existing(&store).is_ok()
+            && !had_claim
+        {
             Disk::open(&store.join(&self.namespace)).map_err(streams::Error::from)?;
         }
         Ok(())
@@ -130,20 +140,20 @@ pub(super) fn machine() -> String {
     rustix::system::uname().nodename().to_string_lossy().into_owned()
 }
 
-/// Returns whether a start has failed because another daemon has its namespace.
-pub(super) fn is_of_namespace(failure: &Failure) -> bool {
-    failure.exit == Exit::Locked && failure.message.contains("namespace")
+/// Returns whether startup failed because another server owns the namespace.
+pub(super) fn is_of_namespace(error: &Failure) -> bool {
+    error.exit == Exit::Locked && error.message.contains("namespace")
 }
 
-/// Returns whether a start has failed because its store was away.
-pub(super) fn is_of_outage(failure: &Failure) -> bool {
-    failure.hint.as_deref() == Some(AFTER_OUTAGE)
+/// Returns whether startup failed because the store was unreachable.
+pub(super) fn is_of_outage(error: &Failure) -> bool {
+    error.hint.as_deref() == Some(AFTER_OUTAGE)
 }
 
 pub(super) fn failure_of_start(error: streams::Error) -> Failure {
     let is_outage = matches!(error, streams::Error::Tables(sealer::Error::Store { is_transient: true, .. }));
     match Failure::from(error) {
-        away if is_outage => away.hint(AFTER_OUTAGE),
+        outage if is_outage => outage.hint(AFTER_OUTAGE),
         claimed if is_of_namespace(&claimed) => claimed.hint(
             "give this daemon its own with --namespace NAME; if that machine is lost, or this is a restored backup, add --take-over",
         ),
@@ -154,15 +164,16 @@ pub(super) fn failure_of_start(error: streams::Error) -> Failure {
     }
 }
 
-/// Applies the settings, and warns of bounds for streams that do not exist, because such a name may be misspelt.
-pub(super) fn configure(streams: &Streams, chosen: &Chosen, copies: Arc<dyn TableCopies>) {
-    streams.configure(chosen.arguments.rules(&chosen.settings.given), copies);
-    let all = streams.named();
-    let tables = chosen.arguments.expire.iter().filter_map(Expire::table);
-    for table in
-        tables.filter(|table| !all.is_empty() && all.iter().all(|stream| table_of(stream.name()) != *table))
-    {
-        Notes::new(&chosen.settings).say(&format!("--expire names {table}, and there is no such stream yet"));
+/// Applies the stream defaults. Warns if `--expire` names a stream that does not exist, since the name may be
+/// misspelled.
+pub(super) fn configure(streams: &Streams, config: &Chosen, copies: Arc<dyn TableCopies>) {
+    streams.configure(config.arguments.rules(&config.settings.given), copies);
+    let existing = streams.named();
+    let tables = config.arguments.expire.iter().filter_map(Expire::table);
+    for table in tables.filter(|table| {
+        !existing.is_empty() && existing.iter().all(|stream| table_of(stream.name()) != *table)
+    }) {
+        Notes::new(&config.settings).say(&format!("--expire names {table}, and there is no such stream yet"));
     }
 }
 
@@ -184,8 +195,9 @@ fn expect_no_options(arguments: &ServeArguments) -> Outcome<()> {
         ("group-expiry", arguments.group_expiry.is_some()),
         ("streams-max", arguments.streams_max.is_some()),
     ];
-    options.into_iter().find(|(_, is_given)| *is_given).map_or(Ok(()), |(name, _)| {
-        Err(Failure::usage(format!("--{name} is for named streams"))
-            .hint("name their directory: `loghold serve DIR`"))
-    })
+    if let Some((name, _)) = options.into_iter().find(|(_, is_given)| *is_given) {
+        return Err(Failure::usage(format!("--{name} is for named streams"))
+            .hint("name their directory: `loghold serve DIR`"));
+    }
+    Ok(())
 }

@@ -1,4 +1,5 @@
-//! `Operations`: runs operations for other processes, on the hold that `serve` has open.
+//! The control socket: runs the commands of other `loghold` processes on the hold (chunk cache) that the server has
+//! open.
 
 use std::io;
 use std::path::Path;
@@ -37,16 +38,16 @@ use crate::server::daemon::Daemon;
 use crate::terminal::asker::{Answer, Asked, Said};
 use crate::terminal::notes::Notes;
 
-/// How many operations may run at the same time. Others wait for their turn.
+/// The limit on concurrent operations. Further requests wait.
 const ASKERS_MAX: usize = 64;
 
-/// Twice the limit for input files, because JSON takes more room than the descriptors in a file.
+/// The size limit for a request: twice the limit for input files, because descriptors are larger as JSON.
 const ASKED_BYTES_MAX: usize = 2 * INPUT_BYTES_MAX;
 
-/// Bytes of an answer that are read at a time.
+/// The buffer size for streaming a response.
 const PIECE: usize = 64 << 10;
 
-/// Runs operations for other processes, which ask for them at a socket in the data directory.
+/// Runs the operations that other processes request through a Unix socket in the data directory.
 #[derive(Clone)]
 pub(super) struct Operations {
     daemon: Arc<Daemon>,
@@ -55,7 +56,7 @@ pub(super) struct Operations {
 }
 
 impl Operations {
-    /// Opens the socket. Needs a tokio runtime around it.
+    /// Opens the control socket. Must be called within a tokio runtime.
     pub(super) fn listen(data_dir: &Path) -> Outcome<UnixListener> {
         let listener = listen(data_dir).and_then(|listener| {
             listener.set_nonblocking(true)?;
@@ -64,14 +65,14 @@ impl Operations {
         listener.map_err(|error| Failure::io("listening for other commands", &error))
     }
 
-    /// Answers until the sender of `running` is dropped.
-    pub(super) async fn serve(listener: UnixListener, daemon: Arc<Daemon>, running: watch::Receiver<()>) {
-        let end = end_of(running.clone());
-        let operations = Operations { daemon, running, room: Arc::new(Semaphore::new(ASKERS_MAX)) };
-        Server::default().serve(listener, move |request| operations.clone().answer(request), end).await;
+    /// Serves requests until the sender of `running` is dropped.
+    pub(super) async fn serve(listener: UnixListener, server: Arc<Daemon>, running: watch::Receiver<()>) {
+        let shutdown = end_of(running.clone());
+        let operations = Operations { daemon: server, running, room: Arc::new(Semaphore::new(ASKERS_MAX)) };
+        Server::default().serve(listener, move |request| operations.clone().answer(request), shutdown).await;
     }
 
-    /// Removes the socket. If it stays, nobody answers there, and the next `serve` removes it.
+    /// Removes the socket file. A leftover file is harmless: nothing listens on it, and the next `serve` removes it.
     pub(super) fn forget(data_dir: &Path) {
         let _stays = Disk::open_existing(data_dir).and_then(|disk| remove_socket(&disk, SOCKET));
     }
@@ -83,81 +84,83 @@ impl Operations {
         let name = request.uri().path().trim_start_matches('/').to_owned();
         let body = Limited::new(request.into_body(), ASKED_BYTES_MAX).collect().await;
         // The semaphore is never closed.
-        let place = Arc::clone(&self.room).acquire_owned().await.ok();
-        // Dropped with the response when the caller disconnects, which ends the operation.
+        let permit = Arc::clone(&self.room).acquire_owned().await.ok();
+        // The response body owns the sender, so a client that disconnects cancels the operation.
         let (listening, gone) = watch::channel(());
-        let answer = UnixStream::pair().and_then(|(ours, theirs)| {
+        let pipe = UnixStream::pair().and_then(|(ours, theirs)| {
             let theirs = theirs.into_std()?;
             theirs.set_nonblocking(false)?;
-            let answer = Answer::new(theirs);
+            let writer = Answer::new(theirs);
             let thread = Builder::new().name("asker".to_owned());
             thread.spawn(move || {
                 let until = Until::gone([gone, self.running.clone()]);
-                let ended = match body {
-                    Ok(body) => self.run(&name, &body.to_bytes(), &answer, until),
+                let result = match body {
+                    Ok(body) => self.run(&name, &body.to_bytes(), &writer, until),
                     Err(_) => Err(Failure::usage("so much cannot be asked at once: split the input")),
                 };
-                // Settled before the caller hears the result, so that the result still holds if this process
-                // is killed.
+                // Persist the pending downloads before responding, so that the result still holds if the server is
+                // killed.
                 self.daemon.now().worker.settle();
-                // A caller that has ended needs no answer.
-                let _gone = answer.say(&ended.map_or_else(Said::Failure, Said::Report));
-                drop(place);
+                // The write fails if the client has disconnected.
+                let _gone = writer.say(&result.map_or_else(Said::Failure, Said::Report));
+                drop(permit);
             })?;
             Ok(ours)
         });
-        // If there is no thread, the response has no lines, and the caller reports that.
-        let lines = unfold((answer.ok(), listening), |(mut answer, listening)| async {
+        // If the thread could not be started, the response is empty, and the client reports that as an error.
+        let lines = unfold((pipe.ok(), listening), |(mut pipe, listening)| async {
             let mut bytes = BytesMut::with_capacity(PIECE);
-            let read = answer.as_mut()?.read_buf(&mut bytes).await;
-            (!matches!(read, Ok(0))).then(|| (read.map(|_| Frame::data(bytes.freeze())), (answer, listening)))
+            match pipe.as_mut()?.read_buf(&mut bytes).await {
+                Ok(0) => None,
+                read => Some((read.map(|_| Frame::data(bytes.freeze())), (pipe, listening))),
+            }
         });
         Response::new(StreamBody::new(lines))
     }
 
-    fn run(&self, name: &str, asked: &[u8], answer: &Answer, until: Until) -> Outcome<Box<RawValue>> {
+    fn run(&self, name: &str, request: &[u8], writer: &Answer, until: Until) -> Outcome<Box<RawValue>> {
         match name {
-            ApplyArguments::NAME => self.run_one::<ApplyArguments>(asked, answer, until),
-            Assigning::NAME => self.run_one::<Assigning>(asked, answer, until),
-            FilesArguments::NAME => self.run_one::<FilesArguments>(asked, answer, until),
-            FindArguments::NAME => self.run_one::<FindArguments>(asked, answer, until),
-            Gathering::NAME => self.run_one::<Gathering>(asked, answer, until),
-            Getting::NAME => self.run_one::<Getting>(asked, answer, until),
-            JoinArguments::NAME => self.run_one::<JoinArguments>(asked, answer, until),
-            LeaseCommand::NAME => self.run_one::<LeaseCommand>(asked, answer, until),
-            ListArguments::NAME => self.run_one::<ListArguments>(asked, answer, until),
-            Looking::NAME => self.run_one::<Looking>(asked, answer, until),
-            RemoveArguments::NAME => self.run_one::<RemoveArguments>(asked, answer, until),
-            Taking::NAME => self.run_one::<Taking>(asked, answer, until),
-            VerifyArguments::NAME => self.run_one::<VerifyArguments>(asked, answer, until),
-            WaitArguments::NAME => self.run_one::<WaitArguments>(asked, answer, until),
-            WhyArguments::NAME => self.run_one::<WhyArguments>(asked, answer, until),
+            ApplyArguments::NAME => self.run_one::<ApplyArguments>(request, writer, until),
+            Assigning::NAME => self.run_one::<Assigning>(request, writer, until),
+            FilesArguments::NAME => self.run_one::<FilesArguments>(request, writer, until),
+            FindArguments::NAME => self.run_one::<FindArguments>(request, writer, until),
+            Gathering::NAME => self.run_one::<Gathering>(request, writer, until),
+            Getting::NAME => self.run_one::<Getting>(request, writer, until),
+            JoinArguments::NAME => self.run_one::<JoinArguments>(request, writer, until),
+            LeaseCommand::NAME => self.run_one::<LeaseCommand>(request, writer, until),
+            ListArguments::NAME => self.run_one::<ListArguments>(request, writer, until),
+            Looking::NAME => self.run_one::<Looking>(request, writer, until),
+            RemoveArguments::NAME => self.run_one::<RemoveArguments>(request, writer, until),
+            Taking::NAME => self.run_one::<Taking>(request, writer, until),
+            VerifyArguments::NAME => self.run_one::<VerifyArguments>(request, writer, until),
+            WaitArguments::NAME => self.run_one::<WaitArguments>(request, writer, until),
+            WhyArguments::NAME => self.run_one::<WhyArguments>(request, writer, until),
             _ => {
-                let what = format!("`loghold serve` is of another version: it knows no {name}");
-                Err(Failure::new(Exit::Error, what).hint("restart it"))
+                let message = format!("`loghold serve` is of another version: it knows no {name}");
+                Err(Failure::new(Exit::Error, message).hint("restart it"))
             }
         }
     }
 
-    fn run_one<O: Operation>(&self, asked: &[u8], answer: &Answer, until: Until) -> Outcome<Box<RawValue>> {
-        let asked: Asked<O> = serde_json::from_slice(asked).map_err(|error| of_other_version(&error))?;
-        let notes = Notes::to_asker(&asked, answer);
-        for name in &asked.download_options {
-            if !self.daemon.now().chosen.settings.download_options().any(|own| own == name) {
+    fn run_one<O: Operation>(&self, request: &[u8], writer: &Answer, until: Until) -> Outcome<Box<RawValue>> {
+        let request: Asked<O> = serde_json::from_slice(request).map_err(|error| of_other_version(&error))?;
+        let notes = Notes::to_asker(&request, writer);
+        for name in &request.download_options {
+            if !self.daemon.now().chosen.settings.download_options().any(|option| option == name) {
                 notes.say(&format!(
                     "--{name} has no effect here: `loghold serve` owns the data directory and downloads as it was started"
                 ));
             }
         }
-        if asked.operation.reads_bucket() {
-            expect_alike(&asked)?;
+        if request.operation.reads_bucket() {
+            expect_alike(&request)?;
         }
         let work = self.daemon.work(notes, until);
-        let report = asked.operation.run(&work, &mut |row| {
+        let report = request.operation.run(&work, &mut |row| {
             let gone = |_| Failure::new(Exit::PipeClosed, "");
-            answer.say(&Said::Row(raw(&row)?)).map_err(gone)
+            writer.say(&Said::Row(raw(&row)?)).map_err(gone)
         });
-        if let Some(removal) = asked.operation.removal() {
+        if let Some(removal) = request.operation.removal() {
             let outcome = if report.is_ok() { "done" } else { "failed" };
             self.daemon.notes().tell(&format!("{removal}: {outcome}"));
         }
@@ -169,17 +172,18 @@ fn raw(value: &impl Serialize) -> Outcome<Box<RawValue>> {
     to_raw_value(value).map_err(|error| Failure::new(Exit::Error, error.to_string()))
 }
 
-/// Refuses a caller whose environment names another account or endpoint than that of `serve`, because it
-/// would read the wrong store. Variables that the caller does not set are taken from `serve`.
-fn expect_alike<O>(asked: &Asked<O>) -> Outcome<()> {
-    let own = store_variables();
-    let Some((name, _)) = asked.store_variables.iter().find(|(name, value)| own.get(*name) != Some(value))
+/// Rejects a client whose environment names a different account or endpoint than the server's, because the server would
+/// read the wrong store. Variables that the client leaves unset take the server's values.
+fn expect_alike<O>(request: &Asked<O>) -> Outcome<()> {
+    let server_variables = store_variables();
+    let Some((name, _)) =
+        request.store_variables.iter().find(|(name, value)| server_variables.get(*name) != Some(value))
     else {
         return Ok(());
     };
-    let what = format!(
+    let message = format!(
         "{name} differs from that of `loghold serve`, which owns the data directory and would ask the store with its own"
     );
-    Err(Failure::usage(what)
+    Err(Failure::usage(message)
         .hint("start `serve` with the same variables, or unset them here to use those of `serve`"))
 }

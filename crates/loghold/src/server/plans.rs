@@ -1,4 +1,4 @@
-//! Turns `--log`, `--plan`, `--keep`, `[[seal]]` and the logs of `[[apply]]` into streams.
+//! Opens a stream for each single log, as configured by `--log`, `--plan`, `--keep`, `[[seal]]` and `[[apply]]`.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -27,13 +27,13 @@ use crate::server::chosen::Chosen;
 use crate::terminal::notes::Notes;
 use crate::terminal::output;
 
-/// How long a reload waits for the stores of changed plans.
+/// The timeout for validating changed plans against their stores during a reload.
 const CHECK_MAX: Duration = Duration::from_secs(20);
 
-/// The streams of the logs that the settings name.
+/// The streams of the configured single logs.
 #[derive(Debug, Default)]
 pub(super) struct Logs {
-    /// Their names, which are the paths of their directories.
+    /// The stream names, which are the canonical paths of the log directories.
     names: Vec<String>,
     /// The stream of `--log`.
     pub(super) offered: Option<Stream>,
@@ -43,56 +43,65 @@ pub(super) struct Logs {
     pub(super) sealers: Vec<(Job<Sealer>, Arc<Output>)>,
 }
 
-/// The settings of the streams by their names, each with the directory of its log.
+/// The configured single logs, by stream name.
 #[derive(Debug, Default)]
-struct Wanted(BTreeMap<String, (PathBuf, StreamSettings)>);
+struct Wanted(BTreeMap<String, LogConfig>);
 
-/// A plan in a file, and the daemon's output for what its sealer does.
+#[derive(Debug)]
+struct LogConfig {
+    dir: PathBuf,
+    settings: StreamSettings,
+}
+
+/// A plan that is read from a file. Also prints the events of the plan's sealer.
 struct PlanFile {
     path: PathBuf,
     chosen: Arc<Chosen>,
-    /// Those of its sealer, if it has one.
+    /// The settings of the plan's `[[seal]]` table, or the server's settings if it has none.
     settings: Settings,
     notes: Notes,
     out: Mutex<output::Stream>,
 }
 
 impl Logs {
-    /// Fails if the store of `--plan` cannot be opened. A directory is made, so that it can be served. Warns of
-    /// plans that will not do what they seem to.
-    pub(super) fn check(chosen: &Chosen) -> Outcome<()> {
-        let sealed = chosen.config.sealers.iter().map(|job| &job.arguments);
+    /// Fails if the store of `--plan` cannot be opened. A directory store is created, so that it can be served. Warns
+    /// about plans that are probably misconfigured.
+    pub(super) fn check(config: &Chosen) -> Outcome<()> {
+        let sealed = config.config.sealers.iter().map(|job| &job.arguments);
         for (plan, log) in sealed.filter_map(|sealer| Some((read_plan(&sealer.plan).ok()?, &sealer.log))) {
-            if let Some((served, _)) = chosen.served.as_ref().filter(|(_, own)| name_of(own) == name_of(log))
+            if let Some((served, _)) =
+                config.served.as_ref().filter(|(_, served_log)| name_of(served_log) == name_of(log))
                 && served.consumer == plan.consumer
                 && served.store != plan.store
             {
-                Notes::new(&chosen.settings).say(&format!(
+                Notes::new(&config.settings).say(&format!(
                     "the plans of {} and {} share the consumer {}, so a trim may take records that one of them needs: set `consumer` in one",
                     served.dataset, plan.dataset, plan.consumer
                 ));
             }
-            if !is_served(&plan, chosen) {
-                Notes::new(&chosen.settings).say(&format!(
+            if !is_served(&plan, config) {
+                Notes::new(&config.settings).say(&format!(
                     "the tables of {} are not served: for that, name {} as a bucket",
                     plan.dataset,
                     without_secrets(&plan.store)
                 ));
             }
         }
-        let Some((plan, _)) = &chosen.served else { return Ok(()) };
+        let Some((plan, _)) = &config.served else { return Ok(()) };
         if plan.dataset == "main" {
-            Notes::new(&chosen.settings)
+            Notes::new(&config.settings)
                 .say("DuckDB finds no namespace that is called main: give the dataset another name");
         }
-        Ok(store_of(plan, chosen, &chosen.settings).map(drop)?)
+        store_of(plan, config, &config.settings)?;
+        Ok(())
     }
 
-    /// Fails if a changed plan does not fit its store, or if the store does not answer in time.
-    pub(super) fn expect_fit(chosen: &Arc<Chosen>, streams: &Streams) -> Outcome<()> {
+    /// Fails if a changed plan is incompatible with its store, or if the store times out.
+    pub(super) fn expect_fit(config: &Arc<Chosen>, streams: &Streams) -> Outcome<()> {
         let (sender, checked) = sync_channel(1);
-        let (wanted, streams) = (Wanted::by(chosen), streams.clone());
-        start_thread("plans", move || drop(sender.send(wanted.expect_fit(&streams))))?;
+        let configured = Wanted::by(config);
+        let streams = streams.clone();
+        start_thread("plans", move || drop(sender.send(configured.expect_fit(&streams))))?;
         checked.recv_timeout(CHECK_MAX).unwrap_or_else(|_| {
             Err(Failure::new(
                 Exit::Error,
@@ -101,17 +110,18 @@ impl Logs {
         })
     }
 
-    /// Makes the streams what the settings ask for. Those of `before` that are no longer wanted are closed.
-    pub(super) fn open(chosen: &Arc<Chosen>, streams: &Streams, before: &Logs) -> Logs {
-        let (arguments, config, wanted) = (&chosen.arguments, &chosen.config, Wanted::by(chosen));
-        let served = chosen.served.as_ref().map(|(_, log)| log).zip(arguments.plan.as_ref());
-        before
-            .names
-            .iter()
-            .filter(|name| !wanted.0.contains_key(*name))
-            .for_each(|name| streams.close_log(name));
-        let names = wanted.0.keys().cloned().collect();
-        for (name, (dir, settings)) in wanted.0 {
+    /// Opens or reconfigures the configured logs, and closes the logs in `previous` that are no longer configured.
+    pub(super) fn open(config: &Arc<Chosen>, streams: &Streams, previous: &Logs) -> Logs {
+        let arguments = &config.arguments;
+        let configured = Wanted::by(config);
+        let served = config.served.as_ref().map(|(_, log)| log).zip(arguments.plan.as_ref());
+        for name in &previous.names {
+            if !configured.0.contains_key(name) {
+                streams.close_log(name);
+            }
+        }
+        let names = configured.0.keys().cloned().collect();
+        for (name, LogConfig { dir, settings }) in configured.0 {
             streams.open_log(&name, Home::Dir(dir), settings);
         }
         let output = |log: &Path, plan: &Path| {
@@ -127,84 +137,92 @@ impl Logs {
             names,
             offered: arguments.log.as_deref().and_then(|log| streams.log(&name_of(log))),
             served: served.and_then(|(log, plan)| output(log, plan)),
-            sealers: config.sealers.iter().filter_map(sealer).collect(),
+            sealers: config.config.sealers.iter().filter_map(sealer).collect(),
         }
     }
 }
 
 impl Wanted {
-    fn by(chosen: &Arc<Chosen>) -> Wanted {
-        let (arguments, config, mut wanted) = (&chosen.arguments, &chosen.config, Wanted::default());
+    fn by(config: &Arc<Chosen>) -> Wanted {
+        let arguments = &config.arguments;
+        let mut configured = Wanted::default();
         if let Some(log) = &arguments.log {
-            wanted.of(log).keep.clone_from(&arguments.keep);
+            configured.of(log).keep.clone_from(&arguments.keep);
         }
-        if let Some(((_, log), plan)) = chosen.served.as_ref().zip(arguments.plan.as_ref()) {
-            wanted.add(log, PlanFile::settings(plan, chosen, chosen.settings.clone(), Sealing::Elsewhere));
+        if let Some(((_, log), plan)) = config.served.as_ref().zip(arguments.plan.as_ref()) {
+            configured
+                .add(log, PlanFile::settings(plan, config, config.settings.clone(), Sealing::Elsewhere));
         }
-        for Job { arguments: Sealer { log, plan, force }, global, .. } in &config.sealers {
+        for Job { arguments: Sealer { log, plan, force }, global, .. } in &config.config.sealers {
             let mut global = global.clone();
-            global.ca_file.extend(chosen.settings.given.ca_file.iter().cloned());
-            let (settings, sealing) =
-                (Settings::resolve(&global, |_| None), if *force { Sealing::Forced } else { Sealing::Here });
-            wanted.add(log, PlanFile::settings(plan, chosen, settings, sealing));
+            global.ca_file.extend(config.settings.given.ca_file.iter().cloned());
+            let settings = Settings::resolve(&global, |_| None);
+            let sealing = if *force { Sealing::Forced } else { Sealing::Here };
+            configured.add(log, PlanFile::settings(plan, config, settings, sealing));
         }
-        for follower in config.followers.iter().map(|job| &job.arguments) {
+        for follower in config.config.followers.iter().map(|job| &job.arguments) {
             if let Some(log) = &follower.log {
-                wanted.of(log).followers.push(follower.consumer.clone());
+                configured.of(log).followers.push(follower.consumer.clone());
             }
         }
-        wanted
+        configured
     }
 
     fn expect_fit(&self, streams: &Streams) -> Outcome<()> {
-        for (name, (_, settings)) in &self.0 {
+        for (name, LogConfig { settings, .. }) in &self.0 {
             for output in streams.log(name).iter().flat_map(Stream::outputs) {
                 let newer = settings.outputs.iter().find(|newer| newer.name == output.settings().name);
-                newer.map_or(Ok(()), |newer| output.expect_fit(&*newer.source))?;
+                if let Some(newer) = newer {
+                    output.expect_fit(&*newer.source)?;
+                }
             }
         }
         Ok(())
     }
 
     fn of(&mut self, log: &Path) -> &mut StreamSettings {
-        &mut self.0.entry(name_of(log)).or_insert_with(|| (log.to_owned(), StreamSettings::default())).1
+        let entry = self.0.entry(name_of(log));
+        &mut entry
+            .or_insert_with(|| LogConfig { dir: log.to_owned(), settings: StreamSettings::default() })
+            .settings
     }
 
-    /// Adds a dataset. A plan that is served and sealed is one dataset.
+    /// Adds an output to a log. A plan that is named by both `--plan` and `[[seal]]` becomes a single output.
     fn add(&mut self, log: &Path, output: OutputSettings) {
         let outputs = &mut self.of(log).outputs;
-        match outputs.iter_mut().find(|known| known.name == output.name) {
-            Some(known) => *known = output,
+        match outputs.iter_mut().find(|existing| existing.name == output.name) {
+            Some(existing) => *existing = output,
             None => outputs.push(output),
         }
     }
 }
 
-/// Returns one name for all paths of a file.
+/// Returns the canonical path, so that different paths to one file give the same name.
 fn name_of(path: &Path) -> String {
-    let whole = path.canonicalize().or_else(|_| std::path::absolute(path));
-    whole.as_deref().unwrap_or(path).display().to_string()
+    let absolute = path.canonicalize().or_else(|_| std::path::absolute(path));
+    absolute.as_deref().unwrap_or(path).display().to_string()
 }
 
-/// Returns whether the store of a plan lies in a bucket that is served.
-fn is_served(plan: &Plan, chosen: &Chosen) -> bool {
-    let has = |url: Url| chosen.arguments.bucket.iter().any(|bucket| path_in(&url, &bucket.url).is_some());
-    Url::parse(&plan.store).is_ok_and(has)
+/// Returns whether the plan's store is inside a served bucket.
+fn is_served(plan: &Plan, config: &Chosen) -> bool {
+    let is_in_bucket =
+        |url: Url| config.arguments.bucket.iter().any(|bucket| path_in(&url, &bucket.url).is_some());
+    Url::parse(&plan.store).is_ok_and(is_in_bucket)
 }
 
-/// Opens the store of a plan. If it lies in a bucket that is served, it is at the same endpoint.
-fn store_of(plan: &Plan, chosen: &Chosen, settings: &Settings) -> Result<Store, Error> {
+/// Opens the plan's store. A store inside a served bucket uses that bucket's endpoint (`--source`).
+fn store_of(plan: &Plan, config: &Chosen, settings: &Settings) -> Result<Store, Error> {
     let is_remote = !plan.store.starts_with("file:");
-    let endpoint = chosen.arguments.source.as_ref().filter(|_| is_remote && is_served(plan, chosen));
+    let endpoint = config.arguments.source.as_ref().filter(|_| is_remote && is_served(plan, config));
     settings.store_at(&plan.store, endpoint.map(|url| url.as_str().trim_end_matches('/')))
 }
 
 impl PlanFile {
-    fn settings(path: &Path, chosen: &Arc<Chosen>, settings: Settings, sealing: Sealing) -> OutputSettings {
+    fn settings(path: &Path, config: &Arc<Chosen>, settings: Settings, sealing: Sealing) -> OutputSettings {
         let notes = Notes::of_job("seal", &settings);
         let out = Mutex::new(output::Stream::to_notes(&notes));
         let source =
-            Arc::new(PlanFile { path: path.to_owned(), chosen: Arc::clone(chosen), settings, notes, out });
+            Arc::new(PlanFile { path: path.to_owned(), chosen: Arc::clone(config), settings, notes, out });
         OutputSettings { name: name_of(path), source, sealing }
     }
 }
@@ -217,10 +235,13 @@ impl fmt::Debug for PlanFile {
 
 impl PlanSource for PlanFile {
     fn plan(&self) -> Result<Plan, Error> {
-        // Standard input can be read only once.
-        let served = self.chosen.served.as_ref().filter(|_| self.path == Path::new("-"));
-        let plan = served.map_or_else(|| read_plan(&self.path), |(plan, _)| Ok(plan.clone()));
-        plan.map_err(|failure| Error::plan("file", failure.message))
+        // Standard input can be read only once, so reuse the plan that was read with the configuration.
+        if self.path == Path::new("-")
+            && let Some((plan, _)) = &self.chosen.served
+        {
+            return Ok(plan.clone());
+        }
+        read_plan(&self.path).map_err(|error| Error::plan("file", error.message))
     }
 
     fn upkeep(&self) -> Result<Option<Upkeep>, Error> {
@@ -228,8 +249,8 @@ impl PlanSource for PlanFile {
             return Ok(None);
         }
         read_plan_with_upkeep(&self.path)
-            .map(|(_, upkeep)| upkeep)
-            .map_err(|failure| Error::plan("file", failure.message))
+            .map(|(_, maintenance)| maintenance)
+            .map_err(|error| Error::plan("file", error.message))
     }
 
     fn store(&self, plan: &Plan) -> Result<Store, Error> {
@@ -248,13 +269,13 @@ impl PlanSource for PlanFile {
             Event::Unplaced(misfits) => say_misfits(notes, Some(misfits), UNPLACED),
             Event::Retrying(error) => notes.say(&format!("{error}; trying again")),
             Event::UpkeepFailed(error) => notes.say(&upkeep_failed(error)),
-            Event::Failed(error, pause) => {
+            Event::Failed(error, backoff) => {
                 let failure = Failure::from(error.clone());
                 notes.fail(&failure);
                 notes.say(&format!(
                     "`seal` has ended with {}, and is run again in {}",
                     failure.exit as u8,
-                    show_duration(pause)
+                    show_duration(backoff)
                 ));
             }
         }

@@ -1,4 +1,4 @@
-//! `Refusals`: counts the appends that were refused, so that a producer which loses all its events does not go unnoticed.
+//! `RejectionStats`: counts rejected appends, so that a producer that loses all its events is noticed.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -11,26 +11,26 @@ use quantity::counted;
 
 use crate::server::rights::Rights;
 
-/// With so many kinds of refusals, further ones are counted without their stream.
+/// The cardinality limit. Beyond this many keys, new rejections are counted without their stream.
 const KINDS_MAX: usize = 1000;
 
-/// One kind is printed again after this time.
+/// The minimum interval between log messages for one key.
 const SAID_FOR: Duration = Duration::from_mins(10);
 
-/// A reason is cut after so many bytes, because it may quote a client.
+/// Error messages are truncated to this length, because they may quote client input.
 const WHY_BYTES_MAX: usize = 300;
 
-/// Who has sent a request.
+/// The client that sent a request: its permissions after authentication, and its address.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Sender {
     pub(super) rights: Arc<Rights>,
-    /// `None` for a shell of the daemon's own user.
+    /// `None` for a local command of the server's own user, over the Unix socket.
     pub(super) address: Option<IpAddr>,
-    /// The client for which a proxy says that it asks.
+    /// The original client's address, as reported by a proxy.
     pub(super) forwarded_for: Option<IpAddr>,
 }
 
-/// The refusals that are counted together. A text is empty if there is no such stream or name.
+/// The labels by which rejections are counted. `stream` or `token` is empty if it is unknown.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Kind {
     pub(super) stream: String,
@@ -41,7 +41,7 @@ pub(super) struct Kind {
 #[derive(Debug, Default)]
 struct Counted {
     count: u64,
-    /// Who has sent the last one, and why it was refused.
+    /// The client and the error message of the latest rejection.
     last: String,
     said_at: Option<Duration>,
 }
@@ -50,37 +50,48 @@ struct Counted {
 pub(super) struct Refusals(Mutex<BTreeMap<Kind, Counted>>);
 
 impl Refusals {
-    /// Counts an append. Returns a message, unless one of its kind was returned a short while ago.
-    pub(super) fn note(&self, stream: &str, sender: &Sender, (reason, why): (&str, &str)) -> Option<String> {
-        let token = sender.rights.name.clone().unwrap_or_default();
-        let (mut kind, mut all) =
-            (Kind { stream: stream.to_owned(), token, reason: reason.to_owned() }, locked(&self.0));
-        if all.len() >= KINDS_MAX && !all.contains_key(&kind) {
-            kind.stream.clear();
+    /// Counts a rejected append. Returns a log message, unless one was returned recently for the same key.
+    pub(super) fn note(
+        &self,
+        stream: &str,
+        client: &Sender,
+        (reason, message): (&str, &str),
+    ) -> Option<String> {
+        let token = client.rights.name.clone().unwrap_or_default();
+        let mut key = Kind { stream: stream.to_owned(), token, reason: reason.to_owned() };
+        let mut counters = locked(&self.0);
+        if counters.len() >= KINDS_MAX && !counters.contains_key(&key) {
+            key.stream.clear();
         }
-        let (known, now) = (all.entry(kind).or_default(), Clock::system().monotonic());
-        known.count += 1;
-        known.last = format!("from {sender}: {}", why.split_at(why.floor_char_boundary(WHY_BYTES_MAX)).0);
-        if known.said_at.is_some_and(|at| now.saturating_sub(at) < SAID_FOR) {
+        let counter = counters.entry(key).or_default();
+        let now = Clock::system().monotonic();
+        counter.count += 1;
+        counter.last =
+            format!("from {client}: {}", message.split_at(message.floor_char_boundary(WHY_BYTES_MAX)).0);
+        if counter.said_at.is_some_and(|at| now.saturating_sub(at) < SAID_FOR) {
             return None;
         }
-        known.said_at = Some(now);
-        Some(if stream.is_empty() { known.to_string() } else { format!("{stream}: {known}") })
+        counter.said_at = Some(now);
+        Some(if stream.is_empty() { counter.to_string() } else { format!("{stream}: {counter}") })
     }
 
-    /// Forgets those of a stream that was removed, because another one may get its name.
+    /// Removes the counters of a deleted stream, because a new stream may reuse its name.
     pub(super) fn forget(&self, stream: &str) {
-        locked(&self.0).retain(|kind, _| kind.stream != stream);
+        locked(&self.0).retain(|key, _| key.stream != stream);
     }
 
     pub(super) fn counts(&self) -> Vec<(Kind, u64)> {
-        locked(&self.0).iter().map(|(kind, known)| (kind.clone(), known.count)).collect()
+        locked(&self.0).iter().map(|(key, counter)| (key.clone(), counter.count)).collect()
     }
 
-    /// Returns a sentence for each kind of refusals of a stream.
+    /// Returns one message for each of a stream's rejection counters.
     pub(super) fn notes(&self, stream: &str) -> Vec<String> {
-        let all = locked(&self.0);
-        all.iter().filter(|(kind, _)| kind.stream == stream).map(|(_, known)| known.to_string()).collect()
+        let counters = locked(&self.0);
+        counters
+            .iter()
+            .filter(|(key, _)| key.stream == stream)
+            .map(|(_, counter)| counter.to_string())
+            .collect()
     }
 }
 
@@ -103,6 +114,9 @@ impl fmt::Display for Sender {
             (Some(address), Some(name)) => write!(f, "{name} at {address}"),
             (Some(address), None) => write!(f, "{address}"),
         }?;
-        self.forwarded_for.map_or(Ok(()), |client| write!(f, " (forwarded for {client})"))
+        if let Some(client) = self.forwarded_for {
+            write!(f, " (forwarded for {client})")?;
+        }
+        Ok(())
     }
 }

@@ -1,4 +1,4 @@
-//! `Rights`: what a token or a key may do, and to which streams.
+//! Authorization: `Permissions` says which scopes a token or an access key has, and on which streams.
 
 use std::sync::{Arc, LazyLock};
 
@@ -6,28 +6,28 @@ use streams::{Streams, expect_stream_name};
 
 const NAME_BYTES_MAX: usize = 64;
 
-/// The pattern for everything: all streams, and whatever else the daemon has.
+/// The pattern that matches all streams, and also the server's other resources.
 const ALL: &str = "*";
 
-/// What a request needs.
+/// The permission that a request requires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Scope {
-    /// To add records.
+    /// Append records.
     Append,
-    /// To read records, files and reports, and to move one's own consumers and leases. It includes `Monitor`.
+    /// Read records, files and reports, and move the client's own consumers and leases. Includes `Monitor`.
     Read,
-    /// Everything else. It includes the others.
+    /// All other operations. Includes the other scopes.
     Administer,
-    /// To read the metrics and the health.
+    /// Read metrics and health.
     Monitor,
 }
 
-/// What a client may do. The default is nothing.
+/// What a client is authorized to do. The default value permits nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Rights {
-    /// What messages and metrics call the client.
+    /// The client's name in log messages and metrics.
     pub(super) name: Option<String>,
-    /// Scopes, each with a pattern of streams in which `*` stands for any text.
+    /// The granted scopes, each with a stream name pattern in which `*` matches any string.
     grants: Vec<(Scope, String)>,
 }
 
@@ -53,7 +53,7 @@ impl Scope {
 }
 
 impl Rights {
-    /// Returns the rights of every client of a daemon without tokens.
+    /// Returns unrestricted permissions, which every client has if authentication is off.
     pub(super) fn all() -> Arc<Rights> {
         static EVERYTHING: LazyLock<Arc<Rights>> = LazyLock::new(|| Arc::new(Rights::default().or_all()));
         Arc::clone(&EVERYTHING)
@@ -66,35 +66,35 @@ impl Rights {
         self
     }
 
-    /// Reads words such as `name=shop append=orders*,carts read`. Without a scope, they allow everything. The error repeats
-    /// none of them, because a secret may have slipped in.
+    /// Parses a grant list such as `name=shop append=orders*,carts read`. A list without a scope permits everything.
+    /// The error never quotes the input, because it may contain a secret by mistake.
     pub(super) fn parse(words: &str) -> Result<Rights, &'static str> {
-        let mut rights = Rights::default();
+        let mut permissions = Rights::default();
         for word in words.split_whitespace().map(|word| word.trim_matches(',')) {
             match word.split_once('=') {
-                Some(("name", _)) if rights.name.is_some() => return Err("has two names"),
+                Some(("name", _)) if permissions.name.is_some() => return Err("has two names"),
                 Some(("name", name)) if name.len() <= NAME_BYTES_MAX && expect_stream_name(name).is_ok() => {
-                    rights.name = Some(name.to_owned());
+                    permissions.name = Some(name.to_owned());
                 }
                 Some(("name", _)) => return Err("has a name that is not 1 to 64 of A-Z a-z 0-9 . _ -"),
                 Some(("monitor", _)) => {
                     return Err("gives streams to monitor, which is for the whole daemon");
                 }
-                Some((scope, patterns)) => rights.grant(scope, patterns)?,
+                Some((scope, patterns)) => permissions.grant(scope, patterns)?,
                 None => word
                     .split(',')
                     .filter(|scope| !scope.is_empty())
-                    .try_for_each(|scope| rights.grant(scope, ALL))?,
+                    .try_for_each(|scope| permissions.grant(scope, ALL))?,
             }
         }
-        Ok(rights.or_all())
+        Ok(permissions.or_all())
     }
 
     fn grant(&mut self, scope: &str, patterns: &str) -> Result<(), &'static str> {
         let scope = Scope::of(scope)
             .ok_or("has a word that is none of name=, append, read, administer and monitor")?;
-        for (place, pattern) in patterns.split(',').enumerate() {
-            if place > 0 && Scope::of(pattern).is_some() {
+        for (index, pattern) in patterns.split(',').enumerate() {
+            if index > 0 && Scope::of(pattern).is_some() {
                 return Err("has a scope among its streams: put a blank before it, and not a comma");
             }
             if expect_stream_name(&pattern.replace('*', "x")).is_err() {
@@ -105,12 +105,15 @@ impl Rights {
         Ok(())
     }
 
-    /// Returns the patterns of the streams for which it has a scope.
+    /// Returns the stream patterns on which `scope` is granted.
     pub(super) fn patterns(&self, scope: Scope) -> impl Iterator<Item = &str> {
-        self.grants.iter().filter(move |(own, _)| own.includes(scope)).map(|(_, pattern)| pattern.as_str())
+        self.grants
+            .iter()
+            .filter(move |(granted, _)| granted.includes(scope))
+            .map(|(_, pattern)| pattern.as_str())
     }
 
-    /// Returns whether it has a scope for everything.
+    /// Returns whether `scope` is granted on everything (the pattern `*`).
     pub(super) fn has(&self, scope: Scope) -> bool {
         self.patterns(scope).any(|pattern| pattern == ALL)
     }
@@ -123,18 +126,21 @@ impl Rights {
         self.patterns(scope).next().is_some()
     }
 
-    /// Returns whether it may read a table, or know of a namespace. With patterns, it has only the tables of its streams.
+    /// Returns whether the client may read `table`, or see the namespace if `table` is `None`. A client that is limited
+    /// to stream patterns sees only the matching tables of this node's namespace.
     pub(super) fn reads_table(&self, streams: &Streams, namespace: &str, table: Option<&str>) -> bool {
-        let is_own =
+        let is_readable =
             |table| streams.name_of_table(table).is_some_and(|stream| self.has_for(Scope::Read, &stream));
         self.has(Scope::Read)
-            || (streams.site().is_some_and(|site| site.namespace == namespace) && table.is_none_or(is_own))
+            || (streams.site().is_some_and(|node| node.namespace == namespace)
+                && table.is_none_or(is_readable))
     }
 
-    /// Returns whether the consumer of a Kafka group has positions, but none in a stream that this token may read.
+    /// Returns whether a Kafka consumer group has committed offsets, but none on a stream that this client may read.
+    /// Blocks the thread.
     ///
-    /// Such a group belongs to others. A member would lock their clients out, and one commit would allow joining. It
-    /// blocks the thread.
+    /// Such a group belongs to other clients. Joining it would lock them out, and a single offset commit would be
+    /// enough to be allowed to join.
     pub(super) fn is_group_of_others(&self, streams: &Streams, consumer: &str) -> bool {
         if self.has(Scope::Read) || !streams::is_of_group(consumer) {
             return false;
@@ -142,21 +148,21 @@ impl Rights {
         let has_position = |stream: &streams::Stream| {
             stream.reader().is_ok_and(|log| matches!(log.consumer_status(consumer), Ok(Some(_))))
         };
-        let (own, others): (Vec<_>, Vec<_>) =
+        let (readable, unreadable): (Vec<_>, Vec<_>) =
             streams.named().into_iter().partition(|stream| self.has_for(Scope::Read, stream.name()));
-        !own.iter().any(has_position) && others.iter().any(has_position)
+        !readable.iter().any(has_position) && unreadable.iter().any(has_position)
     }
 
-    /// Returns whether it may know of a stream.
+    /// Returns whether the client may see that the stream exists.
     pub(super) fn sees(&self, stream: &str) -> bool {
         self.has_for(Scope::Append, stream) || self.has_for(Scope::Read, stream)
     }
 }
 
-/// Returns whether a secret has words of rights in it. Then a blank or the secret itself is missing on its line, and what
-/// was meant as a limit would open everything.
+/// Returns whether a secret contains a grant such as `read=`. Its line then lacks a space or the secret itself, and
+/// accepting the line would grant everything instead of the intended subset.
 pub(super) fn has_rights_in(secret: &str) -> bool {
-    // Base64 may end with one of these words by chance.
+    // A padded Base64 secret may end with one of these words by chance.
     let secret = secret.trim_end_matches('=');
     ["name=", "read=", "append=", "administer="].iter().any(|word| secret.contains(word))
 }
@@ -190,14 +196,14 @@ mod tests {
 
     #[test]
     fn a_scope_with_patterns_is_only_for_those_streams() {
-        let rights = Rights::parse("name=shop append=orders*,carts, administer=tmp monitor").unwrap();
-        let on = |stream| Scope::ALL.map(|scope| rights.has_for(scope, stream));
+        let permissions = Rights::parse("name=shop append=orders*,carts, administer=tmp monitor").unwrap();
+        let on = |stream| Scope::ALL.map(|scope| permissions.has_for(scope, stream));
         assert_eq!(
             (on("orders2"), on("carts"), on("tmp")),
             ([true, false, false, true], on("orders"), [true; 4])
         );
-        assert_eq!(Scope::ALL.map(|scope| rights.has(scope)), [false, false, false, true]);
-        assert!(!rights.sees("people") && rights.name.as_deref() == Some("shop"));
+        assert_eq!(Scope::ALL.map(|scope| permissions.has(scope)), [false, false, false, true]);
+        assert!(!permissions.sees("people") && permissions.name.as_deref() == Some("shop"));
         assert!(!Rights::parse("read=a").unwrap().has(Scope::Monitor));
         for wrong in [
             "read=",

@@ -1,4 +1,4 @@
-//! `Route`: where a standby sends its clients at the moment.
+//! The standby's proxy: where clients are currently routed, and the TCP passthrough for the S3 and Kafka ports.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,18 +10,19 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::process::stop_signal::end_of;
+use crate::server::access::PerPort;
 use crate::server::chosen::Chosen;
 use crate::server::forward::Peer;
 
-/// How long a client is held while there is no owner. A take-over takes less.
+/// The timeout for a client that waits while no owner is reachable. A failover takes less time.
 const HOLD_MAX: Duration = Duration::from_secs(20);
 
-/// The pause before an owner is dialled again that has refused a connection.
+/// The delay before retrying to connect to the owner, or to accept a client.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// The ports of an owner.
+/// The proxy clients for an owner's ports.
 #[derive(Debug)]
-pub(super) struct Ports([Option<Peer>; 3]);
+pub(super) struct Ports(PerPort<Peer>);
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Port {
@@ -32,92 +33,113 @@ pub(super) enum Port {
 
 #[derive(Clone, Debug)]
 pub(super) enum Route {
-    /// The owner answers.
+    /// The owner is reachable, so clients are proxied to it.
     To(Arc<Ports>),
-    /// Clients are held. It has the reason, and since when an owner that has answered does not.
-    Held(String, Option<Instant>),
+    /// No owner is reachable, so clients wait.
+    Held {
+        reason: String,
+        /// When the owner became unreachable. `None` if no owner has been reachable yet.
+        since: Option<Instant>,
+    },
 }
 
 impl Ports {
-    pub(super) fn of(door: &Door, chosen: &Chosen) -> Ports {
+    pub(super) fn of(endpoints: &Door, config: &Chosen) -> Ports {
         let peer = |address: &Option<String>| {
-            Some(Peer::new(address.as_ref()?, door, chosen.arguments.tls_cert.clone()))
+            Some(Peer::new(address.as_ref()?, endpoints, config.arguments.tls_cert.clone()))
         };
-        Ports([&door.engines, &door.http, &door.kafka].map(peer))
+        Ports(PerPort {
+            s3: peer(&endpoints.engines),
+            http: peer(&endpoints.http),
+            kafka: peer(&endpoints.kafka),
+        })
     }
 
     pub(super) fn get(&self, port: Port) -> Option<&Peer> {
-        self.0.get(port as usize)?.as_ref()
+        match port {
+            Port::Engines => self.0.s3.as_ref(),
+            Port::Operators => self.0.http.as_ref(),
+            Port::Kafka => self.0.kafka.as_ref(),
+        }
     }
 
-    /// Ends all connections to this owner. A stalled one would keep their clients for ever.
+    /// Closes all proxy connections to this owner. Otherwise a hung owner would block their clients forever.
     pub(super) fn give_up(&self) {
-        self.0.iter().flatten().for_each(Peer::give_up);
+        for peer in [&self.0.s3, &self.0.http, &self.0.kafka].into_iter().flatten() {
+            peer.give_up();
+        }
     }
 }
 
 impl Route {
-    /// Returns why clients should not be sent here. A standby stays ready during a take-over, because it holds them.
+    /// Returns why the standby's readiness check fails, if it does. A standby stays ready during a failover, because it
+    /// keeps its clients waiting.
     pub(super) fn why_not_ready(&self) -> Option<&str> {
         match self {
-            Route::Held(why, since) if since.is_none_or(|since| since.elapsed() > HOLD_MAX) => Some(why),
+            Route::Held { reason, since } if since.is_none_or(|since| since.elapsed() > HOLD_MAX) => {
+                Some(reason)
+            }
             _ => None,
         }
     }
 }
 
-/// Holds a client until an owner takes its connection. Returns the reason if none does in time, or if there is none when
-/// the sender of `running` is dropped: a standby that stops looks for no further owner.
+/// Connects to the owner, and retries across a failover. Fails with the reason on timeout, or at once if there is no
+/// owner and the standby is shutting down (the sender of `running` was dropped).
 pub(super) async fn connect<T>(
     (mut route, running): (watch::Receiver<Route>, watch::Receiver<()>),
     port: Port,
     dial: impl AsyncFn(&Peer) -> std::io::Result<T>,
 ) -> Result<(T, Arc<Ports>), String> {
-    let end = Instant::now() + HOLD_MAX;
+    let deadline = Instant::now() + HOLD_MAX;
     loop {
         let is_stopping = running.has_changed().is_err();
-        let now = route.borrow_and_update().clone();
-        let why = match now {
+        let current = route.borrow_and_update().clone();
+        let reason = match current {
             Route::To(ports) => match dial(ports.get(port).ok_or("the owner has no such port")?).await {
                 Ok(connection) => return Ok((connection, ports)),
                 Err(error) => format!("the owner does not answer: {error}"),
             },
-            Route::Held(why, _) if is_stopping => return Err(why),
-            Route::Held(why, _) => why,
+            Route::Held { reason, .. } if is_stopping => return Err(reason),
+            Route::Held { reason, .. } => reason,
         };
-        if timeout_at(end, sleep(PAUSE)).await.is_err() {
-            return Err(why);
+        if timeout_at(deadline, sleep(PAUSE)).await.is_err() {
+            return Err(reason);
         }
     }
 }
 
-/// Passes the bytes of each client on, until the sender of `running` is dropped. Its connections go on after that.
+/// Runs a TCP proxy to the owner's `port`. Stops accepting when the sender of `running` is dropped, but leaves
+/// established connections open.
 pub(super) async fn pass_bytes(
     listener: Option<TcpListener>,
-    (route, port): (watch::Receiver<Route>, Port),
-    (running, count_max): (watch::Receiver<()>, usize),
+    port: Port,
+    route: watch::Receiver<Route>,
+    running: watch::Receiver<()>,
+    connections_max: usize,
 ) {
-    let (Some(listener), places) = (listener, Arc::new(tokio::sync::Semaphore::new(count_max))) else {
-        return;
-    };
+    let Some(listener) = listener else { return };
+    let slots = Arc::new(tokio::sync::Semaphore::new(connections_max));
     loop {
         let accepted = tokio::select! {
             () = end_of(running.clone()) => return,
             accepted = listener.accept() => accepted,
         };
-        // The owner ends idle connections, which frees their places here too.
-        let (Ok((mut client, _)), Ok(place)) = (accepted, Arc::clone(&places).try_acquire_owned()) else {
+        // No idle timeout is needed here: the owner closes idle connections, which frees their slots.
+        let (Ok((mut client, _)), Ok(slot)) = (accepted, Arc::clone(&slots).try_acquire_owned()) else {
             sleep(PAUSE).await;
             continue;
         };
-        let way = (route.clone(), running.clone());
+        let routing = (route.clone(), running.clone());
         tokio::spawn(async move {
-            let Ok((mut owner, ports)) = connect(way, port, Peer::dial).await else { return };
-            let (_slower, _place) = (client.set_nodelay(true), place);
-            let Some(end) = ports.get(port).map(Peer::until_given_up) else { return };
+            let Ok((mut owner, ports)) = connect(routing, port, Peer::dial).await else { return };
+            // The task holds the slot for as long as the connection is open.
+            let _slot = slot;
+            let _only_affects_latency = client.set_nodelay(true);
+            let Some(disconnected) = ports.get(port).map(Peer::until_given_up) else { return };
             tokio::select! {
                 _ended = copy_bidirectional(&mut client, &mut owner) => {}
-                () = end => {}
+                () = disconnected => {}
             }
         });
     }

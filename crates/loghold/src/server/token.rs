@@ -1,4 +1,4 @@
-//! `Tokens`: the secrets that clients of the API have to send, and what each allows.
+//! Token authentication for the HTTP API and Kafka: the `--http-token` file, and each token's permissions.
 
 use std::sync::Arc;
 
@@ -14,20 +14,25 @@ use crate::server::rights::{Rights, has_rights_in};
 /// A shorter token could be guessed.
 const TOKEN_BYTES_MIN: usize = 16;
 
-/// The digests of the tokens, each with its rights. All clones change together.
+/// The SHA-256 digests of the valid tokens, with their permissions. Clones share their state, so a reload updates all
+/// of them.
 #[derive(Clone, Debug)]
 pub(super) struct Tokens(Arc<ArcSwap<Vec<Known>>>);
 
-type Known = ([u8; 32], Arc<Rights>);
+#[derive(Debug)]
+struct Known {
+    digest: [u8; 32],
+    permissions: Arc<Rights>,
+}
 
 impl Tokens {
-    /// Reads a file with a token on each line. Its [rights](Rights::parse) may follow it. The error does
-    /// not repeat the line, which may be a secret.
+    /// Parses a file with one token per line, optionally followed by its [permissions](Rights::parse). The error never
+    /// quotes the line, which may be a secret.
     pub(super) fn parse(text: &str) -> Result<Tokens, String> {
         let is_comment = |line: &str| line.starts_with('#') && text.trim().contains(char::is_whitespace);
         let lines =
             (1..).zip(text.lines().map(str::trim)).filter(|(_, line)| !line.is_empty() && !is_comment(line));
-        let mut tokens = Vec::new();
+        let mut tokens: Vec<Known> = Vec::new();
         for (number, line) in lines {
             let (token, rest) = line.split_once(char::is_whitespace).unwrap_or((line, ""));
             if token.len() < TOKEN_BYTES_MIN || !token.chars().all(|letter| letter.is_ascii_graphic()) {
@@ -38,12 +43,12 @@ impl Tokens {
             if has_rights_in(token) {
                 return Err(format!("has rights in line {number} without a token and a blank before them"));
             }
-            let rights = Rights::parse(rest).map_err(|what| format!("{what}, in line {number}"))?;
+            let permissions = Rights::parse(rest).map_err(|reason| format!("{reason}, in line {number}"))?;
             let digest: [u8; 32] = Sha256::digest(token).into();
-            if tokens.iter().any(|(known, _)| *known == digest) {
+            if tokens.iter().any(|entry| entry.digest == digest) {
                 return Err(format!("has the token of line {number} twice"));
             }
-            tokens.push((digest, Arc::new(rights)));
+            tokens.push(Known { digest, permissions: Arc::new(permissions) });
         }
         if tokens.is_empty() {
             return Err(format!("has no token: {TOKEN_BYTES_MIN} letters and digits or more"));
@@ -56,37 +61,45 @@ impl Tokens {
         self.0.store(other.0.load_full());
     }
 
-    /// Returns a check of whether the token in a request is still allowed something. `None` if it is not now.
+    /// Returns a closure that repeats a request's authorization check, since a reload may revoke its token during a
+    /// long response. Returns `None` if the check already fails.
     pub(super) fn watch<F: Fn(&Rights) -> bool + Send>(
         &self,
         headers: &HeaderMap,
         allows: F,
     ) -> Option<impl Fn() -> bool + Send + use<F>> {
-        let (tokens, headers) = (self.clone(), headers.clone());
-        let is_allowed = move || tokens.rights(&headers).is_some_and(|rights| allows(&rights));
+        let tokens = self.clone();
+        let headers = headers.clone();
+        let is_allowed = move || tokens.rights(&headers).is_some_and(|permissions| allows(&permissions));
         is_allowed().then_some(is_allowed)
     }
 
-    /// Returns the rights of the token in a request. Log shippers send it as the password of any user, as
-    /// a user without a password, or as the API key of Elasticsearch.
+    /// Authenticates a request, and returns its token's permissions. Besides a bearer token, accepts what log shippers
+    /// send: Basic authentication with the token as the password (or as the user, if there is no password), and an
+    /// Elasticsearch API key.
     pub(super) fn rights(&self, headers: &HeaderMap) -> Option<Arc<Rights>> {
-        let (scheme, given) = header(headers, AUTHORIZATION)?.split_once(' ')?;
-        let is_key = scheme.eq_ignore_ascii_case("apikey");
-        if is_key && let Some(rights) = self.rights_of(given.trim()) {
-            return Some(rights);
+        let (scheme, credentials) = header(headers, AUTHORIZATION)?.split_once(' ')?;
+        let is_api_key = scheme.eq_ignore_ascii_case("apikey");
+        if is_api_key && let Some(permissions) = self.rights_of(credentials.trim()) {
+            return Some(permissions);
         }
-        if is_key || scheme.eq_ignore_ascii_case("basic") {
-            let pair = String::from_utf8(BASE64.decode(given.trim()).ok()?).ok()?;
+        if is_api_key || scheme.eq_ignore_ascii_case("basic") {
+            let pair = String::from_utf8(BASE64.decode(credentials.trim()).ok()?).ok()?;
             let (user, password) = pair.split_once(':')?;
             return self.rights_of(if password.is_empty() { user } else { password });
         }
-        self.rights_of(given.trim()).filter(|_| scheme.eq_ignore_ascii_case("bearer"))
+        if scheme.eq_ignore_ascii_case("bearer") { self.rights_of(credentials.trim()) } else { None }
     }
 
-    /// Returns the rights of a token. Digests are compared, so that the response time reveals nothing about a token.
+    /// Returns a token's permissions, or `None` if it is unknown. Compares digests, so that timing reveals nothing
+    /// about the valid tokens.
     pub(super) fn rights_of(&self, token: &str) -> Option<Arc<Rights>> {
         let digest = Sha256::digest(token);
-        self.0.load().iter().find(|(known, _)| known[..] == digest[..]).map(|(_, rights)| Arc::clone(rights))
+        self.0
+            .load()
+            .iter()
+            .find(|entry| entry.digest[..] == digest[..])
+            .map(|entry| Arc::clone(&entry.permissions))
     }
 }
 
@@ -99,8 +112,8 @@ mod tests {
     fn a_token_has_the_scopes_on_its_line_or_all() {
         let text = "# who sends\r\naaaaaaaaaaaaaaaa append\r\n\nbbbbbbbbbbbbbbbb read, append\ncccccccccccccccc\ndddddddddddddddd administer";
         let tokens = Tokens::parse(text).unwrap();
-        let allowed = |given: &str| {
-            let scopes = tokens.rights(&[(AUTHORIZATION, given.parse().unwrap())].into_iter().collect())?;
+        let allowed = |header: &str| {
+            let scopes = tokens.rights(&[(AUTHORIZATION, header.parse().unwrap())].into_iter().collect())?;
             Some([Scope::Append, Scope::Read, Scope::Administer].map(|scope| scopes.has(scope)))
         };
         assert_eq!(allowed("Bearer aaaaaaaaaaaaaaaa"), Some([true, false, false]));

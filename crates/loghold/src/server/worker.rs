@@ -1,4 +1,4 @@
-//! `Worker`: the hold of the daemon, with what belongs to it.
+//! `Worker`: the server's hold (chunk cache), with its pending downloads and its fleet membership.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -24,65 +24,83 @@ use crate::server::peers::neighbours::Neighbours;
 use crate::server::peers::workers::WorkerSource;
 use crate::terminal::notes::Notes;
 
-/// An open hold. It is replaced when a disk comes or goes, or when it has to download in another way.
+/// An open hold. It is replaced when a disk is mounted or unmounted, or when its download settings change.
 #[derive(Debug)]
 pub(super) struct Worker {
     pub(super) hold: Hold,
     pub(super) wishes: Arc<Wishes>,
     /// The data directories whose disks are not mounted.
     pub(super) away: Vec<AwayDir>,
-    /// The first of the others.
+    /// The first data directory that is mounted.
     pub(super) first_dir: PathBuf,
     pub(super) neighbours: Option<Arc<Neighbours>>,
-    /// The fleet that it belongs to.
+    /// The fleet that this worker belongs to.
     pub(super) fleet: Option<Board>,
-    /// `None` if no bucket is served.
+    /// The index of the hold's files by source URL. `None` if no bucket is served.
     pub(super) held: Option<HeldFiles>,
 }
 
 impl Worker {
-    /// The hold may read files of this machine, because its followers may. `chunk get` still requires
+    /// Opens the hold. It accepts local files as sources, because followers may use them. `chunk get` still requires
     /// `--allow-files`.
-    pub(super) fn open(chosen: &Chosen, away: Vec<AwayDir>, runtime: &Handle) -> Outcome<Worker> {
-        let (arguments, settings) = (&chosen.arguments, &chosen.settings.without(&away));
+    pub(super) fn open(config: &Chosen, unmounted: Vec<AwayDir>, runtime: &Handle) -> Outcome<Worker> {
+        let arguments = &config.arguments;
+        let settings = &config.settings.without(&unmounted);
         let mut parts = Settings::hold_parts_with_files();
-        let neighbours = Neighbours::of(arguments, settings)?;
-        if let Some((fleet, neighbours)) = arguments.fleet.as_ref().zip(neighbours.as_ref()) {
+        let peers = Neighbours::of(arguments, settings)?;
+        if let Some((fleet, peers)) = arguments.fleet.as_ref().zip(peers.as_ref()) {
             let _inside = runtime.enter();
             let source = Sources::new(settings.source_options())?.get(fleet)?;
-            parts.sources.push((fleet.scheme().to_owned(), Arc::new(WorkerSource::new(neighbours, source))));
+            parts.sources.push((fleet.scheme().to_owned(), Arc::new(WorkerSource::new(peers, source))));
         }
         let hold = open_or_make(settings, settings.hold_options()?, parts)?;
         let first_dir = settings.data_dirs().first().cloned().unwrap_or_default();
-        let rest = || {
+        let open_rest = || {
             let fleet = arguments.fleet.as_ref().map(|url| settings.store(url.as_str())).transpose()?;
-            let files = (!arguments.bucket.is_empty()).then(|| HeldFiles::follow(&hold)).transpose();
-            let files = files.map_err(|error| Failure::io("starting a thread", &error))?;
+            let files = if arguments.bucket.is_empty() {
+                None
+            } else {
+                Some(HeldFiles::follow(&hold).map_err(|error| Failure::io("starting a thread", &error))?)
+            };
             Ok((wishes_of(&hold, &first_dir)?, fleet.map(|store| Board::of(&store)), files))
         };
-        let (wishes, fleet, files) = rest().inspect_err(|_: &Failure| hold.close())?;
-        Ok(Worker { hold, wishes, away, first_dir, neighbours, fleet, held: files })
+        let (pending, fleet, files) = open_rest().inspect_err(|_: &Failure| hold.close())?;
+        Ok(Worker {
+            hold,
+            wishes: pending,
+            away: unmounted,
+            first_dir,
+            neighbours: peers,
+            fleet,
+            held: files,
+        })
     }
 
-    /// Returns whether a hold that was opened for these settings suits the newer ones too.
-    pub(super) fn suits(before: &Chosen, newer: &Chosen) -> bool {
-        let of = |Chosen { arguments, settings, .. }: &Chosen| {
+    /// Returns whether a hold that was opened with `previous` can stay open under `newer`.
+    pub(super) fn suits(previous: &Chosen, newer: &Chosen) -> bool {
+        let fingerprint = |Chosen { arguments, settings, .. }: &Chosen| {
             let given = &settings.given;
-            // The workers of a fleet read each other's buckets, with the first key.
+            // Fleet workers read each other's buckets with the first access key, so buckets and keys matter too.
             let peers = arguments.fleet.as_ref().map(|fleet| (fleet, &arguments.bucket, &arguments.keys));
             format!("{:?}", (settings.data_dirs(), given.allow_private, &given.ca_file, &given.mirror, peers))
         };
-        of(before) == of(newer)
+        fingerprint(previous) == fingerprint(newer)
     }
 
-    /// Returns what an operation on the hold needs.
+    /// Returns the context for running an operation on the hold.
     pub(super) fn work(&self, settings: &Settings, health: &Health, notes: Notes, until: Until) -> Work {
-        let (hold, settings, wishes) =
-            (self.hold.clone(), settings.without(&self.away), Some(Arc::clone(&self.wishes)));
-        Work { hold, settings, notes, wishes, until, health: health.clone(), lag: watch::Sender::default() }
+        Work {
+            hold: self.hold.clone(),
+            settings: settings.without(&self.away),
+            notes,
+            wishes: Some(Arc::clone(&self.wishes)),
+            until,
+            health: health.clone(),
+            lag: watch::Sender::default(),
+        }
     }
 
-    /// Forgets the requests for chunks that have arrived or were removed.
+    /// Drops the persisted download requests for chunks that have arrived or were removed.
     pub(super) fn settle(&self) {
         if let Err(error) = self.wishes.settle(&self.hold) {
             tracing::warn!(%error, "chunks that have come, or were removed, are asked for again at the next start");
@@ -90,21 +108,21 @@ impl Worker {
     }
 
     pub(super) fn troubles(&self) -> Vec<Trouble> {
-        let trouble = |AwayDir { dir, mount }: &AwayDir| {
-            let what = format!("the disk of {} is not mounted at {}", dir.display(), mount.display());
+        let condition = |AwayDir { dir, mount }: &AwayDir| {
+            let message = format!("the disk of {} is not mounted at {}", dir.display(), mount.display());
             Trouble::new(
                 "disk_away",
-                what,
+                message,
                 "Mount it. Until then its chunks cannot be read, and no chunk is downloaded.",
             )
         };
-        self.away.iter().map(trouble).collect()
+        self.away.iter().map(condition).collect()
     }
 }
 
 fn wishes_of(hold: &Hold, dir: &Path) -> Outcome<Arc<Wishes>> {
     let failed = |error: io::Error| Failure::io("reading what was asked for before", &error);
-    let wishes = Wishes::open(dir).map_err(failed)?;
-    wishes.resume(hold).map_err(failed)?;
-    Ok(Arc::new(wishes))
+    let pending = Wishes::open(dir).map_err(failed)?;
+    pending.resume(hold).map_err(failed)?;
+    Ok(Arc::new(pending))
 }

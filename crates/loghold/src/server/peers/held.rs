@@ -1,4 +1,4 @@
-//! The files of held chunks, by the URLs that they were fetched from.
+//! An index of the files in the hold (chunk cache) by source URL, so that S3 reads are served from local disk.
 
 use std::collections::HashMap;
 use std::path::Path;
@@ -31,10 +31,10 @@ struct ManifestFile {
     url: Option<String>,
 }
 
-/// A longer file is not a manifest.
+/// The size limit for `_chunk.json`.
 const MANIFEST_BYTES_MAX: u64 = 1 << 20;
 
-/// All files of held chunks.
+/// The files of all chunks in the hold, indexed by source URL.
 #[derive(Debug, Clone)]
 pub(crate) struct HeldFiles {
     hold: Hold,
@@ -50,14 +50,14 @@ struct HeldFile {
 }
 
 impl HeldFiles {
-    /// Reads the manifest of each chunk, and of new chunks as they arrive, in a thread of its own. Files
-    /// whose manifest was not read yet come from the bucket.
+    /// Starts a thread that indexes the existing chunks, and new chunks as they arrive. Until a file is indexed, it is
+    /// read from the bucket.
     pub(crate) fn follow(hold: &Hold) -> std::io::Result<HeldFiles> {
         let files = HeldFiles { hold: hold.clone(), by_address: Arc::default() };
         let followed = files.clone();
         let thread = std::thread::Builder::new().name("held-files".to_owned());
         thread.spawn(move || {
-            // Subscribed before the first look, so that no chunk is missed in between.
+            // Subscribe before the first scan, so that no chunk is missed in between.
             let mut events = followed.hold.watch();
             followed.read_all();
             while let Some(event) = events.wait() {
@@ -81,23 +81,22 @@ impl HeldFiles {
         let Some(chunk) = self.hold.get_chunk(id) else { return };
         let Some(manifest) = read_manifest(chunk.path()) else { return };
         let published = UNIX_EPOCH + Duration::from_secs(manifest.published_unix);
-        let mut by_address = self.by_address.write().unwrap_or_else(PoisonError::into_inner);
+        let mut by_url = self.by_address.write().unwrap_or_else(PoisonError::into_inner);
         for file in manifest.files {
             if let Some(address) = file.url.as_deref().and_then(|url| address(&Url::parse(url).ok()?)) {
-                by_address
-                    .insert(address, HeldFile { chunk: id, name: file.name, size: file.size, published });
+                by_url.insert(address, HeldFile { chunk: id, name: file.name, size: file.size, published });
             }
         }
     }
 
-    /// Returns the files that came from one bucket.
+    /// Returns a view of the files that were downloaded from `bucket`.
     pub(crate) fn below(&self, bucket: &Url) -> HeldObjects {
         let prefix = address(bucket).unwrap_or_default();
         HeldObjects { files: self.clone(), prefix: format!("{}/", prefix.trim_end_matches('/')) }
     }
 }
 
-/// The objects of a bucket that are files of held chunks.
+/// The objects of one bucket that have a local copy in the hold.
 #[derive(Debug)]
 pub(crate) struct HeldObjects {
     files: HeldFiles,
@@ -105,32 +104,38 @@ pub(crate) struct HeldObjects {
 }
 
 impl HeldObjects {
-    /// Returns the file of an object, if all of it is here.
+    /// Opens the local copy of an object, if the copy is complete.
     fn open(&self, location: &ObjectPath) -> Option<(HeldFile, LocalCopy)> {
         let address = format!("{}{location}", self.prefix);
-        let by_address = self.files.by_address.read().unwrap_or_else(PoisonError::into_inner);
-        let held = by_address.get(&address).cloned()?;
-        drop(by_address);
+        let by_url = self.files.by_address.read().unwrap_or_else(PoisonError::into_inner);
+        let held = by_url.get(&address).cloned()?;
+        drop(by_url);
         let chunk = self.files.hold.get_chunk(held.chunk)?;
         let file = Disk::open(chunk.path()).and_then(|disk| disk.open_file(Path::new(&held.name))).ok()?;
-        let is_whole = file.len().ok()? == held.size;
-        is_whole.then(|| (held, LocalCopy::new(file, chunk)))
+        let is_complete = file.len().ok()? == held.size;
+        is_complete.then(|| (held, LocalCopy::new(file, chunk)))
     }
 }
 
 impl Copies for HeldObjects {
     fn find(&self, meta: &ObjectMeta) -> Option<LocalCopy> {
         let (held, copy) = self.open(&meta.location)?;
-        // If the object changed after the file was fetched, the file is not a copy of it.
+        // The local copy is stale if the object changed after the download.
         let is_same = SystemTime::from(meta.last_modified) <= held.published && meta.size == held.size;
         is_same.then_some(copy)
     }
 
-    /// Other workers ask only for files of sealed chunks, which never change.
+    /// Returns an object's metadata without querying the bucket. This is safe because peers only request files of
+    /// sealed chunks, which are immutable.
     fn meta(&self, location: &ObjectPath) -> Option<ObjectMeta> {
         let (HeldFile { size, published, .. }, _) = self.open(location)?;
-        let (location, last_modified) = (location.clone(), published.into());
-        Some(ObjectMeta { location, last_modified, size, e_tag: Some("held".to_owned()), version: None })
+        Some(ObjectMeta {
+            location: location.clone(),
+            last_modified: published.into(),
+            size,
+            e_tag: Some("held".to_owned()),
+            version: None,
+        })
     }
 }
 
@@ -139,7 +144,7 @@ fn read_manifest(chunk: &Path) -> Option<Manifest> {
     serde_json::from_slice(&file.read_all(MANIFEST_BYTES_MAX).ok()?).ok()
 }
 
-/// Returns scheme, bucket and key in one spelling, however the URL is escaped.
+/// Normalizes a URL to its scheme, bucket and percent-decoded key.
 fn address(url: &Url) -> Option<String> {
     let path = percent_decode_str(url.path()).decode_utf8().ok()?;
     Some(format!("{}://{}{path}", url.scheme(), url.host_str().unwrap_or_default()))

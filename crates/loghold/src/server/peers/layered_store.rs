@@ -1,5 +1,5 @@
-//! `LayeredStore`: a store with a layer before it, which reads objects from elsewhere. All other requests go
-//! to the store.
+//! `LayeredStore`: an object store wrapper whose layer intercepts GET requests. All other requests go to the inner
+//! store.
 
 use std::fmt;
 use std::sync::Arc;
@@ -12,11 +12,11 @@ use object_store::{
     PutMultipartOptions, PutOptions, PutPayload, PutResult, Result,
 };
 
-/// Any store. Cloning is cheap.
+/// A shared handle to any object store.
 pub(crate) type AnyStore = Arc<dyn ObjectStore>;
 
 pub(crate) trait Layer: fmt::Debug + Send + Sync + 'static {
-    /// Reads an object from elsewhere or from the store.
+    /// Reads an object, either from the layer's own source or from `store`.
     fn get(
         &self,
         store: &AnyStore,

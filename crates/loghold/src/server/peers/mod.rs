@@ -1,4 +1,4 @@
-//! Reads objects from nearer places than their bucket: from the chunks of this hold, and from other workers.
+//! Reads objects from sources closer than their bucket: the local hold (chunk cache), and the other workers of a fleet.
 
 pub(super) mod held;
 pub(super) mod layered_store;

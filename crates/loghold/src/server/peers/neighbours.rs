@@ -1,7 +1,7 @@
-//! The other workers of a fleet, as a source of chunks that is nearer than the store.
+//! Peer-to-peer reads: fetches chunks from the other workers of a fleet instead of the object store.
 //!
-//! Each worker serves its buckets a second time, only for other workers, under names derived from the
-//! buckets' addresses. There it answers from its own disks, and never asks anybody else.
+//! Each worker serves every bucket a second time for its peers, under a name derived from the bucket's URL. Requests
+//! under that name are served from local disk only, and never forwarded.
 
 use std::collections::HashMap;
 use std::future::ready;
@@ -27,37 +27,38 @@ use crate::process::exit::Outcome;
 use crate::server::keys::read_unlimited;
 use crate::server::peers::layered_store::AnyStore;
 
-/// How often it is checked whether this worker has read a new plan. That takes no request.
+/// How often to check for a new placement plan. The check is in memory, and sends no request.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-/// If no worker answers within this time, the store is asked, and the silent workers are left out for
-/// [`REST`]. Long before that, after [`NEXT_AFTER`], the next worker is asked as well.
+/// The timeout for a read from peers. After it, the read falls back to the store.
 const ANSWER_MAX: Duration = Duration::from_secs(1);
+/// The delay before a hedged request is sent to the next peer.
 const NEXT_AFTER: Duration = Duration::from_millis(200);
+/// How long a peer is skipped after an error or a timeout.
 const REST: Duration = Duration::from_secs(30);
 
-/// How long a worker may be silent in the middle of an answer.
+/// The read timeout in the middle of a peer's response.
 const SILENCE_MAX: Duration = Duration::from_secs(3);
 
-/// How many workers are asked for an object before the store is.
+/// How many peers are tried for an object before falling back to the store.
 const ASKED_MAX: usize = 3;
 
-/// How many workers are asked for a list that they may remember, and how long.
+/// How many peers are queried for a cached listing, and the timeout for their responses.
 const ASKED_FOR_LISTS: usize = 32;
 const LISTS_MAX: Duration = Duration::from_millis(800);
 
-/// The other workers, and the chunks that they have.
+/// The other workers of the fleet, and which chunks each of them has.
 #[derive(Debug)]
 pub(crate) struct Neighbours {
     holders: Holders,
     /// The buckets that every worker serves.
     served: Vec<Url>,
-    /// A key that all workers accept, and its secret.
+    /// An access key that all workers accept, and its secret.
     key: Option<(String, String)>,
     settings: Settings,
-    /// Workers that did not answer, and how long they are left out.
+    /// The peers that have failed, each with the monotonic time until which it is skipped.
     resting: RwLock<HashMap<Arc<str>, Duration>>,
-    /// By the worker's address and the bucket's name.
+    /// The S3 clients, by peer address and bucket name.
     clients: RwLock<Clients>,
 }
 
@@ -69,22 +70,22 @@ pub(crate) fn name_among_workers(bucket: &Url) -> String {
     format!("fleet-{}", hex::encode(digest.get(..8).unwrap_or_default()))
 }
 
-/// Returns the URL without a slash at its end.
+/// Returns the bucket's URL without a trailing slash.
 pub(crate) fn address_of(bucket: &Url) -> &str {
     bucket.as_str().trim_end_matches('/')
 }
 
 impl Neighbours {
-    /// Returns the other workers of the fleet, which are not known until a plan is read. A fleet that lives in
-    /// a directory needs none, because reading the directory is as fast as asking them.
+    /// Returns the peer set, which stays empty until a placement plan is read. Returns `None` without a fleet, or if
+    /// the fleet's store is a directory, which is as fast to read as a peer.
     pub(crate) fn of(arguments: &ServeArguments, settings: &Settings) -> Outcome<Option<Arc<Neighbours>>> {
         if arguments.fleet.as_ref().is_none_or(|fleet| fleet.scheme() == "file") {
             return Ok(None);
         }
         let keys = arguments.keys.as_deref().map(read_unlimited).transpose()?;
-        let own_name = std::env::var("LOGHOLD_WORKER").unwrap_or_else(|_| machine_name());
+        let worker_name = std::env::var("LOGHOLD_WORKER").unwrap_or_else(|_| machine_name());
         Ok(Some(Arc::new(Neighbours {
-            holders: Holders::new(own_name),
+            holders: Holders::new(worker_name),
             served: arguments.bucket.iter().map(|bucket| bucket.url.clone()).collect(),
             key: keys.and_then(|pairs| pairs.into_iter().next()),
             settings: settings.clone(),
@@ -93,21 +94,21 @@ impl Neighbours {
         })))
     }
 
-    /// Follows the plans that this worker reads, for ever.
-    pub(crate) async fn follow(self: Arc<Neighbours>, board: Board, known: KnownFleet) {
+    /// Keeps the chunk locations in sync with the fleet's newest placement plan. Never returns.
+    pub(crate) async fn follow(self: Arc<Neighbours>, board: Board, fleet: KnownFleet) {
         loop {
-            if let Some(plan) = known.newest_plan() {
-                let (neighbours, board) = (Arc::clone(&self), board.clone());
-                // After an error the next turn tries again. Until then, reads go to the store.
-                let follow =
-                    move || neighbours.holders.follow(&board, &plan, |url| neighbours.settings.store(url));
+            if let Some(plan) = fleet.newest_plan() {
+                let peers = Arc::clone(&self);
+                let board = board.clone();
+                // After an error the next iteration retries. Until then, reads go to the store.
+                let follow = move || peers.holders.follow(&board, &plan, |url| peers.settings.store(url));
                 let _later = chunk_store::spawn_store_work(follow).await;
             }
             tokio::time::sleep(LOOK_EVERY).await;
         }
     }
 
-    /// Returns the addresses of workers to ask for an object.
+    /// Returns the addresses of the peers to try for an object.
     pub(crate) fn who_has(&self, object: &str) -> Vec<Arc<str>> {
         let mut holders = self.holders.of(object, |address| self.rests(address));
         holders.truncate(ASKED_MAX);
@@ -115,72 +116,74 @@ impl Neighbours {
     }
 
     fn rests(&self, address: &str) -> bool {
-        let resting = self.resting.read().unwrap_or_else(PoisonError::into_inner);
-        resting.get(address).is_some_and(|until| *until > Clock::system().monotonic())
+        let suspended = self.resting.read().unwrap_or_else(PoisonError::into_inner);
+        suspended.get(address).is_some_and(|until| *until > Clock::system().monotonic())
     }
 
-    /// Returns how to ask the other workers for a list of a bucket that they remember.
+    /// Returns a function that fetches the peers' cached copies of a listing of `bucket`.
     pub(crate) fn lists(self: Arc<Neighbours>, bucket: &Url) -> Others {
         let bucket = name_among_workers(bucket);
         Arc::new(move |name| {
             let path = Path::from(format!("{LISTS}{name}"));
-            let others = self.holders.all().into_iter().filter(|address| !self.rests(address));
-            let clients = others.take(ASKED_FOR_LISTS).filter_map(|address| self.client(&address, &bucket));
-            let ask = async |client: AnyStore, path: Path| {
+            let peers = self.holders.all().into_iter().filter(|address| !self.rests(address));
+            let clients = peers.take(ASKED_FOR_LISTS).filter_map(|address| self.client(&address, &bucket));
+            let fetch = async |client: AnyStore, path: Path| {
                 let page = client.get(&path).await.ok()?.bytes().await.ok()?;
                 String::from_utf8(page.into()).ok()
             };
-            let answers: FuturesUnordered<_> = clients.map(|client| ask(client, path.clone())).collect();
-            let in_time = answers.take_until(tokio::time::sleep(LISTS_MAX));
+            let responses: FuturesUnordered<_> = clients.map(|client| fetch(client, path.clone())).collect();
+            let in_time = responses.take_until(tokio::time::sleep(LISTS_MAX));
             in_time.filter_map(ready).collect().boxed()
         })
     }
 
-    /// Reads an object from another worker, and returns the answer with that worker's address. Returns `None`
-    /// if the store has to be asked. Versions are not compared, because chunks never change.
+    /// Reads an object from a peer with hedged requests, and returns the response and the peer's address. Returns
+    /// `None` if the caller must fall back to the store. Versions are not compared, because chunks are immutable.
     pub(crate) async fn near(&self, object: &str, options: &GetOptions) -> Option<(GetResult, Arc<str>)> {
         let (bucket, key) = self.served.iter().find_map(|bucket| {
             let key = object.strip_prefix(address_of(bucket))?.strip_prefix('/')?;
             Some((name_among_workers(bucket), Path::from_url_path(key).ok()?))
         })?;
         let holders = self.who_has(object);
-        let ask = |address: Arc<str>| {
-            let (client, key) = (self.client(&address, &bucket), key.clone());
+        let fetch = |address: Arc<str>| {
+            let client = self.client(&address, &bucket);
+            let key = key.clone();
             let options =
                 GetOptions { range: options.range.clone(), head: options.head, ..GetOptions::default() };
             async move { Some((client?.get_opts(&key, options).await, address)) }
         };
-        let (mut next, mut silent) = (holders.iter().cloned(), holders.clone());
+        let mut untried = holders.iter().cloned();
+        let mut unresponsive = holders.clone();
         let first = async {
-            let mut answers = FuturesUnordered::new();
+            let mut responses = FuturesUnordered::new();
             loop {
-                let holder = next.next();
+                let holder = untried.next();
                 let has_more = holder.is_some();
-                answers.extend(holder.map(ask));
-                let (answer, address) = tokio::select! {
-                    answer = answers.next() => match answer {
-                        Some(Some(answer)) => answer,
+                responses.extend(holder.map(fetch));
+                let (response, address) = tokio::select! {
+                    response = responses.next() => match response {
+                        Some(Some(response)) => response,
                         Some(None) => continue,
                         None if has_more => continue,
                         None => return None,
                     },
                     () = tokio::time::sleep(NEXT_AFTER), if has_more => continue,
                 };
-                match answer {
-                    Ok(answer) => return Some((answer, address)),
-                    // This worker does not have the chunk yet.
-                    Err(object_store::Error::NotFound { .. }) => silent.retain(|one| *one != address),
+                match response {
+                    Ok(response) => return Some((response, address)),
+                    // The peer is healthy, but does not have the chunk yet.
+                    Err(object_store::Error::NotFound { .. }) => unresponsive.retain(|peer| *peer != address),
                     Err(_) => self.leave_alone(&address),
                 }
             }
         };
-        let answer = tokio::time::timeout(ANSWER_MAX, first).await;
-        if answer.is_err() {
-            for address in &silent {
+        let response = tokio::time::timeout(ANSWER_MAX, first).await;
+        if response.is_err() {
+            for address in &unresponsive {
                 self.leave_alone(address);
             }
         }
-        answer.ok().flatten()
+        response.ok().flatten()
     }
 
     fn leave_alone(&self, address: &str) {
@@ -190,12 +193,13 @@ impl Neighbours {
 
     fn client(&self, address: &Arc<str>, bucket: &str) -> Option<AnyStore> {
         let key = (Arc::clone(address), bucket.to_owned());
-        let known = self.clients.read().unwrap_or_else(PoisonError::into_inner).get(&key).cloned();
-        known.or_else(|| {
-            let client = self.open(address, bucket)?;
-            let mut clients = self.clients.write().unwrap_or_else(PoisonError::into_inner);
-            Some(Arc::clone(clients.entry(key).or_insert(client)))
-        })
+        let cached = self.clients.read().unwrap_or_else(PoisonError::into_inner).get(&key).cloned();
+        if cached.is_some() {
+            return cached;
+        }
+        let client = self.open(address, bucket)?;
+        let mut clients = self.clients.write().unwrap_or_else(PoisonError::into_inner);
+        Some(Arc::clone(clients.entry(key).or_insert(client)))
     }
 
     fn open(&self, address: &str, bucket: &str) -> Option<AnyStore> {
@@ -211,10 +215,10 @@ impl Neighbours {
             variables.map(|(name, value)| (name.to_owned(), value.to_owned())),
         );
         let access = Access {
-            // A worker that dies in the middle of an answer sends neither data nor an end.
+            // A peer whose machine crashes in the middle of a response never closes the connection.
             silence_max: Some(SILENCE_MAX),
             endpoint: Some(address.to_owned()),
-            // No retries: the store is asked instead.
+            // No retries: the read falls back to the store.
             retry: RetryConfig { max_retries: 0, ..RetryConfig::default() },
             connector: Trust::read(&self.settings.source_options().ca_files).ok()?,
         };

@@ -1,4 +1,4 @@
-//! A bucket and a source of downloads that can ask other workers of the fleet as well as the store.
+//! A download source and two object store layers that read from fleet peers as well as from the store.
 
 use std::collections::HashSet;
 use std::hash::{BuildHasher, RandomState};
@@ -18,30 +18,33 @@ use url::Url;
 use crate::server::peers::layered_store::{AnyStore, Layer};
 use crate::server::peers::neighbours::Neighbours;
 
-/// If the store takes longer than this to answer, other workers are asked too.
+/// The timeout after which a read from the store falls back to local copies and peers.
 const STORE_MAX: Duration = Duration::from_millis(800);
 
-/// The same while the store is silent. What the cache knows is answered within this time.
+/// The same timeout while the store is unresponsive. It is long enough for a hit in the bucket cache.
 const SILENT_STORE_MAX: Duration = Duration::from_millis(50);
 
-/// How many requests of downloads are remembered.
+/// How many download requests are remembered in order to detect retries.
 const REQUESTS_MAX: usize = 100_000;
 
-/// A source of chunks that asks other workers first.
+/// A source for chunk downloads that tries the peers before the store.
 #[derive(Debug)]
 pub(crate) struct WorkerSource {
     neighbours: Arc<Neighbours>,
     source: Arc<dyn DataSource>,
-    /// Hashes of past requests. A repeated request goes to the store, because the worker's copy may be
-    /// damaged.
+    /// Hashes of past requests. A retry goes to the store, because the peer's copy may be corrupt.
     requests: Mutex<HashSet<u64>>,
     hasher: RandomState,
 }
 
 impl WorkerSource {
-    pub(crate) fn new(neighbours: &Arc<Neighbours>, source: Arc<dyn DataSource>) -> WorkerSource {
-        let (requests, hasher) = Default::default();
-        WorkerSource { neighbours: Arc::clone(neighbours), source, requests, hasher }
+    pub(crate) fn new(peers: &Arc<Neighbours>, source: Arc<dyn DataSource>) -> WorkerSource {
+        WorkerSource {
+            neighbours: Arc::clone(peers),
+            source,
+            requests: Mutex::default(),
+            hasher: RandomState::new(),
+        }
     }
 
     fn is_asked_again(&self, request: &FetchRequest) -> bool {
@@ -52,15 +55,15 @@ impl WorkerSource {
         !requests.insert(self.hasher.hash_one((request.url.as_str(), &request.range)))
     }
 
-    /// Returns the answer of another worker, if one has the file.
+    /// Fetches the file from a peer. Returns `None` for a retry, or if no peer has the file.
     async fn of_neighbour(&self, request: &FetchRequest) -> Option<FetchResponse> {
         if self.is_asked_again(request) {
             return None;
         }
         let options =
             GetOptions { range: request.range.clone().map(GetRange::Bounded), ..GetOptions::default() };
-        let (answer, address) = self.neighbours.near(request.url.as_str(), &options).await?;
-        Some(fetched(answer, address, request.validator.clone()))
+        let (response, address) = self.neighbours.near(request.url.as_str(), &options).await?;
+        Some(fetched(response, address, request.validator.clone()))
     }
 }
 
@@ -88,24 +91,24 @@ impl DataSource for WorkerSource {
     }
 }
 
-/// Converts a worker's answer for a download. The version always matches, because a chunk has only one.
-fn fetched(answer: GetResult, address: Arc<str>, validator: Option<Validator>) -> FetchResponse {
+/// Converts a peer's response into a download response. The validator is echoed, because a chunk has only one version.
+fn fetched(response: GetResult, address: Arc<str>, validator: Option<Validator>) -> FetchResponse {
     FetchResponse {
-        offset: answer.range.start,
-        total: Some(answer.meta.size),
-        length: Some(answer.range.end.saturating_sub(answer.range.start)),
+        offset: response.range.start,
+        total: Some(response.meta.size),
+        length: Some(response.range.end.saturating_sub(response.range.start)),
         validator,
-        body: Box::pin(answer.into_stream().map_err(move |error| {
+        body: Box::pin(response.into_stream().map_err(move |error| {
             SourceError::new(SourceErrorKind::Transient, format!("the worker at {address}: {error}"))
         })),
     }
 }
 
-/// Asks the other workers of the fleet before the store.
+/// A layer that tries the fleet's peers before the store.
 #[derive(Clone, Debug)]
 pub(crate) struct WorkersFirst {
     pub(crate) neighbours: Arc<Neighbours>,
-    /// The bucket's URL, without a slash at its end.
+    /// The bucket's URL, without a trailing slash.
     pub(crate) address: String,
 }
 
@@ -115,25 +118,27 @@ impl Layer for WorkersFirst {
         if options.head || options.version.is_some() || self.neighbours.who_has(&object).is_empty() {
             return store.get_opts(location, options).await;
         }
-        // Unless the reader names a version, the store is asked for the current one.
-        let told = match &options.if_match {
+        // Unless the request has `If-Match`, get the current version from the store.
+        let current = match &options.if_match {
             Some(_) => None,
             None => Some(store.head(location).await?),
         };
-        let near = self.neighbours.near(&object, &options).await;
-        let same = near.filter(|(answer, _)| told.as_ref().is_none_or(|told| told.size == answer.meta.size));
-        let Some((answer, _)) = same else { return store.get_opts(location, options).await };
-        let meta = told.unwrap_or_else(|| ObjectMeta {
+        let from_peer = self.neighbours.near(&object, &options).await;
+        let matching = from_peer.filter(|(response, _)| {
+            current.as_ref().is_none_or(|current| current.size == response.meta.size)
+        });
+        let Some((response, _)) = matching else { return store.get_opts(location, options).await };
+        let meta = current.unwrap_or_else(|| ObjectMeta {
             location: location.clone(),
             e_tag: options.if_match,
-            ..answer.meta.clone()
+            ..response.meta.clone()
         });
-        Ok(GetResult { meta, ..answer })
+        Ok(GetResult { meta, ..response })
     }
 }
 
-/// Asks the store first. If it does not answer, the copies on this worker's own disks are read, and then those
-/// of the other workers.
+/// A layer that tries the store first. If the store fails or times out, it falls back to local copies, and then to the
+/// peers.
 #[derive(Debug)]
 pub(crate) struct StoreFirst {
     pub(crate) outage: Arc<Outage>,
@@ -146,42 +151,46 @@ impl Layer for StoreFirst {
         if options.version.is_some() {
             return store.get_opts(location, options).await;
         }
-        let (store, path, asked) = (Arc::clone(store), location.clone(), options.clone());
-        // The request continues even if nobody waits for it any more, so that an outage of the store is
-        // noticed.
-        let mut answer = tokio::spawn(async move { store.get_opts(&path, asked).await });
-        let patience = if self.outage.is_silent() { SILENT_STORE_MAX } else { STORE_MAX };
-        let told = tokio::time::timeout(patience, &mut answer).await;
-        let is_trouble = |error: &object_store::Error| Reason::of(error).is_transient();
-        if !matches!(&told, Ok(Ok(told)) if !told.as_ref().is_err_and(is_trouble))
-            && let Some(copy) = self.copy(location, &options).await
-        {
+        let store = Arc::clone(store);
+        let path = location.clone();
+        let store_options = options.clone();
+        // The request is spawned so that it continues after a fallback, and a store outage is still detected.
+        let mut request = tokio::spawn(async move { store.get_opts(&path, store_options).await });
+        let timeout = if self.outage.is_silent() { SILENT_STORE_MAX } else { STORE_MAX };
+        let timed = tokio::time::timeout(timeout, &mut request).await;
+        let needs_fallback = match &timed {
+            Ok(Ok(Ok(_))) => false,
+            Ok(Ok(Err(error))) => Reason::of(error).is_transient(),
+            Ok(Err(_)) | Err(_) => true,
+        };
+        if needs_fallback && let Some(copy) = self.copy(location, &options).await {
             return Ok(copy);
         }
-        let told = match told {
-            Ok(told) => told,
-            Err(_) => answer.await,
+        let joined = match timed {
+            Ok(joined) => joined,
+            Err(_) => request.await,
         };
-        told.unwrap_or_else(|source| Err(object_store::Error::JoinError { source }))
+        joined.unwrap_or_else(|source| Err(object_store::Error::JoinError { source }))
     }
 }
 
 impl StoreFirst {
-    /// Reads a copy of the object, and gives it the version that the reader expects.
+    /// Reads a local or peer copy of the object, and labels it with the `ETag` that the client expects.
     async fn copy(&self, location: &Path, options: &GetOptions) -> Option<GetResult> {
-        let wanted = GetOptions { range: options.range.clone(), head: options.head, ..GetOptions::default() };
-        let WorkersFirst { neighbours, address } = &self.others;
-        let answer = match self.here.get_opts(location, wanted).await {
-            Ok(answer) => answer,
-            Err(_) => neighbours.near(&format!("{address}/{location}"), options).await?.0,
+        let local_options =
+            GetOptions { range: options.range.clone(), head: options.head, ..GetOptions::default() };
+        let WorkersFirst { neighbours: peers, address } = &self.others;
+        let response = match self.here.get_opts(location, local_options).await {
+            Ok(response) => response,
+            Err(_) => peers.near(&format!("{address}/{location}"), options).await?.0,
         };
-        // Sealed chunks never change, so the requested version is the only one.
+        // Sealed chunks are immutable, so the requested version is the only one.
         let reader = options
             .extensions
             .get::<Reader>()
             .and_then(|reader| reader.if_match.clone().or(reader.listed.clone()));
-        let e_tag = options.if_match.clone().or(reader).or_else(|| answer.meta.e_tag.clone());
-        let meta = ObjectMeta { location: location.clone(), e_tag, ..answer.meta.clone() };
-        Some(GetResult { meta, ..answer })
+        let e_tag = options.if_match.clone().or(reader).or_else(|| response.meta.e_tag.clone());
+        let meta = ObjectMeta { location: location.clone(), e_tag, ..response.meta.clone() };
+        Some(GetResult { meta, ..response })
     }
 }

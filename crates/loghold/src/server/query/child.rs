@@ -1,4 +1,4 @@
-//! `Child`: one process of the engine. Dropping it kills the process.
+//! `EngineProcess`: one child process of the SQL engine. Dropping it kills the process.
 
 use std::io;
 use std::os::unix::process::ExitStatusExt;
@@ -18,16 +18,17 @@ use crate::server::held::holding;
 use crate::server::query::cores::Cores;
 use crate::server::query::tables::Tables;
 
-/// How many questions of an engine are answered at a time.
+/// How many of an engine's requests are handled concurrently.
 pub(super) const ASKS_MAX: usize = 6;
 
-/// How much is kept of what the engine says when it dies.
+/// How much of the engine's stderr is kept to diagnose a crash.
 const LAST_WORDS_BYTES: u64 = 4096;
 
-/// A piece of an answer. The last one is `Ok(None)` or a fault.
+/// One item of a streamed query result. The last item is `Ok(None)` or an error.
 pub(in crate::server) type Piece = Result<Option<Bytes>, Fault>;
 
-/// Where an answer goes. Each piece keeps the query's memory, so a client that does not read is held to account.
+/// The destination of a query result. Each piece shares the query's memory reservation, so the results buffered for a
+/// slow client stay within the memory budget.
 pub(super) struct Pieces<'s> {
     pub(super) sender: &'s mpsc::Sender<Piece>,
     pub(super) memory: Arc<Share>,
@@ -38,13 +39,13 @@ pub(super) struct Child {
     process: tokio::process::Child,
     input: Mutex<ChildStdin>,
     output: ChildStdout,
-    /// Closed when it has said much there, which it only does when it is in trouble.
+    /// The engine's stderr. `None` after end of file or too much output, both of which mean that the engine has failed.
     errors: Option<ChildStderr>,
 }
 
 impl Child {
     pub(super) fn start(memory: u64) -> Result<Child, Fault> {
-        // This path leads to the running program, also after an update has replaced its file.
+        // This path refers to the running binary even after an upgrade has replaced its file.
         let mut command = Command::new("/proc/self/exe");
         command.arg0("loghold").args([COMMAND, &memory.to_string()]).env_clear().current_dir("/");
         command
@@ -53,8 +54,8 @@ impl Child {
             .stderr(Stdio::piped())
             .process_group(0)
             .kill_on_drop(true);
-        let failed = |why: &dyn std::fmt::Display| {
-            Fault::new(Cause::Busy, format!("the engine cannot be started: {why}"))
+        let failed = |reason: &dyn std::fmt::Display| {
+            Fault::new(Cause::Busy, format!("the engine cannot be started: {reason}"))
         };
         let mut process = command.spawn().map_err(|error| failed(&error))?;
         let (input, output) =
@@ -66,111 +67,120 @@ impl Child {
         self.errors.is_some() && matches!(self.process.try_wait(), Ok(None))
     }
 
-    /// Passes on the pieces of an answer. If this future is dropped, the child is of no more use.
+    /// Runs a query and streams its result to `sink`. If this future is dropped, the process must not be reused.
     pub(super) async fn answer(
         &mut self,
         query: Query,
-        (tables, cores): (&Tables, Cores<'_>),
-        pieces: &Pieces<'_>,
+        tables: &Tables,
+        cores: Cores<'_>,
+        sink: &Pieces<'_>,
     ) -> Result<(), Fault> {
         let Child { input, output, errors, process } = self;
-        let mut said = Vec::new();
-        let ended = tokio::select! {
-            ended = converse((input, output), query, tables, pieces) => ended,
-            never = listen(errors, &mut said) => never,
-            never = share(input, cores) => never,
-        };
-        if let Ok(end) = ended {
-            return end.map_or(Ok(()), Err);
+        let mut stderr_text = Vec::new();
+        let outcome = tokio::select! {
+        outcome = converse(input, output, query, tables, sink) => outcome,
+                    never = listen(errors, &mut stderr_text) => never,
+                    never = share(input, cores) => never,
+                };
+        if let Ok(query_result) = outcome {
+            return query_result;
         }
         let _has_ended = process.start_kill();
         let signal = process.wait().await.ok().and_then(|status| status.signal());
-        if let Some(rest) = errors.take() {
-            let _has_no_more = rest.take(LAST_WORDS_BYTES).read_to_end(&mut said).await;
+        if let Some(pipe) = errors.take() {
+            let _has_no_more = pipe.take(LAST_WORDS_BYTES).read_to_end(&mut stderr_text).await;
         }
-        Err(cause_of_death(&String::from_utf8_lossy(&said), signal))
+        Err(cause_of_death(&String::from_utf8_lossy(&stderr_text), signal))
     }
 }
 
-/// Keeps the engine from waiting for a full pipe. It never ends.
-async fn listen<T>(errors: &mut Option<ChildStderr>, said: &mut Vec<u8>) -> T {
+/// Drains the engine's stderr, so that the engine never blocks on a full pipe. Never returns.
+async fn listen<T>(errors: &mut Option<ChildStderr>, stderr_text: &mut Vec<u8>) -> T {
     if let Some(pipe) = errors {
-        while (said.len() as u64) < LAST_WORDS_BYTES && pipe.read_buf(said).await.is_ok_and(|len| len > 0) {}
+        while (stderr_text.len() as u64) < LAST_WORDS_BYTES
+            && pipe.read_buf(stderr_text).await.is_ok_and(|len| len > 0)
+        {}
     }
     *errors = None;
     std::future::pending().await
 }
 
-/// Tells the engine which cores it has. It never ends, and may be dropped at any time, because a pipe takes so short a frame whole.
+/// Sends the engine each change of its CPU affinity. Never returns. Cancel-safe, because such a short frame is written
+/// to a pipe atomically.
 async fn share<T>(input: &Mutex<ChildStdin>, mut cores: Cores<'_>) -> T {
     loop {
         let _noticed_by_reader = send(input, &ToEngine::Cores(cores.next().await), &[]).await;
     }
 }
 
-fn cause_of_death(said: &str, signal: Option<i32>) -> Fault {
-    if said.contains("memory allocation of") || said.contains("Cannot allocate memory") {
+fn cause_of_death(stderr_text: &str, signal: Option<i32>) -> Fault {
+    if stderr_text.contains("memory allocation of") || stderr_text.contains("Cannot allocate memory") {
         Fault::new(Cause::Memory, "")
-    } else if said.contains("overflowed its stack") {
+    } else if stderr_text.contains("overflowed its stack") {
         Fault::new(Cause::Query, "the query is nested too deeply").hint("write a long chain of OR as IN (…)")
-    } else if signal == Some(Signal::KILL.as_raw()) && said.is_empty() {
+    } else if signal == Some(Signal::KILL.as_raw()) && stderr_text.is_empty() {
         Fault::new(Cause::Engine, "the engine was killed, which the system does when it lacks memory")
     } else {
         Fault::new(
             Cause::Engine,
             format!(
                 "the engine has died at this query: {}",
-                said.trim().lines().next().unwrap_or("it said nothing")
+                stderr_text.trim().lines().next().unwrap_or("it said nothing")
             ),
         )
     }
 }
 
-/// Returns how the engine has ended the query, once all its questions are answered.
+/// Sends the query, and serves the engine's requests until the query ends. The outer error is a broken pipe or a
+/// protocol violation; the inner one is the query's own error.
 async fn converse(
-    (input, output): (&Mutex<ChildStdin>, &mut ChildStdout),
+    input: &Mutex<ChildStdin>,
+    output: &mut ChildStdout,
     query: Query,
     tables: &Tables,
-    pieces: &Pieces<'_>,
-) -> io::Result<Option<Fault>> {
+    sink: &Pieces<'_>,
+) -> io::Result<Result<(), Fault>> {
     send(input, &ToEngine::Query(query), &[]).await?;
-    let mut end = None;
-    let asks = stream::try_unfold((output, &mut end), |(output, end)| async move {
-        Ok(next_ask(output, pieces, end).await?.map(|ask| (ask, (output, end))))
+    let mut query_error = None;
+    let requests = stream::try_unfold((output, &mut query_error), |(output, query_error)| async move {
+        Ok(next_ask(output, sink, query_error).await?.map(|request| (request, (output, query_error))))
     });
-    let reply = |(number, ask)| async move {
-        match tables.answer(ask).await {
-            Ok(bytes) => send(input, &ToEngine::Reply(number, None), &bytes).await,
-            Err(fault) => send(input, &ToEngine::Reply(number, Some(fault)), &[]).await,
+    let reply = |(id, request)| async move {
+        match tables.answer(request).await {
+            Ok(bytes) => send(input, &ToEngine::Reply(id, None), &bytes).await,
+            Err(error) => send(input, &ToEngine::Reply(id, Some(error)), &[]).await,
         }
     };
-    asks.try_for_each_concurrent(ASKS_MAX, reply).await?;
-    Ok(end)
+    requests.try_for_each_concurrent(ASKS_MAX, reply).await?;
+    match query_error {
+        Some(error) => Ok(Err(error)),
+        None => Ok(Ok(())),
+    }
 }
 
-/// Passes on pieces until a question comes, or the end.
+/// Forwards result pieces to `sink` until the engine sends a request. Returns `None` when the query has ended.
 async fn next_ask(
     output: &mut ChildStdout,
-    pieces: &Pieces<'_>,
-    end: &mut Option<Fault>,
+    sink: &Pieces<'_>,
+    query_error: &mut Option<Fault>,
 ) -> io::Result<Option<(u64, Ask)>> {
     loop {
         let Lengths(message, bytes) = output.read_u64_le().await?.to_le_bytes().into();
         if message.max(bytes) > PIECE_BYTES_MAX {
             return Err(io::ErrorKind::InvalidData.into());
         }
-        let mut both = vec![0; message + bytes];
-        output.read_exact(&mut both).await?;
-        let mut bytes = Bytes::from(both);
+        let mut buffer = vec![0; message + bytes];
+        output.read_exact(&mut buffer).await?;
+        let mut bytes = Bytes::from(buffer);
         match serde_json::from_slice(&bytes.split_to(message))? {
-            FromEngine::Ask(number, ask) => return Ok(Some((number, ask))),
-            FromEngine::Piece => pieces
+            FromEngine::Ask(id, request) => return Ok(Some((id, request))),
+            FromEngine::Piece => sink
                 .sender
-                .send(Ok(Some(holding(bytes, Arc::clone(&pieces.memory)))))
+                .send(Ok(Some(holding(bytes, Arc::clone(&sink.memory)))))
                 .await
                 .map_err(|_| io::ErrorKind::BrokenPipe)?,
-            FromEngine::End(fault) => {
-                *end = fault;
+            FromEngine::End(error) => {
+                *query_error = error;
                 return Ok(None);
             }
         }

@@ -1,7 +1,7 @@
-//! Keeps one core free of queries while streams change.
+//! Uses CPU affinity to keep one core free of queries while streams are being written.
 //!
-//! The lowest priority is not enough. Linux lets a thread that it has once chosen run until its next tick, which may be 4 ms away.
-//! And a quota of processor time stops the daemon too when its engines have used that up.
+//! The lowest scheduling priority is not enough: Linux lets a scheduled thread run until the next tick, up to 4 ms
+//! later. Also, once the engines have used up a cgroup CPU quota, the server is throttled too.
 
 use std::hash::{BuildHasher, RandomState};
 use std::ops::Range;
@@ -11,43 +11,51 @@ use rustix::thread::{CpuSet, sched_getaffinity};
 use streams::Streams;
 use tokio::time::{Instant, sleep};
 
-/// A query that ends within this time has all cores.
+/// The poll interval for write activity. A query that finishes within one interval uses all cores.
 const LOOK_EVERY: Duration = Duration::from_millis(25);
 
-/// A query gets the last core back when no stream has changed for so long.
+/// A query gets the reserved core back after this long without a write to any stream.
 const QUIET_AFTER: Duration = Duration::from_secs(1);
 
-/// Says which cores one query may use.
+/// Decides which cores one query may use.
 pub(super) struct Cores<'s> {
     fewer: Option<Range<usize>>,
     streams: &'s Streams,
-    /// How many changes there were at the last look, and when that number last grew.
+    /// The streams' change counter at the last poll, and when it last increased.
     changes: u64,
     changed_at: Option<Instant>,
     is_narrowed: bool,
 }
 
-/// Returns the numbers of the cores that all engines share while streams change. `None` if the daemon has only one.
+/// Returns the range of cores that all engines share while streams are being written. `None` if only one core is
+/// usable.
 pub(super) fn fewer() -> Option<Range<usize>> {
     let allowed = sched_getaffinity(None).ok()?;
     let allowed: Vec<usize> = (0..CpuSet::MAX_CPU).filter(|core| allowed.is_set(*core)).collect();
-    let chance = usize::try_from(RandomState::new().hash_one(()) >> 32).unwrap_or(0);
-    all_but_one(&allowed, std::thread::available_parallelism().ok()?.get(), chance)
+    let random = usize::try_from(RandomState::new().hash_one(()) >> 32).unwrap_or(0);
+    all_but_one(&allowed, std::thread::available_parallelism().ok()?.get(), random)
 }
 
-/// Under a quota, fewer cores are `usable` than `allowed`. The daemons of one machine must not all choose the same ones then.
-fn all_but_one(allowed: &[usize], usable: usize, chance: usize) -> Option<Range<usize>> {
-    let first = chance % (allowed.len().checked_sub(usable)? + 1);
+/// Picks `usable - 1` of the `allowed` cores. Under a CPU quota fewer cores are usable than allowed, and `random`
+/// spreads the servers on one machine over different cores.
+fn all_but_one(allowed: &[usize], usable: usize, random: usize) -> Option<Range<usize>> {
+    let first = random % (allowed.len().checked_sub(usable)? + 1);
     let kept = allowed.get(first..first + usable - 1)?;
     Some(*kept.first()?..*kept.last()? + 1)
 }
 
 impl Cores<'_> {
-    pub(super) fn new(fewer: Option<Range<usize>>, streams: &Streams) -> Cores<'_> {
-        Cores { fewer, streams, changes: streams.change_count(), changed_at: None, is_narrowed: false }
+    pub(super) fn new(restricted: Option<Range<usize>>, streams: &Streams) -> Cores<'_> {
+        Cores {
+            fewer: restricted,
+            streams,
+            changes: streams.change_count(),
+            changed_at: None,
+            is_narrowed: false,
+        }
     }
 
-    /// Waits until the query has to give up a core or gets it back. `None` stands for all cores.
+    /// Waits until the query must give up a core or gets it back, and returns the new range. `None` means all cores.
     pub(super) async fn next(&mut self) -> Option<Range<usize>> {
         loop {
             sleep(LOOK_EVERY).await;
@@ -57,7 +65,7 @@ impl Cores<'_> {
             }
             let is_busy = self.changed_at.is_some_and(|at| at.elapsed() < QUIET_AFTER);
             if std::mem::replace(&mut self.is_narrowed, is_busy) != is_busy {
-                return self.fewer.clone().filter(|_| is_busy);
+                return if is_busy { self.fewer.clone() } else { None };
             }
         }
     }
@@ -77,7 +85,7 @@ mod tests {
 
     #[test]
     fn under_a_quota_daemons_choose_different_cores_and_one_less_than_it_allows() {
-        let chosen: Vec<_> = (0..4).map(|chance| all_but_one(&[0, 1, 2, 3, 4], 3, chance)).collect();
+        let chosen: Vec<_> = (0..4).map(|random| all_but_one(&[0, 1, 2, 3, 4], 3, random)).collect();
         assert_eq!(chosen, [Some(0..2), Some(1..3), Some(2..4), Some(0..2)]);
     }
 }

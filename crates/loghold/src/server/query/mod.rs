@@ -1,4 +1,5 @@
-//! `Queries`: lets child processes answer SQL. The daemon only gives them tables and bytes, and ends them.
+//! `QueryPool`: runs SQL queries in child processes, with admission control, a memory limit and a timeout. The server
+//! only supplies table metadata and file contents.
 
 mod child;
 mod cores;
@@ -21,89 +22,110 @@ use crate::server::query::child::{ASKS_MAX, Child, Pieces};
 use crate::server::query::cores::Cores;
 pub(super) use crate::server::query::tables::Tables;
 
-/// How many queries may wait for their turn, and for how long.
+/// The length limit and the timeout of the admission queue.
 const WAITING_MAX: usize = 32;
 const WAIT_MAX: Duration = Duration::from_secs(10);
 
-/// An engine without work ends after this time, and its memory and all rows in it go with it.
+/// The idle timeout of an engine process. Stopping the process frees its memory, including any rows left in it.
 const IDLE_MAX: Duration = Duration::from_secs(30);
 
-/// The memory of the daemon that one query takes: the pieces that are read for it, and those on the way to its client.
+/// The memory that the server reserves per query, for file reads in progress and for results on their way to the
+/// client.
 const SHARE_BYTES: usize = (ASKS_MAX + 6) * PIECE_BYTES_MAX;
 
 #[derive(Debug)]
 pub(super) struct Queries {
     limits: QueryLimits,
     memory: Room,
-    /// The numbers of the cores that the engines share while streams change.
+    /// The range of cores that the engines share while streams are being written.
     fewer_cores: Option<Range<usize>>,
-    /// For the queries that run, and for those that run or wait.
+    /// One permit for each running query.
     turns: Semaphore,
+    /// One permit for each running or queued query.
     places: Semaphore,
     idle: Mutex<Vec<(Child, Instant)>>,
-    /// How many queries were answered, were wrong, went beyond a limit, failed, and were left by their clients.
-    outcomes: Mutex<[u64; 5]>,
+    outcomes: Mutex<OutcomeCounts>,
+}
+
+/// How many queries have ended in each way.
+#[derive(Clone, Copy, Debug, Default)]
+struct OutcomeCounts {
+    succeeded: u64,
+    /// Bad SQL, or an unknown table.
+    invalid: u64,
+    /// Stopped by the memory limit, the timeout or admission control.
+    limited: u64,
+    failed: u64,
+    /// Cancelled by a client disconnect or by shutdown.
+    cancelled: u64,
 }
 
 impl Queries {
     pub(super) fn new(limits: QueryLimits, memory: &Room) -> Arc<Queries> {
-        let (turns, places) = (Semaphore::new(limits.at_once), Semaphore::new(limits.at_once + WAITING_MAX));
         Arc::new(Queries {
             limits,
             memory: memory.clone(),
             fewer_cores: cores::fewer(),
-            turns,
-            places,
+            turns: Semaphore::new(limits.at_once),
+            places: Semaphore::new(limits.at_once + WAITING_MAX),
             idle: Mutex::default(),
             outcomes: Mutex::default(),
         })
     }
 
-    /// Begins a query. Dropping the receiver ends it. So does the end of `running`, because a successor waits for this daemon.
+    /// Starts a query. Dropping the receiver cancels it. So does the shutdown signal `running`, because a successor may
+    /// be waiting for this server to stop.
     pub(super) fn begin(
         self: &Arc<Queries>,
         query: Query,
         tables: Tables,
         mut running: watch::Receiver<()>,
     ) -> mpsc::Receiver<Piece> {
-        let (own, (pieces, receiver)) = (Arc::clone(self), mpsc::channel(1));
+        let pool = Arc::clone(self);
+        let (pieces, receiver) = mpsc::channel(1);
         tokio::spawn(async move {
-            let end = tokio::select! {
-                end = own.run(query, &tables, &pieces) => Some(end),
+            let result = tokio::select! {
+                result = pool.run(query, &tables, &pieces) => Some(result),
                 () = pieces.closed() => None,
                 _ = running.changed() => None,
             };
-            own.count(end.as_ref());
-            if let Some(end) = end {
-                let _has_left = pieces.send(end.map(|()| None)).await;
+            pool.count(result.as_ref());
+            if let Some(result) = result {
+                let _has_left = pieces.send(result.map(|()| None)).await;
             }
         });
         receiver
     }
 
     async fn run(&self, query: Query, tables: &Tables, sender: &mpsc::Sender<Piece>) -> Result<(), Fault> {
-        let QueryLimits { at_once, memory, time } = self.limits;
-        if at_once == 0 || !cfg!(feature = "engine") {
-            let why =
-                if at_once == 0 { "runs with --queries 0" } else { "was built without the feature engine" };
-            return Err(Fault::new(Cause::Query, format!("this daemon answers no SQL, because it {why}")));
+        let QueryLimits { at_once: concurrency, memory, time } = self.limits;
+        if concurrency == 0 || !cfg!(feature = "engine") {
+            let reason = if concurrency == 0 {
+                "runs with --queries 0"
+            } else {
+                "was built without the feature engine"
+            };
+            return Err(Fault::new(Cause::Query, format!("this daemon answers no SQL, because it {reason}")));
         }
         let busy = || {
             Fault::new(
                 Cause::Busy,
-                format!("{at_once} other queries are running, which is what --queries allows"),
+                format!("{concurrency} other queries are running, which is what --queries allows"),
             )
         };
-        let _place = self.places.try_acquire().map_err(|_| busy())?;
-        let _turn = timeout(WAIT_MAX, self.turns.acquire()).await.map_err(|_| busy())?;
-        let mut share = Share::default();
+        let _queue_permit = self.places.try_acquire().map_err(|_| busy())?;
+        let _run_permit = timeout(WAIT_MAX, self.turns.acquire()).await.map_err(|_| busy())?;
+        let mut reservation = Share::default();
         self.memory
-            .grow(&mut share, SHARE_BYTES)
+            .grow(&mut reservation, SHARE_BYTES)
             .await
             .map_err(|busy| Fault::new(Cause::Busy, busy.to_string()))?;
-        let pieces = Pieces { sender, memory: Arc::new(share) };
-        let mut child = self.idle_child().map_or_else(|| Child::start(memory), Ok)?;
-        let too_long = |_| {
+        let sink = Pieces { sender, memory: Arc::new(reservation) };
+        let mut child = match self.idle_child() {
+            Some(child) => child,
+            None => Child::start(memory)?,
+        };
+        let timed_out = |_| {
             Fault::new(
                 Cause::Time,
                 format!("the query has taken {}, with the sending of its answer", show_duration(time)),
@@ -111,19 +133,19 @@ impl Queries {
             .hint("ask for fewer rows, or give the daemon a longer --query-time")
         };
         let cores = Cores::new(self.fewer_cores.clone(), &tables.streams);
-        let end = timeout(time, child.answer(query, (tables, cores), &pieces)).await.map_err(too_long)?;
+        let result = timeout(time, child.answer(query, tables, cores, &sink)).await.map_err(timed_out)?;
         if child.is_ready()
-            && end.as_ref().err().is_none_or(|fault| matches!(fault.cause, Cause::Query | Cause::NoTable))
+            && result.as_ref().err().is_none_or(|error| matches!(error.cause, Cause::Query | Cause::NoTable))
         {
             locked(&self.idle).push((child, Instant::now()));
         }
-        end.map_err(|fault| match fault.cause {
+        result.map_err(|error| match error.cause {
             Cause::Memory => Fault::new(
                 Cause::Memory,
                 format!("the query needs more than {} of memory", show_bytes(memory)),
             )
             .hint("sort, group or join fewer rows, or give the daemon more --query-memory"),
-            _ => fault,
+            _ => error,
         })
     }
 
@@ -137,19 +159,28 @@ impl Queries {
         locked(&self.idle).retain(|(_, since)| since.elapsed() < IDLE_MAX);
     }
 
-    fn count(&self, end: Option<&Result<(), Fault>>) {
-        let [answered, wrong, limited, failed, left] = &mut *locked(&self.outcomes);
-        *match end.map(|end| end.as_ref().map_err(|fault| fault.cause)) {
-            Some(Ok(())) => answered,
-            Some(Err(Cause::Query | Cause::NoTable)) => wrong,
-            Some(Err(Cause::Memory | Cause::Time | Cause::Busy)) => limited,
-            Some(Err(Cause::Table | Cause::Engine)) => failed,
-            None => left,
-        } += 1;
+    fn count(&self, result: Option<&Result<(), Fault>>) {
+        let mut counts = locked(&self.outcomes);
+        match result {
+            Some(Ok(())) => counts.succeeded += 1,
+            Some(Err(error)) => match error.cause {
+                Cause::Query | Cause::NoTable => counts.invalid += 1,
+                Cause::Memory | Cause::Time | Cause::Busy => counts.limited += 1,
+                Cause::Table | Cause::Engine => counts.failed += 1,
+            },
+            None => counts.cancelled += 1,
+        }
     }
 
-    /// Returns how many queries have ended in each way.
+    /// Returns the number of finished queries per outcome, with the outcome's metric label.
     pub(super) fn outcomes(&self) -> Vec<(&'static str, u64)> {
-        ["answered", "wrong", "limited", "failed", "left"].into_iter().zip(*locked(&self.outcomes)).collect()
+        let counts = *locked(&self.outcomes);
+        vec![
+            ("answered", counts.succeeded),
+            ("wrong", counts.invalid),
+            ("limited", counts.limited),
+            ("failed", counts.failed),
+            ("left", counts.cancelled),
+        ]
     }
 }

@@ -1,5 +1,5 @@
-//! `Tables`: what one query may read. The engine is not trusted: it gets only the tables of the client's token, and only the
-//! files that this query was told of.
+//! Table access and authorization for one SQL query. The engine process is untrusted: it gets only the tables that the
+//! client's token may read, and only the files that were listed for this query.
 
 use std::collections::HashMap;
 use std::ops::Range;
@@ -17,10 +17,10 @@ use streams::{Catalog, OpenTable, Streams, table_of};
 use crate::server::rights::{Rights, Scope};
 use crate::server::s3::Files;
 
-/// The most tables in one query.
+/// The limit on tables per query.
 const TABLES_MAX: usize = 64;
 
-/// The namespace and the name of a table.
+/// The namespace and name of a table.
 type Key = (String, String);
 
 #[derive(Debug)]
@@ -30,7 +30,7 @@ pub(in crate::server) struct Tables {
     buckets: Files,
     rights: Arc<Rights>,
     open: Mutex<Vec<(Key, Arc<OpenTable>)>>,
-    /// The URL of each file, by the name that the engine has for it.
+    /// The URL of each listed file, by the opaque name that the engine uses.
     files: Mutex<HashMap<String, String>>,
 }
 
@@ -51,20 +51,20 @@ impl Tables {
     pub(in crate::server) fn new(
         (streams, catalog): (&Streams, &Catalog),
         buckets: Files,
-        rights: Arc<Rights>,
+        permissions: Arc<Rights>,
     ) -> Tables {
         Tables {
             streams: streams.clone(),
             catalog: catalog.clone(),
             buckets,
-            rights,
+            rights: permissions,
             open: Mutex::default(),
             files: Mutex::default(),
         }
     }
 
-    pub(super) async fn answer(&self, ask: Ask) -> Result<Bytes, Fault> {
-        match ask {
+    pub(super) async fn answer(&self, request: Ask) -> Result<Bytes, Fault> {
+        match request {
             Ask::Names => self.names().await.map(|names| json(&names)),
             Ask::Table(namespace, name) => self.table(namespace, &name).await.map(|table| json(&table)),
             Ask::Files(table, columns) => self.files(table, columns).await.map(|files| json(&files)),
@@ -80,12 +80,14 @@ impl Tables {
         self.rights.reads_table(&self.streams, namespace, Some(table))
     }
 
-    /// Returns the tables of the streams, and then those of plans and buckets with their namespaces.
+    /// Returns the readable table names: first the streams' tables, then those of plans and buckets as
+    /// `namespace.table`.
     async fn names(&self) -> Result<Vec<String>, Fault> {
-        let (catalog, mut names) = (&self.catalog, Vec::new());
-        if let Some(own) = self.own_namespace() {
-            names = catalog.tables(own).await.map_err(|error| unreadable(&error))?;
-            names.retain(|table| self.may_read(own, table));
+        let catalog = &self.catalog;
+        let mut names = Vec::new();
+        if let Some(local) = self.own_namespace() {
+            names = catalog.tables(local).await.map_err(|error| unreadable(&error))?;
+            names.retain(|table| self.may_read(local, table));
             names.sort();
         }
         let others = if self.rights.has(Scope::Read) { catalog.names().await } else { Vec::new() };
@@ -99,35 +101,32 @@ impl Tables {
     }
 
     async fn table(&self, namespace: Option<String>, name: &str) -> Result<Table, Fault> {
-        let whole =
+        let full_name =
             namespace.as_ref().map_or_else(|| name.to_owned(), |namespace| format!("{namespace}.{name}"));
-        // A table that a token may not read does not exist for it.
+        // A table that the token may not read is reported as missing, so that its existence is not revealed.
         let limited = if self.rights.has(Scope::Read) { "" } else { " that this token may read" };
-        let none = || Fault::new(Cause::NoTable, format!("there is no table {whole}{limited}"));
-        let namespace = namespace.or_else(|| self.own_namespace().map(str::to_owned)).ok_or_else(none)?;
+        let not_found = || Fault::new(Cause::NoTable, format!("there is no table {full_name}{limited}"));
+        let namespace =
+            namespace.or_else(|| self.own_namespace().map(str::to_owned)).ok_or_else(not_found)?;
         if !self.may_read(&namespace, name) {
-            return Err(none());
+            return Err(not_found());
         }
-        let is_own = Some(namespace.as_str()) == self.own_namespace();
-        let key = (namespace, if is_own { table_of(name) } else { name.to_owned() });
-        let (count, known) = {
+        let is_local = Some(namespace.as_str()) == self.own_namespace();
+        let key = (namespace, if is_local { table_of(name) } else { name.to_owned() });
+        let (count, existing) = {
             let open = locked(&self.open);
-            (
-                open.len(),
-                open.iter()
-                    .enumerate()
-                    .find(|(_, (known, _))| *known == key)
-                    .map(|(at, (_, table))| (at, Arc::clone(table))),
-            )
+            let entry = open.iter().enumerate().find(|(_, (open_key, _))| *open_key == key);
+            (open.len(), entry.map(|(index, (_, table))| (index, Arc::clone(table))))
         };
-        if let Some((number, table)) = known {
+        if let Some((number, table)) = existing {
             return Ok(Table { number, schema: table.schema() });
         }
         if count >= TABLES_MAX {
             return Err(Fault::new(Cause::Query, format!("a query reads {TABLES_MAX} tables at most")));
         }
-        let table = self.open(&key).await?.ok_or_else(none)?;
-        let (schema, mut open) = (table.schema(), locked(&self.open));
+        let table = self.open(&key).await?.ok_or_else(not_found)?;
+        let schema = table.schema();
+        let mut open = locked(&self.open);
         open.push((key, Arc::new(table)));
         Ok(Table { number: open.len() - 1, schema })
     }
@@ -135,10 +134,10 @@ impl Tables {
     async fn open(&self, (namespace, name): &Key) -> Result<Option<OpenTable>, Fault> {
         let catalog = &self.catalog;
         if let Some(owner) = catalog.owner_of(namespace).await.map_err(|error| unreadable(&error))? {
-            let at = owner.door.and_then(|door| door.http).unwrap_or(owner.place);
-            let what = format!("another daemon has the newest rows of the namespace {namespace}");
-            return Err(Fault::new(Cause::Query, what)
-                .hint(format!("ask it at {at}, or use an engine with the catalog")));
+            let address = owner.door.and_then(|endpoints| endpoints.http).unwrap_or(owner.place);
+            let message = format!("another daemon has the newest rows of the namespace {namespace}");
+            return Err(Fault::new(Cause::Query, message)
+                .hint(format!("ask it at {address}, or use an engine with the catalog")));
         }
         catalog.open_table(namespace, name).await.map_err(|error| unreadable(&error))
     }
@@ -155,15 +154,13 @@ impl Tables {
     }
 
     async fn read(&self, name: &str, range: Range<u64>) -> Result<Bytes, Fault> {
-        let url = locked(&self.files)
-            .get(name)
-            .cloned()
-            .filter(|_| range.end.saturating_sub(range.start) <= PIECE_BYTES_MAX as u64);
-        let url = url.ok_or_else(|| {
-            Fault::new(Cause::Engine, "the engine has asked for bytes that it may not read")
-        })?;
-        let failed = |why: &dyn std::fmt::Display| {
-            Fault::new(Cause::Table, format!("the file {url} cannot be read: {why}"))
+        let forbidden = || Fault::new(Cause::Engine, "the engine has asked for bytes that it may not read");
+        let url = locked(&self.files).get(name).cloned().ok_or_else(forbidden)?;
+        if range.end.saturating_sub(range.start) > PIECE_BYTES_MAX as u64 {
+            return Err(forbidden());
+        }
+        let failed = |reason: &dyn std::fmt::Display| {
+            Fault::new(Cause::Table, format!("the file {url} cannot be read: {reason}"))
         };
         let (store, path) =
             self.buckets.object_at(&url).ok_or_else(|| failed(&"its bucket is not served"))?;
@@ -171,7 +168,7 @@ impl Tables {
     }
 }
 
-/// Returns the URL of a file, and the file as the engine knows it.
+/// Returns a file's URL, and its description for the engine, which has an opaque name instead of the URL.
 fn listed(location: &str, file: &TableFile) -> (String, File) {
     let url = format!("{location}/{}", file.name);
     let number = |bytes: &[u8]| bytes.try_into().ok().map(i64::from_le_bytes);

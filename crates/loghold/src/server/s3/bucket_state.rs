@@ -1,5 +1,4 @@
-//! `BucketState`: whether a bucket can be read. It is asked again and again, so that the status knows of a fault
-//! before a query does.
+//! `BucketHealth`: probes a bucket periodically, so that health checks report a problem before a query hits it.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -17,20 +16,20 @@ use crate::server::named;
 use crate::server::peers::layered_store::AnyStore;
 use crate::terminal::notes::{LastProblem, Notes};
 
-/// How often a bucket is asked, and how long until a second request checks whether it answers at all.
+/// The probe interval, and the timeout after which a second request checks whether the bucket responds at all.
 const ASK_EVERY: Duration = Duration::from_secs(8);
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// A list costs as much as twelve reads. The store of the streams is written all the time, which shows a refusal too, so only
-/// every so many requests to it are lists while it is well.
+/// While the streams' store is healthy, only one in this many probes is a LIST, which costs as much as twelve GETs. The
+/// constant writes to that store reveal rejected requests too.
 const ASKS_FOR_A_LIST: usize = 8;
 
-/// A folder that no bucket has. Its list is short, and needs the same permission as any other.
+/// A prefix that no bucket uses. Listing it is fast, and needs the same permission as any other listing.
 const NO_FOLDER: &str = ".loghold-none";
 
 #[derive(Debug)]
 pub(super) struct BucketState {
-    /// The words for it in a message.
+    /// How messages refer to the bucket.
     called: String,
     pub(super) outage: Arc<Outage>,
     refused: Mutex<Option<String>>,
@@ -39,54 +38,50 @@ pub(super) struct BucketState {
 
 impl BucketState {
     pub(super) fn new(name: &str, url: &Url, outage: Arc<Outage>) -> BucketState {
-        // The user has not chosen the name under which the store of the streams is served.
-        let called = if name == named::BUCKET {
+        // Show the URL for the streams' store, because the user did not choose its bucket name.
+        let label = if name == named::BUCKET {
             format!("the store {}", without_secrets(url.as_str()))
         } else {
             format!("the bucket {name}")
         };
-        let asks_for_a_list = if name == named::BUCKET { ASKS_FOR_A_LIST } else { 1 };
-        BucketState { called, outage, refused: Mutex::default(), asks_for_a_list }
+        let probes_per_list = if name == named::BUCKET { ASKS_FOR_A_LIST } else { 1 };
+        BucketState { called: label, outage, refused: Mutex::default(), asks_for_a_list: probes_per_list }
     }
 
     pub(super) fn trouble(&self) -> Option<Trouble> {
-        let called = &self.called;
+        let label = &self.called;
         if let Some(reason) = &*locked(&self.refused) {
             let advice =
                 "Check the bucket's name, and the credentials and the endpoint in the daemon's environment.";
-            return Some(Trouble::new(
-                "bucket_refuses",
-                format!("{called} cannot be read: {reason}"),
-                advice,
-            ));
+            return Some(Trouble::new("bucket_refuses", format!("{label} cannot be read: {reason}"), advice));
         }
-        let what = format!("{called} does not answer: {}", self.outage.reason()?);
+        let message = format!("{label} does not answer: {}", self.outage.reason()?);
         Some(Trouble::new(
             "bucket_away",
-            what,
+            message,
             "Check the bucket and the network. Until then, engines can only read what the daemon has a copy of.",
         ))
     }
 
-    /// Asks the bucket for ever. Each new refusal is said on stderr too.
+    /// Probes the bucket, and logs each new error to stderr. Never returns.
     pub(super) async fn watch(self: Arc<Self>, store: AnyStore, notes: Notes) {
-        let (empty_list, probe) =
-            (async || store.list(Some(&Path::from(NO_FOLDER))).try_next().await, || probe(&*store));
-        let ask = async {
-            let mut last = LastProblem::default();
-            for turn in (0..self.asks_for_a_list).cycle() {
+        let empty_list = async || store.list(Some(&Path::from(NO_FOLDER))).try_next().await;
+        let probe = || probe(&*store);
+        let poll = async {
+            let mut last_logged = LastProblem::default();
+            for step in (0..self.asks_for_a_list).cycle() {
                 let request = async {
-                    let may_spare = turn > 0 && self.trouble().is_none();
-                    if may_spare && matches!(probe().await, Err(object_store::Error::NotFound { .. })) {
+                    let may_skip_list = step > 0 && self.trouble().is_none();
+                    if may_skip_list && matches!(probe().await, Err(object_store::Error::NotFound { .. })) {
                         return Ok(None);
                     }
                     empty_list().await
                 };
-                if let Some(answer) =
+                if let Some(response) =
                     self.outage.ask(|| Clock::system().monotonic(), PATIENCE, request, &probe).await
                 {
-                    let reason = answer.as_ref().err().map(|error| Reason::of(error).to_string());
-                    last.say(
+                    let reason = response.as_ref().err().map(|error| Reason::of(error).to_string());
+                    last_logged.say(
                         &notes,
                         reason.as_ref().map(|reason| format!("{} cannot be read: {reason}", self.called)),
                     );
@@ -95,6 +90,6 @@ impl BucketState {
                 tokio::time::sleep(ASK_EVERY).await;
             }
         };
-        tokio::join!(ask, self.outage.watch(&probe));
+        tokio::join!(poll, self.outage.watch(&probe));
     }
 }

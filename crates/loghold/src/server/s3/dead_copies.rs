@@ -1,4 +1,4 @@
-//! Takes the files of dead chunks out of the cache, so that erased and expired values do not stay there.
+//! Evicts the files of deleted chunks from the bucket cache, so that erased and expired rows do not remain there.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -13,14 +13,14 @@ use tokio::task::spawn_blocking;
 
 use crate::server::peers::layered_store::AnyStore;
 
-/// How often the cache is compared with a bucket. That takes one list for each dataset with files in the cache.
+/// How often the cache is compared with a bucket. Each comparison costs one LIST per dataset that has cached files.
 const COMPARE_EVERY: Duration = Duration::from_hours(1);
 
-/// The copies that this daemon has of the tables of its own streams.
+/// This server's cached copies of its streams' table files.
 #[derive(Debug)]
 pub(super) struct OwnCopies {
     pub(super) objects: Objects,
-    /// With the name under which it knows the store. `None` if engines read the store's files in place.
+    /// The bucket cache, and the store's name in it. `None` if the store is a directory, which is read in place.
     pub(super) cache: Option<(Cache, String)>,
     pub(super) store: Option<CachedStore>,
 }
@@ -29,9 +29,10 @@ impl TableCopies for OwnCopies {
     fn forget(&self, folder: &str, age_max: Duration) -> io::Result<()> {
         self.objects.sweep_folder(folder, age_max);
         let prefix = format!("{folder}/");
-        self.cache
-            .iter()
-            .try_for_each(|(cache, store)| cache.remove_where(store, |key| key.starts_with(&prefix)))
+        match &self.cache {
+            Some((cache, store)) => cache.remove_where(store, |key| key.starts_with(&prefix)),
+            None => Ok(()),
+        }
     }
 
     fn close_files(&self) {
@@ -41,7 +42,8 @@ impl TableCopies for OwnCopies {
     }
 }
 
-/// Removes the cached chunks that a bucket no longer has, whichever process has removed them. It never ends.
+/// Periodically evicts the cached chunks that no longer exist in the bucket, whichever process deleted them. Never
+/// returns.
 pub(super) async fn keep_comparing(cache: Cache, name: String, store: AnyStore) {
     loop {
         tokio::time::sleep(COMPARE_EVERY).await;
@@ -50,33 +52,34 @@ pub(super) async fn keep_comparing(cache: Cache, name: String, store: AnyStore) 
 }
 
 async fn compare(cache: &Cache, name: &str, store: &AnyStore) -> io::Result<()> {
-    let (own, own_name) = (cache.clone(), name.to_owned());
+    let scanned_cache = cache.clone();
+    let scanned_name = name.to_owned();
     let cached = spawn_blocking(move || {
         let mut by_dataset: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
-        let note = |key: &str| {
-            if let Some((folder, (above, _))) =
-                chunk_folder(key).and_then(|own| Some((own, own.rsplit_once('/')?)))
+        // The predicate only collects the keys: it always returns false, so nothing is removed.
+        let collect = |key: &str| {
+            if let Some(folder) = chunk_folder(key)
+                && let Some((parent, _)) = folder.rsplit_once('/')
             {
-                by_dataset.entry(above.to_owned()).or_default().insert(folder.to_owned());
+                by_dataset.entry(parent.to_owned()).or_default().insert(folder.to_owned());
             }
             false
         };
-        own.remove_where(&own_name, note).map(|()| by_dataset)
+        scanned_cache.remove_where(&scanned_name, collect)?;
+        io::Result::Ok(by_dataset)
     });
-    let mut gone = BTreeSet::new();
-    for (above, mut folders) in cached.await?? {
-        for there in store
-            .list_with_delimiter(Some(&Path::parse(above).map_err(io::Error::other)?))
-            .await?
-            .common_prefixes
-        {
-            folders.remove(there.as_ref());
+    let mut deleted = BTreeSet::new();
+    for (parent, mut folders) in cached.await?? {
+        let parent = Path::parse(parent).map_err(io::Error::other)?;
+        for existing in store.list_with_delimiter(Some(&parent)).await?.common_prefixes {
+            folders.remove(existing.as_ref());
         }
-        gone.append(&mut folders);
+        deleted.append(&mut folders);
     }
-    let (cache, name) = (cache.clone(), name.to_owned());
+    let cache = cache.clone();
+    let name = name.to_owned();
     spawn_blocking(move || {
-        cache.remove_where(&name, |key| chunk_folder(key).is_some_and(|folder| gone.contains(folder)))
+        cache.remove_where(&name, |key| chunk_folder(key).is_some_and(|folder| deleted.contains(folder)))
     })
     .await?
 }
@@ -93,7 +96,8 @@ mod tests {
 
     #[test]
     fn only_the_chunks_that_the_bucket_has_lost_leave_the_cache() {
-        let (dir, store): (_, AnyStore) = (tempfile::tempdir().unwrap(), Arc::new(InMemory::new()));
+        let dir = tempfile::tempdir().unwrap();
+        let store: AnyStore = Arc::new(InMemory::new());
         let cache = Cache::open(dir.path(), CacheOptions::default()).unwrap();
         let keys = [
             "t/chunks/0-1-0123456789abcdef-e1/a.parquet",

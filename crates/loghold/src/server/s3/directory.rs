@@ -14,31 +14,36 @@ use futures_util::{StreamExt, stream};
 use host::{Disk, File};
 use object_cache::{Copies, LocalCopy};
 use object_store::path::Path;
-use object_store::{Error, GetOptions, GetResult, GetResultPayload, ObjectMeta, Result};
+use object_store::{
+    Attributes, Error, Extensions, GetOptions, GetResult, GetResultPayload, ObjectMeta, Result,
+};
 use tokio::task::spawn_blocking;
 
 use crate::server::peers::layered_store::{AnyStore, Layer};
 
-/// No name of a file is longer.
+/// The maximum length of a file name.
 const NAME_BYTES_MAX: usize = 255;
 
-/// Cloning is cheap.
+/// A local directory that is served as a bucket. Cloning is cheap.
 #[derive(Clone, Debug)]
 pub(super) struct Directory {
     pub(super) root: Arc<FilePath>,
 }
 
-/// Returns true if a key can be the path of a file below a directory.
+/// Returns whether an object key is a valid relative path that stays inside the directory.
 pub(super) fn is_below(key: &str) -> bool {
     key.split('/')
         .all(|name| !matches!(name, "" | "." | "..") && !name.contains('\0') && name.len() <= NAME_BYTES_MAX)
 }
 
-/// Returns the path by which the cache knows a file. A path cannot have control characters. A key with one is
-/// written in hexadecimal digits, after a name that is too long for any file.
+/// Returns the object store path for a key. Such paths cannot contain control characters, so a key that has one is
+/// hex-encoded, under a folder name that is too long for any real file.
 pub(super) fn location_of(key: &str) -> Option<Path> {
-    let odd = || plain_path(&format!("{}/{}", "_".repeat(NAME_BYTES_MAX + 1), hex::encode(key)));
-    is_below(key).then(|| plain_path(key).or_else(odd))?
+    if !is_below(key) {
+        return None;
+    }
+    plain_path(key)
+        .or_else(|| plain_path(&format!("{}/{}", "_".repeat(NAME_BYTES_MAX + 1), hex::encode(key))))
 }
 
 fn key_of(location: &Path) -> Option<String> {
@@ -51,7 +56,7 @@ fn key_of(location: &Path) -> Option<String> {
     is_below(&key).then_some(key)
 }
 
-/// Describes a file. Its tag is the one that `LocalFileSystem` gives it, so that both agree.
+/// Returns a file's listing entry. The `ETag` matches the one that `LocalFileSystem` computes.
 pub(super) fn described(file: &Metadata) -> Listed {
     let modified = file.modified().unwrap_or(UNIX_EPOCH);
     let micros = modified.duration_since(UNIX_EPOCH).unwrap_or_default().as_micros();
@@ -59,7 +64,7 @@ pub(super) fn described(file: &Metadata) -> Listed {
     Listed { size: file.len(), modified: modified.into(), etag, class: None }
 }
 
-/// Returns true if an error means that a path leads to nothing.
+/// Returns whether an error means that the path does not exist.
 pub(super) fn is_missing(error: &io::Error) -> bool {
     use rustix::io::Errno;
     matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory)
@@ -81,58 +86,67 @@ impl Directory {
         Disk::open_existing(root).map(|disk| Directory { root: disk.root().into() })
     }
 
-    /// Fails if the directory itself is missing, so that nobody takes that for a bucket without data.
+    /// Fails if the directory itself is missing, so that clients do not mistake it for an empty bucket.
     pub(super) fn expect_there(&self) -> Result<()> {
-        let away = || Away(format!("the directory {} is missing", self.root.display()));
+        let missing = || Away(format!("the directory {} is missing", self.root.display()));
         if self.root.is_dir() {
             Ok(())
         } else {
-            Err(Error::Generic { store: "directory", source: away().into() })
+            Err(Error::Generic { store: "directory", source: missing().into() })
         }
     }
 
-    /// Opens the file of an object, and describes it.
+    /// Opens an object's file, and returns it with its metadata.
     fn file(&self, location: &Path) -> io::Result<(File, ObjectMeta)> {
         let path: PathBuf =
             self.root.join(key_of(location).ok_or(io::ErrorKind::NotFound)?).canonicalize()?;
         loop {
-            let found = path.metadata()?;
-            let place = path.parent().zip(path.file_name()).filter(|_| found.is_file());
-            let (folder, name) = place.ok_or(io::ErrorKind::NotFound)?;
+            let metadata = path.metadata()?;
+            if !metadata.is_file() {
+                return Err(io::ErrorKind::NotFound.into());
+            }
+            let (folder, name) = path.parent().zip(path.file_name()).ok_or(io::ErrorKind::NotFound)?;
             let file = Disk::open_existing(folder)?.open_file(name.as_ref())?;
-            // Otherwise another file has just taken its name.
-            if path.metadata()?.ino() == found.ino() {
-                return Ok((file, described(&found).at(location.clone())));
+            // A different inode means that the file was replaced in between, so retry.
+            if path.metadata()?.ino() == metadata.ino() {
+                return Ok((file, described(&metadata).at(location.clone())));
             }
         }
     }
 }
 
 impl Copies for Directory {
-    /// An open file keeps its contents when another one replaces it, but not when it is overwritten in place.
-    /// That never happens to the files of a chunk.
+    /// Opens the file if its `ETag` still matches. An open file is unaffected by a rename over it, but not by an
+    /// in-place write, so only chunk files count as immutable.
     fn find(&self, meta: &ObjectMeta) -> Option<LocalCopy> {
         let (file, found) = self.file(&meta.location).ok().filter(|(_, found)| found.e_tag == meta.e_tag)?;
-        let is_of_a_chunk = chunk_folder(meta.location.as_ref()).is_some();
-        Some(if is_of_a_chunk { LocalCopy::new(file, ()) } else { LocalCopy::changeable(file, &found) })
+        let is_chunk_file = chunk_folder(meta.location.as_ref()).is_some();
+        Some(if is_chunk_file { LocalCopy::new(file, ()) } else { LocalCopy::changeable(file, &found) })
     }
 }
 
 impl Layer for Directory {
-    /// Only describes the file. The cache takes its bytes from [`Copies::find`], unless it has changed since.
+    /// Returns only the file's metadata. The cache reads the bytes through [`Copies::find`], and reaches this body,
+    /// which is an error, only if the file has changed since.
     async fn get(&self, _: &AnyStore, location: &Path, options: GetOptions) -> Result<GetResult> {
-        let (directory, wanted) = (self.clone(), location.clone());
+        let directory = self.clone();
+        let path = location.clone();
         let describe = move || {
             let failed =
-                |error| directory.expect_there().err().unwrap_or_else(|| store_error(wanted.as_ref(), error));
-            directory.file(&wanted).map(|(_, meta)| meta).map_err(failed)
+                |error| directory.expect_there().err().unwrap_or_else(|| store_error(path.as_ref(), error));
+            directory.file(&path).map(|(_, meta)| meta).map_err(failed)
         };
         let meta = spawn_blocking(describe).await??;
         let range = options.range.and_then(|range| range.as_range(meta.size).ok()).unwrap_or(0..meta.size);
         let changed =
             Error::Precondition { path: location.to_string(), source: "the file has changed".into() };
         let payload = GetResultPayload::Stream(stream::iter([Err(changed)]).boxed());
-        let (attributes, extensions) = Default::default();
-        Ok(GetResult { payload, meta, range, attributes, extensions })
+        Ok(GetResult {
+            payload,
+            meta,
+            range,
+            attributes: Attributes::default(),
+            extensions: Extensions::default(),
+        })
     }
 }

@@ -1,4 +1,4 @@
-//! Lists a [`Directory`] in the order of its keys. The memory for that does not grow with a folder.
+//! Lists a [`Directory`] in key order. Memory use does not depend on the size of a folder.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -14,25 +14,26 @@ use tokio::task::spawn_blocking;
 
 use crate::server::s3::directory::{Directory, described, is_below, is_missing, store_error};
 
-/// Each look at a folder reads all of its names. So a list that is continued gets this many lines at once.
+/// How many entries are read ahead for a paginated listing, because each scan reads all names in a folder.
 const AHEAD: usize = 32_000;
 
-/// The fewest names that one look at a folder keeps.
+/// The minimum number of names that one scan of a folder keeps.
 const NAMES_MIN: usize = 1_000;
 
 impl Walk for Directory {
     fn lines<'a>(&'a self, query: &'a Query, count: usize) -> BoxFuture<'a, object_store::Result<Vec<Line>>> {
-        let (directory, own) = (self.clone(), query.clone());
+        let directory = self.clone();
+        let query = query.clone();
         let walk = move || {
-            let walking = Walking {
+            let walker = Walking {
                 directory: directory.clone(),
-                query: own.clone(),
+                query: query.clone(),
                 count,
                 lines: Vec::new(),
                 above: Vec::new(),
             };
-            let lines = walking.all().map_err(|error| store_error(&own.prefix, error));
-            directory.expect_there().and(lines)
+            let entries = walker.all().map_err(|error| store_error(&query.prefix, error));
+            directory.expect_there().and(entries)
         };
         Box::pin(async { spawn_blocking(walk).await? })
     }
@@ -47,8 +48,14 @@ struct Walking {
     query: Query,
     count: usize,
     lines: Vec<Line>,
-    /// The device and inode of each folder that leads here. A link to one of them would never end.
-    above: Vec<(u64, u64)>,
+    /// The folders on the path to the current one, for detecting symlink cycles.
+    above: Vec<FolderId>,
+}
+
+#[derive(PartialEq, Eq)]
+struct FolderId {
+    device: u64,
+    inode: u64,
 }
 
 impl Walking {
@@ -73,15 +80,20 @@ impl Walking {
         Ok(self.lines)
     }
 
-    /// Returns true if there is such a folder, and it does not lead back to one above it.
+    /// Pushes `folder` onto the ancestor stack. Returns false if it does not exist, or if it would form a symlink
+    /// cycle.
     fn enter(&mut self, folder: &str) -> io::Result<bool> {
-        let found = if_there(self.directory.root.join(folder).metadata())?.filter(std::fs::Metadata::is_dir);
-        let new = found.map(|found| (found.dev(), found.ino())).filter(|own| !self.above.contains(own));
-        self.above.extend(new);
-        Ok(new.is_some())
+        let Some(metadata) = if_there(self.directory.root.join(folder).metadata())? else { return Ok(false) };
+        let id = FolderId { device: metadata.dev(), inode: metadata.ino() };
+        if !metadata.is_dir() || self.above.contains(&id) {
+            return Ok(false);
+        }
+        self.above.push(id);
+        Ok(true)
     }
 
-    /// An empty folder is a line in the list of its parent. Its own list has a marker, so that clients find it.
+    /// Adds a folder marker to the listing of an empty folder. The parent's listing shows that folder, so clients
+    /// expect it to exist.
     fn mark_if_empty(&mut self, folder: &str) -> io::Result<()> {
         if self.lines.is_empty()
             && self.query.after.is_empty()
@@ -98,9 +110,9 @@ impl Walking {
     fn visit(&mut self, folder: &str) -> io::Result<()> {
         let mut from = String::new();
         loop {
-            let most = (self.count - self.lines.len()).max(NAMES_MIN);
-            let keys = self.next_keys(folder, &from, most)?;
-            let is_all = keys.len() < most;
+            let limit = (self.count - self.lines.len()).max(NAMES_MIN);
+            let keys = self.next_keys(folder, &from, limit)?;
+            let is_complete = keys.len() < limit;
             for key in keys {
                 if self.lines.len() >= self.count {
                     return Ok(());
@@ -108,7 +120,7 @@ impl Walking {
                 self.add(&key)?;
                 from = key;
             }
-            if is_all || self.lines.len() >= self.count {
+            if is_complete || self.lines.len() >= self.count {
                 return Ok(());
             }
         }
@@ -127,28 +139,36 @@ impl Walking {
             }
             return Ok(());
         };
-        let line = self.query.line_for(Line { key: key.to_owned(), object });
-        self.lines.extend(line.filter(|line| self.lines.last().is_none_or(|last| last.key != line.key)));
+        if let Some(entry) = self.query.line_for(Line { key: key.to_owned(), object })
+            && self.lines.last().is_none_or(|last| last.key != entry.key)
+        {
+            self.lines.push(entry);
+        }
         Ok(())
     }
 
-    /// Returns the first keys of a folder after `from` that matter to the list. Those of folders end with a slash.
+    /// Returns a folder's first `limit` keys after `from` that are relevant to the query. Keys of subfolders end with a
+    /// slash.
     #[expect(
         clippy::disallowed_methods,
-        reason = "a disk of ours follows no links, and returns all names at once"
+        reason = "`host::Disk` does not follow symlinks, and returns all names at once"
     )]
-    fn next_keys(&self, folder: &str, from: &str, most: usize) -> io::Result<BTreeSet<String>> {
+    fn next_keys(&self, folder: &str, from: &str, limit: usize) -> io::Result<BTreeSet<String>> {
         static HAS_WARNED: Once = Once::new();
-        let (mut keys, Query { prefix, after, .. }) = (BTreeSet::<String>::new(), &self.query);
-        for entry in if_there(std::fs::read_dir(self.directory.root.join(folder)))?.into_iter().flatten() {
+        let Query { prefix, after, .. } = &self.query;
+        let mut keys = BTreeSet::<String>::new();
+        let Some(entries) = if_there(std::fs::read_dir(self.directory.root.join(folder)))? else {
+            return Ok(keys);
+        };
+        for entry in entries {
             let entry = entry?;
             let Some(mut key) = entry.file_name().to_str().map(|name| [folder, name].concat()) else {
-                let what = "a directory has names that are not UTF-8, such as this one, and they are left out of lists";
-                HAS_WARNED.call_once(|| tracing::warn!(name = ?entry.path(), "{what}"));
+                let message = "a directory has names that are not UTF-8, such as this one, and they are left out of lists";
+                HAS_WARNED.call_once(|| tracing::warn!(name = ?entry.path(), "{message}"));
                 continue;
             };
             if !key.starts_with(prefix)
-                || (keys.len() >= most && keys.last().is_some_and(|last| key >= *last))
+                || (keys.len() >= limit && keys.last().is_some_and(|last| key >= *last))
             {
                 continue;
             }
@@ -159,11 +179,13 @@ impl Walking {
                 kind => kind,
             };
             let Some(kind) = kind.filter(|kind| kind.is_dir() || kind.is_file()) else { continue };
-            key.extend(kind.is_dir().then_some('/'));
+            if kind.is_dir() {
+                key.push('/');
+            }
             if key.as_str() > from && (key > *after || (kind.is_dir() && after.starts_with(&key))) {
                 keys.insert(key);
             }
-            if keys.len() > most {
+            if keys.len() > limit {
                 keys.pop_last();
             }
         }
@@ -171,7 +193,11 @@ impl Walking {
     }
 }
 
-/// Files come and go while they are listed, and links may lead nowhere.
-fn if_there<T>(found: io::Result<T>) -> io::Result<Option<T>> {
-    found.map(Some).or_else(|error| if is_missing(&error) { Ok(None) } else { Err(error) })
+/// Turns "not found" into `None`: files can disappear during a listing, and symlinks can dangle.
+fn if_there<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Ok(value) => Ok(Some(value)),
+        Err(error) if is_missing(&error) => Ok(None),
+        Err(error) => Err(error),
+    }
 }

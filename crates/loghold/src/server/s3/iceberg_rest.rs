@@ -1,4 +1,4 @@
-//! Translates the requests of Iceberg's REST protocol into calls of the catalog. Nothing can be written.
+//! The read-only Iceberg REST catalog, with OAuth authentication and per-table authorization.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -27,44 +27,45 @@ use crate::server::held::within;
 use crate::server::keys::EngineKeys;
 use crate::server::rights::{Rights, Scope};
 
-/// The first part of every path. If a bucket has this name, there is no catalog.
+/// The first path segment of all catalog routes. A bucket with this name disables the catalog.
 pub(super) const FIRST: &str = "v1";
 
-/// The limit for a login form, which has a key and its secret.
+/// The size limit for the form of an OAuth token request.
 const FORM_BYTES_MAX: usize = 16 << 10;
-/// How long a client may take to send it.
+/// The timeout for receiving that form.
 const FORM_TIME_MAX: Duration = Duration::from_secs(10);
 
-/// The catalog as engines get it.
+/// The request handler of the Iceberg REST catalog.
 #[derive(Debug)]
 pub(in crate::server) struct Rest {
     catalog: Catalog,
     streams: Streams,
     keys: Option<EngineKeys>,
     scheme: &'static str,
-    /// The address of the files, if the daemon was told one.
+    /// The S3 endpoint URL given by `--s3-advertised`.
     advertised: Option<String>,
     memory: Room,
-    /// How many requests were answered, refused for a mistake of the client, and failed.
+    /// Response counters: successes, client errors and server errors.
     answers: [AtomicU64; 3],
 }
 
-/// Why a request fails: the HTTP status, the error type of the Iceberg protocol, and a message.
+/// An error response: the HTTP status, the Iceberg exception type, and a message.
 struct Problem(StatusCode, &'static str, String);
 
 impl Rest {
     pub(super) fn new(
-        (streams, catalog): (&Streams, &Catalog),
+        streams: &Streams,
+        catalog: &Catalog,
         keys: Option<EngineKeys>,
-        chosen: &Chosen,
+        config: &Chosen,
         memory: &Room,
     ) -> Rest {
         Rest {
             catalog: catalog.clone(),
             streams: streams.clone(),
             keys,
-            scheme: chosen.scheme(),
-            advertised: chosen
+            scheme: config.scheme(),
+            advertised: config
                 .arguments
                 .s3_advertised
                 .as_ref()
@@ -74,29 +75,32 @@ impl Rest {
         }
     }
 
-    /// Returns the function that answers the endpoint's requests below [`FIRST`].
+    /// Returns the handler that the S3 endpoint calls for catalog paths.
     pub(super) fn route(self: &Arc<Rest>) -> Route {
         let rest = Arc::clone(self);
         Arc::new(move |request| Box::pin(Arc::clone(&rest).answer(request)))
     }
 
-    /// Returns how many answers had a status below 400, below 500, and another one.
+    /// Returns the number of responses with a status below 400, with 4xx, and with 5xx.
     pub(in crate::server) fn answers(&self) -> [u64; 3] {
         self.answers.each_ref().map(|count| count.load(Ordering::Relaxed))
     }
 
-    /// Returns whether the key of a request may read the tables of other namespaces.
+    /// Returns whether the request's key is authorized to read everything, including other namespaces.
     pub(super) fn may_read_all(&self, headers: &HeaderMap) -> bool {
-        self.access(headers).is_ok_and(|(_, rights)| rights.has(Scope::Read))
+        self.access(headers).is_ok_and(|(_, permissions)| permissions.has(Scope::Read))
     }
 
     async fn answer(self: Arc<Rest>, request: Request<Incoming>) -> Response<Body> {
         let is_head = request.method() == Method::HEAD;
         let is_login = request.method() == Method::POST
             && request.uri().path().trim_end_matches('/').ends_with("/oauth/tokens");
-        let known: Vec<HeaderValue> = request.headers().get_all(IF_NONE_MATCH).iter().cloned().collect();
+        let if_none_match: Vec<HeaderValue> =
+            request.headers().get_all(IF_NONE_MATCH).iter().cloned().collect();
         let (status, body, etag) = match self.answered(request).await {
-            Ok((_, Some(etag))) if is_among(&etag, &known) => (StatusCode::NOT_MODIFIED, None, Some(etag)),
+            Ok((_, Some(etag))) if is_among(&etag, &if_none_match) => {
+                (StatusCode::NOT_MODIFIED, None, Some(etag))
+            }
             Ok((_, etag)) if is_head => (StatusCode::NO_CONTENT, None, etag),
             Ok((body, etag)) => (StatusCode::OK, Some(body), etag),
             // RFC 6749, section 5.2.
@@ -107,7 +111,7 @@ impl Rest {
             }
             Err(Problem(status, kind, message)) => {
                 let error = json!({"error": {"message": message, "type": kind, "code": status.as_u16()}});
-                (status, Some(error).filter(|_| !is_head), None)
+                (status, if is_head { None } else { Some(error) }, None)
             }
         };
         let text = body.map(|body| body.to_string()).unwrap_or_default();
@@ -122,22 +126,24 @@ impl Rest {
         if let Some(count) = self.answers.get(class) {
             count.fetch_add(1, Ordering::Relaxed);
         }
-        let mut answer = Response::new(whole(text));
+        let mut response = Response::new(whole(text));
         if status == StatusCode::SERVICE_UNAVAILABLE {
-            answer.headers_mut().insert(RETRY_AFTER, HeaderValue::from_static("1"));
+            response.headers_mut().insert(RETRY_AFTER, HeaderValue::from_static("1"));
         }
         if is_login && status == StatusCode::UNAUTHORIZED {
-            answer
+            response
                 .headers_mut()
                 .insert(WWW_AUTHENTICATE, HeaderValue::from_static("Basic realm=\"loghold\""));
         }
-        *answer.status_mut() = status;
-        answer.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
-        answer.headers_mut().extend(etag.map(|etag| (ETAG, etag)));
-        answer
+        *response.status_mut() = status;
+        response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+        if let Some(etag) = etag {
+            response.headers_mut().insert(ETAG, etag);
+        }
+        response
     }
 
-    /// Returns the body, and its tag if it has one.
+    /// Routes a request. Returns the response body, and its `ETag` if it has one.
     async fn answered(&self, request: Request<Incoming>) -> Result<(Value, Option<HeaderValue>), Problem> {
         let (head, body) = request.into_parts();
         let path = head.uri.path().trim_end_matches('/').to_owned();
@@ -146,20 +152,20 @@ impl Rest {
         let parts: Vec<&str> = parts.iter().map(AsRef::as_ref).collect();
         if head.method == Method::POST && parts == ["oauth", "tokens"] {
             let Ok(form) = timeout(FORM_TIME_MAX, Limited::new(body, FORM_BYTES_MAX).collect()).await else {
-                let what = "the form did not come to its end in ten seconds".to_owned();
-                return Err(Problem(StatusCode::BAD_REQUEST, "BadRequestException", what));
+                let message = "the form did not come to its end in ten seconds".to_owned();
+                return Err(Problem(StatusCode::BAD_REQUEST, "BadRequestException", message));
             };
             let form = form.map(Collected::to_bytes).unwrap_or_default();
             return Ok((self.token(&head.headers, &form)?, None));
         }
         if !matches!(head.method, Method::GET | Method::HEAD) {
-            let what = "this catalog only reads: tables come from the logs that are sealed".to_owned();
-            return Err(Problem(StatusCode::NOT_ACCEPTABLE, "UnsupportedOperationException", what));
+            let message = "this catalog only reads: tables come from the logs that are sealed".to_owned();
+            return Err(Problem(StatusCode::NOT_ACCEPTABLE, "UnsupportedOperationException", message));
         }
-        let (access, rights) = self.access(&head.headers)?;
-        self.expect_visible(&rights, &parts)?;
+        let (access, permissions) = self.access(&head.headers)?;
+        self.expect_visible(&permissions, &parts)?;
         let mut query = url::form_urlencoded::parse(head.uri.query().unwrap_or_default().as_bytes());
-        // The protocol lets a server ignore the other parameters of these paths, such as those for pages.
+        // The specification allows a server to ignore the other parameters, such as those for pagination.
         let parent = query.find(|(name, value)| name == "parent" && !value.is_empty());
         let parent = parent.map(|(_, parent)| parent.into_owned());
         let plain = |value: Value| Ok((value, None));
@@ -167,13 +173,13 @@ impl Rest {
             ["config"] => plain(json!({"defaults": access, "overrides": {}, "endpoints": ENDPOINTS})),
             ["namespaces"] => {
                 if let Some(parent) = parent {
-                    self.expect_visible(&rights, &["namespaces", &parent])?;
+                    self.expect_visible(&permissions, &["namespaces", &parent])?;
                     self.catalog.expect_namespace(&dotted(&parent)).await?;
                     // Namespaces are not nested.
                     return plain(json!({"namespaces": []}));
                 }
                 let mut names = self.catalog.names().await;
-                names.retain(|name| rights.reads_table(&self.streams, name, None));
+                names.retain(|name| permissions.reads_table(&self.streams, name, None));
                 plain(json!({"namespaces": names.iter().map(|name| [name]).collect::<Vec<_>>()}))
             }
             ["namespaces", namespace] => {
@@ -182,7 +188,7 @@ impl Rest {
             }
             ["namespaces", namespace, "tables"] => {
                 let mut tables = self.catalog.tables(&dotted(namespace)).await?;
-                tables.retain(|table| rights.reads_table(&self.streams, namespace, Some(table)));
+                tables.retain(|table| permissions.reads_table(&self.streams, namespace, Some(table)));
                 let names = tables.iter().map(|name| json!({"namespace": levels(namespace), "name": name}));
                 plain(json!({"identifiers": names.collect::<Vec<_>>()}))
             }
@@ -190,8 +196,8 @@ impl Rest {
                 self.table(namespace, table, head.method == Method::HEAD, &access).await
             }
             _ => {
-                let what = format!("there is no {path} here");
-                Err(Problem(StatusCode::NOT_FOUND, "NoSuchEndpointException", what))
+                let message = format!("there is no {path} here");
+                Err(Problem(StatusCode::NOT_FOUND, "NoSuchEndpointException", message))
             }
         }
     }
@@ -203,38 +209,38 @@ impl Rest {
         is_head: bool,
         access: &Value,
     ) -> Result<(Value, Option<HeaderValue>), Problem> {
-        // The protocol knows only one kind of 404 for this path, and Java's client relies on that.
-        let of_table = |error| match Problem::from(error) {
-            Problem(StatusCode::NOT_FOUND, _, what) => {
-                Problem(StatusCode::NOT_FOUND, "NoSuchTableException", what)
+        // The specification has only one 404 type for this path, and the Java client relies on that.
+        let as_table_error = |error| match Problem::from(error) {
+            Problem(StatusCode::NOT_FOUND, _, message) => {
+                Problem(StatusCode::NOT_FOUND, "NoSuchTableException", message)
             }
             other => other,
         };
         if is_head {
-            let is_there = self.catalog.has_table(&dotted(namespace), table).await.map_err(of_table)?;
-            return if is_there { Ok((Value::Null, None)) } else { Err(no_table(namespace, table)) };
+            let exists = self.catalog.has_table(&dotted(namespace), table).await.map_err(as_table_error)?;
+            return if exists { Ok((Value::Null, None)) } else { Err(no_table(namespace, table)) };
         }
-        let found = self.catalog.load(&dotted(namespace), table).await.map_err(of_table)?;
+        let found = self.catalog.load(&dotted(namespace), table).await.map_err(as_table_error)?;
         let (found, location) = found.ok_or_else(|| no_table(namespace, table))?;
-        let answer = json!({
+        let response = json!({
             "metadata-location": format!("{location}/{}", found.metadata_name),
             "metadata": found.metadata,
             "config": access,
             "storage-credentials": [{"prefix": format!("{location}/"), "config": access}]
         });
-        Ok((answer, HeaderValue::try_from(format!("\"{}\"", found.snapshot)).ok()))
+        Ok((response, HeaderValue::try_from(format!("\"{}\"", found.snapshot)).ok()))
     }
 
-    /// What a key may not see does not exist for it.
-    fn expect_visible(&self, rights: &Rights, path: &[&str]) -> Result<(), Problem> {
+    /// Authorization check: a namespace or table that the key may not read is reported as missing.
+    fn expect_visible(&self, permissions: &Rights, path: &[&str]) -> Result<(), Problem> {
         match path {
             ["namespaces", namespace, "tables", table]
-                if !rights.reads_table(&self.streams, namespace, Some(table)) =>
+                if !permissions.reads_table(&self.streams, namespace, Some(table)) =>
             {
-                let what = format!("{namespace} has no table {table} that this key may read");
-                Err(Problem(StatusCode::NOT_FOUND, "NoSuchTableException", what))
+                let message = format!("{namespace} has no table {table} that this key may read");
+                Err(Problem(StatusCode::NOT_FOUND, "NoSuchTableException", message))
             }
-            ["namespaces", namespace, ..] if !rights.reads_table(&self.streams, namespace, None) => {
+            ["namespaces", namespace, ..] if !permissions.reads_table(&self.streams, namespace, None) => {
                 Err(streams::Error::NoDataset(format!(
                     "there is no namespace {namespace} that this key may read"
                 ))
@@ -244,8 +250,8 @@ impl Rest {
         }
     }
 
-    /// Returns the settings with which a client reads the files of tables, which are an address, a key and a secret. Also returns its
-    /// rights.
+    /// Authenticates the bearer token. Returns the S3 properties with which the client reads table files (credential
+    /// vending), and the client's permissions.
     fn access(&self, headers: &HeaderMap) -> Result<(Value, Arc<Rights>), Problem> {
         let (key, secret) = match &self.keys {
             None => ("local".to_owned(), "local".to_owned()),
@@ -254,13 +260,13 @@ impl Rest {
                 token.and_then(|token| keys.secrets.of_token(token)).ok_or_else(not_authorized)?
             }
         };
-        // The client reached the catalog by this name, so it can reach the files by it too.
+        // The client reached the catalog under this host name, so it can reach the files there too.
         let scheme =
             header(headers, "x-forwarded-proto").filter(|scheme| *scheme == "https").unwrap_or(self.scheme);
-        let asked = || format!("{scheme}://{}", header(headers, HOST).unwrap_or_default());
+        let requested_url = || format!("{scheme}://{}", header(headers, HOST).unwrap_or_default());
         let access = json!({
             // ClickHouse needs the slash.
-            "s3.endpoint": self.advertised.clone().unwrap_or_else(asked) + "/",
+            "s3.endpoint": self.advertised.clone().unwrap_or_else(requested_url) + "/",
             "s3.access-key-id": key,
             "s3.secret-access-key": secret,
             "s3.region": "us-east-1",
@@ -270,7 +276,8 @@ impl Rest {
         Ok((access, self.keys.as_ref().map_or_else(Rights::all, |keys| keys.rights_of(&key))))
     }
 
-    /// Exchanges a key and its secret for a token. Some clients send them in a header, others in a form.
+    /// OAuth client credentials flow: exchanges an access key and its secret for a bearer token. Clients send them by
+    /// Basic authentication or in the form.
     fn token(&self, headers: &HeaderMap, form: &[u8]) -> Result<Value, Problem> {
         let basic = header(headers, AUTHORIZATION).and_then(|value| value.strip_prefix("Basic "));
         let pair = basic.and_then(|text| String::from_utf8(BASE64.decode(text).ok()?).ok());
@@ -281,41 +288,43 @@ impl Rest {
         let (key, secret) = pair.unwrap_or((field("client_id"), field("client_secret")));
         let token = match &self.keys {
             Some(keys) => keys.secrets.token(key, secret).ok_or_else(not_authorized)?,
-            // Any program on this machine may read.
+            // Authentication is off, so any local process may read.
             None => "local".to_owned(),
         };
         Ok(json!({"access_token": token, "token_type": "bearer", "expires_in": 3600}))
     }
 }
 
-/// Returns the refusal of a table whose owner cannot be asked. `why` continues a sentence about that daemon.
-pub(super) fn unavailable(namespace: &str, why: &str) -> Response<Body> {
+/// Returns a 503 response for a table whose owner is unreachable. `reason` completes a sentence about the owner.
+pub(super) fn unavailable(namespace: &str, reason: &str) -> Response<Body> {
     let message =
-        format!("the daemon of the namespace {namespace} has the newest rows of this table, and it {why}");
+        format!("the daemon of the namespace {namespace} has the newest rows of this table, and it {reason}");
     let error = json!({"error": {"message": message, "type": "ServiceUnavailableException", "code": 503}});
-    let mut answer = Response::new(whole(error.to_string().into()));
-    *answer.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
-    answer.headers_mut().insert(RETRY_AFTER, HeaderValue::from_static("1"));
-    answer.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
-    answer
+    let mut response = Response::new(whole(error.to_string().into()));
+    *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
+    response.headers_mut().insert(RETRY_AFTER, HeaderValue::from_static("1"));
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    response
 }
 
-/// Some engines take a dot in a name for the end of a level, and send the separator of levels in its place.
+/// Restores the dots in a namespace. Some engines treat a dot as the end of a level, and send the level separator
+/// instead.
 fn dotted(namespace: &str) -> String {
     namespace.replace(LEVEL, ".")
 }
 
-/// What stands between the levels of a namespace in a path.
+/// The separator between namespace levels in a URL path.
 const LEVEL: char = '\x1f';
 
 fn levels(namespace: &str) -> Vec<&str> {
     namespace.split(LEVEL).collect()
 }
 
-/// Returns whether `If-None-Match` names a tag. It compares weakly, and may have a list.
-fn is_among(tag: &HeaderValue, known: &[HeaderValue]) -> bool {
-    let known = known.iter().filter_map(|line| line.to_str().ok()).flat_map(|line| line.split(','));
-    known.map(str::trim).any(|known| known == "*" || known.trim_start_matches("W/") == tag)
+/// Returns whether `If-None-Match` matches `tag`. The header may be a list, and is compared weakly.
+fn is_among(tag: &HeaderValue, if_none_match: &[HeaderValue]) -> bool {
+    let candidates =
+        if_none_match.iter().filter_map(|line| line.to_str().ok()).flat_map(|line| line.split(','));
+    candidates.map(str::trim).any(|candidate| candidate == "*" || candidate.trim_start_matches("W/") == tag)
 }
 
 const ENDPOINTS: [&str; 6] = [
@@ -328,20 +337,21 @@ const ENDPOINTS: [&str; 6] = [
 ];
 
 fn no_table(namespace: &str, table: &str) -> Problem {
-    let what = format!("the dataset {namespace} has no table {table}");
-    Problem(StatusCode::NOT_FOUND, "NoSuchTableException", what)
+    let message = format!("the dataset {namespace} has no table {table}");
+    Problem(StatusCode::NOT_FOUND, "NoSuchTableException", message)
 }
 
 fn not_authorized() -> Problem {
-    let what = "a key of --keys and its secret are needed, as the id and the secret of a client".to_owned();
-    Problem(StatusCode::UNAUTHORIZED, "NotAuthorizedException", what)
+    let message =
+        "a key of --keys and its secret are needed, as the id and the secret of a client".to_owned();
+    Problem(StatusCode::UNAUTHORIZED, "NotAuthorizedException", message)
 }
 
 impl From<streams::Error> for Problem {
     fn from(error: streams::Error) -> Problem {
         match error {
-            streams::Error::NoDataset(what) => {
-                Problem(StatusCode::NOT_FOUND, "NoSuchNamespaceException", what)
+            streams::Error::NoDataset(message) => {
+                Problem(StatusCode::NOT_FOUND, "NoSuchNamespaceException", message)
             }
             error => {
                 Problem(StatusCode::SERVICE_UNAVAILABLE, "ServiceUnavailableException", error.to_string())

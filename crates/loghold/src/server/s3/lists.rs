@@ -1,4 +1,5 @@
-//! Decides where the pages of a bucket's lists come from, and makes them agree with what the cache shows.
+//! The listers of served buckets: where listing pages come from, and how they are kept consistent with the bucket
+//! cache.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -15,15 +16,15 @@ use url::Url;
 
 use crate::server::peers::layered_store::AnyStore;
 
-/// The remembered lists of all buckets together have this share of the cache.
+/// The cached listings of all buckets together get the cache size divided by this number.
 const SHARE: u64 = 32;
 
-/// Returns how many bytes of a cache of this size are for remembered lists.
+/// Returns how many bytes of the bucket cache are set aside for listings.
 pub(super) fn room_for_lists(cache_size: u64) -> u64 {
     cache_size / SHARE
 }
 
-/// The room for the lists of one bucket. Cloning is cheap, and all clones change together.
+/// The disk quota for one bucket's cached listings. Clones share the limit.
 #[derive(Clone, Debug)]
 pub(super) struct ListRoom {
     cache: Cache,
@@ -50,19 +51,20 @@ impl Room for ListRoom {
     }
 }
 
-/// The pages of a bucket on another machine.
+/// Lists a remote bucket.
 #[derive(Debug)]
 pub(super) struct RemoteLists {
     lists: Lists,
-    /// For a store that does not list its keys in order: the pages that it cannot make itself.
+    /// The fallback for a store with unordered listings. It reads the whole folder for queries that the store cannot
+    /// serve.
     unordered: Option<Walked<WholeFolder>>,
-    /// Whether each prefix has to be a folder.
+    /// Whether the store only accepts prefixes that end with a slash.
     needs_folders: bool,
 }
 
 impl RemoteLists {
-    /// Directory buckets of S3 do not list in order. Nor do some Azure accounts, those with hierarchical
-    /// namespaces, and there is no way to recognise them.
+    /// Creates the lister. S3 directory buckets list keys unordered. So do Azure accounts with a hierarchical
+    /// namespace, which cannot be detected, so all of Azure is treated as unordered.
     pub(super) fn new(bucket: &Url, lists: Lists, store: &AnyStore) -> RemoteLists {
         let needs_folders = bucket.host_str().is_some_and(|name| name.ends_with("--x-s3"));
         let is_ordered = matches!(bucket.scheme(), "s3" | "gs") && !needs_folders;
@@ -78,18 +80,18 @@ impl Lister for RemoteLists {
     fn page<'a>(&'a self, query: &'a Query) -> BoxFuture<'a, Result<Page>> {
         let is_folder =
             (query.prefix.is_empty() || query.prefix.ends_with('/')) && matches!(&*query.delimiter, "" | "/");
-        let is_beyond_it = match &query.token {
+        let needs_fallback = match &query.token {
             Some(token) => is_token_of_a_walk(token),
             None => query.needs_order || !query.after.is_empty() || (self.needs_folders && !is_folder),
         };
-        match self.unordered.as_ref().filter(|_| is_beyond_it) {
-            Some(walked) => walked.page(query),
-            None => Box::pin(self.lists.page(query)),
+        match &self.unordered {
+            Some(fallback) if needs_fallback => fallback.page(query),
+            _ => Box::pin(self.lists.page(query)),
         }
     }
 }
 
-/// Shows each object of a page in the version that a request for it would get.
+/// Rewrites listing entries to the version that a GET through the bucket cache would return.
 #[derive(Debug)]
 pub(super) struct AsCached<L> {
     pub(super) lister: L,
@@ -100,10 +102,10 @@ pub(super) struct AsCached<L> {
 impl<L: Lister> Lister for AsCached<L> {
     fn page<'a>(&'a self, query: &'a Query) -> BoxFuture<'a, Result<Page>> {
         Box::pin(async move {
-            let began = Clock::system().monotonic();
+            let started_at = Clock::system().monotonic();
             let mut page = self.lister.page(query).await?;
-            // The lines of a walk may have waited for their page.
-            let waited =
+            // Entries that were read ahead may have been buffered since an earlier page.
+            let buffered_for =
                 if query.token.as_deref().is_some_and(is_token_of_a_walk) { FRESH } else { Duration::ZERO };
             let (objects, metas): (Vec<&mut Listed>, _) = (page.lines.iter_mut())
                 .filter_map(|Line { key, object }| {
@@ -111,21 +113,25 @@ impl<L: Lister> Lister for AsCached<L> {
                     Some((object.as_mut()?, meta))
                 })
                 .unzip();
-            let shown =
-                self.cache.shown(metas, waited + Clock::system().monotonic().saturating_sub(began)).await;
-            for (object, meta) in objects.into_iter().zip(shown) {
-                (object.size, object.modified, object.etag) = (meta.size, meta.last_modified, meta.e_tag);
+            let visible = self
+                .cache
+                .shown(metas, buffered_for + Clock::system().monotonic().saturating_sub(started_at))
+                .await;
+            for (object, meta) in objects.into_iter().zip(visible) {
+                object.size = meta.size;
+                object.modified = meta.last_modified;
+                object.etag = meta.e_tag;
             }
             Ok(page)
         })
     }
 }
 
-/// The lists of a bucket in which the served dataset lies. Those that may have its files come from a snapshot.
+/// Lists the bucket that contains the dataset of `--plan`. Listings that overlap the dataset come from a snapshot.
 #[derive(Debug)]
 pub(super) struct LiveLists {
     pub(super) live: Walked<WholeFolder>,
-    /// The dataset's folder with a slash at its end, or empty.
+    /// The dataset's folder with a trailing slash, or empty for the bucket's root.
     pub(super) folder: String,
     pub(super) others: Arc<dyn Lister>,
 }

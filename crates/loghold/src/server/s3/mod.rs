@@ -1,4 +1,4 @@
-//! The address for engines: buckets by the protocol of S3, and tables by that of an Iceberg catalog.
+//! The S3 port: serves buckets over the S3 protocol, and tables through an Iceberg REST catalog.
 
 mod bucket;
 mod bucket_state;
@@ -32,7 +32,7 @@ use crate::server::access::Credentials;
 use crate::server::chosen::Chosen;
 use crate::server::keys::EngineKeys;
 use crate::server::named;
-use crate::server::s3::bucket::OpenBucket;
+use crate::server::s3::bucket::{OpenBucket, SharedStorage};
 use crate::server::s3::dead_copies::OwnCopies;
 pub(super) use crate::server::s3::iceberg_rest::Rest;
 use crate::server::s3::lists::room_for_lists;
@@ -41,10 +41,10 @@ use crate::server::s3::source::open_store;
 use crate::server::worker::Worker;
 use crate::terminal::notes::Notes;
 
-/// The cache's directory, in the first data directory.
+/// The bucket cache's directory, inside the first data directory.
 pub(super) const CACHE_DIR: &str = ".objects";
 
-/// What stays the same for engines whatever the settings become.
+/// The parts of the S3 port that a reload never changes. Builds the reloadable parts.
 #[derive(Debug)]
 pub(super) struct Front {
     pub(super) rest: Arc<Rest>,
@@ -54,26 +54,36 @@ pub(super) struct Front {
     streams: Streams,
     proxy: Option<Proxy>,
     server: Server,
-    /// `None` if no socket is open.
+    /// `None` if the S3 port is not open.
     address: Option<SocketAddr>,
-    runtime: Handle,
 }
 
-/// The buckets of some settings. They are open, but not served yet.
+/// The buckets of one configuration, opened but not yet served.
 #[derive(Debug, Default)]
 pub(super) struct Buckets {
     open: Vec<Arc<OpenBucket>>,
-    /// Whether one of them is the store of the named streams, which is not searched for datasets.
+    /// Whether one bucket is the streams' store, which the catalog does not search for datasets.
     has_streams: bool,
-    /// Why others are not served.
+    /// An error message for each configured bucket that could not be opened.
     left_out: Vec<String>,
-    /// With its directory, and the most bytes that it may have. `None` if no socket is open.
-    cache: Option<(Cache, PathBuf, u64)>,
-    /// What they were opened with besides their own arguments.
-    ground: (Weak<Worker>, String),
+    /// `None` if the S3 port is not open.
+    cache: Option<BucketCache>,
+    /// The worker that the buckets were opened with. A reload reuses them only if it keeps this worker.
+    worker: Weak<Worker>,
+    /// A fingerprint of the settings that apply to all buckets. A reload reuses them only if it is unchanged.
+    shared_settings: String,
 }
 
-/// What engines get at the moment.
+/// The bucket cache, with its configuration.
+#[derive(Debug)]
+struct BucketCache {
+    cache: Cache,
+    dir: PathBuf,
+    /// The size limit, including the cached listings.
+    bytes_max: u64,
+}
+
+/// The S3 endpoint and its buckets under the current configuration.
 #[derive(Debug)]
 pub(super) struct Engines {
     pub(super) endpoint: Arc<Endpoint>,
@@ -82,21 +92,24 @@ pub(super) struct Engines {
     buckets: Buckets,
 }
 
-/// The files of tables, for the daemon's own engine. It reads them through the same cache as other engines.
+/// Gives the built-in SQL engine access to table files, through the same bucket cache that external engines use.
 #[derive(Debug)]
 pub(super) struct Files(Vec<Arc<OpenBucket>>);
 
 impl Front {
     pub(super) fn new(
-        (streams, catalog): (&Streams, &Catalog),
-        (credentials, server): (&Credentials, &Server),
-        (address, chosen): (Option<SocketAddr>, &Chosen),
-        answers: &Room,
-        runtime: &Handle,
+        streams: &Streams,
+        catalog: &Catalog,
+        credentials: &Credentials,
+        server: &Server,
+        address: Option<SocketAddr>,
+        config: &Chosen,
+        response_memory: &Room,
     ) -> Front {
-        let (objects, keys) = (streams.objects().clone(), credentials.keys.clone());
-        let rest = Arc::new(Rest::new((streams, catalog), keys.clone(), chosen, answers));
-        let proxy = chosen.arguments.s3_advertised.as_ref().map(|url| Proxy {
+        let objects = streams.objects().clone();
+        let keys = credentials.keys.clone();
+        let rest = Arc::new(Rest::new(streams, catalog, keys.clone(), config, response_memory));
+        let proxy = config.arguments.s3_advertised.as_ref().map(|url| Proxy {
             host: url[Position::BeforeHost..Position::AfterPort].to_owned(),
             prefix: url.path().trim_end_matches('/').to_owned(),
         });
@@ -109,52 +122,54 @@ impl Front {
             proxy,
             server: server.clone(),
             address,
-            runtime: runtime.clone(),
         }
     }
 
-    /// Opens the buckets. Those that `before` has with the same settings are used as they are.
+    /// Opens the configured buckets, and reuses those of `previous` whose settings are unchanged.
     pub(super) fn open(
         &self,
-        chosen: &Chosen,
+        config: &Chosen,
         worker: &Arc<Worker>,
-        before: Option<&Engines>,
+        previous: Option<&Engines>,
+        runtime: &Handle,
     ) -> Outcome<Buckets> {
-        let (arguments, notes) = (&chosen.arguments, Notes::new(&chosen.settings));
+        let arguments = &config.arguments;
+        let notes = Notes::new(&config.settings);
         let Some(address) = self.address else { return Ok(Buckets::default()) };
-        let _inside = self.runtime.enter();
-        let (before, dir) = (before.map(|before| &before.buckets), worker.first_dir.join(CACHE_DIR));
-        let known = before.and_then(|before| before.cache.clone()).filter(|(_, known, _)| *known == dir);
-        let cache = known.map_or_else(|| open_cache(chosen, &dir), |(cache, ..)| Ok(cache))?;
-        let ground = (Arc::downgrade(worker), format!("{:?}", (&arguments.source, arguments.stale_max)));
-        let known = before.filter(|before| before.ground.0.ptr_eq(&ground.0) && before.ground.1 == ground.1);
-        let (mut open, mut left_out) = (Vec::new(), Vec::new());
+        let _inside = runtime.enter();
+        let previous = previous.map(|previous| &previous.buckets);
+        let dir = worker.first_dir.join(CACHE_DIR);
+        let cache = match previous.and_then(|previous| previous.cache.as_ref()) {
+            Some(existing) if existing.dir == dir => existing.cache.clone(),
+            _ => open_cache(config, &dir)?,
+        };
+        let weak_worker = Arc::downgrade(worker);
+        let shared_settings = format!("{:?}", (&arguments.source, arguments.stale_max));
+        let reusable = previous.filter(|previous| {
+            previous.worker.ptr_eq(&weak_worker) && previous.shared_settings == shared_settings
+        });
+        let mut open = Vec::new();
+        let mut skipped = Vec::new();
         for bucket in &arguments.bucket {
-            if let Some(known) =
-                known.and_then(|known| known.open.iter().find(|open| open.argument == *bucket))
+            if let Some(reusable) = reusable
+                && let Some(existing) = reusable.open.iter().find(|open| open.argument == *bucket)
             {
-                open.push(Arc::clone(known));
+                open.push(Arc::clone(existing));
                 continue;
             }
-            match open_store(&bucket.url, address, chosen) {
-                // The other buckets are still served.
-                Err(failure) if arguments.bucket.len() > 1 && missing_dir(bucket.url.as_str()).is_some() => {
-                    left_out.push(format!("the bucket {} is not served: {}", bucket.name, failure.message));
+            match open_store(&bucket.url, address, config) {
+                // A missing directory does not prevent the other buckets from being served.
+                Err(error) if arguments.bucket.len() > 1 && missing_dir(bucket.url.as_str()).is_some() => {
+                    skipped.push(format!("the bucket {} is not served: {}", bucket.name, error.message));
                 }
                 source => {
-                    let shared = (&cache, dir.as_path(), &self.objects);
-                    open.push(Arc::new(OpenBucket::new(
-                        bucket,
-                        source?,
-                        (chosen, worker),
-                        shared,
-                        &self.runtime,
-                    )?));
+                    let shared = SharedStorage { cache: &cache, cache_dir: &dir, objects: &self.objects };
+                    open.push(Arc::new(OpenBucket::new(bucket, source?, config, worker, shared, runtime)?));
                 }
             }
         }
-        for what in &left_out {
-            notes.say(what);
+        for message in &skipped {
+            notes.say(message);
         }
         if arguments.bucket.iter().any(|bucket| bucket.name == iceberg_rest::FIRST) {
             notes.say(&format!(
@@ -164,36 +179,40 @@ impl Front {
         }
         Ok(Buckets {
             open,
-            has_streams: chosen.location.is_some(),
-            left_out,
-            cache: Some((cache, dir, arguments.cache_size)),
-            ground,
+            has_streams: config.location.is_some(),
+            left_out: skipped,
+            cache: Some(BucketCache { cache, dir, bytes_max: arguments.cache_size }),
+            worker: weak_worker,
+            shared_settings,
         })
     }
 
-    /// Returns the copies of the tables of the named streams.
+    /// Returns the handle through which the streams evict cached copies of their table files.
     pub(super) fn copies(&self, buckets: &Buckets) -> Arc<dyn TableCopies> {
-        let own = buckets.open.iter().find(|bucket| bucket.argument.name == named::BUCKET);
-        let cache = buckets.cache.as_ref().map(|(cache, ..)| cache.clone());
+        let streams_bucket = buckets.open.iter().find(|bucket| bucket.argument.name == named::BUCKET);
+        let cache = buckets.cache.as_ref().map(|bucket_cache| bucket_cache.cache.clone());
         Arc::new(OwnCopies {
             objects: self.objects.clone(),
-            cache: cache.zip(own.and_then(|own| own.cached_as.clone())),
-            store: own.map(|own| own.cached.clone()),
+            cache: cache.zip(streams_bucket.and_then(|bucket| bucket.cached_as.clone())),
+            store: streams_bucket.map(|bucket| bucket.cached.clone()),
         })
     }
 
-    /// Returns the endpoint for open buckets, and tells the catalog of them. `served` is the dataset of `--plan`.
+    /// Builds the S3 endpoint for the opened buckets, and registers them in the catalog. `served` is the dataset of
+    /// `--plan`.
     pub(super) fn serve(
         &self,
         buckets: Buckets,
         served: Option<&Arc<Output>>,
-        before: Option<&Engines>,
+        previous: Option<&Engines>,
     ) -> Engines {
-        if let Some((cache, _, bytes_max)) = &buckets.cache {
-            let (for_lists, rooms) =
-                (room_for_lists(*bytes_max), buckets.open.iter().filter_map(|open| open.list_room.as_ref()));
-            cache.set_bytes_max(bytes_max - for_lists);
-            rooms.clone().for_each(|room| room.set(for_lists / rooms.clone().count() as u64));
+        if let Some(BucketCache { cache, bytes_max, .. }) = &buckets.cache {
+            let listing_bytes = room_for_lists(*bytes_max);
+            cache.set_bytes_max(bytes_max - listing_bytes);
+            let quotas: Vec<_> = buckets.open.iter().filter_map(|open| open.list_room.as_ref()).collect();
+            for quota in &quotas {
+                quota.set(listing_bytes / quotas.len() as u64);
+            }
         }
         let searched = buckets
             .open
@@ -202,22 +221,27 @@ impl Front {
         self.catalog.set_buckets(searched.map(|bucket| Arc::clone(&bucket.catalogued)).collect());
         let all = buckets.open.iter().flat_map(|bucket| bucket.served(served, &self.objects));
         let mut endpoint = Endpoint::new(all).with_server(self.server.clone()).refusing_own_requests();
-        endpoint = self.keys.iter().fold(endpoint, |endpoint, keys| {
-            endpoint.with_keys(keys.secrets.clone()).with_gate(keys.gate(&self.streams))
-        });
-        endpoint = self.proxy.iter().cloned().fold(endpoint, Endpoint::behind);
-        endpoint = before.iter().map(|before| &*before.endpoint).fold(endpoint, Endpoint::counting_on);
+        if let Some(keys) = &self.keys {
+            endpoint = endpoint.with_keys(keys.secrets.clone()).with_gate(keys.gate(&self.streams));
+        }
+        if let Some(proxy) = &self.proxy {
+            endpoint = endpoint.behind(proxy.clone());
+        }
+        if let Some(previous) = previous {
+            endpoint = endpoint.counting_on(&previous.endpoint);
+        }
         if buckets.open.iter().all(|bucket| bucket.argument.name != iceberg_rest::FIRST) {
             endpoint = endpoint.with_route(iceberg_rest::FIRST, self.rest.route());
         }
-        // A socket from systemd is there without buckets too.
-        let address = self.address.filter(|_| !buckets.open.is_empty() || !buckets.left_out.is_empty());
+        // Under socket activation, the S3 socket exists even if no bucket is configured.
+        let has_buckets = !buckets.open.is_empty() || !buckets.left_out.is_empty();
+        let address = if has_buckets { self.address } else { None };
         Engines { endpoint: Arc::new(endpoint), address, buckets }
     }
 }
 
 impl Files {
-    /// Returns where an object is that the catalog names by its URL.
+    /// Resolves an `s3://` URL from the catalog to a store and a path.
     pub(super) fn object_at(&self, url: &str) -> Option<(&dyn ObjectStore, Path)> {
         let (alias, path) = url.strip_prefix("s3://")?.split_once('/')?;
         let bucket = self.0.iter().find(|bucket| bucket.alias == alias)?;
@@ -226,9 +250,9 @@ impl Files {
 }
 
 impl Engines {
-    /// Returns the cache, and the most bytes that it may have.
+    /// Returns the bucket cache and its size limit in bytes.
     pub(super) fn cache(&self) -> Option<(&Cache, u64)> {
-        self.buckets.cache.as_ref().map(|(cache, _, bytes_max)| (cache, *bytes_max))
+        self.buckets.cache.as_ref().map(|bucket_cache| (&bucket_cache.cache, bucket_cache.bytes_max))
     }
 
     pub(super) fn files(&self) -> Files {
@@ -241,15 +265,18 @@ impl Engines {
 
     pub(super) fn troubles(&self) -> Vec<Trouble> {
         let advice = "Mount its disk or make the directory, and reload the service.";
-        let left_out =
-            self.buckets.left_out.iter().map(|what| Trouble::new("bucket_refuses", what.clone(), advice));
-        left_out.chain(self.buckets.open.iter().filter_map(|bucket| bucket.state.trouble())).collect()
+        let skipped = self
+            .buckets
+            .left_out
+            .iter()
+            .map(|message| Trouble::new("bucket_refuses", message.clone(), advice));
+        skipped.chain(self.buckets.open.iter().filter_map(|bucket| bucket.state.trouble())).collect()
     }
 }
 
-fn open_cache(chosen: &Chosen, dir: &std::path::Path) -> Outcome<Cache> {
+fn open_cache(config: &Chosen, dir: &std::path::Path) -> Outcome<Cache> {
     let mut options = CacheOptions::default();
-    options.bytes_max = chosen.arguments.cache_size - room_for_lists(chosen.arguments.cache_size);
-    options.free_bytes_min = chosen.settings.hold_options()?.limits.free_bytes_min;
+    options.bytes_max = config.arguments.cache_size - room_for_lists(config.arguments.cache_size);
+    options.free_bytes_min = config.settings.hold_options()?.limits.free_bytes_min;
     Cache::open(dir, options).map_err(|error| Failure::io("opening the cache", &error))
 }

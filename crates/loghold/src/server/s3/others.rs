@@ -1,6 +1,6 @@
-//! `Others`: passes the requests for the tables of other namespaces on to their owners, which have the unsealed records.
+//! `NamespaceProxy`: proxies requests for another namespace's tables to its owner, which has the unsealed records.
 //!
-//! Engines need not reach those daemons, and some of them follow no redirect.
+//! A redirect would not work: query engines may have no route to the owner, and some do not follow redirects.
 
 use std::collections::HashMap;
 use std::io;
@@ -22,55 +22,57 @@ use crate::server::forward::Peer;
 use crate::server::named::BUCKET;
 use crate::server::s3::iceberg_rest::{FIRST, Rest, unavailable};
 
-/// How long an owner may take until its answer begins. It gives up on its own store sooner.
+/// The timeout for the owner's response headers. It is longer than the owner's own timeout for its store.
 const ANSWER_MAX: Duration = Duration::from_secs(15);
 
 #[derive(Debug)]
 pub(in crate::server) struct Others {
     catalog: Catalog,
     rest: Arc<Rest>,
-    /// `None` without named streams.
+    /// This node's namespace. `None` without named streams.
     own: Option<String>,
     has_keys: bool,
     certificate: Option<PathBuf>,
-    /// The port for engines of each namespace, with the id of its owner.
+    /// For each namespace, the claim id of its owner and a proxy client for the owner's S3 port.
     peers: Mutex<HashMap<String, (String, Arc<Peer>)>>,
 }
 
-/// What a request is about.
+/// The kind of resource that a proxied request reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Subject {
-    /// Only the owner can say which rows it has.
+    /// Loading a table. There is no fallback, because only the owner has the newest rows.
     Table,
-    /// The store has the names of the tables and their sealed files too, so one owner that is away fails no list of all tables.
+    /// Listing tables or checking that one exists. Falls back to the store, as `File` does, so that one unreachable
+    /// owner does not fail a listing of all tables.
     Names,
     File,
 }
 
 impl Others {
     pub(in crate::server) fn new(
-        (streams, catalog): (&Streams, &Catalog),
+        streams: &Streams,
+        catalog: &Catalog,
         rest: &Arc<Rest>,
-        chosen: &Chosen,
+        config: &Chosen,
     ) -> Others {
         Others {
             catalog: catalog.clone(),
             rest: Arc::clone(rest),
-            own: streams.site().map(|site| site.namespace.clone()),
-            has_keys: chosen.arguments.keys.is_some(),
-            certificate: chosen.arguments.tls_cert.clone(),
+            own: streams.site().map(|node| node.namespace.clone()),
+            has_keys: config.arguments.keys.is_some(),
+            certificate: config.arguments.tls_cert.clone(),
             peers: Mutex::default(),
         }
     }
 
-    /// Returns whether a request may be about another namespace. It waits for nothing.
+    /// Returns whether a request may concern another namespace. Does not block.
     pub(in crate::server) fn may_want(&self, request: &Request<Incoming>) -> bool {
         self.subject_of(request).is_some()
     }
 
     fn subject_of<'r>(&self, request: &'r Request<Incoming>) -> Option<(&'r str, Subject)> {
         let mut parts = request.uri().path().split('/').skip(1);
-        let (namespace, subject) = match (parts.next()?, parts.next()?, parts.next()?) {
+        let (namespace, resource) = match (parts.next()?, parts.next()?, parts.next()?) {
             (BUCKET, namespace, _) => (namespace, Subject::File),
             (FIRST, "namespaces", namespace) if parts.next() == Some("tables") => {
                 let is_load =
@@ -80,41 +82,46 @@ impl Others {
             _ => return None,
         };
         (namespace != self.own.as_ref()? && matches!(*request.method(), Method::GET | Method::HEAD))
-            .then_some((namespace, subject))
+            .then_some((namespace, resource))
     }
 
-    /// Returns the answer of the owner, or why there is none. `None` if this daemon has to answer by itself.
+    /// Proxies a request, and returns the owner's response or a 503. Returns `None` if this server should handle the
+    /// request itself.
     pub(in crate::server) fn answer(
         self: Arc<Self>,
         request: &Request<Incoming>,
     ) -> impl Future<Output = Option<Response<Body>>> + use<> {
-        let subject = self.subject_of(request).map(|(namespace, subject)| (namespace.to_owned(), subject));
+        let resource = self.subject_of(request).map(|(namespace, resource)| (namespace.to_owned(), resource));
         let mut copy = Request::new(axum::body::Body::empty());
-        (*copy.method_mut(), *copy.uri_mut()) = (request.method().clone(), request.uri().clone());
+        *copy.method_mut() = request.method().clone();
+        *copy.uri_mut() = request.uri().clone();
         copy.headers_mut().clone_from(request.headers());
         async move {
-            // The owner checks the signature of a request for a file.
-            let (namespace, subject) = subject
-                .filter(|(_, subject)| *subject == Subject::File || self.rest.may_read_all(copy.headers()))?;
+            let (namespace, resource) = resource?;
+            // Catalog requests need authorization here. For a file, the owner verifies the signature.
+            if resource != Subject::File && !self.rest.may_read_all(copy.headers()) {
+                return None;
+            }
             match self.ask(&namespace, copy).await {
-                Ok(Some(answer))
-                    if ![StatusCode::UNAUTHORIZED, StatusCode::FORBIDDEN].contains(&answer.status()) =>
+                Ok(Some(response))
+                    if ![StatusCode::UNAUTHORIZED, StatusCode::FORBIDDEN].contains(&response.status()) =>
                 {
                     let broken =
                         |error| object_store::Error::Generic { store: "owner", source: Box::new(error) };
-                    Some(answer.map(|body| body.map_err(broken).boxed_unsync()))
+                    Some(response.map(|body| body.map_err(broken).boxed_unsync()))
                 }
-                _ if subject != Subject::Table => None,
+                _ if resource != Subject::Table => None,
                 Ok(None) => None,
                 Ok(Some(_)) => {
                     Some(unavailable(&namespace, "does not take this key: give both daemons the same --keys"))
                 }
-                Err(why) => Some(unavailable(&namespace, &why)),
+                Err(reason) => Some(unavailable(&namespace, &reason)),
             }
         }
     }
 
-    /// `None` if the namespace has no owner that says where it is.
+    /// Sends the request to the namespace's owner. Returns `None` if there is no owner, or if it advertises no
+    /// endpoints.
     async fn ask(
         &self,
         namespace: &str,
@@ -122,26 +129,29 @@ impl Others {
     ) -> Result<Option<Response<Incoming>>, String> {
         let owner =
             self.catalog.owner_of(namespace).await.map_err(|error| format!("is not known: {error}"))?;
-        let Some((id, place, door)) = owner.and_then(|owner| Some((owner.id, owner.place, owner.door?)))
+        let Some((id, location, endpoints)) =
+            owner.and_then(|owner| Some((owner.id, owner.place, owner.door?)))
         else {
             return Ok(None);
         };
         if request.headers().contains_key(FORWARDED) {
             return Err("is not at its address any more".to_owned());
         }
-        if self.has_keys && !door.has_keys {
+        if self.has_keys && !endpoints.has_keys {
             return Err("asks for no key: give both daemons the same --keys".to_owned());
         }
-        let peer = self.peer_of(namespace, id, &door).ok_or("has no address for engines")?;
-        let answer = timeout(ANSWER_MAX, async { peer.line().await?.send(request).await }).await;
-        let answer = answer.unwrap_or_else(|late| Err(io::Error::from(late)));
-        answer.map(Some).map_err(|error| format!("does not answer at {} ({place}): {error}", peer.address))
+        let peer = self.peer_of(namespace, id, &endpoints).ok_or("has no address for engines")?;
+        let response = timeout(ANSWER_MAX, async { peer.line().await?.send(request).await }).await;
+        let response = response.unwrap_or_else(|elapsed| Err(io::Error::from(elapsed)));
+        response
+            .map(Some)
+            .map_err(|error| format!("does not answer at {} ({location}): {error}", peer.address))
     }
 
-    fn peer_of(&self, namespace: &str, id: String, door: &Door) -> Option<Arc<Peer>> {
+    fn peer_of(&self, namespace: &str, id: String, endpoints: &Door) -> Option<Arc<Peer>> {
         let mut peers = locked(&self.peers);
-        if peers.get(namespace).is_none_or(|(known, _)| *known != id) {
-            let peer = Peer::new(door.engines.as_ref()?, door, self.certificate.clone());
+        if peers.get(namespace).is_none_or(|(owner_id, _)| *owner_id != id) {
+            let peer = Peer::new(endpoints.engines.as_ref()?, endpoints, self.certificate.clone());
             peers.insert(namespace.to_owned(), (id, Arc::new(peer)));
         }
         peers.get(namespace).map(|(_, peer)| Arc::clone(peer))

@@ -1,4 +1,4 @@
-//! `Source`: the store behind a bucket that is served.
+//! `BucketSource`: opens the object store or directory behind a served bucket, with its retry policy and timeouts.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -17,18 +17,18 @@ use crate::server::chosen::Chosen;
 use crate::server::peers::layered_store::AnyStore;
 use crate::server::s3::directory::Directory;
 
-/// How long a request is tried. Engines give up if the first byte takes longer than 3 s to 30 s, and then ask
-/// again.
+/// The retry timeout and the retry limit for a request. Query engines time out after 3 s to 30 s without a first byte,
+/// and then retry themselves.
 const TRYING_MAX: Duration = Duration::from_secs(20);
 const TRIES_MAX: usize = 8;
 
-/// If a store sends nothing for this long in the middle of an answer, the request is repeated, or fails.
+/// The read timeout in the middle of a response. After it, the request is retried or fails.
 const SILENCE_MAX: Duration = Duration::from_secs(10);
 
-/// A store that can be read.
+/// The store behind a served bucket.
 #[derive(Debug)]
 pub(super) struct Source {
-    /// Sources with the same name have the same objects.
+    /// Identifies the source in the bucket cache. Sources with the same name have the same objects.
     pub(super) name: String,
     pub(super) store: AnyStore,
     pub(super) outage: Arc<Outage>,
@@ -37,26 +37,27 @@ pub(super) struct Source {
 
 #[derive(Debug)]
 pub(super) enum Kind {
-    /// A bucket on another machine, with its lists.
+    /// A remote bucket, with the client for its listings.
     Remote(Lists),
     Directory(Directory),
 }
 
-pub(super) fn open_store(url: &Url, own: SocketAddr, chosen: &Chosen) -> Outcome<Source> {
-    let arguments = &chosen.arguments;
+pub(super) fn open_store(url: &Url, local_address: SocketAddr, config: &Chosen) -> Outcome<Source> {
+    let arguments = &config.arguments;
     let endpoint = arguments.source.as_ref();
     if url.scheme() == "file" {
         return open_directory(url);
     }
     let settings = buckets::Settings::from_environment();
     let source = endpoint.cloned().or_else(|| Url::parse(settings.s3_endpoint()?).ok());
-    if url.scheme() == "s3" && source.is_some_and(|source| leads_to(&source, own)) {
-        let message = format!("the buckets would be read from http://{own}, which is this endpoint itself");
+    if url.scheme() == "s3" && source.is_some_and(|source| leads_to(&source, local_address)) {
+        let message =
+            format!("the buckets would be read from http://{local_address}, which is this endpoint itself");
         return Err(Failure::usage(message).hint(
             "the endpoint in the environment is for engines; say with --source where the buckets are, such as https://s3.eu-west-1.amazonaws.com",
         ));
     }
-    let trust = || Trust::read(&chosen.settings.source_options().ca_files).map_err(Failure::usage);
+    let trust = || Trust::read(&config.settings.source_options().ca_files).map_err(Failure::usage);
     let access = Access {
         silence_max: Some(SILENCE_MAX),
         endpoint: endpoint.map(|url| url.as_str().trim_end_matches('/').to_owned()),
@@ -71,8 +72,8 @@ pub(super) fn open_store(url: &Url, own: SocketAddr, chosen: &Chosen) -> Outcome
         },
         connector: trust()?,
     };
-    // Another client for the same store, which finds out soon whether it can be reached.
-    let impatient = Access {
+    // A second client, with a short timeout and no retries, checks whether the store is reachable.
+    let fail_fast = Access {
         endpoint: access.endpoint.clone(),
         retry: RetryConfig { max_retries: 0, ..RetryConfig::default() },
         connector: trust()?.impatient(),
@@ -84,7 +85,7 @@ pub(super) fn open_store(url: &Url, own: SocketAddr, chosen: &Chosen) -> Outcome
         store.map_err(|error| Failure::usage(error.to_string()))
     };
     let (store, lists) = open(access)?;
-    let outage = Arc::new(Outage::remembering(arguments.stale_max).reached_by(open(impatient)?.0));
+    let outage = Arc::new(Outage::remembering(arguments.stale_max).reached_by(open(fail_fast)?.0));
     let prefix = object_store::path::Path::from_url_path(url.path())
         .map_err(|error| Failure::usage(format!("{}: {error}", without_secrets(url.as_str()))))?;
     let name = format!("{} at {}", without_secrets(url.as_str()), endpoint.map_or("", Url::as_str));
@@ -96,20 +97,21 @@ pub(super) fn open_store(url: &Url, own: SocketAddr, chosen: &Chosen) -> Outcome
 
 fn open_directory(url: &Url) -> Outcome<Source> {
     let path = url.to_file_path().map_err(|()| Failure::usage(format!("{url} is no directory")))?;
-    let wrong = |error: &dyn std::fmt::Display| {
+    let cannot_serve = |error: &dyn std::fmt::Display| {
         Failure::usage(format!("{} cannot be served: {error}", path.display()))
     };
     if !path.is_dir() {
-        return Err(wrong(&"there is no such directory"));
+        return Err(cannot_serve(&"there is no such directory"));
     }
-    let store = LocalFileSystem::new_with_prefix(&path).map_err(|error| wrong(&error))?;
-    let kind = Kind::Directory(Directory::open(&path).map_err(|error| wrong(&error))?);
+    let store = LocalFileSystem::new_with_prefix(&path).map_err(|error| cannot_serve(&error))?;
+    let kind = Kind::Directory(Directory::open(&path).map_err(|error| cannot_serve(&error))?);
     Ok(Source { name: url.to_string(), store: Arc::new(store), outage: Arc::new(Outage::impossible()), kind })
 }
 
-fn leads_to(source: &Url, own: SocketAddr) -> bool {
-    let is_here = source.host_str().is_some_and(|name| is_this_machine(name) || name.ends_with(".localhost"));
-    is_here && source.port_or_known_default() == Some(own.port())
+fn leads_to(source: &Url, local_address: SocketAddr) -> bool {
+    let is_local =
+        source.host_str().is_some_and(|name| is_this_machine(name) || name.ends_with(".localhost"));
+    is_local && source.port_or_known_default() == Some(local_address.port())
 }
 
 #[cfg(test)]
@@ -118,15 +120,15 @@ mod tests {
 
     #[test]
     fn an_endpoint_that_is_this_one_is_found() {
-        let own: SocketAddr = "127.0.0.1:9000".parse().unwrap();
-        for (url, is_own) in [
+        let local_address: SocketAddr = "127.0.0.1:9000".parse().unwrap();
+        for (url, is_self) in [
             ("http://localhost:9000", true),
             ("http://127.0.0.1:9000/", true),
             ("http://[::1]:9000", true),
             ("http://127.0.0.1:9001", false),
             ("https://s3.example:9000", false),
         ] {
-            assert_eq!(leads_to(&Url::parse(url).unwrap(), own), is_own, "{url}");
+            assert_eq!(leads_to(&Url::parse(url).unwrap(), local_address), is_self, "{url}");
         }
     }
 }

@@ -1,6 +1,8 @@
-//! Standing by: while another daemon has the namespace, this one passes its clients on, and waits to take over.
+//! Standby mode and failover: while another server owns the namespace, this server proxies its clients to the owner,
+//! and waits to take over.
 //!
-//! It opens no stream, hold or log meanwhile. Its sockets go to the daemon that it becomes, so no connection is refused.
+//! A standby opens no stream, log or chunk cache. It keeps its sockets when it becomes the owner, so no connection is
+//! rejected during a failover.
 
 mod probing;
 mod watching;
@@ -19,7 +21,7 @@ use tokio::time::timeout;
 use crate::process::again::{begin_overtaken, was_overtaken};
 use crate::process::exit::{Exit, Failure, Outcome};
 use crate::process::stop_signal::{Signals, StopSignal, end_of};
-use crate::server::access::{Credentials, Sockets};
+use crate::server::access::{Credentials, PerPort, Sockets};
 use crate::server::chosen::Chosen;
 use crate::server::door::{door_of, own_door_of};
 use crate::server::http::standby::answer;
@@ -28,28 +30,29 @@ use crate::server::standby::watching::Watching;
 use crate::server::to_owner::{Port, Ports, Route, pass_bytes};
 use crate::terminal::notes::Notes;
 
-/// The pause before a start that an outage has stopped begins again.
+/// The delay before retrying a startup that failed because of a store outage.
 const AGAIN_AFTER: Duration = Duration::from_secs(1);
 
-/// What a daemon does after it has looked at its namespace.
+/// What a server does after checking who owns its namespace.
 pub(super) enum Next {
-    /// It starts. If another daemon comes first, it fails, or begins again to stand by.
+    /// Start as the owner. If another server claims the namespace first, restart as a standby if `may_stand_by` is set,
+    /// and fail otherwise.
     Start {
         may_stand_by: bool,
     },
-    /// It has stood by, and has claimed the namespace.
+    /// Failover: this server was a standby, and has claimed the namespace.
     TakeOver(Box<StoodBy>),
     End(Exit),
 }
 
-/// A standby whose clients are held until the daemon has started.
+/// A standby that has claimed the namespace. Its proxy keeps clients waiting until the server has started.
 pub(super) struct StoodBy {
     pub(super) sockets: Option<Sockets>,
-    /// A signal that comes during the take-over waits in here.
+    /// Buffers a stop signal that arrives during the failover.
     pub(super) stop: StopSignal,
-    /// Whether it has printed its addresses.
+    /// Whether the startup report has been printed.
     pub(super) has_reported: bool,
-    /// Whether systemd has given it its sockets, and starts it again.
+    /// Whether the sockets came from systemd, which then also restarts the server.
     is_handed: bool,
     own: Arc<Ports>,
     route: watch::Sender<Route>,
@@ -57,29 +60,29 @@ pub(super) struct StoodBy {
 }
 
 impl StoodBy {
-    /// Stops accepting, and sends the clients that are held to the daemon itself.
+    /// Completes the failover: routes the waiting clients to this server's own ports, and stops the proxy's listeners.
     pub(super) fn hand_over(self) -> StopSignal {
-        // In the other order, a client that is held could be refused.
+        // Switch the route first. In the other order, a waiting client could be rejected.
         self.route.send_replace(Route::To(self.own));
         drop(self.running);
         self.stop
     }
 }
 
-/// Stands by if another daemon has the namespace. `report` is called when clients can first be served.
+/// Runs as a standby for as long as another server owns the namespace. Calls `report` once clients can be served.
 pub(super) fn wait(
-    chosen: &Arc<Chosen>,
+    config: &Arc<Chosen>,
     runtime: &Runtime,
     report: impl Fn(&Sockets) -> Outcome<()>,
 ) -> Outcome<Next> {
-    let Some(location) = chosen.location.as_ref().filter(|own| own.has_journal()) else {
+    let Some(location) = config.location.as_ref().filter(|location| location.has_journal()) else {
         return Ok(Next::Start { may_stand_by: false });
     };
-    let credentials = Credentials::read(&chosen.arguments)?;
-    // The streams report a failure.
+    let credentials = Credentials::read(&config.arguments)?;
+    // Creates the directory. An error is reported later, when the streams open it.
     drop(Disk::open(&location.dir));
     let mut standby =
-        match Standby::begin(&location.site(chosen, None)?, &Clock::system()).map_err(failure_of_start)? {
+        match Standby::begin(&location.site(config, None)?, &Clock::system()).map_err(failure_of_start)? {
             Beginning::Alone => return Ok(Next::Start { may_stand_by: false }),
             Beginning::First => return Ok(Next::Start { may_stand_by: true }),
             Beginning::Standby(standby) if !standby.can_follow() => {
@@ -87,78 +90,83 @@ pub(super) fn wait(
             }
             Beginning::Standby(standby) => *standby,
         };
-    let sockets = Sockets::open(&chosen.arguments, &credentials, &Notes::new(&chosen.settings))?;
-    let door = door_of(chosen, &sockets);
-    standby.owner().door.iter().try_for_each(|owner| expect_as_guarded(&door, owner))?;
-    standby.set_door(door);
-    runtime.block_on(stand_by(standby, (chosen, Arc::new(credentials)), sockets, report))
+    let sockets = Sockets::open(&config.arguments, &credentials, &Notes::new(&config.settings))?;
+    let endpoints = door_of(config, &sockets);
+    if let Some(owner) = &standby.owner().door {
+        expect_as_guarded(&endpoints, owner)?;
+    }
+    standby.set_door(endpoints);
+    runtime.block_on(stand_by(standby, config, Arc::new(credentials), sockets, report))
 }
 
-/// Ends a start that has failed. If the cause is an outage, a daemon that has been on duty begins again, because nobody
-/// may be there to start it.
+/// Handles a startup error. After a store outage, a server that has already served clients restarts itself, because it
+/// may have no supervisor to restart it.
 pub(super) fn after_failure(
-    failure: Failure,
-    stood_by: Option<Box<StoodBy>>,
-    (chosen, runtime): (&Chosen, &Runtime),
+    error: Failure,
+    promoted: Option<Box<StoodBy>>,
+    config: &Chosen,
+    runtime: &Runtime,
 ) -> Outcome<Exit> {
-    let was_on_duty =
-        was_overtaken() || stood_by.as_ref().is_some_and(|own| own.has_reported && !own.is_handed);
-    if !(was_on_duty && is_of_outage(&failure)) {
-        return Err(failure);
+    let was_serving = was_overtaken()
+        || promoted.as_ref().is_some_and(|promoted| promoted.has_reported && !promoted.is_handed);
+    if !(was_serving && is_of_outage(&error)) {
+        return Err(error);
     }
-    Notes::new(&chosen.settings).tell(&format!("{}; trying again", failure.message));
+    Notes::new(&config.settings).tell(&format!("{}; trying again", error.message));
     runtime.block_on(async {
-        let mut stop = stood_by.map_or_else(StopSignal::listen, |own| Ok(own.stop))?;
+        let mut stop = if let Some(promoted) = promoted { promoted.stop } else { StopSignal::listen()? };
         let exit = timeout(AGAIN_AFTER, stop.received()).await.map_err(|_| begin_overtaken())?;
         Ok(if exit == Exit::Terminated { Exit::Done } else { exit })
     })
 }
 
-/// A daemon that takes over by itself must not open what its owner has kept closed.
-fn expect_as_guarded(own: &Door, owner: &Door) -> Outcome<()> {
-    let lacking =
-        [("--http-token", owner.has_tokens && !own.has_tokens), ("--keys", owner.has_keys && !own.has_keys)];
-    lacking.into_iter().find(|(_, is_lacking)| *is_lacking).map_or(Ok(()), |(option, _)| {
+/// Fails if the owner requires authentication and this standby does not, because an automatic failover would then
+/// expose the data.
+fn expect_as_guarded(local: &Door, owner: &Door) -> Outcome<()> {
+    let lacking = [
+        ("--http-token", owner.has_tokens && !local.has_tokens),
+        ("--keys", owner.has_keys && !local.has_keys),
+    ];
+    if let Some((option, _)) = lacking.into_iter().find(|(_, is_lacking)| *is_lacking) {
         let message = format!(
             "the last owner of this namespace has {option}, and this daemon would serve its records without"
         );
-        Err(Failure::usage(message)
-            .hint(format!("give this one {option} too; to do without, stop the owner, and add --take-over")))
-    })
+        return Err(Failure::usage(message).hint(format!(
+            "give this one {option} too; to do without, stop the owner, and add --take-over"
+        )));
+    }
+    Ok(())
 }
 
 async fn stand_by(
     standby: Standby,
-    (chosen, credentials): (&Arc<Chosen>, Arc<Credentials>),
+    config: &Arc<Chosen>,
+    credentials: Arc<Credentials>,
     sockets: Sockets,
     report: impl Fn(&Sockets) -> Outcome<()>,
 ) -> Outcome<Next> {
-    let (mut stop, mut hangups) = (StopSignal::listen()?, Signals::listen(&[Signal::HUP])?);
-    let (route, running) = (
-        watch::Sender::new(Route::Held("the owner has not answered yet".to_owned(), None)),
-        watch::Sender::new(()),
-    );
-    let ([engines, operators, kafka], budget) = (sockets.listeners()?, Budget::new(chosen.memory()));
-    for (listener, port) in [(engines, Port::Engines), (kafka, Port::Kafka)] {
-        tokio::spawn(pass_bytes(
-            listener,
-            (route.subscribe(), port),
-            (running.subscribe(), budget.connections),
-        ));
+    let mut stop = StopSignal::listen()?;
+    let mut hangups = Signals::listen(&[Signal::HUP])?;
+    let route =
+        watch::Sender::new(Route::Held { reason: "the owner has not answered yet".to_owned(), since: None });
+    let running = watch::Sender::new(());
+    let PerPort { s3, http, kafka } = sockets.listeners()?;
+    let budget = Budget::new(config.memory());
+    for (listener, port) in [(s3, Port::Engines), (kafka, Port::Kafka)] {
+        tokio::spawn(pass_bytes(listener, port, route.subscribe(), running.subscribe(), budget.connections));
     }
-    let (server, shared, end) = (
-        credentials.server(&budget).with_http2(),
-        (Arc::clone(&credentials), route.subscribe(), running.subscribe()),
-        end_of(running.subscribe()),
-    );
-    let answering = tokio::spawn(async move {
-        let Some(listener) = operators else { return };
+    let server = credentials.server(&budget).with_http2();
+    let shared = (Arc::clone(&credentials), route.subscribe(), running.subscribe());
+    let shutdown = end_of(running.subscribe());
+    let http_proxy = tokio::spawn(async move {
+        let Some(listener) = http else { return };
         server
-            .serve_peers(listener, move |request, address| answer(shared.clone(), request, address), end)
+            .serve_peers(listener, move |request, address| answer(shared.clone(), request, address), shutdown)
             .await;
     });
-    let (notes, mut has_reported) = (Notes::new(&chosen.settings), false);
-    let on_duty = || {
+    let notes = Notes::new(&config.settings);
+    let mut has_reported = false;
+    let on_ready = || {
         if !std::mem::replace(&mut has_reported, true) {
             report(&sockets)?;
             notes.say("clients can use these addresses like those of the owner; ^C stops");
@@ -168,37 +176,42 @@ async fn stand_by(
     let reloads = async {
         loop {
             hangups.received().await;
-            let read = Credentials::read(&chosen.arguments).map(|newer| credentials.replace(newer));
-            notes.say(&read.map_or_else(
-                |failure| failure.message,
-                |()| "token and certificate were read again".to_owned(),
-            ));
+            match Credentials::read(&config.arguments) {
+                Ok(newer) => {
+                    credentials.replace(newer);
+                    notes.say("token and certificate were read again");
+                }
+                Err(error) => notes.say(&error.message),
+            }
         }
     };
-    let mut watching =
-        Box::pin(Watching::new(standby, (chosen, door_of(chosen, &sockets)), &route).until_claimed(on_duty));
+    let mut monitor =
+        Box::pin(Watching::new(standby, config, door_of(config, &sockets), &route).until_claimed(on_ready));
     let stopped = tokio::select! {
-        claimed = &mut watching => claimed.map(|()| None)?,
-        exit = stop.received() => Some(exit),
-        () = reloads => None,
-    };
+    claimed = &mut monitor => {
+    claimed?;
+    None
+    }
+            exit = stop.received() => Some(exit),
+            () = reloads => None,
+        };
     if let Some(exit) = stopped {
-        // The watching is not polled any more, and is kept because the requests that are under way need its connections.
+        // `monitor` is no longer polled, but must stay alive: it owns the proxy connections of the in-flight requests.
         drop(running);
         sockets.refuse();
-        drop(answering.await);
+        drop(http_proxy.await);
         return Ok(Next::End(if exit == Exit::Terminated { Exit::Done } else { exit }));
     }
-    drop(watching);
+    drop(monitor);
     notes.say("taking the namespace over");
-    let own = Arc::new(Ports::of(&own_door_of(chosen, &sockets), chosen));
-    let is_handed = sockets.is_handed;
+    let local_ports = Arc::new(Ports::of(&own_door_of(config, &sockets), config));
+    let is_socket_activated = sockets.is_handed;
     Ok(Next::TakeOver(Box::new(StoodBy {
         sockets: Some(sockets),
         stop,
         has_reported,
-        is_handed,
-        own,
+        is_handed: is_socket_activated,
+        own: local_ports,
         route,
         running,
     })))

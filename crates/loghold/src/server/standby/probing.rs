@@ -1,4 +1,5 @@
-//! Asks the owner again and again whether it is there, and routes the clients by its answers.
+//! A standby's liveness probes of the owner. Their results decide whether the proxy forwards clients or keeps them
+//! waiting.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,11 +11,12 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::server::chosen::Chosen;
 use crate::server::to_owner::{Port, Ports, Route};
 
-/// A rolling update pauses for half of this, besides the take-over itself.
+/// The probe interval. On average, half of it is added to the failover time of a rolling update.
 const PROBE_EVERY: Duration = Duration::from_millis(100);
+/// The timeout of one probe.
 const ANSWER_MAX: Duration = Duration::from_secs(2);
 
-/// What the last probe has shown.
+/// Whether the owner responded to the last probe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Reach {
     Unknown,
@@ -22,7 +24,7 @@ pub(super) enum Reach {
     Silent,
 }
 
-/// The probes of one owner. Dropping it ends the connections to that owner.
+/// Closes all proxy connections to an owner when dropped.
 struct Probed(Arc<Ports>);
 
 impl Drop for Probed {
@@ -31,55 +33,61 @@ impl Drop for Probed {
     }
 }
 
-/// It never ends.
+/// Probes `owner` until cancelled, and publishes each result to `route` and `reachability`. Returns at once if the
+/// owner advertises no HTTP API port.
 pub(super) async fn probe(
     owner: Owner,
-    (chosen, own): (Arc<Chosen>, Door),
+    config: Arc<Chosen>,
+    local: Door,
     route: watch::Sender<Route>,
-    reach: watch::Sender<Reach>,
+    reachability: watch::Sender<Reach>,
 ) {
-    let door = owner.door.unwrap_or_default();
-    let (Probed(ports), place) = (&Probed(Arc::new(Ports::of(&door, &chosen))), &owner.place);
-    let hold = |why: String| {
+    let endpoints = owner.door.unwrap_or_default();
+    let guard = Probed(Arc::new(Ports::of(&endpoints, &config)));
+    let ports = &guard.0;
+    let location = &owner.place;
+    let pause = |reason: String| {
         route.send_modify(|route| {
             let since = match route {
                 Route::To(_) => Some(Instant::now()),
-                Route::Held(_, since) => *since,
+                Route::Held { since, .. } => *since,
             };
-            *route = Route::Held(why, since);
+            *route = Route::Held { reason, since };
         });
     };
-    hold(format!("the daemon of {place} has not answered yet"));
+    pause(format!("the daemon of {location} has not answered yet"));
     let Some(peer) = ports.get(Port::Operators) else {
-        reach.send_replace(Reach::Silent);
+        reachability.send_replace(Reach::Silent);
         return;
     };
     loop {
-        let answer =
-            timeout(ANSWER_MAX, peer.expect_owner(&owner.id)).await.unwrap_or_else(|late| Err(late.into()));
-        match (&answer, why_unfit(&own, &door)) {
+        let result = timeout(ANSWER_MAX, peer.expect_owner(&owner.id))
+            .await
+            .unwrap_or_else(|elapsed| Err(elapsed.into()));
+        match (&result, why_unfit(&local, &endpoints)) {
             (Ok(()), None) => drop(route.send_replace(Route::To(Arc::clone(ports)))),
-            (Ok(()), Some(why)) => {
-                hold(format!("nothing is passed on to the daemon of {place}, because {why}"));
+            (Ok(()), Some(reason)) => {
+                pause(format!("nothing is passed on to the daemon of {location}, because {reason}"));
             }
             (Err(error), _) => {
-                hold(format!("the daemon of {place} does not answer at {}: {error}", peer.address));
+                pause(format!("the daemon of {location} does not answer at {}: {error}", peer.address));
             }
         }
-        let now = if answer.is_ok() { Reach::Answers } else { Reach::Silent };
-        reach.send_if_modified(|known| std::mem::replace(known, now) != now);
+        let current = if result.is_ok() { Reach::Answers } else { Reach::Silent };
+        reachability.send_if_modified(|previous| std::mem::replace(previous, current) != current);
         sleep(PROBE_EVERY).await;
     }
 }
 
-/// Only the owner checks tokens and keys, and two ports are passed on with the client's own TLS.
-pub(super) fn why_unfit(own: &Door, owner: &Door) -> Option<&'static str> {
-    if own.has_tokens && !owner.has_tokens {
+/// Returns why this standby must not proxy to the owner, if so. Only the owner performs authentication, so it must be
+/// at least as strict. The S3 and Kafka ports pass TLS through, so both servers must use TLS or neither.
+pub(super) fn why_unfit(local: &Door, owner: &Door) -> Option<&'static str> {
+    if local.has_tokens && !owner.has_tokens {
         Some("it asks for no token, and this one has --http-token")
-    } else if own.has_keys && !owner.has_keys {
+    } else if local.has_keys && !owner.has_keys {
         Some("it asks for no key, and this one has --keys")
     } else {
-        (own.certificate.is_some() != owner.certificate.is_some())
+        (local.certificate.is_some() != owner.certificate.is_some())
             .then_some("only one of the two has --tls-cert")
     }
 }

@@ -1,4 +1,5 @@
-//! `Watching`: follows the owners of a namespace until this daemon has it, and says what it sees.
+//! `FailoverMonitor`: tracks the namespace's successive owners until this standby has claimed it, and logs what
+//! happens.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,13 +21,16 @@ use crate::server::supervisor::TABLES_DIR;
 use crate::server::to_owner::Route;
 use crate::terminal::notes::Notes;
 
-/// How often the bucket is asked, which costs money. It is more often for a while after the owner has stopped answering.
+/// The poll intervals for the bucket, where every request costs money. Polling is faster for a while after the owner
+/// stops responding, to keep a failover short.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 const EAGER_EVERY: Duration = Duration::from_millis(50);
 const EAGER_FOR: Duration = Duration::from_secs(15);
 
-/// How long a daemon that has never reached an owner waits for one that it cannot replace, and for one that lives.
+/// The timeout after which a standby decides whether it can replace an unreachable owner. If it cannot, and has never
+/// reached an owner, it exits.
 const STARTING_MAX: Duration = Duration::from_secs(2);
+/// The timeout after which a standby that has never reached an owner exits, if that owner still writes heartbeats.
 const LIVING_MAX: Duration = Duration::from_secs(20);
 
 pub(super) struct Watching {
@@ -34,72 +38,91 @@ pub(super) struct Watching {
     chosen: Arc<Chosen>,
     door: Door,
     route: watch::Sender<Route>,
-    /// Whether it has been one of the namespace's daemons. Otherwise it may be a stray one, which must not wait for ever.
+    /// Whether this server has ever reached an owner, or been one. If not, it may be misconfigured, and must not wait
+    /// forever.
     belongs: bool,
-    /// Why the bucket did not answer the last time.
+    /// The error of the last poll of the bucket, if it failed.
     failure: Option<String>,
 }
 
 impl Watching {
     pub(super) fn new(
         standby: Standby,
-        (chosen, door): (&Arc<Chosen>, Door),
+        config: &Arc<Chosen>,
+        endpoints: Door,
         route: &watch::Sender<Route>,
     ) -> Watching {
-        let (standby, chosen) = (Arc::new(Mutex::new(standby)), Arc::clone(chosen));
-        Watching { standby, chosen, door, route: route.clone(), belongs: was_overtaken(), failure: None }
+        Watching {
+            standby: Arc::new(Mutex::new(standby)),
+            chosen: Arc::clone(config),
+            door: endpoints,
+            route: route.clone(),
+            belongs: was_overtaken(),
+            failure: None,
+        }
     }
 
-    /// Returns when this daemon has claimed the namespace. `on_duty` is called once it has reached an owner.
-    pub(super) async fn until_claimed(mut self, mut on_duty: impl FnMut() -> Outcome<()>) -> Outcome<()> {
-        while !self.follow_one(&mut on_duty).await? {}
+    /// Returns once this server has claimed the namespace. Calls `on_ready` whenever an owner becomes reachable.
+    pub(super) async fn until_claimed(mut self, mut on_ready: impl FnMut() -> Outcome<()>) -> Outcome<()> {
+        while !self.follow_one(&mut on_ready).await? {}
         Ok(())
     }
 
-    /// Returns true if this daemon has claimed the namespace, and false if another one has.
-    async fn follow_one(&mut self, on_duty: &mut impl FnMut() -> Outcome<()>) -> Outcome<bool> {
+    /// Monitors the current owner until ownership changes. Returns true if this server has claimed the namespace, and
+    /// false if another server has.
+    async fn follow_one(&mut self, on_ready: &mut impl FnMut() -> Outcome<()>) -> Outcome<bool> {
         let owner = self.standby.lock().await.owner().clone();
-        let (sender, mut reach) = watch::channel(Reach::Unknown);
+        let (sender, mut reachability) = watch::channel(Reach::Unknown);
         let probes = probe(
             owner.clone(),
-            (Arc::clone(&self.chosen), self.door.clone()),
+            Arc::clone(&self.chosen),
+            self.door.clone(),
             self.route.clone(),
             sender.clone(),
         );
         let _probes = Task::start(&Handle::current(), probes);
-        let (mut before, mut since, mut looked_at, mut is_judged) =
-            (Reach::Unknown, Instant::now(), None, false);
+        let mut previous = Reach::Unknown;
+        let mut since = Instant::now();
+        let mut polled_at = None;
+        let mut is_decided = false;
         loop {
-            let now = *reach.borrow_and_update();
-            if std::mem::replace(&mut before, now) != now {
-                (since, is_judged) = (Instant::now(), false);
-                if now == Reach::Answers {
-                    self.greet().await.and_then(|()| on_duty())?;
+            let current = *reachability.borrow_and_update();
+            if current != previous {
+                previous = current;
+                since = Instant::now();
+                is_decided = false;
+                if current == Reach::Answers {
+                    self.greet().await?;
+                    on_ready()?;
                 }
             }
-            let is_eager = now != Reach::Answers && since.elapsed() < EAGER_FOR;
-            let every = if is_eager { LOOK_EVERY / 4 } else { LOOK_EVERY };
-            let mut sight = if now == Reach::Answers {
+            let polls_fast = current != Reach::Answers && since.elapsed() < EAGER_FOR;
+            let interval = if polls_fast { LOOK_EVERY / 4 } else { LOOK_EVERY };
+            let mut status = if current == Reach::Answers {
                 Sight::Quiet
             } else {
                 self.look(Standby::look_for_farewell).await
             };
-            if sight == Sight::Quiet && looked_at.is_none_or(|at: Instant| at.elapsed() >= every) {
-                (looked_at, sight) = (Some(Instant::now()), self.look(Standby::look).await);
+            if status == Sight::Quiet && polled_at.is_none_or(|at: Instant| at.elapsed() >= interval) {
+                polled_at = Some(Instant::now());
+                status = self.look(Standby::look).await;
             }
-            if sight == Sight::Claimed || self.standby.lock().await.owner().id != owner.id {
-                return Ok(sight == Sight::Claimed);
+            if status == Sight::Claimed || self.standby.lock().await.owner().id != owner.id {
+                return Ok(status == Sight::Claimed);
             }
-            if now == Reach::Silent && !is_judged && since.elapsed() > STARTING_MAX {
-                is_judged = self.judge_silence().await?;
+            if current == Reach::Silent && !is_decided && since.elapsed() > STARTING_MAX {
+                is_decided = self.judge_silence().await?;
             }
-            if now == Reach::Silent && sight == Sight::Alive && !self.belongs && since.elapsed() > LIVING_MAX
+            if current == Reach::Silent
+                && status == Sight::Alive
+                && !self.belongs
+                && since.elapsed() > LIVING_MAX
             {
                 return Err(self.refusal().await.hint(
                     "that daemon lives: to stand by for it, let it listen where this machine can reach it, and see its --advertise; for tables of its own, give this one --namespace NAME",
                 ));
             }
-            drop(timeout(if is_eager { EAGER_EVERY } else { LOOK_EVERY }, reach.changed()).await);
+            drop(timeout(if polls_fast { EAGER_EVERY } else { LOOK_EVERY }, reachability.changed()).await);
         }
     }
 
@@ -111,14 +134,16 @@ impl Watching {
         spawn_store_work(move || work(&mut standby)).await.unwrap_or(Err(streams::Error::Interrupted))
     }
 
-    async fn look(&mut self, look: fn(&mut Standby) -> Result<Sight, streams::Error>) -> Sight {
-        let sight = self.ask(look).await;
-        let failure = sight.as_ref().err().map(ToString::to_string);
-        if let Some(why) = failure.as_ref().filter(|_| self.failure.is_none()) {
-            self.notes().say(&format!("this standby cannot take over while the bucket fails: {why}"));
+    async fn look(&mut self, check: fn(&mut Standby) -> Result<Sight, streams::Error>) -> Sight {
+        let status = self.ask(check).await;
+        let error = status.as_ref().err().map(ToString::to_string);
+        if let Some(reason) = &error
+            && self.failure.is_none()
+        {
+            self.notes().say(&format!("this standby cannot take over while the bucket fails: {reason}"));
         }
-        self.failure = failure;
-        sight.unwrap_or(Sight::Quiet)
+        self.failure = error;
+        status.unwrap_or(Sight::Quiet)
     }
 
     async fn greet(&mut self) -> Outcome<()> {
@@ -126,19 +151,21 @@ impl Watching {
         if self.ask(|standby| standby.empty_directory()).await? {
             self.remove_copies();
         }
-        let (owner, notes) = (self.standby.lock().await.owner().clone(), self.notes());
-        let door = owner.door.unwrap_or_default();
-        notes.say(&match why_unfit(&self.door, &door) {
-            Some(why) => format!(
-                "standing by for the daemon of {}, and passing nothing on, because {why}",
+        let owner = self.standby.lock().await.owner().clone();
+        let notes = self.notes();
+        let endpoints = owner.door.unwrap_or_default();
+        notes.say(&match why_unfit(&self.door, &endpoints) {
+            Some(reason) => format!(
+                "standing by for the daemon of {}, and passing nothing on, because {reason}",
                 owner.place
             ),
             None => {
                 format!("standing by for the daemon of {}, and passing all requests on to it", owner.place)
             }
         });
-        if door.options != self.door.options {
-            let (theirs, ours) = (door.options.join(" "), self.door.options.join(" "));
+        if endpoints.options != self.door.options {
+            let theirs = endpoints.options.join(" ");
+            let ours = self.door.options.join(" ");
             notes.tell(&format!(
                 "the owner has begun with `{theirs}`, and after a take-over `{ours}` will count"
             ));
@@ -146,14 +173,11 @@ impl Watching {
         Ok(())
     }
 
-    /// The cache and the files of snapshots have rows too.
+    /// Deletes the bucket cache and the files of snapshots, which also contain rows, after the data directory was
+    /// emptied.
     fn remove_copies(&self) {
-        let hold = self
-            .chosen
-            .location
-            .as_ref()
-            .and_then(|own| host::Disk::open_existing(&own.dir.join(HOLD_DIR)).ok());
-        let Some(hold) = hold else { return };
+        let Some(location) = &self.chosen.location else { return };
+        let Ok(hold) = host::Disk::open_existing(&location.dir.join(HOLD_DIR)) else { return };
         let cache = host::OwnNames(&["%", "LOCK", "versions", "lists/%/**"]);
         let tables = host::OwnNames(&["names.json", "scratch/#"]);
         for (dir, names) in [(CACHE_DIR, cache), (TABLES_DIR, tables)] {
@@ -163,14 +187,19 @@ impl Watching {
         }
     }
 
-    /// Returns false if the bucket has to be asked again.
+    /// Decides whether a failover from the unreachable owner is safe, and logs the result. Returns false if the bucket
+    /// failed and the check must be retried.
     async fn judge_silence(&self) -> Outcome<bool> {
-        let Ok(may_go_on) = self.ask(|standby| standby.may_go_on()).await else { return Ok(false) };
-        let why = if let Route::Held(why, _) = &*self.route.borrow() { why.clone() } else { String::new() };
-        match (may_go_on, self.belongs) {
-            (true, _) => self.notes().say(&format!("{why}; this one takes over if the bucket shows no sign of it")),
+        let Ok(can_fail_over) = self.ask(|standby| standby.may_go_on()).await else { return Ok(false) };
+        let reason = if let Route::Held { reason, .. } = &*self.route.borrow() {
+            reason.clone()
+        } else {
+            String::new()
+        };
+        match (can_fail_over, self.belongs) {
+            (true, _) => self.notes().say(&format!("{reason}; this one takes over if the bucket shows no sign of it")),
             (false, true) => self.notes().tell(&format!(
-                "{why}; it may have records that the bucket lacks, so start it again, or start this one with --take-over"
+                "{reason}; it may have records that the bucket lacks, so start it again, or start this one with --take-over"
             )),
             (false, false) => return Err(self.refusal().await),
         }
@@ -178,12 +207,12 @@ impl Watching {
     }
 
     async fn refusal(&self) -> Failure {
-        let refusal = failure_of_start(self.standby.lock().await.refusal());
+        let error = failure_of_start(self.standby.lock().await.refusal());
         match &*self.route.borrow() {
-            Route::Held(why, _) => {
-                Failure { message: format!("{}, and {}", refusal.message, why_short(why)), ..refusal }
+            Route::Held { reason, .. } => {
+                Failure { message: format!("{}, and {}", error.message, why_short(reason)), ..error }
             }
-            Route::To(_) => refusal,
+            Route::To(_) => error,
         }
     }
 
@@ -192,8 +221,9 @@ impl Watching {
     }
 }
 
-/// Leaves out the name of the owner, which the sentence has already.
-fn why_short(why: &str) -> String {
-    why.find("does not answer")
-        .map_or_else(|| "it does not answer".to_owned(), |at| format!("it {}", why.split_at(at).1))
+/// Replaces the owner's name in `reason` by "it", for a message that already names the owner.
+fn why_short(reason: &str) -> String {
+    reason
+        .find("does not answer")
+        .map_or_else(|| "it does not answer".to_owned(), |index| format!("it {}", reason.split_at(index).1))
 }
