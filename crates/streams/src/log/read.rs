@@ -1,4 +1,4 @@
-//! `ReadParams`: determines the record at which a read starts.
+//! Determines the record at which a read starts.
 
 use std::time::SystemTime;
 
