@@ -8,14 +8,14 @@
 //! # Ok::<(), buckets::WrongSettings>(())
 //! ```
 
-mod lists;
+mod connector;
+mod error;
+mod extensions;
+mod lister;
+mod listing;
+mod object_headers;
 mod outage;
-mod page;
 mod profile;
-mod reader;
-mod reason;
-mod stored;
-mod trust;
 mod verbatim;
 
 use std::fmt;
@@ -30,24 +30,24 @@ use object_store::gcp::GoogleCloudStorageBuilder;
 use object_store::{ObjectStore, RetryConfig};
 use url::Url;
 
-pub use lists::Lists;
+pub use connector::{BucketConnector, is_http_allowed};
+pub use error::{ClassifiedError, REQUEST_LOOP_CODE};
+pub use extensions::{ReadHints, StaleResponse, UnreachableError};
+pub use lister::BucketLister;
+pub use listing::{ListEntry, ListPage, ListQuery, ListedObject, filter_listing, key_to_path};
+pub use object_headers::ObjectHeaders;
 pub use outage::{Outage, probe};
-pub use page::{Line, Listed, Page, Query, plain_path, split_page};
-pub use reader::{Away, FromMemory, Reader};
-pub use reason::{ITSELF, Reason};
-pub use stored::Stored;
-pub use trust::{Trust, is_http_allowed};
-pub use verbatim::OWN_VIA;
+pub use verbatim::VIA_HEADER;
 
 /// The URL schemes of the supported object stores.
 pub const SCHEMES: [&str; 4] = ["s3", "gs", "az", "abfs"];
 
 /// Environment variables with these prefixes, and those in the next list, are object store settings.
-const PREFIXES: [&str; 3] = ["aws_", "google_", "azure_"];
-const OTHERS: [&str; 3] = ["home", "service_account", "identity_endpoint"];
+const ENV_PREFIXES: [&str; 3] = ["aws_", "google_", "azure_"];
+const ENV_NAMES: [&str; 3] = ["home", "service_account", "identity_endpoint"];
 
-/// Settings whose values must be URLs. `ENDPOINT_OVERRIDE` is the placeholder name for [`Access::endpoint`].
-const ENDPOINTS: [&str; 9] = [
+/// Settings whose values must be URLs. `ENDPOINT_OVERRIDE` is the placeholder name for [`BucketOptions::endpoint`].
+const ENDPOINT_SETTINGS: [&str; 9] = [
     "aws_endpoint",
     "aws_endpoint_url",
     "aws_endpoint_url_s3",
@@ -56,16 +56,16 @@ const ENDPOINTS: [&str; 9] = [
     "azure_endpoint",
     "azure_storage_endpoint",
     "google_base_url",
-    THE_ENDPOINT,
+    ENDPOINT_OVERRIDE,
 ];
-const THE_ENDPOINT: &str = "the endpoint";
+const ENDPOINT_OVERRIDE: &str = "the endpoint";
 
 /// The settings that can specify the S3 endpoint, in order of precedence.
-const S3_ENDPOINTS: [&str; 3] = ["aws_endpoint_url_s3", "aws_endpoint_url", "aws_endpoint"];
+const S3_ENDPOINT_SETTINGS: [&str; 3] = ["aws_endpoint_url_s3", "aws_endpoint_url", "aws_endpoint"];
 
 /// Effectively disables `object_store`'s default timeout of 30 s per request, which ignores the request's size. Callers
 /// know the size and apply their own timeout.
-const REQUEST_MAX: &str = "1day";
+const REQUEST_TIMEOUT: &str = "1day";
 
 /// The settings for all buckets: endpoints, regions and credentials. Cloning is cheap.
 #[derive(Clone)]
@@ -76,9 +76,9 @@ pub struct Settings {
 
 /// Client options for one bucket.
 #[derive(Debug)]
-pub struct Access<C = Trust> {
+pub struct BucketOptions<C = BucketConnector> {
     /// The read timeout: how long the store may send nothing during a request. `None` disables it.
-    pub silence_max: Option<Duration>,
+    pub read_timeout: Option<Duration>,
     /// Overrides the endpoint from the environment, regardless of which variable sets it.
     pub endpoint: Option<String>,
     /// The retry policy for failed requests.
@@ -87,13 +87,13 @@ pub struct Access<C = Trust> {
     pub connector: C,
 }
 
-impl Default for Access {
-    fn default() -> Access {
-        Access {
-            silence_max: None,
+impl Default for BucketOptions {
+    fn default() -> BucketOptions {
+        BucketOptions {
+            read_timeout: None,
             endpoint: None,
             retry: RetryConfig::default(),
-            connector: Trust::default(),
+            connector: BucketConnector::default(),
         }
     }
 }
@@ -102,7 +102,7 @@ impl Default for Access {
 /// secrets.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
-pub struct WrongSettings(String);
+pub struct InvalidSettingsError(String);
 
 impl Settings {
     /// Reads environment variables such as `AWS_ENDPOINT`, `AWS_REGION`, `AWS_ACCESS_KEY_ID`, `GOOGLE_SERVICE_ACCOUNT`
@@ -117,8 +117,9 @@ impl Settings {
 
     /// Creates settings from pairs of environment variable name and value. Empty values are ignored.
     pub fn from_variables(variables: impl IntoIterator<Item = (String, String)>) -> Settings {
-        let is_setting =
-            |name: &str| PREFIXES.iter().any(|prefix| name.starts_with(prefix)) || OTHERS.contains(&name);
+        let is_setting = |name: &str| {
+            ENV_PREFIXES.iter().any(|prefix| name.starts_with(prefix)) || ENV_NAMES.contains(&name)
+        };
         let variables = variables.into_iter();
         let variables = variables.map(|(name, value)| (name.to_ascii_lowercase(), value.trim().to_owned()));
         Settings {
@@ -134,51 +135,51 @@ impl Settings {
         &self,
         scheme: &str,
         bucket: &str,
-        access: Access<C>,
-    ) -> Result<Arc<dyn ObjectStore>, WrongSettings> {
-        self.open_with_lists(scheme, bucket, access).map(|(store, _)| store)
+        access: BucketOptions<C>,
+    ) -> Result<Arc<dyn ObjectStore>, InvalidSettingsError> {
+        self.open_with_lister(scheme, bucket, access).map(|(store, _)| store)
     }
 
     /// Returns the S3 endpoint set in the environment, if any.
     pub fn s3_endpoint(&self) -> Option<&str> {
         let value = |name: &&str| self.variables.iter().rfind(|(key, _)| key == name);
-        S3_ENDPOINTS.iter().find_map(value).map(|(_, value)| value.as_str())
+        S3_ENDPOINT_SETTINGS.iter().find_map(value).map(|(_, value)| value.as_str())
     }
 
-    /// Like [`Settings::open`], but also returns a client for paginated listing, which requires [`Trust`] as the
+    /// Like [`Settings::open`], but also returns a client for paginated listing, which requires [`BucketConnector`] as the
     /// connector.
     ///
     /// # Errors
     /// As for [`Settings::open`].
-    pub fn open_with_lists<C: HttpConnector>(
+    pub fn open_with_lister<C: HttpConnector>(
         &self,
         scheme: &str,
         bucket: &str,
-        access: Access<C>,
-    ) -> Result<(Arc<dyn ObjectStore>, Lists), WrongSettings> {
+        access: BucketOptions<C>,
+    ) -> Result<(Arc<dyn ObjectStore>, BucketLister), InvalidSettingsError> {
         let profile = if scheme == "s3" { profile::settings(&self.variables) } else { Ok(Vec::new()) };
-        let profile = profile.map_err(WrongSettings)?;
+        let profile = profile.map_err(InvalidSettingsError)?;
         let configured = profile.iter().chain(self.variables.iter());
-        let read_timeout = access.silence_max.map(|timeout| format!("{}ms", timeout.as_millis()));
+        let read_timeout = access.read_timeout.map(|timeout| format!("{}ms", timeout.as_millis()));
         // Later entries override earlier ones.
-        let mut settings = vec![("timeout", REQUEST_MAX)];
+        let mut settings = vec![("timeout", REQUEST_TIMEOUT)];
         if let Some(read_timeout) = &read_timeout {
             settings.push(("read_timeout", read_timeout.as_str()));
         }
         settings.extend(configured.map(|(name, value)| (name.as_str(), value.as_str())));
         if let Some(endpoint) = &access.endpoint {
-            settings.retain(|(name, _)| !S3_ENDPOINTS.contains(name));
-            settings.push((THE_ENDPOINT, endpoint));
+            settings.retain(|(name, _)| !S3_ENDPOINT_SETTINGS.contains(name));
+            settings.push((ENDPOINT_OVERRIDE, endpoint));
         } else if let Some(endpoint) = self.s3_endpoint() {
             settings.push(("aws_endpoint_url_s3", endpoint));
         }
-        if let Some(reason) = settings.iter().find_map(|(name, value)| flaw(name, value)) {
-            return Err(WrongSettings(reason));
+        if let Some(reason) = settings.iter().find_map(|(name, value)| validation_error(name, value)) {
+            return Err(InvalidSettingsError(reason));
         }
-        Proxies::from_environment().map_err(|error| WrongSettings(error.to_string()))?;
+        Proxies::from_environment().map_err(|error| InvalidSettingsError(error.to_string()))?;
         macro_rules! open {
             ($builder:ty, $with_bucket:ident, $endpoint:literal) => {{
-                let config_key = |name| if name == THE_ENDPOINT { $endpoint } else { name };
+                let config_key = |name| if name == ENDPOINT_OVERRIDE { $endpoint } else { name };
                 let builder = settings
                     .into_iter()
                     .fold(<$builder>::new(), |builder, (name, value)| match config_key(name).parse() {
@@ -190,7 +191,7 @@ impl Settings {
                     .with_retry(access.retry)
                     .with_http_connector(access.connector);
                 let store = builder.build().map(Arc::new).ok();
-                store.map(|store| (Arc::clone(&store) as Arc<dyn ObjectStore>, Lists::new(store)))
+                store.map(|store| (Arc::clone(&store) as Arc<dyn ObjectStore>, BucketLister::new(store)))
             }};
         }
         let opened = match scheme {
@@ -202,21 +203,21 @@ impl Settings {
         opened.ok_or_else(|| {
             let message =
                 format!("the settings of {scheme} in the environment are not complete or not valid");
-            WrongSettings(message)
+            InvalidSettingsError(message)
         })
     }
 }
 
 /// Returns an error message if a setting is invalid. `object_store` does not validate these values, and would panic
 /// when it signs the first request.
-fn flaw(name: &str, value: &str) -> Option<String> {
+fn validation_error(name: &str, value: &str) -> Option<String> {
     let display_name = name.to_ascii_uppercase();
     if name.starts_with("aws_") && value.chars().any(char::is_control) {
         return Some(format!("{display_name} has a line break or another control character in it"));
     }
     let is_url =
         || Url::parse(value).is_ok_and(|url| matches!(url.scheme(), "http" | "https") && url.has_host());
-    (ENDPOINTS.contains(&name) && !is_url())
+    (ENDPOINT_SETTINGS.contains(&name) && !is_url())
         .then(|| format!("{display_name} is not of the form https://HOST"))
 }
 
@@ -230,9 +231,9 @@ impl fmt::Debug for Settings {
 mod tests {
     use super::*;
 
-    fn open(scheme: &str, variables: &[(&str, &str)]) -> Result<Arc<dyn ObjectStore>, WrongSettings> {
+    fn open(scheme: &str, variables: &[(&str, &str)]) -> Result<Arc<dyn ObjectStore>, InvalidSettingsError> {
         let variables = variables.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
-        Settings::from_variables(variables).open(scheme, "data", Access::default())
+        Settings::from_variables(variables).open(scheme, "data", BucketOptions::default())
     }
 
     #[test]

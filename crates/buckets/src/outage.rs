@@ -11,31 +11,31 @@ use object_store::{Error, ObjectStore, ObjectStoreExt};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use crate::reader::Away;
-use crate::reason::Reason;
+use crate::error::ClassifiedError;
+use crate::extensions::UnreachableError;
 
 /// The timeout for a probe, which is a request that costs the store almost nothing. A store that is slow but responds to
 /// probes is not considered unreachable.
-const ANSWER_MAX: Duration = Duration::from_secs(8);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// How often one request may probe an unreachable store.
-const ASK_EVERY: Duration = Duration::from_secs(10);
+const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
 /// When a request takes longer than this, a probe checks whether the store is reachable at all. With
-/// [`Trust::impatient`](crate::Trust::impatient), a reader then waits less than 2 s for a host that is down.
-const REACH_AFTER: Duration = Duration::from_millis(800);
+/// [`BucketConnector::fail_fast`](crate::BucketConnector::fail_fast), a reader then waits less than 2 s for a host that is down.
+const REACHABILITY_CHECK_DELAY: Duration = Duration::from_millis(800);
 
 /// When the reachability probe takes longer than this, the store counts as *silent*: either slow or down.
 const SILENT_AFTER: Duration = Duration::from_millis(1100);
 
 /// The key that probes request. No such object exists.
-const NO_OBJECT: &str = "loghold/is-the-store-there";
+const PROBE_KEY: &str = "loghold/is-the-store-there";
 
 /// The interval between the probes of the background task.
-const WATCH_EVERY: Duration = Duration::from_secs(2);
+const BACKGROUND_PROBE_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The default maximum age of a cached response during an outage.
-const MEMORY_MAX: Duration = Duration::from_hours(24);
+const DEFAULT_MAX_STALENESS: Duration = Duration::from_hours(24);
 
 /// A circuit breaker for an object store. While the store is unreachable, requests fail fast, except for an occasional
 /// one that probes the store.
@@ -44,16 +44,16 @@ pub struct Outage {
     /// `None` while the store is reachable.
     away: Mutex<Option<OpenCircuit>>,
     memory_max: Duration,
-    from_memory: AtomicU64,
-    is_possible: bool,
+    stale_responses: AtomicU64,
+    is_enabled: bool,
     /// A client without retries that fails fast if the store is unreachable.
-    quick: Option<Arc<dyn ObjectStore>>,
+    probe_client: Option<Arc<dyn ObjectStore>>,
     /// The store counts as silent until this time: it has not responded for two seconds, but may only be slow.
     silent_until: Mutex<Option<Instant>>,
     /// Whether a background task probes the store during an outage, so that readers never have to.
     is_watched: AtomicBool,
     /// Wakes the background task when an outage begins.
-    gone: Notify,
+    circuit: Notify,
     /// Aborts all pending requests once the store is found to be unresponsive. Not used when the store returns errors,
     /// so that each request gets its own error.
     silent: Notify,
@@ -70,7 +70,7 @@ struct OpenCircuit {
 
 impl Default for Outage {
     fn default() -> Outage {
-        Outage::remembering(MEMORY_MAX)
+        Outage::remembering(DEFAULT_MAX_STALENESS)
     }
 }
 
@@ -80,12 +80,12 @@ impl Outage {
         Outage {
             away: Mutex::default(),
             memory_max,
-            from_memory: AtomicU64::new(0),
-            is_possible: true,
-            quick: None,
+            stale_responses: AtomicU64::new(0),
+            is_enabled: true,
+            probe_client: None,
             silent_until: Mutex::default(),
             is_watched: AtomicBool::new(false),
-            gone: Notify::new(),
+            circuit: Notify::new(),
             silent: Notify::new(),
         }
     }
@@ -93,13 +93,13 @@ impl Outage {
     /// Adds a fail-fast client for probes, to quickly detect a host that is powered off or partitioned.
     #[must_use]
     pub fn reached_by(self, quick: Arc<dyn ObjectStore>) -> Outage {
-        Outage { quick: Some(quick), ..self }
+        Outage { probe_client: Some(quick), ..self }
     }
 
     /// Creates a disabled circuit breaker, for a store that cannot be unreachable, such as a local directory. Errors
     /// are passed through unchanged.
     pub fn impossible() -> Outage {
-        Outage { is_possible: false, ..Outage::default() }
+        Outage { is_enabled: false, ..Outage::default() }
     }
 
     /// Returns whether a cached response of this age may still be served.
@@ -109,17 +109,17 @@ impl Outage {
 
     /// Returns the maximum age of a cached response, or `None` if the circuit breaker is disabled.
     pub fn memory_max(&self) -> Option<Duration> {
-        self.is_possible.then_some(self.memory_max)
+        self.is_enabled.then_some(self.memory_max)
     }
 
     /// Counts a request that was served from the cache during an outage.
     pub fn count_from_memory(&self) {
-        self.from_memory.fetch_add(1, Ordering::Relaxed);
+        self.stale_responses.fetch_add(1, Ordering::Relaxed);
     }
 
     /// Returns how many requests were served from the cache during outages.
     pub fn answers_from_memory(&self) -> u64 {
-        self.from_memory.load(Ordering::Relaxed)
+        self.stale_responses.load(Ordering::Relaxed)
     }
 
     /// Runs the request `call` through the circuit breaker. Returns `None` if the store is unreachable.
@@ -137,26 +137,26 @@ impl Outage {
     where
         P: Future<Output = Result<A, Error>>,
     {
-        if !self.is_possible {
+        if !self.is_enabled {
             return Some(call.await);
         }
-        if !self.may_ask(now()) {
+        if !self.allows_request(now()) {
             return None;
         }
         if self.is_away() {
-            if !answers(&probe).await {
+            if !probe_succeeds(&probe).await {
                 return None;
             }
             *self.away() = None;
         }
         let mut call = pin!(call);
         let mut silent = pin!(self.silent.notified());
-        let mut unreached = pin!(self.unreached());
+        let mut unreached = pin!(self.wait_unreachable());
         loop {
             let (is_silent, reason) = tokio::select! {
                 biased;
-                result = &mut call => match trouble(&result) {
-                    Some(reason) if !self.is_there(&probe).await => (false, reason.to_string()),
+                result = &mut call => match transient_error(&result) {
+                    Some(reason) if !self.is_reachable(&probe).await => (false, reason.to_string()),
                     _ => {
                         *self.silent_until() = None;
                         return Some(result);
@@ -167,7 +167,7 @@ impl Outage {
                 reason = &mut unreached => (true, reason),
                 is_reachable = async {
                     tokio::time::sleep(timeout).await;
-                    answers(&probe).await
+                    probe_succeeds(&probe).await
                 } => {
                     if is_reachable {
                         continue;
@@ -176,8 +176,8 @@ impl Outage {
                 }
             };
             *self.silent_until() = None;
-            *self.away() = Some(OpenCircuit { retry_at: now().saturating_add(ASK_EVERY), reason });
-            self.gone.notify_one();
+            *self.away() = Some(OpenCircuit { retry_at: now().saturating_add(RETRY_INTERVAL), reason });
+            self.circuit.notify_one();
             if is_silent {
                 self.silent.notify_waiters();
             }
@@ -187,25 +187,25 @@ impl Outage {
 
     /// Returns whether the store responds to a probe. Prefers the fail-fast client, which does not retry, so that a
     /// store that fails every request is detected quickly.
-    async fn is_there<P, A>(&self, fallback_probe: &impl Fn() -> P) -> bool
+    async fn is_reachable<P, A>(&self, fallback_probe: &impl Fn() -> P) -> bool
     where
         P: Future<Output = Result<A, Error>>,
     {
-        match &self.quick {
-            Some(quick) => answers(&|| probe(&**quick)).await,
-            None => answers(fallback_probe).await,
+        match &self.probe_client {
+            Some(quick) => probe_succeeds(&|| probe(&**quick)).await,
+            None => probe_succeeds(fallback_probe).await,
         }
     }
 
     /// Completes after two seconds if the store does not respond even to a probe, and otherwise stays pending. A store
     /// that is only slow may still respond later.
     pub async fn silence(&self) {
-        tokio::time::sleep(REACH_AFTER).await;
-        if let Some(quick) = &self.quick
+        tokio::time::sleep(REACHABILITY_CHECK_DELAY).await;
+        if let Some(quick) = &self.probe_client
             && tokio::time::timeout(SILENT_AFTER, probe(&**quick)).await.is_err()
         {
             // By this deadline, a full probe has decided whether the store is unreachable.
-            *self.silent_until() = Some(Instant::now() + ASK_EVERY);
+            *self.silent_until() = Some(Instant::now() + RETRY_INTERVAL);
             return;
         }
         std::future::pending::<()>().await;
@@ -221,12 +221,12 @@ impl Outage {
     }
 
     /// Completes with the reason if the fail-fast client cannot reach the store, and otherwise stays pending.
-    async fn unreached(&self) -> String {
-        tokio::time::sleep(REACH_AFTER).await;
-        if let Some(quick) = &self.quick
+    async fn wait_unreachable(&self) -> String {
+        tokio::time::sleep(REACHABILITY_CHECK_DELAY).await;
+        if let Some(quick) = &self.probe_client
             && let Err(error) = probe(&**quick).await
         {
-            let reason = Reason::of(&error);
+            let reason = ClassifiedError::classify(&error);
             // An HTTP status or a permanent error does not indicate an unreachable store.
             if reason.is_transient() && reason.status().is_none() {
                 return reason.to_string();
@@ -244,10 +244,10 @@ impl Outage {
         self.is_watched.store(true, Ordering::Relaxed);
         loop {
             while !self.is_away() {
-                self.gone.notified().await;
+                self.circuit.notified().await;
             }
-            tokio::time::sleep(WATCH_EVERY).await;
-            if answers(&probe).await {
+            tokio::time::sleep(BACKGROUND_PROBE_INTERVAL).await;
+            if probe_succeeds(&probe).await {
                 *self.away() = None;
             }
         }
@@ -260,7 +260,10 @@ impl Outage {
 
     /// Returns the error for a request that cannot be served from the cache during an outage.
     pub fn error(&self) -> Error {
-        Error::Generic { store: "buckets", source: Box::new(Away(self.reason().unwrap_or_default())) }
+        Error::Generic {
+            store: "buckets",
+            source: Box::new(UnreachableError(self.reason().unwrap_or_default())),
+        }
     }
 
     /// Returns whether the store is currently considered unreachable.
@@ -274,30 +277,30 @@ impl Outage {
 
     /// Returns whether the caller may send a request. During an outage, only one caller per retry interval may (the
     /// half-open state of a circuit breaker).
-    fn may_ask(&self, now: Duration) -> bool {
+    fn allows_request(&self, now: Duration) -> bool {
         let mut state = self.away();
         let Some(circuit) = state.as_mut() else { return true };
         let is_allowed = circuit.retry_at <= now && !self.is_watched.load(Ordering::Relaxed);
         if is_allowed {
             // Other callers keep failing fast while this caller probes.
-            circuit.retry_at = now.saturating_add(ASK_EVERY);
+            circuit.retry_at = now.saturating_add(RETRY_INTERVAL);
         }
         is_allowed
     }
 }
 
 /// Returns whether a probe completes in time and without a transient error.
-async fn answers<P, A>(probe: &impl Fn() -> P) -> bool
+async fn probe_succeeds<P, A>(probe: &impl Fn() -> P) -> bool
 where
     P: Future<Output = Result<A, Error>>,
 {
-    let result = tokio::time::timeout(ANSWER_MAX, probe()).await;
-    result.is_ok_and(|result| trouble(&result).is_none())
+    let result = tokio::time::timeout(PROBE_TIMEOUT, probe()).await;
+    result.is_ok_and(|result| transient_error(&result).is_none())
 }
 
 /// Returns the cause of a failed request if the failure is transient.
-fn trouble<T>(result: &Result<T, Error>) -> Option<Reason> {
-    result.as_ref().err().map(Reason::of).filter(Reason::is_transient)
+fn transient_error<T>(result: &Result<T, Error>) -> Option<ClassifiedError> {
+    result.as_ref().err().map(ClassifiedError::classify).filter(ClassifiedError::is_transient)
 }
 
 /// Sends a health probe: a HEAD request for a nonexistent key. It touches no real object, so a problem with a single
@@ -306,7 +309,7 @@ fn trouble<T>(result: &Result<T, Error>) -> Option<Reason> {
 /// # Errors
 /// A healthy store also returns an error: not found, or access denied.
 pub async fn probe(store: &dyn ObjectStore) -> Result<(), Error> {
-    store.head(&Path::from(NO_OBJECT)).await.map(drop)
+    store.head(&Path::from(PROBE_KEY)).await.map(drop)
 }
 
 #[cfg(test)]
@@ -344,10 +347,10 @@ mod tests {
     async fn one_request_that_fails_is_no_outage() {
         let outage = Outage::default();
         let fails = async || Err::<(), _>(Error::Generic { store: "S3", source: "it broke off".into() });
-        let response = outage.ask(Duration::default, ANSWER_MAX, fails(), async || Ok(())).await;
+        let response = outage.ask(Duration::default, PROBE_TIMEOUT, fails(), async || Ok(())).await;
         assert!(response.is_some_and(|response| response.is_err()) && !outage.is_away());
         assert!(
-            outage.ask(Duration::default, ANSWER_MAX, fails(), fails).await.is_none() && outage.is_away()
+            outage.ask(Duration::default, PROBE_TIMEOUT, fails(), fails).await.is_none() && outage.is_away()
         );
     }
 

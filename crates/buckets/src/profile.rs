@@ -40,7 +40,7 @@ pub(crate) fn settings(variables: &[(String, String)]) -> Result<Vec<(String, St
     let is_needed = requested_profile.is_some() && !has_env_credentials;
     let read = |path: Option<PathBuf>| {
         let Some(path) = path else { return Ok(String::new()) };
-        match read_bounded(&path) {
+        match read_limited(&path) {
             Ok(text) => Ok(text),
             Err(error) if is_needed && error.kind() != io::ErrorKind::NotFound => {
                 Err(format!("reading {}: {error}", path.display()))
@@ -51,7 +51,7 @@ pub(crate) fn settings(variables: &[(String, String)]) -> Result<Vec<(String, St
     let config = read(file("aws_config_file", "config"))?;
     let credentials = read(file("aws_shared_credentials_file", "credentials"))?;
     let headings = [format!("profile {profile}"), profile.to_owned()];
-    let sections = [section(&config, &headings), section(&credentials, &headings[1..])];
+    let sections = [parse_section(&config, &headings), parse_section(&credentials, &headings[1..])];
     let profile_exists = sections.iter().any(Option::is_some);
     let entries: Vec<(String, String)> = sections.into_iter().flatten().flatten().collect();
     let has_keys = entries.iter().any(|(name, _)| name == "aws_access_key_id");
@@ -82,7 +82,7 @@ pub(crate) fn settings(variables: &[(String, String)]) -> Result<Vec<(String, St
 }
 
 #[expect(clippy::disallowed_methods, reason = "reads a user's config file, outside any data directory")]
-fn read_bounded(path: &Path) -> io::Result<String> {
+fn read_limited(path: &Path) -> io::Result<String> {
     let mut text = String::new();
     std::fs::File::open(path)?.take(FILE_BYTES_MAX).read_to_string(&mut text)?;
     Ok(text)
@@ -90,7 +90,7 @@ fn read_bounded(path: &Path) -> io::Result<String> {
 
 /// Returns the settings in the INI sections with these headings, with lowercase names, or `None` if no such section
 /// exists.
-fn section(text: &str, headings: &[String]) -> Option<Vec<(String, String)>> {
+fn parse_section(text: &str, headings: &[String]) -> Option<Vec<(String, String)>> {
     let mut is_inside = false;
     let mut section_exists = false;
     let mut settings = Vec::new();

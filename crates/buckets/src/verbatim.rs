@@ -12,36 +12,37 @@ use bytes::Bytes;
 use object_store::client::{HttpClient, HttpError, HttpRequest, HttpResponse, HttpService};
 use reqwest::header::{HeaderValue, VIA};
 
-use crate::page::{Line, split_page};
-use crate::stored::Stored;
+use crate::listing::{ListEntry, filter_listing};
+use crate::object_headers::ObjectHeaders;
 
 /// The `Via` header on all requests of this process. The S3 endpoint uses it to detect request loops.
-pub static OWN_VIA: LazyLock<String> =
+pub static VIA_HEADER: LazyLock<String> =
     LazyLock::new(|| format!("1.1 loghold-{:016x}", RandomState::new().hash_one(())));
 
 /// As a request extension, asks for all entries of a listing page. As a response extension, contains them.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Lines(pub(crate) Vec<Line>);
+pub(crate) struct ListEntries(pub(crate) Vec<ListEntry>);
 
 #[derive(Debug)]
-pub(crate) struct Verbatim {
+pub(crate) struct VerbatimClient {
     client: HttpClient,
     /// Whether a skipped key has been logged. The warning is logged only once.
     has_warned: AtomicBool,
 }
 
-impl Verbatim {
-    pub(crate) fn new(client: HttpClient) -> Verbatim {
-        Verbatim { client, has_warned: AtomicBool::new(false) }
+impl VerbatimClient {
+    pub(crate) fn new(client: HttpClient) -> VerbatimClient {
+        VerbatimClient { client, has_warned: AtomicBool::new(false) }
     }
 
     /// Splits a listing page into the XML that `object_store` should parse, and all parsed entries.
-    fn divided(&self, page: Bytes, wants_entries: bool) -> (Bytes, Lines) {
+    fn split_listing(&self, page: Bytes, wants_entries: bool) -> (Bytes, ListEntries) {
         // Pass invalid UTF-8 through, so that `object_store` reports the error.
-        let Ok(text) = str::from_utf8(&page) else { return (page, Lines::default()) };
-        let (rest, entries) =
-            split_page(text, |entry| !wants_entries && entry.is_plain() && !entry.is_marker());
-        if let Some(invalid) = entries.iter().find(|entry| entry.object.is_some() && !entry.is_plain())
+        let Ok(text) = str::from_utf8(&page) else { return (page, ListEntries::default()) };
+        let (rest, entries) = filter_listing(text, |entry| {
+            !wants_entries && entry.is_valid_path() && !entry.is_directory_marker()
+        });
+        if let Some(invalid) = entries.iter().find(|entry| entry.object.is_some() && !entry.is_valid_path())
             && !self.has_warned.swap(true, Ordering::Relaxed)
         {
             tracing::warn!(
@@ -49,17 +50,17 @@ impl Verbatim {
                 "a bucket has keys that are not plain paths, such as this one, and they are left out of lists"
             );
         }
-        (rest.into(), Lines(entries))
+        (rest.into(), ListEntries(entries))
     }
 }
 
 #[async_trait]
-impl HttpService for Verbatim {
+impl HttpService for VerbatimClient {
     async fn call(&self, mut request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let query = request.uri().query().unwrap_or_default();
         let is_list = query.split('&').any(|pair| pair.starts_with("list-type=") || pair == "comp=list");
-        let wants_entries = request.extensions().get::<Lines>().is_some();
-        if let Ok(via) = HeaderValue::from_str(&OWN_VIA) {
+        let wants_entries = request.extensions().get::<ListEntries>().is_some();
+        if let Ok(via) = HeaderValue::from_str(&VIA_HEADER) {
             request.headers_mut().insert(VIA, via);
         }
         let response = self.client.execute(request).await?;
@@ -68,10 +69,10 @@ impl HttpService for Verbatim {
         }
         let (mut parts, body) = response.into_parts();
         if !is_list {
-            parts.extensions.insert(Stored::take(&mut parts.headers));
+            parts.extensions.insert(ObjectHeaders::extract(&mut parts.headers));
             return Ok(HttpResponse::from_parts(parts, body));
         }
-        let (page, entries) = self.divided(body.bytes().await?, wants_entries);
+        let (page, entries) = self.split_listing(body.bytes().await?, wants_entries);
         if wants_entries {
             parts.extensions.insert(entries);
         }

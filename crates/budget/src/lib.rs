@@ -1,12 +1,12 @@
 //! The memory budget of a process, and the source of its backpressure.
 //!
-//! Each kind of work has its own memory pool ([`Room`]), so that none can starve another. Work takes a reservation
-//! ([`Share`]) from its pool before it allocates, and waits while the pool is exhausted.
+//! Each kind of work has its own memory pool ([`MemoryPool`]), so that none can starve another. Work takes a reservation
+//! ([`Reservation`]) from its pool before it allocates, and waits while the pool is exhausted.
 
-mod part;
-mod room;
+mod pool;
+mod sub_pool;
 
-pub use room::{Busy, Room, Share};
+pub use pool::{MemoryPool, PoolExhaustedError, Reservation};
 
 const MIB: u64 = 1 << 20;
 
@@ -22,15 +22,15 @@ pub struct Budget {
     /// The total memory budget of the process.
     pub bytes: u64,
     /// Pool for request bodies, held until their records are written.
-    pub bodies: Room,
+    pub bodies: MemoryPool,
     /// Pool for responses, held until the client has read them.
-    pub answers: Room,
+    pub responses: MemoryPool,
     /// Pool for writing Parquet files: parts with unsealed records, chunks, and compaction output.
-    pub tables: Room,
+    pub tables: MemoryPool,
     /// Pool for idempotency keys.
-    pub keys: Room,
+    pub keys: MemoryPool,
     /// Pool for the state of Kafka producers and consumer group members.
-    pub clients: Room,
+    pub clients: MemoryPool,
     /// Memory limit for the finished Parquet parts of unsealed records. Parts beyond the limit spill to disk.
     pub unsealed_bytes: u64,
     /// Connection limit of each port.
@@ -47,11 +47,11 @@ impl Budget {
         let fraction = |sixty_fourths: u64, cap: u64| (bytes / 64 * sixty_fourths).min(cap);
         Budget {
             bytes,
-            bodies: Room::new(fraction(10, 160 * MIB), 128 << 10),
-            answers: Room::new(fraction(6, 320 * MIB), 128 << 10),
-            tables: Room::new(fraction(22, u64::MAX), 4 << 20),
-            keys: Room::undivided(fraction(2, 70_000_000)),
-            clients: Room::undivided(fraction(1, 256 * MIB)),
+            bodies: MemoryPool::new(fraction(10, 160 * MIB), 128 << 10),
+            responses: MemoryPool::new(fraction(6, 320 * MIB), 128 << 10),
+            tables: MemoryPool::new(fraction(22, u64::MAX), 4 << 20),
+            keys: MemoryPool::undivided(fraction(2, 70_000_000)),
+            clients: MemoryPool::undivided(fraction(1, 256 * MIB)),
             unsealed_bytes: fraction(1, 64 * MIB),
             connections: usize::try_from(fraction(4, 4096 * CONNECTION_BYTES) / CONNECTION_BYTES)
                 .unwrap_or(1),
@@ -59,10 +59,10 @@ impl Budget {
     }
 
     /// Returns the pools with their metric labels.
-    pub fn rooms(&self) -> [(&'static str, &Room); 5] {
+    pub fn pools(&self) -> [(&'static str, &MemoryPool); 5] {
         [
             ("bodies", &self.bodies),
-            ("answers", &self.answers),
+            ("answers", &self.responses),
             ("tables", &self.tables),
             ("keys", &self.keys),
             ("clients", &self.clients),

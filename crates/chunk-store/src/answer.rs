@@ -5,7 +5,7 @@
 
 use std::error::Error as _;
 
-use buckets::Reason;
+use buckets::ClassifiedError;
 use object_store::Error;
 use object_store::client::{HttpError, HttpErrorKind};
 
@@ -27,7 +27,7 @@ pub(crate) enum Answer {
 
 impl Answer {
     pub(crate) fn of(error: &Error) -> Answer {
-        let reason = Reason::of(error);
+        let reason = ClassifiedError::classify(error);
         match (error, reason.status(), reason.code()) {
             // A client without HTTP has no status.
             (Error::NotFound { .. }, None, None)

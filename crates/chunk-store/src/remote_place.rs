@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{fmt, thread};
 
-use buckets::{Access, Away, Reason, Settings, Trust};
+use buckets::{BucketConnector, BucketOptions, ClassifiedError, Settings, UnreachableError};
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use host::OwnNames;
@@ -71,15 +71,15 @@ impl RemotePlace {
                 "not of the form SCHEME://BUCKET/PREFIX (the environment sets endpoint and account)",
             ));
         }
-        let access = Access {
-            silence_max: None,
+        let access = BucketOptions {
+            read_timeout: None,
             endpoint: reach.endpoint.clone(),
             retry: RetryConfig {
                 max_retries: TRIES_MAX,
                 retry_timeout: TRYING_MAX,
                 ..RetryConfig::default()
             },
-            connector: Trust::read(&reach.ca_files).map_err(|reason| wrong(&reason))?,
+            connector: BucketConnector::from_pem_files(&reach.ca_files).map_err(|reason| wrong(&reason))?,
         };
         let store = Settings::from_environment().open(url.scheme(), bucket, access);
         let place = RemotePlace::of(store.map_err(|error| wrong(&error.to_string()))?, url)?;
@@ -220,7 +220,7 @@ impl RemotePlace {
     ) -> object_store::Result<T> {
         let time = self.answer_max.saturating_add(Duration::from_secs(bytes / BYTES_PER_SECOND_MIN));
         tokio::time::timeout(time, answer).await.unwrap_or_else(|_| {
-            let source = Box::new(Away("nothing came in time".to_owned()));
+            let source = Box::new(UnreachableError("nothing came in time".to_owned()));
             Err(object_store::Error::Generic { store: "bucket", source })
         })
     }
@@ -300,8 +300,10 @@ impl Place for RemotePlace {
             Err(error) => return self.expect_absent(("read", name), &error).map(|()| false),
         };
         let mut pieces = found.into_stream();
-        let cut =
-            |error| Error::Store { what: format!("read {name}: {}", Reason::of(&error)), is_transient: true };
+        let cut = |error| Error::Store {
+            what: format!("read {name}: {}", ClassifiedError::classify(&error)),
+            is_transient: true,
+        };
         while let Some(piece) = self.runtime.block_on(self.bounded(0, pieces.try_next())).map_err(cut)? {
             take(&piece);
         }
@@ -360,11 +362,11 @@ impl Place for RemotePlace {
 /// Returns whether the store has given no answer of its own to a request, and may give one later.
 fn is_outage(error: &object_store::Error) -> bool {
     !matches!(Answer::of(error), Answer::Absent | Answer::BareNotFound | Answer::Exists)
-        && Reason::of(error).is_transient()
+        && ClassifiedError::classify(error).is_transient()
 }
 
 fn failed(what: &str, name: &str, error: &object_store::Error) -> Error {
-    let reason = Reason::of(error);
+    let reason = ClassifiedError::classify(error);
     let (reason, is_transient) = match Answer::of(error) {
         Answer::BareNotFound => {
             ("something has answered 404, and it is not the store: check the endpoint, and any proxy before it".to_owned(), true)

@@ -33,21 +33,21 @@ const FILE_BYTES_MAX: u64 = 16 << 20;
 
 /// CA certificates from operator-supplied files, trusted in addition to the system roots.
 #[derive(Clone, Debug, Default)]
-pub struct Authorities {
+pub struct CertificateAuthorities {
     certificates: Vec<CertificateDer<'static>>,
 }
 
-impl Authorities {
+impl CertificateAuthorities {
     /// Reads CA certificates from PEM files.
     ///
     /// # Errors
     /// The error names the file that cannot be read. `InvalidData` if a file has no certificate.
-    pub fn read<P: AsRef<Path>>(files: &[P]) -> Result<Authorities> {
+    pub fn read<P: AsRef<Path>>(files: &[P]) -> Result<CertificateAuthorities> {
         let mut certificates = Vec::new();
         for path in files {
             certificates.extend(read_certificates(path.as_ref())?);
         }
-        Ok(Authorities { certificates })
+        Ok(CertificateAuthorities { certificates })
     }
 
     /// Returns the CA certificates read from the files.
@@ -63,7 +63,7 @@ impl Authorities {
     /// # Errors
     /// Fails if the platform verifier rejects the certificates.
     pub fn client_config(&self, protocols: &[&str]) -> std::result::Result<ClientConfig, rustls::Error> {
-        let provider = provider();
+        let provider = crypto_provider();
         let verifier =
             Verifier::new_with_extra_roots(self.certificates.iter().cloned(), Arc::clone(&provider));
         let config = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
@@ -72,7 +72,7 @@ impl Authorities {
             Err(error) if !self.certificates.is_empty() => return Err(error),
             Err(_) => config.with_root_certificates(RootCertStore::empty()),
         };
-        Ok(offering(config.with_no_client_auth(), protocols))
+        Ok(with_alpn(config.with_no_client_auth(), protocols))
     }
 }
 
@@ -82,31 +82,33 @@ impl Authorities {
 /// # Errors
 /// Fails if the process's crypto provider supports no TLS version.
 pub fn client_config_without_trust(protocols: &[&str]) -> std::result::Result<ClientConfig, rustls::Error> {
-    let config = ClientConfig::builder_with_provider(provider()).with_safe_default_protocol_versions()?;
-    Ok(offering(config.with_root_certificates(RootCertStore::empty()).with_no_client_auth(), protocols))
+    let config =
+        ClientConfig::builder_with_provider(crypto_provider()).with_safe_default_protocol_versions()?;
+    Ok(with_alpn(config.with_root_certificates(RootCertStore::empty()).with_no_client_auth(), protocols))
 }
 
 /// Returns a client configuration with certificate pinning: the server must present one of the `pinned` certificates.
 ///
 /// # Errors
 /// Same as [`client_config_without_trust`].
-pub fn client_config_for(
+pub fn pinned_client_config(
     pinned: Vec<CertificateDer<'static>>,
 ) -> std::result::Result<ClientConfig, rustls::Error> {
-    let config = ClientConfig::builder_with_provider(provider()).with_safe_default_protocol_versions()?;
-    let verifier = Arc::new(Known { certificates: pinned, provider: provider() });
+    let config =
+        ClientConfig::builder_with_provider(crypto_provider()).with_safe_default_protocol_versions()?;
+    let verifier = Arc::new(PinnedCertVerifier { certificates: pinned, provider: crypto_provider() });
     Ok(config.dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth())
 }
 
 /// Certificate pinning: accepts a server that proves possession of the key of one of these certificates. The host name
 /// is not checked.
 #[derive(Debug)]
-struct Known {
+struct PinnedCertVerifier {
     certificates: Vec<CertificateDer<'static>>,
     provider: Arc<CryptoProvider>,
 }
 
-impl ServerCertVerifier for Known {
+impl ServerCertVerifier for PinnedCertVerifier {
     fn verify_server_cert(
         &self,
         certificate: &CertificateDer<'_>,
@@ -163,10 +165,11 @@ impl ServerCertVerifier for Known {
 /// not match.
 pub fn server_config(certificates: &Path, key: &Path) -> Result<ServerConfig> {
     let chain = read_certificates(certificates)?;
-    let private_key = PrivateKeyDer::from_pem_slice(&read_named(key)?)
-        .map_err(|_| invalid(key, "holds no PEM key without a password"))?;
-    let mismatch = |error: rustls::Error| invalid(key, &format!("does not fit the certificate: {error}"));
-    let builder = ServerConfig::builder_with_provider(provider())
+    let private_key = PrivateKeyDer::from_pem_slice(&read_pem_file(key)?)
+        .map_err(|_| invalid_file(key, "holds no PEM key without a password"))?;
+    let mismatch =
+        |error: rustls::Error| invalid_file(key, &format!("does not fit the certificate: {error}"));
+    let builder = ServerConfig::builder_with_provider(crypto_provider())
         .with_safe_default_protocol_versions()
         .map_err(mismatch)?;
     let mut config = builder.with_no_client_auth().with_single_cert(chain, private_key).map_err(mismatch)?;
@@ -181,28 +184,29 @@ pub fn server_config(certificates: &Path, key: &Path) -> Result<ServerConfig> {
 /// # Errors
 /// The error names the file if it cannot be read. `InvalidData` if it has no certificate, or a malformed one.
 pub fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>> {
-    let parsed: std::result::Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&read_named(path)?).collect();
+    let parsed: std::result::Result<Vec<_>, _> =
+        CertificateDer::pem_slice_iter(&read_pem_file(path)?).collect();
     match parsed {
         Ok(certificates) if !certificates.is_empty() => Ok(certificates),
-        _ => Err(invalid(path, "holds no PEM certificate (or a damaged one)")),
+        _ => Err(invalid_file(path, "holds no PEM certificate (or a damaged one)")),
     }
 }
 
-fn invalid(path: &Path, reason: &str) -> Error {
+fn invalid_file(path: &Path, reason: &str) -> Error {
     Error::new(ErrorKind::InvalidData, format!("{} {reason}", path.display()))
 }
 
 /// Returns the process-wide crypto provider, or `ring` if none is installed.
-fn provider() -> Arc<CryptoProvider> {
+fn crypto_provider() -> Arc<CryptoProvider> {
     CryptoProvider::get_default().cloned().unwrap_or_else(|| Arc::new(ring::default_provider()))
 }
 
-fn offering(mut config: ClientConfig, protocols: &[&str]) -> ClientConfig {
+fn with_alpn(mut config: ClientConfig, protocols: &[&str]) -> ClientConfig {
     config.alpn_protocols = protocols.iter().map(|protocol| protocol.as_bytes().to_vec()).collect();
     config
 }
 
-fn read_named(path: &Path) -> Result<Vec<u8>> {
+fn read_pem_file(path: &Path) -> Result<Vec<u8>> {
     #[expect(
         clippy::disallowed_methods,
         reason = "an operator's file anywhere on the system, often behind symlinks"
@@ -218,7 +222,7 @@ fn read_named(path: &Path) -> Result<Vec<u8>> {
     }
 }
 
-type MakeProxy = fn(Url) -> reqwest::Result<Proxy>;
+type ProxyConstructor = fn(Url) -> reqwest::Result<Proxy>;
 
 /// Proxies from the environment variables that curl reads (`HTTP_PROXY`, `HTTPS_PROXY`, `ALL_PROXY`, `NO_PROXY`).
 /// Loopback connections never use a proxy.
@@ -242,14 +246,14 @@ impl Proxies {
     /// # Errors
     /// `InvalidData`, naming the variable that is not a valid proxy URL.
     pub fn from_environment() -> Result<Proxies> {
-        Proxies::read(|name| std::env::var(name).ok())
+        Proxies::from_lookup(|name| std::env::var(name).ok())
     }
 
     /// Reads the proxy variables through a lookup function, instead of from the environment.
     ///
     /// # Errors
     /// Same as [`Proxies::from_environment`].
-    pub fn read(variable: impl Fn(&str) -> Option<String>) -> Result<Proxies> {
+    pub fn from_lookup(variable: impl Fn(&str) -> Option<String>) -> Result<Proxies> {
         let variable = |name: &str| {
             let value = variable(name).or_else(|| variable(&name.to_ascii_lowercase()));
             value.filter(|value| !value.trim().is_empty())
@@ -260,7 +264,7 @@ impl Proxies {
         // Under CGI, `HTTP_PROXY` is set from the request's `Proxy` header, so a remote client controls it (httpoxy).
         // The variable is ignored in that case.
         let is_cgi = variable("REQUEST_METHOD").is_some();
-        let constructors: [(&str, MakeProxy); 3] =
+        let constructors: [(&str, ProxyConstructor); 3] =
             [("HTTP_PROXY", Proxy::http), ("HTTPS_PROXY", Proxy::https), ("ALL_PROXY", Proxy::all)];
         for (name, new_proxy) in constructors {
             let Some(text) = variable(name) else { continue };
@@ -310,16 +314,16 @@ mod tests {
     fn errors_name_a_missing_file_and_a_file_without_a_certificate() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("ca.pem");
-        let error = Authorities::read(&[&path]).unwrap_err();
+        let error = CertificateAuthorities::read(&[&path]).unwrap_err();
         assert!(error.kind() == ErrorKind::NotFound && error.to_string().contains("ca.pem"), "{error}");
         std::fs::write(&path, "-----BEGIN NOTHING-----").unwrap();
-        let error = Authorities::read(&[&path]).unwrap_err();
+        let error = CertificateAuthorities::read(&[&path]).unwrap_err();
         assert_eq!(error.kind(), ErrorKind::InvalidData, "{error}");
     }
 
     fn proxies(variables: &[(&str, &str)]) -> Result<Proxies> {
         let find = |name: &str| variables.iter().find(|(key, _)| *key == name);
-        Proxies::read(|name| find(name).map(|(_, value)| (*value).to_owned()))
+        Proxies::from_lookup(|name| find(name).map(|(_, value)| (*value).to_owned()))
     }
 
     #[test]

@@ -4,7 +4,7 @@ use std::error::Error;
 use std::path::Path;
 use std::sync::Arc;
 
-use buckets::Access;
+use buckets::BucketOptions;
 use object_cache::{Cache, CacheOptions, CachedStore};
 use object_store::memory::InMemory;
 use object_store::path::Path as Key;
@@ -49,7 +49,7 @@ async fn read_twice(address: &str, bucket: &InMemory) -> Result<Vec<u8>, Box<dyn
         ("aws_allow_http", "true"),
     ];
     let settings = settings.map(|(name, value)| (name.to_owned(), value.to_owned()));
-    let access = Access { endpoint: Some(address.to_owned()), ..Access::default() };
+    let access = BucketOptions { endpoint: Some(address.to_owned()), ..BucketOptions::default() };
     let client = buckets::Settings::from_variables(settings).open("s3", "demo", access)?;
     let first = client.get(&key()).await?;
     let (if_match, len) = (first.meta.e_tag.clone(), first.bytes().await?.len() as u64);

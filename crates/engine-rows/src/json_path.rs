@@ -7,47 +7,47 @@ use std::sync::Arc;
 use datafusion::arrow::array::{Array, ArrayRef, StringArray};
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef};
 use datafusion::error::{DataFusionError, Result};
-use query_wire::{Cause, Fault};
+use query_wire::{QueryError, QueryErrorKind};
 use serde_json::value::RawValue;
 
-use crate::json::Values;
-use crate::types::is_text;
+use crate::json::ColumnEncoder;
+use crate::types::is_string;
 
 /// The form in which an extracted value is returned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Extracted {
+pub enum ExtractMode {
     /// JSON text, as for `->`.
     Json,
     /// As for `->>`: a string loses its quotes, and JSON null becomes SQL NULL.
     Text,
 }
 
-fn field_of(array: &ArrayRef) -> FieldRef {
+fn unnamed_field(array: &ArrayRef) -> FieldRef {
     Arc::new(Field::new("", array.data_type().clone(), true))
 }
 
 /// Returns each value as JSON.
 pub fn to_json(array: &ArrayRef) -> Result<StringArray> {
-    let field = field_of(array);
-    let mut values = Values::of(&field, array)?;
-    Ok((0..array.len()).map(|row| values.json(row)).collect())
+    let field = unnamed_field(array);
+    let mut values = ColumnEncoder::new(&field, array)?;
+    Ok((0..array.len()).map(|row| values.json_string(row)).collect())
 }
 
 /// Extracts, for each row, the value at that row's path. String and binary inputs are parsed as JSON.
-pub fn json_at(array: &ArrayRef, paths: &ArrayRef, mode: Extracted) -> Result<StringArray> {
-    let holds_json = is_text(array.data_type()) || *array.data_type() == DataType::Binary;
-    let value_field = field_of(array);
-    let path_field = field_of(paths);
+pub fn json_extract(array: &ArrayRef, paths: &ArrayRef, mode: ExtractMode) -> Result<StringArray> {
+    let holds_json = is_string(array.data_type()) || *array.data_type() == DataType::Binary;
+    let value_field = unnamed_field(array);
+    let path_field = unnamed_field(paths);
     let is_index = paths.data_type().is_integer();
-    let mut values = Values::of(&value_field, array)?;
-    let mut paths = Values::of(&path_field, paths)?;
+    let mut values = ColumnEncoder::new(&value_field, array)?;
+    let mut paths = ColumnEncoder::new(&path_field, paths)?;
     let extract_row = |row| {
-        let json = if holds_json { values.text(row) } else { values.json(row) };
-        let Some((json, path)) = json.zip(paths.text(row)) else { return Ok(None) };
-        let Some(found) = find(&json, &steps(&path, is_index)?) else { return Ok(None) };
+        let json = if holds_json { values.display_string(row) } else { values.json_string(row) };
+        let Some((json, path)) = json.zip(paths.display_string(row)) else { return Ok(None) };
+        let Some(found) = value_at_path(&json, &parse_path(&path, is_index)?) else { return Ok(None) };
         Ok(match mode {
-            Extracted::Text => text_of(found),
-            Extracted::Json => Some(found.to_owned()),
+            ExtractMode::Text => unquote(found),
+            ExtractMode::Json => Some(found.to_owned()),
         })
     };
     (0..array.len()).map(extract_row).collect()
@@ -55,7 +55,7 @@ pub fn json_at(array: &ArrayRef, paths: &ArrayRef, mode: Extracted) -> Result<St
 
 /// Splits a path into segments. Accepts a key, a zero-based array index, a path such as `$.items[0]."a.b"`, or a JSON
 /// Pointer such as `/items/0`.
-fn steps(path: &str, is_index: bool) -> Result<Vec<&str>> {
+fn parse_path(path: &str, is_index: bool) -> Result<Vec<&str>> {
     if let Some(pointer) = path.strip_prefix('/') {
         return Ok(pointer.split('/').collect());
     }
@@ -77,7 +77,7 @@ fn steps(path: &str, is_index: bool) -> Result<Vec<&str>> {
         };
         let (step, after) = step.ok_or_else(|| {
             let message = format!("{path} is no path such as $.items[0].qty");
-            DataFusionError::External(Box::new(Fault::new(Cause::Query, message)))
+            DataFusionError::External(Box::new(QueryError::new(QueryErrorKind::Query, message)))
         })?;
         steps.push(step);
         rest = after;
@@ -87,7 +87,7 @@ fn steps(path: &str, is_index: bool) -> Result<Vec<&str>> {
 
 /// Returns the raw JSON at a path, or `None` if the path is missing or the JSON is invalid. A negative index counts
 /// from the end.
-fn find<'j>(json: &'j str, steps: &[&str]) -> Option<&'j str> {
+fn value_at_path<'j>(json: &'j str, steps: &[&str]) -> Option<&'j str> {
     steps.iter().try_fold(json.trim(), |json, step| {
         if json.starts_with('[') {
             let items: Vec<&RawValue> = serde_json::from_str(json).ok()?;
@@ -101,6 +101,6 @@ fn find<'j>(json: &'j str, steps: &[&str]) -> Option<&'j str> {
     })
 }
 
-fn text_of(json: &str) -> Option<String> {
+fn unquote(json: &str) -> Option<String> {
     (json != "null").then(|| serde_json::from_str(json).unwrap_or_else(|_| json.to_owned()))
 }

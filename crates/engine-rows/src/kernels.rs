@@ -9,7 +9,7 @@ use datafusion::arrow::compute::SortOptions;
 use datafusion::arrow::datatypes::Float64Type;
 use datafusion::common::exec_datafusion_err;
 use datafusion::error::{DataFusionError, Result};
-use query_wire::{Cause, Fault};
+use query_wire::{QueryError, QueryErrorKind};
 use regex::Regex;
 
 /// Clears the sign bit of each NaN. Arrow orders floats by their bits, so a negative NaN is below all numbers, and
@@ -37,8 +37,11 @@ pub fn compare_nested(left: &dyn Array, right: &dyn Array) -> Result<Int64Array>
         }
         let order = nulls_first(row, row);
         if order != nulls_last(row, row) {
-            let fault = Fault::new(Cause::Query, "cannot order rows, structs or lists that contain NULL")
-                .hint("compare the elements one by one, as in a < 2 OR (a = 2 AND b < 0)");
+            let fault = QueryError::new(
+                QueryErrorKind::Query,
+                "cannot order rows, structs or lists that contain NULL",
+            )
+            .hint("compare the elements one by one, as in a < 2 OR (a = 2 AND b < 0)");
             return Err(DataFusionError::External(Box::new(fault)));
         }
         Ok(Some(order as i64))

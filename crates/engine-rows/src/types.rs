@@ -5,23 +5,23 @@ use std::sync::Arc;
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef};
 
 /// Returns whether the type is one of Arrow's string types.
-pub fn is_text(data_type: &DataType) -> bool {
+pub fn is_string(data_type: &DataType) -> bool {
     matches!(data_type, DataType::Utf8 | DataType::LargeUtf8 | DataType::Utf8View)
 }
 
 /// Returns the name of a type in `DuckDB`.
-pub fn sql_name(data_type: &DataType) -> String {
+pub fn sql_type_name(data_type: &DataType) -> String {
     let name = match data_type {
         DataType::Struct(fields) => {
             let members =
-                fields.iter().map(|field| format!("{} {}", field.name(), sql_name(field.data_type())));
+                fields.iter().map(|field| format!("{} {}", field.name(), sql_type_name(field.data_type())));
             return format!("STRUCT({})", members.collect::<Vec<_>>().join(", "));
         }
         DataType::List(items) | DataType::LargeList(items) | DataType::FixedSizeList(items, _) => {
-            return format!("{}[]", sql_name(items.data_type()));
+            return format!("{}[]", sql_type_name(items.data_type()));
         }
         DataType::Decimal128(precision, scale) => return format!("DECIMAL({precision},{scale})"),
-        DataType::Dictionary(_, values) => return sql_name(values),
+        DataType::Dictionary(_, values) => return sql_type_name(values),
         DataType::Int64 => "BIGINT",
         DataType::UInt64 => "UBIGINT",
         DataType::Float64 => "DOUBLE",
@@ -32,7 +32,7 @@ pub fn sql_name(data_type: &DataType) -> String {
         DataType::Timestamp(_, None) => "TIMESTAMP",
         DataType::Timestamp(_, Some(_)) => "TIMESTAMP WITH TIME ZONE",
         DataType::Interval(_) | DataType::Duration(_) => "INTERVAL",
-        _ if is_text(data_type) => "VARCHAR",
+        _ if is_string(data_type) => "VARCHAR",
         _ if data_type.is_integer() => "INTEGER",
         _ => return data_type.to_string().to_uppercase(),
     };

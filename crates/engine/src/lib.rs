@@ -13,30 +13,30 @@
 //!
 //! Per-row code belongs in `engine_rows`, because this crate is always compiled without optimisation.
 
-mod confine;
+mod affinity;
 mod dialect;
-mod fault;
-mod link;
+mod error;
+mod ipc;
 mod plan;
+mod sandbox;
 mod session;
 mod table;
-mod threads;
 
 use std::io;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
-use engine_rows::Writer;
+use engine_rows::ResultWriter;
 use futures_util::{FutureExt, TryStreamExt};
 use query_wire::Query;
 
-use crate::link::{Link, Pipes};
+use crate::affinity::ThreadAffinity;
+use crate::ipc::{Pipes, ServerLink};
 use crate::session::Session;
-use crate::threads::Threads;
 
 /// The memory limit must allow this much for each worker thread. A thread's stack counts against the limit, and each
 /// thread scans its own file.
-const BYTES_FOR_A_THREAD: u64 = 128 << 20;
+const MEMORY_PER_THREAD: u64 = 128 << 20;
 const STACK_BYTES: usize = 4 << 20;
 
 /// Executes the queries that arrive on stdin, one at a time, until stdin is closed. Call it before spawning any thread.
@@ -45,51 +45,53 @@ const STACK_BYTES: usize = 4 << 20;
 /// If the resource limits cannot be set, or the pipe to the server is broken.
 pub fn run(memory: u64) -> io::Result<()> {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
-    let threads = usize::try_from(memory / BYTES_FOR_A_THREAD).unwrap_or(cores).clamp(1, cores);
-    confine::this_process(memory)?;
+    let threads = usize::try_from(memory / MEMORY_PER_THREAD).unwrap_or(cores).clamp(1, cores);
+    sandbox::restrict_process(memory)?;
     // Plan on a spawned thread. The main thread's stack size is read from a file, which the sandbox forbids, and
     // without that size `DataFusion` would map a new stack for each traversal of a plan.
-    let planner =
-        std::thread::Builder::new().stack_size(2 * STACK_BYTES).spawn(move || answer_all(memory, threads))?;
+    let planner = std::thread::Builder::new()
+        .stack_size(2 * STACK_BYTES)
+        .spawn(move || serve_queries(memory, threads))?;
     planner.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }
 
-fn answer_all(memory: u64, threads: usize) -> io::Result<()> {
-    let affinity = Arc::new(Threads::new());
+fn serve_queries(memory: u64, threads: usize) -> io::Result<()> {
+    let affinity = Arc::new(ThreadAffinity::new());
     let mut builder = tokio::runtime::Builder::new_multi_thread();
-    affinity.add_this_one();
+    affinity.register_current_thread();
     let on_start = Arc::clone(&affinity);
     let on_stop = Arc::clone(&affinity);
     builder
-        .on_thread_start(move || on_start.add_this_one())
-        .on_thread_stop(move || on_stop.remove_this_one());
+        .on_thread_start(move || on_start.register_current_thread())
+        .on_thread_stop(move || on_stop.unregister_current_thread());
     let runtime = builder.worker_threads(threads).thread_stack_size(STACK_BYTES).enable_time().build()?;
     let (pipes, queries) = Pipes::open(affinity)?;
     let session = Session::new(memory, threads).map_err(io::Error::other)?;
     for query in queries {
         let link = pipes.link();
-        let outcome = runtime.block_on(AssertUnwindSafe(answer(&session, &query, &link)).catch_unwind());
+        let outcome = runtime.block_on(AssertUnwindSafe(run_query(&session, &query, &link)).catch_unwind());
         let error = match outcome {
             Ok(Ok(())) => None,
             Ok(Err(error)) => Some(
-                link.refusal().unwrap_or_else(|| fault::of(&error, &query.sql, &session.function_names())),
+                link.server_error()
+                    .unwrap_or_else(|| error::from_datafusion(&error, &query.sql, &session.function_names())),
             ),
             Err(panic) => {
                 let message = panic.downcast_ref::<String>().map(String::as_str);
                 let message = message.or_else(|| panic.downcast_ref().copied()).unwrap_or("it said nothing");
-                Some(fault::of_panic(message))
+                Some(error::from_panic(message))
             }
         };
-        link.end(error)?;
+        link.finish(error)?;
     }
     Ok(())
 }
 
-async fn answer(session: &Session, query: &Query, link: &Link) -> datafusion::error::Result<()> {
-    let mut rows = plan::rows_of(session, query, link).await?;
-    let mut writer = Writer::new(query.format, &rows.schema())?;
+async fn run_query(session: &Session, query: &Query, link: &ServerLink) -> datafusion::error::Result<()> {
+    let mut rows = plan::execute(session, query, link).await?;
+    let mut writer = ResultWriter::new(query.format, &rows.schema())?;
     while let Some(batch) = rows.try_next().await? {
-        writer.write(&batch, &|bytes| link.send(bytes))?;
+        writer.write(&batch, &|bytes| link.send_result(bytes))?;
     }
-    Ok(link.send(&writer.finish()?)?)
+    Ok(link.send_result(&writer.finish()?)?)
 }

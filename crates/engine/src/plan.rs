@@ -16,23 +16,23 @@ use datafusion::physical_plan::memory::MemoryStream;
 use datafusion::prelude::{SQLOptions, SessionContext};
 use datafusion::sql::parser::Statement as Parsed;
 use datafusion::sql::sqlparser::ast::{DescribeAlias, Statement};
-use engine_rows::sql_name;
-use query_wire::{Ask, Cause, Fault, Query, Table};
+use engine_rows::sql_type_name;
+use query_wire::{EngineRequest, Query, QueryError, QueryErrorKind, TableSnapshot};
 
 use crate::dialect::{self, Relation};
-use crate::fault::{failed, unknown, wrong};
-use crate::link::Link;
+use crate::error::{external_error, invalid_query, unknown_name};
+use crate::ipc::ServerLink;
 use crate::session::Session;
-use crate::table::{DaemonTable, with_views};
+use crate::table::{ServerTable, with_string_views};
 
 /// The largest limit for which top-k aggregation is used. `DataFusion` allocates a kilobyte for each row of the limit
 /// up front, however few groups there are.
-const FIRST_GROUPS_MAX: usize = 10_000;
+const TOP_K_LIMIT_MAX: usize = 10_000;
 
-pub(crate) async fn rows_of(
+pub(crate) async fn execute(
     session: &Session,
     query: &Query,
-    link: &Link,
+    link: &ServerLink,
 ) -> Result<SendableRecordBatchStream> {
     let context = session.context(link)?;
     let statement = match dialect::parse(&query.sql)? {
@@ -43,51 +43,56 @@ pub(crate) async fn rows_of(
     };
     let (plan, has_sorted_subquery) = match statement {
         Statement::ShowTables { .. } if statement.to_string() == "SHOW TABLES" => {
-            return texts([("name", link.ask_for(Ask::Names).await.map_err(failed)?)]);
+            return string_result([(
+                "name",
+                link.request_json(EngineRequest::Names).await.map_err(external_error)?,
+            )]);
         }
         Statement::Explain {
             describe_alias: DescribeAlias::Desc | DescribeAlias::Describe,
             statement,
             ..
         } => {
-            let (plan, _) = plan_of(&context, *statement, query, link).await?;
-            return description(plan.schema().as_arrow());
+            let (plan, _) = logical_plan(&context, *statement, query, link).await?;
+            return describe_schema(plan.schema().as_arrow());
         }
-        statement => plan_of(&context, statement, query, link).await?,
+        statement => logical_plan(&context, statement, query, link).await?,
     };
     let mut state = context.state();
-    if has_sorted_subquery || keeps_order(&plan)? {
+    if has_sorted_subquery || needs_record_order(&plan)? {
         state.config_mut().options_mut().execution.target_partitions = 1;
     }
     if has_large_limit(&plan)? {
         state.config_mut().options_mut().optimizer.enable_topk_aggregation = false;
     }
-    execute_stream(state.create_physical_plan(&with_views(plan)?).await?, state.task_ctx())
+    execute_stream(state.create_physical_plan(&with_string_views(plan)?).await?, state.task_ctx())
 }
 
 /// Returns the logical plan, and whether it has a subquery whose `ORDER BY` must be preserved.
-async fn plan_of(
+async fn logical_plan(
     context: &SessionContext,
     mut statement: Statement,
     query: &Query,
-    link: &Link,
+    link: &ServerLink,
 ) -> Result<(LogicalPlan, bool)> {
     let inner = if let Statement::Explain { statement, .. } = &statement { statement } else { &statement };
     let not_read_only = || {
-        wrong("Loghold only answers SELECT, EXPLAIN, DESCRIBE and SHOW TABLES, and SQL changes nothing here")
+        invalid_query(
+            "Loghold only answers SELECT, EXPLAIN, DESCRIBE and SHOW TABLES, and SQL changes nothing here",
+        )
     };
     if !matches!(inner, Statement::Query(_)) {
         return Err(not_read_only());
     }
     let mut columns = Vec::new();
     let mut seen = HashSet::new();
-    for relation in dialect::relations(&mut statement)? {
-        if seen.insert(relation.spelled.clone())
-            && let Some(table) = table_of(&relation, link).await?
+    for relation in dialect::resolve_relations(&mut statement)? {
+        if seen.insert(relation.qualified_name.clone())
+            && let Some(table) = fetch_table(&relation, link).await?
         {
             let names = table.schema().fields().iter().map(|field| field.name().clone()).collect();
-            columns.push((relation.spelled.clone(), names));
-            context.register_table(TableReference::bare(relation.spelled), Arc::new(table))?;
+            columns.push((relation.qualified_name.clone(), names));
+            context.register_table(TableReference::bare(relation.qualified_name), Arc::new(table))?;
         }
     }
     let translated = dialect::translate(&mut statement, columns, query.parameters.as_deref())?;
@@ -95,13 +100,13 @@ async fn plan_of(
     let read_only =
         SQLOptions::new().with_allow_ddl(false).with_allow_dml(false).with_allow_statements(false);
     read_only.verify_plan(&plan).map_err(|_| not_read_only())?;
-    Ok((with_spelling(plan, &translated.aliases)?, translated.has_sorted_subquery))
+    Ok((with_output_names(plan, &translated.aliases)?, translated.has_sorted_subquery))
 }
 
 /// Sets the final names of the output columns. Aliases get back their original case, and the fields of an unnested
 /// struct get their bare names. Duplicates, as from a join, get a numeric suffix, because a JSON object would keep only
 /// one of them.
-fn with_spelling(plan: LogicalPlan, aliases: &[String]) -> Result<LogicalPlan> {
+fn with_output_names(plan: LogicalPlan, aliases: &[String]) -> Result<LogicalPlan> {
     let columns = plan.schema().columns();
     let mut taken = HashSet::new();
     let output_name = |Column { relation, name, .. }: &Column| {
@@ -114,7 +119,7 @@ fn with_spelling(plan: LogicalPlan, aliases: &[String]) -> Result<LogicalPlan> {
         } else {
             name.rsplit('.').next().unwrap_or(name)
         };
-        dialect::free_name(preferred, &mut taken)
+        dialect::unique_name(preferred, &mut taken)
     };
     let names: Vec<String> = columns.iter().map(output_name).collect();
     if columns.iter().map(|column| &column.name).eq(&names) {
@@ -126,21 +131,27 @@ fn with_spelling(plan: LogicalPlan, aliases: &[String]) -> Result<LogicalPlan> {
 }
 
 /// Requests a table from the server. Returns `None` for a name that only a CTE defines.
-async fn table_of(relation: &Relation, link: &Link) -> Result<Option<DaemonTable>> {
-    match link.ask_for::<Table>(Ask::Table(relation.namespace.clone(), relation.name.clone())).await {
-        Ok(table) => DaemonTable::new(link, &table).map(Some),
-        Err(Fault { cause: Cause::NoTable, .. }) if relation.is_defined => Ok(None),
-        Err(error @ Fault { cause: Cause::NoTable, .. }) => {
-            let names: Vec<String> = link.ask_for(Ask::Names).await.map_err(failed)?;
-            Err(unknown(error, &relation.name, names.iter().map(String::as_str)))
+async fn fetch_table(relation: &Relation, link: &ServerLink) -> Result<Option<ServerTable>> {
+    match link
+        .request_json::<TableSnapshot>(EngineRequest::Table(
+            relation.namespace.clone(),
+            relation.name.clone(),
+        ))
+        .await
+    {
+        Ok(table) => ServerTable::new(link, &table).map(Some),
+        Err(QueryError { cause: QueryErrorKind::NoTable, .. }) if relation.is_cte => Ok(None),
+        Err(error @ QueryError { cause: QueryErrorKind::NoTable, .. }) => {
+            let names: Vec<String> = link.request_json(EngineRequest::Names).await.map_err(external_error)?;
+            Err(unknown_name(error, &relation.name, names.iter().map(String::as_str)))
         }
-        Err(error) => Err(failed(error)),
+        Err(error) => Err(external_error(error)),
     }
 }
 
 /// Returns whether the plan has no aggregate, sort or `DISTINCT`. Such a query returns rows in record order, so it must
 /// run on one partition.
-fn keeps_order(plan: &LogicalPlan) -> Result<bool> {
+fn needs_record_order(plan: &LogicalPlan) -> Result<bool> {
     let recursion = plan.apply_with_subqueries(|node| {
         let reorders =
             matches!(node, LogicalPlan::Aggregate(_) | LogicalPlan::Sort(_) | LogicalPlan::Distinct(_));
@@ -155,7 +166,7 @@ fn has_large_limit(plan: &LogicalPlan) -> Result<bool> {
         let LogicalPlan::Limit(limit) = node else { return Ok(TreeNodeRecursion::Continue) };
         Ok(match (limit.get_skip_type(), limit.get_fetch_type()) {
             (Ok(SkipType::Literal(skip)), Ok(FetchType::Literal(fetch)))
-                if skip.saturating_add(fetch.unwrap_or(0)) <= FIRST_GROUPS_MAX =>
+                if skip.saturating_add(fetch.unwrap_or(0)) <= TOP_K_LIMIT_MAX =>
             {
                 TreeNodeRecursion::Continue
             }
@@ -165,13 +176,13 @@ fn has_large_limit(plan: &LogicalPlan) -> Result<bool> {
     Ok(recursion == TreeNodeRecursion::Stop)
 }
 
-fn description(schema: &Schema) -> Result<SendableRecordBatchStream> {
+fn describe_schema(schema: &Schema) -> Result<SendableRecordBatchStream> {
     let (names, types) =
-        schema.fields().iter().map(|field| (field.name().clone(), sql_name(field.data_type()))).unzip();
-    texts([("column_name", names), ("column_type", types)])
+        schema.fields().iter().map(|field| (field.name().clone(), sql_type_name(field.data_type()))).unzip();
+    string_result([("column_name", names), ("column_type", types)])
 }
 
-fn texts<const N: usize>(columns: [(&str, Vec<String>); N]) -> Result<SendableRecordBatchStream> {
+fn string_result<const N: usize>(columns: [(&str, Vec<String>); N]) -> Result<SendableRecordBatchStream> {
     let batch = RecordBatch::try_from_iter(
         columns.map(|(name, values)| (name, Arc::new(StringArray::from(values)) as ArrayRef)),
     )?;

@@ -12,8 +12,8 @@ use datafusion::optimizer::Analyzer;
 use datafusion::prelude::{SessionConfig, SessionContext};
 
 use crate::dialect;
-use crate::link::Link;
-use crate::table::{EndsOnly, Pieces, STORE, Store};
+use crate::ipc::ServerLink;
+use crate::table::{RangeCache, RecordLimitPushdown, STORE_URL, ServerStore};
 
 const SETTINGS: [(&str, &str); 8] = [
     // `dialect` has already normalized the case of each identifier.
@@ -30,7 +30,7 @@ const SETTINGS: [(&str, &str); 8] = [
 
 pub(crate) struct Session {
     state: SessionState,
-    pieces: Arc<Pieces>,
+    cache: Arc<RangeCache>,
 }
 
 impl Session {
@@ -57,9 +57,9 @@ impl Session {
         let state = builder
             .with_analyzer_rules(rules)
             .with_expr_planners(planners)
-            .with_optimizer_rule(Arc::new(EndsOnly))
+            .with_optimizer_rule(Arc::new(RecordLimitPushdown))
             .build();
-        Ok(Session { state, pieces: Arc::new(Pieces::new(memory / 16)) })
+        Ok(Session { state, cache: Arc::new(RangeCache::new(memory / 16)) })
     }
 
     pub(crate) fn function_names(&self) -> Vec<&str> {
@@ -73,14 +73,14 @@ impl Session {
     }
 
     /// Returns a context with an empty catalog, so that a query never sees the tables of an earlier client.
-    pub(crate) fn context(&self, link: &Link) -> Result<SessionContext> {
+    pub(crate) fn context(&self, link: &ServerLink) -> Result<SessionContext> {
         let config = self.state.config().clone().with_create_default_catalog_and_schema(true);
         let builder = SessionStateBuilder::new_from_existing(self.state.clone()).with_config(config);
         let state = builder.with_catalog_list(Arc::new(MemoryCatalogProviderList::new())).build();
-        let url = ObjectStoreUrl::parse(STORE)?;
+        let url = ObjectStoreUrl::parse(STORE_URL)?;
         state.runtime_env().register_object_store(
             url.as_ref(),
-            Arc::new(Store { link: link.clone(), pieces: Arc::clone(&self.pieces) }),
+            Arc::new(ServerStore { link: link.clone(), cache: Arc::clone(&self.cache) }),
         );
         Ok(SessionContext::new_with_state(state))
     }

@@ -19,7 +19,7 @@ pub fn without_port(host: &str) -> &str {
 }
 
 /// Returns whether a host, with or without a port, is `localhost` or a loopback address.
-pub fn is_this_machine(host: &str) -> bool {
+pub fn is_loopback_host(host: &str) -> bool {
     let name = without_port(host);
     let is_loopback = name.parse().is_ok_and(|ip: Ipv4Addr| ip.is_loopback());
     is_loopback || name == "[::1]" || name.eq_ignore_ascii_case("localhost")
@@ -32,10 +32,10 @@ mod tests {
     #[test]
     fn only_names_of_this_machine_are_its_own() {
         for host in ["localhost", "LocalHost:9000", "127.0.0.1", "127.8.0.1:80", "[::1]", "[::1]:9000"] {
-            assert!(is_this_machine(host), "{host}");
+            assert!(is_loopback_host(host), "{host}");
         }
         for host in ["", "evil.example", "localhost.evil.example:80", "192.0.2.1", "[::2]:1", "::1x"] {
-            assert!(!is_this_machine(host), "{host}");
+            assert!(!is_loopback_host(host), "{host}");
         }
     }
 }

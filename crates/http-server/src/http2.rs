@@ -18,29 +18,29 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, join, split};
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio::time::{Instant, timeout};
 
-use crate::idle::IDLE_MAX;
-use crate::places::Seat;
-use crate::times::Times;
+use crate::connection_limit::Slot;
+use crate::idle::IDLE_TIMEOUT;
+use crate::latency::LatencyHistogram;
 
 /// Concurrent streams per connection. The connection's flow-control window is the sum of all stream windows, so a
 /// request under memory backpressure cannot block a request that already has its memory.
-const REQUESTS_MAX: u32 = 16;
+const CONCURRENT_STREAMS_MAX: u32 = 16;
 /// Flow-control window of each stream.
 const WINDOW_BYTES: u32 = 64 << 10;
-const HEAD_BYTES_MAX: u32 = 32 << 10;
+const HEADER_BYTES_MAX: u32 = 32 << 10;
 
 /// How long in-flight requests may run after the server has sent GOAWAY.
-const FAREWELL_MAX: Duration = Duration::from_mins(2);
+const GOAWAY_TIMEOUT: Duration = Duration::from_mins(2);
 
 /// Serves a connection until it closes. `prefix` holds the bytes already read from the socket. Each request takes a permit
 /// from `request_limit`, or is rejected with 503.
-pub(crate) async fn talk<A, F, B>(
+pub(crate) async fn serve_connection<A, F, B>(
     socket: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     prefix: Bytes,
     handler: A,
     request_limit: Arc<Semaphore>,
-    latencies: Times,
-    slot: Seat,
+    latencies: LatencyHistogram,
+    slot: Slot,
     mut shutdown: watch::Receiver<bool>,
 ) where
     A: Fn(Request<Incoming>) -> F + Send + Sync + 'static,
@@ -48,15 +48,16 @@ pub(crate) async fn talk<A, F, B>(
     B: Body<Data: Send, Error: Into<Box<dyn Error + Send + Sync>>> + Send + 'static,
 {
     // HTTP/2 also sends frames between requests. Marking the slot busy keeps them from starting the header timeout.
-    slot.note_idle(false);
+    slot.set_idle(false);
     let request_arrived = Notify::new();
     let (reader, writer) = split(socket);
     let service = service_fn(|request| {
         request_arrived.notify_one();
         let started = Instant::now();
         let latencies = latencies.clone();
-        let admitted =
-            Arc::clone(&request_limit).try_acquire_owned().map(|permit| (permit, handler(as_http1(request))));
+        let admitted = Arc::clone(&request_limit)
+            .try_acquire_owned()
+            .map(|permit| (permit, handler(move_authority_to_host(request))));
         async move {
             let Ok((_permit, response)) = admitted else {
                 let mut busy = Response::new(Either::Right(Empty::new()));
@@ -64,30 +65,30 @@ pub(crate) async fn talk<A, F, B>(
                 return Ok::<_, Infallible>(busy);
             };
             let response = response.await;
-            latencies.note(started.elapsed());
+            latencies.record(started.elapsed());
             Ok(response.map(Either::Left))
         }
     });
     let connection = http2::Builder::new(TokioExecutor::new())
-        .max_concurrent_streams(REQUESTS_MAX)
+        .max_concurrent_streams(CONCURRENT_STREAMS_MAX)
         .initial_stream_window_size(WINDOW_BYTES)
-        .initial_connection_window_size(REQUESTS_MAX * WINDOW_BYTES)
-        .max_header_list_size(HEAD_BYTES_MAX)
+        .initial_connection_window_size(CONCURRENT_STREAMS_MAX * WINDOW_BYTES)
+        .max_header_list_size(HEADER_BYTES_MAX)
         .serve_connection(TokioIo::new(join(Cursor::new(prefix).chain(reader), writer)), service);
     let mut connection = pin!(connection);
-    let idle_timeout = async { while timeout(IDLE_MAX, request_arrived.notified()).await.is_ok() {} };
+    let idle_timeout = async { while timeout(IDLE_TIMEOUT, request_arrived.notified()).await.is_ok() {} };
     tokio::select! {
         _ended = connection.as_mut() => return,
         () = async { drop(shutdown.wait_for(|is_shutting_down| *is_shutting_down).await) } => {}
         () = idle_timeout => {}
     }
     connection.as_mut().graceful_shutdown();
-    let _timed_out = timeout(FAREWELL_MAX, connection).await;
+    let _timed_out = timeout(GOAWAY_TIMEOUT, connection).await;
 }
 
 /// Moves `:authority` from the URI into the `Host` header, where the handler, and any server that it proxies to, expect
 /// it.
-fn as_http1(mut request: Request<Incoming>) -> Request<Incoming> {
+fn move_authority_to_host(mut request: Request<Incoming>) -> Request<Incoming> {
     if let Some(Ok(host)) = request.uri().authority().map(|host| HeaderValue::from_str(host.as_str())) {
         request.headers_mut().insert(HOST, host);
     }

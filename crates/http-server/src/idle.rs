@@ -1,7 +1,7 @@
 //! `IdleTimer`: the timer with which hyper closes idle keep-alive connections.
 //!
 //! Hyper sets a deadline for every request, and almost none expires. To avoid registering a runtime timer each time, a
-//! deadline is only stored. [`Idle::keep_waking`] owns the connection's single runtime timer, and re-arms it when it
+//! deadline is only stored. [`IdleTimer::drive`] owns the connection's single runtime timer, and re-arms it when it
 //! fires.
 
 use std::convert::Infallible;
@@ -14,50 +14,50 @@ use std::time::Duration;
 use hyper::rt::{Sleep, Timer};
 use tokio::time::{Instant, sleep_until};
 
-use crate::places::Seat;
+use crate::connection_limit::Slot;
 
 /// Idle timeout: a connection without a request for this long is closed.
-pub(crate) const IDLE_MAX: Duration = Duration::from_mins(5);
+pub(crate) const IDLE_TIMEOUT: Duration = Duration::from_mins(5);
 
-/// A hyper timer that only supports deadlines [`IDLE_MAX`] in the future. Cloning is cheap.
+/// A hyper timer that only supports deadlines [`IDLE_TIMEOUT`] in the future. Cloning is cheap.
 #[derive(Clone, Debug)]
-pub(crate) struct Idle {
-    began: Instant,
+pub(crate) struct IdleTimer {
+    created_at: Instant,
     /// The latest deadline, in nanoseconds after the timer was created.
     deadline: Arc<AtomicU64>,
-    seat: Seat,
+    slot: Slot,
 }
 
-/// A sleep that registers no waker. [`Idle::keep_waking`] wakes the task instead.
-struct Until(Instant);
+/// A sleep that registers no waker. [`IdleTimer::drive`] wakes the task instead.
+struct PassiveSleep(Instant);
 
-impl Idle {
-    pub(crate) fn new(slot: Seat) -> Idle {
-        Idle { began: Instant::now(), deadline: Arc::default(), seat: slot }
+impl IdleTimer {
+    pub(crate) fn new(slot: Slot) -> IdleTimer {
+        IdleTimer { created_at: Instant::now(), deadline: Arc::default(), slot }
     }
 
     /// Wakes the current task whenever a deadline may have expired. Must be polled in the connection's task.
-    pub(crate) async fn keep_waking(&self) -> Infallible {
+    pub(crate) async fn drive(&self) -> Infallible {
         loop {
-            let deadline = self.began + Duration::from_nanos(self.deadline.load(Ordering::Relaxed));
+            let deadline = self.created_at + Duration::from_nanos(self.deadline.load(Ordering::Relaxed));
             let now = Instant::now();
             // The stored deadline may pass while a request is being handled. The next deadline is then at least
-            // `IDLE_MAX` from now.
-            sleep_until(if deadline > now { deadline } else { now + IDLE_MAX }).await;
+            // `IDLE_TIMEOUT` from now.
+            sleep_until(if deadline > now { deadline } else { now + IDLE_TIMEOUT }).await;
         }
     }
 }
 
-impl Timer for Idle {
+impl Timer for IdleTimer {
     fn sleep(&self, duration: Duration) -> Pin<Box<dyn Sleep>> {
         self.sleep_until(self.now() + duration)
     }
 
     fn sleep_until(&self, deadline: std::time::Instant) -> Pin<Box<dyn Sleep>> {
-        self.seat.note_idle(true);
-        let after = Instant::from(deadline).duration_since(self.began);
+        self.slot.set_idle(true);
+        let after = Instant::from(deadline).duration_since(self.created_at);
         self.deadline.store(after.as_nanos().try_into().unwrap_or(u64::MAX), Ordering::Relaxed);
-        Box::pin(Until(deadline.into()))
+        Box::pin(PassiveSleep(deadline.into()))
     }
 
     fn now(&self) -> std::time::Instant {
@@ -65,9 +65,9 @@ impl Timer for Idle {
     }
 }
 
-impl Sleep for Until {}
+impl Sleep for PassiveSleep {}
 
-impl Future for Until {
+impl Future for PassiveSleep {
     type Output = ();
 
     fn poll(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<()> {

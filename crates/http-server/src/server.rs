@@ -25,13 +25,13 @@ use tokio::sync::{Notify, Semaphore, watch};
 use tokio::time::Instant;
 use tokio_rustls::TlsAcceptor;
 
+use crate::connection_limit::{ConnectionLimit, Slot};
 use crate::http2;
-use crate::idle::{IDLE_MAX, Idle};
-use crate::places::{Places, Seat};
+use crate::idle::{IDLE_TIMEOUT, IdleTimer};
+use crate::latency::LatencyHistogram;
 use crate::socket::Socket;
-use crate::stall::{Impatient, Patience};
-use crate::times::Times;
-use crate::wakes::at_own_wakes;
+use crate::timeouts::{TimeoutSocket, Timeouts};
+use crate::wake_filter::filter_wakes;
 
 /// Header that marks a request proxied by another server. The proxy cannot retry, so it closes its idle connections
 /// itself, and a server that shuts down gives it one second to do so. Closing first could lose a request in flight.
@@ -40,22 +40,22 @@ pub const FORWARDED: HeaderName = HeaderName::from_static("loghold-forwarded");
 /// Default connection limit.
 const CONNECTIONS_MAX: usize = 4096;
 /// At the connection limit, a request that has transferred nothing for this long may be evicted.
-const SILENCE_MIN: Duration = Duration::from_secs(1);
+const BUSY_EVICTION_GRACE: Duration = Duration::from_secs(1);
 /// Size limit of the request line and headers.
-const HEAD_BYTES_MAX: usize = 32 << 10;
+const HEADER_BYTES_MAX: usize = 32 << 10;
 /// Size limit of a connection's read buffer.
 const BUFFER_BYTES_MAX: usize = 64 << 10;
 /// TLS handshake timeout.
-const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long in-flight responses may continue after shutdown begins.
-const DRAIN_MAX: Duration = Duration::from_secs(8);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(8);
 /// How long a closing connection waits for a request that its client would not retry: the connection's first request,
 /// or a [`FORWARDED`] one.
-const LAST_REQUEST_MAX: Duration = Duration::from_secs(1);
+const LAST_REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 /// Lingering close: how long input is still read and discarded after the last response.
-const LINGER_MAX: Duration = Duration::from_secs(10);
+const LINGER_TIMEOUT: Duration = Duration::from_secs(10);
 /// Backoff after a failed `accept`, such as when file descriptors have run out.
-const PAUSE: Duration = Duration::from_millis(50);
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
 
 /// A source of incoming connections, such as a listening socket.
 pub trait Listener: Send {
@@ -122,16 +122,16 @@ impl Tls {
 #[derive(Clone, Debug, Default)]
 pub struct Server {
     tls: Option<Tls>,
-    times: Times,
-    patience: Patience,
+    latencies: LatencyHistogram,
+    timeouts: Timeouts,
     connections_max: Option<usize>,
     has_http2: bool,
 }
 
 /// How the HTTP/1.1 phase of a connection ended.
-enum Ended {
+enum Http1Outcome {
     /// The last response was sent completely, and the server is not shutting down.
-    Answered,
+    Responded,
     /// The client speaks HTTP/2. Holds the bytes already read.
     Http2(Bytes),
     Closed,
@@ -145,8 +145,8 @@ impl Server {
 
     /// Sets the timeouts for clients that stop reading a response.
     #[must_use]
-    pub fn with_patience(self, timeouts: Patience) -> Server {
-        Server { patience: timeouts, ..self }
+    pub fn with_timeouts(self, timeouts: Timeouts) -> Server {
+        Server { timeouts, ..self }
     }
 
     /// Sets the connection limit.
@@ -168,8 +168,8 @@ impl Server {
     }
 
     /// Returns the histogram of the time from a request to its response headers.
-    pub fn times(&self) -> Times {
-        self.times.clone()
+    pub fn latencies(&self) -> LatencyHistogram {
+        self.latencies.clone()
     }
 
     /// Serves requests until `stop` completes, and then drains in-flight responses for a few seconds.
@@ -180,28 +180,32 @@ impl Server {
         F: Future<Output = Response<B>> + Send + 'static,
         B: Body<Data: Send, Error: Into<Box<dyn Error + Send + Sync>>> + Send + 'static,
     {
-        self.serve_peers(listener, move |request, _| handler(request), stop).await;
+        self.serve_with_peer_address(listener, move |request, _| handler(request), stop).await;
     }
 
     /// Like [`Server::serve`], but also passes the client's address to `handler`.
-    pub async fn serve_peers<L, A, F, B>(&self, listener: L, handler: A, stop: impl Future<Output = ()>)
-    where
+    pub async fn serve_with_peer_address<L, A, F, B>(
+        &self,
+        listener: L,
+        handler: A,
+        stop: impl Future<Output = ()>,
+    ) where
         L: Listener,
         A: Fn(Request<Incoming>, Option<IpAddr>) -> F + Clone + Send + Sync + 'static,
         F: Future<Output = Response<B>> + Send + 'static,
         B: Body<Data: Send, Error: Into<Box<dyn Error + Send + Sync>>> + Send + 'static,
     {
         let mut shutdown = watch::Sender::new(false);
-        let mut connections = Places::new(self.connections_max.unwrap_or(CONNECTIONS_MAX));
+        let mut connections = ConnectionLimit::new(self.connections_max.unwrap_or(CONNECTIONS_MAX));
         let http2_limit = self.has_http2.then(|| Arc::new(Semaphore::new(connections.count_max())));
         let mut stop = pin!(stop);
         loop {
             let next = async {
                 let accepted = listener.accept().await;
-                while !connections.make_room(SILENCE_MIN) {
+                while !connections.try_free_slot(BUSY_EVICTION_GRACE) {
                     // No connection can be evicted, so tell all of them to close after their current request.
                     std::mem::replace(&mut shutdown, watch::Sender::new(false)).send_replace(true);
-                    tokio::time::sleep(PAUSE / 10).await;
+                    tokio::time::sleep(ACCEPT_BACKOFF / 10).await;
                 }
                 accepted
             };
@@ -211,14 +215,14 @@ impl Server {
             };
             let Ok((socket, peer)) = accepted else {
                 // The client disconnected, or file descriptors have run out.
-                tokio::time::sleep(PAUSE).await;
+                tokio::time::sleep(ACCEPT_BACKOFF).await;
                 continue;
             };
-            let Server { tls, times: latencies, patience: timeouts, .. } = self.clone();
+            let Server { tls, latencies, timeouts, .. } = self.clone();
             let handler = handler.clone();
-            let slot = Seat::default();
-            slot.note_idle(true);
-            let socket = Impatient::new(socket, slot.clone(), timeouts);
+            let slot = Slot::default();
+            slot.set_idle(true);
+            let socket = TimeoutSocket::new(socket, slot.clone(), timeouts);
             let shutdown = shutdown.subscribe();
             let handler = move |request| handler(request, peer);
             let http2_limit = http2_limit.clone();
@@ -226,62 +230,63 @@ impl Server {
                 if let Some(tls) = tls {
                     // A client whose TLS handshake fails or times out is disconnected.
                     if let Ok(Ok(socket)) =
-                        tokio::time::timeout(HANDSHAKE_MAX, tls.acceptor().accept(socket)).await
+                        tokio::time::timeout(HANDSHAKE_TIMEOUT, tls.acceptor().accept(socket)).await
                     {
-                        talk(socket, handler, http2_limit, latencies, slot, shutdown).await;
+                        serve_connection(socket, handler, http2_limit, latencies, slot, shutdown).await;
                     }
                 } else {
-                    talk(socket, handler, http2_limit, latencies, slot, shutdown).await;
+                    serve_connection(socket, handler, http2_limit, latencies, slot, shutdown).await;
                 }
             });
         }
         drop(listener);
         shutdown.send_replace(true);
         // Clients that have not read their response by the drain timeout are disconnected, and can retry.
-        let _timed_out = tokio::time::timeout(DRAIN_MAX, connections.until_empty()).await;
+        let _timed_out = tokio::time::timeout(DRAIN_TIMEOUT, connections.join_all()).await;
     }
 }
 
 /// Serves one connection until it closes. `http2_limit` caps concurrent HTTP/2 requests, and is `None` if HTTP/2 is
 /// off.
-async fn talk<A, F, B>(
+async fn serve_connection<A, F, B>(
     mut socket: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     handler: A,
     http2_limit: Option<Arc<Semaphore>>,
-    latencies: Times,
-    slot: Seat,
+    latencies: LatencyHistogram,
+    slot: Slot,
     mut shutdown: watch::Receiver<bool>,
 ) where
     A: Fn(Request<Incoming>) -> F + Send + Sync + 'static,
     F: Future<Output = Response<B>> + Send + 'static,
     B: Body<Data: Send, Error: Into<Box<dyn Error + Send + Sync>>> + Send + 'static,
 {
-    let outcome = answer_all(&mut socket, &handler, &latencies, &slot, &mut shutdown).await;
+    let outcome = serve_http1(&mut socket, &handler, &latencies, &slot, &mut shutdown).await;
     match (outcome, http2_limit) {
-        (Ended::Http2(prefix), Some(limit)) => {
-            Box::pin(http2::talk(socket, prefix, handler, limit, latencies, slot, shutdown)).await;
+        (Http1Outcome::Http2(prefix), Some(limit)) => {
+            Box::pin(http2::serve_connection(socket, prefix, handler, limit, latencies, slot, shutdown))
+                .await;
         }
-        (Ended::Answered, _) => {
+        (Http1Outcome::Responded, _) => {
             // Lingering close: closing a socket with unread input sends a TCP reset. A client that is still sending a
             // rejected request would then see a broken pipe instead of the error response.
             let drain = async { copy(&mut socket, &mut sink()).await };
             tokio::select! {
                 _ = shutdown.wait_for(|is_shutting_down| *is_shutting_down) => {}
-                _ = tokio::time::timeout(LINGER_MAX, drain) => {}
+                _ = tokio::time::timeout(LINGER_TIMEOUT, drain) => {}
             }
         }
-        (Ended::Http2(_) | Ended::Closed, _) => {}
+        (Http1Outcome::Http2(_) | Http1Outcome::Closed, _) => {}
     }
 }
 
 /// Serves the HTTP/1.1 requests of a connection.
-async fn answer_all<A, F, B>(
+async fn serve_http1<A, F, B>(
     socket: impl AsyncRead + AsyncWrite + Unpin + Send,
     handler: &A,
-    latencies: &Times,
-    slot: &Seat,
+    latencies: &LatencyHistogram,
+    slot: &Slot,
     shutdown: &mut watch::Receiver<bool>,
-) -> Ended
+) -> Http1Outcome
 where
     A: Fn(Request<Incoming>) -> F + Send + Sync + 'static,
     F: Future<Output = Response<B>> + Send + 'static,
@@ -293,44 +298,46 @@ where
         if !request.headers().contains_key(FORWARDED) {
             may_close.notify_one();
         }
-        slot.note_idle(false);
+        slot.set_idle(false);
         let started = Instant::now();
         handler(request).map(move |mut response| {
-            latencies.note(started.elapsed());
+            latencies.record(started.elapsed());
             if *is_shutting_down.borrow() {
                 response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
             }
             Ok::<_, Infallible>(response)
         })
     });
-    let idle = Idle::new(slot.clone());
+    let idle = IdleTimer::new(slot.clone());
     let mut connection = http1::Builder::new()
         .timer(idle.clone())
-        .header_read_timeout(IDLE_MAX)
-        .max_header_size(HEAD_BYTES_MAX)
+        .header_read_timeout(IDLE_TIMEOUT)
+        .max_header_size(HEADER_BYTES_MAX)
         .max_buf_size(BUFFER_BYTES_MAX)
         .serve_connection(TokioIo::new(socket), service);
     let may_end = pin!(async {
         tokio::select! {
             _ = shutdown.wait_for(|is_shutting_down| *is_shutting_down) => {}
-            never = idle.keep_waking() => match never {},
+            never = idle.drive() => match never {},
         }
-        let _timed_out = tokio::time::timeout(LAST_REQUEST_MAX, may_close.notified()).await;
+        let _timed_out = tokio::time::timeout(LAST_REQUEST_TIMEOUT, may_close.notified()).await;
     });
     // Poll the idle timer first, so that hyper sees an expired deadline in the same wake-up.
-    if let Either::Right((ended, _)) = select(at_own_wakes(may_end), &mut connection).await {
+    if let Either::Right((ended, _)) = select(filter_wakes(may_end), &mut connection).await {
         return match ended {
-            Err(error) if error.is_parse_version_h2() => Ended::Http2(connection.into_parts().read_buf),
-            Err(error) if !error.is_parse() => Ended::Closed,
-            _ => Ended::Answered,
+            Err(error) if error.is_parse_version_h2() => {
+                Http1Outcome::Http2(connection.into_parts().read_buf)
+            }
+            Err(error) if !error.is_parse() => Http1Outcome::Closed,
+            _ => Http1Outcome::Responded,
         };
     }
     Pin::new(&mut connection).graceful_shutdown();
     // Errors are ignored: a client that has disconnected needs no response.
     tokio::select! {
         biased;
-        never = idle.keep_waking() => match never {},
-        _gone = connection => Ended::Closed,
+        never = idle.drive() => match never {},
+        _gone = connection => Http1Outcome::Closed,
     }
 }
 
@@ -339,16 +346,16 @@ mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     use super::*;
-    use crate::stall::HEAD_MAX;
+    use crate::timeouts::HEADER_TIMEOUT;
 
-    async fn watched_talk<F: Future<Output = Response<String>> + Send + 'static>(
+    async fn serve_with_timeouts<F: Future<Output = Response<String>> + Send + 'static>(
         socket: tokio::io::DuplexStream,
         handler: impl Fn(Request<Incoming>) -> F + Send + Sync + 'static,
         shutdown: watch::Receiver<bool>,
     ) {
-        let slot = Seat::default();
-        let socket = Impatient::new(socket, slot.clone(), Patience::default());
-        talk(socket, handler, None, Times::default(), slot, shutdown).await;
+        let slot = Slot::default();
+        let socket = TimeoutSocket::new(socket, slot.clone(), Timeouts::default());
+        serve_connection(socket, handler, None, LatencyHistogram::default(), slot, shutdown).await;
     }
 
     #[tokio::test(start_paused = true)]
@@ -356,16 +363,16 @@ mod tests {
         let (mut client, socket) = tokio::io::duplex(4096);
         let (_sender, shutdown) = watch::channel(false);
         let handler = |_| async { Response::new("well".to_owned()) };
-        let serving = tokio::spawn(watched_talk(socket, handler, shutdown));
+        let serving = tokio::spawn(serve_with_timeouts(socket, handler, shutdown));
         for _ in 0..3 {
             tokio::task::yield_now().await;
-            tokio::time::advance(IDLE_MAX * 2 / 3).await;
+            tokio::time::advance(IDLE_TIMEOUT * 2 / 3).await;
             client.write_all(b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n").await.unwrap();
             assert!(client.read(&mut [0; 4096]).await.unwrap() > 0);
         }
         let started = Instant::now();
-        tokio::time::timeout(2 * IDLE_MAX, serving).await.unwrap().unwrap();
-        assert_eq!(started.elapsed().as_secs(), IDLE_MAX.as_secs());
+        tokio::time::timeout(2 * IDLE_TIMEOUT, serving).await.unwrap().unwrap();
+        assert_eq!(started.elapsed().as_secs(), IDLE_TIMEOUT.as_secs());
     }
 
     #[tokio::test(start_paused = true)]
@@ -373,16 +380,17 @@ mod tests {
         for is_shutting_down in [false, true] {
             let (mut client, socket) = tokio::io::duplex(4096);
             let (_sender, shutdown) = watch::channel(is_shutting_down);
-            let handler = |_| tokio::time::sleep(IDLE_MAX * 5 / 2).map(|()| Response::new("well".to_owned()));
-            let serving = tokio::spawn(watched_talk(socket, handler, shutdown));
+            let handler =
+                |_| tokio::time::sleep(IDLE_TIMEOUT * 5 / 2).map(|()| Response::new("well".to_owned()));
+            let serving = tokio::spawn(serve_with_timeouts(socket, handler, shutdown));
             if !is_shutting_down {
                 client.write_all(b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n").await.unwrap();
                 assert!(client.read(&mut [0; 4096]).await.unwrap() > 0);
             }
             let started = Instant::now();
             client.write_all(b"GET / HT").await.unwrap();
-            tokio::time::timeout(2 * IDLE_MAX, serving).await.unwrap().unwrap();
-            assert_eq!(started.elapsed().as_secs(), HEAD_MAX.as_secs(), "{is_shutting_down}");
+            tokio::time::timeout(2 * IDLE_TIMEOUT, serving).await.unwrap().unwrap();
+            assert_eq!(started.elapsed().as_secs(), HEADER_TIMEOUT.as_secs(), "{is_shutting_down}");
         }
     }
 
@@ -391,7 +399,7 @@ mod tests {
         let (mut client, socket) = tokio::io::duplex(4096);
         let (_sender, shutdown) = watch::channel(true);
         let handler = |_| async { Response::new("well".to_owned()) };
-        let serving = tokio::spawn(watched_talk(socket, handler, shutdown));
+        let serving = tokio::spawn(serve_with_timeouts(socket, handler, shutdown));
         tokio::task::yield_now().await;
         client.write_all(b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n").await.unwrap();
         let mut received = String::new();
@@ -405,13 +413,13 @@ mod tests {
         let forwarded = format!("{FORWARDED}: 1\r\n");
         for (mark, sends_again, waited) in [
             ("", false, Duration::ZERO),
-            (&forwarded, false, LAST_REQUEST_MAX),
-            (&forwarded, true, LAST_REQUEST_MAX / 2),
+            (&forwarded, false, LAST_REQUEST_TIMEOUT),
+            (&forwarded, true, LAST_REQUEST_TIMEOUT / 2),
         ] {
             let (mut client, socket) = tokio::io::duplex(4096);
             let (sender, shutdown) = watch::channel(false);
             let handler = |_| async { Response::new("well".to_owned()) };
-            let serving = tokio::spawn(watched_talk(socket, handler, shutdown));
+            let serving = tokio::spawn(serve_with_timeouts(socket, handler, shutdown));
             let request = format!("GET / HTTP/1.1\r\nHost: localhost\r\n{mark}\r\n");
             client.write_all(request.as_bytes()).await.unwrap();
             assert!(client.read(&mut [0; 4096]).await.unwrap() > 0);
@@ -441,7 +449,7 @@ mod tests {
             let (mut client, socket) = tokio::io::duplex(4096);
             let (_sender, shutdown) = watch::channel(false);
             let handler = |_| async { Response::new("not wanted".to_owned()) };
-            let serving = tokio::spawn(watched_talk(socket, handler, shutdown));
+            let serving = tokio::spawn(serve_with_timeouts(socket, handler, shutdown));
             client.write_all(head.as_bytes()).await.unwrap();
             client.write_all(&vec![b'a'; 1_000_000]).await.unwrap();
             let mut received = String::new();
@@ -449,7 +457,7 @@ mod tests {
             client.read_to_string(&mut received).await.unwrap();
             assert!(received.contains(status) && started.elapsed().is_zero(), "{received}");
             serving.await.unwrap();
-            assert_eq!(started.elapsed().as_secs(), LINGER_MAX.as_secs());
+            assert_eq!(started.elapsed().as_secs(), LINGER_TIMEOUT.as_secs());
         }
     }
 }

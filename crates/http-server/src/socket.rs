@@ -13,7 +13,7 @@ use tokio::time::Instant;
 /// A write that has been blocked this long is attempted without a readiness event. The kernel reports a socket as
 /// writable only when a third of its send buffer is free, which can take minutes, so a slow reader would otherwise
 /// count as stalled.
-const TRY_AFTER: Duration = Duration::from_secs(1);
+const FORCE_WRITE_AFTER: Duration = Duration::from_secs(1);
 
 /// A TCP connection with zero-copy writes for the bytes of a [`host::Sendable`].
 #[derive(Debug)]
@@ -21,12 +21,12 @@ pub struct Socket {
     stream: TcpStream,
     /// When writes began to block. Stays set until the send buffer is full again, or each small write would restart the
     /// delay.
-    full_since: Option<Instant>,
+    blocked_since: Option<Instant>,
 }
 
 impl Socket {
     pub(crate) fn new(stream: TcpStream) -> Socket {
-        Socket { stream, full_since: None }
+        Socket { stream, blocked_since: None }
     }
 }
 
@@ -54,7 +54,7 @@ impl AsyncWrite for Socket {
         let (others, rest) = parts.split_at(parts.iter().position(is_file).unwrap_or(parts.len()));
         // A file is sent only after all buffers before it, to keep the byte order.
         let file = if others.iter().all(|part| part.is_empty()) { rest.first() } else { None };
-        let Socket { stream, full_since } = self.get_mut();
+        let Socket { stream, blocked_since: full_since } = self.get_mut();
         let attempt = || match file {
             Some(file) => send_file(&*stream, file),
             None => send_parts(&*stream, others),
@@ -63,7 +63,7 @@ impl AsyncWrite for Socket {
             let sent = if stream.poll_write_ready(cx)?.is_ready() {
                 *full_since = None;
                 stream.try_io(Interest::WRITABLE, attempt)
-            } else if full_since.get_or_insert_with(Instant::now).elapsed() >= TRY_AFTER {
+            } else if full_since.get_or_insert_with(Instant::now).elapsed() >= FORCE_WRITE_AFTER {
                 attempt()
             } else {
                 return Poll::Pending;
@@ -138,7 +138,7 @@ mod tests {
         }
         client.read_exact(&mut vec![0; sent / 4]).await.unwrap();
         tokio::time::pause();
-        tokio::time::advance(TRY_AFTER).await;
+        tokio::time::advance(FORCE_WRITE_AFTER).await;
         for _ in 0..3 {
             assert!(
                 socket.write(b"more").now_or_never().is_some_and(|more| more.unwrap() > 0),

@@ -4,25 +4,25 @@ use std::borrow::Cow;
 
 use encoding_rs::UTF_8;
 
-use crate::each::Each;
-use crate::error::{Error, size};
-use crate::format::{Declared, Format};
-use crate::packing::Packing;
-use crate::plain::are_lines;
-use crate::records::Records;
+use crate::batch_path::BatchPath;
+use crate::compression::Compression;
+use crate::error::{Error, format_limit};
+use crate::fast_path::accepts_all_lines;
+use crate::format::{DeclaredFormat, Format};
+use crate::records::RecordReader;
 
 /// Returns the records of a body, one per line. Compression is detected from the magic bytes. A borrowed result is
 /// always the whole, unchanged body.
 ///
 /// # Errors
-/// The errors of [`Records`], and [`Error::TooLarge`] if the decompressed body or its records exceed `bytes_max`.
-pub fn lines(body: &[u8], declared: Declared, bytes_max: usize) -> Result<Cow<'_, [u8]>, Error> {
-    let body = match Packing::of(body) {
-        Some(compression) => Cow::Owned(compression.unpack(body, bytes_max)?),
+/// The errors of [`RecordReader`], and [`Error::TooLarge`] if the decompressed body or its records exceed `bytes_max`.
+pub fn lines(body: &[u8], declared: DeclaredFormat, bytes_max: usize) -> Result<Cow<'_, [u8]>, Error> {
+    let body = match Compression::detect(body) {
+        Some(compression) => Cow::Owned(compression.decompress(body, bytes_max)?),
         None => Cow::Borrowed(body),
     };
-    if body.len() > bytes_max || !is_divided(&body, declared) {
-        return divide(&body, declared, bytes_max).map(Cow::Owned);
+    if body.len() > bytes_max || !is_plain_ndjson(&body, declared) {
+        return split_records(&body, declared, bytes_max).map(Cow::Owned);
     }
     // Always end with a line feed, because the digest that deduplicates an idempotent append covers it.
     Ok(if body.ends_with(b"\n") { body } else { [&body, &b"\n"[..]].concat().into() })
@@ -32,33 +32,33 @@ pub fn lines(body: &[u8], declared: Declared, bytes_max: usize) -> Result<Cow<'_
 /// line.
 ///
 /// # Errors
-/// [`Error::Broken`] if a line has no array at `path`; [`Error::TooLarge`] if the result exceeds `bytes_max`.
-pub fn elements(lines: &[u8], path: &Each, bytes_max: usize) -> Result<Vec<u8>, Error> {
-    let mut records =
-        Records::open(lines, Format::JsonOrLines.into(), lines.len())?.unwrapping(path.clone(), bytes_max)?;
-    write_all(&mut records, lines.len(), bytes_max)
+/// [`Error::Malformed`] if a line has no array at `path`; [`Error::TooLarge`] if the result exceeds `bytes_max`.
+pub fn unwrap_batches(lines: &[u8], path: &BatchPath, bytes_max: usize) -> Result<Vec<u8>, Error> {
+    let mut records = RecordReader::open(lines, Format::JsonOrLines.into(), lines.len())?
+        .with_batch_path(path.clone(), bytes_max)?;
+    collect_lines(&mut records, lines.len(), bytes_max)
 }
 
 /// Returns whether a body is already NDJSON that the fast path accepts, so that it can be used without copying.
-fn is_divided(body: &[u8], declared: Declared) -> bool {
+fn is_plain_ndjson(body: &[u8], declared: DeclaredFormat) -> bool {
     matches!(declared.format, Format::Json | Format::JsonOrLines | Format::Unknown)
         && declared.charset.is_none_or(|charset| charset == UTF_8)
         && body.starts_with(b"{\"")
-        && are_lines(body)
+        && accepts_all_lines(body)
 }
 
-fn divide(body: &[u8], declared: Declared, bytes_max: usize) -> Result<Vec<u8>, Error> {
-    // `Records` would decompress the body a second time, without a size limit.
-    if Packing::of(body).is_some() {
+fn split_records(body: &[u8], declared: DeclaredFormat, bytes_max: usize) -> Result<Vec<u8>, Error> {
+    // `RecordReader` would decompress the body a second time, without a size limit.
+    if Compression::detect(body).is_some() {
         return Err(Error::Unsupported("the input is compressed twice: compress it only once".to_owned()));
     }
-    let mut records = Records::open(body, declared, bytes_max)?;
+    let mut records = RecordReader::open(body, declared, bytes_max)?;
     if records.format() == Format::Csv {
         // A first pass infers the column types from all rows.
-        write_all(&mut records, 0, bytes_max)?;
-        records = Records::open(body, declared, bytes_max)?.knowing(records.survey());
+        collect_lines(&mut records, 0, bytes_max)?;
+        records = RecordReader::open(body, declared, bytes_max)?.with_column_types(records.column_types());
     }
-    write_all(&mut records, body.len() + 1, bytes_max)
+    collect_lines(&mut records, body.len() + 1, bytes_max)
 }
 
 /// Appends a record and a line ending. A record that ends in CR gets CRLF, so that a reader which strips CRLF gets the
@@ -68,13 +68,17 @@ pub fn push_line(lines: &mut Vec<u8>, record: &[u8]) {
     lines.extend_from_slice(if record.ends_with(b"\r") { b"\r\n" } else { b"\n" });
 }
 
-fn write_all(records: &mut Records<'_>, capacity: usize, bytes_max: usize) -> Result<Vec<u8>, Error> {
+fn collect_lines(
+    records: &mut RecordReader<'_>,
+    capacity: usize,
+    bytes_max: usize,
+) -> Result<Vec<u8>, Error> {
     let mut lines = Vec::with_capacity(capacity);
     while let Some(record) = records.next_record()? {
         if lines.len() + record.len() > bytes_max {
             return Err(Error::TooLarge(format!(
                 "the records of the body have more than {}",
-                size(bytes_max)
+                format_limit(bytes_max)
             )));
         }
         push_line(&mut lines, record);
@@ -92,8 +96,8 @@ mod tests {
     fn a_body_that_is_divided_already_gives_what_dividing_it_would() {
         let body = "{\"a\":[1, 2.5]}\n{ \"é\": {\"c\":\"d\\n\"}}\n".as_bytes();
         let formats = [Format::Json, Format::JsonOrLines, Format::Unknown, Format::Csv, Format::Lines];
-        let mut kinds = formats.map(Declared::from).to_vec();
-        kinds.push(Declared { format: Format::Json, charset: Some(WINDOWS_1252) });
+        let mut kinds = formats.map(DeclaredFormat::from).to_vec();
+        kinds.push(DeclaredFormat { format: Format::Json, charset: Some(WINDOWS_1252) });
         let mut bodies: Vec<Vec<u8>> = (0..=body.len()).map(|len| body[..len].to_vec()).collect();
         for (at, byte) in (0..body.len()).flat_map(|at| (0..=255).map(move |byte| (at, byte))) {
             bodies.extend([0, 1].map(|removed| [&body[..at], &[byte], &body[at + removed..]].concat()));
@@ -101,7 +105,12 @@ mod tests {
         for (body, declared) in bodies.iter().flat_map(|body| kinds.iter().map(move |kind| (body, *kind))) {
             for limit in [body.len(), body.len().saturating_sub(2)] {
                 let found = lines(body, declared, limit).map(Cow::into_owned);
-                assert_eq!(found, divide(body, declared, limit), "{} as {declared:?}", body.escape_ascii());
+                assert_eq!(
+                    found,
+                    split_records(body, declared, limit),
+                    "{} as {declared:?}",
+                    body.escape_ascii()
+                );
             }
         }
         assert!(matches!(lines(body, Format::Json.into(), body.len()), Ok(Cow::Borrowed(_))));

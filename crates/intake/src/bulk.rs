@@ -4,50 +4,50 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use crate::body::push_line;
-use crate::error::{Error, size};
-use crate::json::one_object;
-use crate::parts::entries;
-use crate::text::push_text;
+use crate::error::{Error, format_limit};
+use crate::json::parse_single_object;
+use crate::json_string::push_json_string;
+use crate::raw_json::entries;
 
 /// The estimated memory of an item and of its entry in the response, excluding their strings.
-const ITEM_BYTES: usize = 256;
+const ITEM_OVERHEAD_BYTES: usize = 256;
 
 /// The maximum number of streams in one request. Each stream may have to be created, and needs its own fsync.
 const STREAMS_MAX: usize = 256;
 
 /// A parsed `_bulk` request.
 #[derive(Debug, Default)]
-pub struct Bulk {
+pub struct BulkRequest {
     /// The records to append, grouped by stream.
-    pub batches: Vec<Batch>,
+    pub batches: Vec<BulkBatch>,
     /// One item for each action, in request order.
-    pub items: Vec<Item>,
+    pub items: Vec<BulkItem>,
     /// The estimated memory of the parsed request and of its response.
-    pub bytes: usize,
+    pub memory_bytes: usize,
     /// The index in `batches` for each stream name.
-    places: HashMap<String, usize>,
+    batch_by_stream: HashMap<String, usize>,
 }
 
 /// The records for one stream. Empty if all of the stream's items were rejected.
 #[derive(Debug, Default)]
-pub struct Batch {
+pub struct BulkBatch {
     /// The Elasticsearch index name without its date suffix. Not yet validated as a stream name.
     pub stream: String,
     /// The records, one per line.
     pub lines: Vec<u8>,
-    records: u64,
+    record_count: u64,
 }
 
 /// One action of a `_bulk` request.
 #[derive(Debug)]
-pub struct Item {
+pub struct BulkItem {
     /// The requested operation.
-    pub action: Action,
+    pub action: BulkAction,
     /// The Elasticsearch index name, including any date suffix.
     pub index: Arc<str>,
     /// The client's `_id`, as a JSON string.
     pub id: Option<Vec<u8>>,
-    /// The position of the item's batch in [`Bulk::batches`].
+    /// The position of the item's batch in [`BulkRequest::batches`].
     pub batch: usize,
     /// The position of the item's record in its batch, or the reason why the item was rejected.
     pub record: Result<u64, String>,
@@ -55,7 +55,7 @@ pub struct Item {
 
 /// The operation of a `_bulk` item.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Action {
+pub enum BulkAction {
     /// Adds a document.
     Index,
     /// Adds a document, exactly like `Index`.
@@ -67,28 +67,29 @@ pub enum Action {
 }
 
 /// A parsed action line, which precedes its document.
-struct Head {
-    action: Action,
+struct ActionLine {
+    action: BulkAction,
     index: Arc<str>,
     id: Option<Vec<u8>>,
     has_pipeline: bool,
 }
 
-impl Action {
-    const ALL: [Action; 4] = [Action::Index, Action::Create, Action::Update, Action::Delete];
+impl BulkAction {
+    const ALL: [BulkAction; 4] =
+        [BulkAction::Index, BulkAction::Create, BulkAction::Update, BulkAction::Delete];
 
     /// Returns the action's name in the protocol.
     pub fn name(self) -> &'static str {
         match self {
-            Action::Index => "index",
-            Action::Create => "create",
-            Action::Update => "update",
-            Action::Delete => "delete",
+            BulkAction::Index => "index",
+            BulkAction::Create => "create",
+            BulkAction::Update => "update",
+            BulkAction::Delete => "delete",
         }
     }
 }
 
-impl Bulk {
+impl BulkRequest {
     /// The error message for a document that requests an ingest pipeline. Ignoring the pipeline would be unsafe,
     /// because it may be meant to redact secrets.
     pub const NO_PIPELINE: &str = "Loghold runs no ingest pipeline: send the documents without one";
@@ -113,28 +114,29 @@ impl Bulk {
     /// Parses the body of a `_bulk` request. `index` is the default index from the URL path.
     ///
     /// # Errors
-    /// [`Error::Broken`] if an action line is malformed; [`Error::TooLarge`] if the request needs more than `bytes_max`
+    /// [`Error::Malformed`] if an action line is malformed; [`Error::TooLarge`] if the request needs more than `bytes_max`
     /// of memory, or names too many streams.
-    pub fn read(body: &[u8], index: Option<&str>, bytes_max: usize) -> Result<Bulk, Error> {
-        let mut bulk = Bulk::default();
+    pub fn parse(body: &[u8], index: Option<&str>, bytes_max: usize) -> Result<BulkRequest, Error> {
+        let mut bulk = BulkRequest::default();
         let mut lines = (1..).zip(body.split(|byte| *byte == b'\n')).peekable();
         while let Some((number, line)) = lines.find(|(_, line): &(u64, _)| !line.trim_ascii().is_empty()) {
             let previous_index = bulk.items.last().map(|item| &item.index);
-            let action_line = Head::read(line, index, previous_index)
-                .map_err(|reason| Error::Broken(format!("line {number}: {reason}")))?;
+            let action_line = ActionLine::parse(line, index, previous_index)
+                .map_err(|reason| Error::Malformed(format!("line {number}: {reason}")))?;
             let mut is_after_blank = false;
             while lines.next_if(|(_, line)| line.trim_ascii().is_empty()).is_some() {
                 is_after_blank = true;
             }
             // A blank line stands for an empty document if the next action follows it.
-            let is_document = |line: &[u8]| !is_after_blank || Head::read(line, Some(""), None).is_err();
+            let is_document =
+                |line: &[u8]| !is_after_blank || ActionLine::parse(line, Some(""), None).is_err();
             let document =
-                lines.next_if(|(_, line)| action_line.action != Action::Delete && is_document(line));
+                lines.next_if(|(_, line)| action_line.action != BulkAction::Delete && is_document(line));
             bulk.add(action_line, document.map_or(b"", |(_, line)| line));
-            if bulk.bytes > bytes_max {
+            if bulk.memory_bytes > bytes_max {
                 return Err(Error::TooLarge(format!(
                     "the items of the request take more than {}",
-                    size(bytes_max)
+                    format_limit(bytes_max)
                 )));
             }
             if bulk.batches.len() > STREAMS_MAX {
@@ -147,32 +149,35 @@ impl Bulk {
     }
 
     /// Parses the body of a single-document request.
-    pub fn of_document(body: &[u8], index: &str, id: Option<&str>) -> Bulk {
-        let mut bulk = Bulk::default();
-        let id = id.map(|id| quoted(id.as_bytes()));
-        bulk.add(Head { action: Action::Index, index: index.into(), id, has_pipeline: false }, body);
+    pub fn from_document(body: &[u8], index: &str, id: Option<&str>) -> BulkRequest {
+        let mut bulk = BulkRequest::default();
+        let id = id.map(|id| json_string(id.as_bytes()));
+        bulk.add(
+            ActionLine { action: BulkAction::Index, index: index.into(), id, has_pipeline: false },
+            body,
+        );
         bulk
     }
 
-    fn add(&mut self, Head { action, index, id, has_pipeline }: Head, document: &[u8]) {
-        let stream = without_date(&index);
-        let batch_index = if let Some(&existing) = self.places.get(stream) {
+    fn add(&mut self, ActionLine { action, index, id, has_pipeline }: ActionLine, document: &[u8]) {
+        let stream = strip_date_suffix(&index);
+        let batch_index = if let Some(&existing) = self.batch_by_stream.get(stream) {
             existing
         } else {
-            self.places.insert(stream.to_owned(), self.batches.len());
-            self.batches.push(Batch { stream: stream.to_owned(), ..Batch::default() });
+            self.batch_by_stream.insert(stream.to_owned(), self.batches.len());
+            self.batches.push(BulkBatch { stream: stream.to_owned(), ..BulkBatch::default() });
             self.batches.len() - 1
         };
         let batch = self.batches.get_mut(batch_index).expect("every indexed batch exists");
         let len_before = batch.lines.len();
         let record = match action {
-            Action::Update | Action::Delete => {
+            BulkAction::Update | BulkAction::Delete => {
                 Err(format!("a stream only grows, so it takes no {}", action.name()))
             }
-            _ if has_pipeline => Err(Bulk::NO_PIPELINE.to_owned()),
-            _ => match one_object(document) {
+            _ if has_pipeline => Err(BulkRequest::NO_PIPELINE.to_owned()),
+            _ => match parse_single_object(document) {
                 Ok(record) => {
-                    let dated_index = (stream != &*index).then(|| quoted(index.as_bytes()));
+                    let dated_index = (stream != &*index).then(|| json_string(index.as_bytes()));
                     Ok(batch.push(
                         &record,
                         [(br#""_id":"#, id.as_deref()), (br#""_index":"#, dated_index.as_deref())],
@@ -183,12 +188,12 @@ impl Bulk {
         };
         let string_bytes =
             index.len() + id.as_ref().map_or(0, Vec::len) + record.as_ref().err().map_or(0, String::len);
-        self.bytes += ITEM_BYTES + 2 * string_bytes + batch.lines.len() - len_before;
-        self.items.push(Item { action, index, id, batch: batch_index, record });
+        self.memory_bytes += ITEM_OVERHEAD_BYTES + 2 * string_bytes + batch.lines.len() - len_before;
+        self.items.push(BulkItem { action, index, id, batch: batch_index, record });
     }
 }
 
-impl Batch {
+impl BulkBatch {
     /// Appends a JSON object, extended by those `extra_fields` that have a value. Returns the record's position in the
     /// batch.
     fn push(&mut self, object: &[u8], extra_fields: [(&[u8], Option<&[u8]>); 2]) -> u64 {
@@ -204,44 +209,45 @@ impl Batch {
             }
         }
         push_line(&mut self.lines, b"}");
-        self.records += 1;
-        self.records - 1
+        self.record_count += 1;
+        self.record_count - 1
     }
 }
 
-impl Head {
+impl ActionLine {
     /// Parses an action line. Most items have the same index as the previous item, and share its allocation.
-    fn read(
+    fn parse(
         line: &[u8],
         default_index: Option<&str>,
         previous_index: Option<&Arc<str>>,
-    ) -> Result<Head, String> {
+    ) -> Result<ActionLine, String> {
         let malformed = || {
             r#"expected an action such as {"index":{"_index":"logs"}}, and its document in the next line"#
                 .to_owned()
         };
-        let line = one_object(line).map_err(|_| malformed())?;
+        let line = parse_single_object(line).map_err(|_| malformed())?;
         // Only entries with an object count, because winston-elasticsearch adds an `attempts` number next to the action.
         let mut objects = entries(&line).filter(|entry| entry.value.starts_with(b"{"));
         let entry = objects.next().ok_or_else(malformed)?;
         if objects.next().is_some() {
             return Err(malformed());
         }
-        let action = Action::ALL.into_iter().find(|action| entry.is(action.name())).ok_or_else(malformed)?;
+        let action =
+            BulkAction::ALL.into_iter().find(|action| entry.has_key(action.name())).ok_or_else(malformed)?;
         let mut index = None;
         let mut id = None;
         let mut has_pipeline = false;
         for part in entries(entry.value).filter(|part| part.value != b"null") {
-            if part.is("_index") {
+            if part.has_key("_index") {
                 index = Some(serde_json::from_slice::<String>(part.value).map_err(|_| "_index is no text")?);
-            } else if part.is("_id") {
+            } else if part.has_key("_id") {
                 id = Some(if part.value.starts_with(b"\"") {
                     part.value.to_vec()
                 } else {
-                    quoted(part.value)
+                    json_string(part.value)
                 });
             }
-            has_pipeline |= part.is("pipeline") && !matches!(part.value, br#""_none""# | br#""""#);
+            has_pipeline |= part.has_key("pipeline") && !matches!(part.value, br#""_none""# | br#""""#);
         }
         let index =
             index.as_deref().or(default_index).ok_or("the action has no _index, and the path names none")?;
@@ -249,18 +255,18 @@ impl Head {
             Some(previous) if **previous == *index => Arc::clone(previous),
             _ => index.into(),
         };
-        Ok(Head { action, index, id, has_pipeline })
+        Ok(ActionLine { action, index, id, has_pipeline })
     }
 }
 
-fn quoted(text: &[u8]) -> Vec<u8> {
+fn json_string(text: &[u8]) -> Vec<u8> {
     let mut json = Vec::new();
-    push_text(&mut json, text);
+    push_json_string(&mut json, text);
     json
 }
 
 /// Strips a date suffix such as `-2026.03.01`, `_2026-03`, `-20260301` or `-2026.03.01-000001`. A year alone is kept.
-fn without_date(index: &str) -> &str {
+fn strip_date_suffix(index: &str) -> &str {
     const SEPARATORS: [char; 3] = ['-', '.', '_'];
     let is_date = |suffix: &str| {
         let mut parts = suffix
@@ -299,7 +305,7 @@ mod tests {
             "-2026.03.01.09",
             "-202603",
         ] {
-            assert_eq!(without_date(&format!("beat-8.17.0{date}")), "beat-8.17.0");
+            assert_eq!(strip_date_suffix(&format!("beat-8.17.0{date}")), "beat-8.17.0");
         }
         for index in [
             "sales-2026",
@@ -311,12 +317,12 @@ mod tests {
             "-",
             "",
         ] {
-            assert_eq!(without_date(index), index);
+            assert_eq!(strip_date_suffix(index), index);
         }
     }
 
     #[test]
-    fn each_action_has_its_item_and_only_a_sound_document_a_record() {
+    fn each_action_has_an_item_and_only_a_valid_document_a_record() {
         let body = concat!(
             "{\"index\":{}}\r\n{\"a\": 1 }\r\n\n",
             "{\"delete\":{\"_id\":\"1\"}}\n",
@@ -326,7 +332,7 @@ mod tests {
             "{\"index\":{\"pipeline\":\"redact\"}}\n{}\n",
             "{\"index\":{\"_id\":null}}\n{\"index\":{}}",
         );
-        let bulk = Bulk::read(body.as_bytes(), Some("a"), 1 << 20).unwrap();
+        let bulk = BulkRequest::parse(body.as_bytes(), Some("a"), 1 << 20).unwrap();
         let found: Vec<_> = bulk.items.iter().map(|item| (item.batch, item.record.clone().ok())).collect();
         assert_eq!(
             found,
@@ -341,14 +347,14 @@ mod tests {
             lines,
             [("a", "{\"a\": 1}\n{\"index\":{}}\n"), ("b", "{\"_id\":\"7\",\"_index\":\"b-2026.03.01\"}\n")]
         );
-        assert!(matches!(Bulk::read(body.as_bytes(), Some("a"), 1000), Err(Error::TooLarge(_))));
+        assert!(matches!(BulkRequest::parse(body.as_bytes(), Some("a"), 1000), Err(Error::TooLarge(_))));
     }
 
     #[test]
     fn blank_lines_and_keys_beside_an_action_are_passed_over() {
         let body =
             "{\"index\":{},\"attempts\":0}\n\n{\"n\":7}\n{\"index\":{}}\n\n{\"index\":{}}\n{\"n\":8}\n";
-        let bulk = Bulk::read(body.as_bytes(), Some("a"), 1 << 20).unwrap();
+        let bulk = BulkRequest::parse(body.as_bytes(), Some("a"), 1 << 20).unwrap();
         assert_eq!(
             bulk.items.iter().map(|item| item.record.is_ok()).collect::<Vec<_>>(),
             [true, false, true]
@@ -357,13 +363,16 @@ mod tests {
     }
 
     #[test]
-    fn a_line_that_is_no_action_refuses_the_request() {
+    fn a_malformed_action_line_rejects_the_request() {
         for (body, cause) in [
             ("{\"a\":1}\n", "line 1: expected an action"),
             ("\n{\"index\":{}}\n{}", "line 2: the action has no _index"),
         ] {
             assert!(
-                Bulk::read(body.as_bytes(), None, 1 << 20).unwrap_err().to_string().starts_with(cause),
+                BulkRequest::parse(body.as_bytes(), None, 1 << 20)
+                    .unwrap_err()
+                    .to_string()
+                    .starts_with(cause),
                 "{body}"
             );
         }

@@ -6,7 +6,7 @@ use std::fmt::{self, Display, Formatter};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Error {
     /// The input is not valid in its format. The message gives the position.
-    Broken(String),
+    Malformed(String),
     /// The input's format, compression or encoding is not supported.
     Unsupported(String),
     /// A record or a body exceeds its size limit.
@@ -17,7 +17,7 @@ pub enum Error {
 
 impl Display for Error {
     fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
-        let (Error::Broken(message)
+        let (Error::Malformed(message)
         | Error::Unsupported(message)
         | Error::TooLarge(message)
         | Error::Unreadable(message)) = self;
@@ -28,12 +28,12 @@ impl Display for Error {
 impl std::error::Error for Error {}
 
 /// Formats a size limit for an error message.
-pub(crate) fn size(bytes: usize) -> String {
+pub(crate) fn format_limit(bytes: usize) -> String {
     if bytes >= 1 << 20 { format!("{} MiB", bytes >> 20) } else { format!("{bytes} bytes") }
 }
 
 /// Returns the warning about the first line with invalid UTF-8.
-pub(crate) fn not_utf8(line: u64) -> String {
+pub(crate) fn invalid_utf8_warning(line: u64) -> String {
     format!(
         "line {line} is the first with bytes that are no UTF-8: the table shows U+FFFD for them, and keeps them in _raw"
     )

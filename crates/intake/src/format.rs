@@ -19,7 +19,7 @@ pub enum Format {
 
 /// The format and charset that the sender declares for its input.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Declared {
+pub struct DeclaredFormat {
     /// How the input is split into records.
     pub format: Format,
     /// The declared charset. A byte order mark overrides it.
@@ -28,7 +28,7 @@ pub struct Declared {
 
 impl Format {
     /// Infers the format from a file's extension, ignoring compression extensions such as `.gz`.
-    pub fn of_file(name: &str) -> Format {
+    pub fn from_file_name(name: &str) -> Format {
         let name = name.to_ascii_lowercase();
         let mut extensions =
             name.split('.').skip(1).filter(|extension| !["gz", "gzip", "zst", "zstd"].contains(extension));
@@ -41,8 +41,8 @@ impl Format {
     }
 }
 
-impl From<Format> for Declared {
-    fn from(format: Format) -> Declared {
-        Declared { format, charset: None }
+impl From<Format> for DeclaredFormat {
+    fn from(format: Format) -> DeclaredFormat {
+        DeclaredFormat { format, charset: None }
     }
 }

@@ -1,6 +1,6 @@
 //! Parses JSON, CSV and plain text into records. This crate does no I/O except on the readers that it is given.
 //!
-//! [`Records`] streams a file or a pipe in bounded memory, and [`lines`] converts a request body. No record contains a
+//! [`RecordReader`] streams a file or a pipe in bounded memory, and [`lines`] converts a request body. No record contains a
 //! line feed.
 //!
 //! ```
@@ -9,29 +9,29 @@
 //! # Ok::<(), intake::Error>(())
 //! ```
 
+mod batch_path;
 mod body;
 mod bulk;
+mod compression;
 mod csv;
-mod each;
+mod detect;
 mod error;
+mod fast_path;
 mod format;
-mod guess;
 mod json;
-mod media;
-mod packing;
-pub mod parts;
-mod plain;
+mod json_string;
+mod media_type;
+pub mod raw_json;
 mod records;
-mod text;
 mod value;
 mod window;
 
-pub use crate::body::{elements, lines, push_line};
-pub use crate::bulk::{Action, Batch, Bulk, Item};
-pub use crate::each::Each;
+pub use crate::batch_path::BatchPath;
+pub use crate::body::{lines, push_line, unwrap_batches};
+pub use crate::bulk::{BulkAction, BulkBatch, BulkItem, BulkRequest};
+pub use crate::compression::Compression;
 pub use crate::error::Error;
-pub use crate::format::{Declared, Format};
-pub use crate::media::Media;
-pub use crate::packing::Packing;
-pub use crate::records::{Records, Survey};
-pub use crate::text::push_text;
+pub use crate::format::{DeclaredFormat, Format};
+pub use crate::json_string::push_json_string;
+pub use crate::media_type::MediaType;
+pub use crate::records::{ColumnTypes, RecordReader};

@@ -6,13 +6,13 @@ use std::io::{Cursor, ErrorKind, Read};
 use encoding_rs::UTF_8;
 use encoding_rs_io::DecodeReaderBytesBuilder;
 
-use crate::csv::{Column, Csv, is_table};
-use crate::each::{Each, Unwrapper};
-use crate::error::{Error, not_utf8};
-use crate::format::{Declared, Format};
-use crate::guess;
-use crate::json::{BYTE_ORDER_MARK, Json};
-use crate::packing::Packing;
+use crate::batch_path::{BatchPath, Unwrapper};
+use crate::compression::Compression;
+use crate::csv::{Column, CsvReader, looks_like_csv};
+use crate::detect;
+use crate::error::{Error, invalid_utf8_warning};
+use crate::format::{DeclaredFormat, Format};
+use crate::json::{BYTE_ORDER_MARK, JsonReader};
 use crate::window::Window;
 
 /// The number of bytes needed to detect the compression and the encoding.
@@ -24,85 +24,93 @@ const HEAD_BYTES: usize = 1 << 10;
 /// A streaming reader of records. Its memory use is bounded by the longest record.
 ///
 /// A record is returned as soon as its last byte arrives, so reading from a slow pipe adds no latency.
-pub struct Records<'a> {
+pub struct RecordReader<'a> {
     window: Window<'a>,
-    reader: Reader,
+    reader: FormatReader,
     unwrapper: Option<Unwrapper>,
 }
 
 /// The CSV column types that a first pass inferred. A second pass uses them to convert all cells of a column
 /// consistently.
 #[derive(Clone, Debug, Default)]
-pub struct Survey(Vec<Column>);
+pub struct ColumnTypes(Vec<Column>);
 
-enum Reader {
-    Json(Json),
-    Csv(Box<Csv>),
+enum FormatReader {
+    Json(JsonReader),
+    Csv(Box<CsvReader>),
     Lines,
 }
 
-impl<'a> Records<'a> {
+impl<'a> RecordReader<'a> {
     /// Reads the start of the input to detect its compression, encoding and format.
     ///
     /// # Errors
-    /// [`Error::Unsupported`] if the input is not text, and the errors of [`Records::next_record`].
+    /// [`Error::Unsupported`] if the input is not text, and the errors of [`RecordReader::next_record`].
     pub fn open(
         input: impl Read + 'a,
-        declared: Declared,
+        declared: DeclaredFormat,
         record_bytes_max: usize,
-    ) -> Result<Records<'a>, Error> {
+    ) -> Result<RecordReader<'a>, Error> {
         let (head, input) = peek(Box::new(input))?;
-        let (head, input) = match Packing::of(&head) {
+        let (head, input) = match Compression::detect(&head) {
             Some(compression) => peek(compression.reader(input)?)?,
             None => (head, input),
         };
-        let input = match guess::encoding(&head).or(declared.charset).filter(|encoding| *encoding != UTF_8) {
+        let input = match detect::encoding(&head).or(declared.charset).filter(|encoding| *encoding != UTF_8) {
             Some(encoding) => Box::new(
                 DecodeReaderBytesBuilder::new().encoding(Some(encoding)).bom_override(true).build(input),
             ),
             None => input,
         };
         let mut window = Window::new(input, record_bytes_max);
-        if window.look(|head| head.len() >= MAGIC_BYTES || head.contains(&b'\n')).starts_with(BYTE_ORDER_MARK)
+        if window
+            .fill_until(|head| head.len() >= MAGIC_BYTES || head.contains(&b'\n'))
+            .starts_with(BYTE_ORDER_MARK)
         {
             window.advance(BYTE_ORDER_MARK.len());
         }
-        let reader = Reader::choose(&mut window, declared.format)?;
-        Ok(Records { window, reader, unwrapper: None })
+        let reader = FormatReader::choose(&mut window, declared.format)?;
+        Ok(RecordReader { window, reader, unwrapper: None })
     }
 
     /// Applies the column types from an earlier pass over the same input.
     #[must_use]
-    pub fn knowing(mut self, types: Survey) -> Records<'a> {
-        if let Reader::Csv(csv) = &mut self.reader {
-            csv.adopt(types.0);
+    pub fn with_column_types(mut self, types: ColumnTypes) -> RecordReader<'a> {
+        if let FormatReader::Csv(csv) = &mut self.reader {
+            csv.adopt_column_types(types.0);
         }
         self
     }
 
     /// Treats each JSON value as a wrapper, and yields the elements of its array at `path`. The size limit of
-    /// [`Records::open`] then applies to a wrapper, and `record_bytes_max` to each resulting record.
+    /// [`RecordReader::open`] then applies to a wrapper, and `record_bytes_max` to each resulting record.
     ///
     /// # Errors
-    /// [`Error::Broken`] if the input is not JSON.
-    pub fn unwrapping(self, path: Each, record_bytes_max: usize) -> Result<Records<'a>, Error> {
-        if self.format() != Format::Json && !self.window.ahead().trim_ascii().is_empty() {
-            return Err(Error::Broken(format!("there is no array at {path}: the input is not read as JSON")));
+    /// [`Error::Malformed`] if the input is not JSON.
+    pub fn with_batch_path(
+        self,
+        path: BatchPath,
+        record_bytes_max: usize,
+    ) -> Result<RecordReader<'a>, Error> {
+        if self.format() != Format::Json && !self.window.buffered().trim_ascii().is_empty() {
+            return Err(Error::Malformed(format!(
+                "there is no array at {path}: the input is not read as JSON"
+            )));
         }
-        Ok(Records { unwrapper: Some(Unwrapper::new(path, record_bytes_max)), ..self })
+        Ok(RecordReader { unwrapper: Some(Unwrapper::new(path, record_bytes_max)), ..self })
     }
 
     /// Returns the next record, which contains no line feed, or `None` at the end of the input.
     ///
     /// # Errors
-    /// [`Error::Broken`] with the position of the error, [`Error::TooLarge`], or [`Error::Unreadable`].
+    /// [`Error::Malformed`] with the position of the error, [`Error::TooLarge`], or [`Error::Unreadable`].
     pub fn next_record(&mut self) -> Result<Option<&[u8]>, Error> {
         let Some(unwrapper) = &mut self.unwrapper else { return self.reader.next(&mut self.window) };
         while !unwrapper.advance()? {
             let Some(wrapper) = self.reader.next(&mut self.window)? else { return Ok(None) };
             unwrapper
                 .begin(wrapper)
-                .map_err(|error| Error::Broken(format!("line {}: {error}", self.window.line())))?;
+                .map_err(|error| Error::Malformed(format!("line {}: {error}", self.window.line())))?;
         }
         Ok(Some(unwrapper.record()))
     }
@@ -110,71 +118,75 @@ impl<'a> Records<'a> {
     /// Returns the detected format: [`Format::Json`], [`Format::Csv`] or [`Format::Lines`].
     pub fn format(&self) -> Format {
         match self.reader {
-            Reader::Json(_) => Format::Json,
-            Reader::Csv(_) => Format::Csv,
-            Reader::Lines => Format::Lines,
+            FormatReader::Json(_) => Format::Json,
+            FormatReader::Csv(_) => Format::Csv,
+            FormatReader::Lines => Format::Lines,
         }
     }
 
     /// Returns the CSV column types inferred from the records so far.
-    pub fn survey(&self) -> Survey {
+    pub fn column_types(&self) -> ColumnTypes {
         match &self.reader {
-            Reader::Csv(csv) => Survey(csv.columns().to_vec()),
-            _ => Survey::default(),
+            FormatReader::Csv(csv) => ColumnTypes(csv.columns().to_vec()),
+            _ => ColumnTypes::default(),
         }
     }
 
     /// Returns a warning for each parsing decision so far that may surprise the sender.
-    pub fn notes(&self) -> Vec<String> {
+    pub fn warnings(&self) -> Vec<String> {
         match &self.reader {
-            Reader::Csv(csv) => csv.notes(),
-            Reader::Json(json) => json.first_not_utf8.map(not_utf8).into_iter().collect(),
-            Reader::Lines => Vec::new(),
+            FormatReader::Csv(csv) => csv.warnings(),
+            FormatReader::Json(json) => {
+                json.first_invalid_utf8_line.map(invalid_utf8_warning).into_iter().collect()
+            }
+            FormatReader::Lines => Vec::new(),
         }
     }
 }
 
-impl Debug for Records<'_> {
+impl Debug for RecordReader<'_> {
     fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
         write!(out, "Records({:?}, line {})", self.format(), self.window.line())
     }
 }
 
-impl Reader {
+impl FormatReader {
     fn next<'a>(&'a mut self, window: &'a mut Window<'_>) -> Result<Option<&'a [u8]>, Error> {
         match self {
-            Reader::Json(json) => json.next(window),
-            Reader::Csv(csv) => csv.next(window),
-            Reader::Lines => next_line(window),
+            FormatReader::Json(json) => json.next(window),
+            FormatReader::Csv(csv) => csv.next(window),
+            FormatReader::Lines => next_line(window),
         }
     }
 
-    fn choose(window: &mut Window<'_>, format: Format) -> Result<Reader, Error> {
+    fn choose(window: &mut Window<'_>, format: Format) -> Result<FormatReader, Error> {
         if format == Format::Json {
-            guess::expect_text(window.ahead())?;
-            return Ok(Reader::Json(Json::default()));
+            detect::ensure_text(window.buffered())?;
+            return Ok(FormatReader::Json(JsonReader::default()));
         }
-        let head = window.look(guess::has_line);
-        guess::expect_text(head)?;
-        let is_json = guess::is_json(head);
+        let head = window.fill_until(detect::has_line);
+        detect::ensure_text(head)?;
+        let is_json = detect::is_json(head);
         Ok(match format {
             Format::Csv if is_json && head.trim_ascii_start().starts_with(b"{") => {
-                return Err(Error::Broken(
+                return Err(Error::Malformed(
                     "line 1: the input is JSON, but its name or type says CSV".to_owned(),
                 ));
             }
-            Format::JsonOrLines | Format::Unknown if is_json => Reader::Json(Json::default()),
+            Format::JsonOrLines | Format::Unknown if is_json => FormatReader::Json(JsonReader::default()),
             // If no format was declared, a leading `{` more likely starts malformed JSON than a line of text.
-            Format::Unknown if head.trim_ascii_start().starts_with(b"{") => Reader::Json(Json::default()),
-            Format::Csv => Reader::Csv(Box::new(Csv::open(window)?)),
+            Format::Unknown if head.trim_ascii_start().starts_with(b"{") => {
+                FormatReader::Json(JsonReader::default())
+            }
+            Format::Csv => FormatReader::Csv(Box::new(CsvReader::open(window)?)),
             Format::Unknown => {
-                if is_table(window) {
-                    Reader::Csv(Box::new(Csv::open(window)?))
+                if looks_like_csv(window) {
+                    FormatReader::Csv(Box::new(CsvReader::open(window)?))
                 } else {
-                    Reader::Lines
+                    FormatReader::Lines
                 }
             }
-            _ => Reader::Lines,
+            _ => FormatReader::Lines,
         })
     }
 }
@@ -196,26 +208,26 @@ fn peek<'a>(mut input: Box<dyn Read + 'a>) -> Result<(Vec<u8>, Box<dyn Read + 'a
 
 fn next_line<'a>(window: &'a mut Window<'_>) -> Result<Option<&'a [u8]>, Error> {
     loop {
-        window.begin();
+        window.begin_record();
         while window.peek().is_some() {
-            let end = memchr::memchr(b'\n', window.ahead());
-            window.advance(end.map_or(window.ahead().len(), |end| end + 1));
+            let end = memchr::memchr(b'\n', window.buffered());
+            window.advance(end.map_or(window.buffered().len(), |end| end + 1));
             if end.is_some() {
                 break;
             }
         }
-        window.expect_sound(without_end(window.record()).len())?;
+        window.check(strip_line_ending(window.record()).len())?;
         if window.record().is_empty() {
             return Ok(None);
         }
         window.count_lines(1);
         if !window.record().trim_ascii().is_empty() {
-            return Ok(Some(without_end(window.record())));
+            return Ok(Some(strip_line_ending(window.record())));
         }
     }
 }
 
-fn without_end(line: &[u8]) -> &[u8] {
+fn strip_line_ending(line: &[u8]) -> &[u8] {
     let line = line.strip_suffix(b"\n").unwrap_or(line);
     line.strip_suffix(b"\r").unwrap_or(line)
 }

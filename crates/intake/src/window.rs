@@ -2,13 +2,13 @@
 
 use std::io::{ErrorKind, Read};
 
-use crate::error::{Error, size};
+use crate::error::{Error, format_limit};
 
 /// The initial buffer size. It is small, because most bodies are a single small record.
-const BYTES_MIN: usize = 1 << 10;
+const INITIAL_BUFFER_BYTES: usize = 1 << 10;
 
 /// The buffer grows to this size while reads fill it, and further only for a long record.
-pub(crate) const BYTES_USUAL: usize = 64 << 10;
+pub(crate) const TARGET_BUFFER_BYTES: usize = 64 << 10;
 
 pub(crate) struct Window<'a> {
     input: Box<dyn Read + 'a>,
@@ -16,10 +16,10 @@ pub(crate) struct Window<'a> {
     /// the buffered input ends at `end`.
     bytes: Vec<u8>,
     start: usize,
-    at: usize,
+    cursor: usize,
     end: usize,
     /// The number of input bytes already discarded from the buffer.
-    dropped: u64,
+    discarded_bytes: u64,
     line: u64,
     /// The input offset at which the current line begins.
     line_start: u64,
@@ -27,7 +27,7 @@ pub(crate) struct Window<'a> {
     has_ended: bool,
     /// A deferred error, which the parser sees as the end of the input. Storing it here lets `peek` avoid returning a
     /// `Result`.
-    fault: Option<Error>,
+    deferred_error: Option<Error>,
 }
 
 impl<'a> Window<'a> {
@@ -36,58 +36,58 @@ impl<'a> Window<'a> {
             input,
             bytes: Vec::new(),
             start: 0,
-            at: 0,
+            cursor: 0,
             end: 0,
-            dropped: 0,
+            discarded_bytes: 0,
             line: 1,
             line_start: 0,
             record_bytes_max,
             has_ended: false,
-            fault: None,
+            deferred_error: None,
         }
     }
 
     /// Returns the next byte without consuming it. Blocks if the buffer is empty.
     #[inline]
     pub(crate) fn peek(&mut self) -> Option<u8> {
-        if self.at == self.end && !self.fill() {
+        if self.cursor == self.end && !self.fill() {
             return None;
         }
-        self.bytes.get(self.at).copied()
+        self.bytes.get(self.cursor).copied()
     }
 
     /// Returns the buffered bytes after the cursor. Does not block.
     #[inline]
-    pub(crate) fn ahead(&self) -> &[u8] {
-        self.bytes.get(self.at..self.end).unwrap_or_default()
+    pub(crate) fn buffered(&self) -> &[u8] {
+        self.bytes.get(self.cursor..self.end).unwrap_or_default()
     }
 
     /// Reads until `is_enough` accepts the buffered bytes, they reach the target buffer size, or the input ends.
     /// Returns those bytes.
-    pub(crate) fn look(&mut self, is_enough: impl Fn(&[u8]) -> bool) -> &[u8] {
-        while !is_enough(self.ahead()) && self.ahead().len() < BYTES_USUAL && self.fill() {}
-        self.ahead()
+    pub(crate) fn fill_until(&mut self, is_enough: impl Fn(&[u8]) -> bool) -> &[u8] {
+        while !is_enough(self.buffered()) && self.buffered().len() < TARGET_BUFFER_BYTES && self.fill() {}
+        self.buffered()
     }
 
     #[inline]
     pub(crate) fn advance(&mut self, bytes: usize) {
-        self.at += bytes;
+        self.cursor += bytes;
     }
 
     /// Adds `lines` to the line number, and marks the cursor as the start of a line.
     pub(crate) fn count_lines(&mut self, lines: u64) {
         self.line += lines;
-        self.line_start = self.dropped + self.at as u64;
+        self.line_start = self.discarded_bytes + self.cursor as u64;
     }
 
     /// Starts a record at the cursor. All earlier bytes may then be discarded.
     #[inline]
-    pub(crate) fn begin(&mut self) {
-        self.start = self.at;
+    pub(crate) fn begin_record(&mut self) {
+        self.start = self.cursor;
     }
 
     pub(crate) fn record(&self) -> &[u8] {
-        self.bytes.get(self.start..self.at).unwrap_or_default()
+        self.bytes.get(self.start..self.cursor).unwrap_or_default()
     }
 
     pub(crate) fn line(&self) -> u64 {
@@ -96,17 +96,17 @@ impl<'a> Window<'a> {
 
     /// Returns the 1-based column of the next byte, counted in bytes.
     pub(crate) fn column(&self) -> u64 {
-        self.dropped + self.at as u64 - self.line_start + 1
+        self.discarded_bytes + self.cursor as u64 - self.line_start + 1
     }
 
     /// Returns whether the last read filled the buffer, and the unread bytes do not exceed the target buffer size.
     pub(crate) fn is_full(&self) -> bool {
-        self.end == self.bytes.len() && self.ahead().len() <= BYTES_USUAL
+        self.end == self.bytes.len() && self.buffered().len() <= TARGET_BUFFER_BYTES
     }
 
     /// Returns the deferred error, if there is one. Also fails if `record_bytes` exceeds the record size limit.
-    pub(crate) fn expect_sound(&self, record_bytes: usize) -> Result<(), Error> {
-        match &self.fault {
+    pub(crate) fn check(&self, record_bytes: usize) -> Result<(), Error> {
+        match &self.deferred_error {
             Some(error) => Err(error.clone()),
             None if record_bytes > self.record_bytes_max => Err(self.too_large()),
             None => Ok(()),
@@ -119,19 +119,19 @@ impl<'a> Window<'a> {
         if self.has_ended {
             return false;
         }
-        if self.at - self.start > self.record_bytes_max.saturating_add(2) {
-            self.fault = Some(self.too_large());
+        if self.cursor - self.start > self.record_bytes_max.saturating_add(2) {
+            self.deferred_error = Some(self.too_large());
             self.has_ended = true;
             return false;
         }
         if self.end == self.bytes.len() {
-            self.make_room();
+            self.compact_and_grow();
         }
         let read = loop {
             match self.input.read(self.bytes.get_mut(self.end..).unwrap_or_default()) {
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
                 Err(error) => {
-                    self.fault = Some(Error::Unreadable(error.to_string()));
+                    self.deferred_error = Some(Error::Unreadable(error.to_string()));
                     break 0;
                 }
                 Ok(read) => break read,
@@ -142,20 +142,20 @@ impl<'a> Window<'a> {
         read > 0
     }
 
-    fn make_room(&mut self) {
+    fn compact_and_grow(&mut self) {
         self.bytes.copy_within(self.start..self.end, 0);
-        self.dropped += self.start as u64;
-        self.at -= self.start;
+        self.discarded_bytes += self.start as u64;
+        self.cursor -= self.start;
         self.end -= self.start;
         self.start = 0;
-        if self.bytes.len() < BYTES_USUAL || self.end > self.bytes.len() / 2 {
-            self.bytes.resize((2 * self.bytes.len()).max(BYTES_MIN), 0);
+        if self.bytes.len() < TARGET_BUFFER_BYTES || self.end > self.bytes.len() / 2 {
+            self.bytes.resize((2 * self.bytes.len()).max(INITIAL_BUFFER_BYTES), 0);
         }
     }
 
     fn too_large(&self) -> Error {
         let line = self.line;
-        let limit = size(self.record_bytes_max);
+        let limit = format_limit(self.record_bytes_max);
         Error::TooLarge(format!("line {line}: a record has more than {limit}"))
     }
 }

@@ -2,7 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a test fails by a panic")]
 
-use intake::{Error, Format, Records, elements, lines, parts};
+use intake::{Error, Format, RecordReader, lines, raw_json, unwrap_batches};
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
@@ -10,7 +10,7 @@ const LIMIT: usize = 1 << 20;
 
 fn unwrapped(body: &str, path: &str) -> Result<String, Error> {
     let lines = lines(body.as_bytes(), Format::Json.into(), LIMIT)?;
-    Ok(String::from_utf8(elements(&lines, &path.parse().unwrap(), LIMIT)?).unwrap())
+    Ok(String::from_utf8(unwrap_batches(&lines, &path.parse().unwrap(), LIMIT)?).unwrap())
 }
 
 #[test]
@@ -34,7 +34,7 @@ fn each_element_is_a_record_and_keeps_the_rest_of_its_wrapper() {
 }
 
 #[test]
-fn a_wrapper_without_the_array_is_refused_with_its_keys() {
+fn a_wrapper_without_the_array_is_rejected_with_its_keys() {
     let error_message = |body, path| unwrapped(body, path).unwrap_err().to_string();
     assert_eq!(
         error_message("{\"R\":[]}\n{\"r\":[],\"n\":1}", "R"),
@@ -42,7 +42,7 @@ fn a_wrapper_without_the_array_is_refused_with_its_keys() {
     );
     assert!(error_message(r#"{"R":{"a":1}}"#, "R").ends_with("its value is something else"));
     for path in ["", "a..b", "a[].b", "\"a", "a.b.c.d.e.f.g.h.i"] {
-        assert!(path.parse::<intake::Each>().is_err(), "{path}");
+        assert!(path.parse::<intake::BatchPath>().is_err(), "{path}");
     }
 }
 
@@ -68,12 +68,12 @@ fn a_byte_that_is_no_character_stays_in_its_record_and_is_noted() {
         ),
     ] {
         assert_eq!(&*lines(input, format.into(), LIMIT).unwrap(), expected);
-        let mut records = Records::open(input, format.into(), LIMIT).unwrap();
+        let mut records = RecordReader::open(input, format.into(), LIMIT).unwrap();
         while records.next_record().unwrap().is_some() {}
         assert!(
-            records.notes().concat().starts_with("line 3 is the first with bytes that are no UTF-8"),
+            records.warnings().concat().starts_with("line 3 is the first with bytes that are no UTF-8"),
             "{:?}",
-            records.notes()
+            records.warnings()
         );
     }
 }
@@ -95,8 +95,8 @@ fn values() -> impl Strategy<Value = Value> {
 
 fn from_parts(json: &[u8]) -> Value {
     match json.first() {
-        Some(b'[') => parts::elements(json).map(from_parts).collect(),
-        Some(b'{') => parts::entries(json)
+        Some(b'[') => raw_json::elements(json).map(from_parts).collect(),
+        Some(b'{') => raw_json::entries(json)
             .map(|entry| (serde_json::from_slice::<String>(entry.key).unwrap(), from_parts(entry.value)))
             .collect(),
         _ => serde_json::from_slice(json).unwrap(),

@@ -4,7 +4,7 @@
 
 use std::io::{self, Read, Write};
 
-use intake::{Error, Format, Media, Packing, Records, lines};
+use intake::{Compression, Error, Format, MediaType, RecordReader, lines};
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
@@ -30,12 +30,12 @@ fn read(format: Format, body: impl AsRef<[u8]>) -> Vec<String> {
     str::from_utf8(&lines).unwrap().lines().map(str::to_owned).collect()
 }
 
-fn refusal(format: Format, body: impl AsRef<[u8]>) -> String {
+fn error_message(format: Format, body: impl AsRef<[u8]>) -> String {
     lines(body.as_ref(), format.into(), LIMIT).unwrap_err().to_string()
 }
 
-fn all(input: impl Read, format: Format) -> Result<Vec<Vec<u8>>, Error> {
-    let mut reader = Records::open(input, format.into(), LIMIT)?;
+fn read_all(input: impl Read, format: Format) -> Result<Vec<Vec<u8>>, Error> {
+    let mut reader = RecordReader::open(input, format.into(), LIMIT)?;
     let mut records = Vec::new();
     while let Some(record) = reader.next_record()? {
         records.push(record.to_vec());
@@ -73,7 +73,7 @@ fn every_form_of_json_gives_the_same_records() {
     for form in &forms {
         for format in [Format::Json, Format::JsonOrLines, Format::Unknown] {
             assert_eq!(read(format, form), plain.lines().collect::<Vec<_>>(), "{form:?}");
-            let piped = all(Pipe { bytes: form, step: 1, is_open: false }, format).unwrap();
+            let piped = read_all(Pipe { bytes: form, step: 1, is_open: false }, format).unwrap();
             assert_eq!(piped, plain.lines().map(str::as_bytes).collect::<Vec<_>>(), "{form:?}");
         }
     }
@@ -89,7 +89,7 @@ fn values_keep_their_spelling() {
 }
 
 #[test]
-fn broken_json_is_refused_with_its_place() {
+fn malformed_json_is_rejected_with_its_position() {
     let cases: [(&[u8], &str); 9] = [
         (b"{\"a\":1}\n{\"a\":", "line 2, column 6"),
         (b"[{\"a\":1}", "line 1, column 9"),
@@ -103,11 +103,15 @@ fn broken_json_is_refused_with_its_place() {
     ];
     for (body, position) in cases {
         for format in [Format::Json, Format::JsonOrLines] {
-            assert!(refusal(format, body).starts_with(position), "{position}: {}", refusal(format, body));
+            assert!(
+                error_message(format, body).starts_with(position),
+                "{position}: {}",
+                error_message(format, body)
+            );
         }
     }
-    assert!(refusal(Format::Json, "007").contains("column 2"));
-    assert!(refusal(Format::Unknown, "{'a': 1}").contains("double quotes"));
+    assert!(error_message(Format::Json, "007").contains("column 2"));
+    assert!(error_message(Format::Unknown, "{'a': 1}").contains("double quotes"));
 }
 
 #[test]
@@ -127,28 +131,28 @@ fn text_that_is_no_json_is_a_record_on_each_line() {
 }
 
 #[test]
-fn input_that_is_no_text_is_refused_by_its_name() {
-    assert!(refusal(Format::Csv, b"PK\x03\x04abc").contains("Excel"));
-    assert!(refusal(Format::JsonOrLines, b"\x08\x01\x00\x00\x12").contains("binary"));
-    assert!(refusal(Format::Json, gzip(&gzip(b"{}"))).contains("twice"));
+fn binary_input_is_rejected_with_the_name_of_its_format() {
+    assert!(error_message(Format::Csv, b"PK\x03\x04abc").contains("Excel"));
+    assert!(error_message(Format::JsonOrLines, b"\x08\x01\x00\x00\x12").contains("binary"));
+    assert!(error_message(Format::Json, gzip(&gzip(b"{}"))).contains("twice"));
 }
 
 #[test]
-fn damaged_compression_is_refused() {
+fn corrupt_compressed_input_is_rejected() {
     for compressed in [gzip(b"a\nb\n"), zstd::encode_all(&b"a\nb\n"[..], 1).unwrap()] {
         let cut = &compressed[..compressed.len() - 1];
-        assert!(refusal(Format::Lines, cut).contains("cannot be unpacked"));
+        assert!(error_message(Format::Lines, cut).contains("cannot be unpacked"));
         for format in [Format::Lines, Format::Csv] {
-            assert!(matches!(all(cut, format), Err(Error::Unreadable(_))));
+            assert!(matches!(read_all(cut, format), Err(Error::Unreadable(_))));
         }
     }
-    assert!(matches!(Packing::Gzip.unpack(b"{\"a\":1234567890}", LIMIT), Err(Error::Unreadable(_))));
+    assert!(matches!(Compression::Gzip.decompress(b"{\"a\":1234567890}", LIMIT), Err(Error::Unreadable(_))));
 }
 
 #[test]
 fn limits_hold_for_bodies_and_for_endless_records() {
-    assert_eq!(Packing::Gzip.unpack(&gzip(&[b' '; 100]), 100).unwrap().len(), 100);
-    assert!(matches!(Packing::Gzip.unpack(&gzip(&[b' '; 101]), 100), Err(Error::TooLarge(_))));
+    assert_eq!(Compression::Gzip.decompress(&gzip(&[b' '; 100]), 100).unwrap().len(), 100);
+    assert!(matches!(Compression::Gzip.decompress(&gzip(&[b' '; 101]), 100), Err(Error::TooLarge(_))));
     let wide = format!("{}\n{}", "n".repeat(50), "x\n".repeat(10));
     assert!(matches!(lines(wide.as_bytes(), Format::Csv.into(), 100), Err(Error::TooLarge(_))));
     for (start, filler, format) in [
@@ -158,10 +162,10 @@ fn limits_hold_for_bodies_and_for_endless_records() {
         ("a,b\n\"", b'\n', Format::Csv),
     ] {
         let endless = start.as_bytes().chain(io::repeat(filler));
-        assert!(matches!(all(endless, format), Err(Error::TooLarge(_))), "{format:?}");
+        assert!(matches!(read_all(endless, format), Err(Error::TooLarge(_))), "{format:?}");
     }
     let long = format!("[{}{{}}]", "{\"a\":1},\n".repeat(LIMIT / 4));
-    assert_eq!(all(long.as_bytes(), Format::Json).unwrap().len(), LIMIT / 4 + 1);
+    assert_eq!(read_all(long.as_bytes(), Format::Json).unwrap().len(), LIMIT / 4 + 1);
 }
 
 #[test]
@@ -170,15 +174,15 @@ fn a_record_is_returned_before_more_input_comes() {
         [("{\"a\":1}\n", "{\"a\":1}"), ("x\n", "x"), ("[{}\n", "{}"), ("a,b\n1,2\n", "{\"a\":1,\"b\":2}")]
     {
         let pipe = Pipe { bytes: bytes.as_bytes(), step: 100, is_open: true };
-        let mut records = Records::open(pipe, Format::Unknown.into(), LIMIT).unwrap();
+        let mut records = RecordReader::open(pipe, Format::Unknown.into(), LIMIT).unwrap();
         assert_eq!(records.next_record().unwrap(), Some(first.as_bytes()));
     }
 }
 
 #[test]
-fn a_media_type_chooses_the_format_or_is_refused() {
-    let format = |kind| match Media::parse(kind).unwrap() {
-        Media::Text(declared) => declared.format,
+fn a_media_type_chooses_the_format_or_is_rejected() {
+    let format = |kind| match MediaType::parse(kind).unwrap() {
+        MediaType::Text(declared) => declared.format,
         other => panic!("{other:?}"),
     };
     for kind in [
@@ -193,20 +197,22 @@ fn a_media_type_chooses_the_format_or_is_refused() {
         [format("text/plain"), format("text/csv"), format("text/x-log")],
         [Format::JsonOrLines, Format::Csv, Format::Lines]
     );
-    assert_eq!(Media::parse("application/octet-stream"), Ok(Media::Whole));
-    assert_eq!(Media::parse("application/x-loghold-records"), Ok(Media::Frames));
+    assert_eq!(MediaType::parse("application/octet-stream"), Ok(MediaType::SingleRecord));
+    assert_eq!(MediaType::parse("application/x-loghold-records"), Ok(MediaType::LengthPrefixed));
     for kind in [
         "application/x-protobuf",
         "multipart/form-data; boundary=x",
         "text/xml",
         "text/plain; charset=utf-32",
     ] {
-        assert!(matches!(Media::parse(kind), Err(Error::Unsupported(_))), "{kind}");
+        assert!(matches!(MediaType::parse(kind), Err(Error::Unsupported(_))), "{kind}");
     }
-    let Ok(Media::Text(latin)) = Media::parse("application/json; charset=\"ISO-8859-1\"") else { panic!() };
+    let Ok(MediaType::Text(latin)) = MediaType::parse("application/json; charset=\"ISO-8859-1\"") else {
+        panic!()
+    };
     assert_eq!(lines(b"\"\xe9\"", latin, LIMIT).unwrap(), "\"é\"\n".as_bytes());
     assert_eq!(
-        ["a.b.JSON.gz", "a.tsv", "json", "a.log"].map(Format::of_file),
+        ["a.b.JSON.gz", "a.tsv", "json", "a.log"].map(Format::from_file_name),
         [Format::Json, Format::Csv, Format::Unknown, Format::JsonOrLines]
     );
 }
@@ -263,9 +269,9 @@ fn a_formatted_number_is_read_only_if_its_file_shows_what_it_means() {
 #[test]
 fn what_could_surprise_the_sender_of_csv_is_noted() {
     let input = b"Report\na;b;c\n1,234;1;\xe9\n1,235;kg\nTotal;3;x\n";
-    let mut records = Records::open(&input[..], Format::Csv.into(), LIMIT).unwrap();
+    let mut records = RecordReader::open(&input[..], Format::Csv.into(), LIMIT).unwrap();
     while records.next_record().unwrap().is_some() {}
-    let notes = records.notes().join("\n");
+    let notes = records.warnings().join("\n");
     for note in [
         "titles: 1",
         "Windows-1252",
@@ -294,7 +300,7 @@ fn every_column_gets_a_name_of_its_own() {
 }
 
 #[test]
-fn csv_that_would_be_misread_is_refused_with_its_line() {
+fn csv_that_would_be_misread_is_rejected_with_its_line() {
     let cases: [(&[u8], &str); 5] = [
         (b"a,b\r\n\"x\r\ny\",2\r\n\r\n1,2,3\r\n", "line 5: the row has 3 cells"),
         (b"a,b\n1,2\n\"x,2\n3,4\n", "line 3: a quote is not closed"),
@@ -303,7 +309,11 @@ fn csv_that_would_be_misread_is_refused_with_its_line() {
         (b"{\"a\":1,\"b\":2}\n", "line 1: the input is JSON"),
     ];
     for (body, message) in cases {
-        assert!(refusal(Format::Csv, body).starts_with(message), "{message}: {}", refusal(Format::Csv, body));
+        assert!(
+            error_message(Format::Csv, body).starts_with(message),
+            "{message}: {}",
+            error_message(Format::Csv, body)
+        );
     }
 }
 
@@ -335,7 +345,7 @@ proptest! {
     fn an_indented_array_gives_its_elements_however_it_is_cut(values in prop::collection::vec(values(), 0..40), step in 1..3000_usize) {
         let text = serde_json::to_vec_pretty(&values).unwrap();
         let expected: Vec<Vec<u8>> = values.iter().map(|value| value.to_string().into_bytes()).collect();
-        prop_assert_eq!(all(Pipe { bytes: &text, step, is_open: false }, Format::Json).unwrap(), expected);
+        prop_assert_eq!(read_all(Pipe { bytes: &text, step, is_open: false }, Format::Json).unwrap(), expected);
     }
 
     #[test]
@@ -344,7 +354,7 @@ proptest! {
         let at = 2 + at.index(text.len() - 2);
         text[at] = byte;
         let is_valid = serde_json::from_str::<serde::de::IgnoredAny>(&String::from_utf8_lossy(&text)).is_ok();
-        prop_assert_eq!(all(&text[..], Format::Json).is_ok(), is_valid);
+        prop_assert_eq!(read_all(&text[..], Format::Json).is_ok(), is_valid);
     }
 
     #[test]
@@ -358,7 +368,7 @@ proptest! {
     #[test]
     fn any_bytes_give_records_without_line_feeds_or_a_refusal(bytes in prop::collection::vec(prop::sample::select(&b"{}[]\",;:\\ \r\n01.ea\xef\xbb\xbf\xff\xfe"[..]), 0..40)) {
         for format in [Format::Json, Format::Csv, Format::Unknown] {
-            for record in all(&bytes[..], format).unwrap_or_default() {
+            for record in read_all(&bytes[..], format).unwrap_or_default() {
                 prop_assert!(!record.contains(&b'\n'));
                 prop_assert!(format != Format::Csv || serde_json::from_slice::<serde::de::IgnoredAny>(&record).is_ok());
             }
@@ -367,7 +377,7 @@ proptest! {
 }
 
 #[test]
-fn a_first_row_that_could_be_a_title_or_the_header_is_refused() {
+fn a_first_row_that_could_be_a_title_or_the_header_is_rejected() {
     for input in ["name\nSmith, John\nDoe, Jane\n", "name,,\nAnn,Oslo,NO\nBob,Rome,IT\n"] {
         let error = lines(input.as_bytes(), Format::Csv.into(), LIMIT).unwrap_err();
         assert!(error.to_string().contains("if it is a title"), "{error}");

@@ -3,13 +3,13 @@
 use bytes::Bytes;
 
 use crate::read::Reader;
-use crate::{Code, Outcome};
+use crate::{ErrorCode, KafkaResult};
 
 /// A Kafka API. The discriminant is its API key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(i16)]
 #[expect(missing_docs, reason = "each has the name and the meaning that Kafka's protocol gives it")]
-pub enum Api {
+pub enum ApiKey {
     Produce = 0,
     Fetch = 1,
     ListOffsets = 2,
@@ -42,75 +42,78 @@ pub enum Api {
 ///
 /// Clients infer features from these ranges. librdkafka sends an old message format unless Fetch v4 is supported. It
 /// silently disables compression unless Produce v0, Fetch v10 and `FindCoordinator` v0 are.
-pub(crate) const OFFERED: [(Api, i16, i16); 26] = [
-    (Api::Produce, 0, 8),
-    (Api::Fetch, 4, 11),
-    (Api::ListOffsets, 1, 5),
-    (Api::Metadata, 0, 9),
-    (Api::OffsetCommit, 2, 7),
-    (Api::OffsetFetch, 1, 5),
-    (Api::FindCoordinator, 0, 2),
-    (Api::JoinGroup, 0, 5),
-    (Api::Heartbeat, 0, 3),
-    (Api::LeaveGroup, 0, 3),
-    (Api::SyncGroup, 0, 3),
-    (Api::DescribeGroups, 0, 4),
-    (Api::ListGroups, 0, 2),
-    (Api::SaslHandshake, 0, 1),
-    (Api::ApiVersions, 0, 2),
-    (Api::CreateTopics, 0, 4),
-    (Api::DeleteTopics, 0, 3),
-    (Api::InitProducerId, 0, 1),
-    (Api::OffsetForLeaderEpoch, 0, 3),
-    (Api::DescribeConfigs, 0, 2),
-    (Api::AlterConfigs, 0, 1),
-    (Api::SaslAuthenticate, 0, 1),
-    (Api::CreatePartitions, 0, 1),
-    (Api::DeleteGroups, 0, 1),
-    (Api::IncrementalAlterConfigs, 0, 0),
-    (Api::OffsetDelete, 0, 0),
+pub(crate) const SUPPORTED_VERSIONS: [(ApiKey, i16, i16); 26] = [
+    (ApiKey::Produce, 0, 8),
+    (ApiKey::Fetch, 4, 11),
+    (ApiKey::ListOffsets, 1, 5),
+    (ApiKey::Metadata, 0, 9),
+    (ApiKey::OffsetCommit, 2, 7),
+    (ApiKey::OffsetFetch, 1, 5),
+    (ApiKey::FindCoordinator, 0, 2),
+    (ApiKey::JoinGroup, 0, 5),
+    (ApiKey::Heartbeat, 0, 3),
+    (ApiKey::LeaveGroup, 0, 3),
+    (ApiKey::SyncGroup, 0, 3),
+    (ApiKey::DescribeGroups, 0, 4),
+    (ApiKey::ListGroups, 0, 2),
+    (ApiKey::SaslHandshake, 0, 1),
+    (ApiKey::ApiVersions, 0, 2),
+    (ApiKey::CreateTopics, 0, 4),
+    (ApiKey::DeleteTopics, 0, 3),
+    (ApiKey::InitProducerId, 0, 1),
+    (ApiKey::OffsetForLeaderEpoch, 0, 3),
+    (ApiKey::DescribeConfigs, 0, 2),
+    (ApiKey::AlterConfigs, 0, 1),
+    (ApiKey::SaslAuthenticate, 0, 1),
+    (ApiKey::CreatePartitions, 0, 1),
+    (ApiKey::DeleteGroups, 0, 1),
+    (ApiKey::IncrementalAlterConfigs, 0, 0),
+    (ApiKey::OffsetDelete, 0, 0),
 ];
 
 /// A request header.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Header {
+pub struct RequestHeader {
     /// The API key.
     pub key: i16,
     /// The API version.
     pub version: i16,
     /// The correlation id, which the response echoes.
-    pub correlation: i32,
+    pub correlation_id: i32,
     /// The client id.
-    pub client: String,
+    pub client_id: String,
 }
 
-impl Header {
+impl RequestHeader {
     /// Parses the header of a request without its length prefix. Returns the header and the request body.
     ///
     /// # Errors
-    /// [`Code::InvalidRequest`].
-    pub fn read(request: Bytes) -> Outcome<(Header, Bytes)> {
+    /// [`ErrorCode::InvalidRequest`].
+    pub fn decode(request: Bytes) -> KafkaResult<(RequestHeader, Bytes)> {
         let mut reader = Reader::new(request, 0);
         let key = reader.i16()?;
         let version = reader.i16()?;
         let correlation = reader.i32()?;
-        let client = reader.nullable_text()?.unwrap_or_default();
-        Ok((Header { key, version, correlation, client }, reader.rest()))
+        let client = reader.nullable_string()?.unwrap_or_default();
+        Ok((
+            RequestHeader { key, version, correlation_id: correlation, client_id: client },
+            reader.into_remaining(),
+        ))
     }
 
     /// Returns the API of the request.
     ///
     /// # Errors
-    /// [`Code::UnsupportedVersion`] if the API key or its version is not supported.
-    pub fn api(&self) -> Outcome<Api> {
-        let Header { key, version, .. } = self;
-        let message = match OFFERED.into_iter().find(|(api, ..)| *api as i16 == *key) {
+    /// [`ErrorCode::UnsupportedVersion`] if the API key or its version is not supported.
+    pub fn api(&self) -> KafkaResult<ApiKey> {
+        let RequestHeader { key, version, .. } = self;
+        let message = match SUPPORTED_VERSIONS.into_iter().find(|(api, ..)| *api as i16 == *key) {
             Some((api, min, max)) if (min..=max).contains(version) => return Ok(api),
             Some((api, min, max)) => {
                 format!("{api:?} is offered in the versions {min} to {max}, and not in {version}")
             }
             None => format!("requests with the key {key} are not offered"),
         };
-        Err(Code::UnsupportedVersion.because(message))
+        Err(ErrorCode::UnsupportedVersion.with_message(message))
     }
 }

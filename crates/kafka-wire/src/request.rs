@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 
-use crate::fetch::{Fetching, fetching};
+use crate::fetch::{FetchRequest, read_fetch_request};
 use crate::read::Reader;
-use crate::{Api, Code, Outcome, Topics};
+use crate::{ApiKey, ErrorCode, KafkaResult, PerPartition};
 
 /// A decoded request of any supported version.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -20,7 +20,7 @@ pub enum Request {
     /// `topics: None` requests all topics.
     Metadata {
         topics: Option<Vec<String>>,
-        may_create: bool,
+        allow_auto_create: bool,
     },
     CreateTopics {
         topics: Vec<NewTopic>,
@@ -35,22 +35,22 @@ pub enum Request {
         topics: Vec<String>,
     },
     DescribeConfigs {
-        resources: Vec<Resource>,
+        resources: Vec<ConfigResource>,
     },
     /// Also represents `IncrementalAlterConfigs`. A non-incremental request resets all configs that it does not list to
     /// their defaults.
     AlterConfigs {
-        resources: Vec<Alteration>,
+        resources: Vec<AlterConfigsResource>,
         is_incremental: bool,
         is_dry_run: bool,
     },
     /// Each partition has the leader epoch whose end offset is requested.
     OffsetForLeaderEpoch {
-        epochs: Topics<i32>,
+        epochs: PerPartition<i32>,
     },
     OffsetDelete {
         group: String,
-        topics: Topics<()>,
+        topics: PerPartition<()>,
     },
     InitProducerId {
         is_transactional: bool,
@@ -58,36 +58,36 @@ pub enum Request {
     /// Each partition has one encoded [`Batch`](crate::Batch).
     Produce {
         acks: i16,
-        batches: Topics<Bytes>,
+        batches: PerPartition<Bytes>,
     },
-    Fetch(Fetching),
+    Fetch(FetchRequest),
     /// Each partition has a timestamp in milliseconds, -1 for the latest offset, or -2 for the earliest.
     ListOffsets {
-        times: Topics<i64>,
+        timestamps: PerPartition<i64>,
     },
     FindCoordinator {
         is_for_transaction: bool,
     },
-    JoinGroup(Joining),
+    JoinGroup(JoinGroupRequest),
     /// Only the group leader sends assignments, as pairs of member id and assignment.
     SyncGroup {
-        member: Member,
+        member: MemberIdentity,
         assignments: Vec<(String, Bytes)>,
     },
-    Heartbeat(Member),
+    Heartbeat(MemberIdentity),
     /// Each member has its member id and, if it is static, its `group.instance.id`.
     LeaveGroup {
         group: String,
         members: Vec<(String, Option<String>)>,
     },
     OffsetCommit {
-        member: Member,
-        offsets: Topics<Committing>,
+        member: MemberIdentity,
+        offsets: PerPartition<OffsetCommitPartition>,
     },
     /// `topics: None` requests all topics.
     OffsetFetch {
         group: String,
-        topics: Option<Topics<()>>,
+        topics: Option<PerPartition<()>>,
     },
     ListGroups,
     DescribeGroups {
@@ -106,23 +106,23 @@ pub struct NewTopic {
     /// The partition count, or -1 for the broker's default.
     pub partitions: i32,
     /// The replication factor, or -1 for the broker's default.
-    pub replicas: i16,
+    pub replication_factor: i16,
     /// The topic configs, as pairs of name and value.
     pub configs: Vec<(String, Option<String>)>,
 }
 
 /// One resource of a `DescribeConfigs` request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Resource {
-    /// The resource type, such as [`Resource::TOPIC`].
-    pub kind: i8,
+pub struct ConfigResource {
+    /// The resource type, such as [`ConfigResource::TOPIC`].
+    pub resource_type: i8,
     /// The resource name.
     pub name: String,
     /// The requested config names, or `None` for all.
     pub keys: Option<Vec<String>>,
 }
 
-impl Resource {
+impl ConfigResource {
     /// The resource type of a broker.
     pub const BROKER: i8 = 4;
 
@@ -132,29 +132,29 @@ impl Resource {
 
 /// One partition of an `OffsetCommit` request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Committing {
+pub struct OffsetCommitPartition {
     /// The offset that the group will read next.
     pub offset: i64,
     /// The leader epoch of the last consumed record, if known.
-    pub epoch: Option<i32>,
+    pub leader_epoch: Option<i32>,
     /// An arbitrary string that is stored with the offset.
-    pub text: String,
+    pub metadata: String,
 }
 
 /// One resource of an `AlterConfigs` or `IncrementalAlterConfigs` request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Alteration {
-    /// The resource type, such as [`Resource::TOPIC`].
-    pub kind: i8,
+pub struct AlterConfigsResource {
+    /// The resource type, such as [`ConfigResource::TOPIC`].
+    pub resource_type: i8,
     /// The resource name.
     pub name: String,
     /// The changes, each with a config name, an operation and a value.
-    pub configs: Vec<(String, Operation, Option<String>)>,
+    pub configs: Vec<(String, ConfigOperation, Option<String>)>,
 }
 
 /// An operation on a config.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Operation {
+pub enum ConfigOperation {
     /// Sets the value. A null value restores the default.
     Set,
     /// Restores the default.
@@ -167,28 +167,28 @@ pub enum Operation {
 
 /// Identifies the group member that sent a request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Member {
+pub struct MemberIdentity {
     /// The group id.
-    pub group: String,
+    pub group_id: String,
     /// The generation that the member belongs to, or -1.
     pub generation: i32,
     /// The member id, which is empty before the first join.
     pub id: String,
     /// The `group.instance.id` of a static member.
-    pub instance: Option<String>,
+    pub instance_id: Option<String>,
 }
 
 /// A `JoinGroup` request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Joining {
+pub struct JoinGroupRequest {
     /// The joining member.
-    pub member: Member,
+    pub member: MemberIdentity,
     /// The session timeout: the member is removed after this long without a heartbeat.
-    pub session_ms: i32,
+    pub session_timeout_ms: i32,
     /// The rebalance timeout: how long the coordinator waits for the member to rejoin.
-    pub rebalance_ms: i32,
+    pub rebalance_timeout_ms: i32,
     /// The protocol type, such as `consumer`.
-    pub kind: String,
+    pub protocol_type: String,
     /// The supported protocols (assignment strategies) in order of preference, each with its metadata (the
     /// subscription).
     pub protocols: Vec<(String, Bytes)>,
@@ -198,93 +198,99 @@ impl Request {
     /// Decodes a request body.
     ///
     /// # Errors
-    /// [`Code::InvalidRequest`].
-    pub fn read(api: Api, version: i16, body: Bytes) -> Outcome<Request> {
+    /// [`ErrorCode::InvalidRequest`].
+    pub fn decode(api: ApiKey, version: i16, body: Bytes) -> KafkaResult<Request> {
         let reader = &mut Reader::new(body, version);
         Ok(match api {
-            Api::ApiVersions => Request::ApiVersions,
-            Api::SaslHandshake => Request::SaslHandshake { mechanism: reader.text()? },
-            Api::SaslAuthenticate => Request::SaslAuthenticate { message: reader.bytes()? },
-            Api::Metadata => metadata(reader)?,
-            Api::CreateTopics => {
-                let topics = reader.list(new_topic)?;
+            ApiKey::ApiVersions => Request::ApiVersions,
+            ApiKey::SaslHandshake => Request::SaslHandshake { mechanism: reader.string()? },
+            ApiKey::SaslAuthenticate => Request::SaslAuthenticate { message: reader.bytes()? },
+            ApiKey::Metadata => read_metadata(reader)?,
+            ApiKey::CreateTopics => {
+                let topics = reader.array(read_new_topic)?;
                 let _timeout_ms = reader.i32()?;
-                Request::CreateTopics { topics, is_dry_run: reader.since(1, Reader::bool)?.unwrap_or(false) }
+                Request::CreateTopics {
+                    topics,
+                    is_dry_run: reader.since_version(1, Reader::bool)?.unwrap_or(false),
+                }
             }
-            Api::CreatePartitions => more_partitions(reader)?,
-            Api::DeleteTopics => Request::DeleteTopics { topics: reader.list(Reader::text)? },
-            Api::DescribeConfigs => Request::DescribeConfigs { resources: reader.list(resource)? },
-            Api::AlterConfigs | Api::IncrementalAlterConfigs => {
-                altering(reader, api == Api::IncrementalAlterConfigs)?
+            ApiKey::CreatePartitions => read_create_partitions(reader)?,
+            ApiKey::DeleteTopics => Request::DeleteTopics { topics: reader.array(Reader::string)? },
+            ApiKey::DescribeConfigs => {
+                Request::DescribeConfigs { resources: reader.array(read_config_resource)? }
             }
-            Api::OffsetForLeaderEpoch => {
-                let _replica_id = reader.since(3, Reader::i32)?;
+            ApiKey::AlterConfigs | ApiKey::IncrementalAlterConfigs => {
+                read_alter_configs(reader, api == ApiKey::IncrementalAlterConfigs)?
+            }
+            ApiKey::OffsetForLeaderEpoch => {
+                let _replica_id = reader.since_version(3, Reader::i32)?;
                 let epochs = reader.topics(|reader| {
-                    let _current_leader_epoch = reader.since(2, Reader::i32)?;
+                    let _current_leader_epoch = reader.since_version(2, Reader::i32)?;
                     reader.i32()
                 })?;
                 Request::OffsetForLeaderEpoch { epochs }
             }
-            Api::OffsetDelete => {
-                Request::OffsetDelete { group: reader.text()?, topics: reader.topics(|_| Ok(()))? }
+            ApiKey::OffsetDelete => {
+                Request::OffsetDelete { group: reader.string()?, topics: reader.topics(|_| Ok(()))? }
             }
-            Api::InitProducerId => {
-                Request::InitProducerId { is_transactional: reader.nullable_text()?.is_some() }
+            ApiKey::InitProducerId => {
+                Request::InitProducerId { is_transactional: reader.nullable_string()?.is_some() }
             }
-            Api::Produce => {
-                let _transactional_id = reader.since(3, Reader::nullable_text)?;
+            ApiKey::Produce => {
+                let _transactional_id = reader.since_version(3, Reader::nullable_string)?;
                 let acks = reader.i16()?;
                 let _timeout_ms = reader.i32()?;
                 Request::Produce { acks, batches: reader.topics(Reader::shared_bytes)? }
             }
-            Api::Fetch => Request::Fetch(fetching(reader)?),
-            Api::ListOffsets => {
+            ApiKey::Fetch => Request::Fetch(read_fetch_request(reader)?),
+            ApiKey::ListOffsets => {
                 let _replica_id = reader.i32()?;
-                let _isolation_level = reader.since(2, Reader::i8)?;
+                let _isolation_level = reader.since_version(2, Reader::i8)?;
                 let times = reader.topics(|reader| {
-                    let _current_leader_epoch = reader.since(4, Reader::i32)?;
+                    let _current_leader_epoch = reader.since_version(4, Reader::i32)?;
                     reader.i64()
                 })?;
-                Request::ListOffsets { times }
+                Request::ListOffsets { timestamps: times }
             }
-            Api::FindCoordinator => {
-                let _key = reader.nullable_text()?;
+            ApiKey::FindCoordinator => {
+                let _key = reader.nullable_string()?;
                 Request::FindCoordinator {
-                    is_for_transaction: reader.since(1, Reader::bool)?.unwrap_or(false),
+                    is_for_transaction: reader.since_version(1, Reader::bool)?.unwrap_or(false),
                 }
             }
-            Api::JoinGroup => Request::JoinGroup(joining(reader)?),
-            Api::SyncGroup => {
-                Request::SyncGroup { member: member(reader, 3)?, assignments: reader.list(named_bytes)? }
+            ApiKey::JoinGroup => Request::JoinGroup(read_join_group(reader)?),
+            ApiKey::SyncGroup => Request::SyncGroup {
+                member: read_member(reader, 3)?,
+                assignments: reader.array(read_named_bytes)?,
+            },
+            ApiKey::Heartbeat => Request::Heartbeat(read_member(reader, 3)?),
+            ApiKey::LeaveGroup if version < 3 => {
+                Request::LeaveGroup { group: reader.string()?, members: vec![(reader.string()?, None)] }
             }
-            Api::Heartbeat => Request::Heartbeat(member(reader, 3)?),
-            Api::LeaveGroup if version < 3 => {
-                Request::LeaveGroup { group: reader.text()?, members: vec![(reader.text()?, None)] }
+            ApiKey::LeaveGroup => {
+                Request::LeaveGroup { group: reader.string()?, members: reader.array(read_named_string)? }
             }
-            Api::LeaveGroup => {
-                Request::LeaveGroup { group: reader.text()?, members: reader.list(named_text)? }
-            }
-            Api::OffsetCommit => {
-                let member = member(reader, 7)?;
+            ApiKey::OffsetCommit => {
+                let member = read_member(reader, 7)?;
                 if version < 5 {
                     let _retention_time_ms = reader.i64()?;
                 }
-                Request::OffsetCommit { member, offsets: reader.topics(committing)? }
+                Request::OffsetCommit { member, offsets: reader.topics(read_commit_partition)? }
             }
-            Api::OffsetFetch => {
-                Request::OffsetFetch { group: reader.text()?, topics: reader.nullable_topics(|_| Ok(()))? }
+            ApiKey::OffsetFetch => {
+                Request::OffsetFetch { group: reader.string()?, topics: reader.nullable_topics(|_| Ok(()))? }
             }
-            Api::ListGroups => Request::ListGroups,
-            Api::DescribeGroups => Request::DescribeGroups { groups: reader.list(Reader::text)? },
-            Api::DeleteGroups => Request::DeleteGroups { groups: reader.list(Reader::text)? },
+            ApiKey::ListGroups => Request::ListGroups,
+            ApiKey::DescribeGroups => Request::DescribeGroups { groups: reader.array(Reader::string)? },
+            ApiKey::DeleteGroups => Request::DeleteGroups { groups: reader.array(Reader::string)? },
         })
     }
 }
 
-fn metadata(reader: &mut Reader) -> Outcome<Request> {
-    reader.since(9, Reader::become_flexible)?;
-    let mut topics = reader.nullable_list(|reader| {
-        let name = reader.text()?;
+fn read_metadata(reader: &mut Reader) -> KafkaResult<Request> {
+    reader.since_version(9, Reader::enable_flexible)?;
+    let mut topics = reader.nullable_array(|reader| {
+        let name = reader.string()?;
         reader.skip_tags()?;
         Ok(name)
     })?;
@@ -292,105 +298,118 @@ fn metadata(reader: &mut Reader) -> Outcome<Request> {
     if reader.version() <= 0 && topics.as_ref().is_some_and(Vec::is_empty) {
         topics = None;
     }
-    Ok(Request::Metadata { topics, may_create: reader.since(4, Reader::bool)?.unwrap_or(true) })
+    Ok(Request::Metadata {
+        topics,
+        allow_auto_create: reader.since_version(4, Reader::bool)?.unwrap_or(true),
+    })
 }
 
-fn more_partitions(reader: &mut Reader) -> Outcome<Request> {
-    let topics = reader.list(|reader| {
-        let name = reader.text()?;
+fn read_create_partitions(reader: &mut Reader) -> KafkaResult<Request> {
+    let topics = reader.array(|reader| {
+        let name = reader.string()?;
         let count = reader.i32()?;
-        let _assignments = reader.list(|reader| reader.list(Reader::i32))?;
+        let _assignments = reader.array(|reader| reader.array(Reader::i32))?;
         Ok((name, count))
     })?;
     let _timeout_ms = reader.i32()?;
     Ok(Request::CreatePartitions { topics, is_dry_run: reader.bool()? })
 }
 
-pub(crate) fn epoch(reader: &mut Reader, since: i16) -> Outcome<Option<i32>> {
-    Ok(reader.since(since, Reader::i32)?.filter(|epoch| *epoch >= 0))
+pub(crate) fn read_leader_epoch(reader: &mut Reader, since: i16) -> KafkaResult<Option<i32>> {
+    Ok(reader.since_version(since, Reader::i32)?.filter(|epoch| *epoch >= 0))
 }
 
-fn committing(reader: &mut Reader) -> Outcome<Committing> {
-    Ok(Committing {
+fn read_commit_partition(reader: &mut Reader) -> KafkaResult<OffsetCommitPartition> {
+    Ok(OffsetCommitPartition {
         offset: reader.i64()?,
-        epoch: epoch(reader, 6)?,
-        text: reader.nullable_text()?.unwrap_or_default(),
+        leader_epoch: read_leader_epoch(reader, 6)?,
+        metadata: reader.nullable_string()?.unwrap_or_default(),
     })
 }
 
-fn altering(reader: &mut Reader, is_incremental: bool) -> Outcome<Request> {
+fn read_alter_configs(reader: &mut Reader, is_incremental: bool) -> KafkaResult<Request> {
     let config = |reader: &mut Reader| {
-        let name = reader.text()?;
+        let name = reader.string()?;
         let code = if is_incremental { reader.i8()? } else { 0 };
         let operation = match code {
-            0 => Operation::Set,
-            1 => Operation::Delete,
-            2 => Operation::Append,
-            3 => Operation::Subtract,
+            0 => ConfigOperation::Set,
+            1 => ConfigOperation::Delete,
+            2 => ConfigOperation::Append,
+            3 => ConfigOperation::Subtract,
             other => {
-                return Err(Code::InvalidRequest.because(format!("{other} is no operation on a setting")));
+                return Err(
+                    ErrorCode::InvalidRequest.with_message(format!("{other} is no operation on a setting"))
+                );
             }
         };
-        Ok((name, operation, reader.nullable_text()?))
+        Ok((name, operation, reader.nullable_string()?))
     };
-    let resources = reader.list(|reader| {
-        Ok(Alteration { kind: reader.i8()?, name: reader.text()?, configs: reader.list(config)? })
+    let resources = reader.array(|reader| {
+        Ok(AlterConfigsResource {
+            resource_type: reader.i8()?,
+            name: reader.string()?,
+            configs: reader.array(config)?,
+        })
     })?;
     Ok(Request::AlterConfigs { resources, is_incremental, is_dry_run: reader.bool()? })
 }
 
-fn resource(reader: &mut Reader) -> Outcome<Resource> {
-    Ok(Resource { kind: reader.i8()?, name: reader.text()?, keys: reader.nullable_list(Reader::text)? })
+fn read_config_resource(reader: &mut Reader) -> KafkaResult<ConfigResource> {
+    Ok(ConfigResource {
+        resource_type: reader.i8()?,
+        name: reader.string()?,
+        keys: reader.nullable_array(Reader::string)?,
+    })
 }
 
-fn named_bytes(reader: &mut Reader) -> Outcome<(String, Bytes)> {
-    Ok((reader.text()?, reader.bytes()?))
+fn read_named_bytes(reader: &mut Reader) -> KafkaResult<(String, Bytes)> {
+    Ok((reader.string()?, reader.bytes()?))
 }
 
-fn named_text(reader: &mut Reader) -> Outcome<(String, Option<String>)> {
-    Ok((reader.text()?, reader.nullable_text()?))
+fn read_named_string(reader: &mut Reader) -> KafkaResult<(String, Option<String>)> {
+    Ok((reader.string()?, reader.nullable_string()?))
 }
 
-fn new_topic(reader: &mut Reader) -> Outcome<NewTopic> {
-    let name = reader.text()?;
+fn read_new_topic(reader: &mut Reader) -> KafkaResult<NewTopic> {
+    let name = reader.string()?;
     let mut partitions = reader.i32()?;
     let mut replicas = reader.i16()?;
     // A client may send a manual replica assignment instead of the partition count and the replication factor.
-    let replica_counts = reader.list(|reader| {
+    let replica_counts = reader.array(|reader| {
         let _partition_index = reader.i32()?;
-        Ok(reader.list(Reader::i32)?.len())
+        Ok(reader.array(Reader::i32)?.len())
     })?;
     if let Some(max_replicas) = replica_counts.iter().max() {
         partitions = i32::try_from(replica_counts.len()).unwrap_or(i32::MAX);
         replicas = i16::try_from(*max_replicas).unwrap_or(i16::MAX);
     }
-    Ok(NewTopic { name, partitions, replicas, configs: reader.list(named_text)? })
+    Ok(NewTopic { name, partitions, replication_factor: replicas, configs: reader.array(read_named_string)? })
 }
 
-fn member(reader: &mut Reader, instance_id_version: i16) -> Outcome<Member> {
-    let group = reader.text()?;
+fn read_member(reader: &mut Reader, instance_id_version: i16) -> KafkaResult<MemberIdentity> {
+    let group = reader.string()?;
     let generation = reader.i32()?;
-    let id = reader.text()?;
-    Ok(Member {
-        group,
+    let id = reader.string()?;
+    Ok(MemberIdentity {
+        group_id: group,
         generation,
         id,
-        instance: reader.since(instance_id_version, Reader::nullable_text)?.flatten(),
+        instance_id: reader.since_version(instance_id_version, Reader::nullable_string)?.flatten(),
     })
 }
 
-fn joining(reader: &mut Reader) -> Outcome<Joining> {
-    let group = reader.text()?;
+fn read_join_group(reader: &mut Reader) -> KafkaResult<JoinGroupRequest> {
+    let group = reader.string()?;
     let session_ms = reader.i32()?;
     let rebalance_ms = if reader.version() > 0 { reader.i32()? } else { session_ms };
-    let id = reader.text()?;
-    let instance = reader.since(5, Reader::nullable_text)?.flatten();
-    let member = Member { group, generation: -1, id, instance };
-    Ok(Joining {
+    let id = reader.string()?;
+    let instance = reader.since_version(5, Reader::nullable_string)?.flatten();
+    let member = MemberIdentity { group_id: group, generation: -1, id, instance_id: instance };
+    Ok(JoinGroupRequest {
         member,
-        session_ms,
-        rebalance_ms,
-        kind: reader.text()?,
-        protocols: reader.list(named_bytes)?,
+        session_timeout_ms: session_ms,
+        rebalance_timeout_ms: rebalance_ms,
+        protocol_type: reader.string()?,
+        protocols: reader.array(read_named_bytes)?,
     })
 }

@@ -4,68 +4,68 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::api::OFFERED;
+use crate::api::SUPPORTED_VERSIONS;
 use crate::write::Writer;
-use crate::{Outcome, Resource, Topics};
+use crate::{ConfigResource, KafkaResult, PerPartition};
 
 /// The node id of the only broker, and the cluster id.
-const BROKER: i32 = 1;
-const CLUSTER: &str = "loghold";
+const BROKER_ID: i32 = 1;
+const CLUSTER_ID: &str = "loghold";
 
 /// The protocol's value for an unknown number, such as a leader epoch.
 const NONE: i32 = -1;
 
 /// The value of `authorized_operations` fields when the operations are not reported.
-const NO_OPERATIONS: i32 = i32::MIN;
+const AUTHORIZED_OPERATIONS_OMITTED: i32 = i32::MIN;
 
 /// A response that can be encoded in any supported version.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the kinds and their fields are those of Kafka's protocol")]
 pub enum Response {
-    ApiVersions(Outcome<()>),
-    SaslHandshake(Outcome<()>),
-    SaslAuthenticate(Outcome<()>),
+    ApiVersions(KafkaResult<()>),
+    SaslHandshake(KafkaResult<()>),
+    SaslAuthenticate(KafkaResult<()>),
     Metadata {
-        node: Node,
-        topics: Vec<(String, Outcome<Listed>)>,
+        node: BrokerAddress,
+        topics: Vec<(String, KafkaResult<TopicMetadata>)>,
     },
-    CreateTopics(Vec<(String, Outcome<()>)>),
-    CreatePartitions(Vec<(String, Outcome<()>)>),
-    DeleteTopics(Vec<(String, Outcome<()>)>),
+    CreateTopics(Vec<(String, KafkaResult<()>)>),
+    CreatePartitions(Vec<(String, KafkaResult<()>)>),
+    DeleteTopics(Vec<(String, KafkaResult<()>)>),
     /// Each result comes with its resource type and resource name.
-    DescribeConfigs(Vec<(i8, String, Outcome<Vec<Config>>)>),
+    DescribeConfigs(Vec<(i8, String, KafkaResult<Vec<ConfigEntry>>)>),
     /// Also the response to `IncrementalAlterConfigs`. Each result comes with its resource type and resource name.
-    AlterConfigs(Vec<(i8, String, Outcome<()>)>),
-    OffsetForLeaderEpoch(Topics<Outcome<EpochEndOffset>>),
-    OffsetDelete(Outcome<Topics<Outcome<()>>>),
-    InitProducerId(Outcome<i64>),
+    AlterConfigs(Vec<(i8, String, KafkaResult<()>)>),
+    OffsetForLeaderEpoch(PerPartition<KafkaResult<EpochEndOffset>>),
+    OffsetDelete(KafkaResult<PerPartition<KafkaResult<()>>>),
+    InitProducerId(KafkaResult<i64>),
     /// Each partition has the base offset of the appended batch.
-    Produce(Topics<Outcome<i64>>),
+    Produce(PerPartition<KafkaResult<i64>>),
     /// The topics are reference-counted, so that later responses can reuse those without new records.
     Fetch(Vec<Arc<FetchedTopic>>),
-    ListOffsets(Topics<Outcome<ListedOffset>>),
-    FindCoordinator(Outcome<Node>),
-    JoinGroup(Outcome<Joined>),
+    ListOffsets(PerPartition<KafkaResult<ListedOffset>>),
+    FindCoordinator(KafkaResult<BrokerAddress>),
+    JoinGroup(KafkaResult<JoinGroupResponse>),
     /// Contains the member's assignment.
-    SyncGroup(Outcome<Bytes>),
-    Heartbeat(Outcome<()>),
+    SyncGroup(KafkaResult<Bytes>),
+    Heartbeat(KafkaResult<()>),
     /// Each result comes with the member id and the `group.instance.id`.
-    LeaveGroup(Vec<(String, Option<String>, Outcome<()>)>),
-    OffsetCommit(Topics<Outcome<()>>),
+    LeaveGroup(Vec<(String, Option<String>, KafkaResult<()>)>),
+    OffsetCommit(PerPartition<KafkaResult<()>>),
     /// `status` is the group-level error code.
     OffsetFetch {
-        all: Outcome<()>,
-        offsets: Topics<Outcome<CommittedOffset>>,
+        status: KafkaResult<()>,
+        offsets: PerPartition<KafkaResult<CommittedOffset>>,
     },
     /// Pairs of group id and protocol type.
-    ListGroups(Outcome<Vec<(String, String)>>),
-    DescribeGroups(Vec<(String, Outcome<Described>)>),
-    DeleteGroups(Vec<(String, Outcome<()>)>),
+    ListGroups(KafkaResult<Vec<(String, String)>>),
+    DescribeGroups(Vec<(String, KafkaResult<DescribedGroup>)>),
+    DeleteGroups(Vec<(String, KafkaResult<()>)>),
 }
 
 /// The address at which clients reach the broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Node {
+pub struct BrokerAddress {
     /// A host name, or an IP address without brackets.
     pub host: String,
     /// The port.
@@ -74,34 +74,34 @@ pub struct Node {
 
 /// One topic of a `Metadata` response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Listed {
+pub struct TopicMetadata {
     /// The partition count.
     pub partitions: i32,
     /// The leader epoch, which all partitions share.
-    pub epoch: i32,
+    pub leader_epoch: i32,
 }
 
 /// One config of a `DescribeConfigs` response.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Config {
+pub struct ConfigEntry {
     /// The config name.
     pub name: &'static str,
     /// The effective value.
     pub value: String,
     /// Whether the value is a topic-level override rather than a default.
-    pub is_own: bool,
+    pub is_override: bool,
 }
 
 /// One topic of a Fetch response: its name, and the result for each partition index.
-pub type FetchedTopic = (String, Vec<(i32, Outcome<Fetched>)>);
+pub type FetchedTopic = (String, Vec<(i32, KafkaResult<FetchedPartition>)>);
 
 /// One partition of a Fetch response.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Fetched {
+pub struct FetchedPartition {
     /// The log start offset.
-    pub start: i64,
+    pub log_start_offset: i64,
     /// The high watermark: the offset of the next record.
-    pub end: i64,
+    pub high_watermark: i64,
     /// A record batch, encoded by [`BatchWriter`](crate::BatchWriter).
     pub records: Vec<u8>,
 }
@@ -147,7 +147,7 @@ pub struct CommittedOffset {
 
 /// A successful `JoinGroup` response.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Joined {
+pub struct JoinGroupResponse {
     /// The generation id.
     pub generation: i32,
     /// The selected protocol (assignment strategy), which all members support.
@@ -155,7 +155,7 @@ pub struct Joined {
     /// The member id of the group leader, which computes the assignments.
     pub leader: String,
     /// The member id of the recipient.
-    pub member: String,
+    pub member_id: String,
     /// All members of the group. Empty unless the recipient is the leader.
     pub members: Vec<JoinGroupMember>,
 }
@@ -173,11 +173,11 @@ pub struct JoinGroupMember {
 
 /// One group of a `DescribeGroups` response.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Described {
+pub struct DescribedGroup {
     /// The group state, such as `Stable` or `PreparingRebalance`.
     pub state: &'static str,
     /// The protocol type, such as `consumer`.
-    pub kind: String,
+    pub protocol_type: String,
     /// The selected protocol (assignment strategy).
     pub protocol: String,
     /// The group's members.
@@ -190,11 +190,11 @@ pub struct DescribedMember {
     /// The member id.
     pub id: String,
     /// The `group.instance.id` of a static member.
-    pub instance: Option<String>,
+    pub instance_id: Option<String>,
     /// The client id.
-    pub client: String,
+    pub client_id: String,
     /// The client's address.
-    pub host: String,
+    pub client_host: String,
     /// The member's metadata (its subscription) for the selected protocol.
     pub metadata: Bytes,
     /// The assignment that the group leader computed for the member.
@@ -203,204 +203,244 @@ pub struct DescribedMember {
 
 impl Response {
     /// Encodes the response, including its length prefix.
-    pub fn write(&self, correlation_id: i32, version: i16) -> Vec<u8> {
+    pub fn encode(&self, correlation_id: i32, version: i16) -> Vec<u8> {
         let mut writer = Writer::new(correlation_id, version);
         let out = &mut writer;
         match self {
             Response::ApiVersions(result) => out
-                .code(result)
-                .list(&OFFERED, |out, (api, min, max)| out.i16(*api as i16).i16(*min).i16(*max))
-                .unthrottled_since(1),
-            Response::SaslHandshake(result) => out.code(result).list(&["PLAIN"], |out, name| out.text(name)),
+                .error_code(result)
+                .array(&SUPPORTED_VERSIONS, |out, (api, min, max)| out.i16(*api as i16).i16(*min).i16(*max))
+                .throttle_time_since(1),
+            Response::SaslHandshake(result) => {
+                out.error_code(result).array(&["PLAIN"], |out, name| out.string(name))
+            }
             Response::SaslAuthenticate(result) => {
-                out.code(result).why(result).bytes(b"").since(1, |out| out.i64(0))
+                out.error_code(result).error_message(result).bytes(b"").since_version(1, |out| out.i64(0))
             }
-            Response::Metadata { node, topics } => metadata(out, node, topics),
-            Response::CreateTopics(topics) => out.unthrottled_since(2).list(topics, |out, (name, result)| {
-                out.text(name).code(result).since(1, |out| out.why(result))
-            }),
-            Response::CreatePartitions(topics) => out
-                .unthrottled_since(0)
-                .list(topics, |out, (name, result)| out.text(name).code(result).why(result)),
-            Response::DeleteTopics(topics) => {
-                out.unthrottled_since(1).list(topics, |out, (name, result)| out.text(name).code(result))
-            }
-            Response::DescribeConfigs(resources) => out.unthrottled_since(0).list(resources, configs),
-            Response::AlterConfigs(resources) => {
-                out.unthrottled_since(0).list(resources, |out, (kind, name, result)| {
-                    out.code(result).why(result).i8(*kind).text(name)
+            Response::Metadata { node, topics } => write_metadata(out, node, topics),
+            Response::CreateTopics(topics) => {
+                out.throttle_time_since(2).array(topics, |out, (name, result)| {
+                    out.string(name).error_code(result).since_version(1, |out| out.error_message(result))
                 })
             }
-            Response::OffsetForLeaderEpoch(topics) => ends_of_epochs(out.unthrottled_since(2), topics),
+            Response::CreatePartitions(topics) => {
+                out.throttle_time_since(0).array(topics, |out, (name, result)| {
+                    out.string(name).error_code(result).error_message(result)
+                })
+            }
+            Response::DeleteTopics(topics) => out
+                .throttle_time_since(1)
+                .array(topics, |out, (name, result)| out.string(name).error_code(result)),
+            Response::DescribeConfigs(resources) => {
+                out.throttle_time_since(0).array(resources, write_resource_configs)
+            }
+            Response::AlterConfigs(resources) => {
+                out.throttle_time_since(0).array(resources, |out, (kind, name, result)| {
+                    out.error_code(result).error_message(result).i8(*kind).string(name)
+                })
+            }
+            Response::OffsetForLeaderEpoch(topics) => {
+                write_epoch_end_offsets(out.throttle_time_since(2), topics)
+            }
             Response::OffsetDelete(topics) => out
-                .code(topics)
-                .unthrottled_since(0)
-                .topics(topics.as_ref().unwrap_or(&Vec::new()), Writer::code),
+                .error_code(topics)
+                .throttle_time_since(0)
+                .topics(topics.as_ref().unwrap_or(&Vec::new()), Writer::error_code),
             Response::InitProducerId(id) => out
-                .unthrottled_since(0)
-                .code(id)
+                .throttle_time_since(0)
+                .error_code(id)
                 .i64(*id.as_ref().unwrap_or(&-1))
                 .i16(if id.is_ok() { 0 } else { -1 }),
-            Response::Produce(topics) => out.topics(topics, produced).unthrottled_since(1),
+            Response::Produce(topics) => out.topics(topics, write_produced_partition).throttle_time_since(1),
             Response::Fetch(topics) => out
-                .unthrottled_since(1)
-                .since(7, |out| out.i16(0).i32(0))
-                .list(topics, |out, topic| out.topic(topic, fetched)),
-            Response::ListOffsets(topics) => out.unthrottled_since(2).topics(topics, listed),
-            Response::FindCoordinator(result) => coordinator(out.unthrottled_since(1), result),
-            Response::JoinGroup(result) => joined(out.unthrottled_since(2), result),
-            Response::SyncGroup(assignment) => {
-                out.unthrottled_since(1).code(assignment).bytes(assignment.as_deref().unwrap_or_default())
-            }
-            Response::Heartbeat(result) => out.unthrottled_since(1).code(result),
-            Response::LeaveGroup(members) => left(out.unthrottled_since(1), members),
-            Response::OffsetCommit(topics) => out.unthrottled_since(3).topics(topics, Writer::code),
-            Response::OffsetFetch { all, offsets } => {
-                out.unthrottled_since(3).topics(offsets, committed).since(2, |out| out.code(all))
-            }
+                .throttle_time_since(1)
+                .since_version(7, |out| out.i16(0).i32(0))
+                .array(topics, |out, topic| out.topic(topic, write_fetched_partition)),
+            Response::ListOffsets(topics) => out.throttle_time_since(2).topics(topics, write_listed_offset),
+            Response::FindCoordinator(result) => write_find_coordinator(out.throttle_time_since(1), result),
+            Response::JoinGroup(result) => write_join_group(out.throttle_time_since(2), result),
+            Response::SyncGroup(assignment) => out
+                .throttle_time_since(1)
+                .error_code(assignment)
+                .bytes(assignment.as_deref().unwrap_or_default()),
+            Response::Heartbeat(result) => out.throttle_time_since(1).error_code(result),
+            Response::LeaveGroup(members) => write_leave_group(out.throttle_time_since(1), members),
+            Response::OffsetCommit(topics) => out.throttle_time_since(3).topics(topics, Writer::error_code),
+            Response::OffsetFetch { status: all, offsets } => out
+                .throttle_time_since(3)
+                .topics(offsets, write_committed_offset)
+                .since_version(2, |out| out.error_code(all)),
             Response::ListGroups(groups) => out
-                .unthrottled_since(1)
-                .code(groups)
-                .list(groups.as_deref().unwrap_or_default(), |out, (name, kind)| out.text(name).text(kind)),
-            Response::DescribeGroups(groups) => out.unthrottled_since(1).list(groups, described),
-            Response::DeleteGroups(groups) => {
-                out.unthrottled_since(0).list(groups, |out, (name, result)| out.text(name).code(result))
+                .throttle_time_since(1)
+                .error_code(groups)
+                .array(groups.as_deref().unwrap_or_default(), |out, (name, kind)| {
+                    out.string(name).string(kind)
+                }),
+            Response::DescribeGroups(groups) => {
+                out.throttle_time_since(1).array(groups, write_described_group)
             }
+            Response::DeleteGroups(groups) => out
+                .throttle_time_since(0)
+                .array(groups, |out, (name, result)| out.string(name).error_code(result)),
         };
         writer.finish()
     }
 }
 
-fn coordinator<'w>(out: &'w mut Writer, result: &Outcome<Node>) -> &'w mut Writer {
+fn write_find_coordinator<'w>(out: &'w mut Writer, result: &KafkaResult<BrokerAddress>) -> &'w mut Writer {
     let (id, host, port) =
-        result.as_ref().map_or((NONE, "", NONE), |node| (BROKER, &node.host, node.port.into()));
-    out.code(result).since(1, |out| out.why(result)).i32(id).text(host).i32(port)
+        result.as_ref().map_or((NONE, "", NONE), |node| (BROKER_ID, &node.host, node.port.into()));
+    out.error_code(result).since_version(1, |out| out.error_message(result)).i32(id).string(host).i32(port)
 }
 
-fn metadata<'w>(out: &'w mut Writer, node: &Node, topics: &[(String, Outcome<Listed>)]) -> &'w mut Writer {
-    out.since(9, Writer::become_flexible).unthrottled_since(3);
-    out.list(&[node], |out, node| {
-        out.i32(BROKER)
-            .text(&node.host)
+fn write_metadata<'w>(
+    out: &'w mut Writer,
+    node: &BrokerAddress,
+    topics: &[(String, KafkaResult<TopicMetadata>)],
+) -> &'w mut Writer {
+    out.since_version(9, Writer::enable_flexible).throttle_time_since(3);
+    out.array(&[node], |out, node| {
+        out.i32(BROKER_ID)
+            .string(&node.host)
             .i32(node.port.into())
-            .since(1, |out| out.nullable_text(None))
-            .no_tags()
+            .since_version(1, |out| out.nullable_string(None))
+            .empty_tags()
     });
-    out.since(2, |out| out.text(CLUSTER)).since(1, |out| out.i32(BROKER));
-    out.list(topics, |out, (name, result)| {
-        let Listed { partitions, epoch } = *result.as_ref().unwrap_or(&Listed { partitions: 0, epoch: NONE });
-        out.code(result).text(name).since(1, |out| out.bool(false));
-        out.list(&(0..partitions).collect::<Vec<_>>(), |out, index| {
-            out.i16(0).i32(*index).i32(BROKER).since(7, |out| out.i32(epoch));
+    out.since_version(2, |out| out.string(CLUSTER_ID)).since_version(1, |out| out.i32(BROKER_ID));
+    out.array(topics, |out, (name, result)| {
+        let TopicMetadata { partitions, leader_epoch: epoch } =
+            *result.as_ref().unwrap_or(&TopicMetadata { partitions: 0, leader_epoch: NONE });
+        out.error_code(result).string(name).since_version(1, |out| out.bool(false));
+        out.array(&(0..partitions).collect::<Vec<_>>(), |out, index| {
+            out.i16(0).i32(*index).i32(BROKER_ID).since_version(7, |out| out.i32(epoch));
             // The replicas, the in-sync replicas, and the offline replicas.
-            out.list(&[BROKER], |out, id| out.i32(*id))
-                .list(&[BROKER], |out, id| out.i32(*id))
-                .since(5, Writer::empty_list)
-                .no_tags()
+            out.array(&[BROKER_ID], |out, id| out.i32(*id))
+                .array(&[BROKER_ID], |out, id| out.i32(*id))
+                .since_version(5, Writer::empty_array)
+                .empty_tags()
         });
-        out.since(8, |out| out.i32(NO_OPERATIONS)).no_tags()
+        out.since_version(8, |out| out.i32(AUTHORIZED_OPERATIONS_OMITTED)).empty_tags()
     });
     // librdkafka allocates four times the response size for its parsed metadata, which is too little when partitions
     // have only one replica. So pad the response.
-    let partitions = |(_, listed): &(String, Outcome<Listed>)| {
+    let partitions = |(_, listed): &(String, KafkaResult<TopicMetadata>)| {
         listed.as_ref().map_or(0, |listed| listed.partitions.unsigned_abs() as usize)
     };
-    out.since(8, |out| out.i32(NO_OPERATIONS))
-        .padded(topics.iter().map(|topic| 48 + 16 * partitions(topic)).sum())
+    out.since_version(8, |out| out.i32(AUTHORIZED_OPERATIONS_OMITTED))
+        .padding_tag(topics.iter().map(|topic| 48 + 16 * partitions(topic)).sum())
 }
 
-fn configs<'w>(
+fn write_resource_configs<'w>(
     out: &'w mut Writer,
-    (kind, name, result): &(i8, String, Outcome<Vec<Config>>),
+    (kind, name, result): &(i8, String, KafkaResult<Vec<ConfigEntry>>),
 ) -> &'w mut Writer {
     /// Values of the `config_source` field.
     const OF_TOPIC: i8 = 1;
     const DEFAULT: i8 = 5;
-    out.code(result).why(result).i8(*kind).text(name).list(
+    out.error_code(result).error_message(result).i8(*kind).string(name).array(
         result.as_deref().unwrap_or_default(),
         |out, config| {
-            let is_read_only = *kind != Resource::TOPIC;
+            let is_read_only = *kind != ConfigResource::TOPIC;
             let is_sensitive = false;
-            out.text(config.name).text(&config.value).bool(is_read_only);
-            if out.is_before(1) {
-                out.bool(!config.is_own)
+            out.string(config.name).string(&config.value).bool(is_read_only);
+            if out.is_before_version(1) {
+                out.bool(!config.is_override)
             } else {
-                out.i8(if config.is_own { OF_TOPIC } else { DEFAULT })
+                out.i8(if config.is_override { OF_TOPIC } else { DEFAULT })
             };
-            out.bool(is_sensitive).since(1, Writer::empty_list)
+            out.bool(is_sensitive).since_version(1, Writer::empty_array)
         },
     )
 }
 
-fn listed<'w>(out: &'w mut Writer, result: &Outcome<ListedOffset>) -> &'w mut Writer {
+fn write_listed_offset<'w>(out: &'w mut Writer, result: &KafkaResult<ListedOffset>) -> &'w mut Writer {
     let ListedOffset { timestamp, offset, leader_epoch } = *result.as_ref().unwrap_or(&ListedOffset::NONE);
-    out.code(result).i64(timestamp).i64(offset).since(4, |out| out.i32(leader_epoch))
+    out.error_code(result).i64(timestamp).i64(offset).since_version(4, |out| out.i32(leader_epoch))
 }
 
-fn committed<'w>(out: &'w mut Writer, result: &Outcome<CommittedOffset>) -> &'w mut Writer {
+fn write_committed_offset<'w>(out: &'w mut Writer, result: &KafkaResult<CommittedOffset>) -> &'w mut Writer {
     let none = CommittedOffset { offset: -1, metadata: String::new() };
     let CommittedOffset { offset, metadata } = result.as_ref().unwrap_or(&none);
     // Committed offsets are rolled back together with their log, so clients need no leader epoch to validate them.
-    out.i64(*offset).since(5, |out| out.i32(NONE)).text(metadata).code(result)
+    out.i64(*offset).since_version(5, |out| out.i32(NONE)).string(metadata).error_code(result)
 }
 
 /// Unlike other responses, `OffsetForLeaderEpoch` puts the error code before the partition index.
-fn ends_of_epochs<'w>(out: &'w mut Writer, topics: &Topics<Outcome<EpochEndOffset>>) -> &'w mut Writer {
-    out.list(topics, |out, (name, partitions)| {
-        out.text(name).list(partitions, |out, (index, result)| {
+fn write_epoch_end_offsets<'w>(
+    out: &'w mut Writer,
+    topics: &PerPartition<KafkaResult<EpochEndOffset>>,
+) -> &'w mut Writer {
+    out.array(topics, |out, (name, partitions)| {
+        out.string(name).array(partitions, |out, (index, result)| {
             let EpochEndOffset { leader_epoch, end_offset } =
                 *result.as_ref().unwrap_or(&EpochEndOffset::NONE);
-            out.code(result).i32(*index).since(1, |out| out.i32(leader_epoch)).i64(end_offset)
+            out.error_code(result).i32(*index).since_version(1, |out| out.i32(leader_epoch)).i64(end_offset)
         })
     })
 }
 
-fn produced<'w>(out: &'w mut Writer, base_offset: &Outcome<i64>) -> &'w mut Writer {
+fn write_produced_partition<'w>(out: &'w mut Writer, base_offset: &KafkaResult<i64>) -> &'w mut Writer {
     // `log_append_time_ms` is -1, because records keep the producer's timestamps. `log_start_offset` is not reported.
-    out.code(base_offset)
+    out.error_code(base_offset)
         .i64(*base_offset.as_ref().unwrap_or(&-1))
-        .since(2, |out| out.i64(-1))
-        .since(5, |out| out.i64(-1));
-    out.since(8, |out| out.empty_list().why(base_offset))
+        .since_version(2, |out| out.i64(-1))
+        .since_version(5, |out| out.i64(-1));
+    out.since_version(8, |out| out.empty_array().error_message(base_offset))
 }
 
-fn fetched<'w>(out: &'w mut Writer, result: &Outcome<Fetched>) -> &'w mut Writer {
-    let none = Fetched { start: -1, end: -1, records: Vec::new() };
+fn write_fetched_partition<'w>(
+    out: &'w mut Writer,
+    result: &KafkaResult<FetchedPartition>,
+) -> &'w mut Writer {
+    let none = FetchedPartition { log_start_offset: -1, high_watermark: -1, records: Vec::new() };
     let partition = result.as_ref().unwrap_or(&none);
     // Without transactions, the last stable offset equals the high watermark, and there are no aborted transactions.
-    out.code(result)
-        .i64(partition.end)
-        .i64(partition.end)
-        .since(5, |out| out.i64(partition.start))
-        .empty_list()
-        .since(11, |out| out.i32(NONE))
+    out.error_code(result)
+        .i64(partition.high_watermark)
+        .i64(partition.high_watermark)
+        .since_version(5, |out| out.i64(partition.log_start_offset))
+        .empty_array()
+        .since_version(11, |out| out.i32(NONE))
         .bytes(&partition.records)
 }
 
-fn joined<'w>(out: &'w mut Writer, result: &Outcome<Joined>) -> &'w mut Writer {
-    let none = Joined { generation: NONE, ..Joined::default() };
-    let Joined { generation, protocol, leader, member, members } = result.as_ref().unwrap_or(&none);
-    out.code(result).i32(*generation).text(protocol).text(leader).text(member);
-    out.list(members, |out, JoinGroupMember { id, instance_id, metadata }| {
-        out.text(id).since(5, |out| out.nullable_text(instance_id.as_deref())).bytes(metadata)
+fn write_join_group<'w>(out: &'w mut Writer, result: &KafkaResult<JoinGroupResponse>) -> &'w mut Writer {
+    let none = JoinGroupResponse { generation: NONE, ..JoinGroupResponse::default() };
+    let JoinGroupResponse { generation, protocol, leader, member_id: member, members } =
+        result.as_ref().unwrap_or(&none);
+    out.error_code(result).i32(*generation).string(protocol).string(leader).string(member);
+    out.array(members, |out, JoinGroupMember { id, instance_id, metadata }| {
+        out.string(id).since_version(5, |out| out.nullable_string(instance_id.as_deref())).bytes(metadata)
     })
 }
 
-fn left<'w>(out: &'w mut Writer, members: &[(String, Option<String>, Outcome<()>)]) -> &'w mut Writer {
+fn write_leave_group<'w>(
+    out: &'w mut Writer,
+    members: &[(String, Option<String>, KafkaResult<()>)],
+) -> &'w mut Writer {
     match members {
-        [(.., result)] if out.is_before(3) => out.code(result),
-        _ => out.i16(0).list(members, |out, (id, instance, result)| {
-            out.text(id).nullable_text(instance.as_deref()).code(result)
+        [(.., result)] if out.is_before_version(3) => out.error_code(result),
+        _ => out.i16(0).array(members, |out, (id, instance, result)| {
+            out.string(id).nullable_string(instance.as_deref()).error_code(result)
         }),
     }
 }
 
-fn described<'w>(out: &'w mut Writer, (name, result): &(String, Outcome<Described>)) -> &'w mut Writer {
-    let none = Described::default();
-    let Described { state, kind, protocol, members } = result.as_ref().unwrap_or(&none);
-    out.code(result).text(name).text(state).text(kind).text(protocol).list(members, |out, member| {
-        out.text(&member.id).since(4, |out| out.nullable_text(member.instance.as_deref()));
-        out.text(&member.client).text(&member.host).bytes(&member.metadata).bytes(&member.assignment)
-    });
-    out.since(3, |out| out.i32(NO_OPERATIONS))
+fn write_described_group<'w>(
+    out: &'w mut Writer,
+    (name, result): &(String, KafkaResult<DescribedGroup>),
+) -> &'w mut Writer {
+    let none = DescribedGroup::default();
+    let DescribedGroup { state, protocol_type: kind, protocol, members } = result.as_ref().unwrap_or(&none);
+    out.error_code(result).string(name).string(state).string(kind).string(protocol).array(
+        members,
+        |out, member| {
+            out.string(&member.id).since_version(4, |out| out.nullable_string(member.instance_id.as_deref()));
+            out.string(&member.client_id)
+                .string(&member.client_host)
+                .bytes(&member.metadata)
+                .bytes(&member.assignment)
+        },
+    );
+    out.since_version(3, |out| out.i32(AUTHORIZED_OPERATIONS_OMITTED))
 }

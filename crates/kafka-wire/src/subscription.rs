@@ -7,12 +7,12 @@ use bytes::Bytes;
 use crate::read::Reader;
 
 /// The protocol type of consumer groups.
-pub const CONSUMER: &str = "consumer";
+pub const CONSUMER_PROTOCOL_TYPE: &str = "consumer";
 
 /// Returns the topics of a consumer's subscription, or `None` if it is malformed. All versions of the format start with
 /// the topics.
 pub fn subscribed_topics(metadata: &Bytes) -> Option<BTreeSet<String>> {
     let mut reader = Reader::new(metadata.clone(), 0);
     let _version = reader.i16().ok()?;
-    Some(reader.list(Reader::text).ok()?.into_iter().collect())
+    Some(reader.array(Reader::string).ok()?.into_iter().collect())
 }

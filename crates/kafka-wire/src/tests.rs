@@ -6,35 +6,35 @@ use proptest::collection::vec;
 use proptest::option::of;
 use proptest::prelude::*;
 
-use crate::api::OFFERED;
+use crate::api::SUPPORTED_VERSIONS;
 use crate::*;
 
-type Owned = (i64, Option<Vec<u8>>, Option<Vec<u8>>, Vec<(Vec<u8>, Option<Vec<u8>>)>);
+type OwnedRecord = (i64, Option<Vec<u8>>, Option<Vec<u8>>, Vec<(Vec<u8>, Option<Vec<u8>>)>);
 
-fn written(records: &[Owned]) -> Vec<u8> {
+fn encode_batch(records: &[OwnedRecord]) -> Vec<u8> {
     let mut writer = BatchWriter::default();
     for (offset, (time, key, value, headers)) in (7..).zip(records) {
         let headers = headers.iter().map(|(name, value)| (&name[..], value.as_deref())).collect();
-        let record = Record { time: *time, key: key.as_deref(), value: value.as_deref(), headers };
+        let record = Record { timestamp: *time, key: key.as_deref(), value: value.as_deref(), headers };
         assert!(writer.push(offset, &record, usize::MAX));
     }
     writer.finish()
 }
 
-fn read(batch: Vec<u8>, bytes_max: usize) -> Outcome<Option<Vec<Owned>>> {
-    let Some(records) = Batch::read(&batch.into())?.unpack(bytes_max)? else { return Ok(None) };
+fn decode_batch(batch: Vec<u8>, bytes_max: usize) -> KafkaResult<Option<Vec<OwnedRecord>>> {
+    let Some(records) = Batch::decode(&batch.into())?.decompress(bytes_max)? else { return Ok(None) };
     let mut all = Vec::new();
     let owned = |bytes: Option<&[u8]>| bytes.map(<[u8]>::to_vec);
-    records.each(|record| {
+    records.try_for_each(|record| {
         let headers = record.headers.iter().map(|(name, value)| (name.to_vec(), owned(*value))).collect();
-        all.push((record.time, owned(record.key), owned(record.value), headers));
+        all.push((record.timestamp, owned(record.key), owned(record.value), headers));
         Ok(())
     })?;
     Ok(Some(all))
 }
 
 /// Replaces a batch's attributes and record bytes, and fixes up its length and CRC.
-fn repacked(batch: &[u8], attributes: u8, records: &[u8]) -> Vec<u8> {
+fn with_records(batch: &[u8], attributes: u8, records: &[u8]) -> Vec<u8> {
     let mut batch = [&batch[..61], records].concat();
     batch[22] = attributes;
     let len = u32::try_from(batch.len() - 12).unwrap();
@@ -44,7 +44,7 @@ fn repacked(batch: &[u8], attributes: u8, records: &[u8]) -> Vec<u8> {
     batch
 }
 
-fn packings(plain: &[u8]) -> [(u8, Vec<u8>); 5] {
+fn compress_with_all_codecs(plain: &[u8]) -> [(u8, Vec<u8>); 5] {
     let mut gzip = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
     let mut lz4 = lz4_flex::frame::FrameEncoder::new(Vec::new());
     gzip.write_all(plain).unwrap();
@@ -60,45 +60,49 @@ fn packings(plain: &[u8]) -> [(u8, Vec<u8>); 5] {
 }
 
 #[test]
-fn each_codec_unpacks_up_to_the_bound_and_not_a_byte_more() {
+fn each_codec_decompresses_exactly_up_to_the_limit() {
     let records = vec![(5, None, Some(vec![b'x'; 5000]), Vec::new()); 3];
-    let batch = written(&records);
-    for (codec, compressed) in packings(&batch[61..]) {
+    let batch = encode_batch(&records);
+    for (codec, compressed) in compress_with_all_codecs(&batch[61..]) {
         assert_eq!(
-            read(repacked(&batch, codec, &compressed), batch.len() - 61),
+            decode_batch(with_records(&batch, codec, &compressed), batch.len() - 61),
             Ok(Some(records.clone())),
             "{codec}"
         );
-        assert_eq!(read(repacked(&batch, codec, &compressed), batch.len() - 62), Ok(None), "{codec}");
+        assert_eq!(
+            decode_batch(with_records(&batch, codec, &compressed), batch.len() - 62),
+            Ok(None),
+            "{codec}"
+        );
         assert!(
-            read(repacked(&batch, codec, &compressed[..compressed.len() / 2]), 1 << 20).is_err(),
+            decode_batch(with_records(&batch, codec, &compressed[..compressed.len() / 2]), 1 << 20).is_err(),
             "{codec}"
         );
     }
 }
 
 #[test]
-fn a_batch_that_is_not_what_it_says_is_refused() {
-    let batch = written(&[(5, None, Some(b"{}".to_vec()), Vec::new())]);
-    let code = |batch| read(batch, 1000).unwrap_err().code;
+fn an_inconsistent_batch_is_rejected() {
+    let batch = encode_batch(&[(5, None, Some(b"{}".to_vec()), Vec::new())]);
+    let code = |batch| decode_batch(batch, 1000).unwrap_err().code;
     let changed = |at: usize, byte| [&batch[..at], &[byte], &batch[at + 1..]].concat();
-    assert_eq!(code(changed(16, 1)), Code::UnsupportedForMessageFormat);
-    assert_eq!(code(changed(66, b'x')), Code::CorruptMessage);
-    assert_eq!(code(repacked(&batch, 5, &batch[61..])), Code::UnsupportedCompressionType);
+    assert_eq!(code(changed(16, 1)), ErrorCode::UnsupportedForMessageFormat);
+    assert_eq!(code(changed(66, b'x')), ErrorCode::CorruptMessage);
+    assert_eq!(code(with_records(&batch, 5, &batch[61..])), ErrorCode::UnsupportedCompressionType);
     let two = batch[61..].repeat(2);
     let many = changed(57, 0x7f);
     for wrong in [
         batch.repeat(2),
-        repacked(&batch, 0x10, &batch[61..]),
-        repacked(&batch, 0, &two),
-        repacked(&many, 0, &two),
+        with_records(&batch, 0x10, &batch[61..]),
+        with_records(&batch, 0, &two),
+        with_records(&many, 0, &two),
     ] {
-        assert_eq!(code(wrong), Code::InvalidRecord);
+        assert_eq!(code(wrong), ErrorCode::InvalidRecord);
     }
 }
 
 #[test]
-fn a_batch_takes_no_record_beyond_its_bound() {
+fn a_batch_takes_no_record_beyond_its_size_limit() {
     let mut writer = BatchWriter::default();
     let record = Record { value: Some(b"abc"), ..Record::default() };
     assert!(!writer.push(0, &record, 70) && writer.is_empty());
@@ -108,8 +112,8 @@ fn a_batch_takes_no_record_beyond_its_bound() {
 
 #[test]
 fn a_count_from_the_wire_reserves_nothing() {
-    let error = Request::read(Api::Metadata, 1, Bytes::from_static(b"\x7f\xff\xff\xff")).unwrap_err();
-    assert!(error.why.contains("at most 20000 items"), "{error}");
+    let error = Request::decode(ApiKey::Metadata, 1, Bytes::from_static(b"\x7f\xff\xff\xff")).unwrap_err();
+    assert!(error.message.contains("at most 20000 items"), "{error}");
 }
 
 #[test]
@@ -132,14 +136,22 @@ fn each_version_of_a_fetch_gives_its_topics_and_no_shorter_request_is_read() {
             b"\0\x01b\0\0\0\0".into(),
         ];
         let body = Bytes::from([vec![0; 17], since(7, &[0; 8]), topics.concat()].concat());
-        let Ok(Request::Fetch(Fetching { topics, .. })) = Request::read(Api::Fetch, version, body.clone())
+        let Ok(Request::Fetch(FetchRequest { topics, .. })) =
+            Request::decode(ApiKey::Fetch, version, body.clone())
         else {
             unreachable!("version {version} is offered");
         };
-        let expected = Wanted { offset: 7, bytes_max: 256, epoch: (version >= 9).then_some(3) };
-        let read: Vec<_> = topics.iter().map(|topic| (topic.topic(), topic.to_keep().partitions())).collect();
+        let expected = FetchPartition {
+            fetch_offset: 7,
+            max_bytes: 256,
+            current_leader_epoch: (version >= 9).then_some(3),
+        };
+        let read: Vec<_> =
+            topics.iter().map(|topic| (topic.topic(), topic.deep_copy().partitions())).collect();
         assert_eq!(read, [("é", vec![(5, expected), (0, expected)]), ("b", Vec::new())]);
-        assert!((0..body.len()).all(|len| Request::read(Api::Fetch, version, body.slice(..len)).is_err()));
+        assert!(
+            (0..body.len()).all(|len| Request::decode(ApiKey::Fetch, version, body.slice(..len)).is_err())
+        );
     }
 }
 
@@ -155,26 +167,26 @@ proptest! {
     fn records_come_back_as_they_were_written(
         records in vec((any::<i64>(), of(noise()), of(noise()), vec((noise(), of(noise())), 0..2)), 1..3)
     ) {
-        prop_assert_eq!(read(written(&records), usize::MAX), Ok(Some(records)));
+        prop_assert_eq!(decode_batch(encode_batch(&records), usize::MAX), Ok(Some(records)));
     }
 
     #[test]
     fn any_request_is_read_or_refused_as_invalid(body in noise()) {
-        for (api, min, max) in OFFERED {
+        for (api, min, max) in SUPPORTED_VERSIONS {
             for version in min..=max {
-                let read = Request::read(api, version, body.clone().into());
+                let read = Request::decode(api, version, body.clone().into());
                 if let Ok(Request::Fetch(request)) = &read {
                     prop_assert!(request.topics.iter().all(|topic| topic.partitions().len() < body.len()));
                 }
                 let code = read.err().map(|error| error.code);
-                prop_assert!(matches!(code, None | Some(Code::InvalidRequest)));
+                prop_assert!(matches!(code, None | Some(ErrorCode::InvalidRequest)));
             }
         }
     }
 
     #[test]
     fn any_records_are_read_or_refused_as_invalid(records in noise(), codec in 0..5_u8) {
-        let code = read(repacked(&written(&[Owned::default()]), codec, &records), 1000).err().map(|error| error.code);
-        prop_assert!(matches!(code, None | Some(Code::InvalidRecord)));
+        let code = decode_batch(with_records(&encode_batch(&[OwnedRecord::default()]), codec, &records), 1000).err().map(|error| error.code);
+        prop_assert!(matches!(code, None | Some(ErrorCode::InvalidRecord)));
     }
 }

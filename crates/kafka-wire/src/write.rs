@@ -1,6 +1,6 @@
 //! `Writer`: encodes the protocol's integers, strings and arrays into a response.
 
-use crate::{Outcome, Topics};
+use crate::{KafkaResult, PerPartition};
 
 /// A response encoder. Its methods chain, so that the code lists the fields in wire order.
 pub(crate) struct Writer {
@@ -34,19 +34,19 @@ impl Writer {
     }
 
     /// Switches to the flexible encoding, and writes the empty tagged fields of the response header.
-    pub(crate) fn become_flexible(&mut self) -> &mut Writer {
+    pub(crate) fn enable_flexible(&mut self) -> &mut Writer {
         self.is_flexible = true;
-        self.no_tags()
+        self.empty_tags()
     }
 
     /// Ends a struct with an empty set of tagged fields, in flexible versions.
-    pub(crate) fn no_tags(&mut self) -> &mut Writer {
+    pub(crate) fn empty_tags(&mut self) -> &mut Writer {
         if self.is_flexible { self.put(&[0]) } else { self }
     }
 
     /// Ends a struct with `len` bytes of padding in a tagged field that clients ignore. Does nothing in non-flexible
     /// versions.
-    pub(crate) fn padded(&mut self, len: usize) -> &mut Writer {
+    pub(crate) fn padding_tag(&mut self, len: usize) -> &mut Writer {
         const UNKNOWN_TAG: usize = 10_000;
         if self.is_flexible {
             self.varint(1).varint(UNKNOWN_TAG).varint(len).put(&vec![0; len])
@@ -63,7 +63,7 @@ impl Writer {
         self.put(&[number.to_le_bytes()[0]])
     }
 
-    fn count(&mut self, count: usize) -> &mut Writer {
+    fn array_len(&mut self, count: usize) -> &mut Writer {
         if self.is_flexible { self.varint(count + 1) } else { self.i32(length(count)) }
     }
 
@@ -93,7 +93,7 @@ impl Writer {
 
     /// Writes a string, truncated to the protocol's maximum length. Only an error message that quotes the request can
     /// be that long.
-    pub(crate) fn text(&mut self, text: &str) -> &mut Writer {
+    pub(crate) fn string(&mut self, text: &str) -> &mut Writer {
         let text = text.get(..text.floor_char_boundary(i16::MAX.unsigned_abs().into())).unwrap_or_default();
         if self.is_flexible {
             self.varint(text.len() + 1);
@@ -103,26 +103,26 @@ impl Writer {
         self.put(text.as_bytes())
     }
 
-    pub(crate) fn nullable_text(&mut self, text: Option<&str>) -> &mut Writer {
+    pub(crate) fn nullable_string(&mut self, text: Option<&str>) -> &mut Writer {
         match text {
-            Some(text) => self.text(text),
+            Some(text) => self.string(text),
             None if self.is_flexible => self.varint(0),
             None => self.i16(-1),
         }
     }
 
     /// Writes the error code of a result, or 0 on success.
-    pub(crate) fn code<T>(&mut self, result: &Outcome<T>) -> &mut Writer {
+    pub(crate) fn error_code<T>(&mut self, result: &KafkaResult<T>) -> &mut Writer {
         self.i16(result.as_ref().map_or_else(|error| error.code as i16, |_| 0))
     }
 
     /// Writes the error message of a result, or null on success.
-    pub(crate) fn why<T>(&mut self, result: &Outcome<T>) -> &mut Writer {
-        self.nullable_text(result.as_ref().err().map(|error| error.why.as_str()))
+    pub(crate) fn error_message<T>(&mut self, result: &KafkaResult<T>) -> &mut Writer {
+        self.nullable_string(result.as_ref().err().map(|error| error.message.as_str()))
     }
 
     /// Writes fields that were added in `version`. Does nothing for older versions.
-    pub(crate) fn since(
+    pub(crate) fn since_version(
         &mut self,
         version: i16,
         write: impl FnOnce(&mut Writer) -> &mut Writer,
@@ -131,33 +131,33 @@ impl Writer {
     }
 
     /// Writes a `throttle_time_ms` of 0, for responses that have had this field since `version`.
-    pub(crate) fn unthrottled_since(&mut self, version: i16) -> &mut Writer {
-        self.since(version, |out| out.i32(0))
+    pub(crate) fn throttle_time_since(&mut self, version: i16) -> &mut Writer {
+        self.since_version(version, |out| out.i32(0))
     }
 
-    pub(crate) fn is_before(&self, version: i16) -> bool {
+    pub(crate) fn is_before_version(&self, version: i16) -> bool {
         self.version < version
     }
 
-    pub(crate) fn list<T>(
+    pub(crate) fn array<T>(
         &mut self,
         items: &[T],
         item: impl for<'w> Fn(&'w mut Writer, &T) -> &'w mut Writer,
     ) -> &mut Writer {
-        items.iter().fold(self.count(items.len()), item)
+        items.iter().fold(self.array_len(items.len()), item)
     }
 
-    pub(crate) fn empty_list(&mut self) -> &mut Writer {
-        self.count(0)
+    pub(crate) fn empty_array(&mut self) -> &mut Writer {
+        self.array_len(0)
     }
 
     /// Writes an array of topics with their partitions. `fields` writes the fields after each partition index.
     pub(crate) fn topics<T>(
         &mut self,
-        topics: &Topics<T>,
+        topics: &PerPartition<T>,
         fields: impl for<'w> Fn(&'w mut Writer, &T) -> &'w mut Writer,
     ) -> &mut Writer {
-        self.list(topics, |out, topic| out.topic(topic, &fields))
+        self.array(topics, |out, topic| out.topic(topic, &fields))
     }
 
     pub(crate) fn topic<T>(
@@ -165,6 +165,6 @@ impl Writer {
         (name, partitions): &(String, Vec<(i32, T)>),
         fields: impl for<'w> Fn(&'w mut Writer, &T) -> &'w mut Writer,
     ) -> &mut Writer {
-        self.text(name).list(partitions, |out, (index, partition)| fields(out.i32(*index), partition))
+        self.string(name).array(partitions, |out, (index, partition)| fields(out.i32(*index), partition))
     }
 }

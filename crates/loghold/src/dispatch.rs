@@ -8,11 +8,11 @@ use crate::args::{Arguments, ChunkCommand, Command, DebugCommand, Output, Output
 use crate::commands::{
     apply, backup, chunk, debug, demo, fleet, lease, log, man, sealing, sql_init, status, stream, with,
 };
-use crate::process::exit::{Failure, Outcome};
+use crate::process::exit::{CommandError, CommandResult};
 use crate::{config, server};
 
 /// Runs a command to its end.
-pub(crate) fn run(arguments: Arguments) -> Outcome<ExitCode> {
+pub(crate) fn run(arguments: Arguments) -> CommandResult<ExitCode> {
     let settings = Settings::resolve(&arguments.global, |name| std::env::var_os(name));
     let prints_records = match &arguments.command {
         Command::Log(log) => matches!(log.command, LogCommand::Read(_) | LogCommand::Tail(_)),
@@ -22,14 +22,14 @@ pub(crate) fn run(arguments: Arguments) -> Outcome<ExitCode> {
     };
     // The raw format prints bare bytes, which makes sense only for records and query results.
     if settings.format == OutputFormat::Raw && !prints_records {
-        return Err(Failure::usage(
+        return Err(CommandError::usage(
             "-o raw is for records: `loghold tail`, `loghold log read`, `loghold log tail` and `loghold read`",
         ));
     }
     if matches!(arguments.global.output, Output::Csv | Output::Parquet)
         && !matches!(arguments.command, Command::Query(_))
     {
-        return Err(Failure::usage("-o csv and -o parquet are for the rows of `loghold query`"));
+        return Err(CommandError::usage("-o csv and -o parquet are for the rows of `loghold query`"));
     }
     // Raise the limit on open files, except for `with` and `sql`: the program that they start would inherit the higher
     // limit, and may not handle it.

@@ -18,7 +18,7 @@ mod text;
 
 use std::process::ExitCode;
 
-use crate::process::exit::Outcome;
+use crate::process::exit::CommandResult;
 use crate::process::size_limit;
 use crate::terminal::{logs, output};
 
@@ -26,16 +26,16 @@ fn main() -> ExitCode {
     host::survive_size_limit();
     host::tune_allocator();
     #[cfg(feature = "engine")]
-    if let Some(memory) = memory_as_engine() {
+    if let Some(memory) = engine_memory_limit() {
         return match engine::run(memory) {
             Ok(()) => ExitCode::SUCCESS,
             Err(_) => ExitCode::FAILURE,
         };
     }
-    match run().map_err(size_limit::explained) {
+    match run().map_err(size_limit::with_size_limit_hint) {
         Ok(code) => code,
         Err(failure) => {
-            output::print_failure(&failure);
+            output::print_error(&failure);
             failure.exit.into()
         }
     }
@@ -43,18 +43,18 @@ fn main() -> ExitCode {
 
 /// If a server has spawned this process as its SQL engine, returns the engine's memory limit.
 #[cfg(feature = "engine")]
-fn memory_as_engine() -> Option<u64> {
+fn engine_memory_limit() -> Option<u64> {
     let mut arguments = std::env::args_os().skip(1);
-    if arguments.next()? != query_wire::COMMAND {
+    if arguments.next()? != query_wire::ENGINE_FLAG {
         return None;
     }
     arguments.next()?.to_str()?.parse().ok()
 }
 
-fn run() -> Outcome<ExitCode> {
-    let matches = args::command().try_get_matches().unwrap_or_else(|error| output::end_with_usage(&error));
-    let arguments = config::completed(&matches)?.0;
-    output::use_colors(arguments.global.color);
-    logs::show(&arguments.global);
+fn run() -> CommandResult<ExitCode> {
+    let matches = args::command().try_get_matches().unwrap_or_else(|error| output::exit_with_usage(&error));
+    let arguments = config::load(&matches)?.0;
+    output::set_color_choice(arguments.global.color);
+    logs::init(&arguments.global);
     dispatch::run(arguments)
 }

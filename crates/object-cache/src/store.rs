@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use buckets::{Outage, Reader};
+use buckets::{Outage, ReadHints};
 use bytes::Bytes;
 use futures_util::stream::{self, BoxStream, StreamExt, TryStreamExt};
 use host::{locked, spare_handles};
@@ -147,7 +147,7 @@ impl CachedStore {
         let version = {
             let (mut known, now) = (self.known(), self.now());
             let history = &mut known.wanted(location, now).history;
-            history.record(Version::new(meta, buckets::Stored::default()), true, now, now);
+            history.record(Version::new(meta, buckets::ObjectHeaders::default()), true, now, now);
             history.newest().cloned().ok_or_else(|| not_here(location))?
         };
         let answer = self.answer(&version, options, Told::default()).await;
@@ -168,7 +168,7 @@ impl CachedStore {
             let source = format!("{}: {error}", meta.location).into();
             Failed::Request(Error::Generic { store: "object-cache", source })
         })?;
-        let reader = options.extensions.get::<Reader>();
+        let reader = options.extensions.get::<ReadHints>();
         let Told { answer, turn, from_memory, .. } = told;
         let body = if options.head || range.is_empty() {
             stream::empty().boxed()
@@ -177,7 +177,7 @@ impl CachedStore {
             if self.is_copies_only && !matches!(copy, VersionCopy::File(_)) {
                 return Err(Failed::Request(not_here(&meta.location)));
             }
-            let sends_files = reader.is_some_and(|reader| reader.sends_files);
+            let sends_files = reader.is_some_and(|reader| reader.allows_mmap);
             let pieces =
                 read(&self.cache, &self.source, (version, copy), range.clone(), answer, sends_files).await;
             drop(turn);
@@ -268,7 +268,7 @@ enum Failed {
 }
 
 fn want(options: &GetOptions) -> Want<'_> {
-    let reader = options.extensions.get::<Reader>();
+    let reader = options.extensions.get::<ReadHints>();
     let tags = options.if_match.as_deref().or_else(|| reader?.if_match.as_deref());
     match (tags.filter(|tags| tags.trim() != "*"), &options.range) {
         (Some(tags), _) => Want::Named(tags),

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
-use buckets::Stored;
+use buckets::ObjectHeaders;
 use host::locked;
 use object_store::{GetResult, ObjectMeta};
 
@@ -18,7 +18,7 @@ use crate::part_bounds::PartBounds;
 #[derive(Debug)]
 pub(crate) struct Version {
     pub(crate) meta: ObjectMeta,
-    pub(crate) stored: Stored,
+    pub(crate) stored: ObjectHeaders,
     pub(crate) content: Arc<Content>,
     /// A hash of the description. Each request compares it with that of the journal.
     state: u64,
@@ -36,7 +36,7 @@ pub(crate) struct Content {
 }
 
 impl Version {
-    pub(crate) fn new(meta: ObjectMeta, stored: Stored) -> Version {
+    pub(crate) fn new(meta: ObjectMeta, stored: ObjectHeaders) -> Version {
         let mut hasher = DefaultHasher::new();
         (&meta.e_tag, meta.last_modified.timestamp(), &stored).hash(&mut hasher);
         Version { meta, stored, content: Arc::default(), state: hasher.finish() }
@@ -52,7 +52,7 @@ impl Version {
     }
 
     pub(crate) fn of(answer: &GetResult) -> Version {
-        Version::new(answer.meta.clone(), Stored::of(answer))
+        Version::new(answer.meta.clone(), ObjectHeaders::from_response(answer))
     }
 
     /// Returns true if one of these tags names this version.

@@ -2,13 +2,13 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use intake::push_text;
+use intake::push_json_string;
 use prost::bytes::Bytes;
 use prost::{Message, Oneof};
 use serde::Deserialize;
 
-use crate::json::{self, Binary, Number, Text, Whole};
-use crate::object::{Object, close, double, list, plain};
+use crate::json::{self, Base64Bytes, IntValue, Number, RawString};
+use crate::object_writer::{ObjectWriter, close, write_array, write_double, write_scalar};
 
 #[derive(Clone, PartialEq, Message, Deserialize)]
 #[serde(default, rename_all = "camelCase", expecting = "an object")]
@@ -69,7 +69,7 @@ pub(crate) struct KeyValue {
 }
 
 #[derive(Clone, PartialEq, Message, Deserialize)]
-#[serde(from = "Spelt")]
+#[serde(from = "AnyValueJson")]
 pub(crate) struct AnyValue {
     #[prost(oneof = "Value", tags = "1, 2, 3, 4, 5, 6, 7")]
     value: Option<Value>,
@@ -113,13 +113,13 @@ struct KeyValues {
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase", expecting = "an object")]
 #[expect(clippy::struct_field_names, reason = "these are the keys of the protocol")]
-struct Spelt {
+struct AnyValueJson {
     #[serde(alias = "string_value")]
-    string_value: Option<Text>,
+    string_value: Option<RawString>,
     #[serde(alias = "bool_value")]
     bool_value: Option<bool>,
     #[serde(alias = "int_value")]
-    int_value: Option<Whole>,
+    int_value: Option<IntValue>,
     #[serde(alias = "double_value")]
     double_value: Option<Number<f64>>,
     #[serde(alias = "array_value")]
@@ -127,11 +127,11 @@ struct Spelt {
     #[serde(alias = "kvlist_value")]
     kvlist_value: Option<KeyValues>,
     #[serde(alias = "bytes_value")]
-    bytes_value: Option<Binary>,
+    bytes_value: Option<Base64Bytes>,
 }
 
-impl From<Spelt> for AnyValue {
-    fn from(json: Spelt) -> AnyValue {
+impl From<AnyValueJson> for AnyValue {
+    fn from(json: AnyValueJson) -> AnyValue {
         let variants = [
             json.string_value.map(|text| Value::Text(text.0)),
             json.bool_value.map(Value::Bool),
@@ -147,37 +147,37 @@ impl From<Spelt> for AnyValue {
 
 impl Resource {
     /// Writes the `service_name` column. It is the usual filter, so it comes near the start of the row.
-    pub(crate) fn write_service(&self, row: &mut Object<'_>) {
+    pub(crate) fn write_service(&self, row: &mut ObjectWriter<'_>) {
         let service = self.attributes.iter().rfind(|pair| pair.key == "service.name");
         if let Some(AnyValue { value: Some(Value::Text(name)) }) =
             service.and_then(|pair| pair.value.as_ref())
         {
-            row.text("service_name", name);
+            row.string("service_name", name);
         }
     }
 
-    pub(crate) fn write(&self, row: &mut Object<'_>) {
+    pub(crate) fn write(&self, row: &mut ObjectWriter<'_>) {
         row.attributes("resource", &self.attributes);
-        row.whole("resource_dropped_attributes_count", self.dropped_attributes_count);
+        row.nonzero_integer("resource_dropped_attributes_count", self.dropped_attributes_count);
         row.objects("resource_entities", &self.entity_refs, |entity, object| {
-            object.text("type", &entity.r#type);
-            object.text("schema_url", &entity.schema_url);
-            object.list("id_keys", &entity.id_keys, |out, key| push_text(out, key));
-            object.list("description_keys", &entity.description_keys, |out, key| push_text(out, key));
+            object.string("type", &entity.r#type);
+            object.string("schema_url", &entity.schema_url);
+            object.array("id_keys", &entity.id_keys, |out, key| push_json_string(out, key));
+            object.array("description_keys", &entity.description_keys, |out, key| push_json_string(out, key));
         });
     }
 }
 
 impl Scope {
-    pub(crate) fn write(&self, row: &mut Object<'_>) {
-        row.text("scope_name", &self.name);
-        row.text("scope_version", &self.version);
+    pub(crate) fn write(&self, row: &mut ObjectWriter<'_>) {
+        row.string("scope_name", &self.name);
+        row.string("scope_version", &self.version);
         row.attributes("scope_attributes", &self.attributes);
-        row.whole("scope_dropped_attributes_count", self.dropped_attributes_count);
+        row.nonzero_integer("scope_dropped_attributes_count", self.dropped_attributes_count);
     }
 }
 
-impl Object<'_> {
+impl ObjectWriter<'_> {
     pub(crate) fn attributes(&mut self, key: &str, attributes: &[KeyValue]) {
         if !attributes.is_empty() {
             self.entry(key, |out| write_map(out, attributes));
@@ -188,10 +188,10 @@ impl Object<'_> {
 impl AnyValue {
     /// Writes the value as a log record's body. `body` is a string column, so `body_type` records the original type of
     /// other values.
-    pub(crate) fn write_as_body(&self, row: &mut Object<'_>) {
+    pub(crate) fn write_as_body(&self, row: &mut ObjectWriter<'_>) {
         let kind = match &self.value {
             None => return,
-            Some(Value::Text(text)) => return row.entry("body", |out| push_text(out, text)),
+            Some(Value::Text(text)) => return row.entry("body", |out| push_json_string(out, text)),
             Some(Value::Bool(_)) => "bool",
             Some(Value::Int(_)) => "int",
             Some(Value::Double(_)) => "double",
@@ -204,33 +204,33 @@ impl AnyValue {
         if json.starts_with(b"\"") {
             row.entry("body", |out| out.extend_from_slice(&json));
         } else {
-            row.text("body", &with_bare_halves(&json));
+            row.string("body", &unescape_lone_surrogates(&json));
         }
-        row.text("body_type", kind.as_bytes());
+        row.string("body_type", kind.as_bytes());
     }
 
     fn write(&self, out: &mut Vec<u8>) {
         match &self.value {
             None => out.extend_from_slice(b"null"),
-            Some(Value::Text(text)) => push_text(out, text),
-            Some(Value::Bool(value)) => plain(out, value),
-            Some(Value::Int(number)) => plain(out, number),
-            Some(Value::Double(number)) if number.is_finite() => plain(out, number),
+            Some(Value::Text(text)) => push_json_string(out, text),
+            Some(Value::Bool(value)) => write_scalar(out, value),
+            Some(Value::Int(number)) => write_scalar(out, number),
+            Some(Value::Double(number)) if number.is_finite() => write_scalar(out, number),
             Some(Value::Double(number)) => {
                 out.push(b'"');
-                double(out, *number);
+                write_double(out, *number);
                 out.push(b'"');
             }
-            Some(Value::Array(array)) => list(out, &array.values, |out, value| value.write(out)),
+            Some(Value::Array(array)) => write_array(out, &array.values, |out, value| value.write(out)),
             Some(Value::Map(map)) => write_map(out, &map.values),
-            Some(Value::Bytes(bytes)) => push_text(out, BASE64.encode(bytes).as_bytes()),
+            Some(Value::Bytes(bytes)) => push_json_string(out, BASE64.encode(bytes).as_bytes()),
         }
     }
 }
 
 /// Replaces the JSON escapes of lone surrogates by their raw bytes. When this JSON is then embedded in a string, they
 /// count as invalid characters of that string.
-fn with_bare_halves(json: &[u8]) -> Vec<u8> {
+fn unescape_lone_surrogates(json: &[u8]) -> Vec<u8> {
     let mut out = Vec::with_capacity(json.len());
     let mut rest = json;
     loop {
@@ -258,7 +258,7 @@ fn with_bare_halves(json: &[u8]) -> Vec<u8> {
 fn write_map(out: &mut Vec<u8>, attributes: &[KeyValue]) {
     out.push(b'{');
     for KeyValue { key, value } in attributes {
-        push_text(out, key);
+        push_json_string(out, key);
         out.push(b':');
         value.as_ref().unwrap_or(&AnyValue::default()).write(out);
         out.push(b',');

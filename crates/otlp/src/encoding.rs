@@ -1,7 +1,7 @@
 //! `Encoding`: protobuf or JSON. Requests are decoded one nested message at a time, because a decoded message can take
 //! 80 times its encoded size.
 
-use intake::{Error, parts};
+use intake::{Error, raw_json};
 use prost::Message;
 use prost::bytes::Bytes;
 use serde::de::DeserializeOwned;
@@ -30,8 +30,8 @@ impl Field {
     }
 
     /// Returns whether a JSON entry has this field's key, in lower camel case or in snake case.
-    pub(crate) fn is(self, entry: &parts::Entry<'_>) -> bool {
-        entry.is(self.json_key) || (entry.key.contains(&b'_') && entry.is(&self.snake_case_key()))
+    pub(crate) fn matches(self, entry: &raw_json::Entry<'_>) -> bool {
+        entry.has_key(self.json_key) || (entry.key.contains(&b'_') && entry.has_key(&self.snake_case_key()))
     }
 
     fn snake_case_key(self) -> String {
@@ -71,7 +71,7 @@ impl Encoding {
 
     /// Calls `visit` for each nested message in the given fields, with the field's index in `fields` and the encoded
     /// message.
-    pub(crate) fn each(
+    pub(crate) fn for_each_message(
         self,
         message: &Bytes,
         fields: &[Field],
@@ -80,8 +80,9 @@ impl Encoding {
         if self == Encoding::Protobuf {
             let mut rest = &message[..];
             while !rest.is_empty() {
-                let malformed = || Error::Broken("the protobuf is broken, or no request of OTLP".to_owned());
-                let (number, content) = protobuf::next(&mut rest).ok_or_else(malformed)?;
+                let malformed =
+                    || Error::Malformed("the protobuf is broken, or no request of OTLP".to_owned());
+                let (number, content) = protobuf::next_field(&mut rest).ok_or_else(malformed)?;
                 if let Some(index) = fields.iter().position(|field| field.number == number) {
                     visit(index, message.slice_ref(content.ok_or_else(malformed)?))?;
                 }
@@ -89,13 +90,13 @@ impl Encoding {
             return Ok(());
         }
         if !message.starts_with(b"{") {
-            return Err(Error::Broken("the JSON has another value where OTLP has an object".to_owned()));
+            return Err(Error::Malformed("the JSON has another value where OTLP has an object".to_owned()));
         }
-        for entry in parts::entries(message) {
-            match (fields.iter().position(|field| field.is(&entry)), entry.value) {
+        for entry in raw_json::entries(message) {
+            match (fields.iter().position(|field| field.matches(&entry)), entry.value) {
                 (None, _) | (_, b"null") => {}
                 (Some(index), [b'[', ..]) => {
-                    parts::elements(entry.value)
+                    raw_json::elements(entry.value)
                         .try_for_each(|nested| visit(index, message.slice_ref(nested)))?;
                 }
                 (Some(index), nested) => visit(index, message.slice_ref(nested))?,
@@ -113,9 +114,9 @@ impl Encoding {
     }
 
     /// Returns an upper bound on the number of nested messages. Counting may stop early once it exceeds `count_max`.
-    pub(crate) fn count(self, message: &[u8], count_max: usize) -> usize {
+    pub(crate) fn count_messages(self, message: &[u8], count_max: usize) -> usize {
         match self {
-            Encoding::Protobuf => protobuf::count(message, count_max),
+            Encoding::Protobuf => protobuf::count_nested_fields(message, count_max),
             Encoding::Json => message.iter().filter(|byte| matches!(byte, b'{' | b'[')).count(),
         }
     }

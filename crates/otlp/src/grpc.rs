@@ -6,7 +6,7 @@ use prost::bytes::Bytes;
 /// Returns the single message of a request body, and whether it is compressed.
 ///
 /// # Errors
-/// [`Error::Broken`] unless the body is exactly one message.
+/// [`Error::Malformed`] unless the body is exactly one message.
 pub fn unframe(body: &Bytes) -> Result<(Bytes, bool), Error> {
     match body.split_first_chunk::<5>() {
         Some(([flag @ (0 | 1), len @ ..], rest))
@@ -14,7 +14,7 @@ pub fn unframe(body: &Bytes) -> Result<(Bytes, bool), Error> {
         {
             Ok((body.slice_ref(rest), *flag == 1))
         }
-        _ => Err(Error::Broken("the body is not one message of gRPC".to_owned())),
+        _ => Err(Error::Malformed("the body is not one message of gRPC".to_owned())),
     }
 }
 
@@ -24,7 +24,7 @@ pub fn frame(message: &[u8]) -> Vec<u8> {
 }
 
 /// Maps an HTTP status to a gRPC status code. Of these codes, exporters retry only 14 (`UNAVAILABLE`).
-pub fn code_of(status: u16) -> u8 {
+pub fn status_code(status: u16) -> u8 {
     match status {
         401 => 16,
         403 => 7,

@@ -12,29 +12,29 @@ use serde::de::{Deserializer, Error, Visitor};
 use serde_json::value::RawValue;
 
 /// The bytes of a JSON string, which need not be valid UTF-8.
-pub(crate) struct Text(pub(crate) Bytes);
+pub(crate) struct RawString(pub(crate) Bytes);
 
 /// A number that may be quoted.
 pub(crate) struct Number<T>(pub(crate) T);
 
 /// An `intValue`. JavaScript exporters also send integers beyond 64 bits, which are kept as `Err(f64)`.
-pub(crate) struct Whole(pub(crate) Result<i64, f64>);
+pub(crate) struct IntValue(pub(crate) Result<i64, f64>);
 
 /// The decoded bytes of a Base64 string.
-pub(crate) struct Binary(pub(crate) Bytes);
+pub(crate) struct Base64Bytes(pub(crate) Bytes);
 
-impl<'de> Deserialize<'de> for Text {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Text, D::Error> {
+impl<'de> Deserialize<'de> for RawString {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<RawString, D::Error> {
         struct Any;
         impl Visitor<'_> for Any {
-            type Value = Text;
+            type Value = RawString;
 
             fn expecting(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
                 out.write_str("a text")
             }
 
-            fn visit_bytes<E: Error>(self, bytes: &[u8]) -> Result<Text, E> {
-                Ok(Text(Bytes::copy_from_slice(bytes)))
+            fn visit_bytes<E: Error>(self, bytes: &[u8]) -> Result<RawString, E> {
+                Ok(RawString(Bytes::copy_from_slice(bytes)))
             }
         }
         deserializer.deserialize_bytes(Any)
@@ -43,31 +43,31 @@ impl<'de> Deserialize<'de> for Text {
 
 impl<'de, T: FromStr> Deserialize<'de> for Number<T> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Number<T>, D::Error> {
-        parse(<&RawValue>::deserialize(deserializer)?.get().trim_matches('"')).map(Number)
+        parse_number(<&RawValue>::deserialize(deserializer)?.get().trim_matches('"')).map(Number)
     }
 }
 
-impl<'de> Deserialize<'de> for Whole {
-    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Whole, D::Error> {
+impl<'de> Deserialize<'de> for IntValue {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<IntValue, D::Error> {
         let text = <&RawValue>::deserialize(from)?.get().trim_matches('"');
-        if let Ok(integer) = parse::<i64, D::Error>(text) {
-            return Ok(Whole(Ok(integer)));
+        if let Ok(integer) = parse_number::<i64, D::Error>(text) {
+            return Ok(IntValue(Ok(integer)));
         }
-        let float = parse::<f64, D::Error>(text)?;
-        Ok(Whole(Err(float)))
+        let float = parse_number::<f64, D::Error>(text)?;
+        Ok(IntValue(Err(float)))
     }
 }
 
-impl<'de> Deserialize<'de> for Binary {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Binary, D::Error> {
-        base64(&Text::deserialize(deserializer)?.0)
-            .map(Binary)
+impl<'de> Deserialize<'de> for Base64Bytes {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Base64Bytes, D::Error> {
+        base64(&RawString::deserialize(deserializer)?.0)
+            .map(Base64Bytes)
             .ok_or_else(|| D::Error::custom("bytes are not in Base64"))
     }
 }
 
 /// Parses a number. Integers may also be written as floats, such as `5.0` or `1e3`.
-fn parse<T: FromStr, E: Error>(text: &str) -> Result<T, E> {
+fn parse_number<T: FromStr, E: Error>(text: &str) -> Result<T, E> {
     let via_float = || text.parse::<f64>().ok()?.to_string().parse().ok();
     let invalid = || {
         E::custom(format!(
@@ -99,11 +99,11 @@ pub(crate) fn any<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(
 }
 
 pub(crate) fn text<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Bytes, D::Error> {
-    Ok(Option::<Text>::deserialize(deserializer)?.map(|text| text.0).unwrap_or_default())
+    Ok(Option::<RawString>::deserialize(deserializer)?.map(|text| text.0).unwrap_or_default())
 }
 
 pub(crate) fn texts<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Bytes>, D::Error> {
-    Ok(any::<_, Vec<Text>>(deserializer)?.into_iter().map(|text| text.0).collect())
+    Ok(any::<_, Vec<RawString>>(deserializer)?.into_iter().map(|text| text.0).collect())
 }
 
 /// Deserializes a trace or span id. OTLP specifies hexadecimal, but generic protobuf libraries write Base64, which ends
@@ -132,12 +132,15 @@ pub(crate) fn numbers<'de, D: Deserializer<'de>, T: FromStr>(deserializer: D) ->
 
 /// Deserializes an enum value. Besides its number, accepts a name such as `SPAN_KIND_SERVER`, as protobuf libraries
 /// write it. The name's last word is looked up in `names`.
-pub(crate) fn choice<'de, D: Deserializer<'de>>(deserializer: D, names: &[&str]) -> Result<i32, D::Error> {
+pub(crate) fn enum_value<'de, D: Deserializer<'de>>(
+    deserializer: D,
+    names: &[&str],
+) -> Result<i32, D::Error> {
     let Some(raw) = Option::<&RawValue>::deserialize(deserializer)? else { return Ok(0) };
     let text = raw.get().trim_matches('"');
     let last = text.rsplit('_').next().unwrap_or_default();
     match (0..).zip(names).find(|(_, name)| name.eq_ignore_ascii_case(last)) {
         Some((number, _)) => Ok(number),
-        None => parse(text),
+        None => parse_number(text),
     }
 }

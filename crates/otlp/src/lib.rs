@@ -9,40 +9,42 @@
 //! # Ok::<(), intake::Error>(())
 //! ```
 
-mod answer;
 mod common;
+mod decoder;
 mod encoding;
 pub mod grpc;
 mod json;
 mod logs;
 mod metrics;
-mod object;
+mod object_writer;
 mod points;
 mod protobuf;
-mod request;
+mod response;
 mod signal;
 mod traces;
 
-pub use crate::answer::{Rejected, failure, success};
+pub use crate::decoder::Rows;
 pub use crate::encoding::Encoding;
-pub use crate::request::Rows;
+pub use crate::response::{PartialSuccess, encode_error, encode_success};
 pub use crate::signal::Signal;
 
 use intake::Error;
 use prost::bytes::Bytes;
 
-use crate::request::Request;
+use crate::decoder::RequestDecoder;
 
 /// Converts an export request to rows. The rows and all temporary allocations together stay within `bytes_max`.
 ///
 /// # Errors
-/// [`Error::Broken`] if the request is malformed or all of its items are rejected, and [`Error::TooLarge`] if
+/// [`Error::Malformed`] if the request is malformed or all of its items are rejected, and [`Error::TooLarge`] if
 /// `bytes_max` is exceeded.
 pub fn decode(signal: Signal, encoding: Encoding, body: &Bytes, bytes_max: usize) -> Result<Rows, Error> {
     let add = match signal {
-        Signal::Logs => logs::add,
-        Signal::Traces => traces::add,
-        Signal::Metrics => |decoder: &mut Request, metric: Bytes| metrics::add(decoder, &metric),
+        Signal::Logs => logs::add_log_record,
+        Signal::Traces => traces::add_span,
+        Signal::Metrics => {
+            |decoder: &mut RequestDecoder, metric: Bytes| metrics::add_metric(decoder, &metric)
+        }
     };
-    Request::read(signal, encoding, body, bytes_max, add)
+    RequestDecoder::decode_request(signal, encoding, body, bytes_max, add)
 }

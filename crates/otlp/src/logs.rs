@@ -6,9 +6,9 @@ use prost::bytes::Bytes;
 use serde::{Deserialize, Deserializer};
 
 use crate::common::{AnyValue, KeyValue};
+use crate::decoder::RequestDecoder;
 use crate::json;
-use crate::object::Object;
-use crate::request::Request;
+use crate::object_writer::ObjectWriter;
 
 const SEVERITIES: [&str; 25] = [
     "unspecified",
@@ -76,11 +76,11 @@ struct LogRecord {
 }
 
 fn severity<'de, D: Deserializer<'de>>(deserializer: D) -> Result<i32, D::Error> {
-    json::choice(deserializer, &SEVERITIES)
+    json::enum_value(deserializer, &SEVERITIES)
 }
 
-pub(crate) fn add(decoder: &mut Request, record: Bytes) -> Result<(), Error> {
-    decoder.add(decoder.decode(record)?, LogRecord::time, LogRecord::write)
+pub(crate) fn add_log_record(decoder: &mut RequestDecoder, record: Bytes) -> Result<(), Error> {
+    decoder.add_row(decoder.decode_item(record)?, LogRecord::time, LogRecord::write)
 }
 
 impl LogRecord {
@@ -89,19 +89,19 @@ impl LogRecord {
         if self.time_unix_nano > 0 { self.time_unix_nano } else { self.observed_time_unix_nano }
     }
 
-    fn write(&self, row: &mut Object<'_>) {
-        row.text("severity_text", &self.severity_text);
-        row.whole("severity_number", self.severity_number);
-        row.text("event_name", &self.event_name);
+    fn write(&self, row: &mut ObjectWriter<'_>) {
+        row.string("severity_text", &self.severity_text);
+        row.nonzero_integer("severity_number", self.severity_number);
+        row.string("event_name", &self.event_name);
         if let Some(body) = &self.body {
             body.write_as_body(row);
         }
         row.id("trace_id", &self.trace_id);
         row.id("span_id", &self.span_id);
         row.attributes("attributes", &self.attributes);
-        row.whole("dropped_attributes_count", self.dropped_attributes_count);
-        row.whole("flags", self.flags);
-        let nanos = row.time("observed_time", self.observed_time_unix_nano);
-        row.whole("observed_nanos", nanos);
+        row.nonzero_integer("dropped_attributes_count", self.dropped_attributes_count);
+        row.nonzero_integer("flags", self.flags);
+        let nanos = row.timestamp_micros("observed_time", self.observed_time_unix_nano);
+        row.nonzero_integer("observed_nanos", nanos);
     }
 }

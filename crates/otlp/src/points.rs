@@ -6,7 +6,7 @@ use serde::Deserialize;
 
 use crate::common::KeyValue;
 use crate::json;
-use crate::object::{Object, double, plain};
+use crate::object_writer::{ObjectWriter, write_double, write_scalar};
 
 #[derive(Clone, PartialEq, Message, Deserialize)]
 #[serde(default, rename_all = "camelCase", expecting = "an object")]
@@ -193,9 +193,9 @@ impl NumberPoint {
         self.time_unix_nano
     }
 
-    pub(crate) fn write(&self, row: &mut Object<'_>) {
+    pub(crate) fn write(&self, row: &mut ObjectWriter<'_>) {
         write_value(row, self.as_double, self.as_int);
-        write_shared(row, &self.attributes, self.start_time_unix_nano, self.flags, &self.exemplars);
+        write_common_columns(row, &self.attributes, self.start_time_unix_nano, self.flags, &self.exemplars);
     }
 }
 
@@ -204,11 +204,11 @@ impl HistogramPoint {
         self.time_unix_nano
     }
 
-    pub(crate) fn write(&self, row: &mut Object<'_>) {
+    pub(crate) fn write(&self, row: &mut ObjectWriter<'_>) {
         write_totals(row, self.count, self.sum, self.min, self.max);
-        row.list("bucket_counts", &self.bucket_counts, |out, count| plain(out, count));
-        row.list("explicit_bounds", &self.explicit_bounds, |out, bound| double(out, *bound));
-        write_shared(row, &self.attributes, self.start_time_unix_nano, self.flags, &self.exemplars);
+        row.array("bucket_counts", &self.bucket_counts, |out, count| write_scalar(out, count));
+        row.array("explicit_bounds", &self.explicit_bounds, |out, bound| write_double(out, *bound));
+        write_common_columns(row, &self.attributes, self.start_time_unix_nano, self.flags, &self.exemplars);
     }
 }
 
@@ -217,20 +217,24 @@ impl ExponentialPoint {
         self.time_unix_nano
     }
 
-    pub(crate) fn write(&self, row: &mut Object<'_>) {
+    pub(crate) fn write(&self, row: &mut ObjectWriter<'_>) {
         write_totals(row, self.count, self.sum, self.min, self.max);
-        row.always("scale", self.scale);
-        row.always("zero_count", self.zero_count);
+        row.scalar("scale", self.scale);
+        row.scalar("zero_count", self.zero_count);
         row.double("zero_threshold", Some(self.zero_threshold));
         if let Some(buckets) = &self.positive {
-            row.always("positive_offset", buckets.offset);
-            row.list("positive_bucket_counts", &buckets.bucket_counts, |out, count| plain(out, count));
+            row.scalar("positive_offset", buckets.offset);
+            row.array("positive_bucket_counts", &buckets.bucket_counts, |out, count| {
+                write_scalar(out, count);
+            });
         }
         if let Some(buckets) = &self.negative {
-            row.always("negative_offset", buckets.offset);
-            row.list("negative_bucket_counts", &buckets.bucket_counts, |out, count| plain(out, count));
+            row.scalar("negative_offset", buckets.offset);
+            row.array("negative_bucket_counts", &buckets.bucket_counts, |out, count| {
+                write_scalar(out, count);
+            });
         }
-        write_shared(row, &self.attributes, self.start_time_unix_nano, self.flags, &self.exemplars);
+        write_common_columns(row, &self.attributes, self.start_time_unix_nano, self.flags, &self.exemplars);
     }
 }
 
@@ -239,45 +243,51 @@ impl SummaryPoint {
         self.time_unix_nano
     }
 
-    pub(crate) fn write(&self, row: &mut Object<'_>) {
+    pub(crate) fn write(&self, row: &mut ObjectWriter<'_>) {
         write_totals(row, self.count, Some(self.sum), None, None);
         row.objects("quantiles", &self.quantile_values, |quantile, object| {
             object.double("quantile", Some(quantile.quantile));
             object.double("value", Some(quantile.value));
         });
-        write_shared(row, &self.attributes, self.start_time_unix_nano, self.flags, &[]);
+        write_common_columns(row, &self.attributes, self.start_time_unix_nano, self.flags, &[]);
     }
 }
 
-fn write_value(row: &mut Object<'_>, double: Option<f64>, int: Option<i64>) {
+fn write_value(row: &mut ObjectWriter<'_>, double: Option<f64>, int: Option<i64>) {
     if let Some(int) = int {
-        row.always("value", int);
-        row.text("value_type", b"int");
+        row.scalar("value", int);
+        row.string("value_type", b"int");
     } else {
         row.double("value", double);
     }
 }
 
-fn write_totals(row: &mut Object<'_>, count: u64, sum: Option<f64>, min: Option<f64>, max: Option<f64>) {
-    row.always("count", count);
+fn write_totals(
+    row: &mut ObjectWriter<'_>,
+    count: u64,
+    sum: Option<f64>,
+    min: Option<f64>,
+    max: Option<f64>,
+) {
+    row.scalar("count", count);
     row.double("sum", sum);
     row.double("min", min);
     row.double("max", max);
 }
 
-fn write_shared(
-    row: &mut Object<'_>,
+fn write_common_columns(
+    row: &mut ObjectWriter<'_>,
     attributes: &[KeyValue],
     start_time: u64,
     flags: u32,
     exemplars: &[Exemplar],
 ) {
     row.attributes("attributes", attributes);
-    let nanos = row.time("start_time", start_time);
-    row.whole("start_nanos", nanos);
-    row.whole("flags", flags);
+    let nanos = row.timestamp_micros("start_time", start_time);
+    row.nonzero_integer("start_nanos", nanos);
+    row.nonzero_integer("flags", flags);
     row.objects("exemplars", exemplars, |exemplar, object| {
-        object.whole_time(exemplar.time_unix_nano);
+        object.timestamp_nanos(exemplar.time_unix_nano);
         write_value(object, exemplar.as_double, exemplar.as_int);
         object.id("trace_id", &exemplar.trace_id);
         object.id("span_id", &exemplar.span_id);

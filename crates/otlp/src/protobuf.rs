@@ -5,7 +5,7 @@ const DEPTH_MAX: usize = 101;
 
 /// Consumes the next field. Returns its number and, if it is length-delimited, its content. Group start and end tags
 /// count as fields without content. Returns `None` for malformed input.
-pub(crate) fn next<'a>(rest: &mut &'a [u8]) -> Option<(u64, Option<&'a [u8]>)> {
+pub(crate) fn next_field<'a>(rest: &mut &'a [u8]) -> Option<(u64, Option<&'a [u8]>)> {
     let key = varint(rest)?;
     let number = key >> 3;
     let wire_type = key & 7;
@@ -38,10 +38,10 @@ fn varint(rest: &mut &[u8]) -> Option<u64> {
 
 /// Counts the length-delimited fields at all depths, up to `count_max + 1`. Strings are scanned as if they were
 /// messages, which can only overcount.
-pub(crate) fn count(message: &[u8], count_max: usize) -> usize {
+pub(crate) fn count_nested_fields(message: &[u8], count_max: usize) -> usize {
     fn add(mut rest: &[u8], depth_left: usize, remaining: &mut usize) {
         while *remaining > 0
-            && let Some((_, content)) = next(&mut rest)
+            && let Some((_, content)) = next_field(&mut rest)
         {
             if let Some(content) = content
                 && let Some(depth_left) = depth_left.checked_sub(1)

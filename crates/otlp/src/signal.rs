@@ -16,20 +16,20 @@ pub enum Signal {
 /// Column paths grouped by column type, in the syntax of pins (type overrides).
 type Columns = &'static [(&'static str, &'static [&'static str])];
 
-const OF_ALL: Columns = &[
+const COMMON_COLUMNS: Columns = &[
     ("time", &["time"]),
     ("long", &["nanos", "flags"]),
     ("text", &["service_name", "scope_name", "scope_version"]),
     ("json", &["attributes", "resource", "scope_attributes"]),
 ];
 
-const OF_LOGS: Columns = &[
+const LOG_COLUMNS: Columns = &[
     ("time", &["observed_time"]),
     ("long", &["severity_number"]),
     ("text", &["severity_text", "event_name", "body", "trace_id", "span_id"]),
 ];
 
-const OF_TRACES: Columns = &[
+const TRACE_COLUMNS: Columns = &[
     ("long", &["duration_ns"]),
     (
         "text",
@@ -47,7 +47,7 @@ const OF_TRACES: Columns = &[
     ("json", &["events", "links"]),
 ];
 
-const OF_METRICS: Columns = &[
+const METRIC_COLUMNS: Columns = &[
     ("time", &["start_time"]),
     ("text", &["name", "description", "unit", "type", "temporality"]),
     ("bool", &["is_monotonic"]),
@@ -61,7 +61,7 @@ impl Signal {
     pub const ALL: [Signal; 3] = [Signal::Logs, Signal::Traces, Signal::Metrics];
 
     /// Returns the name of the signal's default stream.
-    pub fn stream(self) -> &'static str {
+    pub fn default_stream(self) -> &'static str {
         self.choose(["otel_logs", "otel_traces", "otel_metrics"])
     }
 
@@ -81,7 +81,7 @@ impl Signal {
 
     /// Returns the path and type of each column in the initial schema of the signal's table.
     pub fn columns(self) -> impl Iterator<Item = (&'static str, &'static str)> {
-        let by_type = self.choose([OF_LOGS, OF_TRACES, OF_METRICS]).iter().chain(OF_ALL);
+        let by_type = self.choose([LOG_COLUMNS, TRACE_COLUMNS, METRIC_COLUMNS]).iter().chain(COMMON_COLUMNS);
         by_type.flat_map(|(kind, paths)| paths.iter().map(|path| (*path, *kind)))
     }
 
@@ -96,7 +96,7 @@ impl Signal {
     }
 
     /// Returns the scopes field with the JSON key that it had before OTLP 0.15.
-    pub(crate) fn old_scopes(self) -> Field {
+    pub(crate) fn legacy_scopes_field(self) -> Field {
         Field::new(
             2,
             self.choose([

@@ -6,12 +6,12 @@ use prost::bytes::Bytes;
 use serde::{Deserialize, Deserializer};
 
 use crate::common::KeyValue;
+use crate::decoder::RequestDecoder;
 use crate::json;
-use crate::object::Object;
-use crate::request::Request;
+use crate::object_writer::ObjectWriter;
 
-const KINDS: [&str; 6] = ["unspecified", "internal", "server", "client", "producer", "consumer"];
-const CODES: [&str; 3] = ["unset", "ok", "error"];
+const SPAN_KINDS: [&str; 6] = ["unspecified", "internal", "server", "client", "producer", "consumer"];
+const STATUS_CODES: [&str; 3] = ["unset", "ok", "error"];
 
 #[derive(Clone, PartialEq, Message, Deserialize)]
 #[serde(default, rename_all = "camelCase", expecting = "an object")]
@@ -118,70 +118,70 @@ struct Status {
 }
 
 fn kind<'de, D: Deserializer<'de>>(deserializer: D) -> Result<i32, D::Error> {
-    json::choice(deserializer, &KINDS)
+    json::enum_value(deserializer, &SPAN_KINDS)
 }
 
 fn code<'de, D: Deserializer<'de>>(deserializer: D) -> Result<i32, D::Error> {
-    json::choice(deserializer, &CODES)
+    json::enum_value(deserializer, &STATUS_CODES)
 }
 
-pub(crate) fn add(decoder: &mut Request, span: Bytes) -> Result<(), Error> {
-    let span = decoder.decode(span)?.and_then(Span::checked);
-    decoder.add(span, |span| span.start_time_unix_nano, Span::write)
+pub(crate) fn add_span(decoder: &mut RequestDecoder, span: Bytes) -> Result<(), Error> {
+    let span = decoder.decode_item(span)?.and_then(Span::validate);
+    decoder.add_row(span, |span| span.start_time_unix_nano, Span::write)
 }
 
 impl Span {
     /// Checks the lengths of the ids. Without this check, a metric sent to the traces path would decode as a span.
-    fn checked(self) -> Result<Span, String> {
+    fn validate(self) -> Result<Span, String> {
         if self.trace_id.len() != 16 || self.span_id.len() != 8 {
             return Err("a span needs a trace id of 16 bytes, and a span id of 8".to_owned());
         }
         Ok(self)
     }
 
-    fn write(&self, row: &mut Object<'_>) {
-        row.text("name", &self.name);
+    fn write(&self, row: &mut ObjectWriter<'_>) {
+        row.string("name", &self.name);
         if self.start_time_unix_nano > 0 && self.end_time_unix_nano > 0 {
-            row.always(
+            row.scalar(
                 "duration_ns",
                 i128::from(self.end_time_unix_nano) - i128::from(self.start_time_unix_nano),
             );
         }
-        row.word("kind", self.kind, &KINDS);
-        row.word("status_code", self.status.as_ref().map_or(0, |status| status.code), &CODES);
+        row.enum_name("kind", self.kind, &SPAN_KINDS);
+        row.enum_name("status_code", self.status.as_ref().map_or(0, |status| status.code), &STATUS_CODES);
         if let Some(status) = &self.status {
-            row.text("status_message", &status.message);
+            row.string("status_message", &status.message);
         }
         row.id("trace_id", &self.trace_id);
         row.id("span_id", &self.span_id);
         row.id("parent_span_id", &self.parent_span_id);
-        row.text("trace_state", &self.trace_state);
+        row.string("trace_state", &self.trace_state);
         row.attributes("attributes", &self.attributes);
         row.objects("events", &self.events, Event::write);
         row.objects("links", &self.links, Link::write);
-        row.whole("dropped_attributes_count", self.dropped_attributes_count);
-        row.whole("dropped_events_count", self.dropped_events_count);
-        row.whole("dropped_links_count", self.dropped_links_count);
-        row.whole("flags", self.flags);
+        row.nonzero_integer("dropped_attributes_count", self.dropped_attributes_count);
+        row.nonzero_integer("dropped_events_count", self.dropped_events_count);
+        row.nonzero_integer("dropped_links_count", self.dropped_links_count);
+        row.nonzero_integer("flags", self.flags);
     }
 }
 
 impl Event {
-    fn write(&self, event: &mut Object<'_>) {
-        event.whole_time(self.time_unix_nano);
-        event.text("name", &self.name);
+    fn write(&self, event: &mut ObjectWriter<'_>) {
+        event.timestamp_nanos(self.time_unix_nano);
+        event.string("name", &self.name);
         event.attributes("attributes", &self.attributes);
-        event.whole("dropped_attributes_count", self.dropped_attributes_count);
+        event.nonzero_integer("dropped_attributes_count", self.dropped_attributes_count);
     }
 }
 
 impl Link {
-    fn write(&self, link: &mut Object<'_>) {
+    fn write(&self, link: &mut ObjectWriter<'_>) {
         link.id("trace_id", &self.trace_id);
         link.id("span_id", &self.span_id);
-        link.text("trace_state", &self.trace_state);
+        link.string("trace_state", &self.trace_state);
         link.attributes("attributes", &self.attributes);
-        link.whole("dropped_attributes_count", self.dropped_attributes_count);
-        link.whole("flags", self.flags);
+        link.nonzero_integer("dropped_attributes_count", self.dropped_attributes_count);
+        link.nonzero_integer("flags", self.flags);
     }
 }

@@ -41,7 +41,7 @@ fn an_item_that_cannot_be_read_costs_only_itself() {
         (&rows.lines[..], rows.rejected.unwrap().count),
         (&b"{\"severity_text\":\"caf\xe9\"}\n"[..], 4)
     );
-    assert!(matches!(logs(request(b"", &[vec![0xff]]), LIMIT), Err(Error::Broken(_))));
+    assert!(matches!(logs(request(b"", &[vec![0xff]]), LIMIT), Err(Error::Malformed(_))));
 }
 
 #[test]
@@ -54,7 +54,7 @@ fn what_would_take_much_memory_asks_for_it_first() {
 }
 
 #[test]
-fn json_for_another_path_is_refused_and_unknown_keys_beside_the_signal_are_not() {
+fn json_for_another_path_is_rejected_and_unknown_keys_beside_the_signal_are_not() {
     let error_message = |body| from_json(Signal::Logs, &body).unwrap_err().to_string();
     assert!(error_message(json!({ "resourceSpans": [] })).ends_with("/v1/traces"));
     assert!(error_message(json!({ "message": "hello" })).ends_with("/v1/streams/NAME/records"));

@@ -40,14 +40,14 @@ pub fn parse_bytes(text: &str) -> Result<u64, String> {
         let units = "use B, KiB, MiB, GiB, TiB, kB, MB, GB or TB, such as 10MiB";
         return Err(format!("{unit:?} is not a unit of size: {units}"));
     };
-    scaled(digits, *scale)
+    parse_scaled(digits, *scale)
 }
 
 /// Parses `30`, `30s`, `1.5m`, `1h30m`, `10 min` or `500ms`.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
     let mut remaining = text.trim();
     if split_unit(remaining).1.is_empty() {
-        return scaled(remaining, 1_000).map(Duration::from_millis);
+        return parse_scaled(remaining, 1_000).map(Duration::from_millis);
     }
     let mut sum = Duration::ZERO;
     while !remaining.is_empty() {
@@ -64,7 +64,7 @@ pub fn parse_duration(text: &str) -> Result<Duration, String> {
             "w" => 604_800_000,
             _ => return Err(format!("{unit:?} is not a unit of time: use ms, s, m, h or d, such as 30s")),
         };
-        let part = scaled(digits, milliseconds).map(Duration::from_millis)?;
+        let part = parse_scaled(digits, milliseconds).map(Duration::from_millis)?;
         sum = sum.checked_add(part).ok_or_else(|| format!("{text} is more than can be counted"))?;
         remaining = rest.trim_start();
     }
@@ -123,7 +123,7 @@ fn split_unit(text: &str) -> (&str, &str) {
 
 /// Parses the decimal number `digits` and multiplies it by `scale`, without floating point. Allows up to six decimal
 /// places.
-fn scaled(digits: &str, scale: u64) -> Result<u64, String> {
+fn parse_scaled(digits: &str, scale: u64) -> Result<u64, String> {
     let (integer, fraction) = digits.split_once('.').unwrap_or((digits, ""));
     let all_digits = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
     if integer.is_empty() || !all_digits(integer) || !all_digits(fraction) || fraction.len() > 6 {
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_a_size_is_refused() {
+    fn an_invalid_size_is_rejected() {
         for text in
             ["", "MiB", "-1", "1e9", "1,5MiB", "1.MiB.", ".5MiB", "5 parsecs", "99999999999TiB", "1.1234567B"]
         {

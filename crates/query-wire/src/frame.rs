@@ -5,18 +5,18 @@ use serde::Serialize;
 
 /// A frame's header: the length of its JSON message, then the length of its payload.
 #[derive(Clone, Copy, Debug)]
-pub struct Lengths(pub usize, pub usize);
+pub struct FrameHeader(pub usize, pub usize);
 
-impl From<[u8; 8]> for Lengths {
-    fn from(header: [u8; 8]) -> Lengths {
+impl From<[u8; 8]> for FrameHeader {
+    fn from(header: [u8; 8]) -> FrameHeader {
         let packed = u64::from_le_bytes(header);
         let length = |bits: u64| usize::try_from(bits & u64::from(u32::MAX)).unwrap_or(usize::MAX);
-        Lengths(length(packed), length(packed >> 32))
+        FrameHeader(length(packed), length(packed >> 32))
     }
 }
 
 /// Encodes a frame's header and message. The caller must write `payload_len` bytes of payload after them.
-pub fn frame(message: &impl Serialize, payload_len: usize) -> Vec<u8> {
+pub fn encode_frame(message: &impl Serialize, payload_len: usize) -> Vec<u8> {
     let json = serde_json::to_vec(message).unwrap_or_default();
     [&(json.len() as u64 | (payload_len as u64) << 32).to_le_bytes()[..], &json].concat()
 }

@@ -9,16 +9,16 @@ mod frame;
 
 use std::ops::Range;
 
-pub use frame::{Lengths, frame};
+pub use frame::{FrameHeader, encode_frame};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
 /// The first command-line argument that makes the binary run as the engine. The second is its memory limit in bytes.
-pub const COMMAND: &str = "--be-query-engine";
+pub const ENGINE_FLAG: &str = "--be-query-engine";
 
 /// The maximum payload size of a result frame or of one file read.
-pub const PIECE_BYTES_MAX: usize = 512 << 10;
+pub const PAYLOAD_BYTES_MAX: usize = 512 << 10;
 
 /// A message from the server to the engine.
 #[derive(Debug, Serialize, Deserialize)]
@@ -27,7 +27,7 @@ pub enum ToEngine {
     Query(Query),
     /// The response to the [`FromEngine::Ask`] with this request id. Unless there is an error, the data is in the
     /// frame's payload.
-    Reply(u64, Option<Fault>),
+    Reply(u64, Option<QueryError>),
     /// Restricts the running query to this range of CPU cores. `None` lifts the restriction.
     Cores(Option<Range<usize>>),
 }
@@ -36,11 +36,11 @@ pub enum ToEngine {
 #[derive(Debug, Serialize, Deserialize)]
 pub enum FromEngine {
     /// A request, with an id that the response repeats.
-    Ask(u64, Ask),
+    Ask(u64, EngineRequest),
     /// The frame's payload is the next part of the query result.
     Piece,
     /// The query has finished, or has failed with this error.
-    End(Option<Fault>),
+    End(Option<QueryError>),
 }
 
 /// A client's SQL query.
@@ -62,7 +62,7 @@ pub enum Format {
     Lines,
     /// A JSON array of objects.
     Json,
-    /// A line with the [`Heading`]s, then one JSON array of strings and nulls per row.
+    /// A line with the [`ResultColumn`]s, then one JSON array of strings and nulls per row.
     Cells,
     /// CSV with a header.
     Csv,
@@ -76,7 +76,7 @@ pub enum Format {
 
 /// The name and type of a result column.
 #[derive(Debug, Serialize, Deserialize)]
-pub struct Heading {
+pub struct ResultColumn {
     /// The column name, which is unique within the result.
     pub name: String,
     /// The SQL type, such as `BIGINT`.
@@ -86,12 +86,12 @@ pub struct Heading {
 
 /// A request from the engine to the server.
 #[derive(Debug, Serialize, Deserialize)]
-pub enum Ask {
+pub enum EngineRequest {
     /// The names of the tables that the client may read, as a JSON array.
     Names,
     /// A [`Table`] by its namespace and name. The query sees the same snapshot of it until the end.
     Table(Option<String>, String),
-    /// The [`File`]s of the table with this handle, oldest first, with min/max bounds for the columns with these field
+    /// The [`DataFile`]s of the table with this handle, oldest first, with min/max bounds for the columns with these field
     /// ids.
     Files(usize, Vec<u32>),
     /// A byte range of a file that [`Ask::Files`] has listed.
@@ -100,7 +100,7 @@ pub enum Ask {
 
 /// A snapshot of a table.
 #[derive(Debug, Serialize, Deserialize)]
-pub struct Table {
+pub struct TableSnapshot {
     /// The handle by which the engine refers to the table during this query.
     pub number: usize,
     /// The table's Iceberg schema.
@@ -109,7 +109,7 @@ pub struct Table {
 
 /// A Parquet file of a table.
 #[derive(Debug, Serialize, Deserialize)]
-pub struct File {
+pub struct DataFile {
     /// The file name. Files are immutable, and names are never reused.
     pub name: String,
     /// The file size.
@@ -117,12 +117,12 @@ pub struct File {
     /// The row count.
     pub rows: u64,
     /// The bounds of the requested columns, where known.
-    pub bounds: Vec<Bounds>,
+    pub bounds: Vec<ColumnBounds>,
 }
 
 /// Inclusive min/max bounds of an integer or timestamp column within one file.
 #[derive(Debug, Serialize, Deserialize)]
-pub struct Bounds {
+pub struct ColumnBounds {
     /// The field id of the column.
     pub column: u32,
     /// The lower bound.
@@ -133,9 +133,9 @@ pub struct Bounds {
 
 /// The error of a failed query.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Fault {
+pub struct QueryError {
     /// The category of the error.
-    pub cause: Cause,
+    pub cause: QueryErrorKind,
     /// The message for the user.
     pub what: String,
     /// A suggested fix.
@@ -144,9 +144,9 @@ pub struct Fault {
     pub place: Option<(u64, u64)>,
 }
 
-/// The kind of a [`Fault`].
+/// The kind of a [`QueryError`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Cause {
+pub enum QueryErrorKind {
     /// The query is invalid, or fails on the values that it reads.
     Query,
     /// The table does not exist, or the client is not authorized to read it.
@@ -163,23 +163,23 @@ pub enum Cause {
     Engine,
 }
 
-impl Fault {
+impl QueryError {
     /// Creates an error without a hint or a position.
-    pub fn new(cause: Cause, message: impl Into<String>) -> Fault {
-        Fault { cause, what: message.into(), hint: None, place: None }
+    pub fn new(cause: QueryErrorKind, message: impl Into<String>) -> QueryError {
+        QueryError { cause, what: message.into(), hint: None, place: None }
     }
 
     /// Adds a hint.
     #[must_use]
-    pub fn hint(self, hint: impl Into<String>) -> Fault {
-        Fault { hint: Some(hint.into()), ..self }
+    pub fn hint(self, hint: impl Into<String>) -> QueryError {
+        QueryError { hint: Some(hint.into()), ..self }
     }
 }
 
-impl std::fmt::Display for Fault {
+impl std::fmt::Display for QueryError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(&self.what)
     }
 }
 
-impl std::error::Error for Fault {}
+impl std::error::Error for QueryError {}

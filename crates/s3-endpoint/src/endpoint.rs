@@ -7,20 +7,20 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::UNIX_EPOCH;
 
-use buckets::OWN_VIA;
+use buckets::VIA_HEADER;
 use chrono::DateTime;
 use futures_util::future::BoxFuture;
 use host::Clock;
-use http_server::{Server, Times, header, is_this_machine};
+use http_server::{LatencyHistogram, Server, header, is_loopback_host};
 use hyper::body::Incoming;
 use hyper::header::{HOST, HeaderName, HeaderValue, VIA};
 use hyper::{Method, Request, Response};
 use tokio::net::TcpListener;
 
-use crate::answer::{Answer, Answers, Body, Refusal, xml};
 use crate::bucket::Bucket;
 use crate::keys::{Keys, Proxy};
-use crate::request::Call;
+use crate::request::Operation;
+use crate::response::{Body, ResponseCounters, S3Error, S3Result, xml_response};
 use crate::{listing, other_service, request};
 
 /// The header of a request for an object that is encrypted with a customer-provided key (SSE-C).
@@ -31,39 +31,39 @@ pub type Route = Arc<dyn Fn(Request<Incoming>) -> BoxFuture<'static, Response<Bo
 
 /// The authorization check. Takes an access key, a bucket name, and an object key or listing prefix, and returns
 /// whether the access key may read that. Without the last argument, it decides whether the bucket is visible.
-pub type Gate = Arc<dyn Fn(&str, &str, Option<&str>) -> bool + Send + Sync>;
+pub type Authorizer = Arc<dyn Fn(&str, &str, Option<&str>) -> bool + Send + Sync>;
 
 /// A read-only S3 server for a set of buckets. Cloning is cheap.
 #[derive(Clone)]
 pub struct Endpoint {
     buckets: Arc<BTreeMap<String, Bucket>>,
     keys: Option<Keys>,
-    gate: Option<Gate>,
+    authorizer: Option<Authorizer>,
     proxy: Option<Proxy>,
     server: Server,
     clock: Clock,
     requests: Arc<AtomicU64>,
     route: Option<(String, Route)>,
-    answers: Answers,
-    refuses_own: bool,
+    responses: ResponseCounters,
+    rejects_own_requests: bool,
 }
 
 impl Endpoint {
     /// Creates an endpoint for these buckets, given with their names.
     pub fn new(buckets: impl IntoIterator<Item = (String, Bucket)>) -> Endpoint {
         let buckets: BTreeMap<String, Bucket> = buckets.into_iter().collect();
-        let counters = Answers::of(buckets.keys());
+        let counters = ResponseCounters::new(buckets.keys());
         Endpoint {
             buckets: Arc::new(buckets),
             keys: None,
-            gate: None,
+            authorizer: None,
             proxy: None,
             server: Server::default(),
             clock: Clock::system(),
             requests: Arc::default(),
             route: None,
-            answers: counters,
-            refuses_own: false,
+            responses: counters,
+            rejects_own_requests: false,
         }
     }
 
@@ -76,13 +76,13 @@ impl Endpoint {
 
     /// Sets the authorization check, which decides what each access key may read.
     #[must_use]
-    pub fn with_gate(self, authorizer: Gate) -> Endpoint {
-        Endpoint { gate: Some(authorizer), ..self }
+    pub fn with_authorizer(self, authorizer: Authorizer) -> Endpoint {
+        Endpoint { authorizer: Some(authorizer), ..self }
     }
 
     /// Also accepts requests that were signed for the address of a reverse proxy.
     #[must_use]
-    pub fn behind(self, proxy: Proxy) -> Endpoint {
+    pub fn behind_proxy(self, proxy: Proxy) -> Endpoint {
         Endpoint { proxy: Some(proxy), ..self }
     }
 
@@ -101,53 +101,54 @@ impl Endpoint {
     /// Rejects the requests that this process sends to its own stores. If a store's address points at this endpoint,
     /// they would otherwise loop forever.
     #[must_use]
-    pub fn refusing_own_requests(self) -> Endpoint {
-        Endpoint { refuses_own: true, ..self }
+    pub fn rejecting_own_requests(self) -> Endpoint {
+        Endpoint { rejects_own_requests: true, ..self }
     }
 
     /// Continues the counters of the endpoint that this one replaces.
     #[must_use]
-    pub fn counting_on(self, previous: &Endpoint) -> Endpoint {
+    pub fn with_counters_from(self, previous: &Endpoint) -> Endpoint {
         Endpoint {
-            answers: self.answers.after(&previous.answers),
+            responses: self.responses.continuing(&previous.responses),
             requests: Arc::clone(&previous.requests),
             ..self
         }
     }
 
     /// Returns the latency statistics: the time until each response begins.
-    pub fn times(&self) -> Times {
-        self.server.times()
+    pub fn latencies(&self) -> LatencyHistogram {
+        self.server.latencies()
     }
 
     /// Returns the response counters.
-    pub fn answers(&self) -> Answers {
-        self.answers.clone()
+    pub fn responses(&self) -> ResponseCounters {
+        self.responses.clone()
     }
 
     /// Serves requests until `stop` completes, and then finishes the responses that have begun.
     pub async fn serve(&self, listener: TcpListener, stop: impl Future<Output = ()>) {
         let endpoint = Arc::new(self.clone());
-        self.server.serve(listener, move |request| Arc::clone(&endpoint).answer(request), stop).await;
+        self.server.serve(listener, move |request| Arc::clone(&endpoint).handle(request), stop).await;
     }
 
     /// Handles one request, for a caller that accepts the connections itself.
-    pub async fn answer(self: Arc<Self>, request: Request<Incoming>) -> Response<Body> {
+    pub async fn handle(self: Arc<Self>, request: Request<Incoming>) -> Response<Body> {
         let is_head = request.method() == Method::HEAD;
         let id = self.request_id();
         let route = self.route.as_ref().filter(|(path, _)| request.uri().path().starts_with(path.as_str()));
         if let Some((_, route)) = route {
             // As for buckets, check the host to prevent DNS rebinding by a web page.
-            if self.keys.is_none() && !header(request.headers(), HOST).is_some_and(is_this_machine) {
-                return Refusal::OTHER_HOST.answer(is_head, request.uri().path(), &id);
+            if self.keys.is_none() && !header(request.headers(), HOST).is_some_and(is_loopback_host) {
+                return S3Error::FORBIDDEN_HOST.to_response(is_head, request.uri().path(), &id);
             }
             return route(request).await;
         }
-        if let Some(error) = other_service::refusal(request.headers()) {
+        if let Some(error) = other_service::rejection(request.headers()) {
             return error;
         }
-        let response = self.answered(&request).await;
-        let mut response = response.unwrap_or_else(|error| error.answer(is_head, request.uri().path(), &id));
+        let response = self.handle_s3(&request).await;
+        let mut response =
+            response.unwrap_or_else(|error| error.to_response(is_head, request.uri().path(), &id));
         if let Ok(id) = HeaderValue::try_from(id) {
             response.headers_mut().insert(const { HeaderName::from_static("x-amz-request-id") }, id);
         }
@@ -160,57 +161,57 @@ impl Endpoint {
         format!("{:X}{:04X}", since.as_micros(), self.requests.fetch_add(1, Ordering::Relaxed) & 0xffff)
     }
 
-    async fn answered(&self, request: &Request<Incoming>) -> Answer {
-        let is_own = |via: &HeaderValue| via.to_str().is_ok_and(|via| via.contains(&*OWN_VIA));
-        if self.refuses_own && request.headers().get_all(VIA).iter().any(is_own) {
-            return Err(Refusal::ITSELF);
+    async fn handle_s3(&self, request: &Request<Incoming>) -> S3Result {
+        let is_own = |via: &HeaderValue| via.to_str().is_ok_and(|via| via.contains(&*VIA_HEADER));
+        if self.rejects_own_requests && request.headers().get_all(VIA).iter().any(is_own) {
+            return Err(S3Error::REQUEST_LOOP);
         }
         // Checked before authentication, so that a client that tries to write does not get a misleading signature
         // error.
         if !matches!(*request.method(), Method::GET | Method::HEAD) {
-            return Err(Refusal::READ_ONLY);
+            return Err(S3Error::READ_ONLY);
         }
         let signer = match &self.keys {
             Some(keys) => {
-                Some(keys.signer(request, self.proxy.as_ref(), DateTime::from(self.clock.wall()))?)
+                Some(keys.authenticate(request, self.proxy.as_ref(), DateTime::from(self.clock.wall()))?)
             }
             None => None,
         };
         let may_read = |bucket: &str, path: Option<&str>| {
-            self.gate
+            self.authorizer
                 .as_ref()
                 .zip(signer.as_ref())
                 .is_none_or(|(authorize, key)| authorize(key, bucket, path))
         };
         if request.headers().contains_key(CUSTOMER_KEY) {
-            return Err(Refusal::CUSTOMER_KEY);
+            return Err(S3Error::CUSTOMER_KEY);
         }
         let host = header(request.headers(), HOST);
         let is_signed = self.keys.is_some();
         let is_bucket = |name: &str| self.buckets.contains_key(name);
         let Some((name, operation)) =
-            request::read(request.method(), request.uri(), host, is_signed, is_bucket)?
+            request::parse(request.method(), request.uri(), host, is_signed, is_bucket)?
         else {
             let prefix = request::bucket_prefix(request.uri())?;
             let listed = self.buckets.iter().filter(|(name, bucket)| {
-                !bucket.is_for_others() && name.starts_with(&prefix) && may_read(name, None)
+                !bucket.is_for_peers() && name.starts_with(&prefix) && may_read(name, None)
             });
-            return Ok(xml(listing::buckets(listed.map(|(name, _)| name.as_str()))));
+            return Ok(xml_response(listing::render_buckets(listed.map(|(name, _)| name.as_str()))));
         };
-        let bucket = self.buckets.get(&name).ok_or(Refusal::NOT_SERVED)?;
+        let bucket = self.buckets.get(&name).ok_or(S3Error::NOT_SERVED)?;
         let path = match &operation {
-            Call::List(list) => Some(list.prefix.as_str()),
-            Call::Object(object) => Some(object.key.as_str()),
-            Call::Head | Call::Location | Call::Versioning => None,
+            Operation::List(list) => Some(list.prefix.as_str()),
+            Operation::Object(object) => Some(object.key.as_str()),
+            Operation::Head | Operation::Location | Operation::Versioning => None,
         };
         if !may_read(&name, path) {
-            self.answers.note(&name, Refusal::NOT_FOR_KEY.status);
-            return Err(Refusal::NOT_FOR_KEY);
+            self.responses.record(&name, S3Error::NOT_AUTHORIZED.status);
+            return Err(S3Error::NOT_AUTHORIZED);
         }
-        let response = bucket.answer(&name, operation, request.headers(), self.server.has_tls()).await;
+        let response = bucket.handle(&name, operation, request.headers(), self.server.has_tls()).await;
         let status =
             response.as_ref().map_or_else(|error| error.status, |response| response.status().as_u16());
-        self.answers.note(&name, status);
+        self.responses.record(&name, status);
         response
     }
 }

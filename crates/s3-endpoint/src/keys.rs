@@ -17,8 +17,8 @@ use hyper::header::{AUTHORIZATION, HOST, HeaderMap};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use ring::hmac;
 
-use crate::answer::Refusal;
-use crate::request::{pairs, value_of};
+use crate::request::{query_pairs, value_of};
+use crate::response::S3Error;
 
 const ALGORITHM: &str = "AWS4-HMAC-SHA256";
 /// The allowed clock skew between client and server.
@@ -30,11 +30,11 @@ const EXPIRY_S_MAX: i64 = 7 * 24 * 3600;
 const UNSIGNED: &str = "UNSIGNED-PAYLOAD";
 
 /// The fixed message whose HMAC under a key's secret forms that key's bearer token.
-const TOKEN: &[u8] = b"loghold catalog";
+const TOKEN_MESSAGE: &[u8] = b"loghold catalog";
 
 /// The characters to percent-encode in signatures and listing keys: all but the unreserved ones.
-const PLAIN: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
-pub(crate) const PLAIN_PATH: &AsciiSet = &PLAIN.remove(b'/');
+const ENCODE_SET: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
+pub(crate) const PATH_ENCODE_SET: &AsciiSet = &ENCODE_SET.remove(b'/');
 
 /// Access keys with their secrets. Clones share their state.
 #[derive(Clone)]
@@ -53,93 +53,94 @@ impl Keys {
 
     /// Issues a bearer token, which clients of another protocol can send instead of signatures. Returns `None` if the
     /// key is unknown or the secret is wrong.
-    pub fn token(&self, key: &str, secret: &str) -> Option<String> {
+    pub fn issue_token(&self, key: &str, secret: &str) -> Option<String> {
         let secrets = self.0.load();
         let expected_secret = secrets.get(key)?;
         let signing = hmac::Key::new(hmac::HMAC_SHA256, expected_secret.as_bytes());
         // Comparing HMACs in constant time reveals nothing about the secret.
-        let mac = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes()), TOKEN);
-        hmac::verify(&signing, TOKEN, mac.as_ref()).ok()?;
+        let mac = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes()), TOKEN_MESSAGE);
+        hmac::verify(&signing, TOKEN_MESSAGE, mac.as_ref()).ok()?;
         Some(format!("{key}:{}", hex::encode(mac)))
     }
 
     /// Verifies a bearer token, and returns its access key and secret. Returns `None` if the token is invalid.
-    pub fn of_token(&self, token: &str) -> Option<(String, String)> {
+    pub fn verify_token(&self, token: &str) -> Option<(String, String)> {
         let (key, mac) = token.rsplit_once(':')?;
         let secrets = self.0.load();
         let (key, secret) = secrets.get_key_value(key)?;
         let signing = hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes());
-        hmac::verify(&signing, TOKEN, &hex::decode(mac).ok()?).ok()?;
+        hmac::verify(&signing, TOKEN_MESSAGE, &hex::decode(mac).ok()?).ok()?;
         Some((key.clone(), secret.clone()))
     }
 
     /// Verifies a request's signature and timestamp, and returns the access key that signed it. The client may have
     /// signed for the address of a reverse proxy.
-    pub(crate) fn signer<B>(
+    pub(crate) fn authenticate<B>(
         &self,
         request: &Request<B>,
         proxy: Option<&Proxy>,
         now: DateTime<Utc>,
-    ) -> Result<String, Refusal> {
-        match self.signer_at(request, None, now) {
-            Err(error) if error == Refusal::OTHER_SIGNATURE && proxy.is_some() => {
-                self.signer_at(request, proxy, now)
+    ) -> Result<String, S3Error> {
+        match self.verify_signature(request, None, now) {
+            Err(error) if error == S3Error::SIGNATURE_MISMATCH && proxy.is_some() => {
+                self.verify_signature(request, proxy, now)
             }
             checked => checked,
         }
     }
 
-    fn signer_at<B>(
+    fn verify_signature<B>(
         &self,
         request: &Request<B>,
         proxy: Option<&Proxy>,
         now: DateTime<Utc>,
-    ) -> Result<String, Refusal> {
-        let query = pairs(request.uri().query().unwrap_or_default())?;
+    ) -> Result<String, S3Error> {
+        let query = query_pairs(request.uri().query().unwrap_or_default())?;
         let signature = match request.headers().get(AUTHORIZATION).map(|header| header.to_str()) {
-            Some(Ok(header)) => Signature::of_header(header, request.headers()),
+            Some(Ok(header)) => Signature::from_header(header, request.headers()),
             Some(Err(_)) => None,
-            None if value_of(&query, "X-Amz-Signature").is_some() => Signature::of_query(&query),
+            None if value_of(&query, "X-Amz-Signature").is_some() => Signature::from_query(&query),
             None if value_of(&query, "Signature").is_some() => {
-                return self.check_old(request, &query, proxy, now);
+                return self.verify_v2(request, &query, proxy, now);
             }
-            None => return Err(Refusal::NO_SIGNATURE),
+            None => return Err(S3Error::NO_SIGNATURE),
         };
-        let signature = signature.ok_or(Refusal::BAD_SIGNATURE)?;
+        let signature = signature.ok_or(S3Error::MALFORMED_SIGNATURE)?;
         let age = now - signature.time;
-        let is_current = match signature.good_for {
+        let is_current = match signature.lifetime {
             None => age.abs() <= SKEW_MAX,
             Some(lifetime) => -SKEW_MAX <= age && age <= lifetime,
         };
         if !is_current {
-            return Err(Refusal::OLD_SIGNATURE);
+            return Err(S3Error::EXPIRED_SIGNATURE);
         }
         let secrets = self.0.load();
-        let secret = secrets.get(signature.key).ok_or(Refusal::NO_SUCH_KEY)?;
-        let string_to_sign = signature.text(request, &query, proxy).ok_or(Refusal::BAD_SIGNATURE)?;
-        let mac = hex::decode(signature.made).map_err(|_| Refusal::BAD_SIGNATURE)?;
+        let secret = secrets.get(signature.key).ok_or(S3Error::UNKNOWN_ACCESS_KEY)?;
+        let string_to_sign =
+            signature.string_to_sign(request, &query, proxy).ok_or(S3Error::MALFORMED_SIGNATURE)?;
+        let mac = hex::decode(signature.mac).map_err(|_| S3Error::MALFORMED_SIGNATURE)?;
         let signing = hmac::Key::new(hmac::HMAC_SHA256, &signature.signing_key(secret));
-        hmac::verify(&signing, string_to_sign.as_bytes(), &mac).map_err(|_| Refusal::OTHER_SIGNATURE)?;
+        hmac::verify(&signing, string_to_sign.as_bytes(), &mac).map_err(|_| S3Error::SIGNATURE_MISMATCH)?;
         Ok(signature.key.to_owned())
     }
 
     /// Verifies a presigned URL with Signature Version 2, and returns its access key.
-    fn check_old<B>(
+    fn verify_v2<B>(
         &self,
         request: &Request<B>,
         query: &[(String, String)],
         proxy: Option<&Proxy>,
         now: DateTime<Utc>,
-    ) -> Result<String, Refusal> {
-        let value = |name: &str| value_of(query, name).ok_or(Refusal::BAD_SIGNATURE);
+    ) -> Result<String, S3Error> {
+        let value = |name: &str| value_of(query, name).ok_or(S3Error::MALFORMED_SIGNATURE);
         let expires = value("Expires")?;
-        let expires_at: i64 = expires.parse().map_err(|_| Refusal::BAD_SIGNATURE)?;
+        let expires_at: i64 = expires.parse().map_err(|_| S3Error::MALFORMED_SIGNATURE)?;
         if !(now.timestamp()..=now.timestamp().saturating_add(EXPIRY_S_MAX)).contains(&expires_at) {
-            return Err(Refusal::OLD_SIGNATURE);
+            return Err(S3Error::EXPIRED_SIGNATURE);
         }
         let secrets = self.0.load();
-        let secret = secrets.get(value("AWSAccessKeyId")?).ok_or(Refusal::NO_SUCH_KEY)?;
-        let mac = BASE64.decode(value("Signature")?).map_err(|_| Refusal::BAD_SIGNATURE)?;
+        let secret = secrets.get(value("AWSAccessKeyId")?).ok_or(S3Error::UNKNOWN_ACCESS_KEY)?;
+        let mac = BASE64.decode(value("Signature")?).map_err(|_| S3Error::MALFORMED_SIGNATURE)?;
         let mut subresources: Vec<String> = query
             .iter()
             .filter(|(name, _)| name.starts_with("response-") || name == "partNumber" || name == "versionId")
@@ -149,7 +150,7 @@ impl Keys {
         let subresources =
             if subresources.is_empty() { String::new() } else { format!("?{}", subresources.join("&")) };
         let signing = hmac::Key::new(hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY, secret.as_bytes());
-        let path = Proxy::path_of(proxy, request);
+        let path = Proxy::signed_path(proxy, request);
         // The bucket may be part of the host name.
         let host = header(request.headers(), HOST).unwrap_or_default();
         let resources = [path.clone(), format!("/{}{path}", host.split('.').next().unwrap_or_default())];
@@ -157,7 +158,7 @@ impl Keys {
             let text = format!("{}\n\n\n{expires}\n{resource}{subresources}", request.method());
             hmac::verify(&signing, text.as_bytes(), &mac).is_ok()
         });
-        if is_signed { value("AWSAccessKeyId").map(str::to_owned) } else { Err(Refusal::OTHER_SIGNATURE) }
+        if is_signed { value("AWSAccessKeyId").map(str::to_owned) } else { Err(S3Error::SIGNATURE_MISMATCH) }
     }
 }
 
@@ -171,7 +172,7 @@ pub struct Proxy {
 }
 
 impl Proxy {
-    fn path_of<B>(proxy: Option<&Proxy>, request: &Request<B>) -> String {
+    fn signed_path<B>(proxy: Option<&Proxy>, request: &Request<B>) -> String {
         [proxy.map_or("", |proxy| &proxy.prefix), request.uri().path()].concat()
     }
 }
@@ -189,35 +190,35 @@ struct Signature<'a> {
     scope: &'a str,
     /// The names of the signed headers, separated by `;`.
     headers: &'a str,
-    made: &'a str,
+    mac: &'a str,
     time_text: &'a str,
     time: DateTime<Utc>,
     /// The lifetime of a presigned URL. `None` for a signature in a header.
-    good_for: Option<TimeDelta>,
-    body: &'a str,
+    lifetime: Option<TimeDelta>,
+    payload_digest: &'a str,
 }
 
 impl<'a> Signature<'a> {
-    fn of_header(authorization: &'a str, headers: &'a HeaderMap) -> Option<Signature<'a>> {
+    fn from_header(authorization: &'a str, headers: &'a HeaderMap) -> Option<Signature<'a>> {
         let fields = authorization.strip_prefix(ALGORITHM)?;
         let field = |name: &str| {
             fields.split(',').find_map(|field| field.trim().strip_prefix(name)?.strip_prefix('='))
         };
         let body = header(headers, "x-amz-content-sha256").unwrap_or(UNSIGNED);
-        Signature::of(field, header(headers, "x-amz-date")?, None, body)
+        Signature::from_fields(field, header(headers, "x-amz-date")?, None, body)
     }
 
-    fn of_query(query: &'a [(String, String)]) -> Option<Signature<'a>> {
+    fn from_query(query: &'a [(String, String)]) -> Option<Signature<'a>> {
         let field = |name: &str| value_of(query, &format!("X-Amz-{name}"));
         if field("Algorithm") != Some(ALGORITHM) {
             return None;
         }
         let seconds: i64 = field("Expires")?.parse().ok()?;
         let lifetime = Some(TimeDelta::seconds(seconds.clamp(0, EXPIRY_S_MAX)));
-        Signature::of(field, field("Date")?, lifetime, UNSIGNED)
+        Signature::from_fields(field, field("Date")?, lifetime, UNSIGNED)
     }
 
-    fn of(
+    fn from_fields(
         field: impl Fn(&str) -> Option<&'a str>,
         time_text: &'a str,
         lifetime: Option<TimeDelta>,
@@ -228,16 +229,16 @@ impl<'a> Signature<'a> {
             key,
             scope,
             headers: field("SignedHeaders")?,
-            made: field("Signature")?,
+            mac: field("Signature")?,
             time_text,
-            time: time_of(time_text)?,
-            good_for: lifetime,
-            body: payload_digest,
+            time: parse_timestamp(time_text)?,
+            lifetime,
+            payload_digest,
         })
     }
 
     /// Returns the string to sign, which contains the digest of the canonical request.
-    fn text<B>(
+    fn string_to_sign<B>(
         &self,
         request: &Request<B>,
         query: &[(String, String)],
@@ -248,12 +249,12 @@ impl<'a> Signature<'a> {
             return None;
         }
         let encoded = |text: &str, plain| utf8_percent_encode(text, plain).to_string();
-        let path = Proxy::path_of(proxy, request);
+        let path = Proxy::signed_path(proxy, request);
         let path = percent_decode_str(&path).decode_utf8().ok()?;
         let mut query: Vec<(String, String)> = query
             .iter()
             .filter(|(name, _)| name != "X-Amz-Signature")
-            .map(|(name, value)| (encoded(name, PLAIN), encoded(value, PLAIN)))
+            .map(|(name, value)| (encoded(name, ENCODE_SET), encoded(value, ENCODE_SET)))
             .collect();
         query.sort_unstable();
         let query: Vec<String> = query.iter().map(|(name, value)| format!("{name}={value}")).collect();
@@ -269,11 +270,11 @@ impl<'a> Signature<'a> {
         });
         let canonical_request = [
             request.method().as_str(),
-            &encoded(&path, PLAIN_PATH),
+            &encoded(&path, PATH_ENCODE_SET),
             &query.join("&"),
             &headers.collect::<Option<String>>()?,
             self.headers,
-            self.body,
+            self.payload_digest,
         ]
         .join("\n");
         let digest = ring::digest::digest(&ring::digest::SHA256, canonical_request.as_bytes());
@@ -288,7 +289,7 @@ impl<'a> Signature<'a> {
     }
 }
 
-fn time_of(text: &str) -> Option<DateTime<Utc>> {
+fn parse_timestamp(text: &str) -> Option<DateTime<Utc>> {
     NaiveDateTime::parse_from_str(text, "%Y%m%dT%H%M%SZ").ok().map(|time| time.and_utc())
 }
 
@@ -307,13 +308,13 @@ mod tests {
     }
 
     impl Keys {
-        fn check(&self, request: &Request<()>, now: DateTime<Utc>) -> Result<(), Refusal> {
-            self.signer(request, None, now).map(|key| assert_eq!(key, "AKIAIOSFODNN7EXAMPLE"))
+        fn check(&self, request: &Request<()>, now: DateTime<Utc>) -> Result<(), S3Error> {
+            self.authenticate(request, None, now).map(|key| assert_eq!(key, "AKIAIOSFODNN7EXAMPLE"))
         }
     }
 
     fn at(text: &str) -> DateTime<Utc> {
-        time_of(text).unwrap()
+        parse_timestamp(text).unwrap()
     }
 
     fn request(path: &str) -> Request<()> {
@@ -332,22 +333,25 @@ mod tests {
         let keys = keys("wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY");
         let now = at("20130524T001000Z");
         assert_eq!(keys.check(&request("/test.txt"), now), Ok(()));
-        assert_eq!(keys.check(&request("/other.txt"), now), Err(Refusal::OTHER_SIGNATURE));
-        assert_eq!(keys.check(&request("/test.txt"), at("20130524T001501Z")), Err(Refusal::OLD_SIGNATURE));
-        assert_eq!(self::keys("else").check(&request("/test.txt"), now), Err(Refusal::OTHER_SIGNATURE));
-        assert_eq!(Keys::new([]).check(&request("/test.txt"), now), Err(Refusal::NO_SUCH_KEY));
+        assert_eq!(keys.check(&request("/other.txt"), now), Err(S3Error::SIGNATURE_MISMATCH));
+        assert_eq!(
+            keys.check(&request("/test.txt"), at("20130524T001501Z")),
+            Err(S3Error::EXPIRED_SIGNATURE)
+        );
+        assert_eq!(self::keys("else").check(&request("/test.txt"), now), Err(S3Error::SIGNATURE_MISMATCH));
+        assert_eq!(Keys::new([]).check(&request("/test.txt"), now), Err(S3Error::UNKNOWN_ACCESS_KEY));
         let unsigned = Request::get("/test.txt").header("Host", "localhost").body(()).unwrap();
-        assert_eq!(keys.check(&unsigned, now), Err(Refusal::NO_SIGNATURE));
+        assert_eq!(keys.check(&unsigned, now), Err(S3Error::NO_SIGNATURE));
     }
 
     #[test]
     fn a_token_stands_for_a_key_and_its_secret() {
         let keys = keys("secret");
-        let token = keys.token("AKIAIOSFODNN7EXAMPLE", "secret").unwrap();
-        assert_eq!(keys.of_token(&token), Some(("AKIAIOSFODNN7EXAMPLE".to_owned(), "secret".to_owned())));
-        assert_eq!(keys.token("AKIAIOSFODNN7EXAMPLE", "other"), None);
-        assert_eq!(self::keys("other").of_token(&token), None);
-        assert_eq!(keys.of_token("AKIAIOSFODNN7EXAMPLE:00"), None);
+        let token = keys.issue_token("AKIAIOSFODNN7EXAMPLE", "secret").unwrap();
+        assert_eq!(keys.verify_token(&token), Some(("AKIAIOSFODNN7EXAMPLE".to_owned(), "secret".to_owned())));
+        assert_eq!(keys.issue_token("AKIAIOSFODNN7EXAMPLE", "other"), None);
+        assert_eq!(self::keys("other").verify_token(&token), None);
+        assert_eq!(keys.verify_token("AKIAIOSFODNN7EXAMPLE:00"), None);
     }
 
     #[test]
@@ -360,9 +364,9 @@ mod tests {
             Request::get(address).header("Host", "johnsmith.s3.amazonaws.com").body(()).unwrap()
         };
         assert_eq!(keys.check(&request(address), at(1_175_139_620)), Ok(()));
-        assert_eq!(keys.check(&request(address), at(1_175_139_621)), Err(Refusal::OLD_SIGNATURE));
+        assert_eq!(keys.check(&request(address), at(1_175_139_621)), Err(S3Error::EXPIRED_SIGNATURE));
         let other = address.replace("puppy", "kitten");
-        assert_eq!(keys.check(&request(&other), at(1_175_139_000)), Err(Refusal::OTHER_SIGNATURE));
+        assert_eq!(keys.check(&request(&other), at(1_175_139_000)), Err(S3Error::SIGNATURE_MISMATCH));
     }
 
     #[test]
@@ -375,6 +379,6 @@ mod tests {
         let request =
             Request::get(address).header("Host", "examplebucket.s3.amazonaws.com").body(()).unwrap();
         assert_eq!(keys.check(&request, at("20130524T235900Z")), Ok(()));
-        assert_eq!(keys.check(&request, at("20130525T000001Z")), Err(Refusal::OLD_SIGNATURE));
+        assert_eq!(keys.check(&request, at("20130525T000001Z")), Err(S3Error::EXPIRED_SIGNATURE));
     }
 }

@@ -20,22 +20,22 @@
 //! anyone who reaches the address can read, but the `Host` header must name this machine, which prevents DNS
 //! rebinding by a web page.
 
-mod answer;
 mod bucket;
 mod endpoint;
 mod keys;
 mod lister;
 mod listing;
+mod listing_cache;
 mod objects;
 mod other_service;
 mod page_files;
-mod pages;
 mod request;
+mod response;
 
-pub use answer::{Answers, Body, whole};
-pub use bucket::{Bucket, LISTS};
-pub use endpoint::{Endpoint, Gate, Route};
+pub use bucket::{Bucket, PEER_LISTINGS_PREFIX};
+pub use endpoint::{Authorizer, Endpoint, Route};
 pub use keys::{Keys, Proxy};
-pub use lister::{Lister, Walk, Walked, WholeFolder, is_token_of_a_walk};
-pub use page_files::Room;
-pub use pages::Others;
+pub use lister::{Lister, Paginator, Walk, WholeFolder, is_paginator_token};
+pub use listing_cache::PeerListings;
+pub use page_files::DiskQuota;
+pub use response::{Body, ResponseCounters, full_body};

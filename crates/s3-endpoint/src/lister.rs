@@ -6,111 +6,121 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use buckets::{Line, Page, Query};
+use buckets::{ListEntry, ListPage, ListQuery};
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use host::{Clock, locked};
 use object_store::path::Path;
 use object_store::{Error, ObjectStore, Result};
 
-/// The prefix of the continuation tokens that a [`Walked`] issues.
-const TOKEN: &str = "walk ";
+/// The prefix of the continuation tokens that a [`Paginator`] issues.
+const TOKEN_PREFIX: &str = "walk ";
 
 /// The limits on read-ahead: buffered entries across all listings, and the number of buffered listings.
-const WAITING_MAX: usize = 400_000;
-const LISTS_MAX: usize = 64;
+const BUFFERED_ENTRIES_MAX: usize = 400_000;
+const BUFFERS_MAX: usize = 64;
 
 /// Produces the pages of a bucket's listings.
 pub trait Lister: fmt::Debug + Send + Sync + 'static {
     /// Returns one page. If the query has a continuation token, its `after` is the last key of the previous page.
-    fn page<'a>(&'a self, query: &'a Query) -> BoxFuture<'a, Result<Page>>;
+    fn page<'a>(&'a self, query: &'a ListQuery) -> BoxFuture<'a, Result<ListPage>>;
 }
 
 /// Enumerates the entries of a listing in a store without native pagination.
 pub trait Walk: fmt::Debug + Send + Sync + 'static {
     /// Returns up to `count` entries from the start of the listing, in key order.
-    fn lines<'a>(&'a self, query: &'a Query, count: usize) -> BoxFuture<'a, Result<Vec<Line>>>;
+    fn entries<'a>(&'a self, query: &'a ListQuery, count: usize) -> BoxFuture<'a, Result<Vec<ListEntry>>>;
 
     /// Returns how many entries to read ahead for later pages, and how long they may stay buffered.
-    fn ahead(&self, query: &Query) -> (usize, Duration);
+    fn read_ahead(&self, query: &ListQuery) -> (usize, Duration);
 }
 
 /// Splits the entries of a [`Walk`] into pages. Entries that were read ahead are buffered under the page's continuation
 /// token, so no other listing gets them.
 #[derive(Debug)]
-pub struct Walked<W> {
+pub struct Paginator<W> {
     walk: W,
     /// The read-ahead buffers, oldest first, each with the query that continues it.
-    rests: Mutex<VecDeque<(Query, Rest)>>,
+    buffers: Mutex<VecDeque<(ListQuery, ReadAhead)>>,
     clock: Clock,
 }
 
 #[derive(Debug)]
-struct Rest {
-    lines: VecDeque<Line>,
+struct ReadAhead {
+    entries: VecDeque<ListEntry>,
     /// Whether these entries reach the end of the listing.
-    is_all: bool,
-    until: Duration,
+    is_complete: bool,
+    expires_at: Duration,
 }
 
-/// Returns whether a continuation token was issued by a [`Walked`].
-pub fn is_token_of_a_walk(token: &str) -> bool {
-    token.starts_with(TOKEN)
+/// Returns whether a continuation token was issued by a [`Paginator`].
+pub fn is_paginator_token(token: &str) -> bool {
+    token.starts_with(TOKEN_PREFIX)
 }
 
-impl<W: Walk> Walked<W> {
+impl<W: Walk> Paginator<W> {
     /// Creates a paginator over the entries of `walk`.
-    pub fn new(walk: W) -> Walked<W> {
-        Walked { walk, rests: Mutex::default(), clock: Clock::system() }
+    pub fn new(walk: W) -> Paginator<W> {
+        Paginator { walk, buffers: Mutex::default(), clock: Clock::system() }
     }
 
-    fn take_rest(&self, query: &Query) -> Option<Rest> {
-        let mut buffers = locked(&self.rests);
-        buffers.retain(|(_, buffer)| self.clock.monotonic() < buffer.until);
-        let index = buffers.iter().position(|(next, _)| *next == Query { lines_max: 0, ..query.clone() })?;
+    fn take_buffer(&self, query: &ListQuery) -> Option<ReadAhead> {
+        let mut buffers = locked(&self.buffers);
+        buffers.retain(|(_, buffer)| self.clock.monotonic() < buffer.expires_at);
+        let index =
+            buffers.iter().position(|(next, _)| *next == ListQuery { max_keys: 0, ..query.clone() })?;
         buffers
             .remove(index)
             .map(|(_, buffer)| buffer)
-            .filter(|buffer| buffer.is_all || buffer.lines.len() > query.lines_max)
+            .filter(|buffer| buffer.is_complete || buffer.entries.len() > query.max_keys)
     }
 
-    fn keep_rest(&self, next: Query, buffer: Rest) {
-        let mut buffers = locked(&self.rests);
+    fn store_buffer(&self, next: ListQuery, buffer: ReadAhead) {
+        let mut buffers = locked(&self.buffers);
         buffers.push_back((next, buffer));
-        while buffers.len() > LISTS_MAX
-            || buffers.iter().map(|(_, buffer)| buffer.lines.capacity()).sum::<usize>() > WAITING_MAX
+        while buffers.len() > BUFFERS_MAX
+            || buffers.iter().map(|(_, buffer)| buffer.entries.capacity()).sum::<usize>()
+                > BUFFERED_ENTRIES_MAX
         {
             buffers.pop_front();
         }
     }
 
-    async fn cut(&self, query: &Query) -> Result<Page> {
-        let mut buffer = if let Some(buffer) = self.take_rest(query) {
+    async fn next_page(&self, query: &ListQuery) -> Result<ListPage> {
+        let mut buffer = if let Some(buffer) = self.take_buffer(query) {
             buffer
         } else {
-            let (ahead, lifetime) = self.walk.ahead(query);
+            let (ahead, lifetime) = self.walk.read_ahead(query);
             let started_at = self.clock.monotonic();
-            let count = if query.needs_order { 0 } else { ahead }.max(query.lines_max + 1);
-            let lines = self.walk.lines(query, count).await?;
-            Rest { is_all: lines.len() < count, lines: lines.into(), until: started_at + lifetime }
+            let count = if query.resumes_by_key { 0 } else { ahead }.max(query.max_keys + 1);
+            let lines = self.walk.entries(query, count).await?;
+            ReadAhead {
+                is_complete: lines.len() < count,
+                entries: lines.into(),
+                expires_at: started_at + lifetime,
+            }
         };
-        let lines: Vec<Line> = buffer.lines.drain(..query.lines_max.min(buffer.lines.len())).collect();
+        let lines: Vec<ListEntry> =
+            buffer.entries.drain(..query.max_keys.min(buffer.entries.len())).collect();
         let last = lines.last().map(|line| line.key.clone());
-        let token =
-            (!buffer.lines.is_empty()).then(|| format!("{TOKEN}{:x}", RandomState::new().hash_one(())));
+        let token = (!buffer.entries.is_empty())
+            .then(|| format!("{TOKEN_PREFIX}{:x}", RandomState::new().hash_one(())));
         if token.is_some()
-            && !query.needs_order
+            && !query.resumes_by_key
             && let Some(after) = last.clone()
         {
-            self.keep_rest(Query { after, token: token.clone(), lines_max: 0, ..query.clone() }, buffer);
+            self.store_buffer(
+                ListQuery { start_after: after, token: token.clone(), max_keys: 0, ..query.clone() },
+                buffer,
+            );
         }
-        Ok(Page { lines, token, last })
+        Ok(ListPage { entries: lines, token, last_key: last })
     }
 }
 
-impl<W: Walk> Lister for Walked<W> {
-    fn page<'a>(&'a self, query: &'a Query) -> BoxFuture<'a, Result<Page>> {
-        Box::pin(self.cut(query))
+impl<W: Walk> Lister for Paginator<W> {
+    fn page<'a>(&'a self, query: &'a ListQuery) -> BoxFuture<'a, Result<ListPage>> {
+        Box::pin(self.next_page(query))
     }
 }
 
@@ -119,13 +129,13 @@ impl<W: Walk> Lister for Walked<W> {
 pub struct WholeFolder(pub Arc<dyn ObjectStore>);
 
 impl WholeFolder {
-    async fn first(&self, query: &Query, count: usize) -> Result<Vec<Line>> {
+    async fn first_entries(&self, query: &ListQuery, count: usize) -> Result<Vec<ListEntry>> {
         let folder = query.prefix.rsplit_once('/').map_or("", |(folder, _)| folder);
         let Ok(folder) = Path::parse(folder) else { return Ok(Vec::new()) };
         let folder = Some(&folder).filter(|folder| !folder.as_ref().is_empty());
         let mut entries = BTreeMap::new();
-        let mut add = |entry: Line| {
-            entries.extend(query.line_for(entry).map(|entry| (entry.key, entry.object)));
+        let mut add = |entry: ListEntry| {
+            entries.extend(query.entry_for(entry).map(|entry| (entry.key, entry.object)));
             if entries.len() > count {
                 entries.pop_last();
             }
@@ -137,8 +147,8 @@ impl WholeFolder {
                 let folders = found
                     .common_prefixes
                     .iter()
-                    .map(|folder| Line { key: format!("{folder}/"), object: None });
-                folders.chain(found.objects.into_iter().map(Line::from)).for_each(add);
+                    .map(|folder| ListEntry { key: format!("{folder}/"), object: None });
+                folders.chain(found.objects.into_iter().map(ListEntry::from)).for_each(add);
             }
             // A key that is not a plain path must not hide the others.
             None | Some(Err(Error::InvalidPath { .. } | Error::NotFound { .. })) => {
@@ -152,18 +162,18 @@ impl WholeFolder {
             }
             Some(Err(error)) => return Err(error),
         }
-        Ok(entries.into_iter().map(|(key, object)| Line { key, object }).collect())
+        Ok(entries.into_iter().map(|(key, object)| ListEntry { key, object }).collect())
     }
 }
 
 impl Walk for WholeFolder {
-    fn lines<'a>(&'a self, query: &'a Query, count: usize) -> BoxFuture<'a, Result<Vec<Line>>> {
-        Box::pin(self.first(query, count))
+    fn entries<'a>(&'a self, query: &'a ListQuery, count: usize) -> BoxFuture<'a, Result<Vec<ListEntry>>> {
+        Box::pin(self.first_entries(query, count))
     }
 
     /// Reads far ahead, because the files of a live dataset are only consistent if all pages come from one listing.
-    fn ahead(&self, _: &Query) -> (usize, Duration) {
-        (WAITING_MAX / 2, Duration::from_mins(1))
+    fn read_ahead(&self, _: &ListQuery) -> (usize, Duration) {
+        (BUFFERED_ENTRIES_MAX / 2, Duration::from_mins(1))
     }
 }
 
@@ -180,14 +190,14 @@ mod tests {
         for key in ["a/0", "a/1", "a/2", "b"] {
             store.put(&key.into(), "".into()).await.unwrap();
         }
-        let paginator = Walked::new(WholeFolder(Arc::clone(&store) as Arc<dyn ObjectStore>));
-        let query = Query { prefix: "a".into(), lines_max: 1, ..Query::default() };
+        let paginator = Paginator::new(WholeFolder(Arc::clone(&store) as Arc<dyn ObjectStore>));
+        let query = ListQuery { prefix: "a".into(), max_keys: 1, ..ListQuery::default() };
         let token = paginator.page(&query).await.unwrap().token;
         store.delete(&"a/1".into()).await.unwrap();
-        let new = Query { after: "a/0".into(), lines_max: 9, ..query };
-        for (query, keys) in [(new.clone(), "a/2"), (Query { token, ..new }, "a/1 a/2")] {
+        let new = ListQuery { start_after: "a/0".into(), max_keys: 9, ..query };
+        for (query, keys) in [(new.clone(), "a/2"), (ListQuery { token, ..new }, "a/1 a/2")] {
             let page = paginator.page(&query).await.unwrap();
-            let found: Vec<_> = page.lines.into_iter().map(|line| line.key).collect();
+            let found: Vec<_> = page.entries.into_iter().map(|line| line.key).collect();
             assert_eq!((found.join(" ").as_str(), page.token), (keys, None));
         }
     }

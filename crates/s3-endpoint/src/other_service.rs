@@ -5,7 +5,7 @@ use http_server::header;
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderValue};
 use hyper::{Response, StatusCode};
 
-use crate::answer::{Body, whole, xml};
+use crate::response::{Body, full_body, xml_response};
 
 const CODE: &str = "NotThisService";
 const MESSAGE: &str =
@@ -13,7 +13,7 @@ const MESSAGE: &str =
 
 /// Returns an error response, in a format that the client displays, if the signature scope or the content type
 /// indicates another service.
-pub(crate) fn refusal(headers: &HeaderMap) -> Option<Response<Body>> {
+pub(crate) fn rejection(headers: &HeaderMap) -> Option<Response<Body>> {
     let scope = header(headers, AUTHORIZATION).and_then(|text| text.split_once("/aws4_request"));
     let service = scope.and_then(|(scope, _)| scope.rsplit('/').next());
     let is_form =
@@ -23,12 +23,12 @@ pub(crate) fn refusal(headers: &HeaderMap) -> Option<Response<Body>> {
         return None;
     }
     let mut response = if is_form {
-        xml(format!(
+        xml_response(format!(
             "<ErrorResponse><Error><Code>{CODE}</Code><Message>{MESSAGE}</Message></Error></ErrorResponse>"
         ))
     } else {
         let mut response =
-            Response::new(whole(format!(r#"{{"__type":"{CODE}","message":"{MESSAGE}"}}"#).into()));
+            Response::new(full_body(format!(r#"{{"__type":"{CODE}","message":"{MESSAGE}"}}"#).into()));
         response.headers_mut().insert("x-amzn-errortype", HeaderValue::from_static(CODE));
         response
     };

@@ -2,9 +2,9 @@
 
 /// The kind of a health condition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Concern {
+pub enum ConditionKind {
     /// The log cannot be read.
-    LogAway,
+    LogUnavailable,
     /// The log accepts no records.
     LogFailed,
     /// The log's disk is out of space.
@@ -30,21 +30,21 @@ pub enum Concern {
     /// Files of sealed chunks are missing from the store, or are damaged.
     FilesMissing,
     /// Compaction, retention, erasure or the deletion of dead files fails repeatedly.
-    UpkeepFailing,
+    MaintenanceFailing,
     /// Retention is delayed, because the machine's clock has jumped ahead.
-    ExpiryLate,
+    RetentionDelayed,
     /// Retention is suspended, because the stream's own limit has gone missing and the default is stricter.
-    ExpiryHeld,
+    RetentionSuspended,
     /// A relay has records to send, but confirms none.
     RelayStuck,
     /// A consumer has records to read, but its position does not advance.
     ConsumerStuck,
     /// This server is fenced: another server has taken over its namespace.
-    NamespaceLost,
+    Fenced,
     /// Replication to the journal in the bucket lags or fails.
-    JournalBehind,
+    JournalLagging,
     /// Checkpoints fail, so the journal keeps growing.
-    JournalGrows,
+    CheckpointFailing,
     /// An object of the journal is missing or damaged, and a reader needs its records.
     JournalDamaged,
 }
@@ -53,9 +53,9 @@ pub enum Concern {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Condition {
     /// The kind of problem.
-    pub concern: Concern,
+    pub kind: ConditionKind,
     /// A sentence that names the log or the dataset, and the cause.
-    pub what: String,
+    pub message: String,
     /// The affected named stream, if any.
     pub stream: Option<String>,
     /// The affected consumer, if any.
@@ -64,8 +64,8 @@ pub struct Condition {
     pub needs_take_over: bool,
 }
 
-impl Concern {
-    pub(crate) fn because(self, message: String) -> Condition {
-        Condition { concern: self, what: message, stream: None, consumer: None, needs_take_over: false }
+impl ConditionKind {
+    pub(crate) fn with_message(self, message: String) -> Condition {
+        Condition { kind: self, message, stream: None, consumer: None, needs_take_over: false }
     }
 }

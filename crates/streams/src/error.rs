@@ -3,7 +3,7 @@
 use futures_util::future::BoxFuture;
 
 /// The future result of a change that has started. It must be awaited.
-pub type Answer<T> = BoxFuture<'static, Result<T, Error>>;
+pub type Completion<T> = BoxFuture<'static, Result<T, Error>>;
 
 /// The reason why a call failed.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -22,36 +22,36 @@ pub enum Error {
     TooLarge(String),
     /// The request refers to a different log.
     #[error("{0}")]
-    OtherLog(String),
+    WrongLog(String),
     /// A record id without a timeline is ambiguous, because records were rolled back.
     #[error("{0}")]
-    OldId(String),
+    AmbiguousId(String),
     /// A different append has already used this idempotency key.
     #[error("another append had this key")]
     KeyReused,
     /// A batch of an idempotent producer is neither the next in sequence, nor a retry of a recent batch.
-    #[error("the producer's next batch has to begin with its record {expected}, and not with {found}")]
+    #[error("the producer's next batch has to begin with its record {expected}, and not with {actual}")]
     OutOfSequence {
         /// The sequence number that the next batch must start with.
         expected: u32,
         /// The sequence number that this batch starts with.
-        found: u32,
+        actual: u32,
     },
     /// The producer is fenced: it has already sent batches with this newer epoch.
     #[error("the producer is in its epoch {0} already")]
-    OldEpoch(u16),
+    StaleEpoch(u16),
     /// The consumer is a sealer or a relay, and the caller may not move it, because trims depend on its position.
     #[error("the consumer {0} is a sealer or a relay")]
-    OwnConsumer(String),
+    InternalConsumer(String),
     /// The change would delete rows, and the caller has not confirmed that.
     #[error("{0}")]
     Unconfirmed(String),
     /// The change had started, and was cancelled.
     #[error("{0}")]
-    TakenBack(String),
+    Cancelled(String),
     /// The disk has no space for the change.
     #[error("{0}")]
-    NoRoom(String),
+    DiskFull(String),
     /// There is no consumer of this name.
     #[error("there is no consumer {0}")]
     NoConsumer(String),
@@ -60,13 +60,13 @@ pub enum Error {
     NoConsumers,
     /// A consumer has not read the records yet. Only a forced change deletes them.
     #[error("{0}")]
-    Unseen(String),
+    Unconsumed(String),
     /// The records are sealed. Only a forced change deletes them.
     #[error("sealed records would be removed: {0}")]
     Sealed(String),
     /// A plan cannot be read, so nothing may be trimmed.
     #[error("nobody knows which records {plan} needs: {cause}")]
-    Unplanned {
+    PlanUnreadable {
         /// The name of the plan.
         plan: String,
         /// Why the plan cannot be read.
@@ -89,13 +89,13 @@ pub enum Error {
     TooManyStreams(usize),
     /// Another server owns the directory or the namespace. After a failover, this is the fencing error.
     #[error("{0}")]
-    Claimed(String),
+    NotOwner(String),
     /// A transient failure or backpressure. A retry may succeed.
     #[error("{0}")]
-    Later(String),
+    Unavailable(String),
     /// The data directory cannot be read or written.
     #[error("{0}")]
-    Disk(String),
+    Io(String),
     /// The work has panicked, or the process is shutting down.
     #[error("the work was interrupted, by a fault of the program or by its end")]
     Interrupted,
@@ -103,18 +103,18 @@ pub enum Error {
 
 impl From<std::io::Error> for Error {
     fn from(error: std::io::Error) -> Error {
-        Error::Disk(error.to_string())
+        Error::Io(error.to_string())
     }
 }
 
 impl Error {
     /// Converts this error for code that only handles `sealer::Error`.
-    pub(crate) fn of_store(self) -> sealer::Error {
+    pub(crate) fn into_sealer_error(self) -> sealer::Error {
         match self {
             Error::Tables(error) => error,
             Error::Log(error) => error.into(),
             other => sealer::Error::Store {
-                is_transient: matches!(other, Error::Later(_) | Error::Disk(_)),
+                is_transient: matches!(other, Error::Unavailable(_) | Error::Io(_)),
                 what: other.to_string(),
             },
         }

@@ -4,17 +4,17 @@ use std::collections::BTreeSet;
 
 use sealer::{Error, Manifest, Store};
 
-use crate::condition::{Concern, Condition};
+use crate::condition::{Condition, ConditionKind};
 
 /// How many chunks one check covers in a local directory. In a bucket each file costs a request, so a check advances by
 /// one chunk.
-const CHUNKS_IN_DIRECTORY: usize = 256;
+const CHUNKS_PER_DIRECTORY_CHECK: usize = 256;
 
 /// The maximum number of files remembered as missing. Every check probes all of them again.
 const MISSING_MAX: usize = 8;
 
 /// The last bytes of every Parquet file.
-const PARQUET_END: &[u8] = b"PAR1";
+const PARQUET_MAGIC: &[u8] = b"PAR1";
 
 #[derive(Debug, Default)]
 pub(crate) struct FileCheck {
@@ -31,7 +31,7 @@ impl FileCheck {
         is_directory: bool,
         chunks: &[Manifest],
     ) -> Result<Vec<String>, Error> {
-        let count = if is_directory { CHUNKS_IN_DIRECTORY } else { 1 }.min(chunks.len());
+        let count = if is_directory { CHUNKS_PER_DIRECTORY_CHECK } else { 1 }.min(chunks.len());
         let has_missing = |chunk: &&Manifest| self.missing.iter().any(|name| name.starts_with(&chunk.path));
         let next = chunks.iter().cycle().skip(self.checked % chunks.len().max(1)).take(count);
         // The oldest chunk is always checked, because a bucket lifecycle rule would delete it first.
@@ -42,7 +42,7 @@ impl FileCheck {
             for (file, entry) in &chunk.files {
                 let name = chunk.object_name(file);
                 match store.place().get_part(&name, entry.bytes.saturating_sub(4)..entry.bytes) {
-                    Ok(Some(end)) if *end == *PARQUET_END || !name.ends_with(".parquet") => {}
+                    Ok(Some(end)) if *end == *PARQUET_MAGIC || !name.ends_with(".parquet") => {}
                     Ok(_) | Err(Error::Damaged { .. }) => drop(missing.insert(name)),
                     Err(error) => return Err(error),
                 }
@@ -55,10 +55,10 @@ impl FileCheck {
 }
 
 /// Returns the condition for the missing files of a dataset, if there are any.
-pub(crate) fn condition(dataset: &str, missing: &[String]) -> Option<Condition> {
+pub(crate) fn missing_files_condition(dataset: &str, missing: &[String]) -> Option<Condition> {
     if missing.is_empty() {
         return None;
     }
     let message = format!("files of {dataset} are not in its store, or are damaged: {}", missing.join(", "));
-    Some(Concern::FilesMissing.because(message))
+    Some(ConditionKind::FilesMissing.with_message(message))
 }

@@ -14,63 +14,67 @@
 
 mod catalog;
 mod condition;
-mod crash;
-mod door;
 mod error;
 mod file_check;
 mod log;
+mod node;
 mod output;
-mod progress;
+mod panic_guard;
 mod registry;
-mod site;
+mod stall_tracker;
 mod stream;
 mod task;
 mod threads;
+mod write;
 
-pub use crate::log::group_name::{consumer_of, is_of_group};
-pub use crate::site::own_files::ensure_no_foreign_entries;
+pub use crate::log::group_name::{consumer_for_group, is_group_consumer};
+pub use crate::node::own_files::ensure_no_foreign_entries;
 pub use crate::stream::erased::ErasedRecords;
 pub use catalog::{Catalog, CatalogBucket, Namespace, OpenTable, path_in};
-pub use condition::{Concern, Condition};
-pub use crash::unless_crashed;
-pub use door::consumers::{Commit, CommitGroup, Committed, ForgetGroup, Join, Leave, StoreMembers};
-pub use door::log::KeepForNow;
-pub use door::streams::{Make, Remove, RemoveOnly, Set};
-pub use door::tables::{AcceptLoss, CancelPins, Erase, Furnish, Resume};
-pub use door::{Change, Needs, Pass, To};
-pub use error::{Answer, Error};
-pub use log::append::{Append, Appended, Form, RECORDS_MAX};
-pub use log::epochs::Epochs;
-pub use log::home::Home;
-pub use log::keep::Keep;
-pub use log::mark::{Mark, PARTITIONS_MAX};
-pub use log::producers::Sequence;
-pub use log::read::{Read, Start};
+pub use condition::{Condition, ConditionKind};
+pub use error::{Completion, Error};
+pub use log::append::{Append, Appended, BodyFormat, RECORDS_MAX};
+pub use log::index_entry::{IndexEntry, PARTITIONS_MAX};
+pub use log::leader_epochs::LeaderEpochs;
+pub use log::location::LogLocation;
+pub use log::producers::BatchSequence;
+pub use log::read::{ReadSpec, StartPosition};
 pub use log::record_ref::RecordRef;
+pub use log::retention::LogRetention;
 pub use log::state::{ConsumerState, LogState};
 pub use log::trim::{Trim, Trimmed, Truncate, trim, truncate};
-pub use output::{Backlog, Event, Output, OutputSettings, PlanSource, Sealing, StoreSpace};
+pub use node::NodeConfig;
+pub use node::backup::{BackupReport, back_up};
+pub use node::defaults::{RetentionRule, StreamDefaults};
+pub use node::identity::{ClaimedNamespace, Identity};
+pub use node::journal::JournalSettings;
+pub use node::journal::standby::{OwnerStatus, Standby, StartRole};
+pub use node::metadata_store::folders_of_tables;
+pub use node::name::{SEALER, ensure_stream_name, parse_namespace, table_of};
+pub use node::ownership::{Ack, Endpoints, IfClaimed, Owner};
+pub use node::settings::{
+    CleanupPolicy, EffectiveSettings, Setting, SettingSource, SettingView, parse_partitions,
+};
+pub use node::table_cache::TableCache;
+pub use output::{Backlog, Output, OutputEvent, OutputSettings, PlanSource, SealingMode, StoreSpace};
+pub use panic_guard::catch_panic;
 pub use registry::Streams;
-pub use site::Site;
-pub use site::backup::{BackedUp, back_up};
-pub use site::cards::folders_of_tables;
-pub use site::claim::{Ack, Door, IfClaimed, Owner};
-pub use site::copies::TableCopies;
-pub use site::identity::{Claimed, Identity};
-pub use site::journal::JournalSettings;
-pub use site::journal::standby::{Beginning, Sight, Standby};
-pub use site::name::{SEALER, expect_stream_name, parse_namespace, table_of};
-pub use site::rules::{Expire, Rules};
-pub use site::settings::{Cleanup, InForce, Setting, Shown, Source, parse_partitions};
-pub use stream::erasure::{ERASED_MAX, Erasing, PENDING_ERASED_MAX};
-pub use stream::figures::Figures;
+pub use stream::erasure::{ERASED_MAX, ErasureProgress, PENDING_ERASED_MAX};
 pub use stream::loss::Losses;
-pub use stream::offsets::{GroupCommitted, GroupPosition, Offset, Offsets};
-pub use stream::settings::Consent;
-pub use stream::table::About;
+pub use stream::offsets::{GroupCommitted, GroupOffsets, GroupPosition, OffsetCommit};
+pub use stream::settings::Confirmation;
+pub use stream::stats::StreamStats;
+pub use stream::table::StreamInfo;
 pub use stream::topic::Topic;
 pub use stream::{Stream, StreamSettings};
 pub use task::Task;
+pub use write::consumers::{
+    Commit, CommitGroup, Committed, CreateConsumer, RemoveConsumer, RemoveGroup, StoreMembers,
+};
+pub use write::log::OverrideLogRetention;
+pub use write::streams::{Create, Remove, RemoveById, UpdateSettings};
+pub use write::tables::{AcceptLoss, CancelPins, EnsureSchema, Erase, Resume};
+pub use write::{Change, Preconditions, Target, WritePermit};
 
 #[cfg(test)]
 #[path = "../tests/unit/simulation/mod.rs"]

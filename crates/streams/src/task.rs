@@ -9,7 +9,7 @@ pub struct Task(AbortHandle);
 
 impl Task {
     /// Spawns a task on a runtime.
-    pub fn start(runtime: &Handle, work: impl Future<Output = ()> + Send + 'static) -> Task {
+    pub fn spawn(runtime: &Handle, work: impl Future<Output = ()> + Send + 'static) -> Task {
         Task(runtime.spawn(work).abort_handle())
     }
 }

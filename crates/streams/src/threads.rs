@@ -8,7 +8,7 @@ use crate::error::Error;
 
 /// Maps `items` on at most `threads` threads, including the calling one. Returns the results in the order of the items.
 /// After an error, no further item is started.
-pub(crate) fn map_in<T: Sync, U: Send>(
+pub(crate) fn parallel_map<T: Sync, U: Send>(
     threads: usize,
     items: &[T],
     work: impl Fn(&T) -> Result<U, Error> + Sync,

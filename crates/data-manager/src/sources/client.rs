@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use connections::{Authorities, Proxies};
+use connections::{CertificateAuthorities, Proxies};
 use reqwest::Client;
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 
@@ -51,7 +51,7 @@ pub(super) struct Connector {
     /// Limits the addresses that may be called, because URLs may come from untrusted authors.
     network: Network,
     versions: Versions,
-    authorities: Authorities,
+    authorities: CertificateAuthorities,
     proxies: Proxies,
     built: OnceLock<std::result::Result<Client, String>>,
 }
@@ -111,8 +111,8 @@ pub(super) fn read_proxies() -> Result<Proxies> {
     Proxies::from_environment().map_err(|error| Error::new(ErrorKind::Invalid, error.to_string()))
 }
 
-pub(super) fn read_authorities(files: &[PathBuf]) -> Result<Authorities> {
-    Authorities::read(files).map_err(|error| match error.kind() {
+pub(super) fn read_authorities(files: &[PathBuf]) -> Result<CertificateAuthorities> {
+    CertificateAuthorities::read(files).map_err(|error| match error.kind() {
         std::io::ErrorKind::InvalidData => Error::new(ErrorKind::Invalid, error.to_string()),
         _ => Error::io("the certificates that are set", error),
     })
@@ -203,8 +203,8 @@ mod tests {
         Connector {
             network: Network::Private,
             versions,
-            authorities: Authorities::default(),
-            proxies: Proxies::read(|name| {
+            authorities: CertificateAuthorities::default(),
+            proxies: Proxies::from_lookup(|name| {
                 variables.iter().find(|(known, _)| *known == name).map(|(_, value)| (*value).to_owned())
             })
             .expect("their settings"),

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use buckets::{Access, Reason, Settings, Trust};
+use buckets::{BucketConnector, BucketOptions, ClassifiedError, Settings};
 use futures_util::TryStreamExt;
 use host::Clock;
 use object_store::client::{
@@ -46,7 +46,7 @@ const LISTING_MAX: Duration = Duration::from_mins(10);
 /// asks the caller to wait, or which part of a range has arrived.
 #[derive(Clone)]
 pub struct ObjectSource {
-    trust: Arc<Trust>,
+    trust: Arc<BucketConnector>,
     clock: Clock,
     settings: Settings,
     /// By `scheme://bucket`. Locked for lookups only.
@@ -80,7 +80,7 @@ impl ObjectSource {
     }
 
     fn with_settings(options: &Options, clock: Clock, settings: Settings) -> Result<ObjectSource> {
-        let trust = Trust::from(client::read_authorities(&options.ca_files)?);
+        let trust = BucketConnector::from(client::read_authorities(&options.ca_files)?);
         // Each connection reads the proxy settings again. They are also read here, to report a wrong one
         // early.
         client::read_proxies()?;
@@ -156,8 +156,8 @@ impl ObjectSource {
     }
 
     fn open(&self, scheme: &str, bucket: &str) -> SourceResult<Arc<dyn ObjectStore>> {
-        let access = Access {
-            silence_max: None,
+        let access = BucketOptions {
+            read_timeout: None,
             endpoint: None,
             retry: RetryConfig { max_retries: 0, ..RetryConfig::default() },
             connector: Judging { trust: Arc::clone(&self.trust), clock: self.clock.clone() },
@@ -203,7 +203,7 @@ struct Taker {
 /// Connects to a bucket with the shared settings, and checks the responses.
 #[derive(Debug)]
 struct Judging {
-    trust: Arc<Trust>,
+    trust: Arc<BucketConnector>,
     clock: Clock,
 }
 
@@ -318,7 +318,7 @@ fn failure(error: &object_store::Error) -> SourceError {
     if let Some(ours) = client::cause::<SourceError>(error) {
         return ours.clone();
     }
-    let reason = Reason::of(error);
+    let reason = ClassifiedError::classify(error);
     let kind = if reason.is_transient() { SourceErrorKind::Transient } else { SourceErrorKind::Permanent };
     SourceError::new(kind, reason.to_string())
 }

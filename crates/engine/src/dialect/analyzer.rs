@@ -21,14 +21,14 @@ use datafusion::logical_expr::{
     cast, lit, when,
 };
 use datafusion::optimizer::AnalyzerRule;
-use engine_rows::{is_text, sql_name};
-use query_wire::{Cause, Fault};
+use engine_rows::{is_string, sql_type_name};
+use query_wire::{QueryError, QueryErrorKind};
 
 use crate::dialect::comparisons::{Operand, common_nested_type, nested_order};
 use crate::dialect::json_path::as_json;
-use crate::dialect::times::{INTERVAL, interval_key, parse_interval, try_parse_interval};
+use crate::dialect::temporal::{INTERVAL, interval_key, parse_interval, try_parse_interval};
 use crate::dialect::udf::from_kernel;
-use crate::fault::failed;
+use crate::error::external_error;
 
 /// The functions that can return NaN even if no argument is NaN.
 const NAN_SOURCES: [&str; 14] = [
@@ -52,7 +52,7 @@ impl AnalyzerRule for DialectRule {
 fn rewrite_node(mut plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     let rewriter = Rewriter { schema: merge_schema(&plan.inputs()) };
     if let LogicalPlan::Sort(sort) = &mut plan {
-        rewriter.sort_keys(&mut sort.expr);
+        rewriter.rewrite_sort_keys(&mut sort.expr);
     }
     let names = NamePreserver::new(&plan);
     let rewrite = |expr: Expr| {
@@ -74,24 +74,26 @@ struct Rewriter {
 impl Rewriter {
     fn rewrite(&self, mut expr: Expr) -> Result<Expr> {
         match &mut expr {
-            Expr::Cast(cast) => self.cast_input(&mut cast.expr, cast.field.data_type(), parse_interval)?,
-            Expr::TryCast(cast) => {
-                self.cast_input(&mut cast.expr, cast.field.data_type(), try_parse_interval)?;
+            Expr::Cast(cast) => {
+                self.rewrite_cast_input(&mut cast.expr, cast.field.data_type(), parse_interval)?;
             }
-            Expr::BinaryExpr(binary) => self.comparison(binary)?,
-            Expr::InList(list) => self.one_to_many(&mut list.expr, &mut list.list)?,
-            Expr::Case(case) => self.case(case)?,
+            Expr::TryCast(cast) => {
+                self.rewrite_cast_input(&mut cast.expr, cast.field.data_type(), try_parse_interval)?;
+            }
+            Expr::BinaryExpr(binary) => self.rewrite_comparison(binary)?,
+            Expr::InList(list) => self.coerce_candidates(&mut list.expr, &mut list.list)?,
+            Expr::Case(case) => self.rewrite_case(case)?,
             Expr::InSubquery(InSubquery { expr, subquery, .. }) => {
-                self.subquery(expr, Operator::Eq, subquery)?;
+                self.rewrite_subquery_comparison(expr, Operator::Eq, subquery)?;
             }
             Expr::SetComparison(SetComparison { expr, op, subquery, .. }) => {
-                self.subquery(expr, *op, subquery)?;
+                self.rewrite_subquery_comparison(expr, *op, subquery)?;
             }
-            Expr::AggregateFunction(call) => self.aggregate(call),
-            Expr::WindowFunction(call) => self.window(call),
-            Expr::ScalarFunction(call) if call.name() == "array_has" => self.membership(call)?,
+            Expr::AggregateFunction(call) => self.rewrite_aggregate(call),
+            Expr::WindowFunction(call) => self.rewrite_window(call),
+            Expr::ScalarFunction(call) if call.name() == "array_has" => self.check_array_has(call)?,
             Expr::ScalarFunction(call) => {
-                if let Some(replacement) = self.comparing_function(call)? {
+                if let Some(replacement) = self.rewrite_comparing_function(call)? {
                     return Ok(cast(replacement, expr.get_type(&self.schema)?));
                 }
             }
@@ -110,18 +112,25 @@ impl Rewriter {
 
     /// Adjusts the input of a cast. Arrow would truncate fractions instead of rounding, convert between numbers and
     /// dates as days since 1970, and parse an interval without a unit as months.
-    fn cast_input(&self, input: &mut Expr, to: &DataType, parse_interval: fn(Expr) -> Expr) -> Result<()> {
+    fn rewrite_cast_input(
+        &self,
+        input: &mut Expr,
+        to: &DataType,
+        parse_interval: fn(Expr) -> Expr,
+    ) -> Result<()> {
         let Operand { expr, data_type: from } = self.operand(input);
         if (from.is_numeric() && *to == DataType::Date32) || (from == DataType::Date32 && to.is_numeric()) {
-            let error =
-                Fault::new(Cause::Query, format!("cannot cast {} to {}", sql_name(&from), sql_name(to)));
-            return Err(failed(error.hint(
+            let error = QueryError::new(
+                QueryErrorKind::Query,
+                format!("cannot cast {} to {}", sql_type_name(&from), sql_type_name(to)),
+            );
+            return Err(external_error(error.hint(
                 "quote a date, as in '2026-01-01', or count days from DATE '1970-01-01' with + and -",
             )));
         }
         if to.is_integer() && from.is_numeric() && !from.is_integer() {
             *input = round(vec![expr]);
-        } else if *to == INTERVAL && is_text(&from) {
+        } else if *to == INTERVAL && is_string(&from) {
             *input = parse_interval(expr);
         }
         Ok(())
@@ -129,10 +138,10 @@ impl Rewriter {
 
     /// Checks and rewrites a comparison. The planner hook has already coerced the operands of `=`, `<>`, `<`, `<=`, `>`
     /// and `>=`, unless the comparison comes from `ALL`.
-    fn comparison(&self, binary: &mut BinaryExpr) -> Result<()> {
+    fn rewrite_comparison(&self, binary: &mut BinaryExpr) -> Result<()> {
         match binary.op {
             Operator::IsDistinctFrom | Operator::IsNotDistinctFrom => {
-                self.one_to_many(&mut binary.left, [&mut *binary.right])?;
+                self.coerce_candidates(&mut binary.left, [&mut *binary.right])?;
             }
             Operator::Eq => self.operand(&binary.left).ensure_comparable(&self.operand(&binary.right))?,
             Operator::Lt | Operator::LtEq | Operator::Gt | Operator::GtEq => {
@@ -150,7 +159,7 @@ impl Rewriter {
     }
 
     /// Coerces a value and the candidates that it is compared with, as in `IN` and `CASE value WHEN`.
-    fn one_to_many<'e>(
+    fn coerce_candidates<'e>(
         &self,
         value: &mut Expr,
         candidates: impl IntoIterator<Item = &'e mut Expr>,
@@ -158,7 +167,7 @@ impl Rewriter {
         let mut candidates: Vec<_> = candidates.into_iter().collect();
         let original = self.operand(value);
         for candidate in &candidates {
-            let converted = original.compared_with(&self.operand(candidate))?;
+            let converted = original.coerce_for_comparison(&self.operand(candidate))?;
             if converted != original.expr {
                 *value = converted;
             }
@@ -169,26 +178,31 @@ impl Rewriter {
             **candidate = match operand.as_exact_decimal() {
                 // One double would turn all other candidates into doubles.
                 Some(exact) if value.data_type.is_integer() => exact,
-                _ => operand.compared_with(&value)?,
+                _ => operand.coerce_for_comparison(&value)?,
             };
         }
         Ok(())
     }
 
-    fn membership(&self, call: &ScalarFunction) -> Result<()> {
+    fn check_array_has(&self, call: &ScalarFunction) -> Result<()> {
         let [list, value] = call.args.as_slice() else { return Ok(()) };
         let Operand { expr, data_type: DataType::List(element) } = self.operand(list) else { return Ok(()) };
         self.operand(value).ensure_comparable(&Operand { expr, data_type: element.data_type().clone() })
     }
 
-    fn case(&self, case: &mut Case) -> Result<()> {
+    fn rewrite_case(&self, case: &mut Case) -> Result<()> {
         if let Some(value) = &mut case.expr {
-            self.one_to_many(value, case.when_then_expr.iter_mut().map(|(when, _)| &mut **when))?;
+            self.coerce_candidates(value, case.when_then_expr.iter_mut().map(|(when, _)| &mut **when))?;
         }
         Ok(())
     }
 
-    fn subquery(&self, value: &mut Expr, op: Operator, subquery: &mut Subquery) -> Result<()> {
+    fn rewrite_subquery_comparison(
+        &self,
+        value: &mut Expr,
+        op: Operator,
+        subquery: &mut Subquery,
+    ) -> Result<()> {
         let schema = subquery.subquery.schema();
         let columns: Vec<_> =
             schema.columns().into_iter().map(|column| Operand::new(Expr::Column(column), schema)).collect();
@@ -201,8 +215,8 @@ impl Rewriter {
             return Ok(());
         };
         let outer = self.operand(value);
-        *value = outer.compared_with(column)?;
-        let mut key = column.compared_with(&outer)?;
+        *value = outer.coerce_for_comparison(column)?;
+        let mut key = column.coerce_for_comparison(&outer)?;
         // The hash join misses equal nested values, so their JSON is the key.
         if op == Operator::Eq
             && let Some(common) = common_nested_type(&outer, column)
@@ -219,7 +233,7 @@ impl Rewriter {
 
     /// Rewrites `nullif`, `greatest` or `least` as a `CASE` where the built-in kernel would compare differently from
     /// `=` or `<`.
-    fn comparing_function(&self, call: &ScalarFunction) -> Result<Option<Expr>> {
+    fn rewrite_comparing_function(&self, call: &ScalarFunction) -> Result<Option<Expr>> {
         let op = match call.name() {
             "nullif" => Operator::Eq,
             "greatest" => Operator::Gt,
@@ -232,7 +246,7 @@ impl Rewriter {
             first.ensure_comparable(other)?;
         }
         let compare = |left: &Operand, right: &Operand| -> Result<Expr> {
-            Ok(binary_expr(left.compared_with(right)?, op, right.compared_with(left)?))
+            Ok(binary_expr(left.coerce_for_comparison(right)?, op, right.coerce_for_comparison(left)?))
         };
         let has = |data_type| operands.iter().any(|operand| operand.data_type == data_type);
         match (op, others) {
@@ -254,7 +268,7 @@ impl Rewriter {
         }
     }
 
-    fn aggregate(&self, call: &mut AggregateFunction) {
+    fn rewrite_aggregate(&self, call: &mut AggregateFunction) {
         if let [value] = call.params.args.as_slice()
             && matches!(call.func.name(), "min" | "max")
             && self.has_type(value, &INTERVAL)
@@ -263,25 +277,25 @@ impl Rewriter {
             call.params.distinct = false;
             call.func = first_value_udaf();
         }
-        self.sort_keys(&mut call.params.order_by);
+        self.rewrite_sort_keys(&mut call.params.order_by);
     }
 
-    fn window(&self, call: &mut WindowFunction) {
+    fn rewrite_window(&self, call: &mut WindowFunction) {
         if let [value] = call.params.args.as_mut_slice()
             && matches!(call.fun.name(), "min" | "max")
         {
-            self.sort_key(value);
+            self.rewrite_sort_key(value);
         }
-        self.sort_keys(&mut call.params.order_by);
+        self.rewrite_sort_keys(&mut call.params.order_by);
     }
 
-    fn sort_keys(&self, keys: &mut [Sort]) {
+    fn rewrite_sort_keys(&self, keys: &mut [Sort]) {
         for key in keys {
-            self.sort_key(&mut key.expr);
+            self.rewrite_sort_key(&mut key.expr);
         }
     }
 
-    fn sort_key(&self, key: &mut Expr) {
+    fn rewrite_sort_key(&self, key: &mut Expr) {
         if self.has_type(key, &INTERVAL) {
             *key = interval_key(key.clone(), &INTERVAL);
         }

@@ -7,12 +7,12 @@ use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::error::Result;
 use datafusion::logical_expr::type_coercion::binary::comparison_coercion;
 use datafusion::logical_expr::{Expr, ExprSchemable, cast, lit};
-use engine_rows::{is_text, sql_name};
-use query_wire::{Cause, Fault};
+use engine_rows::{is_string, sql_type_name};
+use query_wire::{QueryError, QueryErrorKind};
 
-use crate::dialect::times::{interval_key, is_interval, with_seconds};
+use crate::dialect::temporal::{interval_key, is_interval, with_seconds};
 use crate::dialect::udf::from_kernel;
-use crate::fault::failed;
+use crate::error::external_error;
 
 /// An expression with its type.
 #[derive(Clone)]
@@ -24,7 +24,7 @@ pub(super) struct Operand {
 
 /// Types of different families are never comparable. `DataFusion` would take a number for days since 1970.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Family {
+enum TypeFamily {
     DateTime,
     TimeOfDay,
     Interval,
@@ -32,27 +32,27 @@ enum Family {
     Number,
 }
 
-impl Family {
+impl TypeFamily {
     /// `None` for strings, which are parsed as the other operand's type, and for NULL and nested types.
-    fn of(data_type: &DataType) -> Option<Family> {
+    fn of(data_type: &DataType) -> Option<TypeFamily> {
         match data_type {
-            DataType::Date32 | DataType::Date64 | DataType::Timestamp(..) => Some(Family::DateTime),
-            DataType::Time32(_) | DataType::Time64(_) => Some(Family::TimeOfDay),
-            DataType::Boolean => Some(Family::Boolean),
-            _ if is_interval(data_type) => Some(Family::Interval),
-            _ if data_type.is_numeric() => Some(Family::Number),
+            DataType::Date32 | DataType::Date64 | DataType::Timestamp(..) => Some(TypeFamily::DateTime),
+            DataType::Time32(_) | DataType::Time64(_) => Some(TypeFamily::TimeOfDay),
+            DataType::Boolean => Some(TypeFamily::Boolean),
+            _ if is_interval(data_type) => Some(TypeFamily::Interval),
+            _ if data_type.is_numeric() => Some(TypeFamily::Number),
             _ => None,
         }
     }
 
     fn hint(self) -> &'static str {
         match self {
-            Family::DateTime => {
+            TypeFamily::DateTime => {
                 "quote a date, as in '2026-01-01', or convert Unix seconds with to_timestamp(1767225600)"
             }
-            Family::TimeOfDay => "quote a time of day, as in '09:30:00'",
-            Family::Interval => "give the interval a unit, as in INTERVAL 15 MINUTE",
-            Family::Boolean | Family::Number => "write true or false",
+            TypeFamily::TimeOfDay => "quote a time of day, as in '09:30:00'",
+            TypeFamily::Interval => "give the interval a unit, as in INTERVAL 15 MINUTE",
+            TypeFamily::Boolean | TypeFamily::Number => "write true or false",
         }
     }
 }
@@ -63,9 +63,9 @@ impl Operand {
     }
 
     /// Returns this operand, coerced for a comparison with `other`.
-    pub(super) fn compared_with(&self, other: &Operand) -> Result<Expr> {
+    pub(super) fn coerce_for_comparison(&self, other: &Operand) -> Result<Expr> {
         self.ensure_comparable(other)?;
-        if is_interval(&self.data_type) || (is_text(&self.data_type) && is_interval(&other.data_type)) {
+        if is_interval(&self.data_type) || (is_string(&self.data_type) && is_interval(&other.data_type)) {
             return Ok(interval_key(self.expr.clone(), &self.data_type));
         }
         // `DataFusion` would parse the literal with nanosecond precision, which overflows after the year 2262.
@@ -79,11 +79,11 @@ impl Operand {
         {
             return Ok(cast(self.expr.clone(), DataType::Float64));
         }
-        Ok(self.combined_with(other))
+        Ok(self.coerce_for_arithmetic(other))
     }
 
     /// Returns this operand, coerced for arithmetic with `other`.
-    pub(super) fn combined_with(&self, other: &Operand) -> Expr {
+    pub(super) fn coerce_for_arithmetic(&self, other: &Operand) -> Expr {
         // A date would stay a date, and lose the interval's hours.
         if self.data_type == DataType::Date32 && is_interval(&other.data_type) {
             return cast(self.expr.clone(), DataType::Timestamp(TimeUnit::Microsecond, None));
@@ -95,10 +95,10 @@ impl Operand {
     }
 
     pub(super) fn ensure_comparable(&self, other: &Operand) -> Result<()> {
-        match conflict(&self.data_type, &other.data_type) {
+        match conflicting_family(&self.data_type, &other.data_type) {
             Some(family) => {
                 let message = format!("cannot compare {} with {}", self.describe(), other.describe());
-                Err(failed(Fault::new(Cause::Query, message).hint(family.hint())))
+                Err(external_error(QueryError::new(QueryErrorKind::Query, message).hint(family.hint())))
             }
             None => Ok(()),
         }
@@ -114,7 +114,7 @@ impl Operand {
     }
 
     fn describe(&self) -> String {
-        let data_type = sql_name(&self.data_type);
+        let data_type = sql_type_name(&self.data_type);
         match &self.expr {
             Expr::Column(column) if column.relation.is_some() => format!("`{}` ({data_type})", column.name),
             Expr::Literal(value, _) if self.data_type.is_numeric() => format!("{value} ({data_type})"),
@@ -142,17 +142,19 @@ pub(super) fn common_nested_type(left: &Operand, right: &Operand) -> Option<Data
 }
 
 /// If two types cannot be compared, returns the family whose literal was probably misspelled.
-fn conflict(left: &DataType, right: &DataType) -> Option<Family> {
+fn conflicting_family(left: &DataType, right: &DataType) -> Option<TypeFamily> {
     match (left, right) {
-        (DataType::List(left), DataType::List(right)) => conflict(left.data_type(), right.data_type()),
+        (DataType::List(left), DataType::List(right)) => {
+            conflicting_family(left.data_type(), right.data_type())
+        }
         (DataType::Struct(left), DataType::Struct(right)) => {
             left.iter().zip(right).find_map(|(field, by_position)| {
                 let other = right.find(field.name()).map_or(by_position, |(_, by_name)| by_name);
-                conflict(field.data_type(), other.data_type())
+                conflicting_family(field.data_type(), other.data_type())
             })
         }
         _ => {
-            let (left, right) = Family::of(left).zip(Family::of(right))?;
+            let (left, right) = TypeFamily::of(left).zip(TypeFamily::of(right))?;
             (left != right).then_some(left.min(right))
         }
     }

@@ -8,9 +8,9 @@ use datafusion::error::Result;
 use datafusion::logical_expr::{
     ColumnarValue, Expr, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
 };
-use engine_rows::{Extracted, json_at, to_json};
+use engine_rows::{ExtractMode, json_extract, to_json};
 
-use crate::fault::wrong;
+use crate::error::invalid_query;
 
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct JsonFunction {
@@ -18,19 +18,19 @@ struct JsonFunction {
     signature: Signature,
 }
 
-const AS_JSON: &str = "json_extract";
+const JSON_EXTRACT: &str = "json_extract";
 const TO_JSON: &str = "to_json";
-const AS_TEXT: &str = "json_extract_string";
+const JSON_EXTRACT_STRING: &str = "json_extract_string";
 
 pub(super) fn functions() -> [ScalarUDF; 3] {
-    [function(AS_JSON, 2), function(AS_TEXT, 2), function(TO_JSON, 1)]
+    [json_function(JSON_EXTRACT, 2), json_function(JSON_EXTRACT_STRING, 2), json_function(TO_JSON, 1)]
 }
 
 pub(super) fn as_json(value: Expr) -> Expr {
-    function(TO_JSON, 1).call(vec![value])
+    json_function(TO_JSON, 1).call(vec![value])
 }
 
-fn function(name: &'static str, arguments: usize) -> ScalarUDF {
+fn json_function(name: &'static str, arguments: usize) -> ScalarUDF {
     let signature = Signature::any(arguments, Volatility::Immutable);
     ScalarUDF::new_from_impl(JsonFunction { name, signature })
 }
@@ -55,10 +55,12 @@ impl ScalarUDFImpl for JsonFunction {
             .map(|value| value.to_array(call.number_rows))
             .collect::<Result<Vec<ArrayRef>>>()?;
         let strings = match arrays.as_slice() {
-            [values, paths] if self.name == AS_TEXT => json_at(values, paths, Extracted::Text)?,
-            [values, paths] => json_at(values, paths, Extracted::Json)?,
+            [values, paths] if self.name == JSON_EXTRACT_STRING => {
+                json_extract(values, paths, ExtractMode::Text)?
+            }
+            [values, paths] => json_extract(values, paths, ExtractMode::Json)?,
             [values] => to_json(values)?,
-            _ => return Err(wrong(format!("{} needs a value", self.name))),
+            _ => return Err(invalid_query(format!("{} needs a value", self.name))),
         };
         Ok(ColumnarValue::Array(Arc::new(strings)))
     }

@@ -5,12 +5,12 @@ use datafusion::sql::sqlparser::ast::{
     Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, ObjectName, Statement,
 };
 
-use crate::dialect::grammar::filled;
 use crate::dialect::operators;
+use crate::dialect::parser::fill_template;
 use crate::dialect::walk::rewrite_exprs;
-use crate::fault::wrong;
+use crate::error::invalid_query;
 
-const RENAMED: [(&str, &str); 18] = [
+const FUNCTION_ALIASES: [(&str, &str); 18] = [
     ("approx_count_distinct", "approx_distinct"),
     ("approx_quantile", "approx_percentile_cont"),
     ("first", "first_value"),
@@ -32,7 +32,7 @@ const RENAMED: [(&str, &str); 18] = [
 ];
 
 /// Functions that extract one part of a timestamp, each with the name of that part in `date_part`.
-const PARTS: [(&str, &str); 16] = [
+const DATE_PARTS: [(&str, &str); 16] = [
     ("year", "year"),
     ("quarter", "quarter"),
     ("month", "month"),
@@ -51,11 +51,11 @@ const PARTS: [(&str, &str); 16] = [
     ("microsecond", "microsecond"),
 ];
 
-const SECONDS: [(&str, u32); 4] = [("second", 1), ("minute", 60), ("hour", 3600), ("day", 86_400)];
+const SECONDS_PER_UNIT: [(&str, u32); 4] = [("second", 1), ("minute", 60), ("hour", 3600), ("day", 86_400)];
 
 /// Returns the names of most functions that this module rewrites, for "did you mean" hints.
 pub(crate) fn macro_names() -> impl Iterator<Item = &'static str> {
-    RENAMED.iter().chain(&PARTS).map(|(name, _)| *name).chain([
+    FUNCTION_ALIASES.iter().chain(&DATE_PARTS).map(|(name, _)| *name).chain([
         "arg_max",
         "arg_min",
         "count_if",
@@ -65,26 +65,26 @@ pub(crate) fn macro_names() -> impl Iterator<Item = &'static str> {
 }
 
 pub(super) fn expand(statement: &mut Statement) -> Result<()> {
-    rewrite_exprs(statement, expand_one)
+    rewrite_exprs(statement, expand_expr)
 }
 
-fn expand_one(expr: &mut Expr) -> Result<()> {
+fn expand_expr(expr: &mut Expr) -> Result<()> {
     let Expr::Function(function) = expr else { return operators::expand(expr) };
     let lowercase = function.name.to_string().to_lowercase();
     let mut name = lowercase.as_str();
-    if let Some((_, target)) = RENAMED.iter().find(|(alias, _)| *alias == name) {
+    if let Some((_, target)) = FUNCTION_ALIASES.iter().find(|(alias, _)| *alias == name) {
         function.name = ObjectName::from(vec![Ident::new(*target)]);
         name = target;
     }
-    if let Some(arguments) = arguments(function)
-        && let Some(sql) = meaning(name, &arguments)?
+    if let Some(arguments) = positional_arguments(function)
+        && let Some(sql) = template_for_call(name, &arguments)?
     {
-        *expr = with_clauses(filled(&sql, &arguments)?, function)?;
+        *expr = with_clauses(fill_template(&sql, &arguments)?, function)?;
     }
     Ok(())
 }
 
-fn arguments(function: &Function) -> Option<Vec<&Expr>> {
+fn positional_arguments(function: &Function) -> Option<Vec<&Expr>> {
     let FunctionArguments::List(list) = &function.args else { return None };
     list.args
         .iter()
@@ -96,17 +96,19 @@ fn arguments(function: &Function) -> Option<Vec<&Expr>> {
 }
 
 /// Returns the SQL template that a call expands to, with `$1` for its first argument.
-fn meaning(name: &str, arguments: &[&Expr]) -> Result<Option<String>> {
+fn template_for_call(name: &str, arguments: &[&Expr]) -> Result<Option<String>> {
     let first = || arguments.first().map(|first| first.to_string().to_lowercase()).unwrap_or_default();
     let sql = match (name, arguments.len()) {
-        (_, 1) if let Some((_, part)) = PARTS.iter().find(|(function, _)| *function == name) => {
+        (_, 1) if let Some((_, part)) = DATE_PARTS.iter().find(|(function, _)| *function == name) => {
             &format!("date_part('{part}', $1)::BIGINT")
         }
         ("epoch", 1) => "date_part('epoch', $1)",
         ("dayname", 1) => "to_char($1, '%A')",
         ("monthname", 1) => "to_char($1, '%B')",
         ("date", 1) => "$1::DATE",
-        ("date_diff" | "datediff", 3) => &boundaries(first().trim_matches('\'').trim_end_matches('s'))?,
+        ("date_diff" | "datediff", 3) => {
+            &date_diff_template(first().trim_matches('\'').trim_end_matches('s'))?
+        }
         // As in `DuckDB`, buckets of months are aligned to the start of a year, and all others to a Monday.
         ("time_bucket", 2) if ["mon", "year", "quarter"].iter().any(|unit| first().contains(unit)) => {
             "date_bin($1::INTERVAL, $2, '2000-01-01T00:00:00Z')"
@@ -145,21 +147,21 @@ fn lacks_minutes(pattern: &str) -> bool {
 }
 
 /// Returns the SQL template for `date_diff`: the number of unit boundaries between two timestamps.
-fn boundaries(unit: &str) -> Result<String> {
+fn date_diff_template(unit: &str) -> Result<String> {
     let count = |time: &str| match unit {
         "year" => Some(format!("date_part('year', {time})::BIGINT")),
         "month" => Some(format!("(12 * date_part('year', {time}) + date_part('month', {time}))::BIGINT")),
         "millisecond" => Some(format!("epoch_ms({time})")),
         _ => {
-            let (_, seconds) = SECONDS.iter().find(|(name, _)| *name == unit)?;
+            let (_, seconds) = SECONDS_PER_UNIT.iter().find(|(name, _)| *name == unit)?;
             Some(format!("floor(date_part('epoch', {time}) / {seconds})::BIGINT"))
         }
     };
     match (count("$3"), count("$2")) {
         (Some(end), Some(start)) => Ok(format!("({end} - {start})")),
-        _ => {
-            Err(wrong("date_diff counts 'year', 'month', 'day', 'hour', 'minute', 'second' or 'millisecond'"))
-        }
+        _ => Err(invalid_query(
+            "date_diff counts 'year', 'month', 'day', 'hour', 'minute', 'second' or 'millisecond'",
+        )),
     }
 }
 
@@ -168,7 +170,9 @@ fn with_clauses(mut expansion: Expr, call: &Function) -> Result<Expr> {
     if let Expr::Function(function) = &mut expansion {
         function.over.clone_from(&call.over);
         function.filter = match (function.filter.take(), &call.filter) {
-            (Some(expanded), Some(original)) => Some(Box::new(filled("$1 AND $2", &[&expanded, original])?)),
+            (Some(expanded), Some(original)) => {
+                Some(Box::new(fill_template("$1 AND $2", &[&expanded, original])?))
+            }
             (expanded, original) => expanded.or_else(|| original.clone()),
         };
         if let (FunctionArguments::List(expanded), FunctionArguments::List(original)) =

@@ -6,17 +6,17 @@
 
 mod analyzer;
 mod comparisons;
-mod grammar;
+mod expr_planner;
 mod json_path;
 mod macros;
 mod names;
 mod operators;
 mod parameters;
+mod parser;
 mod regexes;
 mod selects;
 mod shorthands;
-mod times;
-mod typed;
+mod temporal;
 mod udf;
 mod unnest;
 mod using;
@@ -30,15 +30,15 @@ use datafusion::sql::sqlparser::ast::Statement;
 use serde_json::value::RawValue;
 
 pub(crate) use crate::dialect::analyzer::DialectRule;
-pub(crate) use crate::dialect::grammar::parse;
+pub(crate) use crate::dialect::expr_planner::planner;
 pub(crate) use crate::dialect::macros::macro_names;
-use crate::dialect::names::Names;
-pub(crate) use crate::dialect::names::{Columns, Relation, free_name, relations};
-pub(crate) use crate::dialect::typed::planner;
+use crate::dialect::names::NameResolver;
+pub(crate) use crate::dialect::names::{Relation, TableColumns, resolve_relations, unique_name};
+pub(crate) use crate::dialect::parser::parse;
 
 /// Returns the functions that translated queries need besides those of `DataFusion`.
 pub(crate) fn functions() -> Vec<Arc<ScalarUDF>> {
-    typed::functions()
+    expr_planner::functions()
         .into_iter()
         .chain(json_path::functions())
         .chain(regexes::functions())
@@ -47,7 +47,7 @@ pub(crate) fn functions() -> Vec<Arc<ScalarUDF>> {
 }
 
 /// Facts that translation removes from a statement, but that its plan must still respect.
-pub(crate) struct Translated {
+pub(crate) struct TranslationInfo {
     /// The aliases of the output columns, in their original case.
     pub(crate) aliases: Vec<String>,
     pub(crate) has_sorted_subquery: bool,
@@ -56,20 +56,23 @@ pub(crate) struct Translated {
 /// Translates a statement in place. `columns` lists the columns of the tables that it reads.
 pub(crate) fn translate(
     statement: &mut Statement,
-    columns: Columns,
+    columns: TableColumns,
     parameters: Option<&RawValue>,
-) -> Result<Translated> {
-    let names = Names::of(statement, columns.clone())?;
+) -> Result<TranslationInfo> {
+    let names = NameResolver::collect(statement, columns.clone())?;
     // This pass must come first, because output columns are named after the original query text.
-    let mut selects = selects::Selects::new(&names);
+    let mut selects = selects::SelectRewriter::new(&names);
     walk::walk(statement, &mut selects)?;
-    let aliases =
-        if let Statement::Query(query) = statement { selects::aliases(&query.body) } else { Vec::new() };
-    let translated = Translated { aliases, has_sorted_subquery: selects.has_sorted_subquery };
+    let aliases = if let Statement::Query(query) = statement {
+        selects::output_aliases(&query.body)
+    } else {
+        Vec::new()
+    };
+    let translated = TranslationInfo { aliases, has_sorted_subquery: selects.has_sorted_subquery };
     // Collect the names again, because the first pass has added aliases.
-    let mut names = Names::of(statement, columns)?;
+    let mut names = NameResolver::collect(statement, columns)?;
     walk::walk(statement, &mut names)?;
-    parameters::fill_in(statement, parameters)?;
+    parameters::bind(statement, parameters)?;
     macros::expand(statement)?;
     Ok(translated)
 }

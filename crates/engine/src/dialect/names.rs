@@ -13,40 +13,40 @@ use datafusion::sql::sqlparser::ast::{
 };
 
 use crate::dialect::walk::{Visitor, walk};
-use crate::fault::wrong;
+use crate::error::invalid_query;
 
 /// A table reference in a query.
 pub(crate) struct Relation {
     /// The single identifier, including any namespace, by which the rewritten query refers to the table.
-    pub(crate) spelled: String,
+    pub(crate) qualified_name: String,
     pub(crate) namespace: Option<String>,
     pub(crate) name: String,
     /// Whether a common table expression (CTE) defines this name.
-    pub(crate) is_defined: bool,
+    pub(crate) is_cte: bool,
 }
 
 /// The name of each table, with the names of its columns.
-pub(crate) type Columns = Vec<(String, Vec<String>)>;
+pub(crate) type TableColumns = Vec<(String, Vec<String>)>;
 
 /// The spellings of the column and table names in a statement, keyed by their lowercase form.
 #[derive(Default)]
-pub(super) struct Names {
+pub(super) struct NameResolver {
     columns: HashMap<String, Vec<String>>,
     tables: HashMap<String, Vec<String>>,
     /// The columns of each table from the server, by the name that the query uses for the table.
-    of_tables: Columns,
+    table_columns: TableColumns,
     /// The names of the common table expressions (CTEs).
-    defined: Vec<String>,
+    cte_names: Vec<String>,
 }
 
 /// Returns the table references of a statement, and rewrites each `namespace.name` to one quoted identifier.
-pub(crate) fn relations(statement: &mut Statement) -> Result<Vec<Relation>> {
-    struct Relations {
+pub(crate) fn resolve_relations(statement: &mut Statement) -> Result<Vec<Relation>> {
+    struct RelationCollector {
         cte_names: Vec<String>,
         found: Vec<Relation>,
     }
 
-    impl Visitor for Relations {
+    impl Visitor for RelationCollector {
         fn enter_table(&mut self, factor: &mut TableFactor) -> Result<()> {
             let TableFactor::Table { name: full_name, alias, args: None, .. } = factor else {
                 return Ok(());
@@ -57,7 +57,9 @@ pub(crate) fn relations(statement: &mut Statement) -> Result<Vec<Relation>> {
                 [name] => (None, name.clone()),
                 [namespace, name] => (Some(namespace.value.clone()), name.clone()),
                 _ => {
-                    return Err(wrong(format!("a table is NAME or NAMESPACE.NAME, and not {full_name}")));
+                    return Err(invalid_query(format!(
+                        "a table is NAME or NAMESPACE.NAME, and not {full_name}"
+                    )));
                 }
             };
             let cte = match namespace {
@@ -66,51 +68,51 @@ pub(crate) fn relations(statement: &mut Statement) -> Result<Vec<Relation>> {
             };
             let bare_name = cte.unwrap_or(&name.value).clone();
             if let Some(namespace) = &namespace {
-                alias.get_or_insert_with(|| alias_of(name.clone()));
+                alias.get_or_insert_with(|| new_table_alias(name.clone()));
                 name.value = format!("{namespace}.{bare_name}");
             } else {
                 name.value.clone_from(&bare_name);
             }
             self.found.push(Relation {
-                spelled: name.value.clone(),
+                qualified_name: name.value.clone(),
                 namespace,
                 name: bare_name,
-                is_defined: cte.is_some(),
+                is_cte: cte.is_some(),
             });
             *full_name = ObjectName::from(vec![Ident { quote_style: Some('"'), ..name }]);
             Ok(())
         }
     }
 
-    let cte_names = Names::of(statement, Vec::new())?.defined;
-    let mut collector = Relations { cte_names, found: Vec::new() };
+    let cte_names = NameResolver::collect(statement, Vec::new())?.cte_names;
+    let mut collector = RelationCollector { cte_names, found: Vec::new() };
     walk(statement, &mut collector)?;
     Ok(collector.found)
 }
 
-pub(super) fn is_same(name: &Ident, other: &Ident) -> bool {
+pub(super) fn is_same_name(name: &Ident, other: &Ident) -> bool {
     name.value.to_lowercase() == other.value.to_lowercase()
 }
 
-pub(super) fn alias_of(name: Ident) -> TableAlias {
+pub(super) fn new_table_alias(name: Ident) -> TableAlias {
     TableAlias { explicit: true, name, columns: Vec::new(), at: None }
 }
 
 /// Returns the first of `name`, `name_1`, `name_2` and so on that is not in `taken`, ignoring case, and adds it there.
-pub(crate) fn free_name(name: &str, taken: &mut HashSet<String>) -> String {
+pub(crate) fn unique_name(name: &str, taken: &mut HashSet<String>) -> String {
     let mut names = [name.to_owned()].into_iter().chain((1..).map(|number| format!("{name}_{number}")));
     names.find(|name| taken.insert(name.to_lowercase())).unwrap_or_default()
 }
 
 /// Returns the name by which the rest of the query refers to a table: its alias, if it has one.
-pub(super) fn name_of(factor: &TableFactor) -> Option<&Ident> {
+pub(super) fn visible_name(factor: &TableFactor) -> Option<&Ident> {
     match factor {
         TableFactor::Table { alias: None, name, .. } => name.0.last()?.as_ident(),
-        _ => alias_in(factor).map(|alias| &alias.name),
+        _ => table_alias(factor).map(|alias| &alias.name),
     }
 }
 
-fn alias_in(factor: &TableFactor) -> Option<&TableAlias> {
+fn table_alias(factor: &TableFactor) -> Option<&TableAlias> {
     match factor {
         TableFactor::Table { alias, .. }
         | TableFactor::Derived { alias, .. }
@@ -120,7 +122,7 @@ fn alias_in(factor: &TableFactor) -> Option<&TableAlias> {
     }
 }
 
-fn add(spellings: &mut HashMap<String, Vec<String>>, name: &str) {
+fn add_spelling(spellings: &mut HashMap<String, Vec<String>>, name: &str) {
     spellings.entry(name.to_lowercase()).or_default().push(name.to_owned());
 }
 
@@ -131,7 +133,7 @@ fn add_alias(spellings: &mut HashMap<String, Vec<String>>, name: &Ident) {
 
 /// Rewrites `name` to its first known spelling, unless it already matches one exactly. Returns whether the name is
 /// known.
-fn respell(spellings: &HashMap<String, Vec<String>>, name: &mut Ident) -> bool {
+fn normalize_case(spellings: &HashMap<String, Vec<String>>, name: &mut Ident) -> bool {
     let Some(variants) = spellings.get(&name.value.to_lowercase()) else { return false };
     if !variants.contains(&name.value)
         && let Some(first) = variants.first()
@@ -141,33 +143,33 @@ fn respell(spellings: &HashMap<String, Vec<String>>, name: &mut Ident) -> bool {
     true
 }
 
-impl Names {
-    pub(super) fn of(statement: &mut Statement, of_tables: Columns) -> Result<Names> {
-        let mut names = Names { of_tables, ..Names::default() };
-        for column in names.of_tables.iter().flat_map(|(_, columns)| columns) {
-            add(&mut names.columns, column);
+impl NameResolver {
+    pub(super) fn collect(statement: &mut Statement, of_tables: TableColumns) -> Result<NameResolver> {
+        let mut names = NameResolver { table_columns: of_tables, ..NameResolver::default() };
+        for column in names.table_columns.iter().flat_map(|(_, columns)| columns) {
+            add_spelling(&mut names.columns, column);
         }
-        walk(statement, &mut Collector(&mut names))?;
+        walk(statement, &mut NameCollector(&mut names))?;
         Ok(names)
     }
 
     /// Returns how many columns and aliases have this name, ignoring case.
-    pub(super) fn meanings(&self, name: &str) -> usize {
+    pub(super) fn definition_count(&self, name: &str) -> usize {
         self.columns.get(&name.to_lowercase()).map_or(0, Vec::len)
     }
 
     /// Returns the columns of a table, or `None` for a CTE, a subquery or a table function.
     fn columns_of(&self, factor: &TableFactor) -> Option<&[String]> {
         let TableFactor::Table { name, args: None, .. } = factor else { return None };
-        let name = name.0.last()?.as_ident().filter(|name| !self.defined.contains(&name.value))?;
-        self.of_tables.iter().find(|(table, _)| *table == name.value).map(|(_, columns)| &columns[..])
+        let name = name.0.last()?.as_ident().filter(|name| !self.cte_names.contains(&name.value))?;
+        self.table_columns.iter().find(|(table, _)| *table == name.value).map(|(_, columns)| &columns[..])
     }
 
     pub(super) fn has_column(&self, table: &TableFactor, name: &Ident) -> Option<bool> {
         Some(self.columns_of(table)?.iter().any(|column| column.to_lowercase() == name.value.to_lowercase()))
     }
 
-    pub(super) fn spelling_in(&self, table: &TableFactor, name: &Ident) -> Ident {
+    pub(super) fn column_ident(&self, table: &TableFactor, name: &Ident) -> Ident {
         let columns = self.columns_of(table).unwrap_or_default();
         let spelling = columns.iter().find(|column| column.to_lowercase() == name.value.to_lowercase());
         Ident::with_quote('"', spelling.unwrap_or(&name.value))
@@ -179,33 +181,33 @@ impl Names {
 
     /// Normalizes the case of the table and column at the start of a path. Struct fields are left to the planner, which
     /// knows their types.
-    fn respell_path<'i>(&self, mut path: impl Iterator<Item = &'i mut Ident>) {
+    fn normalize_path<'i>(&self, mut path: impl Iterator<Item = &'i mut Ident>) {
         let Some(first) = path.next() else { return };
         match path.next() {
-            Some(second) if respell(&self.tables, first) => respell(&self.columns, second),
-            _ => respell(&self.columns, first),
+            Some(second) if normalize_case(&self.tables, first) => normalize_case(&self.columns, second),
+            _ => normalize_case(&self.columns, first),
         };
     }
 
-    fn respell_columns<'n>(&self, names: impl IntoIterator<Item = &'n mut ObjectName>) {
+    fn normalize_columns<'n>(&self, names: impl IntoIterator<Item = &'n mut ObjectName>) {
         for name in names {
-            self.respell_path(name.0.iter_mut().filter_map(ident_in));
+            self.normalize_path(name.0.iter_mut().filter_map(as_ident_mut));
         }
     }
 }
 
-fn ident_in(part: &mut ObjectNamePart) -> Option<&mut Ident> {
+fn as_ident_mut(part: &mut ObjectNamePart) -> Option<&mut Ident> {
     if let ObjectNamePart::Identifier(name) = part { Some(name) } else { None }
 }
 
 /// Collects the names that a statement defines.
-struct Collector<'n>(&'n mut Names);
+struct NameCollector<'n>(&'n mut NameResolver);
 
-impl Visitor for Collector<'_> {
+impl Visitor for NameCollector<'_> {
     fn enter_query(&mut self, query: &mut Query) -> Result<()> {
         let Some(with) = &query.with else { return Ok(()) };
         for cte in &with.cte_tables {
-            self.0.defined.push(cte.alias.name.value.clone());
+            self.0.cte_names.push(cte.alias.name.value.clone());
             for column in &cte.alias.columns {
                 add_alias(&mut self.0.columns, &column.name);
             }
@@ -214,10 +216,10 @@ impl Visitor for Collector<'_> {
     }
 
     fn enter_table(&mut self, factor: &mut TableFactor) -> Result<()> {
-        if let Some(name) = name_of(factor) {
-            add(&mut self.0.tables, &name.value);
+        if let Some(name) = visible_name(factor) {
+            add_spelling(&mut self.0.tables, &name.value);
         }
-        if let Some(alias) = alias_in(factor) {
+        if let Some(alias) = table_alias(factor) {
             for column in &alias.columns {
                 add_alias(&mut self.0.columns, &column.name);
             }
@@ -253,11 +255,11 @@ pub(super) fn last_field(expr: &Expr) -> Option<&Ident> {
 }
 
 /// The pass that normalizes the case of identifiers.
-impl Visitor for Names {
+impl Visitor for NameResolver {
     fn enter_expr(&mut self, expr: &mut Expr) -> Result<()> {
         match expr {
-            Expr::Identifier(name) => self.respell_path([name].into_iter()),
-            Expr::CompoundIdentifier(path) => self.respell_path(path.iter_mut()),
+            Expr::Identifier(name) => self.normalize_path([name].into_iter()),
+            Expr::CompoundIdentifier(path) => self.normalize_path(path.iter_mut()),
             Expr::CompoundFieldAccess { root, access_chain } => {
                 // The names before the first subscript form an ordinary compound identifier. `DataFusion` needs the
                 // later ones as string literals.
@@ -284,7 +286,7 @@ impl Visitor for Names {
         let Some(with) = &mut query.with else { return Ok(()) };
         for cte in &mut with.cte_tables {
             for column in &mut cte.alias.columns {
-                respell(&self.columns, &mut column.name);
+                normalize_case(&self.columns, &mut column.name);
             }
         }
         Ok(())
@@ -296,7 +298,7 @@ impl Visitor for Names {
         | TableFactor::UNNEST { alias: Some(alias), .. } = factor
         {
             for column in &mut alias.columns {
-                respell(&self.columns, &mut column.name);
+                normalize_case(&self.columns, &mut column.name);
             }
         }
         Ok(())
@@ -305,23 +307,23 @@ impl Visitor for Names {
     fn enter_select(&mut self, select: &mut Select) -> Result<()> {
         for item in &mut select.projection {
             if let SelectItem::ExprWithAlias { alias, .. } = item {
-                respell(&self.columns, alias);
+                normalize_case(&self.columns, alias);
             }
             if let SelectItem::QualifiedWildcard(SelectItemQualifiedWildcardKind::ObjectName(table), _) = item
             {
-                for name in table.0.iter_mut().filter_map(ident_in) {
-                    respell(&self.tables, name);
+                for name in table.0.iter_mut().filter_map(as_ident_mut) {
+                    normalize_case(&self.tables, name);
                 }
             }
             if let SelectItem::Wildcard(options) | SelectItem::QualifiedWildcard(_, options) = item {
                 match &mut options.opt_exclude {
-                    Some(ExcludeSelectItem::Single(name)) => self.respell_columns([name]),
-                    Some(ExcludeSelectItem::Multiple(names)) => self.respell_columns(names),
+                    Some(ExcludeSelectItem::Single(name)) => self.normalize_columns([name]),
+                    Some(ExcludeSelectItem::Multiple(names)) => self.normalize_columns(names),
                     None => {}
                 }
                 if let Some(replace) = &mut options.opt_replace {
                     for item in &mut replace.items {
-                        respell(&self.columns, &mut item.column_name);
+                        normalize_case(&self.columns, &mut item.column_name);
                     }
                 }
             }

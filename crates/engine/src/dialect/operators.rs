@@ -5,11 +5,11 @@ use std::mem;
 use datafusion::error::Result;
 use datafusion::sql::sqlparser::ast::{BinaryOperator, DataType, Expr, TypedString, Value, ValueWithSpan};
 
-use crate::dialect::grammar::filled;
-use crate::dialect::times::with_seconds;
+use crate::dialect::parser::fill_template;
+use crate::dialect::temporal::with_seconds;
 
-const MATCHES: &str = "regexp_like($1, '^(?:' || $2 || ')$')";
-const DIFFERS: &str = "NOT regexp_like($1, '^(?:' || $2 || ')$')";
+const FULL_MATCH_TEMPLATE: &str = "regexp_like($1, '^(?:' || $2 || ')$')";
+const NO_FULL_MATCH_TEMPLATE: &str = "NOT regexp_like($1, '^(?:' || $2 || ')$')";
 
 /// The longest list that is expanded into a conjunction. Each conjunct counts towards the query's nesting limit.
 const CONJUNCTS_MAX: usize = 16;
@@ -17,50 +17,55 @@ const CONJUNCTS_MAX: usize = 16;
 pub(super) fn expand(expr: &mut Expr) -> Result<()> {
     let take_expr = |operand: &mut Expr| mem::replace(operand, Expr::value(Value::Null));
     match expr {
-        Expr::BinaryOp { left, op, right } if let Some(sql) = meaning(op) => {
-            *expr = filled(sql, &[&take_expr(left), &take_expr(right)])?;
+        Expr::BinaryOp { left, op, right } if let Some(sql) = template_for_operator(op) => {
+            *expr = fill_template(sql, &[&take_expr(left), &take_expr(right)])?;
         }
         Expr::SimilarTo { negated, expr: text, pattern, .. } => {
-            *expr = filled(if *negated { DIFFERS } else { MATCHES }, &[text, pattern])?;
+            *expr = fill_template(
+                if *negated { NO_FULL_MATCH_TEMPLATE } else { FULL_MATCH_TEMPLATE },
+                &[text, pattern],
+            )?;
         }
         // Expanded into plain comparisons, whose operands the planner hook coerces.
         Expr::Between { expr: value, negated, low, high } => {
-            *expr = filled(
+            *expr = fill_template(
                 if *negated { "($1 < $2 OR $1 > $3)" } else { "($1 >= $2 AND $1 <= $3)" },
                 &[value, low, high],
             )?;
         }
         // `DataFusion`'s ANY ignores the NULLs of a list, unlike its ALL.
         Expr::AnyOp { left, compare_op, right, .. } if !matches!(**right, Expr::Subquery(_)) => {
-            if let Some(opposite) = opposite(compare_op) {
-                *expr =
-                    filled("NOT $1", &[&compare_with_all(take_expr(left), &opposite, take_expr(right))?])?;
+            if let Some(opposite) = negate_comparison(compare_op) {
+                *expr = fill_template(
+                    "NOT $1",
+                    &[&compare_with_all(take_expr(left), &opposite, take_expr(right))?],
+                )?;
             }
         }
         Expr::AllOp { left, compare_op, right }
-            if matches!(**right, Expr::Array(_)) && opposite(compare_op).is_some() =>
+            if matches!(**right, Expr::Array(_)) && negate_comparison(compare_op).is_some() =>
         {
             *expr = compare_with_all(take_expr(left), compare_op, take_expr(right))?;
         }
         // Without ESCAPE, `DuckDB` treats a backslash as an ordinary character.
         Expr::Like { pattern, escape_char: None, any: false, .. }
         | Expr::ILike { pattern, escape_char: None, any: false, .. } => {
-            **pattern = filled(r"replace($1, '\', '\\')", &[&take_expr(pattern)])?;
+            **pattern = fill_template(r"replace($1, '\', '\\')", &[&take_expr(pattern)])?;
         }
         // A negative start counts from the end.
         Expr::Substring { expr: text, substring_from: Some(start), .. }
             if !matches!(**start, Expr::Value(_)) =>
         {
-            **start = filled("CASE WHEN $2 < 0 THEN length($1) + $2 + 1 ELSE $2 END", &[text, start])?;
+            **start = fill_template("CASE WHEN $2 < 0 THEN length($1) + $2 + 1 ELSE $2 END", &[text, start])?;
         }
         Expr::Extract { field, expr: time, .. } => {
             let field = Expr::value(Value::SingleQuotedString(field.to_string().replace('\'', "")));
-            *expr = filled("date_part($1, $2)", &[&field, &take_expr(time)])?;
+            *expr = fill_template("date_part($1, $2)", &[&field, &take_expr(time)])?;
         }
-        Expr::AtTimeZone { .. } => *expr = filled("in_utc($1)", &[&take_expr(expr)])?,
+        Expr::AtTimeZone { .. } => *expr = fill_template("in_utc($1)", &[&take_expr(expr)])?,
         Expr::Value(ValueWithSpan { value: Value::Number(number, _), .. }) => {
-            if let Some(decimal) = exact_if_large(&number.replace('_', "")) {
-                *expr = filled(&decimal, &[])?;
+            if let Some(decimal) = decimal_if_large(&number.replace('_', "")) {
+                *expr = fill_template(&decimal, &[])?;
             }
         }
         Expr::TypedString(TypedString { data_type: DataType::Timestamp(..), value, .. }) => {
@@ -68,7 +73,7 @@ pub(super) fn expand(expr: &mut Expr) -> Result<()> {
         }
         Expr::Cast { expr: value, data_type, .. } => match (data_type, &mut **value) {
             (DataType::Timestamp(..), Expr::Value(text)) => add_seconds(text),
-            (DataType::JSON, value) => *expr = filled("json_extract($1, '$')", &[&take_expr(value)])?,
+            (DataType::JSON, value) => *expr = fill_template("json_extract($1, '$')", &[&take_expr(value)])?,
             _ => {}
         },
         _ => {}
@@ -84,11 +89,11 @@ fn compare_with_all(value: Expr, comparison: &BinaryOperator, list: Expr) -> Res
             return Ok(Expr::InList { expr: Box::new(value), list: array.elem, negated: true });
         }
         Expr::Array(array) if array.elem.len() <= CONJUNCTS_MAX => array.elem,
-        list => return filled(&format!("$1 {comparison} ALL($2)"), &[&value, &list]),
+        list => return fill_template(&format!("$1 {comparison} ALL($2)"), &[&value, &list]),
     };
     let mut conjunction = Expr::value(Value::Boolean(true));
     for element in &elements {
-        let conjunct = filled(&format!("$1 {comparison} $2"), &[&value, element])?;
+        let conjunct = fill_template(&format!("$1 {comparison} $2"), &[&value, element])?;
         conjunction = Expr::BinaryOp {
             left: Box::new(conjunction),
             op: BinaryOperator::And,
@@ -98,7 +103,7 @@ fn compare_with_all(value: Expr, comparison: &BinaryOperator, list: Expr) -> Res
     Ok(conjunction)
 }
 
-fn opposite(comparison: &BinaryOperator) -> Option<BinaryOperator> {
+fn negate_comparison(comparison: &BinaryOperator) -> Option<BinaryOperator> {
     Some(match comparison {
         BinaryOperator::Eq => BinaryOperator::NotEq,
         BinaryOperator::NotEq => BinaryOperator::Eq,
@@ -110,13 +115,13 @@ fn opposite(comparison: &BinaryOperator) -> Option<BinaryOperator> {
     })
 }
 
-fn meaning(operator: &BinaryOperator) -> Option<&'static str> {
+fn template_for_operator(operator: &BinaryOperator) -> Option<&'static str> {
     Some(match operator {
         BinaryOperator::Arrow => "json_extract($1, $2)",
         BinaryOperator::LongArrow => "json_extract_string($1, $2)",
         BinaryOperator::BitwiseXor => "power($1::DOUBLE, $2::DOUBLE)",
-        BinaryOperator::PGRegexMatch => MATCHES,
-        BinaryOperator::PGRegexNotMatch => DIFFERS,
+        BinaryOperator::PGRegexMatch => FULL_MATCH_TEMPLATE,
+        BinaryOperator::PGRegexNotMatch => NO_FULL_MATCH_TEMPLATE,
         BinaryOperator::PGRegexIMatch => "regexp_like($1, $2, 'i')",
         BinaryOperator::PGRegexNotIMatch => "NOT regexp_like($1, $2, 'i')",
         BinaryOperator::PGLikeMatch => r"$1 LIKE replace($2, '\', '\\')",
@@ -129,7 +134,7 @@ fn meaning(operator: &BinaryOperator) -> Option<&'static str> {
 
 /// Returns a `DECIMAL` cast for a literal that `DataFusion` would parse as a double, although its integer part has too
 /// many digits for one.
-fn exact_if_large(number: &str) -> Option<String> {
+fn decimal_if_large(number: &str) -> Option<String> {
     let (integer, fraction) = number.split_once('.').unwrap_or((number, ""));
     let digits = integer.len() + fraction.len();
     let is_large = integer.len() > f64::DIGITS as usize && number.parse::<u64>().is_err();

@@ -4,37 +4,38 @@ use std::collections::{BTreeMap, HashSet};
 
 use datafusion::error::Result;
 use datafusion::sql::sqlparser::ast::{Array, Expr, Statement, Value};
-use query_wire::{Cause, Fault};
+use query_wire::{QueryError, QueryErrorKind};
 use serde_json::value::RawValue;
 
-use crate::dialect::grammar::expression;
+use crate::dialect::parser::parse_expr;
 use crate::dialect::walk::rewrite_exprs;
-use crate::fault::{unknown, wrong};
+use crate::error::{invalid_query, unknown_name};
 
-pub(super) fn fill_in(statement: &mut Statement, parameters: Option<&RawValue>) -> Result<()> {
-    let parameters = by_name(parameters.map_or("{}", RawValue::get))
-        .map_err(|error| wrong(format!("the parameters cannot be read: {error}")))?;
+pub(super) fn bind(statement: &mut Statement, parameters: Option<&RawValue>) -> Result<()> {
+    let parameters = parse_parameters(parameters.map_or("{}", RawValue::get))
+        .map_err(|error| invalid_query(format!("the parameters cannot be read: {error}")))?;
     let mut used = HashSet::new();
     rewrite_exprs(statement, |expr| {
         let Expr::Value(value) = expr else { return Ok(()) };
         let Value::Placeholder(placeholder) = value.value.clone() else { return Ok(()) };
         let Some((name, json)) = parameters.get_key_value(placeholder.trim_start_matches(['$', ':', '?']))
         else {
-            let error = Fault::new(Cause::Query, format!("the parameter {placeholder} has no value"));
-            return Err(unknown(error, &placeholder, std::iter::empty()));
+            let error =
+                QueryError::new(QueryErrorKind::Query, format!("the parameter {placeholder} has no value"));
+            return Err(unknown_name(error, &placeholder, std::iter::empty()));
         };
         used.insert(name);
-        *expr = literal(json)?;
+        *expr = to_literal(json)?;
         Ok(())
     })?;
     if let Some(name) = parameters.keys().find(|name| !used.contains(name)) {
-        return Err(wrong(format!("the query has no parameter ${name}")));
+        return Err(invalid_query(format!("the query has no parameter ${name}")));
     }
     Ok(())
 }
 
 /// Parses the parameters, which are a JSON object or array. Array elements are named by their 1-based position.
-fn by_name(json: &str) -> serde_json::Result<BTreeMap<String, &RawValue>> {
+fn parse_parameters(json: &str) -> serde_json::Result<BTreeMap<String, &RawValue>> {
     if !json.starts_with('[') {
         return serde_json::from_str(json);
     }
@@ -42,9 +43,9 @@ fn by_name(json: &str) -> serde_json::Result<BTreeMap<String, &RawValue>> {
     Ok((1_u32..).map(|number| number.to_string()).zip(values).collect())
 }
 
-fn literal(json: &RawValue) -> Result<Expr> {
+fn to_literal(json: &RawValue) -> Result<Expr> {
     let json = json.get();
-    let invalid = |error: serde_json::Error| wrong(format!("a parameter cannot be read: {error}"));
+    let invalid = |error: serde_json::Error| invalid_query(format!("a parameter cannot be read: {error}"));
     match json.as_bytes().first() {
         Some(b'"') => {
             Ok(Expr::value(Value::SingleQuotedString(serde_json::from_str(json).map_err(invalid)?)))
@@ -52,14 +53,14 @@ fn literal(json: &RawValue) -> Result<Expr> {
         Some(b'[') => {
             let items: Vec<&RawValue> = serde_json::from_str(json).map_err(invalid)?;
             Ok(Expr::Array(Array {
-                elem: items.into_iter().map(literal).collect::<Result<_>>()?,
+                elem: items.into_iter().map(to_literal).collect::<Result<_>>()?,
                 named: false,
             }))
         }
-        Some(b'{') => {
-            Err(wrong("a parameter is a text, a number, true, false, null or an array, and not an object"))
-        }
+        Some(b'{') => Err(invalid_query(
+            "a parameter is a text, a number, true, false, null or an array, and not an object",
+        )),
         // Numbers, `true`, `false` and `null` have the same syntax in JSON and SQL.
-        _ => expression(json),
+        _ => parse_expr(json),
     }
 }

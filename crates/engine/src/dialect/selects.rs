@@ -9,24 +9,24 @@ use datafusion::sql::sqlparser::ast::{
     SetOperator, SetQuantifier, TableFactor, Value,
 };
 
-use crate::dialect::grammar::expression;
-use crate::dialect::names::{Names, alias_of, free_name, is_same, last_field};
-use crate::dialect::walk::{Visitor, replace};
+use crate::dialect::names::{NameResolver, is_same_name, last_field, new_table_alias, unique_name};
+use crate::dialect::parser::parse_expr;
+use crate::dialect::walk::{Visitor, replace_exprs};
 use crate::dialect::{unnest, using};
-use crate::fault::wrong;
+use crate::error::invalid_query;
 
-pub(super) struct Selects<'n> {
-    names: &'n Names,
+pub(super) struct SelectRewriter<'n> {
+    names: &'n NameResolver,
     /// The number of subquery aliases generated so far.
-    named: u32,
+    generated_aliases: u32,
     pub(super) has_sorted_subquery: bool,
 }
 
-impl Visitor for Selects<'_> {
+impl Visitor for SelectRewriter<'_> {
     fn enter_query(&mut self, query: &mut Query) -> Result<()> {
         if let Some(with) = &mut query.with {
             for cte in &mut with.cte_tables {
-                self.keep_order(&mut cte.query);
+                self.preserve_order(&mut cte.query);
             }
         }
         self.translate(&mut query.body, &mut query.order_by)
@@ -35,18 +35,18 @@ impl Visitor for Selects<'_> {
     fn enter_table(&mut self, factor: &mut TableFactor) -> Result<()> {
         match factor {
             TableFactor::Table { sample: Some(_), .. } | TableFactor::Derived { sample: Some(_), .. } => {
-                return Err(wrong("a table cannot be sampled: write WHERE random() < 0.1"));
+                return Err(invalid_query("a table cannot be sampled: write WHERE random() < 0.1"));
             }
-            TableFactor::Derived { subquery, .. } => self.keep_order(subquery),
+            TableFactor::Derived { subquery, .. } => self.preserve_order(subquery),
             _ => {}
         }
         Ok(())
     }
 }
 
-impl Selects<'_> {
-    pub(super) fn new(names: &Names) -> Selects<'_> {
-        Selects { names, named: 0, has_sorted_subquery: false }
+impl SelectRewriter<'_> {
+    pub(super) fn new(names: &NameResolver) -> SelectRewriter<'_> {
+        SelectRewriter { names, generated_aliases: 0, has_sorted_subquery: false }
     }
 
     fn translate(&mut self, body: &mut SetExpr, order: &mut Option<OrderBy>) -> Result<()> {
@@ -55,7 +55,7 @@ impl Selects<'_> {
             SetExpr::SetOperation { op, set_quantifier: SetQuantifier::All, .. }
                 if *op != SetOperator::Union =>
             {
-                Err(wrong(format!("{op} works here only without ALL")))
+                Err(invalid_query(format!("{op} works here only without ALL")))
             }
             SetExpr::SetOperation { left, right, .. } => {
                 self.translate(left, &mut None)?;
@@ -63,17 +63,17 @@ impl Selects<'_> {
             }
             SetExpr::Select(select) => {
                 self.name_subqueries(select);
-                self.name_results(select);
+                self.name_output_columns(select);
                 self.resolve_aliases(select);
-                using::spell_out(select, order, self.names)?;
-                unnest::join_lists(select, order)
+                using::rewrite_joins(select, order, self.names)?;
+                unnest::rewrite_lateral_joins(select, order)
             }
             _ => Ok(()),
         }
     }
 
     /// Adds a huge limit to a sorted subquery, because `DataFusion` drops an `ORDER BY` that has no limit there.
-    fn keep_order(&mut self, subquery: &mut Query) {
+    fn preserve_order(&mut self, subquery: &mut Query) {
         if subquery.order_by.is_some() {
             let unlimited = Some(Expr::value(Value::Number((1_u64 << 40).to_string(), false)));
             subquery.limit_clause.get_or_insert(LimitClause::LimitOffset {
@@ -94,25 +94,26 @@ impl Selects<'_> {
                 .chain(tables.joins.iter_mut().map(|join| &mut join.relation))
             {
                 if let TableFactor::Derived { alias: alias @ None, .. } = factor {
-                    self.named += 1;
-                    *alias = Some(alias_of(Ident::new(format!("subquery_{}", self.named))));
+                    self.generated_aliases += 1;
+                    *alias =
+                        Some(new_table_alias(Ident::new(format!("subquery_{}", self.generated_aliases))));
                 }
             }
         }
     }
 
     /// Names the output columns: `customer.city` becomes `city`, and any other expression is named by its SQL text.
-    fn name_results(&self, select: &mut Select) {
+    fn name_output_columns(&self, select: &mut Select) {
         let has_wildcard = select
             .projection
             .iter()
             .any(|item| matches!(item, SelectItem::Wildcard(_) | SelectItem::QualifiedWildcard(..)));
         let mut taken: HashSet<String> =
-            select.projection.iter().filter_map(alias_in).map(str::to_lowercase).collect();
+            select.projection.iter().filter_map(item_alias).map(str::to_lowercase).collect();
         for item in &mut select.projection {
             if let SelectItem::QualifiedWildcard(SelectItemQualifiedWildcardKind::ObjectName(path), _) = item
                 && !matches!(&path.0[..], [table] if table.as_ident().is_some_and(|table| self.names.is_table(table)))
-                && let Ok(fields) = expression(&format!("unnest({item})").replace(".*)", ")"))
+                && let Ok(fields) = parse_expr(&format!("unnest({item})").replace(".*)", ")"))
             {
                 *item = SelectItem::UnnamedExpr(fields);
             }
@@ -133,12 +134,12 @@ impl Selects<'_> {
             };
             // A wildcard may expand to a column with the same name.
             if has_wildcard
-                && self.names.meanings(&name) > usize::from(last_field(expr).is_some())
+                && self.names.definition_count(&name) > usize::from(last_field(expr).is_some())
                 && !matches!(expr, Expr::CompoundIdentifier(_) if is_column)
             {
                 taken.insert(name.to_lowercase());
             }
-            let unique = free_name(&name, &mut taken);
+            let unique = unique_name(&name, &mut taken);
             if !is_column || unique != name {
                 *item =
                     SelectItem::ExprWithAlias { expr: expr.clone(), alias: Ident::with_quote('"', unique) };
@@ -151,7 +152,7 @@ impl Selects<'_> {
     fn resolve_aliases(&self, select: &mut Select) {
         let mut definitions: Vec<(String, Expr)> = Vec::new();
         let resolve = |target: &mut Expr, definitions: &[(String, Expr)]| {
-            replace(target, |expr, _| {
+            replace_exprs(target, |expr, _| {
                 let Expr::Identifier(name) = expr else { return None };
                 let (_, definition) =
                     definitions.iter().find(|(alias, _)| *alias == name.value.to_lowercase())?;
@@ -161,18 +162,18 @@ impl Selects<'_> {
         for item in &mut select.projection {
             if let SelectItem::ExprWithAlias { expr, alias } = item {
                 resolve(expr, &definitions);
-                if self.names.meanings(&alias.value) == 1 {
+                if self.names.definition_count(&alias.value) == 1 {
                     definitions.push((alias.value.to_lowercase(), expr.clone()));
                 }
             }
         }
         // In `sum(x) AS x … HAVING x > 1`, an `x` outside of a function call can only refer to the alias.
         let Select { having, projection, .. } = select;
-        replace(having, |expr, is_in_call| {
+        replace_exprs(having, |expr, is_in_call| {
             let Expr::Identifier(name) = expr else { return None };
             projection.iter().find_map(|item| match item {
                 SelectItem::ExprWithAlias { expr: definition @ Expr::Function(_), alias }
-                    if !is_in_call && is_same(alias, name) =>
+                    if !is_in_call && is_same_name(alias, name) =>
                 {
                     Some(definition.clone())
                 }
@@ -186,15 +187,17 @@ impl Selects<'_> {
 }
 
 /// Returns the aliases of a query's output columns.
-pub(super) fn aliases(body: &SetExpr) -> Vec<String> {
+pub(super) fn output_aliases(body: &SetExpr) -> Vec<String> {
     match body {
-        SetExpr::Select(select) => select.projection.iter().filter_map(alias_in).map(str::to_owned).collect(),
-        SetExpr::Query(query) => aliases(&query.body),
-        SetExpr::SetOperation { left, .. } => aliases(left),
+        SetExpr::Select(select) => {
+            select.projection.iter().filter_map(item_alias).map(str::to_owned).collect()
+        }
+        SetExpr::Query(query) => output_aliases(&query.body),
+        SetExpr::SetOperation { left, .. } => output_aliases(left),
         _ => Vec::new(),
     }
 }
 
-fn alias_in(item: &SelectItem) -> Option<&str> {
+fn item_alias(item: &SelectItem) -> Option<&str> {
     if let SelectItem::ExprWithAlias { alias, .. } = item { Some(&alias.value) } else { None }
 }

@@ -6,13 +6,13 @@ use datafusion::sql::sqlparser::ast::{
     TableAlias, TableFactor, VisitMut,
 };
 
-use crate::dialect::grammar::parse;
-use crate::dialect::names::{alias_of, is_same, name_of};
-use crate::dialect::walk::replace;
-use crate::fault::wrong;
+use crate::dialect::names::{is_same_name, new_table_alias, visible_name};
+use crate::dialect::parser::parse;
+use crate::dialect::walk::replace_exprs;
+use crate::error::invalid_query;
 
 /// Returns the list and the alias of `unnest(list) AS alias`.
-fn unnested(factor: &TableFactor) -> Option<(Expr, Option<TableAlias>)> {
+fn as_unnest(factor: &TableFactor) -> Option<(Expr, Option<TableAlias>)> {
     let (name, args, alias) = match factor {
         TableFactor::UNNEST { array_exprs, alias, with_ordinality: false, .. }
             if let [list] = &array_exprs[..] =>
@@ -30,19 +30,19 @@ fn unnested(factor: &TableFactor) -> Option<(Expr, Option<TableAlias>)> {
 }
 
 /// Turns `FROM t, unnest(list) u(item)` into `FROM (SELECT *, unnest(list) AS item FROM t) t`.
-pub(super) fn join_lists(select: &mut Select, order_by: &mut impl VisitMut) -> Result<()> {
+pub(super) fn rewrite_lateral_joins(select: &mut Select, order_by: &mut impl VisitMut) -> Result<()> {
     let mut lists = Vec::new();
     let mut is_first = true;
     select.from.retain_mut(|tables| {
         let is_lateral = !is_first && tables.joins.is_empty();
         is_first = false;
-        if is_lateral && let Some(list) = unnested(&tables.relation) {
+        if is_lateral && let Some(list) = as_unnest(&tables.relation) {
             lists.push(list);
             return false;
         }
         tables.joins.retain(|join| {
             if join.join_operator == JoinOperator::CrossJoin(JoinConstraint::None)
-                && let Some(list) = unnested(&join.relation)
+                && let Some(list) = as_unnest(&join.relation)
             {
                 lists.push(list);
                 return false;
@@ -54,7 +54,7 @@ pub(super) fn join_lists(select: &mut Select, order_by: &mut impl VisitMut) -> R
     let mut columns = Vec::new();
     for (mut list, alias) in lists {
         for (table, item) in &columns {
-            drop_table(&mut list, table, item);
+            strip_qualifier(&mut list, table, item);
         }
         let table = alias.as_ref().map_or_else(|| Ident::new("unnest"), |alias| alias.name.clone());
         let item = alias
@@ -71,21 +71,22 @@ pub(super) fn join_lists(select: &mut Select, order_by: &mut impl VisitMut) -> R
             .collect();
         let text = list.to_string().replace('"', "").to_lowercase();
         let has_list = |factor: &&mut TableFactor| {
-            name_of(factor).is_some_and(|name| text.starts_with(&format!("{}.", name.value.to_lowercase())))
+            visible_name(factor)
+                .is_some_and(|name| text.starts_with(&format!("{}.", name.value.to_lowercase())))
         };
         let source = factors.swap_remove(factors.iter().position(has_list).unwrap_or(0));
-        *source = with_items(source, &list, &item)?;
+        *source = unnesting_subquery(source, &list, &item)?;
         columns.push((table, item));
     }
     for (table, item) in &columns {
-        drop_table(select, table, item);
-        drop_table(order_by, table, item);
+        strip_qualifier(select, table, item);
+        strip_qualifier(order_by, table, item);
     }
     Ok(())
 }
 
-fn with_items(source: &TableFactor, list: &Expr, item: &Ident) -> Result<TableFactor> {
-    let unsupported = || wrong("this unnest cannot be joined: write it in the SELECT of a subquery");
+fn unnesting_subquery(source: &TableFactor, list: &Expr, item: &Ident) -> Result<TableFactor> {
+    let unsupported = || invalid_query("this unnest cannot be joined: write it in the SELECT of a subquery");
     let Statement::Query(mut subquery) = parse(&format!("SELECT *, unnest({list}) AS {item} FROM t"))? else {
         return Err(unsupported());
     };
@@ -96,18 +97,18 @@ fn with_items(source: &TableFactor, list: &Expr, item: &Ident) -> Result<TableFa
     Ok(TableFactor::Derived {
         lateral: false,
         subquery,
-        alias: name_of(source).cloned().map(alias_of),
+        alias: visible_name(source).cloned().map(new_table_alias),
         sample: None,
     })
 }
 
 /// Turns `u.item.qty` into `item.qty`, because the rewritten query no longer has the table alias `u`.
-fn drop_table(node: &mut impl VisitMut, table: &Ident, item: &Ident) {
-    replace(node, |expr, _| {
+fn strip_qualifier(node: &mut impl VisitMut, table: &Ident, item: &Ident) {
+    replace_exprs(node, |expr, _| {
         let Expr::CompoundIdentifier(path) = expr else { return None };
         let [first, second, rest @ ..] = &path[..] else { return None };
-        let is_item = is_same(first, table)
-            && (is_same(second, item) || (is_same(table, item) && second.value == "unnest"));
+        let is_item = is_same_name(first, table)
+            && (is_same_name(second, item) || (is_same_name(table, item) && second.value == "unnest"));
         if !is_item {
             None
         } else if rest.is_empty() {

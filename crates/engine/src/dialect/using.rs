@@ -9,12 +9,12 @@ use datafusion::sql::sqlparser::ast::{
     WildcardAdditionalOptions,
 };
 
-use crate::dialect::grammar::{expression, results};
-use crate::dialect::names::{Names, is_same, name_of};
-use crate::dialect::walk::replace;
-use crate::fault::wrong;
+use crate::dialect::names::{NameResolver, is_same_name, visible_name};
+use crate::dialect::parser::{parse_expr, parse_select_list};
+use crate::dialect::walk::replace_exprs;
+use crate::error::invalid_query;
 
-struct Key {
+struct JoinKey {
     name: Ident,
     /// The tables that have this column. `*` lists the key among the columns of the first table.
     tables: Vec<Ident>,
@@ -22,19 +22,23 @@ struct Key {
     value: String,
 }
 
-pub(super) fn spell_out(select: &mut Select, order: &mut Option<OrderBy>, names: &Names) -> Result<()> {
+pub(super) fn rewrite_joins(
+    select: &mut Select,
+    order: &mut Option<OrderBy>,
+    names: &NameResolver,
+) -> Result<()> {
     let mut keys = Vec::new();
     for tables in &mut select.from {
-        keys.extend(keys_of(tables, names)?);
+        keys.extend(rewrite_constraints(tables, names)?);
     }
     if keys.is_empty() {
         return Ok(());
     }
     let values =
-        keys.iter().map(|key| Ok((&key.name, expression(&key.value)?))).collect::<Result<Vec<_>>>()?;
+        keys.iter().map(|key| Ok((&key.name, parse_expr(&key.value)?))).collect::<Result<Vec<_>>>()?;
     let value_of = |expr: &Expr| {
         let Expr::Identifier(name) = expr else { return None };
-        values.iter().find(|(key, _)| is_same(key, name)).map(|(_, value)| value.clone())
+        values.iter().find(|(key, _)| is_same_name(key, name)).map(|(_, value)| value.clone())
     };
     for item in &mut select.projection {
         if let SelectItem::UnnamedExpr(expr @ Expr::Identifier(_)) = item
@@ -44,19 +48,21 @@ pub(super) fn spell_out(select: &mut Select, order: &mut Option<OrderBy>, names:
         }
     }
     let is_alias = |expr: &Expr, items: &[SelectItem]| {
-        items.iter().any(|item| matches!((item, expr), (SelectItem::ExprWithAlias { alias, .. }, Expr::Identifier(name)) if is_same(alias, name)))
+        items.iter().any(|item| matches!((item, expr), (SelectItem::ExprWithAlias { alias, .. }, Expr::Identifier(name)) if is_same_name(alias, name)))
     };
-    replace(order, |expr, _| if is_alias(expr, &select.projection) { None } else { value_of(expr) });
-    replace(select, |expr, _| value_of(expr));
+    replace_exprs(order, |expr, _| if is_alias(expr, &select.projection) { None } else { value_of(expr) });
+    replace_exprs(select, |expr, _| value_of(expr));
     for item in std::mem::take(&mut select.projection) {
         match item {
             SelectItem::Wildcard(options)
                 if options.to_string() == WildcardAdditionalOptions::default().to_string() =>
             {
-                select.projection.extend(results(&star(&select.from, &keys)?)?);
+                select.projection.extend(parse_select_list(&expand_wildcard(&select.from, &keys)?)?);
             }
             SelectItem::Wildcard(_) => {
-                return Err(wrong("a star with EXCLUDE or REPLACE needs a join with ON, and not with USING"));
+                return Err(invalid_query(
+                    "a star with EXCLUDE or REPLACE needs a join with ON, and not with USING",
+                ));
             }
             item => select.projection.push(item),
         }
@@ -64,9 +70,12 @@ pub(super) fn spell_out(select: &mut Select, order: &mut Option<OrderBy>, names:
     Ok(())
 }
 
-fn keys_of(TableWithJoins { relation, joins }: &mut TableWithJoins, names: &Names) -> Result<Vec<Key>> {
+fn rewrite_constraints(
+    TableWithJoins { relation, joins }: &mut TableWithJoins,
+    names: &NameResolver,
+) -> Result<Vec<JoinKey>> {
     use JoinOperator::{FullOuter, Inner, Join, Left, LeftOuter, Right, RightOuter};
-    let mut keys = Vec::<Key>::new();
+    let mut keys = Vec::<JoinKey>::new();
     let mut earlier = vec![&*relation];
     for join in joins {
         let (keeps_left, keeps_right, constraint) = match &mut join.join_operator {
@@ -78,18 +87,18 @@ fn keys_of(TableWithJoins { relation, joins }: &mut TableWithJoins, names: &Name
         };
         match constraint {
             Some(JoinConstraint::Natural) if keeps_left || keeps_right => {
-                return Err(wrong("an outer join needs USING or ON, and cannot be NATURAL"));
+                return Err(invalid_query("an outer join needs USING or ON, and cannot be NATURAL"));
             }
             Some(constraint @ JoinConstraint::Using(_)) => {
-                let right = named(&join.relation)?;
+                let right = require_name(&join.relation)?;
                 let mut equalities = Vec::new();
                 let JoinConstraint::Using(columns) = &*constraint else { continue };
                 for name in columns.iter().filter_map(|column| column.0.last()?.as_ident()) {
-                    let mut key = match keys.iter().position(|key| is_same(&key.name, name)) {
+                    let mut key = match keys.iter().position(|key| is_same_name(&key.name, name)) {
                         Some(index) => keys.remove(index),
-                        None => key_in(&earlier, name, names)?,
+                        None => resolve_key(&earlier, name, names)?,
                     };
-                    let other = format!("{right}.{}", names.spelling_in(&join.relation, name));
+                    let other = format!("{right}.{}", names.column_ident(&join.relation, name));
                     equalities.push(format!("{} = {other}", key.value));
                     if keeps_right {
                         key.value =
@@ -98,7 +107,7 @@ fn keys_of(TableWithJoins { relation, joins }: &mut TableWithJoins, names: &Name
                     key.tables.push(right.clone());
                     keys.push(key);
                 }
-                *constraint = JoinConstraint::On(expression(&equalities.join(" AND "))?);
+                *constraint = JoinConstraint::On(parse_expr(&equalities.join(" AND "))?);
             }
             _ => {}
         }
@@ -107,36 +116,36 @@ fn keys_of(TableWithJoins { relation, joins }: &mut TableWithJoins, names: &Name
     Ok(keys)
 }
 
-fn named(factor: &TableFactor) -> Result<&Ident> {
-    name_of(factor).ok_or_else(|| wrong("each table of a join with USING needs a name"))
+fn require_name(factor: &TableFactor) -> Result<&Ident> {
+    visible_name(factor).ok_or_else(|| invalid_query("each table of a join with USING needs a name"))
 }
 
 /// Creates a join key from the only table that has the column. If no table is known to have it, uses the only one whose
 /// columns are still unknown, such as a subquery.
-fn key_in(tables: &[&TableFactor], name: &Ident, names: &Names) -> Result<Key> {
+fn resolve_key(tables: &[&TableFactor], name: &Ident, names: &NameResolver) -> Result<JoinKey> {
     let tables_where =
         |has| tables.iter().filter(move |table| names.has_column(table, name) == has).collect::<Vec<_>>();
     let (([table], _) | ([], [table])) = (&tables_where(Some(true))[..], &tables_where(None)[..]) else {
-        return Err(wrong(format!(
+        return Err(invalid_query(format!(
             "USING ({name}) needs exactly one table with that column before it: write the join with ON"
         )));
     };
-    let table_name = named(table)?;
-    Ok(Key {
+    let table_name = require_name(table)?;
+    Ok(JoinKey {
         name: name.clone(),
         tables: vec![table_name.clone()],
-        value: format!("{table_name}.{}", names.spelling_in(table, name)),
+        value: format!("{table_name}.{}", names.column_ident(table, name)),
     })
 }
 
 /// Returns the select list that `*` expands to, with each join key listed once.
-fn star(from: &[TableWithJoins], keys: &[Key]) -> Result<String> {
+fn expand_wildcard(from: &[TableWithJoins], keys: &[JoinKey]) -> Result<String> {
     let clause = |word: &str, parts: Vec<String>| {
         if parts.is_empty() { String::new() } else { format!(" {word} ({})", parts.join(", ")) }
     };
     let table_wildcard = |factor| {
-        let table = named(factor)?;
-        let position = |key: &Key| key.tables.iter().position(|other| is_same(other, table));
+        let table = require_name(factor)?;
+        let position = |key: &JoinKey| key.tables.iter().position(|other| is_same_name(other, table));
         let shown = keys
             .iter()
             .filter(|key| position(key) == Some(0))

@@ -53,7 +53,7 @@ pub(super) fn rewrite_exprs(
 /// Replaces expressions outside of subqueries, which have their own scope.
 ///
 /// `replacement` gets each expression, and whether it is inside a function call.
-pub(super) fn replace(node: &mut impl VisitMut, replacement: impl Fn(&Expr, bool) -> Option<Expr>) {
+pub(super) fn replace_exprs(node: &mut impl VisitMut, replacement: impl Fn(&Expr, bool) -> Option<Expr>) {
     let _infallible = walk(node, &mut Replacer { replacement, query_depth: 0, call_depth: 0 });
 }
 

@@ -3,13 +3,13 @@
 //! Columns of files are matched with the table's schema by name, at every depth. That is correct because columns are
 //! never renamed: an older file can only lack columns, or have a long where the table now has a double.
 
-mod bounds;
-mod ends;
-mod indexed;
-mod pieces;
+mod limit_pushdown;
+mod page_index;
+mod pruning;
+mod range_cache;
 mod store;
+mod string_views;
 mod types;
-mod views;
 
 use std::sync::Arc;
 
@@ -25,53 +25,53 @@ use datafusion::execution::object_store::ObjectStoreUrl;
 use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, TableType};
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::empty::EmptyExec;
-use query_wire::{Ask, File, Table};
+use query_wire::{DataFile, EngineRequest, TableSnapshot};
 
-use crate::fault::failed;
-use crate::link::Link;
-use crate::table::bounds::{possible, statistics, with_bounds};
-pub(crate) use crate::table::ends::EndsOnly;
-use crate::table::ends::{End, RECORD_COLUMN};
-use crate::table::indexed::Indexed;
-pub(crate) use crate::table::pieces::Pieces;
-pub(crate) use crate::table::store::{STORE, Store};
-pub(crate) use crate::table::views::with_views;
+use crate::error::external_error;
+use crate::ipc::ServerLink;
+pub(crate) use crate::table::limit_pushdown::RecordLimitPushdown;
+use crate::table::limit_pushdown::{RECORD_COLUMN, RecordLimit};
+use crate::table::page_index::WithPageIndex;
+use crate::table::pruning::{file_with_statistics, prune_files, statistics};
+pub(crate) use crate::table::range_cache::RangeCache;
+pub(crate) use crate::table::store::{STORE_URL, ServerStore};
+pub(crate) use crate::table::string_views::with_string_views;
 
 /// A scan of up to this many columns requests min/max bounds for all of them. A wider scan requests them only for
 /// filtered columns and for the usual sort keys, `_record` and `_appended_at`.
-const FEW_COLUMNS: usize = 8;
+const NARROW_SCAN_COLUMNS_MAX: usize = 8;
 
 /// How many bytes are prefetched from the end of a Parquet file to get its footer.
-const END_BYTES: usize = 64 << 10;
+const FOOTER_PREFETCH_BYTES: usize = 64 << 10;
 
 #[derive(Clone, Debug)]
-pub(crate) struct DaemonTable {
-    link: Link,
-    number: usize,
+pub(crate) struct ServerTable {
+    link: ServerLink,
+    handle: usize,
     schema: SchemaRef,
     /// The Iceberg field id of each column.
-    ids: Vec<u32>,
+    field_ids: Vec<u32>,
     /// The pushed-down `ORDER BY _record LIMIT n`, if the query needs no other rows.
-    end: Option<End>,
+    record_limit: Option<RecordLimit>,
 }
 
-impl DaemonTable {
-    pub(crate) fn new(link: &Link, table: &Table) -> Result<DaemonTable> {
-        let fields = types::fields(&table.schema)
+impl ServerTable {
+    pub(crate) fn new(link: &ServerLink, table: &TableSnapshot) -> Result<ServerTable> {
+        let fields = types::arrow_fields(&table.schema)
             .ok_or_else(|| internal_datafusion_err!("a column has an unknown type"))?;
         let (ids, fields): (_, Vec<_>) = fields.into_iter().unzip();
-        Ok(DaemonTable {
+        Ok(ServerTable {
             link: link.clone(),
-            number: table.number,
+            handle: table.number,
             schema: Arc::new(Schema::new(fields)),
-            ids,
-            end: None,
+            field_ids: ids,
+            record_limit: None,
         })
     }
 }
 
 #[async_trait]
-impl TableProvider for DaemonTable {
+impl TableProvider for ServerTable {
     fn schema(&self) -> SchemaRef {
         Arc::clone(&self.schema)
     }
@@ -92,11 +92,12 @@ impl TableProvider for DaemonTable {
         limit: Option<usize>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
         // Project the schema first, because every file carries statistics for every column of the scan's schema.
-        let indices = projection.map_or_else(|| (0..self.ids.len()).collect(), <[usize]>::to_vec);
+        let indices = projection.map_or_else(|| (0..self.field_ids.len()).collect(), <[usize]>::to_vec);
         let schema = Arc::new(self.schema.project(&indices)?);
-        let field_ids: Vec<u32> = indices.iter().filter_map(|index| self.ids.get(*index).copied()).collect();
+        let field_ids: Vec<u32> =
+            indices.iter().filter_map(|index| self.field_ids.get(*index).copied()).collect();
         let needs_bounds = |name: &str| {
-            indices.len() <= FEW_COLUMNS
+            indices.len() <= NARROW_SCAN_COLUMNS_MAX
                 || [RECORD_COLUMN, "_appended_at"].contains(&name)
                 || filters.iter().flat_map(Expr::column_refs).any(|column| column.name == name)
         };
@@ -104,18 +105,18 @@ impl TableProvider for DaemonTable {
             matches!(field.data_type(), DataType::Int64 | DataType::Timestamp(..))
                 && needs_bounds(field.name())
         });
-        let request = Ask::Files(self.number, bounded.map(|(_, id)| *id).collect());
-        let mut files: Vec<File> = self.link.ask_for(request).await.map_err(failed)?;
-        let mut source = source_of(&schema, state, !filters.is_empty() || self.end.is_some())?;
-        if let Some(end) = self.end
-            && let Some(predicate) = end.narrow(&mut files)
+        let request = EngineRequest::Files(self.handle, bounded.map(|(_, id)| *id).collect());
+        let mut files: Vec<DataFile> = self.link.request_json(request).await.map_err(external_error)?;
+        let mut source = parquet_source(&schema, state, !filters.is_empty() || self.record_limit.is_some())?;
+        if let Some(end) = self.record_limit
+            && let Some(predicate) = end.prune(&mut files)
         {
             source = source.with_predicate(
                 state.create_physical_expr(predicate, &DFSchema::try_from(Arc::clone(&schema))?)?,
             );
         }
-        let files = files.into_iter().map(|file| with_bounds(file, &schema, &field_ids));
-        let mut files = possible(files.collect(), filters, &schema, state);
+        let files = files.into_iter().map(|file| file_with_statistics(file, &schema, &field_ids));
+        let mut files = prune_files(files.collect(), filters, &schema, state);
         if files.is_empty() {
             return Ok(Arc::new(EmptyExec::new(schema)));
         }
@@ -134,7 +135,7 @@ impl TableProvider for DaemonTable {
                 group.push(file);
             }
         }
-        let scan = FileScanConfigBuilder::new(ObjectStoreUrl::parse(STORE)?, Arc::new(source))
+        let scan = FileScanConfigBuilder::new(ObjectStoreUrl::parse(STORE_URL)?, Arc::new(source))
             .with_file_groups(groups)
             .with_preserve_order(state.config().target_partitions() == 1)
             .with_statistics(statistics(rows, &schema))
@@ -143,16 +144,16 @@ impl TableProvider for DaemonTable {
     }
 }
 
-fn source_of(schema: &SchemaRef, state: &dyn Session, has_filter: bool) -> Result<ParquetSource> {
+fn parquet_source(schema: &SchemaRef, state: &dyn Session, has_filter: bool) -> Result<ParquetSource> {
     let runtime = state.runtime_env();
     let options = state.default_table_options().parquet;
-    let store = runtime.object_store(ObjectStoreUrl::parse(STORE)?)?;
+    let store = runtime.object_store(ObjectStoreUrl::parse(STORE_URL)?)?;
     let readers = CachedParquetFileReaderFactory::new(store, runtime.cache_manager.get_file_metadata_cache());
     let source = ParquetSource::new(Arc::clone(schema))
         .with_table_parquet_options(options)
-        .with_metadata_size_hint(END_BYTES);
+        .with_metadata_size_hint(FOOTER_PREFETCH_BYTES);
     Ok(source.with_parquet_file_reader_factory(if has_filter {
-        Arc::new(Indexed(readers))
+        Arc::new(WithPageIndex(readers))
     } else {
         Arc::new(readers)
     }))

@@ -14,61 +14,62 @@ use object_store::{
     ListResult, MultipartUpload, ObjectMeta, ObjectStore, ObjectStoreExt, PutMultipartOptions, PutOptions,
     PutPayload, PutResult, Result, coalesce_ranges,
 };
-use query_wire::{Ask, PIECE_BYTES_MAX};
+use query_wire::{EngineRequest, PAYLOAD_BYTES_MAX};
 
-use crate::link::Link;
-use crate::table::pieces::{FileRange, Pieces};
+use crate::ipc::ServerLink;
+use crate::table::range_cache::{FileRange, RangeCache};
 
-pub(crate) const STORE: &str = "daemon://tables";
+pub(crate) const STORE_URL: &str = "daemon://tables";
 
 /// How many read requests for one range may be in flight.
-const AHEAD: usize = 4;
+const READS_IN_FLIGHT: usize = 4;
 
 /// Two ranges are coalesced if the gap between them is at most this size. A larger gap holds other columns, and reading
 /// those costs more than another request.
-const GAP_BYTES_MAX: u64 = 32 << 10;
+const COALESCE_GAP_BYTES_MAX: u64 = 32 << 10;
 
 #[derive(Debug)]
-pub(crate) struct Store {
-    pub(crate) link: Link,
-    pub(crate) pieces: Arc<Pieces>,
+pub(crate) struct ServerStore {
+    pub(crate) link: ServerLink,
+    pub(crate) cache: Arc<RangeCache>,
 }
 
-fn refused<T>() -> Result<T> {
+fn not_supported<T>() -> Result<T> {
     Err(Error::NotSupported { source: "the engine only reads parts of the files of tables".into() })
 }
 
-impl Store {
+impl ServerStore {
     fn read_range(&self, name: &Path, range: Range<u64>) -> BoxStream<'static, Result<Bytes>> {
         let link = self.link.clone();
-        let cache = Arc::clone(&self.pieces);
+        let cache = Arc::clone(&self.cache);
         let name = name.to_string();
         let end = range.end;
         let read = move |start: u64| {
             let link = link.clone();
             let cache = Arc::clone(&cache);
-            let key = FileRange { file: name.clone(), range: start..end.min(start + PIECE_BYTES_MAX as u64) };
+            let key =
+                FileRange { file: name.clone(), range: start..end.min(start + PAYLOAD_BYTES_MAX as u64) };
             async move {
                 if let Some(data) = cache.get(&key) {
                     return Ok(data);
                 }
                 let data = link
-                    .ask(Ask::Read(key.file.clone(), key.range.clone()))
+                    .request(EngineRequest::Read(key.file.clone(), key.range.clone()))
                     .await
                     .map_err(|error| Error::Generic { store: "daemon", source: Box::new(error) })?;
-                cache.keep(key, &data);
+                cache.insert(key, &data);
                 Ok(data)
             }
         };
-        stream::iter(range.step_by(PIECE_BYTES_MAX)).map(read).buffered(AHEAD).boxed()
+        stream::iter(range.step_by(PAYLOAD_BYTES_MAX)).map(read).buffered(READS_IN_FLIGHT).boxed()
     }
 }
 
 #[async_trait]
-impl ObjectStore for Store {
+impl ObjectStore for ServerStore {
     async fn get_opts(&self, location: &Path, options: GetOptions) -> Result<GetResult> {
         // The Parquet reader knows each file's size, so it only requests bounded ranges.
-        let Some(GetRange::Bounded(range)) = options.range else { return refused() };
+        let Some(GetRange::Bounded(range)) = options.range else { return not_supported() };
         let meta = ObjectMeta {
             location: location.clone(),
             last_modified: chrono::DateTime::UNIX_EPOCH,
@@ -81,36 +82,36 @@ impl ObjectStore for Store {
     }
 
     async fn get_ranges(&self, location: &Path, ranges: &[Range<u64>]) -> Result<Vec<Bytes>> {
-        coalesce_ranges(ranges, |range| self.get_range(location, range), GAP_BYTES_MAX).await
+        coalesce_ranges(ranges, |range| self.get_range(location, range), COALESCE_GAP_BYTES_MAX).await
     }
 
     async fn put_opts(&self, _: &Path, _: PutPayload, _: PutOptions) -> Result<PutResult> {
-        refused()
+        not_supported()
     }
 
     async fn put_multipart_opts(&self, _: &Path, _: PutMultipartOptions) -> Result<Box<dyn MultipartUpload>> {
-        refused()
+        not_supported()
     }
 
     fn delete_stream(&self, _: BoxStream<'static, Result<Path>>) -> BoxStream<'static, Result<Path>> {
-        stream::iter([refused()]).boxed()
+        stream::iter([not_supported()]).boxed()
     }
 
     fn list(&self, _: Option<&Path>) -> BoxStream<'static, Result<ObjectMeta>> {
-        stream::iter([refused()]).boxed()
+        stream::iter([not_supported()]).boxed()
     }
 
     async fn list_with_delimiter(&self, _: Option<&Path>) -> Result<ListResult> {
-        refused()
+        not_supported()
     }
 
     async fn copy_opts(&self, _: &Path, _: &Path, _: CopyOptions) -> Result<()> {
-        refused()
+        not_supported()
     }
 }
 
-impl fmt::Display for Store {
+impl fmt::Display for ServerStore {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(STORE)
+        f.write_str(STORE_URL)
     }
 }

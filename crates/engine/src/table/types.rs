@@ -4,21 +4,21 @@ use datafusion::arrow::datatypes::{DataType, Field, Fields, TimeUnit};
 use serde_json::Value;
 
 /// Returns the fields of an Iceberg struct, each with its id.
-pub(super) fn fields(iceberg_type: &Value) -> Option<Vec<(u32, Field)>> {
+pub(super) fn arrow_fields(iceberg_type: &Value) -> Option<Vec<(u32, Field)>> {
     let field = |field: &Value| {
         let id = u32::try_from(field.get("id")?.as_u64()?).ok()?;
-        Some((id, Field::new(field.get("name")?.as_str()?, data_type(field.get("type")?)?, true)))
+        Some((id, Field::new(field.get("name")?.as_str()?, arrow_type(field.get("type")?)?, true)))
     };
     iceberg_type.get("fields")?.as_array()?.iter().map(field).collect()
 }
 
-fn data_type(iceberg_type: &Value) -> Option<DataType> {
+fn arrow_type(iceberg_type: &Value) -> Option<DataType> {
     if let Some(items) = iceberg_type.get("element") {
-        return Some(DataType::List(Field::new("element", data_type(items)?, true).into()));
+        return Some(DataType::List(Field::new("element", arrow_type(items)?, true).into()));
     }
     let Some(name) = iceberg_type.as_str() else {
         return Some(DataType::Struct(
-            fields(iceberg_type)?.into_iter().map(|(_, field)| field).collect::<Fields>(),
+            arrow_fields(iceberg_type)?.into_iter().map(|(_, field)| field).collect::<Fields>(),
         ));
     };
     Some(match name {

@@ -5,19 +5,19 @@ const MISSING: [&str; 12] =
     ["NA", "N/A", "n/a", "#N/A", "NULL", "null", "NaN", "nan", "\\N", "#DIV/0!", "#VALUE!", "#REF!"];
 
 /// Thousands separators that are never decimal separators.
-const SPACES: [char; 4] = [' ', '\u{a0}', '\u{202f}', '\''];
+const GROUP_SEPARATORS: [char; 4] = [' ', '\u{a0}', '\u{202f}', '\''];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Cell {
+pub(super) enum CellKind {
     Missing,
     Boolean,
     /// An integer from 1900 to 2099, which may also be a column name.
     Year,
-    Whole,
+    Integer,
     /// `19.99`, `1e3`, `1,234.50` or `(7.25)`.
-    Point,
+    DecimalPoint,
     /// `19,99` or `1.234,50`.
-    Comma,
+    DecimalComma,
     /// `1.234`, which is an integer if the decimal separator is a comma.
     PointOrThousands,
     /// `1,234`, which is an integer if the decimal separator is a point.
@@ -27,34 +27,36 @@ pub(super) enum Cell {
     /// `1,234,567`, which could also be a list.
     CommaGroups,
     /// `1 200`, `(5)` or `5-`, which could also be a telephone number or a footnote.
-    Dressed,
+    DecoratedInteger,
     /// Digits with other symbols, such as `12 %` or `$5`.
     Formatted,
     /// Digits that are not a valid JSON number, such as `007` or `+4930123`.
-    Code,
+    DigitString,
     Text,
 }
 
-impl Cell {
+impl CellKind {
     /// Classifies a cell. `text` must be trimmed.
-    pub(super) fn of(text: &str) -> Cell {
+    pub(super) fn classify(text: &str) -> CellKind {
         let (unsigned, _) = split_sign(text);
-        let is_symbol = |ch: char| ".,-$€£%()".contains(ch) || SPACES.contains(&ch);
-        match of_number(unsigned) {
-            Some(Cell::Whole) if text.len() == 4 && ("1900".."2100").contains(&text) => Cell::Year,
-            Some(Cell::Whole) if !text.ends_with(unsigned) => Cell::Dressed,
+        let is_symbol = |ch: char| ".,-$€£%()".contains(ch) || GROUP_SEPARATORS.contains(&ch);
+        match classify_number(unsigned) {
+            Some(CellKind::Integer) if text.len() == 4 && ("1900".."2100").contains(&text) => CellKind::Year,
+            Some(CellKind::Integer) if !text.ends_with(unsigned) => CellKind::DecoratedInteger,
             Some(cell) => cell,
-            None if MISSING.contains(&text) => Cell::Missing,
-            None if text.eq_ignore_ascii_case("true") || text.eq_ignore_ascii_case("false") => Cell::Boolean,
-            None if is_digits(text.strip_prefix('+').unwrap_or(text)) => Cell::Code,
+            None if MISSING.contains(&text) => CellKind::Missing,
+            None if text.eq_ignore_ascii_case("true") || text.eq_ignore_ascii_case("false") => {
+                CellKind::Boolean
+            }
+            None if is_digits(text.strip_prefix('+').unwrap_or(text)) => CellKind::DigitString,
             // Dates and versions have several points or dashes.
             None if text.chars().any(char::is_numeric)
                 && text.chars().all(|ch| ch.is_numeric() || is_symbol(ch))
                 && text.matches(['.', '-']).count() < 2 =>
             {
-                Cell::Formatted
+                CellKind::Formatted
             }
-            None => Cell::Text,
+            None => CellKind::Text,
         }
     }
 
@@ -62,7 +64,12 @@ impl Cell {
     pub(super) fn is_data(self) -> bool {
         !matches!(
             self,
-            Cell::Text | Cell::Year | Cell::Missing | Cell::Boolean | Cell::Formatted | Cell::Dressed
+            CellKind::Text
+                | CellKind::Year
+                | CellKind::Missing
+                | CellKind::Boolean
+                | CellKind::Formatted
+                | CellKind::DecoratedInteger
         )
     }
 }
@@ -86,33 +93,39 @@ fn split_sign(text: &str) -> (&str, bool) {
     (bare.unwrap_or(text), bare.is_some())
 }
 
-fn of_number(text: &str) -> Option<Cell> {
+fn classify_number(text: &str) -> Option<CellKind> {
     if !text.starts_with(|first: char| first.is_ascii_digit()) {
         return None;
     }
     if let Some((digits, exponent)) = text.split_once(['e', 'E']) {
         let (integer, fraction) = digits.split_once(['.', ',']).unwrap_or((digits, "0"));
-        let is_valid = is_whole(integer)
+        let is_valid = is_integer(integer)
             && is_digits(fraction)
             && is_digits(exponent.strip_prefix(['+', '-']).unwrap_or(exponent));
-        return is_valid.then_some(if digits.contains(',') { Cell::Comma } else { Cell::Point });
+        return is_valid.then_some(if digits.contains(',') {
+            CellKind::DecimalComma
+        } else {
+            CellKind::DecimalPoint
+        });
     }
     let has_decimals = |decimal: char, thousands: char| {
         text.split_once(decimal).is_some_and(|(integer, fraction)| {
             is_digits(fraction)
-                && (is_whole(integer) || is_grouped(integer, &[thousands]) || is_grouped(integer, &SPACES))
+                && (is_integer(integer)
+                    || is_grouped(integer, &[thousands])
+                    || is_grouped(integer, &GROUP_SEPARATORS))
         })
     };
     match (has_decimals('.', ','), is_grouped(text, &['.']), has_decimals(',', '.'), is_grouped(text, &[',']))
     {
-        (true, true, ..) => Some(Cell::PointOrThousands),
-        (true, ..) => Some(Cell::Point),
-        (_, true, ..) => Some(Cell::PointGroups),
-        (.., true, true) => Some(Cell::CommaOrThousands),
-        (.., true, _) => Some(Cell::Comma),
-        (.., true) => Some(Cell::CommaGroups),
-        _ if is_whole(text) => Some(Cell::Whole),
-        _ => is_grouped(text, &SPACES).then_some(Cell::Dressed),
+        (true, true, ..) => Some(CellKind::PointOrThousands),
+        (true, ..) => Some(CellKind::DecimalPoint),
+        (_, true, ..) => Some(CellKind::PointGroups),
+        (.., true, true) => Some(CellKind::CommaOrThousands),
+        (.., true, _) => Some(CellKind::DecimalComma),
+        (.., true) => Some(CellKind::CommaGroups),
+        _ if is_integer(text) => Some(CellKind::Integer),
+        _ => is_grouped(text, &GROUP_SEPARATORS).then_some(CellKind::DecoratedInteger),
     }
 }
 
@@ -121,12 +134,12 @@ fn is_grouped(text: &str, separators: &[char]) -> bool {
     text.split_once(separators).is_some_and(|(first, rest)| {
         first.len() <= 3
             && first != "0"
-            && is_whole(first)
+            && is_integer(first)
             && rest.split(separators).all(|group| group.len() == 3 && is_digits(group))
     })
 }
 
-fn is_whole(text: &str) -> bool {
+fn is_integer(text: &str) -> bool {
     text == "0" || is_digits(text) && !text.starts_with('0')
 }
 

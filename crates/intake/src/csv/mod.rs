@@ -10,36 +10,36 @@ use std::collections::HashSet;
 
 use encoding_rs::WINDOWS_1252;
 
-use crate::csv::cell::{Cell, write_number};
+use crate::csv::cell::{CellKind, write_number};
 pub(crate) use crate::csv::column::Column;
-use crate::csv::column::{Decimals, Kind};
-use crate::csv::dialect::{Dialect, is_name};
-use crate::csv::row::Rows;
-use crate::error::{Error, not_utf8};
-use crate::text::push_text;
+use crate::csv::column::{ColumnType, DecimalSeparators};
+use crate::csv::dialect::{Dialect, is_column_name};
+use crate::csv::row::RowReader;
+use crate::error::{Error, invalid_utf8_warning};
+use crate::json_string::push_json_string;
 use crate::window::Window;
 
 /// Labels that spreadsheets use for a final totals row.
-const TOTALS: [&str; 5] = ["total", "totals", "grand total", "sum", "summe"];
+const TOTAL_LABELS: [&str; 5] = ["total", "totals", "grand total", "sum", "summe"];
 
 #[derive(Debug)]
-pub(crate) struct Csv {
-    rows: Rows,
+pub(crate) struct CsvReader {
+    rows: RowReader,
     delimiter: u8,
     /// The header cells before empty and duplicate names are replaced. Used to detect repeated headers in concatenated
     /// files.
     header: Vec<String>,
     columns: Vec<Column>,
     /// Derived from `columns`. Cached so that the cost of a short row does not depend on the number of columns.
-    decimals: Decimals,
+    decimals: DecimalSeparators,
     charset: Charset,
-    titles: usize,
+    title_rows: usize,
     /// The first line with fewer cells than the header, and the first that repeats the header.
-    first_short: Option<u64>,
-    first_repeat: Option<u64>,
-    first_not_utf8: Option<u64>,
+    first_short_line: Option<u64>,
+    first_repeated_header_line: Option<u64>,
+    first_invalid_utf8_line: Option<u64>,
     /// The line number of the most recent row, if its first cell is a totals label.
-    total: Option<u64>,
+    total_line: Option<u64>,
     /// Whether the header has a space after each delimiter. If so, values are trimmed.
     is_padded: bool,
     record: Vec<u8>,
@@ -48,41 +48,42 @@ pub(crate) struct Csv {
 /// The encoding detected from the non-ASCII cells so far.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Charset {
-    Open,
+    Undetermined,
     Utf8,
     Windows1252,
 }
 
 /// Returns whether input of an unknown format is CSV. Blocks for a second line only if the first looks like a header.
-pub(crate) fn is_table(window: &mut Window<'_>) -> bool {
-    let head = window.ahead().trim_ascii_start();
+pub(crate) fn looks_like_csv(window: &mut Window<'_>) -> bool {
+    let head = window.buffered().trim_ascii_start();
     let mut lines = head.split(|byte| b"\r\n".contains(byte)).filter(|line| !line.is_empty());
     let first = String::from_utf8_lossy(lines.next().unwrap_or_default());
     let names: Vec<&str> = first.split([',', ';', '\t', '|']).collect();
-    let is_candidate = lines.next().is_some() || names.len() > 1 && names.iter().all(|name| is_name(name));
-    named_delimiter(head).is_some() || is_candidate && Dialect::find(window).is_convincing()
+    let is_candidate =
+        lines.next().is_some() || names.len() > 1 && names.iter().all(|name| is_column_name(name));
+    declared_delimiter(head).is_some() || is_candidate && Dialect::detect(window).is_likely_csv()
 }
 
-impl Csv {
+impl CsvReader {
     /// Reads up to the end of the header.
-    pub(crate) fn open(window: &mut Window<'_>) -> Result<Csv, Error> {
-        let declared = named_delimiter(window.ahead());
+    pub(crate) fn open(window: &mut Window<'_>) -> Result<CsvReader, Error> {
+        let declared = declared_delimiter(window.buffered());
         let dialect = match declared {
-            Some(delimiter) => Dialect::plain(delimiter),
-            None => Dialect::find(window),
+            Some(delimiter) => Dialect::without_titles(delimiter),
+            None => Dialect::detect(window),
         };
-        if dialect.is_in_doubt {
-            return Err(Error::Broken(format!(
+        if dialect.is_header_ambiguous {
+            return Err(Error::Malformed(format!(
                 "line 1: the first row has one name, and the next rows have several cells: remove it if it is a title, \
                  or else name all columns, or put cells that contain {:?} in quotes",
                 char::from(dialect.delimiter)
             )));
         }
-        let mut rows = Rows::new(dialect.delimiter);
-        for _ in 0..dialect.titles + usize::from(declared.is_some()) {
+        let mut rows = RowReader::new(dialect.delimiter);
+        for _ in 0..dialect.title_rows + usize::from(declared.is_some()) {
             rows.advance(window)?;
         }
-        let mut charset = Charset::Open;
+        let mut charset = Charset::Undetermined;
         let mut header = Vec::new();
         let mut is_padded = false;
         if rows.advance(window)? {
@@ -90,24 +91,24 @@ impl Csv {
                 rows.cells().nth(1).is_some() && rows.cells().skip(1).all(|name| name.starts_with(b" "));
             header = decode(&rows, &mut charset).0.iter().map(|name| name.trim().to_owned()).collect();
         }
-        if let Some(value) = header.iter().find(|name| Cell::of(name).is_data()) {
-            return Err(Error::Broken(format!(
+        if let Some(value) = header.iter().find(|name| CellKind::classify(name).is_data()) {
+            return Err(Error::Malformed(format!(
                 "line {}: the first row has to name the columns, but it has the number {value}: add a header",
                 rows.line
             )));
         }
-        Ok(Csv {
+        Ok(CsvReader {
             rows,
             delimiter: dialect.delimiter,
             columns: distinct_names(&header).into_iter().map(Column::new).collect(),
             header,
-            decimals: Decimals::default(),
+            decimals: DecimalSeparators::default(),
             charset,
-            titles: dialect.titles,
-            first_short: None,
-            first_repeat: None,
-            first_not_utf8: None,
-            total: None,
+            title_rows: dialect.title_rows,
+            first_short_line: None,
+            first_repeated_header_line: None,
+            first_invalid_utf8_line: None,
+            total_line: None,
             is_padded,
             record: Vec::new(),
         })
@@ -118,9 +119,9 @@ impl Csv {
     }
 
     /// Adopts the column types that an earlier pass inferred, if that pass found the same column names.
-    pub(crate) fn adopt(&mut self, columns: Vec<Column>) {
+    pub(crate) fn adopt_column_types(&mut self, columns: Vec<Column>) {
         if columns.iter().map(|column| &column.name).eq(self.columns.iter().map(|column| &column.name)) {
-            self.decimals = Decimals::of(&columns, self.delimiter);
+            self.decimals = DecimalSeparators::detect(&columns, self.delimiter);
             self.columns = columns;
         }
     }
@@ -134,11 +135,11 @@ impl Csv {
             }
             let trimmed = cells.iter().map(|cell| cell.trim_start_matches('\u{feff}').trim());
             if self.header.len() > 1 && trimmed.eq(self.header.iter().map(String::as_str)) {
-                self.first_repeat.get_or_insert(line);
+                self.first_repeated_header_line.get_or_insert(line);
                 continue;
             }
             if cells.iter().skip(self.columns.len()).any(|cell| !cell.trim().is_empty()) {
-                return Err(Error::Broken(format!(
+                return Err(Error::Malformed(format!(
                     "line {line}: the row has {} cells, but the header has {}: put cells that contain {:?} in quotes, \
                      or name the other columns",
                     cells.len(),
@@ -147,25 +148,25 @@ impl Csv {
                 )));
             }
             if cells.len() < self.columns.len() {
-                self.first_short.get_or_insert(line);
+                self.first_short_line.get_or_insert(line);
             }
             let mut has_new_kind = false;
             for (column, text) in self.columns.iter_mut().zip(cells.iter().map(|cell| cell.trim())) {
-                has_new_kind |= !text.is_empty() && column.see(text, line);
+                has_new_kind |= !text.is_empty() && column.observe(text, line);
             }
             if has_new_kind {
-                self.decimals = Decimals::of(&self.columns, self.delimiter);
+                self.decimals = DecimalSeparators::detect(&self.columns, self.delimiter);
             }
             let is_total =
-                |cell: &Cow<'_, str>| TOTALS.iter().any(|word| cell.trim().eq_ignore_ascii_case(word));
-            self.total = cells.first().is_some_and(is_total).then_some(line);
+                |cell: &Cow<'_, str>| TOTAL_LABELS.iter().any(|word| cell.trim().eq_ignore_ascii_case(word));
+            self.total_line = cells.first().is_some_and(is_total).then_some(line);
             // If decoding was lossy, strings are written from the raw cells, so the record keeps the invalid UTF-8.
             let raw_cells = self
                 .rows
                 .cells()
                 .map(|cell| is_lossy.then(|| if self.is_padded { cell.trim_ascii() } else { cell }));
             if is_lossy {
-                self.first_not_utf8.get_or_insert(line);
+                self.first_invalid_utf8_line.get_or_insert(line);
             }
             write_object(
                 &mut self.record,
@@ -173,42 +174,42 @@ impl Csv {
                 cells.iter().map(AsRef::as_ref).zip(raw_cells),
                 self.decimals,
             );
-            window.expect_sound(self.record.len())?;
+            window.check(self.record.len())?;
             return Ok(Some(&self.record));
         }
         Ok(None)
     }
 
-    pub(crate) fn notes(&self) -> Vec<String> {
+    pub(crate) fn warnings(&self) -> Vec<String> {
         let mut warnings = Vec::new();
-        if self.titles > 0 {
-            warnings.push(format!("rows above the header are left out as titles: {}", self.titles));
+        if self.title_rows > 0 {
+            warnings.push(format!("rows above the header are left out as titles: {}", self.title_rows));
         }
         if self.charset == Charset::Windows1252 {
             warnings.push("the text is not in UTF-8, and is read as Windows-1252".to_owned());
         }
-        if let Some(line) = self.first_not_utf8 {
-            warnings.push(not_utf8(line));
+        if let Some(line) = self.first_invalid_utf8_line {
+            warnings.push(invalid_utf8_warning(line));
         }
         if self.decimals.has_commas {
             warnings.push("a comma in a number is read as the decimal mark".to_owned());
         }
-        if let Some(line) = self.total {
+        if let Some(line) = self.total_line {
             warnings.push(format!("line {line} looks like a total, but it is a record like the others"));
         }
-        if let Some(line) = self.first_short {
+        if let Some(line) = self.first_short_line {
             warnings.push(format!("line {line} is the first with fewer cells than the header"));
         }
-        if let Some(line) = self.first_repeat {
+        if let Some(line) = self.first_repeated_header_line {
             warnings.push(format!("line {line} repeats the header, and such rows are left out"));
         }
-        warnings.extend(self.columns.iter().filter_map(|column| column.note(self.decimals)));
+        warnings.extend(self.columns.iter().filter_map(|column| column.warning(self.decimals)));
         warnings
     }
 }
 
 /// Returns the delimiter that a first line such as `sep=;` declares, which is an Excel convention.
-fn named_delimiter(head: &[u8]) -> Option<u8> {
+fn declared_delimiter(head: &[u8]) -> Option<u8> {
     match head {
         [b's', b'e', b'p', b'=', delimiter, b'\r' | b'\n', ..]
         | [b'"', b's', b'e', b'p', b'=', delimiter, b'"', b'\r' | b'\n', ..] => Some(*delimiter),
@@ -218,11 +219,11 @@ fn named_delimiter(head: &[u8]) -> Option<u8> {
 
 /// Decodes the cells of the current row as UTF-8 or Windows-1252. Also returns whether invalid bytes were replaced with
 /// U+FFFD.
-fn decode<'a>(rows: &'a Rows, charset: &mut Charset) -> (Vec<Cow<'a, str>>, bool) {
+fn decode<'a>(rows: &'a RowReader, charset: &mut Charset) -> (Vec<Cow<'a, str>>, bool) {
     if let Ok(cells) =
         rows.cells().map(|cell| str::from_utf8(cell).map(Cow::from)).collect::<Result<Vec<_>, _>>()
     {
-        if *charset == Charset::Open && !cells.iter().all(|cell| cell.is_ascii()) {
+        if *charset == Charset::Undetermined && !cells.iter().all(|cell| cell.is_ascii()) {
             *charset = Charset::Utf8;
         }
         return (cells, false);
@@ -260,7 +261,7 @@ fn write_object<'c>(
     record: &mut Vec<u8>,
     columns: &[Column],
     cells: impl Iterator<Item = (&'c str, Option<&'c [u8]>)>,
-    decimals: Decimals,
+    decimals: DecimalSeparators,
 ) {
     let quote = |record: &mut Vec<u8>, text: &str| {
         serde_json::to_writer(record, text).expect("a string can be written to memory");
@@ -268,9 +269,10 @@ fn write_object<'c>(
     record.clear();
     record.push(b'{');
     for (column, (cell, raw)) in columns.iter().zip(cells) {
-        let kind = column.kind(decimals);
+        let kind = column.inferred_type(decimals);
         let trimmed = cell.trim();
-        if trimmed.is_empty() || kind != Kind::Text && Cell::of(trimmed) == Cell::Missing {
+        if trimmed.is_empty() || kind != ColumnType::Text && CellKind::classify(trimmed) == CellKind::Missing
+        {
             continue;
         }
         if record.len() > 1 {
@@ -279,10 +281,10 @@ fn write_object<'c>(
         quote(record, &column.name);
         record.push(b':');
         match kind {
-            Kind::Number(decimal) => write_number(record, trimmed, decimal),
-            Kind::Boolean => record.extend(trimmed.bytes().map(|byte| byte.to_ascii_lowercase())),
-            Kind::Text if let Some(raw) = raw => push_text(record, raw),
-            Kind::Text => quote(record, cell),
+            ColumnType::Number(decimal) => write_number(record, trimmed, decimal),
+            ColumnType::Boolean => record.extend(trimmed.bytes().map(|byte| byte.to_ascii_lowercase())),
+            ColumnType::Text if let Some(raw) = raw => push_json_string(record, raw),
+            ColumnType::Text => quote(record, cell),
         }
     }
     record.push(b'}');

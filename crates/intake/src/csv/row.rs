@@ -9,29 +9,29 @@ use crate::window::Window;
 const CELLS_MAX: usize = 16_384;
 
 #[derive(Debug)]
-pub(super) struct Rows {
+pub(super) struct RowReader {
     parser: Reader,
     delimiter: u8,
     /// The concatenated cells of the current row. `ends` has the end offset of each.
     bytes: Vec<u8>,
     ends: Vec<usize>,
-    count: usize,
+    cell_count: usize,
     /// The line on which the current row begins.
     pub(super) line: u64,
-    was_after_return: bool,
+    previous_was_cr: bool,
 }
 
-impl Rows {
-    pub(super) fn new(delimiter: u8) -> Rows {
+impl RowReader {
+    pub(super) fn new(delimiter: u8) -> RowReader {
         let parser = ReaderBuilder::new().delimiter(delimiter).build();
-        Rows {
+        RowReader {
             parser,
             delimiter,
             bytes: vec![0; 256],
             ends: vec![0; 16],
-            count: 0,
+            cell_count: 0,
             line: 0,
-            was_after_return: false,
+            previous_was_cr: false,
         }
     }
 
@@ -48,34 +48,35 @@ impl Rows {
     pub(super) fn cells(&self) -> impl Iterator<Item = &[u8]> {
         self.ends
             .iter()
-            .take(self.count)
+            .take(self.cell_count)
             .scan(0, |start, &end| self.bytes.get(std::mem::replace(start, end)..end))
     }
 
     fn read(&mut self, window: &mut Window<'_>) -> Result<bool, Error> {
-        window.begin();
+        window.begin_record();
         while let Some(b'\n' | b'\r') = window.peek() {
             window.advance(1);
             self.count_lines(window);
-            window.begin();
+            window.begin_record();
         }
         let mut written = 0;
-        self.count = 0;
+        self.cell_count = 0;
         self.line = window.line();
         loop {
             window.peek();
-            window.expect_sound(0).map_err(|error| self.with_cause(error))?;
+            window.check(0).map_err(|error| self.add_unclosed_quote_hint(error))?;
             let bytes = self.bytes.get_mut(written..).unwrap_or_default();
-            let ends = self.ends.get_mut(self.count..).unwrap_or_default();
-            let (result, read, new_bytes, new_cells) = self.parser.read_record(window.ahead(), bytes, ends);
+            let ends = self.ends.get_mut(self.cell_count..).unwrap_or_default();
+            let (result, read, new_bytes, new_cells) =
+                self.parser.read_record(window.buffered(), bytes, ends);
             window.advance(read);
             written += new_bytes;
-            self.count += new_cells;
+            self.cell_count += new_cells;
             match result {
                 ReadRecordResult::InputEmpty => {}
                 ReadRecordResult::OutputFull => self.bytes.resize(2 * self.bytes.len(), 0),
-                ReadRecordResult::OutputEndsFull if self.count > CELLS_MAX => {
-                    return Err(Error::Broken(format!(
+                ReadRecordResult::OutputEndsFull if self.cell_count > CELLS_MAX => {
+                    return Err(Error::Malformed(format!(
                         "line {}: a row has more than {CELLS_MAX} cells",
                         self.line
                     )));
@@ -85,8 +86,8 @@ impl Rows {
                 ReadRecordResult::End => return Ok(false),
             }
         }
-        if let Some(message) = quote_fault(window.record(), self.delimiter) {
-            return Err(Error::Broken(format!("line {}: {message}", self.line)));
+        if let Some(message) = quoting_error(window.record(), self.delimiter) {
+            return Err(Error::Malformed(format!("line {}: {message}", self.line)));
         }
         self.count_lines(window);
         Ok(true)
@@ -96,13 +97,13 @@ impl Rows {
     fn count_lines(&mut self, window: &mut Window<'_>) {
         let mut lines = 0;
         for &byte in window.record() {
-            lines += u64::from(byte == b'\r' || byte == b'\n' && !self.was_after_return);
-            self.was_after_return = byte == b'\r';
+            lines += u64::from(byte == b'\r' || byte == b'\n' && !self.previous_was_cr);
+            self.previous_was_cr = byte == b'\r';
         }
         window.count_lines(lines);
     }
 
-    fn with_cause(&self, error: Error) -> Error {
+    fn add_unclosed_quote_hint(&self, error: Error) -> Error {
         match error {
             Error::TooLarge(_) => {
                 Error::TooLarge(format!("{error}: a quote in line {} may not be closed", self.line))
@@ -113,7 +114,7 @@ impl Rows {
 }
 
 /// Returns an error message if a row's quoting is malformed. An unclosed quote would swallow the following rows.
-fn quote_fault(row: &[u8], delimiter: u8) -> Option<&'static str> {
+fn quoting_error(row: &[u8], delimiter: u8) -> Option<&'static str> {
     let mut quotes = memchr::memchr_iter(b'"', row);
     while let Some(opening) = quotes.next() {
         if opening > 0 && row.get(opening - 1) != Some(&delimiter) {

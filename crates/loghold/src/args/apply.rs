@@ -6,17 +6,17 @@ use std::time::Duration;
 use clap::{Args, ValueHint};
 use serde::{Deserialize, Serialize};
 
-use crate::args::dir::dir;
+use crate::args::dir::dir_parser;
 use crate::args::sealing::parse_store;
-use crate::text::block_range::parse_block_range_from;
+use crate::text::block_range::parse_open_block_range;
 use quantity::parse_duration;
 
 use super::Blocks;
 
 /// Defaults shared by the command line and the `[[apply]]` tables of the config file.
 pub(crate) const ALL_BLOCKS: &str = "0..";
-pub(crate) const CONSUMER: &str = "hold";
-pub(crate) const PATIENCE: &str = "30s";
+pub(crate) const DEFAULT_CONSUMER: &str = "hold";
+pub(crate) const DEFAULT_RETRY_TIMEOUT: &str = "30s";
 
 pub(crate) const APPLY_HELP: &str = "\
 URL is the store of the sealed chunks: file:///directory, s3://bucket/prefix, gs://bucket/prefix or az://container/prefix. Each chunk is \
@@ -34,18 +34,18 @@ pub(crate) struct ApplyArguments {
     #[arg(long, value_name = "URL", value_parser = parse_store)]
     pub(crate) from: url::Url,
     /// Only chunks with these blocks: a..b, a..=b, or a.. without an end
-    #[arg(long, value_name = "RANGE", default_value = ALL_BLOCKS, value_parser = parse_block_range_from)]
+    #[arg(long, value_name = "RANGE", default_value = ALL_BLOCKS, value_parser = parse_open_block_range)]
     pub(crate) blocks: Blocks,
     /// Continue with chunks that are sealed later
     #[arg(long)]
     pub(crate) follow: bool,
     /// The directory of the log that is sealed there; the log keeps each record until its chunk is here
-    #[arg(long, value_name = "DIR", value_hint = ValueHint::DirPath, value_parser = dir())]
+    #[arg(long, value_name = "DIR", value_hint = ValueHint::DirPath, value_parser = dir_parser())]
     pub(crate) log: Option<PathBuf>,
     /// The name of this machine among the log's consumers
-    #[arg(long, value_name = "NAME", default_value = CONSUMER, requires = "log")]
+    #[arg(long, value_name = "NAME", default_value = DEFAULT_CONSUMER, requires = "log")]
     pub(crate) consumer: String,
     /// Give up on a chunk if its source fails for longer than this
-    #[arg(long, value_name = "TIME", default_value = PATIENCE, value_parser = parse_duration)]
+    #[arg(long, value_name = "TIME", default_value = DEFAULT_RETRY_TIMEOUT, value_parser = parse_duration)]
     pub(crate) patience: Duration,
 }

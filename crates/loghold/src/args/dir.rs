@@ -4,9 +4,9 @@ use std::path::{Path, PathBuf};
 
 use clap::builder::{PathBufValueParser, TypedValueParser};
 
-/// Returns a clap parser for directory paths that rejects the common mistakes found by [`misread`].
-pub(crate) fn dir() -> impl TypedValueParser<Value = PathBuf> {
-    PathBufValueParser::new().try_map(|path| match misread(&path) {
+/// Returns a clap parser for directory paths that rejects the common mistakes found by [`path_mistake`].
+pub(crate) fn dir_parser() -> impl TypedValueParser<Value = PathBuf> {
+    PathBufValueParser::new().try_map(|path| match path_mistake(&path) {
         Some(problem) => Err(problem),
         None => Ok(path),
     })
@@ -14,7 +14,7 @@ pub(crate) fn dir() -> impl TypedValueParser<Value = PathBuf> {
 
 /// Describes an obvious mistake in a path: an unexpanded `~`, literal quotes, a trailing line break, or a URL. A `./`
 /// prefix allows a name that really begins with `~` or a quote.
-pub(crate) fn misread(path: &Path) -> Option<String> {
+pub(crate) fn path_mistake(path: &Path) -> Option<String> {
     let text = path.to_str()?;
     let quoted = |quote: char| text.len() > 1 && text.starts_with(quote) && text.ends_with(quote);
     let problem = if text == "~" || text.starts_with("~/") {
@@ -38,10 +38,10 @@ mod tests {
     #[test]
     fn what_a_shell_would_have_changed_is_refused_and_the_rest_is_taken() {
         for text in ["~", "~/hold", "\"/data/hold\"", "'hold'", "hold\r", "file:///data/hold"] {
-            assert!(misread(Path::new(text)).is_some(), "{text:?}");
+            assert!(path_mistake(Path::new(text)).is_some(), "{text:?}");
         }
         for text in ["/data/hold", "./~/hold", "~hold", "it's", "a b", "'", "c:d"] {
-            assert_eq!(misread(Path::new(text)), None, "{text:?}");
+            assert_eq!(path_mistake(Path::new(text)), None, "{text:?}");
         }
     }
 }

@@ -12,7 +12,7 @@ use url::Url;
 
 use crate::args::ImportArguments;
 use crate::args::sealing::parse_store;
-use crate::text::block_range::{parse_block, parse_block_range_from};
+use crate::text::block_range::{parse_block, parse_open_block_range};
 
 pub(crate) const FLEET_HELP: &str = "\
 The workers of a fleet share the chunks of a store. They need no other server: each worker writes to the store which chunks it has, and a planner \
@@ -99,20 +99,20 @@ pub(crate) struct JoinArguments {
     #[arg(long, value_name = "URL", env = "LOGHOLD_ADDRESS")]
     pub(crate) address: Option<Url>,
     /// Time between two signs of life
-    #[arg(long, value_name = "TIME", default_value = SIGN_EVERY, value_parser = parse_duration, env = "LOGHOLD_SIGN_EVERY")]
+    #[arg(long, value_name = "TIME", default_value = DEFAULT_HEARTBEAT_INTERVAL, value_parser = parse_duration, env = "LOGHOLD_SIGN_EVERY")]
     pub(crate) every: Duration,
     /// How long to keep chunks after other workers have taken them over
-    #[arg(long, value_name = "TIME", default_value = DRAIN, value_parser = parse_duration, env = "LOGHOLD_DRAIN")]
+    #[arg(long, value_name = "TIME", default_value = DEFAULT_DRAIN, value_parser = parse_duration, env = "LOGHOLD_DRAIN")]
     pub(crate) drain: Duration,
 }
 
-const SIGN_EVERY: &str = "30s";
-const DRAIN: &str = "2m";
+const DEFAULT_HEARTBEAT_INTERVAL: &str = "30s";
+const DEFAULT_DRAIN: &str = "2m";
 
 impl JoinArguments {
     /// Builds the arguments of the fleet worker inside `serve`. That command has no flags for them, so they come from
     /// environment variables.
-    pub(crate) fn of_environment(fleet: Url) -> Result<JoinArguments, String> {
+    pub(crate) fn from_env(fleet: Url) -> Result<JoinArguments, String> {
         fn variable<T, E: Display>(name: &str, parse: fn(&str) -> Result<T, E>) -> Result<Option<T>, String> {
             let Ok(text) = std::env::var(name) else { return Ok(None) };
             parse(&text).map(Some).map_err(|error| format!("{name} is {text:?}: {error}"))
@@ -124,8 +124,9 @@ impl JoinArguments {
             capacity: variable("LOGHOLD_CAPACITY", parse_bytes)?,
             address: variable("LOGHOLD_ADDRESS", Url::parse)?,
             every: variable("LOGHOLD_SIGN_EVERY", parse_duration)?
-                .map_or_else(|| parse_duration(SIGN_EVERY), Ok)?,
-            drain: variable("LOGHOLD_DRAIN", parse_duration)?.map_or_else(|| parse_duration(DRAIN), Ok)?,
+                .map_or_else(|| parse_duration(DEFAULT_HEARTBEAT_INTERVAL), Ok)?,
+            drain: variable("LOGHOLD_DRAIN", parse_duration)?
+                .map_or_else(|| parse_duration(DEFAULT_DRAIN), Ok)?,
         })
     }
 }
@@ -227,11 +228,11 @@ fn parse_copies(text: &str) -> Result<Rule, String> {
     let copies: u32 = copies.ok_or("a number of copies is 0 to 100, such as 2 or eth=3")?;
     let scope = scope.trim();
     let all = 0..u64::MAX;
-    let (dataset, blocks) = match (scope, parse_block_range_from(scope)) {
+    let (dataset, blocks) = match (scope, parse_open_block_range(scope)) {
         ("", _) => (None, all),
         (_, Ok(blocks)) => (None, blocks),
         _ => match scope.rsplit_once(':') {
-            Some((dataset, blocks)) => (Some(dataset), parse_block_range_from(blocks)?),
+            Some((dataset, blocks)) => (Some(dataset), parse_open_block_range(blocks)?),
             None => (Some(scope), all),
         },
     };

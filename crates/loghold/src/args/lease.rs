@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::{Args, Subcommand, ValueEnum, ValueHint};
 
 use crate::args::Blocks;
-use crate::args::serve::parse_daemon;
+use crate::args::serve::parse_s3_url;
 use crate::text::block_range::parse_block_range;
 use data_manager::dataset::Dataset;
 use quantity::parse_duration;
@@ -105,7 +105,7 @@ pub(crate) struct SqlInitArguments {
     #[arg(value_enum)]
     pub(crate) engine: SqlEngine,
     /// Print how to attach the tables of a running `loghold serve`
-    #[arg(long, value_name = "URL", num_args = 0..=1, require_equals = true, default_missing_value = "http://127.0.0.1:9000", value_parser = parse_daemon)]
+    #[arg(long, value_name = "URL", num_args = 0..=1, require_equals = true, default_missing_value = "http://127.0.0.1:9000", value_parser = parse_s3_url)]
     pub(crate) attach: Option<Url>,
 }
 

@@ -7,18 +7,18 @@ use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{ArgGroup, Args, Subcommand, ValueEnum, ValueHint};
 use rtrans::{Level, Parameters, Scheduling, TypeNo};
 
-use crate::args::dir::dir;
+use crate::args::dir::dir_parser;
 #[cfg(feature = "nats")]
 use crate::args::relay::{self, RelayArguments, StreamArguments};
-use crate::text::record_range::{RecordRange, parse_record, parse_record_range};
-use crate::text::timestamp::{Moment, parse_moment};
+use crate::text::record_range::{RecordRange, parse_record_id, parse_record_range};
+use crate::text::timestamp::{TimeSpec, parse_time_spec};
 use quantity::{parse_age, parse_bytes, parse_duration, parse_rate};
-use streams::Keep;
+use streams::LogRetention;
 
 #[derive(Debug, Args)]
 pub(crate) struct LogArguments {
     /// The directory of the log
-    #[arg(long, global = true, value_name = "DIR", value_hint = ValueHint::DirPath, value_parser = dir(), env = "LOGHOLD_LOG")]
+    #[arg(long, global = true, value_name = "DIR", value_hint = ValueHint::DirPath, value_parser = dir_parser(), env = "LOGHOLD_LOG")]
     #[arg(help_heading = "Log options")]
     pub(crate) log: Option<PathBuf>,
     #[command(subcommand)]
@@ -51,7 +51,7 @@ pub(crate) enum LogCommand {
         #[arg(value_name = "NAME")]
         consumer: String,
         /// The last record that it no longer needs, or 0
-        #[arg(value_name = "ID", value_parser = parse_record)]
+        #[arg(value_name = "ID", value_parser = parse_record_id)]
         id: u64,
     },
     /// Remove all records after a given one
@@ -73,7 +73,7 @@ pub(crate) enum LogCommand {
     /// Copy the log into an empty directory while it is written, and verify the copy
     Backup {
         /// The directory for the copy, which must be empty or missing
-        #[arg(value_name = "TO", value_hint = ValueHint::DirPath, value_parser = dir())]
+        #[arg(value_name = "TO", value_hint = ValueHint::DirPath, value_parser = dir_parser())]
         to: PathBuf,
     },
     #[cfg(feature = "nats")]
@@ -91,7 +91,7 @@ pub(crate) enum LogCommand {
     /// Measure a durable append in a directory, and check whether its disk can be trusted
     Doctor {
         /// The directory [default: that of the log]
-        #[arg(value_name = "DIR", value_hint = ValueHint::DirPath, value_parser = dir())]
+        #[arg(value_name = "DIR", value_hint = ValueHint::DirPath, value_parser = dir_parser())]
         dir: Option<PathBuf>,
     },
 }
@@ -169,7 +169,7 @@ pub(crate) struct ParametersArguments {
 
 impl ParametersArguments {
     /// Returns the log parameters, or `None` if no parameter was given.
-    pub(crate) fn given(&self) -> Option<Parameters> {
+    pub(crate) fn explicit(&self) -> Option<Parameters> {
         let is_given = *self != ParametersArguments::default();
         is_given.then(|| self.resolved())
     }
@@ -215,7 +215,7 @@ impl From<Durability> for Level {
 }
 
 /// Returns a clap parser for the scheduling class of the appending threads.
-fn scheduling() -> impl TypedValueParser<Value = Scheduling> {
+fn scheduling_parser() -> impl TypedValueParser<Value = Scheduling> {
     let all = [Scheduling::Inherited, Scheduling::ShortSlice, Scheduling::Favoured, Scheduling::RealTime];
     PossibleValuesParser::new(all.map(Scheduling::name))
         .map(move |name| all.into_iter().find(|class| class.name() == name).unwrap_or_default())
@@ -242,10 +242,10 @@ pub(crate) struct AppendArguments {
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
     pub(crate) file: Vec<PathBuf>,
     #[arg(help = KEEP_HELP)]
-    #[arg(long, value_name = "BOUND", value_parser = Keep::parse)]
-    pub(crate) keep: Vec<Keep>,
+    #[arg(long, value_name = "BOUND", value_parser = LogRetention::parse)]
+    pub(crate) keep: Vec<LogRetention>,
     /// Priority of appends on busy cores; if it is not permitted, the next lower one is used
-    #[arg(long, value_name = "CLASS", default_value = "short-slice", value_parser = scheduling(), hide = true)]
+    #[arg(long, value_name = "CLASS", default_value = "short-slice", value_parser = scheduling_parser(), hide = true)]
     pub(crate) scheduling: Scheduling,
     #[command(flatten)]
     pub(crate) parameters: ParametersArguments,
@@ -272,11 +272,11 @@ pub(crate) struct ReadArguments {
     #[arg(long, value_name = "N")]
     pub(crate) last: Option<u64>,
     /// Only records that were appended at this time or later
-    #[arg(long, value_name = "TIME", value_parser = parse_moment, conflicts_with = "ranges")]
-    pub(crate) since: Option<Moment>,
+    #[arg(long, value_name = "TIME", value_parser = parse_time_spec, conflicts_with = "ranges")]
+    pub(crate) since: Option<TimeSpec>,
     /// Only records that were appended before this time
-    #[arg(long, value_name = "TIME", value_parser = parse_moment, conflicts_with = "ranges")]
-    pub(crate) until: Option<Moment>,
+    #[arg(long, value_name = "TIME", value_parser = parse_time_spec, conflicts_with = "ranges")]
+    pub(crate) until: Option<TimeSpec>,
     /// Only records of this type; repeatable
     #[arg(long = "type", value_name = "N", value_parser = clap::value_parser!(u32).map(TypeNo))]
     pub(crate) types: Vec<TypeNo>,
@@ -296,11 +296,11 @@ pub(crate) struct TailArguments {
     #[arg(short = 'n', long, value_name = "N", value_parser = parse_lines, conflicts_with_all = ["from", "since"])]
     pub(crate) lines: Option<u64>,
     /// Begin with this record
-    #[arg(long, value_name = "ID", value_parser = parse_record)]
+    #[arg(long, value_name = "ID", value_parser = parse_record_id)]
     pub(crate) from: Option<u64>,
     /// Begin with the first record that was appended at this time or later
-    #[arg(long, value_name = "TIME", value_parser = parse_moment, conflicts_with = "from")]
-    pub(crate) since: Option<Moment>,
+    #[arg(long, value_name = "TIME", value_parser = parse_time_spec, conflicts_with = "from")]
+    pub(crate) since: Option<TimeSpec>,
     /// End after N records
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) max: Option<u64>,
@@ -342,7 +342,7 @@ pub(crate) enum ConsumersCommand {
     .args(["before", "older_than", "keep_records", "keep_bytes", "seen_by_all"]))]
 pub(crate) struct TrimArguments {
     /// The first record that stays
-    #[arg(long, value_name = "ID", value_parser = parse_record)]
+    #[arg(long, value_name = "ID", value_parser = parse_record_id)]
     pub(crate) before: Option<u64>,
     /// Remove records that are older than this, such as 7d or 12h
     #[arg(long, value_name = "TIME", value_parser = parse_age)]
@@ -375,7 +375,7 @@ impl From<&TrimArguments> for streams::Trim {
 #[derive(Debug, Clone, Copy, Args)]
 pub(crate) struct TruncateArguments {
     /// The last record that stays, or 0 to remove all
-    #[arg(long, value_name = "ID", value_parser = parse_record)]
+    #[arg(long, value_name = "ID", value_parser = parse_record_id)]
     pub(crate) after: u64,
     /// Also remove records that are sealed
     #[arg(long)]
@@ -395,13 +395,13 @@ pub(crate) struct RepairArguments {
 #[derive(Debug, Args)]
 pub(crate) struct ImportLogArguments {
     /// The other log's directory
-    #[arg(value_name = "FROM", value_hint = ValueHint::DirPath, value_parser = dir())]
+    #[arg(value_name = "FROM", value_hint = ValueHint::DirPath, value_parser = dir_parser())]
     pub(crate) from: PathBuf,
     /// Create this log if it is missing; it takes the parameters of `init`
     #[arg(long)]
     pub(crate) create: bool,
     /// Priority of appends on busy cores; if it is not permitted, the next lower one is used
-    #[arg(long, value_name = "CLASS", default_value = "short-slice", value_parser = scheduling(), hide = true)]
+    #[arg(long, value_name = "CLASS", default_value = "short-slice", value_parser = scheduling_parser(), hide = true)]
     pub(crate) scheduling: Scheduling,
     #[command(flatten)]
     pub(crate) parameters: ParametersArguments,

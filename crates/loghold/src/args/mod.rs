@@ -3,11 +3,11 @@
 pub(crate) mod apply;
 pub(crate) mod dir;
 pub(crate) mod fleet;
+mod help;
 pub(crate) mod lease;
 pub(crate) mod log;
 #[cfg(feature = "nats")]
 pub(crate) mod relay;
-mod scope;
 pub(crate) mod sealing;
 pub(crate) mod serve;
 pub(crate) mod settings;
@@ -20,7 +20,7 @@ use clap::{ArgGroup, Args, ColorChoice, Parser, Subcommand, ValueEnum, ValueHint
 use clap_complete::Shell;
 use serde::{Deserialize, Serialize};
 
-use crate::args::dir::dir;
+use crate::args::dir::dir_parser;
 use crate::import::detect::ImportFormat;
 use crate::import::peer_id::PeerId;
 use crate::process::exit::EXIT_CODES;
@@ -48,7 +48,7 @@ pub(crate) struct Arguments {
 /// The help heading of the download options.
 const DOWNLOAD_HEADING: &str = "Download options";
 
-pub(crate) use self::scope::command;
+pub(crate) use self::help::command;
 
 /// What every command takes. Where an option has no effect, [`command`] leaves it out of the help.
 #[derive(Debug, Clone, Default, Args)]
@@ -58,7 +58,7 @@ pub(crate) struct GlobalArguments {
     #[arg(
         help = "The directory for local chunks; repeat it for several disks [env: LOGHOLD_DATA_DIR, separated by :]"
     )]
-    #[arg(long, global = true, value_name = "DIR", value_hint = ValueHint::DirPath, value_parser = dir())]
+    #[arg(long, global = true, value_name = "DIR", value_hint = ValueHint::DirPath, value_parser = dir_parser())]
     pub(crate) data_dir: Vec<PathBuf>,
     /// Print results as a table, json, jsonl (one document per line), or raw (only the bytes of records); `query` also has csv and parquet
     #[arg(
@@ -444,7 +444,7 @@ mod tests {
     use super::*;
 
     /// Collects the lines of `after_help` texts that are hard-wrapped in the middle of a sentence.
-    fn with_long_lines(command: &clap::Command, found: &mut Vec<String>) {
+    fn collect_hard_wrapped_lines(command: &clap::Command, found: &mut Vec<String>) {
         let text = command.get_after_help().map(ToString::to_string).unwrap_or_default();
         let lines: Vec<&str> = text.lines().collect();
         for pair in lines.windows(2) {
@@ -455,14 +455,14 @@ mod tests {
             }
         }
         for subcommand in command.get_subcommands() {
-            with_long_lines(subcommand, found);
+            collect_hard_wrapped_lines(subcommand, found);
         }
     }
 
     #[test]
     fn help_is_broken_into_lines_by_the_width_of_the_terminal_alone() {
         let mut found = Vec::new();
-        with_long_lines(&command(), &mut found);
+        collect_hard_wrapped_lines(&command(), &mut found);
         assert!(found.is_empty(), "{found:#?}");
     }
 }

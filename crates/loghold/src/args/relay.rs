@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, ValueHint};
 
 /// The default consumer name of a relay.
-pub(crate) const RELAY: &str = "relay";
+pub(crate) const DEFAULT_RELAY_CONSUMER: &str = "relay";
 
 pub(super) const HELP: &str = "\
 `relay` sends each new record to a stream, and `replica` copies the stream into a log on another machine, with the same ids. Appends wait \
@@ -45,7 +45,7 @@ pub(crate) struct RelayArguments {
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=5))]
     pub(crate) replicas: u8,
     /// The name of the relay among the log's consumers
-    #[arg(long, value_name = "NAME", default_value = RELAY)]
+    #[arg(long, value_name = "NAME", default_value = DEFAULT_RELAY_CONSUMER)]
     pub(crate) consumer: String,
 }
 

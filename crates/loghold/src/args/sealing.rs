@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand, ValueHint};
 
-use crate::args::dir::dir;
+use crate::args::dir::dir_parser;
 
 /// The help of `seal`. Keep its lines within 78 characters: users copy the example plan, and wrapping would corrupt it.
 pub(crate) const SEAL_HELP: &str = "\
@@ -92,7 +92,7 @@ Exit codes: 1 when the log has another history than the store, 3 when the direct
 #[expect(clippy::struct_excessive_bools, reason = "each is a flag of the command line")]
 pub(crate) struct SealArguments {
     /// The directory of the log
-    #[arg(long, value_name = "DIR", value_hint = ValueHint::DirPath, value_parser = dir(), env = "LOGHOLD_LOG")]
+    #[arg(long, value_name = "DIR", value_hint = ValueHint::DirPath, value_parser = dir_parser(), env = "LOGHOLD_LOG")]
     #[arg(required_unless_present = "example")]
     pub(crate) log: Option<PathBuf>,
     /// The plan, or - for stdin
@@ -125,7 +125,7 @@ pub(crate) struct UnsealedArguments {
     /// The plan of the dataset, or - for stdin
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
     pub(crate) plan: Option<PathBuf>,
-    #[arg(help = LOG_HELP, long, value_name = "DIR", value_hint = ValueHint::DirPath, value_parser = dir(), requires = "plan")]
+    #[arg(help = LOG_HELP, long, value_name = "DIR", value_hint = ValueHint::DirPath, value_parser = dir_parser(), requires = "plan")]
     pub(crate) log: Option<PathBuf>,
 }
 
@@ -228,7 +228,7 @@ pub(crate) struct ContinueArguments {
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
     pub(crate) plan: PathBuf,
     /// The directory of the log
-    #[arg(long, value_name = "DIR", value_hint = ValueHint::DirPath, value_parser = dir(), env = "LOGHOLD_LOG")]
+    #[arg(long, value_name = "DIR", value_hint = ValueHint::DirPath, value_parser = dir_parser(), env = "LOGHOLD_LOG")]
     pub(crate) log: PathBuf,
     /// The first record of the log that is not in the store; only needed if the command asks for it
     #[arg(long, value_name = "ID", value_parser = clap::value_parser!(u64).range(1..))]

@@ -10,9 +10,9 @@ use quantity::{parse_age, parse_bytes, parse_duration, show_bytes};
 use url::Url;
 
 use crate::args::GlobalArguments;
-use crate::args::dir::dir;
+use crate::args::dir::dir_parser;
 use crate::args::sealing::{directory_url, parse_store};
-use streams::{Ack, Expire, JournalSettings, Keep, Rules, parse_namespace};
+use streams::{Ack, JournalSettings, LogRetention, RetentionRule, StreamDefaults, parse_namespace};
 
 pub(crate) const SERVE_SHORT_HELP: &str = "\
 The first record that is sent to a name makes a stream and its table:
@@ -50,7 +50,7 @@ the environment overrides the file:
 
 SIGTERM stops the server after the current requests are answered. SIGHUP makes it read its files again.";
 
-pub(crate) const NAMESPACE: &str = "default";
+pub(crate) const DEFAULT_NAMESPACE: &str = "default";
 
 /// Defaults of the options for named streams. Clap does not fill them in, because these options are an error without
 /// DIR, and an explicit value must be distinguishable from a default.
@@ -61,15 +61,15 @@ pub(crate) const STREAM_DEFAULTS: [(&str, &str); 10] = [
     ("expire", "never"),
     ("keep", "7d"),
     ("grace", "1h"),
-    ("namespace", NAMESPACE),
+    ("namespace", DEFAULT_NAMESPACE),
     ("kafka-partitions", "1"),
     ("group-expiry", "7d"),
     ("streams-max", "1000"),
 ];
 
 /// The help heading of rarely needed options.
-const ADVANCED: &str = "Advanced options";
-const ACCESS: &str = "Access";
+const ADVANCED_HEADING: &str = "Advanced options";
+const ACCESS_HEADING: &str = "Access";
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ConfigCommand {
@@ -89,7 +89,7 @@ pub(crate) enum ConfigCommand {
 #[expect(clippy::struct_excessive_bools, reason = "each is a flag of the command")]
 pub(crate) struct ServeArguments {
     /// Keep named streams in this directory, which is made if necessary
-    #[arg(value_name = "DIR", value_hint = ValueHint::DirPath, value_parser = dir())]
+    #[arg(value_name = "DIR", value_hint = ValueHint::DirPath, value_parser = dir_parser())]
     pub(crate) dir: Option<PathBuf>,
     #[arg(
         help = "Put the tables of the streams here, such as s3://bucket/prefix [default: below DIR, or as at the first start]"
@@ -103,11 +103,11 @@ pub(crate) struct ServeArguments {
     pub(crate) ack: Option<Ack>,
 
     /// Copy new changes to the bucket this often; each copy is a request that costs money [default: 250ms]
-    #[arg(help_heading = ADVANCED, long, value_name = "TIME", value_parser = parse_put_every)]
+    #[arg(help_heading = ADVANCED_HEADING, long, value_name = "TIME", value_parser = parse_put_every)]
     pub(crate) put_every: Option<Duration>,
 
     /// Tell other daemons to reach this one at this name or address [default: the one that it listens at, or this machine's]
-    #[arg(help_heading = ADVANCED, long, value_name = "HOST", env = "LOGHOLD_ADVERTISE", value_parser = parse_host)]
+    #[arg(help_heading = ADVANCED_HEADING, long, value_name = "HOST", env = "LOGHOLD_ADVERTISE", value_parser = parse_host)]
     pub(crate) advertise: Option<String>,
 
     /// Seal a record of a stream into Parquet after this time at the latest [default: 1m]
@@ -116,13 +116,13 @@ pub(crate) struct ServeArguments {
     #[arg(
         help = "Remove rows that are older, such as 30d, or beyond a size, such as 1TiB. NAME=30d or NAME=never is for one stream and this run, and `loghold stream set` stores it; repeatable [default: never]"
     )]
-    #[arg(long, value_name = "[NAME=]BOUND", value_parser = Expire::parse)]
-    pub(crate) expire: Vec<Expire>,
+    #[arg(long, value_name = "[NAME=]BOUND", value_parser = RetentionRule::parse)]
+    pub(crate) expire: Vec<RetentionRule>,
     #[arg(
         help = "Keep sealed records in the log for consumers: up to an age, up to a size such as 10GiB, while they are `unseen`, or `all`; repeatable. Rows stay, and so does what a consumer has not read [default: 7d, and all for --log]"
     )]
-    #[arg(long, value_name = "BOUND", value_parser = Keep::parse, requires = "logs")]
-    pub(crate) keep: Vec<Keep>,
+    #[arg(long, value_name = "BOUND", value_parser = LogRetention::parse, requires = "logs")]
+    pub(crate) keep: Vec<LogRetention>,
     /// Keep replaced files for this long, for the queries that are running [default: 1h]
     #[arg(long, value_name = "TIME", value_parser = parse_age)]
     pub(crate) grace: Option<Duration>,
@@ -140,19 +140,19 @@ pub(crate) struct ServeArguments {
     #[arg(
         help = "Tell Kafka's clients to connect to this address [default: the address of their first connection]"
     )]
-    #[arg(help_heading = ADVANCED, long, value_name = "HOST:PORT", env = "LOGHOLD_KAFKA_ADVERTISED", value_parser = parse_advertised)]
-    pub(crate) kafka_advertised: Option<Advertised>,
+    #[arg(help_heading = ADVANCED_HEADING, long, value_name = "HOST:PORT", env = "LOGHOLD_KAFKA_ADVERTISED", value_parser = parse_advertised)]
+    pub(crate) kafka_advertised: Option<AdvertisedAddress>,
     /// Give a topic so many partitions if the Kafka client that makes it names no number [default: 1]
-    #[arg(help_heading = ADVANCED, long, value_name = "COUNT", value_parser = streams::parse_partitions)]
+    #[arg(help_heading = ADVANCED_HEADING, long, value_name = "COUNT", value_parser = streams::parse_partitions)]
     pub(crate) kafka_partitions: Option<u32>,
     /// Accept topics that ask for several replicas without --ack bucket, although only this disk has their newest records
-    #[arg(help_heading = ADVANCED, long)]
+    #[arg(help_heading = ADVANCED_HEADING, long)]
     pub(crate) kafka_accept_replicas: bool,
     /// Remove a group of Kafka's consumers when it has had no member for this long [default: 7d]
-    #[arg(help_heading = ADVANCED, long, value_name = "TIME", value_parser = parse_age)]
+    #[arg(help_heading = ADVANCED_HEADING, long, value_name = "TIME", value_parser = parse_age)]
     pub(crate) group_expiry: Option<Duration>,
     /// Make at most this many streams [default: 1000]
-    #[arg(help_heading = ADVANCED, long, value_name = "COUNT")]
+    #[arg(help_heading = ADVANCED_HEADING, long, value_name = "COUNT")]
     pub(crate) streams_max: Option<usize>,
     #[arg(
         help = "Take at most this much memory, such as 2GiB; work beyond that waits [default: 3/4 of the container's or service's limit, or half of the machine's]"
@@ -160,15 +160,15 @@ pub(crate) struct ServeArguments {
     #[arg(long, value_name = "SIZE", env = "LOGHOLD_MEMORY", value_parser = parse_memory)]
     pub(crate) memory: Option<u64>,
     /// Run at most this many SQL queries at a time, each in a process of its own; 0 answers no SQL
-    #[arg(help_heading = ADVANCED, long, value_name = "COUNT", default_value = "2", env = "LOGHOLD_QUERIES", value_parser = parse_queries)]
+    #[arg(help_heading = ADVANCED_HEADING, long, value_name = "COUNT", default_value = "2", env = "LOGHOLD_QUERIES", value_parser = parse_queries)]
     pub(crate) queries: usize,
     #[arg(
         help = "Let one SQL query take this much memory, besides --memory [default: 1GiB, or its part of what --memory leaves]"
     )]
-    #[arg(help_heading = ADVANCED, long, value_name = "SIZE", env = "LOGHOLD_QUERY_MEMORY", value_parser = parse_query_memory)]
+    #[arg(help_heading = ADVANCED_HEADING, long, value_name = "SIZE", env = "LOGHOLD_QUERY_MEMORY", value_parser = parse_query_memory)]
     pub(crate) query_memory: Option<u64>,
     /// End an SQL query after this time, which is 10m at most
-    #[arg(help_heading = ADVANCED, long, value_name = "TIME", default_value = "30s", env = "LOGHOLD_QUERY_TIME", value_parser = parse_query_time)]
+    #[arg(help_heading = ADVANCED_HEADING, long, value_name = "TIME", default_value = "30s", env = "LOGHOLD_QUERY_TIME", value_parser = parse_query_time)]
     pub(crate) query_time: Duration,
     /// Read more settings from this TOML file
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, env = "LOGHOLD_CONFIG")]
@@ -180,13 +180,13 @@ pub(crate) struct ServeArguments {
     #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:9000", env = "LOGHOLD_S3", value_parser = parse_address)]
     pub(crate) s3: SocketAddr,
     /// Tell engines to read files at this URL, which a proxy passes on to --s3 [default: the address that they have asked]
-    #[arg(help_heading = ADVANCED, long, value_name = "URL", env = "LOGHOLD_S3_ADVERTISED", value_parser = parse_advertised_url)]
+    #[arg(help_heading = ADVANCED_HEADING, long, value_name = "URL", env = "LOGHOLD_S3_ADVERTISED", value_parser = parse_advertised_url)]
     pub(crate) s3_advertised: Option<Url>,
     /// The endpoint of the buckets, whatever the variables say [default: that of the environment]
-    #[arg(help_heading = ADVANCED)]
+    #[arg(help_heading = ADVANCED_HEADING)]
     #[arg(long, value_name = "URL", env = "LOGHOLD_SOURCE", value_parser = parse_endpoint)]
     pub(crate) source: Option<Url>,
-    #[arg(help_heading = ACCESS)]
+    #[arg(help_heading = ACCESS_HEADING)]
     #[arg(
         help = "File of accepted credentials, one ACCESS_KEY:SECRET per line; name=NAME and read=STREAMS may follow [default: any client on this machine]"
     )]
@@ -197,25 +197,25 @@ pub(crate) struct ServeArguments {
     )]
     #[arg(long, value_name = "ADDRESS", env = "LOGHOLD_HTTP", value_parser = parse_address)]
     pub(crate) http: Option<SocketAddr>,
-    #[arg(help_heading = ACCESS)]
+    #[arg(help_heading = ACCESS_HEADING)]
     #[arg(
         help = "Require a token of this file at --http and at --kafka; name=NAME and scopes may follow it: append, read, administer, monitor, or one for some streams, such as append=orders* [default: any client on this machine may connect]"
     )]
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, requires = "operators", env = "LOGHOLD_HTTP_TOKEN_FILE")]
     pub(crate) http_token: Option<PathBuf>,
     /// Print messages as JSON, one object per line
-    #[arg(help_heading = ADVANCED)]
+    #[arg(help_heading = ADVANCED_HEADING)]
     #[arg(long, env = "LOGHOLD_JSON_MESSAGES")]
     pub(crate) json_messages: bool,
     /// The released name of --json-messages
     #[arg(long, env = "LOGHOLD_JSON_LOG", hide = true)]
     pub(crate) json_log: bool,
     /// Serve TLS with the certificates in this PEM file
-    #[arg(help_heading = ACCESS)]
+    #[arg(help_heading = ACCESS_HEADING)]
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, requires = "tls_key", env = "LOGHOLD_TLS_CERT")]
     pub(crate) tls_cert: Option<PathBuf>,
     /// The PEM file with the key of the certificate
-    #[arg(help_heading = ACCESS)]
+    #[arg(help_heading = ACCESS_HEADING)]
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, requires = "tls_cert", env = "LOGHOLD_TLS_KEY")]
     pub(crate) tls_key: Option<PathBuf>,
     /// Serve the tables of this sealing plan, with records that are not sealed yet
@@ -224,7 +224,7 @@ pub(crate) struct ServeArguments {
     #[arg(
         help = "The directory of the log [env: LOGHOLD_LOG, with --plan]; programs append to it at --http"
     )]
-    #[arg(long, value_name = "DIR", value_hint = ValueHint::DirPath, value_parser = dir())]
+    #[arg(long, value_name = "DIR", value_hint = ValueHint::DirPath, value_parser = dir_parser())]
     pub(crate) log: Option<PathBuf>,
     /// Keep a share of the chunks of this store, as `fleet join` does
     #[arg(long, value_name = "URL", value_parser = parse_store, env = "LOGHOLD_FLEET")]
@@ -233,12 +233,12 @@ pub(crate) struct ServeArguments {
     #[arg(long, value_name = "SIZE", default_value = "10GiB", env = "LOGHOLD_CACHE_SIZE", value_parser = parse_bytes)]
     pub(crate) cache_size: u64,
     /// Serve copies up to this age while a bucket does not answer
-    #[arg(help_heading = ADVANCED)]
+    #[arg(help_heading = ADVANCED_HEADING)]
     #[arg(long, value_name = "TIME", default_value = "1d", env = "LOGHOLD_STALE_MAX", value_parser = parse_duration)]
     pub(crate) stale_max: Duration,
 }
 
-fn default<T, E: std::fmt::Debug>(name: &str, parse: fn(&str) -> Result<T, E>) -> T {
+fn stream_default<T, E: std::fmt::Debug>(name: &str, parse: fn(&str) -> Result<T, E>) -> T {
     let (_, text) =
         STREAM_DEFAULTS.iter().find(|(option, _)| *option == name).expect("the option has a default");
     parse(text).expect("the default is valid")
@@ -247,23 +247,27 @@ fn default<T, E: std::fmt::Debug>(name: &str, parse: fn(&str) -> Result<T, E>) -
 impl ServeArguments {
     /// Returns the journal settings. The number of concurrent transfers scales with `memory`: each takes 16 MiB for
     /// entries and for a checkpoint, and up to 50 % more during compression.
-    pub(crate) fn journal(&self, memory: u64) -> JournalSettings {
+    pub(crate) fn journal_settings(&self, memory: u64) -> JournalSettings {
         JournalSettings {
-            ack: self.ack.unwrap_or_else(|| default("ack", parse_ack)),
-            put_every: self.put_every.unwrap_or_else(|| default("put-every", parse_put_every)),
+            ack: self.ack.unwrap_or_else(|| stream_default("ack", parse_ack)),
+            round_interval: self.put_every.unwrap_or_else(|| stream_default("put-every", parse_put_every)),
             transfers: usize::try_from(memory / Budget::BYTES_MIN).unwrap_or(usize::MAX).clamp(1, 4),
         }
     }
 
     /// Returns the defaults and limits that apply to all named streams.
-    pub(crate) fn rules(&self, global: &GlobalArguments) -> Rules {
-        Rules {
-            seal_after: self.seal_after.unwrap_or_else(|| default("seal-after", parse_duration)),
-            keep: if self.keep.is_empty() { vec![default("keep", Keep::parse)] } else { self.keep.clone() },
-            grace: self.grace.unwrap_or_else(|| default("grace", parse_age)),
-            expire: self.expire.clone(),
-            group_expiry: self.group_expiry.unwrap_or_else(|| default("group-expiry", parse_age)),
-            streams_max: self.streams_max.unwrap_or_else(|| default("streams-max", str::parse)),
+    pub(crate) fn stream_defaults(&self, global: &GlobalArguments) -> StreamDefaults {
+        StreamDefaults {
+            seal_after: self.seal_after.unwrap_or_else(|| stream_default("seal-after", parse_duration)),
+            log_retention: if self.keep.is_empty() {
+                vec![stream_default("keep", LogRetention::parse)]
+            } else {
+                self.keep.clone()
+            },
+            grace: self.grace.unwrap_or_else(|| stream_default("grace", parse_age)),
+            retention: self.expire.clone(),
+            group_expiry: self.group_expiry.unwrap_or_else(|| stream_default("group-expiry", parse_age)),
+            streams_max: self.streams_max.unwrap_or_else(|| stream_default("streams-max", str::parse)),
             keep_free: global.keep_free.unwrap_or(0),
         }
     }
@@ -278,12 +282,12 @@ pub(crate) enum KafkaAddress {
 
 /// The address that a listener advertises to other machines. An IPv6 host is in brackets.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Advertised {
+pub(crate) struct AdvertisedAddress {
     pub(crate) host: String,
     pub(crate) port: u16,
 }
 
-impl std::fmt::Display for Advertised {
+impl std::fmt::Display for AdvertisedAddress {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{}:{}", self.host, self.port)
     }
@@ -326,14 +330,14 @@ pub(crate) fn parse_kafka(text: &str) -> Result<KafkaAddress, String> {
     }
 }
 
-pub(crate) fn parse_advertised(text: &str) -> Result<Advertised, String> {
+pub(crate) fn parse_advertised(text: &str) -> Result<AdvertisedAddress, String> {
     let is_host = |host: &str| url::Host::parse(host).is_ok() && !["0.0.0.0", "[::]"].contains(&host);
     if let Some((host, port)) = text.trim().rsplit_once(':')
         && is_host(host)
         && let Ok(port) = port.parse::<u16>()
         && port > 0
     {
-        return Ok(Advertised { host: host.to_owned(), port });
+        return Ok(AdvertisedAddress { host: host.to_owned(), port });
     }
     Err("it is an address that clients can connect to, such as loghold.example.com:9092".to_owned())
 }
@@ -396,12 +400,12 @@ pub(crate) struct BucketArgument {
 
 impl BucketArgument {
     /// Derives a valid bucket name from `name` by replacing invalid characters with `-`.
-    pub(crate) fn name_like(name: &str) -> String {
-        name.replace(|letter: char| !(letter.is_ascii() && is_plain(letter as u8)), "-")
+    pub(crate) fn sanitize_name(name: &str) -> String {
+        name.replace(|letter: char| !(letter.is_ascii() && is_bucket_name_byte(letter as u8)), "-")
     }
 }
 
-fn is_plain(byte: u8) -> bool {
+fn is_bucket_name_byte(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || b"-._".contains(&byte)
 }
 
@@ -415,7 +419,7 @@ pub(crate) fn parse_bucket(text: &str) -> Result<BucketArgument, String> {
             None => (text.to_owned(), format!("s3://{text}")),
         },
     };
-    if name.is_empty() || name.len() > 255 || !name.bytes().all(is_plain) {
+    if name.is_empty() || name.len() > 255 || !name.bytes().all(is_bucket_name_byte) {
         return Err("a bucket's name has letters, digits, `-`, `.` and `_`: give NAME or NAME=URL".to_owned());
     }
     let url = match Url::parse(&url) {
@@ -448,7 +452,7 @@ pub(crate) fn parse_endpoint(text: &str) -> Result<Url, String> {
 }
 
 /// Parses the address of a server's S3 port: a URL, or any form that `--s3` accepts.
-pub(crate) fn parse_daemon(text: &str) -> Result<Url, String> {
+pub(crate) fn parse_s3_url(text: &str) -> Result<Url, String> {
     parse_endpoint(text).or_else(|url_error| {
         let address = parse_address(text).map_err(|_| url_error)?;
         parse_endpoint(&format!("http://{address}"))
@@ -496,11 +500,11 @@ mod tests {
     }
 
     #[test]
-    fn a_daemon_is_a_url_or_an_address() {
+    fn a_server_is_a_url_or_an_address() {
         for text in ["http://127.0.0.1:9000", ":9000", "localhost:9000"] {
-            assert_eq!(parse_daemon(text).unwrap().as_str(), "http://127.0.0.1:9000/", "{text}");
+            assert_eq!(parse_s3_url(text).unwrap().as_str(), "http://127.0.0.1:9000/", "{text}");
         }
-        assert_eq!(parse_daemon("https://host").unwrap().as_str(), "https://host/");
-        assert!(parse_daemon("here").is_err());
+        assert_eq!(parse_s3_url("https://host").unwrap().as_str(), "https://host/");
+        assert!(parse_s3_url("here").is_err());
     }
 }

@@ -12,15 +12,15 @@ use data_manager::data_source::DataSource;
 use data_manager::options::{DataDir, Network, Options};
 use data_manager::sources::FileSource;
 
-use crate::args::dir::misread;
+use crate::args::dir::path_mistake;
 use crate::args::{GlobalArguments, Output, OutputFormat};
-use crate::process::exit::{Failure, Outcome};
+use crate::process::exit::{CommandError, CommandResult};
 
 /// The environment variable that lists the data directories.
 pub(crate) const DATA_DIR_VARIABLE: &str = "LOGHOLD_DATA_DIR";
 
 /// The file that marks a directory of `loghold serve DIR`, and the subdirectory of its hold.
-const STREAMS_MARK: &str = "loghold.json";
+const STREAMS_MARKER_FILE: &str = "loghold.json";
 pub(crate) const HOLD_DIR: &str = "hold";
 
 /// The resolved global settings of a command.
@@ -30,7 +30,7 @@ pub(crate) struct Settings {
     /// The hold's options, without the data directories.
     options: Options,
     pub(crate) format: OutputFormat,
-    pub(crate) given: GlobalArguments,
+    pub(crate) global: GlobalArguments,
 }
 
 impl Settings {
@@ -49,7 +49,7 @@ impl Settings {
         // A directory of named streams keeps its hold in a subdirectory. Opened as a hold itself, it would look empty
         // and healthy.
         let hold_dir = |dir: PathBuf| {
-            if dir.join(STREAMS_MARK).is_file() && dir.join(HOLD_DIR).is_dir() {
+            if dir.join(STREAMS_MARKER_FILE).is_file() && dir.join(HOLD_DIR).is_dir() {
                 dir.join(HOLD_DIR)
             } else {
                 dir
@@ -80,18 +80,21 @@ impl Settings {
                 Output::Raw => OutputFormat::Raw,
                 Output::Table | Output::Csv | Output::Parquet => OutputFormat::Table,
             },
-            given: arguments.clone(),
+            global: arguments.clone(),
         }
     }
 
     /// Returns the options for opening the hold. Fails if no data directory is given.
-    pub(crate) fn hold_options(&self) -> Outcome<Options> {
+    pub(crate) fn hold_options(&self) -> CommandResult<Options> {
         if self.data_dirs.is_empty() {
-            return Err(Failure::usage("no data directory is given")
+            return Err(CommandError::usage("no data directory is given")
                 .hint(format!("give --data-dir DIR, or set {DATA_DIR_VARIABLE}")));
         }
-        if let Some((dir, problem)) = self.data_dirs.iter().find_map(|dir| Some((dir, misread(dir)?))) {
-            return Err(Failure::usage(format!("{DATA_DIR_VARIABLE} names {}: {problem}", dir.display())));
+        if let Some((dir, problem)) = self.data_dirs.iter().find_map(|dir| Some((dir, path_mistake(dir)?))) {
+            return Err(CommandError::usage(format!(
+                "{DATA_DIR_VARIABLE} names {}: {problem}",
+                dir.display()
+            )));
         }
         let mut options = self.options.clone();
         options.data_dirs =
@@ -100,25 +103,25 @@ impl Settings {
     }
 
     /// Returns the settings without the data directories whose disks are not mounted.
-    pub(crate) fn without(&self, unmounted: &[AwayDir]) -> Settings {
+    pub(crate) fn without_unmounted(&self, unmounted: &[AwayDir]) -> Settings {
         let is_mounted = |dir: &Path| match std::path::absolute(dir) {
             Ok(dir) => unmounted.iter().all(|other| other.dir != dir),
             Err(_) => true,
         };
         let mut settings = self.clone();
         settings.data_dirs.retain(|dir| is_mounted(dir));
-        settings.given.data_dir.retain(|dir| is_mounted(dir));
+        settings.global.data_dir.retain(|dir| is_mounted(dir));
         settings
     }
 
     /// Returns these settings with the data directories of `other`.
-    pub(crate) fn in_dirs_of(self, other: &Settings) -> Settings {
+    pub(crate) fn with_data_dirs_of(self, other: &Settings) -> Settings {
         Settings { data_dirs: other.data_dirs.clone(), ..self }
     }
 
     /// Returns the names of the download options that the user has set.
     pub(crate) fn download_options(&self) -> impl Iterator<Item = &'static str> {
-        let given = &self.given;
+        let given = &self.global;
         let options = [
             ("allow-private", given.allow_private),
             ("limit-rate", given.limit_rate.is_some()),
@@ -132,12 +135,12 @@ impl Settings {
 
     /// Returns the components for opening the hold. With `--allow-files`, they include the `file://` source.
     pub(crate) fn hold_parts(&self) -> Parts {
-        if self.given.allow_files { Settings::hold_parts_with_files() } else { Parts::default() }
+        if self.global.allow_files { Settings::hold_parts_with_files() } else { Parts::default() }
     }
 
     /// Returns whether chunk descriptors may refer to local files.
     pub(crate) fn allows_files(&self) -> bool {
-        self.given.allow_files
+        self.global.allow_files
     }
 
     /// Like [`Settings::hold_parts`], but always with the `file://` source. For commands whose user names the source
@@ -153,12 +156,16 @@ impl Settings {
     }
 
     /// Opens the store of sealed chunks at a URL.
-    pub(crate) fn store(&self, url: &str) -> Result<Store, chunk_store::Error> {
-        self.store_at(url, None)
+    pub(crate) fn open_store(&self, url: &str) -> Result<Store, chunk_store::Error> {
+        self.open_store_at(url, None)
     }
 
     /// Opens a store. `endpoint` overrides the endpoint from the environment.
-    pub(crate) fn store_at(&self, url: &str, endpoint: Option<&str>) -> Result<Store, chunk_store::Error> {
+    pub(crate) fn open_store_at(
+        &self,
+        url: &str,
+        endpoint: Option<&str>,
+    ) -> Result<Store, chunk_store::Error> {
         let mut reach = Reach::default();
         reach.endpoint = endpoint.map(str::to_owned);
         reach.ca_files.clone_from(&self.options.ca_files);

@@ -9,10 +9,10 @@ use quantity::parse_duration;
 use streams::Setting;
 use url::Url;
 
-use crate::args::dir::dir;
+use crate::args::dir::dir_parser;
 
 /// The default address of `loghold serve DIR`.
-pub(crate) const SERVER: &str = "http://127.0.0.1:9700";
+pub(crate) const DEFAULT_SERVER: &str = "http://127.0.0.1:9700";
 
 const SERVER_HEADING: &str = "Server options";
 
@@ -83,10 +83,10 @@ Example:
 #[derive(Debug, Args)]
 pub(crate) struct BackupArguments {
     /// The directory of `loghold serve DIR`
-    #[arg(value_name = "DIR", value_hint = ValueHint::DirPath, value_parser = dir())]
+    #[arg(value_name = "DIR", value_hint = ValueHint::DirPath, value_parser = dir_parser())]
     pub(crate) dir: PathBuf,
     /// The directory for the copy, which is empty or missing
-    #[arg(value_name = "TO", value_hint = ValueHint::DirPath, value_parser = dir())]
+    #[arg(value_name = "TO", value_hint = ValueHint::DirPath, value_parser = dir_parser())]
     pub(crate) to: PathBuf,
     /// Leave the tables in their store, if that is not in DIR. The copy then continues them with `serve TO --take-over`
     #[arg(long)]
@@ -98,7 +98,7 @@ pub(crate) struct BackupArguments {
 #[command(next_help_heading = SERVER_HEADING)]
 pub(crate) struct ServerArguments {
     /// The daemon's API: a URL, HOST:PORT, or a port of this machine
-    #[arg(long, value_name = "URL", env = "LOGHOLD_HTTP", hide_env_values = true, default_value = SERVER, value_parser = parse_server)]
+    #[arg(long, value_name = "URL", env = "LOGHOLD_HTTP", hide_env_values = true, default_value = DEFAULT_SERVER, value_parser = parse_server)]
     pub(crate) server: Url,
     #[arg(help = TOKEN_HELP, long, value_name = "FILE", value_hint = ValueHint::FilePath)]
     pub(crate) token_file: Option<PathBuf>,
@@ -122,7 +122,7 @@ impl WatchedArguments {
     pub(crate) fn server(&self, variable: Option<&str>) -> Result<ServerArguments, String> {
         let server = match &self.server {
             Some(server) => server.clone(),
-            None => parse_server(variable.unwrap_or(SERVER))?,
+            None => parse_server(variable.unwrap_or(DEFAULT_SERVER))?,
         };
         Ok(ServerArguments { server, token_file: self.token_file.clone() })
     }
@@ -148,7 +148,7 @@ pub(crate) struct AppendArguments {
     pub(crate) format: InputFormat,
     /// Make a record of each element of the array at this path, such as Records or data.items
     #[arg(long, value_name = "PATH")]
-    pub(crate) each: Option<intake::Each>,
+    pub(crate) each: Option<intake::BatchPath>,
     /// Give up if the daemon is away or busy for longer than this
     #[arg(long, value_name = "TIME", default_value = "5m", value_parser = parse_duration)]
     pub(crate) patience: Duration,
@@ -327,7 +327,7 @@ fn parse_server(text: &str) -> Result<Url, String> {
     let is_plain = |url: &Url| {
         matches!(url.scheme(), "http" | "https") && !url.authority().contains('@') && url.query().is_none()
     };
-    let usage = || format!("a server has the form {SERVER}, and a token is given by itself");
+    let usage = || format!("a server has the form {DEFAULT_SERVER}, and a token is given by itself");
     Url::parse(&full_url).ok().filter(is_plain).ok_or_else(usage)
 }
 
@@ -336,7 +336,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_server_is_a_url_or_an_address_that_the_daemon_listens_at() {
+    fn a_server_is_a_url_or_a_listen_address() {
         for given in ["9700", ":9700", "127.0.0.1:9700", "0.0.0.0:9700", "http://127.0.0.1:9700/"] {
             assert_eq!(parse_server(given).unwrap().as_str(), "http://127.0.0.1:9700/");
         }

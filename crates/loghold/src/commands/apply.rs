@@ -5,20 +5,20 @@ use crate::args::apply::ApplyArguments;
 use crate::args::settings::Settings;
 use crate::operations::apply::{open, print};
 use crate::operations::context::Context;
-use crate::process::exit::{Exit, Outcome};
-use crate::terminal::output::Stream;
+use crate::process::exit::{CommandResult, Exit};
+use crate::terminal::output::OutputWriter;
 
-pub(crate) fn run(mut arguments: ApplyArguments, settings: &Settings) -> Outcome<Exit> {
+pub(crate) fn run(mut arguments: ApplyArguments, settings: &Settings) -> CommandResult<Exit> {
     // The server may run this operation, and it has a different working directory.
     arguments.log = arguments.log.map(|log| std::path::absolute(&log).unwrap_or(log));
     let context = Context::new(settings.clone());
     let access = context.access(|context| {
         // Open the store first, so that a missing store fails before a hold is created.
         open(&arguments, settings)?;
-        context.hold_for(&arguments.from)
+        context.open_for_store(&arguments.from)
     })?;
-    let mut out = Stream::new(settings.format);
-    let exit = access.ask_for_rows(&arguments, &mut |row| print(&row, &mut out))?;
-    out.end()?;
+    let mut out = OutputWriter::new(settings.format);
+    let exit = access.run_streaming(&arguments, &mut |row| print(&row, &mut out))?;
+    out.finish()?;
     Ok(exit)
 }

@@ -4,13 +4,13 @@
 use crate::args::OutputFormat;
 use crate::args::settings::Settings;
 use crate::args::stream::WatchedArguments;
-use crate::commands::status::seen::Asked;
+use crate::commands::status::source::StatusSource;
 use crate::operations::context::Context;
-use crate::process::exit::{Exit, Outcome};
+use crate::process::exit::{CommandResult, Exit};
 use crate::terminal::output::print_object;
 
-pub(crate) fn bundle(watched: &WatchedArguments, settings: Settings) -> Outcome<Exit> {
+pub(crate) fn bundle(watched: &WatchedArguments, settings: Settings) -> CommandResult<Exit> {
     let context = Context::new(settings);
-    let bundle = Asked::of(watched, &context)?.gather(&context)?;
+    let bundle = StatusSource::from_arguments(watched, &context)?.fetch_bundle(&context)?;
     print_object(OutputFormat::Json, &bundle, Vec::new)
 }

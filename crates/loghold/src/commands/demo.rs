@@ -8,23 +8,23 @@ use serde::Serialize;
 
 use crate::args::settings::Settings;
 use crate::args::{DemoArguments, OutputFormat};
-use crate::process::exit::{Exit, Failure, Outcome};
+use crate::process::exit::{CommandError, CommandResult, Exit};
 use crate::process::input::read_text;
-use crate::process::stop::Stop;
+use crate::process::stop::StopFlag;
 use crate::reports::path::PathReport;
 use crate::terminal::notes::Notes;
-use crate::terminal::output::Stream;
+use crate::terminal::output::OutputWriter;
 
 /// The size limit of the input file.
 const INPUT_BYTES_MAX: usize = 512 << 20;
 
-pub(crate) fn run(arguments: &DemoArguments, settings: &Settings) -> Outcome<Exit> {
-    let chunks = chunks(arguments)?;
+pub(crate) fn run(arguments: &DemoArguments, settings: &Settings) -> CommandResult<Exit> {
+    let chunks = load_chunks(arguments)?;
     let notes = Notes::new(settings);
-    let dir = Place::choose(arguments, settings)?;
-    let result = tell(settings.format, &dir.path, chunks);
+    let dir = DemoDir::choose(arguments, settings)?;
+    let result = run_steps(settings.format, &dir.path, chunks);
     let removed = if dir.is_kept {
-        notes.say(&format!("the data directory is kept: {}", dir.path.display()));
+        notes.note(&format!("the data directory is kept: {}", dir.path.display()));
         Ok(())
     } else {
         dir.remove()
@@ -60,33 +60,34 @@ impl StepReport<'_> {
     }
 }
 
-fn tell(format: OutputFormat, data_dir: &Path, chunks: Vec<DemoChunk>) -> Outcome<()> {
-    let stop = Stop::listen(|_| {})?;
-    let mut out = Stream::new(format);
+fn run_steps(format: OutputFormat, data_dir: &Path, chunks: Vec<DemoChunk>) -> CommandResult<()> {
+    let stop = StopFlag::listen(|_| {})?;
+    let mut out = OutputWriter::new(format);
     let mut printed = Ok(());
     let result = demo::tell(data_dir, chunks, &mut |step| {
         printed = out.print_line(&StepReport::new(step), &step.to_string());
         printed.is_ok() && stop.exit().is_none()
     });
     printed?;
-    out.end()?;
+    out.finish()?;
     result.map_err(|error| match error {
         demo::Error::Hold(error) => error.into(),
-        demo::Error::Io(message, error) => Failure::io(message, &error),
-        demo::Error::Corrupt(message) => Failure::new(Exit::Corrupt, message),
-        demo::Error::Wrong(message) => Failure::new(Exit::Error, message),
+        demo::Error::Io(message, error) => CommandError::io(message, &error),
+        demo::Error::Corrupt(message) => CommandError::new(Exit::Corrupt, message),
+        demo::Error::Wrong(message) => CommandError::new(Exit::Error, message),
         stopped @ demo::Error::Stopped(_) => {
-            Failure::new(stop.exit().unwrap_or(Exit::Error), stopped.to_string())
+            CommandError::new(stop.exit().unwrap_or(Exit::Error), stopped.to_string())
         }
     })
 }
 
-fn chunks(arguments: &DemoArguments) -> Outcome<Vec<DemoChunk>> {
+fn load_chunks(arguments: &DemoArguments) -> CommandResult<Vec<DemoChunk>> {
     let Some(input) = &arguments.input else { return Ok(demo::chain(arguments.chunks)) };
     let text = read_text(input, INPUT_BYTES_MAX)?;
-    let cut = demo::cut(&text).map_err(|reason| Failure::usage(format!("{}: {reason}", input.display())))?;
+    let cut =
+        demo::cut(&text).map_err(|reason| CommandError::usage(format!("{}: {reason}", input.display())))?;
     if cut.len() < 2 {
-        return Err(Failure::usage(
+        return Err(CommandError::usage(
             "the input has blocks for one chunk only, and the story needs two: give more blocks",
         ));
     }
@@ -94,37 +95,37 @@ fn chunks(arguments: &DemoArguments) -> Outcome<Vec<DemoChunk>> {
 }
 
 /// The demo's data directory, and whether it is kept afterwards.
-struct Place {
+struct DemoDir {
     path: PathBuf,
     is_kept: bool,
 }
 
-impl Place {
-    fn choose(arguments: &DemoArguments, settings: &Settings) -> Outcome<Place> {
+impl DemoDir {
+    fn choose(arguments: &DemoArguments, settings: &Settings) -> CommandResult<DemoDir> {
         // The demo creates and corrupts chunks, so it ignores data directories that come from environment variables.
-        match settings.given.data_dir.as_slice() {
+        match settings.global.data_dir.as_slice() {
             [] => {
                 let path = std::env::temp_dir().join(format!("loghold-demo-{}", std::process::id()));
                 if path.exists() {
                     let message = format!("{} exists, and the demo would delete it", path.display());
-                    return Err(Failure::usage(message).hint("name an empty directory with --data-dir"));
+                    return Err(CommandError::usage(message).hint("name an empty directory with --data-dir"));
                 }
-                Ok(Place { path, is_kept: arguments.keep })
+                Ok(DemoDir { path, is_kept: arguments.keep })
             }
             [path] => {
                 let names = Disk::open(path).and_then(|disk| disk.list(Path::new("")));
-                if names.map_err(|error| Failure::io("listing the data directory", &error))?.is_empty() {
-                    return Ok(Place { path: path.clone(), is_kept: true });
+                if names.map_err(|error| CommandError::io("listing the data directory", &error))?.is_empty() {
+                    return Ok(DemoDir { path: path.clone(), is_kept: true });
                 }
-                Err(Failure::usage(format!("the data directory {} is not empty", path.display()))
+                Err(CommandError::usage(format!("the data directory {} is not empty", path.display()))
                     .hint("the demo deletes and damages chunks: give it a directory of its own, or none"))
             }
-            _ => Err(Failure::usage("the demo takes one data directory")),
+            _ => Err(CommandError::usage("the demo takes one data directory")),
         }
     }
 
-    fn remove(&self) -> Outcome<()> {
-        let failed = |error: std::io::Error| Failure::io("removing the demo's directory", &error);
+    fn remove(&self) -> CommandResult<()> {
+        let failed = |error: std::io::Error| CommandError::io("removing the demo's directory", &error);
         let Some(parent) = self.path.parent() else { return Ok(()) };
         let Some(name) = self.path.file_name() else { return Ok(()) };
         Disk::open(parent).and_then(|disk| disk.remove_tree(Path::new(name))).map_err(failed)

@@ -6,14 +6,15 @@ use crate::args::lease::LeaseCommand;
 use crate::args::settings::Settings;
 use crate::operations::context::Context;
 use crate::operations::lease::cells;
-use crate::process::exit::{Exit, Outcome};
+use crate::process::exit::{CommandResult, Exit};
 use crate::terminal::output::print_rows;
 
 const HEADINGS: [&str; 6] = ["NAME", "AGE", "ENDS IN", "CHUNKS", "HOLDS BACK", "OWNER"];
 
-pub(crate) fn run(command: &LeaseCommand, settings: Settings) -> Outcome<Exit> {
+pub(crate) fn run(command: &LeaseCommand, settings: Settings) -> CommandResult<Exit> {
     let context = Context::new(settings);
-    let open = if matches!(command, LeaseCommand::Ls) { Context::look } else { Context::hold };
-    let reports = context.access(open)?.ask(command)?;
+    let open =
+        if matches!(command, LeaseCommand::Ls) { Context::open_for_reading } else { Context::open_hold };
+    let reports = context.access(open)?.run(command)?;
     print_rows(context.settings.format, &HEADINGS, &reports, cells)
 }

@@ -5,25 +5,25 @@ use clap_complete::Shell;
 use clap_mangen::Man;
 
 use crate::args;
-use crate::process::exit::{Exit, Failure, Outcome};
+use crate::process::exit::{CommandError, CommandResult, Exit};
 use crate::terminal::output::print;
 use data_manager::suggestion::nearest;
 
-pub(crate) fn completions(shell: Shell) -> Outcome<Exit> {
+pub(crate) fn completions(shell: Shell) -> CommandResult<Exit> {
     // The generator cannot report an error, so it writes to memory.
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut args::command(), "loghold", &mut script);
     print(|out| out.write_all(&script))
 }
 
-pub(crate) fn run(path: &[String]) -> Outcome<Exit> {
+pub(crate) fn run(path: &[String]) -> CommandResult<Exit> {
     let mut root = args::command();
     root.build();
     let mut command = &root;
     for name in path {
         command = command.find_subcommand(name).ok_or_else(|| {
             let names: Vec<&str> = command.get_subcommands().map(clap::Command::get_name).collect();
-            let failure = Failure::usage(format!("{} has no command {name:?}", command.get_name()));
+            let failure = CommandError::usage(format!("{} has no command {name:?}", command.get_name()));
             match nearest(name, &names) {
                 Some(suggestion) => failure.hint(format!("did you mean {suggestion:?}?")),
                 None if names.is_empty() => failure,
@@ -40,7 +40,7 @@ pub(crate) fn run(path: &[String]) -> Outcome<Exit> {
     print(|out| {
         man.render(out)?;
         if let Some(notes) = notes {
-            out.write_all(section(&notes).as_bytes())?;
+            out.write_all(notes_section(&notes).as_bytes())?;
         }
         Ok(())
     })
@@ -48,7 +48,7 @@ pub(crate) fn run(path: &[String]) -> Outcome<Exit> {
 
 /// Renders clap's `after_help` text as a NOTES section in roff. Prose is wrapped. Indented lines and commands keep
 /// their line breaks, so that they can be copied.
-fn section(text: &str) -> String {
+fn notes_section(text: &str) -> String {
     let mut page = ".SH NOTES\n".to_string();
     let mut was_literal = false;
     for line in text.lines() {
@@ -62,7 +62,7 @@ fn section(text: &str) -> String {
         });
         was_literal = is_literal;
         if !line.is_empty() {
-            page.push_str(&escaped(line));
+            page.push_str(&escape_roff(line));
             page.push('\n');
         }
     }
@@ -73,7 +73,7 @@ fn section(text: &str) -> String {
 }
 
 /// Escapes a line, so that roff prints it as it is.
-fn escaped(line: &str) -> String {
+fn escape_roff(line: &str) -> String {
     let escapes =
         [('\\', "\\e"), ('-', "\\-"), ('\'', "\\(aq"), ('`', "\\(ga"), ('^', "\\(ha"), ('~', "\\(ti")];
     let text =
@@ -87,7 +87,7 @@ mod tests {
 
     #[test]
     fn examples_stay_line_by_line_and_sentences_are_filled() {
-        let page = section("A plan:\n  a = 'b'\n  c\nIt ends.\n\n.x -y\nloghold find");
+        let page = notes_section("A plan:\n  a = 'b'\n  c\nIt ends.\n\n.x -y\nloghold find");
         let expected = ".SH NOTES\n.br\nA plan:\n.PP\n.nf\n  a = \\(aqb\\(aq\n  c\n.fi\n.PP\nIt ends.\n.PP\n.br\n\\&.x \\-y\n\
                         .PP\n.nf\nloghold find\n.fi\n";
         assert_eq!(page, expected);

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 use crate::args::lease::{SqlEngine, SqlInitArguments};
 use crate::args::settings::Settings;
-use crate::process::exit::{Exit, Failure, Outcome};
+use crate::process::exit::{CommandError, CommandResult, Exit};
 use crate::terminal::output::print;
 
 const DUCKDB: &str = include_str!("sql_init/duckdb.sql");
@@ -21,37 +21,38 @@ const ATTACH_IN_PYTHON: &str = include_str!("sql_init/attach.py");
 const FILES_VARIABLE: &str = "LOGHOLD_FILES_JSON";
 
 /// The Hive-style partition directories between a dataset's directory and a table's file.
-const LEVELS: &str = "first_block=*/last_block=*/chunk=*";
+const PARTITION_GLOB: &str = "first_block=*/last_block=*/chunk=*";
 
-pub(crate) fn run(arguments: &SqlInitArguments, settings: &Settings) -> Outcome<Exit> {
+pub(crate) fn run(arguments: &SqlInitArguments, settings: &Settings) -> CommandResult<Exit> {
     if let Some(url) = &arguments.attach {
         let url = url.as_str().trim_end_matches('/');
         let text = match arguments.engine {
-            SqlEngine::Duckdb => ATTACH.replace("'@URL@'", &sql_text(url)),
+            SqlEngine::Duckdb => ATTACH.replace("'@URL@'", &sql_literal(url)),
             SqlEngine::Polars | SqlEngine::Datafusion => {
-                ATTACH_IN_PYTHON.replace("\"@URL@\"", &python_text(url))
+                ATTACH_IN_PYTHON.replace("\"@URL@\"", &python_literal(url))
             }
         };
         return print(|out| out.write_all(text.as_bytes()));
     }
     settings.hold_options()?;
-    let dirs = settings.data_dirs().iter().map(absolute).collect::<Outcome<Vec<String>>>()?;
+    let dirs = settings.data_dirs().iter().map(absolute_dir).collect::<CommandResult<Vec<String>>>()?;
     let text = match arguments.engine {
-        SqlEngine::Duckdb => duckdb(&dirs, std::env::var(FILES_VARIABLE).ok().as_deref()),
+        SqlEngine::Duckdb => duckdb_script(&dirs, std::env::var(FILES_VARIABLE).ok().as_deref()),
         SqlEngine::Polars => POLARS.replace("@DIRS@", &python_list(&dirs)),
         SqlEngine::Datafusion => DATAFUSION.replace("@DIRS@", &python_list(&dirs)),
     };
     print(|out| out.write_all(text.as_bytes()))
 }
 
-fn absolute(dir: &PathBuf) -> Outcome<String> {
+fn absolute_dir(dir: &PathBuf) -> CommandResult<String> {
     let shown = dir.display();
-    let path = std::path::absolute(dir).map_err(|error| Failure::io(format!("finding {shown}"), &error))?;
-    let text = path
-        .to_str()
-        .ok_or_else(|| Failure::usage(format!("the path {shown} is not UTF-8, and engines take text")))?;
+    let path =
+        std::path::absolute(dir).map_err(|error| CommandError::io(format!("finding {shown}"), &error))?;
+    let text = path.to_str().ok_or_else(|| {
+        CommandError::usage(format!("the path {shown} is not UTF-8, and engines take text"))
+    })?;
     if text.contains(['*', '?', '[', ']', '{', '}']) {
-        return Err(Failure::usage(format!(
+        return Err(CommandError::usage(format!(
             "the path {shown} has one of * ? [ ] {{ }} in it, which engines take for patterns"
         )));
     }
@@ -59,20 +60,20 @@ fn absolute(dir: &PathBuf) -> Outcome<String> {
 }
 
 /// Returns the SQL macros. Inside `loghold with`, it also sets a SQL variable to the leased files.
-fn duckdb(dirs: &[String], files: Option<&str>) -> String {
+fn duckdb_script(dirs: &[String], files: Option<&str>) -> String {
     let globs: Vec<String> = dirs
         .iter()
         .map(|dir| {
-            let start = sql_text(&format!("{dir}/dataset_id="));
-            let middle = sql_text(&format!("/{LEVELS}/"));
+            let start = sql_literal(&format!("{dir}/dataset_id="));
+            let middle = sql_literal(&format!("/{PARTITION_GLOB}/"));
             format!("{start} || loghold_dataset(dataset) || {middle} || table_name || '.parquet'")
         })
         .collect();
-    let hidden: Vec<String> = dirs.iter().map(|dir| sql_text(&format!("{dir}/.hidden/*"))).collect();
+    let hidden: Vec<String> = dirs.iter().map(|dir| sql_literal(&format!("{dir}/.hidden/*"))).collect();
     // DuckDB needs at least one pattern for chunks that matches a file.
     let text = DUCKDB.replace("@GLOBS@", &sql_list(&globs)).replace("@HIDDEN@", &sql_list(&hidden));
     let Some(files) = files else { return text };
-    let list = sql_text(files);
+    let list = sql_literal(files);
     let read = format!("read_json({list}, format = 'array', columns = {{path: 'VARCHAR'}})");
     format!("{text}SET VARIABLE loghold_files = (SELECT list(path) FROM {read});\n")
 }
@@ -85,17 +86,17 @@ fn sql_list(items: &[String]) -> String {
     }
 }
 
-pub(crate) fn sql_text(text: &str) -> String {
+pub(crate) fn sql_literal(text: &str) -> String {
     format!("'{}'", text.replace('\'', "''"))
 }
 
 fn python_list(dirs: &[String]) -> String {
-    let texts: Vec<String> = dirs.iter().map(|dir| python_text(dir)).collect();
+    let texts: Vec<String> = dirs.iter().map(|dir| python_literal(dir)).collect();
     format!("[{}]", texts.join(", "))
 }
 
 /// Quotes a Python string literal. JSON strings are valid in Python too.
-fn python_text(text: &str) -> String {
+fn python_literal(text: &str) -> String {
     serde_json::Value::from(text).to_string()
 }
 
@@ -106,14 +107,14 @@ mod tests {
     #[test]
     fn names_of_directories_cannot_leave_their_quotes() {
         let dirs = ["/it's".to_string(), "/a\"\\b".to_string()];
-        assert!(duckdb(&dirs, Some("/x'y")).contains("read_json('/x''y'"));
-        assert!(duckdb(&dirs, None).contains("'/it''s/dataset_id='"));
+        assert!(duckdb_script(&dirs, Some("/x'y")).contains("read_json('/x''y'"));
+        assert!(duckdb_script(&dirs, None).contains("'/it''s/dataset_id='"));
         assert_eq!(python_list(&dirs), r#"["/it's", "/a\"\\b"]"#);
     }
 
     #[test]
-    fn a_directory_that_is_a_pattern_is_refused() {
-        assert_eq!(absolute(&"/data/*".into()).unwrap_err().exit, Exit::Usage);
-        assert_eq!(absolute(&"/data/".into()).unwrap(), "/data");
+    fn a_directory_that_is_a_pattern_is_rejected() {
+        assert_eq!(absolute_dir(&"/data/*".into()).unwrap_err().exit, Exit::Usage);
+        assert_eq!(absolute_dir(&"/data/".into()).unwrap(), "/data");
     }
 }

@@ -8,17 +8,17 @@ use crate::args::lease::{
     LeaseBreakArguments, LeaseCommand, LeaseNewArguments, LeaseRenewArguments, WithArguments,
 };
 use crate::args::settings::Settings;
-use crate::commands::with::child::{Child, ENDING};
+use crate::commands::with::child::{Child, TERMINATION_SIGNALS};
+use crate::operations::acquire_lease::AcquireLeaseOperation;
 use crate::operations::context::Context;
 use crate::operations::file_list::FileList;
-use crate::operations::lease::{LeaseReport, Taken};
+use crate::operations::lease::{AcquiredLease, LeaseReport};
 use crate::operations::operation::Operation;
-use crate::operations::selection::{FileReport, made_up_name, owner_text};
-use crate::operations::taking::Taking;
-use crate::process::exit::{Exit, Failure, Outcome};
-use crate::process::runtime::{in_thread, runtime};
-use crate::process::stop_signal::{Signals, exit_of};
-use crate::terminal::notes::{LastProblem, Notes};
+use crate::operations::selection::{FileReport, generate_lease_name, sanitize_owner};
+use crate::process::exit::{CommandError, CommandResult, Exit};
+use crate::process::runtime::{current_thread_runtime, in_thread};
+use crate::process::stop_signal::{Signals, exit_for_signal};
+use crate::terminal::notes::{Notes, WarningDeduplicator};
 use data_manager::Hold;
 use host::Clock;
 use quantity::show_duration;
@@ -31,10 +31,10 @@ use tokio::time::{sleep, timeout};
 
 /// How long to wait for the data directory's lock in order to release the lease. After that, the lease is left to
 /// expire.
-const RELEASE_TIME_MAX: Duration = Duration::from_secs(10);
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The delay between attempts to lock the data directory.
-const ASK_PAUSE: Duration = Duration::from_millis(25);
+const LOCK_RETRY_DELAY: Duration = Duration::from_millis(25);
 
 /// How often the lease is renewed in its lifetime, so that two renewals may fail.
 const RENEWALS_PER_LIFETIME: u32 = 3;
@@ -42,37 +42,41 @@ const RENEWALS_PER_LIFETIME: u32 = 3;
 /// The minimum lease duration. It leaves time for a renewal to wait for the data directory's lock.
 const LIFETIME_MIN: Duration = Duration::from_secs(3);
 
-pub(crate) fn run(arguments: &WithArguments, settings: &Settings) -> Outcome<ExitCode> {
+pub(crate) fn run(arguments: &WithArguments, settings: &Settings) -> CommandResult<ExitCode> {
     if arguments.lease < LIFETIME_MIN {
-        return Err(Failure::usage(format!("--lease is at least {}", show_duration(LIFETIME_MIN))));
+        return Err(CommandError::usage(format!("--lease is at least {}", show_duration(LIFETIME_MIN))));
     }
     let context = Context::new(settings.clone());
-    let runtime = runtime()?;
+    let runtime = current_thread_runtime()?;
     runtime.block_on(async {
         // Handle signals from here on, so that they cannot kill this process before the lease is released.
-        let mut signals = Signals::listen(&ENDING)?;
-        let taken = take(&context, arguments, &mut signals).await?;
-        let mut holder = Keeper { context, lease: taken.lease, lifetime: arguments.lease };
-        let result = holder.accompany(arguments, &taken.files, &mut signals).await;
+        let mut signals = Signals::listen(&TERMINATION_SIGNALS)?;
+        let taken = acquire_lease(&context, arguments, &mut signals).await?;
+        let mut holder = LeaseHolder { context, lease: taken.lease, lifetime: arguments.lease };
+        let result = holder.run_command(arguments, &taken.files, &mut signals).await;
         holder.release(&mut signals).await;
         result
     })
 }
 
 /// Acquires the lease. Waits up to `--wait` while another process has locked the data directory.
-async fn take(context: &Context, arguments: &WithArguments, signals: &mut Signals) -> Outcome<Taken> {
+async fn acquire_lease(
+    context: &Context,
+    arguments: &WithArguments,
+    signals: &mut Signals,
+) -> CommandResult<AcquiredLease> {
     let command: Vec<_> = arguments.command.iter().map(|word| word.to_string_lossy()).collect();
     let lease = LeaseNewArguments {
         dataset: arguments.dataset.clone(),
         blocks: arguments.blocks.clone(),
-        name: Some(made_up_name("with")),
-        owner: owner_text(&format!("pid {}: {}", std::process::id(), command.join(" "))),
+        name: Some(generate_lease_name("with")),
+        owner: sanitize_owner(&format!("pid {}: {}", std::process::id(), command.join(" "))),
         lifetime: arguments.lease,
         allow_gaps: arguments.allow_gaps,
     };
-    let operation = Taking { lease, tables: arguments.table.clone() };
+    let operation = AcquireLeaseOperation { lease, tables: arguments.table.clone() };
     let signal = async || signals.received().await;
-    let taken = ask(context, Context::hold, operation, arguments.wait, signal).await;
+    let taken = run_operation(context, Context::open_hold, operation, arguments.wait, signal).await;
     taken.map_err(|failure| match failure.exit {
         Exit::Locked => failure.hint("`--wait 1m` waits until it is free"),
         _ => failure,
@@ -81,13 +85,13 @@ async fn take(context: &Context, arguments: &WithArguments, signals: &mut Signal
 
 /// Runs one operation on the hold (the local chunk cache), directly or through the server that has it open. While
 /// another process has locked the data directory, retries until `lock_timeout` has passed or a signal arrives.
-async fn ask<O>(
+async fn run_operation<O>(
     context: &Context,
-    open: fn(&Context) -> Outcome<Hold>,
+    open: fn(&Context) -> CommandResult<Hold>,
     operation: O,
     lock_timeout: Duration,
     mut signal: impl AsyncFnMut() -> Signal,
-) -> Outcome<O::Report>
+) -> CommandResult<O::Report>
 where
     O: Operation + Clone + Send + 'static,
     O::Report: Send,
@@ -99,14 +103,17 @@ where
         let operation = operation.clone();
         let attempt = in_thread("a thread", move || {
             let access = context.access(open)?;
-            let report = access.ask(&operation);
+            let report = access.run(&operation);
             access.close();
             report
         });
         match attempt.await? {
             Err(failure) if failure.exit == Exit::Locked && clock.monotonic() < deadline => {
-                if let Ok(signal) = timeout(ASK_PAUSE, signal()).await {
-                    return Err(Failure::new(exit_of(signal), "stopped before the command was run"));
+                if let Ok(signal) = timeout(LOCK_RETRY_DELAY, signal()).await {
+                    return Err(CommandError::new(
+                        exit_for_signal(signal),
+                        "stopped before the command was run",
+                    ));
                 }
             }
             report => return report,
@@ -115,25 +122,25 @@ where
 }
 
 /// Renews and releases the lease.
-struct Keeper {
+struct LeaseHolder {
     context: Context,
     lease: LeaseReport,
     lifetime: Duration,
 }
 
-impl Keeper {
+impl LeaseHolder {
     /// Runs the command, and renews the lease until the command exits.
-    async fn accompany(
+    async fn run_command(
         &mut self,
         arguments: &WithArguments,
         files: &[FileReport],
         signals: &mut Signals,
-    ) -> Outcome<ExitCode> {
+    ) -> CommandResult<ExitCode> {
         let data_dirs = self.context.settings.data_dirs();
-        let data_dir = data_dirs.first().ok_or_else(|| Failure::usage("no data directory is given"))?;
+        let data_dir = data_dirs.first().ok_or_else(|| CommandError::usage("no data directory is given"))?;
         let list = FileList::write(data_dir, &self.lease.name, files)?;
         let (program, program_arguments) =
-            arguments.command.split_first().ok_or_else(|| Failure::usage("no command is given"))?;
+            arguments.command.split_first().ok_or_else(|| CommandError::usage("no command is given"))?;
         let mut command = Command::new(program);
         command
             .args(program_arguments)
@@ -148,28 +155,28 @@ impl Keeper {
             // Do not pass on a value that was inherited from an outer `loghold with`.
             command.env_remove("LOGHOLD_FILES");
             let reason = "the list of files is too long for LOGHOLD_FILES, or has a path with a line break";
-            self.context.notes.say(&format!("{reason}: read the one in LOGHOLD_FILES_JSON"));
+            self.context.notes.note(&format!("{reason}: read the one in LOGHOLD_FILES_JSON"));
         }
-        let mut child = Child::start(command)?;
-        let renewal = self.renew_for_ever();
+        let mut child = Child::spawn(command)?;
+        let renewal = self.renew_forever();
         tokio::pin!(renewal);
         loop {
             tokio::select! {
-                result = child.ended() => return result.map(ExitCode::from),
-                signal = signals.received() => child.pass_on(signal),
+                result = child.wait() => return result.map(ExitCode::from),
+                signal = signals.received() => child.forward_signal(signal),
                 () = &mut renewal => {}
             }
         }
     }
 
     /// Renews the lease [`RENEWALS_PER_LIFETIME`] times in its lifetime. Never returns.
-    async fn renew_for_ever(&mut self) {
+    async fn renew_forever(&mut self) {
         let interval = self.lifetime / RENEWALS_PER_LIFETIME;
-        let mut last_problem = LastProblem::default();
+        let mut last_problem = WarningDeduplicator::default();
         loop {
             sleep(interval).await;
             let arguments = LeaseRenewArguments { name: self.lease.name.clone(), lifetime: self.lifetime };
-            let problem = match self.ask_within(&LeaseCommand::Renew(arguments), interval).await {
+            let problem = match self.run_lease_command(&LeaseCommand::Renew(arguments), interval).await {
                 Ok(renewed) => {
                     self.lease = renewed;
                     None
@@ -178,7 +185,7 @@ impl Keeper {
                     let message = failure.message;
                     self.context
                         .notes
-                        .say(&format!("{message}; the files that the command reads may go away"));
+                        .note(&format!("{message}; the files that the command reads may go away"));
                     // There is no lease left to renew.
                     return pending().await;
                 }
@@ -188,41 +195,46 @@ impl Keeper {
                     Some(format!("the lease {name} could not be renewed yet: {reason}"))
                 }
             };
-            last_problem.say(&self.context.notes, problem);
+            last_problem.report(&self.context.notes, problem);
         }
     }
 
     /// Renews or breaks the lease, waiting up to `lock_timeout` for the data directory's lock.
-    async fn ask_within(&self, command: &LeaseCommand, lock_timeout: Duration) -> Outcome<LeaseReport> {
-        let context = Context { notes: Notes::none(), ..self.context.clone() };
+    async fn run_lease_command(
+        &self,
+        command: &LeaseCommand,
+        lock_timeout: Duration,
+    ) -> CommandResult<LeaseReport> {
+        let context = Context { notes: Notes::quiet(), ..self.context.clone() };
         // Skip the check that the directory is a hold. It passed before, and repeating it gives other processes time to
         // take the lock.
-        let mut reports = ask(&context, Context::hold_or_new, command.clone(), lock_timeout, pending).await?;
-        reports.pop().ok_or_else(|| Failure::new(Exit::NotFound, "the lease has just gone"))
+        let mut reports =
+            run_operation(&context, Context::open_or_create, command.clone(), lock_timeout, pending).await?;
+        reports.pop().ok_or_else(|| CommandError::new(Exit::NotFound, "the lease has just gone"))
     }
 
     /// Releases the lease, unless the data directory stays locked for too long or a signal arrives.
     async fn release(&self, signals: &mut Signals) {
         let command = LeaseCommand::Break(LeaseBreakArguments { names: vec![self.lease.name.clone()] });
         let released = tokio::select! {
-            released = self.ask_within(&command, RELEASE_TIME_MAX) => released,
-            _ = signals.received() => return self.say_it_stays("stopped"),
+            released = self.run_lease_command(&command, RELEASE_TIMEOUT) => released,
+            _ = signals.received() => return self.warn_not_released("stopped"),
         };
         match released {
             // A missing lease needs no message: either a failed renewal has reported it, or the lease was broken just
             // now, too late to affect the command.
-            Err(failure) if failure.exit != Exit::NotFound => self.say_it_stays(&failure.message),
+            Err(failure) if failure.exit != Exit::NotFound => self.warn_not_released(&failure.message),
             _ => {}
         }
     }
 
-    fn say_it_stays(&self, reason: &str) {
+    fn warn_not_released(&self, reason: &str) {
         let expires = UNIX_EPOCH + Duration::from_millis(self.lease.expires_unix_ms);
         let remaining = expires.duration_since(Clock::system().wall()).unwrap_or_default();
         let name = &self.lease.name;
         let remaining = show_duration(remaining);
         self.context
             .notes
-            .say(&format!("the lease {name} stays, and ends by itself in {remaining}: {reason}"));
+            .note(&format!("the lease {name} stays, and ends by itself in {remaining}: {reason}"));
     }
 }

@@ -5,16 +5,16 @@ use serde::de::{DeserializeOwned, Error as _, Visitor};
 use serde::{Deserializer, forward_to_deserialize_any};
 
 /// Returns the names of a struct's fields, as they are in its serialized form.
-pub(crate) fn fields_of<T: DeserializeOwned>() -> &'static [&'static str] {
+pub(crate) fn field_names<T: DeserializeOwned>() -> &'static [&'static str] {
     let mut fields: &[&str] = &[];
-    let _always_fails = T::deserialize(Asked(&mut fields));
+    let _always_fails = T::deserialize(FieldNameRecorder(&mut fields));
     fields
 }
 
 /// A deserializer that records the field names passed to `deserialize_struct`, and then fails.
-struct Asked<'a>(&'a mut &'static [&'static str]);
+struct FieldNameRecorder<'a>(&'a mut &'static [&'static str]);
 
-impl<'de> Deserializer<'de> for Asked<'_> {
+impl<'de> Deserializer<'de> for FieldNameRecorder<'_> {
     type Error = Error;
 
     fn deserialize_any<V: Visitor<'de>>(self, _: V) -> Result<V::Value, Error> {

@@ -10,60 +10,60 @@ use serde::de::DeserializeOwned;
 use toml::{Table, Value};
 
 use crate::args::GlobalArguments;
-use crate::args::dir::misread;
-use crate::config::fields::fields_of;
-use crate::config::text::{Several, Text};
+use crate::args::dir::path_mistake;
+use crate::config::fields::field_names;
+use crate::config::value::{OneOrMany, RawSetting};
 use crate::text::mirror::parse_mirror;
 
 /// The top-level keys of the config file.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "kebab-case")]
-pub(super) struct File {
-    pub(super) dir: Option<Text>,
-    pub(super) store: Option<Text>,
-    pub(super) ack: Option<Text>,
-    pub(super) put_every: Option<Text>,
-    pub(super) advertise: Option<Text>,
-    pub(super) seal_after: Option<Text>,
-    pub(super) expire: Several<Text>,
-    pub(super) grace: Option<Text>,
-    pub(super) namespace: Option<Text>,
-    pub(super) kafka: Option<Text>,
-    pub(super) kafka_advertised: Option<Text>,
-    pub(super) kafka_partitions: Option<Text>,
+pub(super) struct ConfigFile {
+    pub(super) dir: Option<RawSetting>,
+    pub(super) store: Option<RawSetting>,
+    pub(super) ack: Option<RawSetting>,
+    pub(super) put_every: Option<RawSetting>,
+    pub(super) advertise: Option<RawSetting>,
+    pub(super) seal_after: Option<RawSetting>,
+    pub(super) expire: OneOrMany<RawSetting>,
+    pub(super) grace: Option<RawSetting>,
+    pub(super) namespace: Option<RawSetting>,
+    pub(super) kafka: Option<RawSetting>,
+    pub(super) kafka_advertised: Option<RawSetting>,
+    pub(super) kafka_partitions: Option<RawSetting>,
     pub(super) kafka_accept_replicas: bool,
-    pub(super) group_expiry: Option<Text>,
-    pub(super) streams_max: Option<Text>,
-    pub(super) memory: Option<Text>,
-    pub(super) queries: Option<Text>,
-    pub(super) query_memory: Option<Text>,
-    pub(super) query_time: Option<Text>,
-    pub(super) bucket: Several<Text>,
-    pub(super) s3: Option<Text>,
-    pub(super) s3_advertised: Option<Text>,
-    pub(super) source: Option<Text>,
-    pub(super) keys: Option<Text>,
-    pub(super) http: Option<Text>,
-    pub(super) http_token: Option<Text>,
+    pub(super) group_expiry: Option<RawSetting>,
+    pub(super) streams_max: Option<RawSetting>,
+    pub(super) memory: Option<RawSetting>,
+    pub(super) queries: Option<RawSetting>,
+    pub(super) query_memory: Option<RawSetting>,
+    pub(super) query_time: Option<RawSetting>,
+    pub(super) bucket: OneOrMany<RawSetting>,
+    pub(super) s3: Option<RawSetting>,
+    pub(super) s3_advertised: Option<RawSetting>,
+    pub(super) source: Option<RawSetting>,
+    pub(super) keys: Option<RawSetting>,
+    pub(super) http: Option<RawSetting>,
+    pub(super) http_token: Option<RawSetting>,
     pub(super) json_messages: bool,
     pub(super) json_log: bool,
-    pub(super) tls_cert: Option<Text>,
-    pub(super) tls_key: Option<Text>,
-    pub(super) plan: Option<Text>,
-    pub(super) log: Option<Text>,
-    pub(super) keep: Several<Text>,
-    pub(super) fleet: Option<Text>,
-    pub(super) cache_size: Option<Text>,
-    pub(super) stale_max: Option<Text>,
-    pub(super) seal: Several<Table>,
-    pub(super) apply: Several<Table>,
+    pub(super) tls_cert: Option<RawSetting>,
+    pub(super) tls_key: Option<RawSetting>,
+    pub(super) plan: Option<RawSetting>,
+    pub(super) log: Option<RawSetting>,
+    pub(super) keep: OneOrMany<RawSetting>,
+    pub(super) fleet: Option<RawSetting>,
+    pub(super) cache_size: Option<RawSetting>,
+    pub(super) stale_max: Option<RawSetting>,
+    pub(super) seal: OneOrMany<Table>,
+    pub(super) apply: OneOrMany<Table>,
 }
 
 #[derive(Debug, Deserialize)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a flag of the command")]
 pub(super) struct SealTable {
-    pub(super) plan: Text,
-    pub(super) log: Option<Text>,
+    pub(super) plan: RawSetting,
+    pub(super) log: Option<RawSetting>,
     #[serde(default)]
     pub(super) force: bool,
     #[serde(default)]
@@ -78,40 +78,40 @@ pub(super) struct SealTable {
 
 #[derive(Debug, Deserialize)]
 pub(super) struct ApplyTable {
-    pub(super) from: Text,
-    pub(super) blocks: Option<Text>,
-    pub(super) log: Option<Text>,
-    pub(super) consumer: Option<Text>,
-    pub(super) patience: Option<Text>,
+    pub(super) from: RawSetting,
+    pub(super) blocks: Option<RawSetting>,
+    pub(super) log: Option<RawSetting>,
+    pub(super) consumer: Option<RawSetting>,
+    pub(super) patience: Option<RawSetting>,
 }
 
 /// The global options, which are allowed at the top level and in each `[[seal]]` or `[[apply]]` table.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "kebab-case")]
 #[expect(clippy::struct_excessive_bools, reason = "each is a flag of the command line")]
-pub(super) struct Global {
-    data_dir: Several<Text>,
+pub(super) struct GlobalKeys {
+    data_dir: OneOrMany<RawSetting>,
     quiet: bool,
     verbose: bool,
     allow_private: bool,
     allow_files: bool,
-    limit_rate: Option<Text>,
-    keep_free: Option<Text>,
-    connections: Option<Text>,
-    ca_file: Several<Text>,
-    mirror: Several<Text>,
+    limit_rate: Option<RawSetting>,
+    keep_free: Option<RawSetting>,
+    connections: Option<RawSetting>,
+    ca_file: OneOrMany<RawSetting>,
+    mirror: OneOrMany<RawSetting>,
 }
 
 /// Applies values from the config file over the defaults. The function returns whether the command line or the
 /// environment sets an option, in which case the file's value is ignored.
-pub(super) struct Over<'a>(pub(super) &'a dyn Fn(&str) -> bool);
+pub(super) struct Overlay<'a>(pub(super) &'a dyn Fn(&str) -> bool);
 
-impl Over<'_> {
-    pub(super) fn one<T: Into<S>, S, E: Display>(
+impl Overlay<'_> {
+    pub(super) fn set<T: Into<S>, S, E: Display>(
         &self,
         key: &str,
         setting: &mut S,
-        text: Option<Text>,
+        text: Option<RawSetting>,
         parse: fn(&str) -> Result<T, E>,
     ) -> Result<(), String> {
         if !self.0(key)
@@ -122,11 +122,11 @@ impl Over<'_> {
         Ok(())
     }
 
-    pub(super) fn all<T, E: Display>(
+    pub(super) fn set_list<T, E: Display>(
         &self,
         key: &str,
         setting: &mut Vec<T>,
-        Several(texts): Several<Text>,
+        OneOrMany(texts): OneOrMany<RawSetting>,
         parse: fn(&str) -> Result<T, E>,
     ) -> Result<(), String> {
         if !self.0(key) {
@@ -135,26 +135,30 @@ impl Over<'_> {
         Ok(())
     }
 
-    pub(super) fn switch(&self, key: &str, setting: &mut bool, is_on: bool) {
+    pub(super) fn set_flag(&self, key: &str, setting: &mut bool, is_on: bool) {
         *setting |= is_on && !self.0(key);
     }
 }
 
-impl Global {
-    pub(super) fn complete(self, overlay: &Over<'_>, global: &mut GlobalArguments) -> Result<(), String> {
+impl GlobalKeys {
+    pub(super) fn merge_into(
+        self,
+        overlay: &Overlay<'_>,
+        global: &mut GlobalArguments,
+    ) -> Result<(), String> {
         let connections = |text: &str| {
             text.parse::<u32>().ok().filter(|count| (1..=1024).contains(count)).ok_or("it is not in 1..=1024")
         };
-        overlay.all("data-dir", &mut global.data_dir, self.data_dir, parse_dir)?;
-        overlay.switch("quiet", &mut global.quiet, self.quiet);
-        overlay.switch("verbose", &mut global.verbose, self.verbose);
-        overlay.switch("allow-private", &mut global.allow_private, self.allow_private);
-        overlay.switch("allow-files", &mut global.allow_files, self.allow_files);
-        overlay.one("limit-rate", &mut global.limit_rate, self.limit_rate, parse_rate)?;
-        overlay.one("keep-free", &mut global.keep_free, self.keep_free, parse_bytes)?;
-        overlay.one("connections", &mut global.connections, self.connections, connections)?;
-        overlay.all("ca-file", &mut global.ca_file, self.ca_file, path)?;
-        overlay.all("mirror", &mut global.mirror, self.mirror, parse_mirror)?;
+        overlay.set_list("data-dir", &mut global.data_dir, self.data_dir, parse_dir)?;
+        overlay.set_flag("quiet", &mut global.quiet, self.quiet);
+        overlay.set_flag("verbose", &mut global.verbose, self.verbose);
+        overlay.set_flag("allow-private", &mut global.allow_private, self.allow_private);
+        overlay.set_flag("allow-files", &mut global.allow_files, self.allow_files);
+        overlay.set("limit-rate", &mut global.limit_rate, self.limit_rate, parse_rate)?;
+        overlay.set("keep-free", &mut global.keep_free, self.keep_free, parse_bytes)?;
+        overlay.set("connections", &mut global.connections, self.connections, connections)?;
+        overlay.set_list("ca-file", &mut global.ca_file, self.ca_file, parse_path)?;
+        overlay.set_list("mirror", &mut global.mirror, self.mirror, parse_mirror)?;
         if global.quiet && global.verbose {
             Err("quiet and verbose contradict each other".to_owned())
         } else {
@@ -163,13 +167,13 @@ impl Global {
     }
 }
 
-pub(super) fn path(text: &str) -> Result<PathBuf, String> {
+pub(super) fn parse_path(text: &str) -> Result<PathBuf, String> {
     if text.is_empty() { Err("it is empty".to_owned()) } else { Ok(text.into()) }
 }
 
 pub(super) fn parse_dir(text: &str) -> Result<PathBuf, String> {
-    let dir = path(text)?;
-    match misread(&dir) {
+    let dir = parse_path(text)?;
+    match path_mistake(&dir) {
         Some(problem) => Err(problem),
         None => Ok(dir),
     }
@@ -185,13 +189,13 @@ pub(super) fn parse(text: &str) -> Result<Table, String> {
             error.message().trim_end().replace('\n', ", ")
         )
     })?;
-    respelt(table)
+    normalize_keys(table)
 }
 
-fn respelt(table: Table) -> Result<Table, String> {
+fn normalize_keys(table: Table) -> Result<Table, String> {
     fn normalize_value(value: Value) -> Result<Value, String> {
         match value {
-            Value::Table(table) => respelt(table).map(Value::Table),
+            Value::Table(table) => normalize_keys(table).map(Value::Table),
             Value::Array(values) => {
                 values.into_iter().map(normalize_value).collect::<Result<_, _>>().map(Value::Array)
             }
@@ -209,7 +213,7 @@ fn respelt(table: Table) -> Result<Table, String> {
 
 /// Deserializes a table as both `A` and `B`, and rejects keys that belong to neither.
 pub(super) fn read_table<A: DeserializeOwned, B: DeserializeOwned>(table: &Table) -> Result<(A, B), String> {
-    let known = [fields_of::<A>(), fields_of::<B>()].concat();
+    let known = [field_names::<A>(), field_names::<B>()].concat();
     if let Some(key) = table.keys().find(|key| !known.contains(&key.as_str())) {
         let suggestion = nearest(key, &known).map(|similar| format!(": did you mean {similar}?"));
         return Err(format!("there is no setting {key}{}", suggestion.unwrap_or_default()));
@@ -231,9 +235,9 @@ fn read<T: DeserializeOwned>(table: &Table) -> Result<T, String> {
 }
 
 /// Converts a TOML value or array to command-line values. `false` yields no value.
-pub(super) fn typed(value: &Value) -> Vec<String> {
+pub(super) fn to_arg_values(value: &Value) -> Vec<String> {
     match value {
-        Value::Array(values) => values.iter().flat_map(typed).collect(),
+        Value::Array(values) => values.iter().flat_map(to_arg_values).collect(),
         Value::String(text) => vec![text.clone()],
         Value::Integer(number) => vec![number.to_string()],
         Value::Boolean(true) => vec!["true".to_owned()],
@@ -242,9 +246,9 @@ pub(super) fn typed(value: &Value) -> Vec<String> {
 }
 
 /// Returns the command line that is equivalent to a `[[seal]]` or `[[apply]]` table.
-pub(super) fn shown_job(command: &str, table: &Table) -> String {
+pub(super) fn job_command_line(command: &str, table: &Table) -> String {
     let words = table.iter().flat_map(|(key, value)| {
-        typed(value)
+        to_arg_values(value)
             .into_iter()
             .map(move |text| if value.is_bool() { format!("--{key}") } else { format!("--{key}={text}") })
     });

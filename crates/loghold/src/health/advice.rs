@@ -3,110 +3,110 @@
 //! A named stream has no plan file, and its commands take its name, so its advice differs from that for a single log
 //! (`--log`).
 
-use streams::{Concern, Condition};
+use streams::{Condition, ConditionKind};
 
-use crate::health::trouble::Trouble;
+use crate::health::condition::HealthCondition;
 
-const TAKE_OVER: &str = "If the log was only moved, put it back. If it cannot be opened and `loghold log repair` does not help, move it away. If it is lost, restored from a backup or cut by force, start the daemon once with `--take-over`, which keeps the records of both the log and the table.";
+const TAKE_OVER_ADVICE: &str = "If the log was only moved, put it back. If it cannot be opened and `loghold log repair` does not help, move it away. If it is lost, restored from a backup or cut by force, start the daemon once with `--take-over`, which keeps the records of both the log and the table.";
 
-impl From<Condition> for Trouble {
-    fn from(condition: Condition) -> Trouble {
-        let Condition { concern: kind, what: message, stream, consumer, needs_take_over } = condition;
+impl From<Condition> for HealthCondition {
+    fn from(condition: Condition) -> HealthCondition {
+        let Condition { kind, message, stream, consumer, needs_take_over } = condition;
         let (code, general) = general_advice(kind);
         let specific = stream.as_deref().and_then(|name| advice_for_stream(kind, name, consumer.as_deref()));
-        let advice = if needs_take_over { TAKE_OVER } else { specific.as_deref().unwrap_or(general) };
-        Trouble { stream, ..Trouble::new(code, message, advice) }
+        let advice = if needs_take_over { TAKE_OVER_ADVICE } else { specific.as_deref().unwrap_or(general) };
+        HealthCondition { stream, ..HealthCondition::new(code, message, advice) }
     }
 }
 
 /// Returns the code of a condition, and the advice that applies unless there is one specific to named streams.
-fn general_advice(kind: Concern) -> (&'static str, &'static str) {
+fn general_advice(kind: ConditionKind) -> (&'static str, &'static str) {
     match kind {
-        Concern::LogAway => {
+        ConditionKind::LogUnavailable => {
             ("log_away", "Mount the disk, or put the directory back. The daemon then continues by itself.")
         }
-        Concern::LogFailed => {
+        ConditionKind::LogFailed => {
             ("log_failed", "Remove the cause. After a fault of the disk, restart the daemon.")
         }
-        Concern::LogFull => (
+        ConditionKind::LogFull => (
             "log_full",
             "Make room on the disk, for example with `loghold stream rm NAME`, or with `loghold stream set NAME expire=SIZE keep=SIZE` while a little is free. No acknowledged record is lost, and appends then work again.",
         ),
-        Concern::LogNotTrimmed => {
+        ConditionKind::LogNotTrimmed => {
             ("log_not_trimmed", "Remove the cause, such as another process that writes the log.")
         }
-        Concern::SealerFailing => (
+        ConditionKind::SealerFailing => (
             "job_failing",
             "Remove the cause, and sealing continues by itself. If a record came late, `late = \"reject\"` in the plan sets it aside.",
         ),
-        Concern::SealerStuck => (
+        ConditionKind::SealerStuck => (
             "sealer_stuck",
             "Check the store and the way to it. The records are safe in the log, and queries have them.",
         ),
-        Concern::SealingHalted => (
+        ConditionKind::SealingHalted => (
             "sealing_halted",
             "Set late records aside with `late = \"reject\"` in the plan, or roll the log back.",
         ),
-        Concern::RecordsUnsealed => (
+        ConditionKind::RecordsUnsealed => (
             "records_unsealed",
             "Run `loghold seal --follow`, or add `[[seal]]` to the settings. If a sealer runs, check that it reaches the store.",
         ),
-        Concern::RecordsRejected => (
+        ConditionKind::RecordsRejected => (
             "records_rejected",
             "The table `_rejected` has them, each with its reason. Correct the plan or the producer.",
         ),
-        Concern::TableFailing => (
+        ConditionKind::TableFailing => (
             "table_failing",
             "`loghold store check URL` names what the store lacks, and `loghold seal --why` says whether the log fits it.",
         ),
-        Concern::TablePaused => {
+        ConditionKind::TablePaused => {
             ("table_paused", "Give the daemon more memory, and run `loghold stream resume`.")
         }
-        Concern::StreamUnreadable => (
+        ConditionKind::StreamUnreadable => (
             "table_failing",
             r#"A damaged or missing `stream.json` is taken from the store as soon as that answers. If the store has none either, write `{"name":"NAME","pins":[]}` into it, with the name of the stream. For that and any other cause, restart the daemon."#,
         ),
-        Concern::FilesMissing => (
+        ConditionKind::FilesMissing => (
             "files_missing",
             "Put them back from a backup, or give their rows up with `loghold store accept-loss URL`. `loghold store check URL` names all of them.",
         ),
-        Concern::UpkeepFailing => (
+        ConditionKind::MaintenanceFailing => (
             "upkeep_failing",
             "Remove the cause, and upkeep continues by itself. If a file is missing or damaged, `loghold store accept-loss URL` gives it up.",
         ),
-        Concern::ExpiryLate => (
+        ConditionKind::RetentionDelayed => (
             "expiry_late",
             "If the clock is right, run `loghold store accept-clock URL` with the URL of the table's store.",
         ),
-        Concern::ExpiryHeld => {
+        ConditionKind::RetentionSuspended => {
             ("expiry_held", "Store the bound that the stream is to have with `loghold stream set`.")
         }
-        Concern::NamespaceLost => (
+        ConditionKind::Fenced => (
             "namespace_lost",
             "Send the producers to the other daemon. `loghold tail` still reads the records that were not sealed here.",
         ),
-        Concern::JournalBehind => (
+        ConditionKind::JournalLagging => (
             "journal_behind",
             "Check the bucket and the way to it, and keep this machine's directory meanwhile. The daemon then catches up by itself.",
         ),
-        Concern::JournalGrows => (
+        ConditionKind::CheckpointFailing => (
             "journal_grows",
             "Let the daemon list and delete the objects in `_journal` and `_logs` of its store. Erasures and removals wait for that.",
         ),
-        Concern::JournalDamaged => (
+        ConditionKind::JournalDamaged => (
             "journal_damaged",
             "Put the object back from a copy or an earlier version. Otherwise move the consumers past its records, whose rows stay in the table once they are sealed.",
         ),
-        Concern::RelayStuck => {
+        ConditionKind::RelayStuck => {
             ("relay_stuck", "Check that `loghold log relay` runs, and that its servers answer.")
         }
-        Concern::ConsumerStuck => {
+        ConditionKind::ConsumerStuck => {
             ("consumer_stuck", "Start the consumer again, or remove it with `loghold log consumers rm`.")
         }
     }
 }
 
-fn advice_for_stream(kind: Concern, name: &str, consumer: Option<&str>) -> Option<String> {
+fn advice_for_stream(kind: ConditionKind, name: &str, consumer: Option<&str>) -> Option<String> {
     // In the suggested command, a name that begins with a dash would be parsed as an option.
     let name = if name.starts_with('-') || consumer.is_some_and(|consumer| consumer.starts_with('-')) {
         format!("-- {name}")
@@ -115,33 +115,33 @@ fn advice_for_stream(kind: Concern, name: &str, consumer: Option<&str>) -> Optio
     };
     let accept_loss = format!("`loghold stream accept-loss {name}`");
     Some(match kind {
-        Concern::SealerFailing => {
+        ConditionKind::SealerFailing => {
             format!(
                 "Remove the cause, and sealing continues by itself. The records wait in the log. If the store has lost files, or a record is damaged, see {accept_loss}."
             )
         }
-        Concern::TableFailing => {
+        ConditionKind::TableFailing => {
             format!(
                 "Check that the store answers. If it has lost files, or a record is damaged, {accept_loss} mends what it can, and gives up the rest."
             )
         }
-        Concern::TablePaused => format!(
+        ConditionKind::TablePaused => format!(
             "Its appends and its consumers go on. If the system has ended the daemon for its memory, raise that limit or lower `--memory`. Then run `loghold stream resume {name}`, or remove the stream."
         ),
-        Concern::FilesMissing => {
+        ConditionKind::FilesMissing => {
             format!(
                 "Put them back from a backup, or run {accept_loss}, which seals them again from the log, and gives up the rest."
             )
         }
-        Concern::UpkeepFailing => {
+        ConditionKind::MaintenanceFailing => {
             format!(
                 "Remove the cause, and upkeep continues by itself. If a file is missing or damaged, {accept_loss} mends it or gives it up."
             )
         }
-        Concern::ExpiryHeld => format!(
+        ConditionKind::RetentionSuspended => format!(
             "If `--expire` names it, correct that. Otherwise store a bound with `loghold stream set {name} expire=BOUND`. `expire=default` takes the bound for all streams."
         ),
-        Concern::ConsumerStuck => {
+        ConditionKind::ConsumerStuck => {
             format!(
                 "Start the consumer again, or remove it with `loghold stream rm-consumer {name} {}`.",
                 consumer?

@@ -1,8 +1,8 @@
 //! Collects the health conditions of this process: of its hold (chunk cache), its fleet, and the components of `serve`.
 
 mod advice;
-pub(crate) mod outlook;
-pub(crate) mod trouble;
+pub(crate) mod condition;
+pub(crate) mod fleet_view;
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -12,14 +12,14 @@ use std::sync::{Arc, Mutex, Weak};
 use data_manager::Hold;
 use host::{Clock, locked};
 
-use crate::health::outlook::KnownFleet;
-use crate::health::trouble::{Trouble, troubles};
+use crate::health::condition::{HealthCondition, hold_conditions};
+use crate::health::fleet_view::FleetView;
 use crate::reports::table::{PlannedTable, StreamsReport};
 
 /// The components of `serve` other than the hold, as health checks and status reports see them.
-pub(crate) trait Parts: fmt::Debug + Send + Sync {
+pub(crate) trait ServerComponents: fmt::Debug + Send + Sync {
     /// Returns the current health conditions of all components. Never blocks on a disk or a store.
-    fn troubles(&self) -> Vec<Trouble>;
+    fn conditions(&self) -> Vec<HealthCondition>;
 
     /// Returns the report on the named streams, if the server has a directory for them. May block on the disk.
     fn streams(&self) -> Option<StreamsReport>;
@@ -32,34 +32,34 @@ pub(crate) trait Parts: fmt::Debug + Send + Sync {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Health {
     /// `None` in a standalone command, which runs outside `serve`.
-    parts: Option<Weak<dyn Parts>>,
-    pub(crate) fleet: KnownFleet,
+    components: Option<Weak<dyn ServerComponents>>,
+    pub(crate) fleet: FleetView,
     /// When each active condition code was first seen, in monotonic milliseconds. Tracked only in a server, which is
     /// polled repeatedly.
-    since: Arc<Mutex<BTreeMap<Cow<'static, str>, u64>>>,
+    first_seen_ms: Arc<Mutex<BTreeMap<Cow<'static, str>, u64>>>,
 }
 
 impl Health {
-    pub(crate) fn of(parts: Weak<dyn Parts>) -> Health {
-        Health { parts: Some(parts), ..Health::default() }
+    pub(crate) fn for_server(parts: Weak<dyn ServerComponents>) -> Health {
+        Health { components: Some(parts), ..Health::default() }
     }
 
     /// Returns the server's components, or `None` outside `serve`.
-    pub(crate) fn parts(&self) -> Option<Arc<dyn Parts>> {
-        self.parts.as_ref().and_then(Weak::upgrade)
+    pub(crate) fn components(&self) -> Option<Arc<dyn ServerComponents>> {
+        self.components.as_ref().and_then(Weak::upgrade)
     }
 
     /// Returns the current health conditions. In a server, each also says how long it has lasted.
-    pub(crate) fn troubles(&self, hold: &Hold) -> Vec<Trouble> {
-        let mut conditions = troubles(&hold.totals(), &hold.data_dirs(), &hold.sources());
+    pub(crate) fn conditions(&self, hold: &Hold) -> Vec<HealthCondition> {
+        let mut conditions = hold_conditions(&hold.totals(), &hold.data_dirs(), &hold.sources());
         if let Some(outlook) = self.fleet.outlook() {
-            conditions.extend(outlook::troubles(&outlook));
+            conditions.extend(fleet_view::fleet_conditions(&outlook));
         }
-        conditions.extend(self.fleet.trouble_of_store());
-        let Some(components) = self.parts() else { return conditions };
-        conditions.extend(components.troubles());
+        conditions.extend(self.fleet.lost_store_condition());
+        let Some(components) = self.components() else { return conditions };
+        conditions.extend(components.conditions());
         let now = Clock::system().monotonic_coarse_ms();
-        let mut first_seen = locked(&self.since);
+        let mut first_seen = locked(&self.first_seen_ms);
         first_seen.retain(|code, _| conditions.iter().any(|condition| condition.code == *code));
         for condition in &mut conditions {
             let began = *first_seen.entry(condition.code.clone()).or_insert(now);

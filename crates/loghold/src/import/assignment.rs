@@ -11,7 +11,7 @@ use sha2::{Digest, Sha256};
 use url::Url;
 
 use super::descriptor;
-use super::flatbuffer::{Read, Table, Vector, root};
+use super::flatbuffer::{ReadResult, Table, Vector, root};
 use super::peer_id::PeerId;
 use super::sqd::parse_chunk_path;
 use data_manager::dataset::Dataset;
@@ -21,9 +21,9 @@ use data_manager::descriptor::{Descriptor, FILES_MAX, check_file_name};
 pub(crate) const ASSIGNMENT_BYTES_MAX: u64 = 1 << 30;
 
 /// Limits the total number of worker indexes read. Chunks may share one list, so the file size does not limit the work.
-const NUMBERS_MAX: usize = 1 << 29;
+const WORKER_INDEXES_MAX: usize = 1 << 29;
 
-const TEXT_BYTES_MAX: usize = 1_024;
+const STRING_BYTES_MAX: usize = 1_024;
 
 /// The positions of the fields in the format's schema.
 mod slot {
@@ -44,7 +44,7 @@ mod slot {
 }
 
 /// Decompresses a gzipped assignment. Uncompressed input is returned unchanged.
-pub(crate) fn unpack(bytes: Vec<u8>) -> Result<Vec<u8>, String> {
+pub(crate) fn decompress(bytes: Vec<u8>) -> Result<Vec<u8>, String> {
     if !bytes.starts_with(&[0x1f, 0x8b]) {
         return Ok(bytes);
     }
@@ -61,7 +61,7 @@ pub(crate) fn unpack(bytes: Vec<u8>) -> Result<Vec<u8>, String> {
 
 /// Checks a downloaded file against the digest in its name, `<time>_<SHA-256 in hex>.fb.gz`. Returns `None` if the name
 /// has no digest.
-pub(crate) fn check_name(name: &str, published: &[u8]) -> Option<Result<(), String>> {
+pub(crate) fn verify_digest_in_name(name: &str, published: &[u8]) -> Option<Result<(), String>> {
     let stem = name.strip_suffix(".gz").unwrap_or(name);
     let stem = stem.strip_suffix(".fb").unwrap_or(stem);
     let (_, digest) = stem.rsplit_once('_')?;
@@ -83,7 +83,7 @@ pub(crate) struct Assignment<'a> {
 
 /// A filter on the chunks of an assignment.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Selection {
+pub(crate) struct ChunkFilter {
     /// Only chunks of this dataset.
     pub(crate) dataset: Option<Dataset>,
     /// Only chunks of the worker with this index.
@@ -91,18 +91,18 @@ pub(crate) struct Selection {
 }
 
 impl<'a> Assignment<'a> {
-    pub(crate) fn parse(bytes: &'a [u8]) -> Read<Assignment<'a>> {
+    pub(crate) fn parse(bytes: &'a [u8]) -> ReadResult<Assignment<'a>> {
         let root = root(bytes)?;
-        let datasets = root.tables(slot::DATASETS)?.ok_or("it has no datasets")?;
-        Ok(Assignment { datasets, workers: root.tables(slot::WORKERS)? })
+        let datasets = root.table_vector(slot::DATASETS)?.ok_or("it has no datasets")?;
+        Ok(Assignment { datasets, workers: root.table_vector(slot::WORKERS)? })
     }
 
-    pub(crate) fn workers_len(&self) -> usize {
+    pub(crate) fn worker_count(&self) -> usize {
         self.workers.map_or(0, |workers| workers.len())
     }
 
     /// Returns a worker's index in the list of workers. Chunks refer to their workers by this index.
-    pub(crate) fn worker_number(&self, peer: &PeerId) -> Read<Option<u16>> {
+    pub(crate) fn worker_index(&self, peer: &PeerId) -> ReadResult<Option<u16>> {
         let Some(workers) = self.workers else { return Ok(None) };
         for (worker, number) in workers.iter_tables().zip(0..=u16::MAX) {
             if worker?.bytes(slot::WORKER_ID)? == Some(peer.0) {
@@ -113,38 +113,38 @@ impl<'a> Assignment<'a> {
     }
 
     /// Returns the names of the first `count` datasets.
-    pub(crate) fn dataset_names(&self, count: usize) -> Read<Vec<&'a str>> {
+    pub(crate) fn dataset_names(&self, count: usize) -> ReadResult<Vec<&'a str>> {
         let names = self.datasets.iter_tables().take(count);
-        names.map(|dataset| text(dataset?, slot::DATASET_ID, "a dataset's id")).collect()
+        names.map(|dataset| required_string(dataset?, slot::DATASET_ID, "a dataset's id")).collect()
     }
 
     /// Calls `visit` with each selected chunk, in file order, until it returns `false`. Returns the number of chunks
     /// skipped because their id has an unknown form, and the first such id.
-    pub(crate) fn each_chunk(
+    pub(crate) fn for_each_chunk(
         &self,
-        selection: &Selection,
+        selection: &ChunkFilter,
         mut visit: impl FnMut(Descriptor) -> bool,
-    ) -> Read<Option<(usize, String)>> {
-        let mut indexes_left = NUMBERS_MAX;
+    ) -> ReadResult<Option<(usize, String)>> {
+        let mut indexes_left = WORKER_INDEXES_MAX;
         let mut skipped = None;
         for table in self.datasets.iter_tables() {
             let table = table?;
-            let dataset = Dataset::parse(text(table, slot::DATASET_ID, "a dataset's id")?)?;
+            let dataset = Dataset::parse(required_string(table, slot::DATASET_ID, "a dataset's id")?)?;
             if selection.dataset.as_ref().is_some_and(|wanted| wanted.id != dataset.id) {
                 continue;
             }
             // Chunks may cover the same blocks, but duplicates are rejected: otherwise a small file could repeat one
             // chunk without limit.
             let mut seen_paths = HashSet::new();
-            let Some(chunks) = table.tables(slot::DATASET_CHUNKS)? else { continue };
+            let Some(chunks) = table.table_vector(slot::DATASET_CHUNKS)? else { continue };
             for chunk in chunks.iter_tables() {
                 let chunk = chunk?;
                 if !is_selected(chunk, selection.worker, &mut indexes_left)? {
                     continue;
                 }
-                let path = text(chunk, slot::CHUNK_ID, "a chunk's id")?;
+                let path = required_string(chunk, slot::CHUNK_ID, "a chunk's id")?;
                 if let Some(range) = parse_chunk_path(path) {
-                    if !visit(describe(chunk, path, range, &dataset, &mut seen_paths)?) {
+                    if !visit(chunk_descriptor(chunk, path, range, &dataset, &mut seen_paths)?) {
                         return Ok(skipped);
                     }
                 } else {
@@ -157,47 +157,51 @@ impl<'a> Assignment<'a> {
     }
 }
 
-fn is_selected(chunk: Table<'_>, worker: Option<u16>, indexes_left: &mut usize) -> Read<bool> {
+fn is_selected(chunk: Table<'_>, worker: Option<u16>, indexes_left: &mut usize) -> ReadResult<bool> {
     let Some(worker) = worker else { return Ok(true) };
-    let Some(indexes) = chunk.numbers(slot::CHUNK_WORKERS)? else { return Ok(false) };
+    let Some(indexes) = chunk.u16_vector(slot::CHUNK_WORKERS)? else { return Ok(false) };
     *indexes_left = indexes_left.checked_sub(indexes.len()).ok_or("its lists of workers are too long")?;
-    Ok(indexes.iter_numbers().any(|index| index == worker))
+    Ok(indexes.iter_u16().any(|index| index == worker))
 }
 
-fn describe<'a>(
+fn chunk_descriptor<'a>(
     chunk: Table<'_>,
     path: &'a str,
     range: Range<u64>,
     dataset: &Dataset,
     seen_paths: &mut HashSet<&'a str>,
-) -> Read<Descriptor> {
+) -> ReadResult<Descriptor> {
     let shown = path.escape_debug();
     if chunk.u64(slot::CHUNK_FIRST_BLOCK)?.unwrap_or(0) != range.start {
         return Err(format!("chunk {shown}: its first block is not the one in its id"));
     }
-    if text(chunk, slot::CHUNK_DATASET_ID, "a chunk's dataset")? != dataset.text() {
+    if required_string(chunk, slot::CHUNK_DATASET_ID, "a chunk's dataset")? != dataset.text() {
         return Err(format!("chunk {shown}: it names another dataset than the one it is listed in"));
     }
     if !seen_paths.insert(path) {
         return Err(format!("chunk {shown}: it is listed twice"));
     }
-    let files = files(chunk).map_err(|problem| format!("chunk {shown}: {problem}"))?;
+    let files = file_urls(chunk).map_err(|problem| format!("chunk {shown}: {problem}"))?;
     Ok(descriptor(dataset, path, range, files))
 }
 
-fn files(chunk: Table<'_>) -> Read<BTreeMap<String, String>> {
-    let base = text(chunk, slot::CHUNK_DATASET_BASE_URL, "its dataset's base URL")?;
-    let base = joined(&with_slash(base), &with_slash(text(chunk, slot::CHUNK_BASE_URL, "its base URL")?))?;
-    let list = chunk.tables(slot::CHUNK_FILES)?.filter(|list| list.len() > 0).ok_or("it has no files")?;
+fn file_urls(chunk: Table<'_>) -> ReadResult<BTreeMap<String, String>> {
+    let base = required_string(chunk, slot::CHUNK_DATASET_BASE_URL, "its dataset's base URL")?;
+    let base = join_url(
+        &with_trailing_slash(base),
+        &with_trailing_slash(required_string(chunk, slot::CHUNK_BASE_URL, "its base URL")?),
+    )?;
+    let list =
+        chunk.table_vector(slot::CHUNK_FILES)?.filter(|list| list.len() > 0).ok_or("it has no files")?;
     if list.len() > FILES_MAX {
         return Err(format!("it has {} files, more than {FILES_MAX}", list.len()));
     }
     let mut files = BTreeMap::new();
     for file in list.iter_tables() {
         let file = file?;
-        let name = text(file, slot::FILE_NAME, "a file's name")?;
+        let name = required_string(file, slot::FILE_NAME, "a file's name")?;
         check_file_name(name)?;
-        let url = joined(base.as_str(), text(file, slot::FILE_URL, "a file's URL")?)?;
+        let url = join_url(base.as_str(), required_string(file, slot::FILE_URL, "a file's URL")?)?;
         // An assignment is untrusted input, so it must not make this machine read local files.
         if !matches!(url.scheme(), "http" | "https" | "s3" | "gs" | "az") {
             return Err(format!(
@@ -212,18 +216,18 @@ fn files(chunk: Table<'_>) -> Read<BTreeMap<String, String>> {
     Ok(files)
 }
 
-fn with_slash(text: &str) -> String {
+fn with_trailing_slash(text: &str) -> String {
     if text.ends_with('/') { text.to_string() } else { format!("{text}/") }
 }
 
-fn joined(base: &str, relative: &str) -> Read<Url> {
+fn join_url(base: &str, relative: &str) -> ReadResult<Url> {
     Url::parse(base)
         .and_then(|base| base.join(relative))
         .map_err(|problem| format!("its base URL and file URLs do not make a URL ({problem})"))
 }
 
-fn text<'a>(table: Table<'a>, slot: usize, field: &str) -> Read<&'a str> {
-    table.text(slot, TEXT_BYTES_MAX)?.ok_or_else(|| format!("{field} is missing"))
+fn required_string<'a>(table: Table<'a>, slot: usize, field: &str) -> ReadResult<&'a str> {
+    table.string(slot, STRING_BYTES_MAX)?.ok_or_else(|| format!("{field} is missing"))
 }
 
 #[cfg(test)]

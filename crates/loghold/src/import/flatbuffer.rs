@@ -1,7 +1,7 @@
 //! A minimal `FlatBuffers` reader that bounds-checks every offset. Malformed input yields an error, never a panic.
 
 /// The result of a read. The error describes what is malformed, and at which byte.
-pub(crate) type Read<T> = Result<T, String>;
+pub(crate) type ReadResult<T> = Result<T, String>;
 
 /// A view of a `FlatBuffers` table.
 #[derive(Debug, Clone, Copy)]
@@ -21,19 +21,19 @@ pub(crate) struct Vector<'a> {
 }
 
 /// Returns the table that the first four bytes of the buffer point to.
-pub(crate) fn root(buffer: &[u8]) -> Read<Table<'_>> {
-    Table::at(buffer, follow(buffer, 0)?)
+pub(crate) fn root(buffer: &[u8]) -> ReadResult<Table<'_>> {
+    Table::at(buffer, follow_offset(buffer, 0)?)
 }
 
 impl<'a> Table<'a> {
-    fn at(buffer: &'a [u8], at: usize) -> Read<Table<'a>> {
+    fn at(buffer: &'a [u8], at: usize) -> ReadResult<Table<'a>> {
         // The position of the vtable is that of the table minus a signed offset. It usually lies before the
         // table.
-        let offset = isize::try_from(i32::from_le_bytes(fixed(buffer, at)?)).ok();
+        let offset = isize::try_from(i32::from_le_bytes(read_array(buffer, at)?)).ok();
         let vtable_at = offset
             .and_then(|offset| at.checked_sub_signed(offset))
             .ok_or_else(|| format!("the table at byte {at} has its field list outside the file"))?;
-        let len = usize::from(u16::from_le_bytes(fixed(buffer, vtable_at)?));
+        let len = usize::from(u16::from_le_bytes(read_array(buffer, vtable_at)?));
         let vtable = buffer.get(vtable_at..).and_then(|rest| rest.get(..len));
         let vtable = vtable
             .filter(|vtable| vtable.len() >= 4 && vtable.len() % 2 == 0)
@@ -47,18 +47,18 @@ impl<'a> Table<'a> {
         (offset > 0).then(|| self.at + usize::from(offset))
     }
 
-    pub(crate) fn u64(&self, slot: usize) -> Read<Option<u64>> {
+    pub(crate) fn u64(&self, slot: usize) -> ReadResult<Option<u64>> {
         Ok(self.bytes(slot)?.map(u64::from_le_bytes))
     }
 
     /// Returns an inline struct of `N` bytes.
-    pub(crate) fn bytes<const N: usize>(&self, slot: usize) -> Read<Option<[u8; N]>> {
+    pub(crate) fn bytes<const N: usize>(&self, slot: usize) -> ReadResult<Option<[u8; N]>> {
         let Some(at) = self.field(slot) else { return Ok(None) };
-        fixed(self.buffer, at).map(Some)
+        read_array(self.buffer, at).map(Some)
     }
 
     /// Returns a string of at most `len_max` bytes.
-    pub(crate) fn text(&self, slot: usize, len_max: usize) -> Read<Option<&'a str>> {
+    pub(crate) fn string(&self, slot: usize, len_max: usize) -> ReadResult<Option<&'a str>> {
         let Some(vector) = self.vector(slot, 1)? else { return Ok(None) };
         if vector.len > len_max {
             return Err(format!("the text at byte {} is longer than {len_max} bytes", vector.at));
@@ -70,19 +70,19 @@ impl<'a> Table<'a> {
     }
 
     /// Returns a vector of tables.
-    pub(crate) fn tables(&self, slot: usize) -> Read<Option<Vector<'a>>> {
+    pub(crate) fn table_vector(&self, slot: usize) -> ReadResult<Option<Vector<'a>>> {
         self.vector(slot, 4)
     }
 
     /// Returns a vector of `u16`.
-    pub(crate) fn numbers(&self, slot: usize) -> Read<Option<Vector<'a>>> {
+    pub(crate) fn u16_vector(&self, slot: usize) -> ReadResult<Option<Vector<'a>>> {
         self.vector(slot, 2)
     }
 
-    fn vector(&self, slot: usize, stride: usize) -> Read<Option<Vector<'a>>> {
+    fn vector(&self, slot: usize, stride: usize) -> ReadResult<Option<Vector<'a>>> {
         let Some(field_at) = self.field(slot) else { return Ok(None) };
-        let len_at = follow(self.buffer, field_at)?;
-        let len = offset_of(self.buffer, len_at)?;
+        let len_at = follow_offset(self.buffer, field_at)?;
+        let len = read_offset(self.buffer, len_at)?;
         let at = len_at + 4;
         let end = len.checked_mul(stride).and_then(|bytes| at.checked_add(bytes));
         if end.is_none_or(|end| end > self.buffer.len()) {
@@ -100,12 +100,13 @@ impl<'a> Vector<'a> {
     }
 
     /// Returns the tables that the elements point to.
-    pub(crate) fn iter_tables(self) -> impl Iterator<Item = Read<Table<'a>>> {
-        (0..self.len).map(move |index| Table::at(self.buffer, follow(self.buffer, self.at + 4 * index)?))
+    pub(crate) fn iter_tables(self) -> impl Iterator<Item = ReadResult<Table<'a>>> {
+        (0..self.len)
+            .map(move |index| Table::at(self.buffer, follow_offset(self.buffer, self.at + 4 * index)?))
     }
 
     /// Returns the elements of a vector of `u16`.
-    pub(crate) fn iter_numbers(&self) -> impl Iterator<Item = u16> + 'a {
+    pub(crate) fn iter_u16(&self) -> impl Iterator<Item = u16> + 'a {
         let bytes = self.buffer.get(self.at..self.at + 2 * self.len).unwrap_or_default();
         bytes.chunks_exact(2).filter_map(|pair| pair.try_into().ok()).map(u16::from_le_bytes)
     }
@@ -113,19 +114,19 @@ impl<'a> Vector<'a> {
 
 /// Returns the position that the unsigned offset at `at` points to. The target is always after `at`, so references
 /// cannot form a cycle.
-fn follow(buffer: &[u8], at: usize) -> Read<usize> {
-    let target = at.checked_add(offset_of(buffer, at)?);
+fn follow_offset(buffer: &[u8], at: usize) -> ReadResult<usize> {
+    let target = at.checked_add(read_offset(buffer, at)?);
     target
         .filter(|&target| target > at && target < buffer.len())
         .ok_or_else(|| format!("the reference at byte {at} points outside the file"))
 }
 
-fn offset_of(buffer: &[u8], at: usize) -> Read<usize> {
-    let offset = u32::from_le_bytes(fixed(buffer, at)?);
+fn read_offset(buffer: &[u8], at: usize) -> ReadResult<usize> {
+    let offset = u32::from_le_bytes(read_array(buffer, at)?);
     usize::try_from(offset).map_err(|_| format!("the number at byte {at} is too high for this machine"))
 }
 
-fn fixed<const N: usize>(buffer: &[u8], at: usize) -> Read<[u8; N]> {
+fn read_array<const N: usize>(buffer: &[u8], at: usize) -> ReadResult<[u8; N]> {
     let bytes = buffer.get(at..).and_then(<[u8]>::first_chunk);
     bytes.copied().ok_or_else(|| format!("the file ends before byte {at} + {N}"))
 }

@@ -28,15 +28,15 @@ pub(crate) struct Manifest {
 }
 
 #[derive(Deserialize)]
-struct Document {
+struct ManifestDocument {
     name: Option<String>,
-    files: Option<Vec<Entry>>,
+    files: Option<Vec<FileEntry>>,
     /// Present only in a global manifest, which lists other manifests.
     datasets: Option<BTreeMap<String, Box<RawValue>>>,
 }
 
 #[derive(Deserialize)]
-struct Entry {
+struct FileEntry {
     name: String,
     #[serde(default, deserialize_with = "size")]
     n_bytes: Option<u64>,
@@ -58,17 +58,18 @@ pub(crate) fn read_manifest(text: &[u8], dataset: Option<&Dataset>, base: &Url) 
     if text.len() > MANIFEST_BYTES_MAX {
         return Err(format!("it is longer than {} MiB", MANIFEST_BYTES_MAX >> 20));
     }
-    let document: Document = serde_json::from_slice(text).map_err(|error| match parse_descriptors(text) {
-        Ok(found) if !found.is_empty() => {
-            "it holds descriptors: `loghold chunk get` takes them as they are".to_string()
-        }
-        _ if std::str::from_utf8(text).is_err() => {
-            "it is not a manifest in UTF-8: save it as that".to_string()
-        }
-        _ => format!("it is not a manifest, which is JSON: {error}"),
-    })?;
+    let document: ManifestDocument =
+        serde_json::from_slice(text).map_err(|error| match parse_descriptors(text) {
+            Ok(found) if !found.is_empty() => {
+                "it holds descriptors: `loghold chunk get` takes them as they are".to_string()
+            }
+            _ if std::str::from_utf8(text).is_err() => {
+                "it is not a manifest in UTF-8: save it as that".to_string()
+            }
+            _ => format!("it is not a manifest, which is JSON: {error}"),
+        })?;
     let Some(entries) = document.files else {
-        return Err(without_files(document.datasets));
+        return Err(no_files_message(document.datasets));
     };
     if entries.len() > CHUNKS_MAX {
         return Err(format!("it lists more than {CHUNKS_MAX} files"));
@@ -82,7 +83,7 @@ pub(crate) fn read_manifest(text: &[u8], dataset: Option<&Dataset>, base: &Url) 
     let mut chunks = Vec::with_capacity(entries.len());
     for entry in entries {
         unchecked_digests += usize::from(entry.hash.is_some());
-        chunks.push(describe(&dataset, &entry, base)?);
+        chunks.push(chunk_descriptor(&dataset, &entry, base)?);
     }
     chunks.sort_by_key(|chunk| chunk.block_range.start);
     let overlapping = chunks.windows(2).find_map(|pair| match pair {
@@ -95,7 +96,7 @@ pub(crate) fn read_manifest(text: &[u8], dataset: Option<&Dataset>, base: &Url) 
     }
 }
 
-fn without_files(datasets: Option<BTreeMap<String, Box<RawValue>>>) -> String {
+fn no_files_message(datasets: Option<BTreeMap<String, Box<RawValue>>>) -> String {
     const SHOWN_MAX: usize = 8;
     match datasets {
         None => "it lists no files: a manifest has `files` with `name` and `n_bytes`".to_string(),
@@ -110,17 +111,17 @@ fn without_files(datasets: Option<BTreeMap<String, Box<RawValue>>>) -> String {
     }
 }
 
-fn describe(dataset: &Dataset, entry: &Entry, base: &Url) -> Result<Descriptor, String> {
+fn chunk_descriptor(dataset: &Dataset, entry: &FileEntry, base: &Url) -> Result<Descriptor, String> {
     let name = &entry.name;
     check_file_name(name)?;
-    let block_range = range_of(name)?;
+    let block_range = parse_block_range(name)?;
     let url = base.join(name).map_err(|problem| format!("{name}: no URL can be made of it ({problem})"))?;
     let files = BTreeMap::from([(name.clone(), with_size(url, entry.n_bytes))]);
     Ok(descriptor(dataset, name, block_range, files))
 }
 
 /// Parses the inclusive range in `<dataset>__v<version>__<first>_to_<last>.parquet`, and returns it half-open.
-fn range_of(name: &str) -> Result<Range<u64>, String> {
+fn parse_block_range(name: &str) -> Result<Range<u64>, String> {
     let (first, last) = name
         .strip_suffix(".parquet")
         .and_then(|stem| stem.rsplit_once("__"))

@@ -23,7 +23,7 @@ impl PeerId {
     }
 
     /// Returns the base58 form, which [`PeerId::parse`] accepts.
-    pub(crate) fn text(&self) -> String {
+    pub(crate) fn to_base58(self) -> String {
         bs58::encode(self.0).into_string()
     }
 }
@@ -43,7 +43,7 @@ pub(crate) mod tests {
     fn ids_are_read_as_they_are_written() {
         for byte in 0..=255 {
             let peer = peer_of(byte);
-            let text = peer.text();
+            let text = peer.to_base58();
             assert_eq!(text.len(), 52, "{text}");
             assert!(text.starts_with("12D3KooW"), "{text}");
             assert_eq!(PeerId::parse(&text), Ok(peer));
@@ -51,8 +51,8 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn what_is_not_a_worker_id_is_refused() {
-        let good = peer_of(7).text();
+    fn invalid_worker_ids_are_rejected() {
+        let good = peer_of(7).to_base58();
         for text in [
             String::new(),
             "1".repeat(38),

@@ -75,10 +75,10 @@ pub(crate) fn read_listing(
 /// Returns `None` for anything else.
 pub(crate) fn parse_chunk_path(path: &str) -> Option<Range<u64>> {
     let (top, name) = path.split_once('/')?;
-    padded_number(top)?;
+    parse_padded_number(top)?;
     let mut parts = name.split('-');
-    let first = padded_number(parts.next()?)?;
-    let last = padded_number(parts.next()?)?;
+    let first = parse_padded_number(parts.next()?)?;
+    let last = parse_padded_number(parts.next()?)?;
     let hash = parts.next()?;
     let hash_is_short =
         (5..=8).contains(&hash.len()) && hash.bytes().all(|byte| byte.is_ascii_alphanumeric());
@@ -98,7 +98,7 @@ fn split_path(path: &str) -> Option<(String, Range<u64>, String)> {
 }
 
 /// Parses a number that is zero-padded to ten digits. A longer number must have no leading zero.
-fn padded_number(text: &str) -> Option<u64> {
+fn parse_padded_number(text: &str) -> Option<u64> {
     let plain = text.bytes().all(|byte| byte.is_ascii_digit());
     let padded_too_far = text.len() > 10 && text.starts_with('0');
     if !plain || text.len() < 10 || padded_too_far { None } else { text.parse().ok() }

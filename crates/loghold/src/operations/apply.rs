@@ -3,15 +3,15 @@
 use crate::args::apply::ApplyArguments;
 use crate::args::settings::Settings;
 use crate::operations::get::is_in_bucket;
-use crate::operations::operation::{Operation, Rows, Work};
-use crate::process::exit::{Exit, Failure, Outcome};
-use crate::process::runtime::{run_until_stopped, runtime};
-use crate::process::store_dir::expect_store;
+use crate::operations::operation::{Operation, OperationContext, RowSink};
+use crate::process::exit::{CommandError, CommandResult, Exit};
+use crate::process::runtime::{current_thread_runtime, run_until_stopped};
+use crate::process::store_dir::ensure_store_exists;
 use crate::reports::chunk::BlocksReport;
 use crate::reports::path::PathReport;
-use crate::terminal::output::Stream;
-use crate::terminal::progress::Progress;
-use crate::text::block_range::show_block_range;
+use crate::terminal::output::OutputWriter;
+use crate::terminal::progress::DownloadProgress;
+use crate::text::block_range::format_block_range;
 use chunk_store::{Manifest, ManifestChain, missing_dir};
 use data_manager::ChunkRef;
 use data_manager::data_chunk::hex_id;
@@ -21,11 +21,11 @@ use serde::{Deserialize, Serialize};
 use service::{Error, Follower, Following, HotCopy, Lag, Listener, Notice, Overall, Stuck};
 use tokio::sync::watch;
 
-const GO_ON: &str = "run the same command again to continue";
+const RESUME_HINT: &str = "run the same command again to continue";
 
 /// A downloaded chunk. The JSON field names are a stable interface.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Arrived {
+pub(crate) struct DownloadedChunk {
     id: String,
     dataset: String,
     block_range: BlocksReport,
@@ -35,30 +35,34 @@ pub(crate) struct Arrived {
 }
 
 /// Runs `apply` as a background job inside `serve`.
-pub(crate) fn apply(arguments: &ApplyArguments, work: &Work, out: &mut Stream) -> Outcome<Exit> {
+pub(crate) fn apply(
+    arguments: &ApplyArguments,
+    work: &OperationContext,
+    out: &mut OutputWriter,
+) -> CommandResult<Exit> {
     arguments.run(work, &mut |row| print(&row, out))
 }
 
-pub(crate) fn print(arrived: &Arrived, out: &mut Stream) -> Outcome<()> {
-    let line = format!("{}  {}", arrived.id, show_block_range(&arrived.block_range.range()));
+pub(crate) fn print(arrived: &DownloadedChunk, out: &mut OutputWriter) -> CommandResult<()> {
+    let line = format!("{}  {}", arrived.id, format_block_range(&arrived.block_range.range()));
     out.print_line(arrived, &line)
 }
 
 impl Operation for ApplyArguments {
     const NAME: &'static str = "apply";
-    type Row = Arrived;
+    type Row = DownloadedChunk;
     type Report = Exit;
 
     fn reads_bucket(&self) -> bool {
         is_in_bucket(self.from.as_str())
     }
 
-    fn run(&self, work: &Work, emit: &mut Rows<'_, Arrived>) -> Outcome<Exit> {
+    fn run(&self, work: &OperationContext, emit: &mut RowSink<'_, DownloadedChunk>) -> CommandResult<Exit> {
         let chain = open(self, &work.settings)?;
         let hot_copy = match &self.log {
-            Some(log) => {
-                Some(HotCopy::open(log, &self.consumer).map_err(|error| of_consumer(&self.consumer, error))?)
-            }
+            Some(log) => Some(
+                HotCopy::open(log, &self.consumer).map_err(|error| consumer_error(&self.consumer, error))?,
+            ),
             None => None,
         };
         let following = Following {
@@ -68,21 +72,21 @@ impl Operation for ApplyArguments {
             is_endless: self.follow,
         };
         let mut follower = Follower::new(&work.hold, following, chain, hot_copy);
-        let progress = Progress::new(&work.notes);
-        let mut printer = Printer { row: emit, progress, lag: &work.lag, failure: None };
-        let result = run_until_stopped(runtime()?, work.until.clone(), async {
+        let progress = DownloadProgress::new(&work.notes);
+        let mut printer = Printer { emit, progress, lag: &work.lag, emit_error: None };
+        let result = run_until_stopped(current_thread_runtime()?, work.cancellation.clone(), async {
             match follower.run(&mut printer).await {
                 Ok(0) => Ok(Exit::Done),
                 Ok(failed) => {
                     let message = format!("{} could not be had", counted(failed, "chunk"));
-                    Err(Failure::new(Exit::Incomplete, message).hint(GO_ON))
+                    Err(CommandError::new(Exit::Incomplete, message).hint(RESUME_HINT))
                 }
-                Err(error) => Err(failure(error)),
+                Err(error) => Err(follower_error(error)),
             }
         });
         printer.progress.finish();
         work.close();
-        match printer.failure {
+        match printer.emit_error {
             Some(error) => Err(error),
             None => result,
         }
@@ -91,22 +95,22 @@ impl Operation for ApplyArguments {
 
 /// Opens the store's manifest chain. With `--follow`, returns `None` if the store's directory does not exist yet.
 /// Without it, a missing directory is an error, because it is probably a typo.
-pub(crate) fn open(arguments: &ApplyArguments, settings: &Settings) -> Outcome<Option<ManifestChain>> {
+pub(crate) fn open(arguments: &ApplyArguments, settings: &Settings) -> CommandResult<Option<ManifestChain>> {
     let store = arguments.from.as_str();
     if arguments.follow && missing_dir(store).is_some() {
         return Ok(None);
     }
-    expect_store(store)?;
-    Ok(Some(ManifestChain::of(&settings.store(store)?)))
+    ensure_store_exists(store)?;
+    Ok(Some(ManifestChain::of(&settings.open_store(store)?)))
 }
 
 /// Emits a row for each downloaded chunk, and shows all other events as messages and progress.
 struct Printer<'a, 'b> {
-    row: &'a mut Rows<'b, Arrived>,
+    emit: &'a mut RowSink<'b, DownloadedChunk>,
     lag: &'a watch::Sender<Option<Lag>>,
-    progress: Progress,
+    progress: DownloadProgress,
     /// The error that occurred when a row was emitted. It ends the operation.
-    failure: Option<Failure>,
+    emit_error: Option<CommandError>,
 }
 
 impl Listener for Printer<'_, '_> {
@@ -123,23 +127,23 @@ impl Listener for Printer<'_, '_> {
     }
 
     fn arrived(&mut self, chunk: &Manifest, pin: &ChunkRef) -> Result<(), Error> {
-        let arrived = Arrived {
+        let arrived = DownloadedChunk {
             id: hex_id(&pin.id()),
             dataset: chunk.dataset.clone(),
             block_range: BlocksReport::from(&pin.block_range()),
             sequence: chunk.sequence,
             path: PathReport::new(pin.path()),
         };
-        let emit = &mut self.row;
-        let emitted = self.progress.aside(|| emit(arrived));
+        let emit = &mut self.emit;
+        let emitted = self.progress.suspend(|| emit(arrived));
         emitted.map_err(|error| {
-            self.failure = Some(error);
+            self.emit_error = Some(error);
             Error::Unheard
         })
     }
 }
 
-fn failure(error: Error) -> Failure {
+fn follower_error(error: Error) -> CommandError {
     match error {
         Error::Stuck { stuck, chunks_left } => {
             let (exit, advice) = match stuck {
@@ -147,24 +151,25 @@ fn failure(error: Error) -> Failure {
                 Stuck::DiskFailed(_) => (Exit::Error, "see to the disk"),
             };
             let left = counted(chunks_left, "chunk");
-            Failure::new(exit, format!("{stuck}; {left} not fetched")).hint(format!("{advice}; {GO_ON}"))
+            CommandError::new(exit, format!("{stuck}; {left} not fetched"))
+                .hint(format!("{advice}; {RESUME_HINT}"))
         }
-        Error::OtherLog(_) => Failure::new(Exit::Error, error.to_string())
+        Error::OtherLog(_) => CommandError::new(Exit::Error, error.to_string())
             .hint("name with --log the log that is sealed into this store"),
-        Error::Dataset(_) => Failure::usage(error.to_string()),
+        Error::Dataset(_) => CommandError::usage(error.to_string()),
         other => other.into(),
     }
 }
 
 /// Converts an error from opening a log consumer, or from committing its position, and adds a hint.
-pub(crate) fn of_consumer(name: &str, error: rtrans::Error) -> Failure {
+pub(crate) fn consumer_error(name: &str, error: rtrans::Error) -> CommandError {
     match error {
         rtrans::Error::Locked { pid, .. } => {
             let holder = pid.map_or_else(|| "another process".to_string(), |pid| format!("process {pid}"));
-            Failure::new(Exit::Locked, format!("{holder} uses the consumer {name}, and only one process can"))
+            CommandError::new(Exit::Locked, format!("{holder} uses the consumer {name}, and only one process can"))
                 .hint("end the other process, or be a consumer of another name")
         }
-        rtrans::Error::Poisoned(_) => Failure::new(Exit::Error, error.to_string())
+        rtrans::Error::Poisoned(_) => CommandError::new(Exit::Error, error.to_string())
             .hint("nothing is lost: the consumer continues after its last saved position, and may see records twice"),
         error => error.into(),
     }

@@ -3,12 +3,12 @@
 
 use crate::health::Health;
 use crate::operations::lease::LeaseReport;
-use crate::operations::operation::{Operation, Rows, Work};
+use crate::operations::operation::{Operation, OperationContext, RowSink};
 use crate::operations::status::StatusReport;
-use crate::process::exit::Outcome;
-use crate::process::secrets::without_secrets;
+use crate::process::exit::CommandResult;
+use crate::process::secrets::redact_urls;
 use crate::reports::table::StreamsReport;
-use crate::text::timestamp::show_time;
+use crate::text::timestamp::format_timestamp;
 use data_manager::Hold;
 use host::Clock;
 use schemars::JsonSchema;
@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use std::thread::available_parallelism;
 
 /// The prefixes of the environment variables that Loghold and its storage clients read.
-const PREFIXES: [&str; 5] = ["LOGHOLD_", "AWS_", "GOOGLE_", "AZURE_", "SSL_"];
+const VARIABLE_PREFIXES: [&str; 5] = ["LOGHOLD_", "AWS_", "GOOGLE_", "AZURE_", "SSL_"];
 
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub(crate) struct Bundle {
@@ -37,36 +37,41 @@ pub(crate) struct Bundle {
 
 /// The operation that builds a [`Bundle`] in the process that has the hold (chunk cache) open.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Gathering;
+pub(crate) struct BundleOperation;
 
-impl Operation for Gathering {
+impl Operation for BundleOperation {
     const NAME: &'static str = "bundle";
     type Row = ();
     type Report = Bundle;
 
-    fn run(&self, Work { hold, health, .. }: &Work, _: &mut Rows<'_, ()>) -> Outcome<Bundle> {
-        Ok(Bundle::of(hold, health))
+    fn run(
+        &self,
+        OperationContext { hold, health, .. }: &OperationContext,
+        _: &mut RowSink<'_, ()>,
+    ) -> CommandResult<Bundle> {
+        Ok(Bundle::collect(hold, health))
     }
 }
 
 impl Bundle {
-    pub(crate) fn of(hold: &Hold, health: &Health) -> Bundle {
+    pub(crate) fn collect(hold: &Hold, health: &Health) -> Bundle {
         let system = rustix::system::uname();
         let parts = [system.sysname(), system.release(), system.machine()];
         let variables = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
-        let mut variables: Vec<String> =
-            variables.filter(|name| PREFIXES.iter().any(|prefix| name.starts_with(prefix))).collect();
+        let mut variables: Vec<String> = variables
+            .filter(|name| VARIABLE_PREFIXES.iter().any(|prefix| name.starts_with(prefix)))
+            .collect();
         variables.sort();
         Bundle {
-            time: show_time(Clock::system().wall()),
+            time: format_timestamp(Clock::system().wall()),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             system: parts.map(|part| part.to_string_lossy().into_owned()).join(" "),
             cores: available_parallelism().map_or(0, usize::from),
-            command: std::env::args_os().map(|word| without_secrets(&word.to_string_lossy())).collect(),
+            command: std::env::args_os().map(|word| redact_urls(&word.to_string_lossy())).collect(),
             variables,
-            status: StatusReport::of(hold, health),
+            status: StatusReport::collect(hold, health),
             leases: hold.leases().iter().map(LeaseReport::new).collect(),
-            streams: health.parts().and_then(|components| components.streams()),
+            streams: health.components().and_then(|components| components.streams()),
         }
     }
 }

@@ -13,11 +13,11 @@ use url::Url;
 
 use crate::args::settings::Settings;
 use crate::health::Health;
-use crate::operations::file_list::sweep;
-use crate::operations::operation::{Access, Work};
-use crate::operations::owner::Owner;
-use crate::process::exit::{Exit, Failure, Outcome};
-use crate::process::stop_signal::Until;
+use crate::operations::client::OperationClient;
+use crate::operations::file_list::remove_stale_lists;
+use crate::operations::operation::{HoldAccess, OperationContext};
+use crate::process::exit::{CommandError, CommandResult, Exit};
+use crate::process::stop_signal::Cancellation;
 use crate::terminal::notes::Notes;
 
 /// The entry that exists in every data directory that a hold has opened.
@@ -37,41 +37,44 @@ impl Context {
 
     /// Returns access to the hold through the server that has it open. If there is no such server, opens the hold in
     /// this process with `open`.
-    pub(crate) fn access(&self, open: impl FnOnce(&Context) -> Outcome<Hold>) -> Outcome<Access> {
-        if let Some(owner) = Owner::find(self.settings.data_dirs()) {
-            return Ok(Access::Served(owner, Box::new(self.clone())));
+    pub(crate) fn access(
+        &self,
+        open: impl FnOnce(&Context) -> CommandResult<Hold>,
+    ) -> CommandResult<HoldAccess> {
+        if let Some(owner) = OperationClient::find(self.settings.data_dirs()) {
+            return Ok(HoldAccess::Remote(owner, Box::new(self.clone())));
         }
         let Context { settings, notes } = self.clone();
-        let work = Work {
+        let work = OperationContext {
             hold: open(self)?,
             settings,
             notes,
-            wishes: None,
-            until: Until::default(),
+            pending_downloads: None,
+            cancellation: Cancellation::default(),
             health: Health::default(),
             lag: watch::Sender::default(),
         };
-        Ok(Access::Own(Box::new(work)))
+        Ok(HoldAccess::Local(Box::new(work)))
     }
 
     /// Opens the hold: locks the data directories and loads the catalogue.
-    pub(crate) fn hold(&self) -> Outcome<Hold> {
-        expect_data_dirs(&self.settings)?;
-        self.hold_or_new()
+    pub(crate) fn open_hold(&self) -> CommandResult<Hold> {
+        ensure_data_dirs(&self.settings)?;
+        self.open_or_create()
     }
 
     /// Opens the hold for a read-only command. Falls back to a view without a lock if another process has the lock, if
     /// the disk is not writable, or if another program created the directory.
-    pub(crate) fn look(&self) -> Outcome<Hold> {
-        expect_data_dirs(&self.settings)?;
+    pub(crate) fn open_for_reading(&self) -> CommandResult<Hold> {
+        ensure_data_dirs(&self.settings)?;
         let options = self.settings.hold_options()?;
-        expect_one_of_each(&self.settings)?;
+        ensure_distinct_data_dirs(&self.settings)?;
         if self.settings.data_dirs().iter().all(|dir| dir.join(CATALOGUE).exists()) {
             match Hold::open_with(options.clone(), self.settings.hold_parts()) {
-                Err(error) if is_out_of_hand(&error) => {}
+                Err(error) if is_locked_or_read_only(&error) => {}
                 opened => {
-                    let hold = opened.map_err(|error| of_open(&self.settings, error))?;
-                    sweep(&hold, self.settings.data_dirs());
+                    let hold = opened.map_err(|error| open_error(&self.settings, error))?;
+                    remove_stale_lists(&hold, self.settings.data_dirs());
                     return Ok(hold);
                 }
             }
@@ -81,36 +84,40 @@ impl Context {
 
     /// Opens a read-only view of the published chunks, for a command that polls. Takes no lock, so other commands can
     /// use the data directories meanwhile.
-    pub(crate) fn glance(&self) -> Outcome<Hold> {
-        expect_data_dirs(&self.settings)?;
+    pub(crate) fn open_unlocked(&self) -> CommandResult<Hold> {
+        ensure_data_dirs(&self.settings)?;
         Ok(Hold::look(self.settings.hold_options()?)?)
     }
 
-    /// Like [`Context::hold_or_new`], for downloads from a store that the user names. A local store enables the
+    /// Like [`Context::open_or_create`], for downloads from a store that the user names. A local store enables the
     /// `file://` source, which is safe because manifests name only plain files inside the store.
-    pub(crate) fn hold_for(&self, store: &Url) -> Outcome<Hold> {
+    pub(crate) fn open_for_store(&self, store: &Url) -> CommandResult<Hold> {
         let is_local = store.scheme() == "file";
         let parts = if is_local { Settings::hold_parts_with_files() } else { self.settings.hold_parts() };
-        open_or_make(&self.settings, self.settings.hold_options()?, parts)
+        open_or_create_hold(&self.settings, self.settings.hold_options()?, parts)
     }
 
-    /// Like [`Context::hold`], but creates data directories that do not exist.
-    pub(crate) fn hold_or_new(&self) -> Outcome<Hold> {
-        open_or_make(&self.settings, self.settings.hold_options()?, self.settings.hold_parts())
+    /// Like [`Context::open_hold`], but creates data directories that do not exist.
+    pub(crate) fn open_or_create(&self) -> CommandResult<Hold> {
+        open_or_create_hold(&self.settings, self.settings.hold_options()?, self.settings.hold_parts())
     }
 }
 
 /// Opens a hold, creates missing data directories, and removes the file lists that killed processes have left.
-pub(crate) fn open_or_make(settings: &Settings, options: Options, parts: Parts) -> Outcome<Hold> {
-    expect_one_of_each(settings)?;
-    let hold = Hold::open_with(options, parts).map_err(|error| of_open(settings, error))?;
-    sweep(&hold, settings.data_dirs());
+pub(crate) fn open_or_create_hold(
+    settings: &Settings,
+    options: Options,
+    parts: Parts,
+) -> CommandResult<Hold> {
+    ensure_distinct_data_dirs(settings)?;
+    let hold = Hold::open_with(options, parts).map_err(|error| open_error(settings, error))?;
+    remove_stale_lists(&hold, settings.data_dirs());
     Ok(hold)
 }
 
 /// Returns whether opening failed because the data directory is locked by another process or is not writable. A
 /// read-only view may still work.
-fn is_out_of_hand(error: &Error) -> bool {
+fn is_locked_or_read_only(error: &Error) -> bool {
     use std::io::ErrorKind::{PermissionDenied, ReadOnlyFilesystem};
     let cause = error.source().and_then(|cause| cause.downcast_ref::<std::io::Error>());
     error.kind() == ErrorKind::Locked
@@ -119,8 +126,8 @@ fn is_out_of_hand(error: &Error) -> bool {
 
 /// Converts an error from opening the hold. If a data directory could not be created, the usual hint about its owner
 /// would mislead, so it is replaced.
-fn of_open(settings: &Settings, error: Error) -> Failure {
-    let error = Failure::from(error);
+fn open_error(settings: &Settings, error: Error) -> CommandError {
+    let error = CommandError::from(error);
     let missing = settings.data_dirs().iter().find(|dir| matches!(dir.try_exists(), Ok(false)));
     match missing {
         Some(dir) if error.exit == Exit::Error && error.hint.is_some() => error.hint(format!(
@@ -133,26 +140,26 @@ fn of_open(settings: &Settings, error: Error) -> Failure {
 
 /// Fails if a data directory is missing or contains only unrelated files. The path may be a typo or an unmounted disk,
 /// and a read-only command must not initialize a hold there.
-pub(crate) fn expect_data_dirs(settings: &Settings) -> Outcome<()> {
+pub(crate) fn ensure_data_dirs(settings: &Settings) -> CommandResult<()> {
     settings.hold_options()?;
     for dir in settings.data_dirs() {
         let shown = dir.display();
         let message = if !dir.exists() {
             format!("there is no data directory {shown}")
-        } else if is_something_else(dir) {
+        } else if is_unrelated_dir(dir) {
             format!("{shown} is not a data directory: it holds other things, and no chunks")
         } else {
             continue;
         };
         let hint = "--data-dir names the directory that `loghold chunk get` fetches into, and makes";
-        return Err(Failure::new(Exit::NotFound, message).hint(hint));
+        return Err(CommandError::new(Exit::NotFound, message).hint(hint));
     }
     Ok(())
 }
 
 /// Returns whether a directory is not empty, but contains nothing that belongs to a hold. Returns `false` if it cannot
 /// be listed, so that opening it reports the real error.
-fn is_something_else(dir: &Path) -> bool {
+fn is_unrelated_dir(dir: &Path) -> bool {
     let Ok(disk) = Disk::open(dir) else { return false };
     let Ok(entries) = disk.list(Path::new("")) else { return false };
     let is_number = |name: &str| name.len() >= 10 && name.bytes().all(|byte| byte.is_ascii_digit());
@@ -174,13 +181,13 @@ fn is_something_else(dir: &Path) -> bool {
 }
 
 /// Fails if a data directory is named twice, even by different paths. The hold would otherwise wait for its own lock.
-fn expect_one_of_each(settings: &Settings) -> Outcome<()> {
+fn ensure_distinct_data_dirs(settings: &Settings) -> CommandResult<()> {
     let mut seen = HashSet::new();
     // Paths that cannot be resolved are skipped: they do not exist yet, or will fail when they are opened.
     let resolved = settings.data_dirs().iter().filter_map(|dir| Some((dir, dir.canonicalize().ok()?)));
     for (dir, canonical) in resolved {
         if !seen.insert(canonical) {
-            return Err(Failure::usage(format!("the data directory {} is named twice", dir.display())));
+            return Err(CommandError::usage(format!("the data directory {} is named twice", dir.display())));
         }
     }
     Ok(())

@@ -11,14 +11,14 @@ use data_manager::Hold;
 use host::Disk;
 
 use crate::operations::selection::FileReport;
-use crate::process::exit::{Exit, Failure, Outcome};
+use crate::process::exit::{CommandError, CommandResult, Exit};
 
 /// Linux limits one environment variable, including its name, to 128 KiB. All variables and arguments also share a
 /// total limit.
 const VARIABLE_BYTES_MAX: usize = 96 << 10;
 
 /// The subdirectory of a data directory that holds the file lists, each named after its lease.
-const LISTS: &str = ".lists";
+const LISTS_DIR: &str = ".lists";
 
 /// A file list on disk, which is deleted on drop. If the process is killed, the next command deletes the file once the
 /// lease has ended.
@@ -33,24 +33,25 @@ pub(crate) struct FileList {
 
 impl FileList {
     /// Writes the file list of an existing lease into a data directory.
-    pub(crate) fn write(data_dir: &Path, lease: &str, files: &[FileReport]) -> Outcome<FileList> {
-        let path = Path::new(LISTS).join(format!("{lease}.json"));
+    pub(crate) fn write(data_dir: &Path, lease: &str, files: &[FileReport]) -> CommandResult<FileList> {
+        let path = Path::new(LISTS_DIR).join(format!("{lease}.json"));
         let write = || {
             let mut bytes = serde_json::to_vec_pretty(files)?;
             bytes.push(b'\n');
             let disk = Disk::open(data_dir)?;
-            disk.ensure_dir(Path::new(LISTS))?;
+            disk.ensure_dir(Path::new(LISTS_DIR))?;
             let file = disk.create_file(&path)?;
-            let list = FileList { disk, path: path.clone(), lines: lines_of(files) };
+            let list = FileList { disk, path: path.clone(), lines: join_paths(files) };
             file.write_all_at(&bytes, 0)?;
             Ok(list)
         };
         write().map_err(|error: io::Error| {
             let shown = data_dir.join(&path);
-            let failure = Failure::io(format_args!("writing the list of files, {}", shown.display()), &error);
+            let failure =
+                CommandError::io(format_args!("writing the list of files, {}", shown.display()), &error);
             // Scripts would mistake the exit code "not found" for a missing chunk.
             let exit = if failure.exit == Exit::NotFound { Exit::Error } else { failure.exit };
-            Failure { exit, ..failure }
+            CommandError { exit, ..failure }
         })
     }
 
@@ -71,8 +72,8 @@ impl Drop for FileList {
 /// knows every lease for which a list could be written.
 ///
 /// Errors are ignored: a leftover list is harmless, and the next command tries again.
-pub(crate) fn sweep(hold: &Hold, data_dirs: &[PathBuf]) {
-    let lists = Path::new(LISTS);
+pub(crate) fn remove_stale_lists(hold: &Hold, data_dirs: &[PathBuf]) {
+    let lists = Path::new(LISTS_DIR);
     for disk in data_dirs.iter().filter_map(|dir| Disk::open(dir).ok()) {
         let Ok(entries) = disk.list(lists) else { continue };
         let leases = hold.leases();
@@ -85,10 +86,10 @@ pub(crate) fn sweep(hold: &Hold, data_dirs: &[PathBuf]) {
     }
 }
 
-fn lines_of(files: &[FileReport]) -> Option<OsString> {
+fn join_paths(files: &[FileReport]) -> Option<OsString> {
     let mut lines = OsString::new();
     for file in files {
-        let path = file.path.exact().into_os_string();
+        let path = file.path.to_path_buf().into_os_string();
         if path.as_encoded_bytes().contains(&b'\n') || lines.len() + path.len() >= VARIABLE_BYTES_MAX {
             return None;
         }
@@ -118,9 +119,9 @@ mod tests {
 
     #[test]
     fn a_list_is_one_path_a_line_or_not_there() {
-        assert_eq!(lines_of(&[file("/a b"), file("/c")]), Some("/a b\n/c".into()));
-        assert_eq!(lines_of(&[file("/a\nb")]), None);
+        assert_eq!(join_paths(&[file("/a b"), file("/c")]), Some("/a b\n/c".into()));
+        assert_eq!(join_paths(&[file("/a\nb")]), None);
         let long: Vec<FileReport> = (0..VARIABLE_BYTES_MAX / 4).map(|_| file("/abc")).collect();
-        assert_eq!(lines_of(&long), None);
+        assert_eq!(join_paths(&long), None);
     }
 }

@@ -1,9 +1,9 @@
 //! `loghold files`: finds the files that contain a block range, and optionally leases them.
 
 use crate::args::FilesArguments;
-use crate::operations::operation::{Operation, Rows, Work};
-use crate::operations::selection::{FileReport, Question, Selection, made_up_name};
-use crate::process::exit::{Failure, Outcome};
+use crate::operations::operation::{Operation, OperationContext, RowSink};
+use crate::operations::selection::{FileQuery, FileReport, FileSelection, generate_lease_name};
+use crate::process::exit::{CommandError, CommandResult};
 use quantity::show_duration;
 use serde::{Deserialize, Serialize};
 use service::{chunks_of, look};
@@ -12,7 +12,7 @@ use service::{chunks_of, look};
 pub(crate) struct FilesFound {
     pub(crate) files: Vec<FileReport>,
     /// The error that names the missing blocks, if the range has gaps.
-    pub(crate) incomplete: Option<Failure>,
+    pub(crate) incomplete: Option<CommandError>,
 }
 
 impl Operation for FilesArguments {
@@ -20,21 +20,25 @@ impl Operation for FilesArguments {
     type Row = ();
     type Report = FilesFound;
 
-    fn run(&self, Work { hold, notes, .. }: &Work, _: &mut Rows<'_, ()>) -> Outcome<FilesFound> {
-        let query = Question { dataset: &self.dataset, blocks: self.blocks.as_ref(), tables: &self.table };
+    fn run(
+        &self,
+        OperationContext { hold, notes, .. }: &OperationContext,
+        _: &mut RowSink<'_, ()>,
+    ) -> CommandResult<FilesFound> {
+        let query = FileQuery { dataset: &self.dataset, blocks: self.blocks.as_ref(), tables: &self.table };
         look(hold, chunks_of(hold, query.dataset.id, query.blocks))?;
-        let mut selection = Selection::find(hold, query)?;
+        let mut selection = FileSelection::find(hold, query)?;
         if let Some(lifetime) = self.lease
             && !selection.chunks.is_empty()
         {
-            let lease = selection.lease(hold, (&made_up_name("files"), "loghold files"), lifetime)?;
+            let lease = selection.lease(hold, (&generate_lease_name("files"), "loghold files"), lifetime)?;
             let name = &lease.name;
             let time = show_duration(lifetime);
-            notes.say(&format!(
+            notes.note(&format!(
                 "lease {name} holds these files for {time}: `loghold lease renew {name}` prolongs it, `loghold lease break {name}` ends it"
             ));
         }
-        let incomplete = selection.expect_no_gaps(&self.dataset).err();
+        let incomplete = selection.ensure_no_gaps(&self.dataset).err();
         Ok(FilesFound { files: selection.files, incomplete })
     }
 }

@@ -8,16 +8,17 @@ use serde::{Deserialize, Serialize};
 use service::sound_chunk;
 
 use crate::args::FindArguments;
-use crate::operations::operation::{Operation, Rows, Work};
-use crate::operations::statuses::look_through;
-use crate::process::exit::Outcome;
-use crate::reports::absent::block_is_absent;
+use crate::operations::operation::{Operation, OperationContext, RowSink};
+use crate::operations::scan::wait_for_scan;
+use crate::process::exit::CommandResult;
 use crate::reports::chunk::BlocksReport;
+use crate::reports::not_found::block_not_found;
 use crate::reports::path::PathReport;
 
 /// The chunk that contains a block. Its fields are stable.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
-pub(crate) struct Found {
+#[schemars(rename = "Found")]
+pub(crate) struct FoundChunk {
     pub(crate) id: String,
     dataset_id: String,
     block_range: BlocksReport,
@@ -29,29 +30,29 @@ pub(crate) struct Found {
 impl Operation for FindArguments {
     const NAME: &'static str = "find";
     type Row = ();
-    type Report = Found;
+    type Report = FoundChunk;
 
-    fn run(&self, work: &Work, _: &mut Rows<'_, ()>) -> Outcome<Found> {
+    fn run(&self, work: &OperationContext, _: &mut RowSink<'_, ()>) -> CommandResult<FoundChunk> {
         let hold = &work.hold;
         if let Some(chunk) = sound_chunk(hold, self.dataset.id, self.block)? {
-            return Ok(Found::new(&chunk));
+            return Ok(FoundChunk::new(&chunk));
         }
-        look_through(work);
-        found(hold, &self.dataset, self.block)
+        wait_for_scan(work);
+        find_chunk(hold, &self.dataset, self.block)
     }
 }
 
 /// Finds the chunk that contains a block, without waiting for the startup scan of the data directories.
-pub(crate) fn found(hold: &Hold, dataset: &Dataset, block: u64) -> Outcome<Found> {
+pub(crate) fn find_chunk(hold: &Hold, dataset: &Dataset, block: u64) -> CommandResult<FoundChunk> {
     match sound_chunk(hold, dataset.id, block)? {
-        Some(chunk) => Ok(Found::new(&chunk)),
-        None => Err(block_is_absent(hold, dataset, block)),
+        Some(chunk) => Ok(FoundChunk::new(&chunk)),
+        None => Err(block_not_found(hold, dataset, block)),
     }
 }
 
-impl Found {
-    pub(crate) fn new(chunk: &ChunkRef) -> Found {
-        Found {
+impl FoundChunk {
+    pub(crate) fn new(chunk: &ChunkRef) -> FoundChunk {
+        FoundChunk {
             id: hex_id(&chunk.id()),
             dataset_id: hex_id(&chunk.dataset_id()),
             block_range: BlocksReport::from(&chunk.block_range()),

@@ -1,9 +1,9 @@
 //! `loghold chunk get`: downloads the chunks that descriptors name, and waits until they are ready.
 
-use crate::operations::fetched::{End, fetch};
-use crate::operations::operation::{Operation, Rows, Work};
-use crate::process::exit::{Exit, Failure, Outcome};
-use crate::reports::chunk::{ChunkReport, NO_ROOM};
+use crate::operations::download::{DownloadEnd, wait_for_downloads};
+use crate::operations::operation::{Operation, OperationContext, RowSink};
+use crate::process::exit::{CommandError, CommandResult, Exit};
+use crate::reports::chunk::{ChunkReport, DISK_FULL_FAILURE};
 use data_manager::Hold;
 use data_manager::assignment::Priority;
 use data_manager::data_chunk::hex_id;
@@ -17,7 +17,7 @@ use url::Url;
 
 /// The chunks to fetch, and how long to wait for them.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Getting {
+pub(crate) struct GetOperation {
     pub(crate) descriptors: Vec<Descriptor>,
     pub(crate) allows_files: bool,
     pub(crate) timeout: Option<Duration>,
@@ -26,16 +26,16 @@ pub(crate) struct Getting {
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Got {
+pub(crate) struct GetReport {
     pub(crate) chunks: Vec<ChunkReport>,
     /// The reason why some chunks are missing, if any are.
-    pub(crate) failure: Option<Failure>,
+    pub(crate) failure: Option<CommandError>,
 }
 
-impl Operation for Getting {
+impl Operation for GetOperation {
     const NAME: &'static str = "get";
     type Row = ();
-    type Report = Got;
+    type Report = GetReport;
 
     fn reads_bucket(&self) -> bool {
         self.descriptors
@@ -43,11 +43,11 @@ impl Operation for Getting {
             .any(|descriptor| descriptor.chunk().files.values().any(|url| is_in_bucket(url)))
     }
 
-    fn run(&self, work: &Work, _: &mut Rows<'_, ()>) -> Outcome<Got> {
+    fn run(&self, work: &OperationContext, _: &mut RowSink<'_, ()>) -> CommandResult<GetReport> {
         let hold = &work.hold;
         let descriptors = &self.descriptors;
-        if work.wishes.is_some() && !self.allows_files {
-            expect_no_files(descriptors)?;
+        if work.pending_downloads.is_some() && !self.allows_files {
+            ensure_no_local_files(descriptors)?;
         }
         let wanted = Wanted {
             chunks: descriptors.iter().map(|descriptor| (descriptor.id, descriptor.bytes())).collect(),
@@ -55,17 +55,18 @@ impl Operation for Getting {
         };
         // Chunks that are already cached count only if their files are still intact.
         look(hold, descriptors.iter().map(|descriptor| descriptor.id).collect())?;
-        if let Some(pending) = &work.wishes {
-            pending.add(descriptors).map_err(|error| Failure::io("noting what is asked for", &error))?;
+        if let Some(pending) = &work.pending_downloads {
+            pending.add(descriptors).map_err(|error| CommandError::io("noting what is asked for", &error))?;
         }
-        let (settling, end) = fetch(work, wanted, self.timeout, || ask(hold, descriptors))?;
+        let (settling, end) =
+            wait_for_downloads(work, wanted, self.timeout, || request_downloads(hold, descriptors))?;
         // Closing stops the downloads and keeps their partial files for the next run. Only then are the staged byte
         // counts final.
         work.close();
         let statuses = descriptors.iter().filter_map(|descriptor| hold.status(descriptor.id));
         let chunks: Vec<ChunkReport> = statuses.map(|status| ChunkReport::new(&status)).collect();
-        let failure = conclude(&settling, end, &chunks, work.notes.is_quiet()).err();
-        Ok(Got { chunks, failure })
+        let failure = ensure_all_ready(&settling, end, &chunks, work.notes.is_quiet()).err();
+        Ok(GetReport { chunks, failure })
     }
 }
 
@@ -82,12 +83,12 @@ fn has_scheme(url: &str, schemes: &[&str]) -> bool {
 
 /// Fails if a descriptor refers to a local file. The server's hold can read local files, and an untrusted descriptor
 /// must not make it copy one.
-pub(crate) fn expect_no_files(descriptors: &[Descriptor]) -> Outcome<()> {
+pub(crate) fn ensure_no_local_files(descriptors: &[Descriptor]) -> CommandResult<()> {
     let is_file = |url: &str| url.starts_with('/') || has_scheme(url, &["file"]);
     for descriptor in descriptors {
         if descriptor.chunk().files.values().any(|url| is_file(url)) {
             let id = hex_id(&descriptor.id);
-            return Err(Failure::usage(format!(
+            return Err(CommandError::usage(format!(
                 "chunk {id}: files of this machine are not read without --allow-files"
             )));
         }
@@ -95,30 +96,35 @@ pub(crate) fn expect_no_files(descriptors: &[Descriptor]) -> Outcome<()> {
     Ok(())
 }
 
-fn ask(hold: &Hold, descriptors: &[Descriptor]) -> Outcome<()> {
+fn request_downloads(hold: &Hold, descriptors: &[Descriptor]) -> CommandResult<()> {
     // All chunks are checked before the first download begins.
     for descriptor in descriptors {
-        hold.check_chunk(descriptor.chunk()).map_err(|error| refused(descriptor, error))?;
+        hold.check_chunk(descriptor.chunk()).map_err(|error| chunk_error(descriptor, error))?;
     }
     for descriptor in descriptors {
         hold.note_dataset(descriptor.dataset.text());
         hold.download_with(descriptor.chunk(), Priority(descriptor.priority))
-            .map_err(|error| refused(descriptor, error))?;
+            .map_err(|error| chunk_error(descriptor, error))?;
     }
     Ok(())
 }
 
-fn refused(descriptor: &Descriptor, error: Error) -> Failure {
-    let failure = Failure::from(error);
+fn chunk_error(descriptor: &Descriptor, error: Error) -> CommandError {
+    let failure = CommandError::from(error);
     let id = hex_id(&descriptor.id);
     if failure.message.contains(&id) {
         return failure;
     }
-    Failure { message: format!("chunk {id}: {}", failure.message), ..failure }
+    CommandError { message: format!("chunk {id}: {}", failure.message), ..failure }
 }
 
 /// Fails if chunks are missing, with an exit code and a message that say why.
-fn conclude(settling: &Settling, end: End, reports: &[ChunkReport], is_quiet: bool) -> Outcome<()> {
+fn ensure_all_ready(
+    settling: &Settling,
+    end: DownloadEnd,
+    reports: &[ChunkReport],
+    is_quiet: bool,
+) -> CommandResult<()> {
     // Counted from the reports, because chunks may have arrived after the last event.
     let ready = reports.iter().filter(|report| report.state == "ready").count();
     let total = settling.wanted_len();
@@ -129,30 +135,32 @@ fn conclude(settling: &Settling, end: End, reports: &[ChunkReport], is_quiet: bo
     let kept =
         format!("{} of the others are kept: run the same command again to continue", show_bytes(staged));
     let (exit, message, hint) = match end {
-        End::TimedOut if ready == total => return Ok(()),
-        End::TimedOut => (Exit::TimedOut, format!("timed out: {so_far}"), kept),
-        End::Stopped(exit) => (exit, format!("stopped: {so_far}"), kept),
-        End::Over(service::End::Settled) => {
+        DownloadEnd::TimedOut if ready == total => return Ok(()),
+        DownloadEnd::TimedOut => (Exit::TimedOut, format!("timed out: {so_far}"), kept),
+        DownloadEnd::Stopped(exit) => (exit, format!("stopped: {so_far}"), kept),
+        DownloadEnd::Finished(service::End::Settled) => {
             let Some((id, reason)) = settling.given_up().first_key_value() else { return Ok(()) };
-            if !reports.iter().any(|report| report.last_failure.as_deref() == Some(NO_ROOM)) {
+            if !reports.iter().any(|report| report.last_failure.as_deref() == Some(DISK_FULL_FAILURE)) {
                 let exit = if ready > 0 { Exit::Incomplete } else { Exit::SourceFails };
                 let message = format!("{so_far}; {} could not be had", settling.given_up().len());
                 // Each failure was already printed when it happened, unless the command is quiet.
                 let hint = is_quiet.then(|| format!("chunk {}: {reason}", hex_id(id)));
-                return Err(Failure { exit, message, hint });
+                return Err(CommandError { exit, message, hint });
             }
             (Exit::DiskFull, format!("no room: {so_far}"), format!("{reason}; free some space; {kept}"))
         }
-        End::Over(service::End::Stuck(Stuck::NoRoom(reason))) => {
+        DownloadEnd::Finished(service::End::Stuck(Stuck::NoRoom(reason))) => {
             let hint = format!("free some space, or leave less of it free (--keep-free); {kept}");
             (Exit::DiskFull, format!("no room: {reason}; {so_far}"), hint)
         }
-        End::Over(service::End::Stuck(Stuck::DiskFailed(reason))) => {
+        DownloadEnd::Finished(service::End::Stuck(Stuck::DiskFailed(reason))) => {
             (Exit::Error, format!("{reason}; {so_far}"), format!("see to the disk; {kept}"))
         }
-        End::Over(service::End::Closed) => (Exit::Error, format!("the hold was closed: {so_far}"), kept),
+        DownloadEnd::Finished(service::End::Closed) => {
+            (Exit::Error, format!("the hold was closed: {so_far}"), kept)
+        }
     };
-    Err(Failure::new(exit, message).hint(hint))
+    Err(CommandError::new(exit, message).hint(hint))
 }
 
 #[cfg(test)]
@@ -162,7 +170,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_of_this_machine_is_refused_however_its_url_is_written() {
+    fn a_local_file_is_rejected_however_its_url_is_written() {
         let check = |url: &str| {
             let id = "01".repeat(32);
             let text = serde_json::json!({
@@ -171,7 +179,7 @@ mod tests {
                 "block_range": { "start": 0, "end": 1 },
                 "files": { "blocks.parquet": url },
             });
-            expect_no_files(&parse_descriptors(text.to_string().as_bytes()).unwrap())
+            ensure_no_local_files(&parse_descriptors(text.to_string().as_bytes()).unwrap())
         };
         for url in ["/srv/a", "file:///srv/a", "FILE:///srv/a", " file:///srv/a", "\nfile:///srv/a#size=1"] {
             assert!(check(url).is_err(), "{url:?}");

@@ -3,14 +3,14 @@
 use crate::args::fleet::{JoinArguments, Meeting};
 use crate::args::settings::Settings;
 use crate::health::Health;
-use crate::health::outlook::{CODES, FleetObservation, Withdrawal};
+use crate::health::fleet_view::{FLEET_WIDE_CODES, FleetObservation, FleetViewGuard};
 use crate::operations::get::is_in_bucket;
-use crate::operations::operation::{Operation, Rows, Work};
-use crate::process::exit::{Exit, Outcome};
-use crate::process::runtime::{in_thread, run_until_stopped, runtime};
-use crate::process::store_dir::expect_store;
-use crate::terminal::notes::LastProblem;
-use crate::terminal::output::Stream;
+use crate::operations::operation::{Operation, OperationContext, RowSink};
+use crate::process::exit::{CommandResult, Exit};
+use crate::process::runtime::{current_thread_runtime, in_thread, run_until_stopped};
+use crate::process::store_dir::ensure_store_exists;
+use crate::terminal::notes::WarningDeduplicator;
+use crate::terminal::output::OutputWriter;
 use chunk_store::Store;
 use data_manager::Hold;
 use fleet::{Beat, Board};
@@ -19,11 +19,15 @@ use service::{Error, FleetWorker, Membership, ShareProgress};
 use std::collections::BTreeSet;
 
 /// Runs the fleet worker as a background job inside `serve`.
-pub(crate) fn join(arguments: &JoinArguments, work: &Work, out: &mut Stream) -> Outcome<Exit> {
+pub(crate) fn join(
+    arguments: &JoinArguments,
+    work: &OperationContext,
+    out: &mut OutputWriter,
+) -> CommandResult<Exit> {
     arguments.run(work, &mut |row| print(row, out))
 }
 
-pub(crate) fn print(progress: ShareProgress, out: &mut Stream) -> Outcome<()> {
+pub(crate) fn print(progress: ShareProgress, out: &mut OutputWriter) -> CommandResult<()> {
     let ShareProgress { plan, chunks, chunks_missing } = progress;
     let line = format!("plan {plan}: {}, {chunks_missing} of them on their way", counted(chunks, "chunk"));
     out.print_line(&progress, &line)
@@ -38,34 +42,38 @@ impl Operation for JoinArguments {
         is_in_bucket(self.meeting.fleet.as_str())
     }
 
-    fn run(&self, work: &Work, emit: &mut Rows<'_, ShareProgress>) -> Outcome<Exit> {
-        let Work { hold, settings, .. } = work;
-        let store = store_of(&self.meeting, settings)?;
+    fn run(&self, work: &OperationContext, emit: &mut RowSink<'_, ShareProgress>) -> CommandResult<Exit> {
+        let OperationContext { hold, settings, .. } = work;
+        let store = open_fleet_store(&self.meeting, settings)?;
         let store_settings = settings.clone();
         let membership = membership(self, hold, settings);
         let worker =
-            FleetWorker::new(hold, Board::of(&store), membership, move |url| store_settings.store(url));
-        let result = run_until_stopped(runtime()?, work.until.clone(), take_turns(worker, work, emit));
+            FleetWorker::new(hold, Board::of(&store), membership, move |url| store_settings.open_store(url));
+        let result = run_until_stopped(
+            current_thread_runtime()?,
+            work.cancellation.clone(),
+            run_worker(worker, work, emit),
+        );
         work.close();
         result
     }
 }
 
-async fn take_turns(
+async fn run_worker(
     mut worker: FleetWorker,
-    Work { hold, notes, health, .. }: &Work,
-    emit: &mut Rows<'_, ShareProgress>,
-) -> Outcome<Exit> {
-    let _clear_on_exit = Withdrawal(health.fleet.clone());
+    OperationContext { hold, notes, health, .. }: &OperationContext,
+    emit: &mut RowSink<'_, ShareProgress>,
+) -> CommandResult<Exit> {
+    let _clear_on_exit = FleetViewGuard(health.fleet.clone());
     let mut last_progress = None;
-    let mut last_problem = LastProblem::default();
+    let mut last_problem = WarningDeduplicator::default();
     loop {
         let pause = worker.pause();
         let step_hold = hold.clone();
         let step_health = health.clone();
         let step;
         (step, worker) =
-            in_thread("the worker", move || (worker.turn(conditions(&step_hold, &step_health)), worker))
+            in_thread("the worker", move || (worker.turn(condition_codes(&step_hold, &step_health)), worker))
                 .await?;
         health.fleet.publish(FleetObservation {
             outlook: worker.outlook().cloned(),
@@ -74,7 +82,7 @@ async fn take_turns(
         });
         match step {
             Ok(progress) => {
-                last_problem.say(notes, None);
+                last_problem.report(notes, None);
                 if last_progress != Some(progress) && progress.plan > 0 {
                     emit(progress)?;
                 }
@@ -84,7 +92,7 @@ async fn take_turns(
             // Other errors are retried: the worker keeps its chunks, and continues when the store is reachable again.
             Err(error) => {
                 let problem = format!("the fleet cannot be asked, and everything stays as it is: {error}");
-                last_problem.say(notes, Some(problem));
+                last_problem.report(notes, Some(problem));
             }
         }
         tokio::time::sleep(pause).await;
@@ -93,18 +101,22 @@ async fn take_turns(
 
 /// Returns the sorted codes of this worker's health conditions, for its heartbeat. Fleet-wide conditions are omitted,
 /// because every worker would report them.
-fn conditions(hold: &Hold, health: &Health) -> Vec<String> {
-    let codes = health.troubles(hold).into_iter().map(|condition| condition.code.into_owned());
-    codes.filter(|code| !CODES.contains(&code.as_str())).collect::<BTreeSet<_>>().into_iter().collect()
+fn condition_codes(hold: &Hold, health: &Health) -> Vec<String> {
+    let codes = health.conditions(hold).into_iter().map(|condition| condition.code.into_owned());
+    codes
+        .filter(|code| !FLEET_WIDE_CODES.contains(&code.as_str()))
+        .collect::<BTreeSet<_>>()
+        .into_iter()
+        .collect()
 }
 
 /// Returns the host name, which is the default name of a worker.
-pub(crate) fn machine_name() -> String {
+pub(crate) fn host_name() -> String {
     rustix::system::uname().nodename().to_string_lossy().into_owned()
 }
 
 fn membership(arguments: &JoinArguments, hold: &Hold, settings: &Settings) -> Membership {
-    let machine = machine_name();
+    let machine = host_name();
     let dirs = hold.data_dirs();
     let usable_bytes = dirs.iter().map(|dir| {
         dir.ready_bytes
@@ -129,7 +141,7 @@ fn membership(arguments: &JoinArguments, hold: &Hold, settings: &Settings) -> Me
 }
 
 /// Opens the fleet's store. Fails if the store is a missing directory.
-pub(crate) fn store_of(arguments: &Meeting, settings: &Settings) -> Outcome<Store> {
-    expect_store(arguments.fleet.as_str())?;
-    Ok(settings.store(arguments.fleet.as_str())?)
+pub(crate) fn open_fleet_store(arguments: &Meeting, settings: &Settings) -> CommandResult<Store> {
+    ensure_store_exists(arguments.fleet.as_str())?;
+    Ok(settings.open_store(arguments.fleet.as_str())?)
 }

@@ -1,11 +1,11 @@
 //! `loghold lease`: acquires, lists, renews and breaks the leases that protect chunks from removal.
 
 use crate::args::lease::{LeaseBreakArguments, LeaseCommand, LeaseNewArguments};
-use crate::operations::operation::{Operation, Rows, Work};
+use crate::operations::operation::{Operation, OperationContext, RowSink};
 use crate::operations::selection::{
-    FileReport, Question, Selection, lease_named, made_up_name, owner_text, wait_for_freed,
+    FileQuery, FileReport, FileSelection, find_lease, generate_lease_name, sanitize_owner, wait_for_freed,
 };
-use crate::process::exit::{Failure, Outcome};
+use crate::process::exit::{CommandError, CommandResult};
 use crate::terminal::notes::Notes;
 use data_manager::Hold;
 use data_manager::data_chunk::ChunkId;
@@ -37,18 +37,22 @@ impl Operation for LeaseCommand {
     type Row = ();
     type Report = Vec<LeaseReport>;
 
-    fn removal(&self) -> Option<String> {
+    fn describe_removal(&self) -> Option<String> {
         let LeaseCommand::Break(arguments) = self else { return None };
         Some(format!("loghold lease break {}", arguments.names.join(" ").escape_debug()))
     }
 
-    fn run(&self, Work { hold, notes, .. }: &Work, _: &mut Rows<'_, ()>) -> Outcome<Vec<LeaseReport>> {
+    fn run(
+        &self,
+        OperationContext { hold, notes, .. }: &OperationContext,
+        _: &mut RowSink<'_, ()>,
+    ) -> CommandResult<Vec<LeaseReport>> {
         match self {
             LeaseCommand::Ls => Ok(hold.leases().iter().map(LeaseReport::new).collect()),
-            LeaseCommand::New(arguments) => Ok(vec![take(hold, arguments, &[])?.lease]),
+            LeaseCommand::New(arguments) => Ok(vec![acquire(hold, arguments, &[])?.lease]),
             LeaseCommand::Renew(arguments) => {
-                hold.renew(&lease_named(hold, &arguments.name)?.lease, arguments.lifetime)?;
-                Ok(vec![LeaseReport::new(&lease_named(hold, &arguments.name)?)])
+                hold.renew(&find_lease(hold, &arguments.name)?.lease, arguments.lifetime)?;
+                Ok(vec![LeaseReport::new(&find_lease(hold, &arguments.name)?)])
             }
             LeaseCommand::Break(arguments) => break_all(hold, notes, arguments),
         }
@@ -57,46 +61,53 @@ impl Operation for LeaseCommand {
 
 /// A new lease, and the files that it protects.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Taken {
+pub(crate) struct AcquiredLease {
     pub(crate) lease: LeaseReport,
     pub(crate) files: Vec<FileReport>,
 }
 
 /// Acquires a lease on the chunks of a block range. If `tables` is not empty, only on the chunks that have one of these
 /// tables.
-pub(crate) fn take(hold: &Hold, arguments: &LeaseNewArguments, tables: &[String]) -> Outcome<Taken> {
+pub(crate) fn acquire(
+    hold: &Hold,
+    arguments: &LeaseNewArguments,
+    tables: &[String],
+) -> CommandResult<AcquiredLease> {
     let LeaseNewArguments { dataset, blocks, name, owner, lifetime, allow_gaps } = arguments;
-    let query = Question { dataset, blocks: Some(blocks), tables };
+    let query = FileQuery { dataset, blocks: Some(blocks), tables };
     look(hold, chunks_to_lease(hold, query)?)?;
-    let mut selection = Selection::find(hold, query)?;
+    let mut selection = FileSelection::find(hold, query)?;
     // Even with `--allow-gaps`, a range without any chunk is an error, because there is nothing to lease.
     if !allow_gaps || selection.chunks.is_empty() {
         let hint = "--allow-gaps continues with the blocks that are here";
-        let gaps = selection.expect_no_gaps(dataset);
+        let gaps = selection.ensure_no_gaps(dataset);
         gaps.map_err(|failure| if *allow_gaps { failure } else { failure.hint(hint) })?;
     }
-    let name = name.clone().unwrap_or_else(|| made_up_name("lease"));
-    let lease = selection.lease(hold, (&name, &owner_text(owner)), *lifetime)?;
-    let Selection { files, chunks, .. } = selection;
+    let name = name.clone().unwrap_or_else(|| generate_lease_name("lease"));
+    let lease = selection.lease(hold, (&name, &sanitize_owner(owner)), *lifetime)?;
+    let FileSelection { files, chunks, .. } = selection;
     drop(chunks);
-    Ok(Taken { lease: LeaseReport::new(&lease_named(hold, &lease.name)?), files })
+    Ok(AcquiredLease { lease: LeaseReport::new(&find_lease(hold, &lease.name)?), files })
 }
 
 /// Returns the chunks of a range. Fails early, before their files are checked, if they are too many for one lease.
-fn chunks_to_lease(hold: &Hold, query: Question<'_>) -> Outcome<Vec<ChunkId>> {
+fn chunks_to_lease(hold: &Hold, query: FileQuery<'_>) -> CommandResult<Vec<ChunkId>> {
     let chunks = chunks_of(hold, query.dataset.id, query.blocks);
     // With a table filter, the limit applies to the filtered chunks, which are not known yet.
     if query.tables.is_empty() && chunks.len() > LEASE_CHUNKS_MAX {
         let count = chunks.len();
-        return Err(Failure::usage(format!("a lease holds 1 to {LEASE_CHUNKS_MAX} chunks, and not {count}")));
+        return Err(CommandError::usage(format!(
+            "a lease holds 1 to {LEASE_CHUNKS_MAX} chunks, and not {count}"
+        )));
     }
     Ok(chunks)
 }
 
-fn break_all(hold: &Hold, notes: &Notes, arguments: &LeaseBreakArguments) -> Outcome<Vec<LeaseReport>> {
+fn break_all(hold: &Hold, notes: &Notes, arguments: &LeaseBreakArguments) -> CommandResult<Vec<LeaseReport>> {
     let names: BTreeSet<&String> = arguments.names.iter().collect();
     // Resolves all names first, so that an unknown name breaks no lease.
-    let statuses = names.iter().map(|name| lease_named(hold, name)).collect::<Outcome<Vec<LeaseStatus>>>()?;
+    let statuses =
+        names.iter().map(|name| find_lease(hold, name)).collect::<CommandResult<Vec<LeaseStatus>>>()?;
     for status in &statuses {
         hold.break_lease(&status.lease.name)?;
     }
@@ -104,7 +115,7 @@ fn break_all(hold: &Hold, notes: &Notes, arguments: &LeaseBreakArguments) -> Out
         wait_for_freed(hold, &status.lease);
     }
     let broken: Vec<LeaseReport> = statuses.iter().map(LeaseReport::new).collect();
-    notes.say(&format!("{} broken", counted(broken.len(), "lease")));
+    notes.note(&format!("{} broken", counted(broken.len(), "lease")));
     Ok(broken)
 }
 

@@ -4,45 +4,45 @@ use data_manager::Hold;
 use data_manager::status::{ChunkState, ChunkStatus};
 
 use crate::args::ListArguments;
-use crate::operations::operation::{Operation, Rows, Work};
-use crate::operations::statuses::{
-    LOOKED_AT_MAX, all_statuses, is_in_states, look_through, say_what_is_away,
+use crate::operations::operation::{Operation, OperationContext, RowSink};
+use crate::operations::scan::{
+    RESCAN_CHUNKS_MAX, all_statuses, is_in_states, wait_for_scan, warn_unreachable_chunks,
 };
-use crate::process::exit::Outcome;
-use crate::reports::absent::dataset_is_absent;
-use crate::reports::chunk::{ChunkReport, is_here, order};
+use crate::process::exit::CommandResult;
+use crate::reports::chunk::{ChunkReport, is_reachable, sort_key};
+use crate::reports::not_found::dataset_not_found;
 
 impl Operation for ListArguments {
     const NAME: &'static str = "list";
     type Row = ChunkReport;
     type Report = ();
 
-    fn run(&self, work: &Work, emit: &mut Rows<'_, ChunkReport>) -> Outcome<()> {
-        let Work { hold, notes, .. } = work;
-        let mut statuses = asked(hold, self);
-        if statuses.len() <= LOOKED_AT_MAX {
-            look_through(work);
-            statuses = asked(hold, self);
+    fn run(&self, work: &OperationContext, emit: &mut RowSink<'_, ChunkReport>) -> CommandResult<()> {
+        let OperationContext { hold, notes, .. } = work;
+        let mut statuses = matching_statuses(hold, self);
+        if statuses.len() <= RESCAN_CHUNKS_MAX {
+            wait_for_scan(work);
+            statuses = matching_statuses(hold, self);
         }
         if self.state.is_empty() {
-            say_what_is_away(&statuses, notes);
-            statuses.retain(is_here);
+            warn_unreachable_chunks(&statuses, notes);
+            statuses.retain(is_reachable);
         }
         if let Some(dataset) = &self.dataset
             && statuses.is_empty()
         {
-            return Err(dataset_is_absent(hold, dataset));
+            return Err(dataset_not_found(hold, dataset));
         }
         if !self.state.is_empty() {
             statuses.retain(|status| is_in_states(status, &self.state));
         }
-        statuses.sort_by_key(order);
+        statuses.sort_by_key(sort_key);
         let partial = statuses.iter().filter(|status| status.state == ChunkState::Partial).count();
         if self.state.is_empty() && partial == statuses.len() {
-            notes.say(if partial == 0 { "no chunk is here" } else { "no chunk is here, but parts of some" });
+            notes.note(if partial == 0 { "no chunk is here" } else { "no chunk is here, but parts of some" });
         }
         if self.state.is_empty() && partial > 0 {
-            notes.say(
+            notes.note(
                 "the command that began a partial chunk continues it, and `loghold chunk rm` removes it",
             );
         }
@@ -51,7 +51,7 @@ impl Operation for ListArguments {
 }
 
 /// Returns the chunks of the dataset, or all chunks if none is named.
-fn asked(hold: &Hold, arguments: &ListArguments) -> Vec<ChunkStatus> {
+fn matching_statuses(hold: &Hold, arguments: &ListArguments) -> Vec<ChunkStatus> {
     let mut statuses = all_statuses(hold);
     if let Some(dataset) = &arguments.dataset {
         statuses.retain(|status| status.dataset_id == dataset.id);

@@ -11,15 +11,15 @@ use tokio::sync::watch;
 
 use crate::args::settings::Settings;
 use crate::health::Health;
+use crate::operations::client::OperationClient;
 use crate::operations::context::Context;
-use crate::operations::owner::Owner;
-use crate::operations::wishes::Wishes;
-use crate::process::exit::Outcome;
-use crate::process::stop_signal::{StopSignal, Until};
+use crate::operations::pending_downloads::PendingDownloads;
+use crate::process::exit::CommandResult;
+use crate::process::stop_signal::{Cancellation, StopSignal};
 use crate::terminal::notes::Notes;
 
 /// A callback that receives the rows that an operation streams.
-pub(crate) type Rows<'a, R> = dyn FnMut(R) -> Outcome<()> + 'a;
+pub(crate) type RowSink<'a, R> = dyn FnMut(R) -> CommandResult<()> + 'a;
 
 pub(crate) trait Operation: Serialize + DeserializeOwned {
     /// The name of the operation in requests to the server.
@@ -36,69 +36,69 @@ pub(crate) trait Operation: Serialize + DeserializeOwned {
     }
 
     /// If the operation removes something, returns a description for the server's log.
-    fn removal(&self) -> Option<String> {
+    fn describe_removal(&self) -> Option<String> {
         None
     }
 
-    fn run(&self, work: &Work, emit: &mut Rows<'_, Self::Row>) -> Outcome<Self::Report>;
+    fn run(&self, work: &OperationContext, emit: &mut RowSink<'_, Self::Row>) -> CommandResult<Self::Report>;
 }
 
 /// The open hold and everything else that a running operation needs.
 #[derive(Debug)]
-pub(crate) struct Work {
+pub(crate) struct OperationContext {
     pub(crate) hold: Hold,
     pub(crate) settings: Settings,
     pub(crate) notes: Notes,
     /// The persistent list of requested downloads. `Some` exactly if the operation runs inside `serve`.
-    pub(crate) wishes: Option<Arc<Wishes>>,
-    pub(crate) until: Until,
+    pub(crate) pending_downloads: Option<Arc<PendingDownloads>>,
+    pub(crate) cancellation: Cancellation,
     pub(crate) health: Health,
     /// Publishes the lag of `apply` behind its store.
     pub(crate) lag: watch::Sender<Option<Lag>>,
 }
 
-impl Work {
+impl OperationContext {
     /// Closes the hold, unless it belongs to the server.
     pub(crate) fn close(&self) {
-        if self.wishes.is_none() {
+        if self.pending_downloads.is_none() {
             self.hold.close();
         }
     }
 
     /// Starts listening for a signal or for cancellation. Must be called within a tokio runtime.
-    pub(crate) fn stop_signal(&self) -> Outcome<StopSignal> {
-        StopSignal::listen_until(self.until.clone())
+    pub(crate) fn stop_signal(&self) -> CommandResult<StopSignal> {
+        StopSignal::listen_until(self.cancellation.clone())
     }
 }
 
 /// Runs operations on a hold, locally or through the server.
 #[derive(Debug)]
-pub(crate) enum Access {
+pub(crate) enum HoldAccess {
     /// This process has opened the hold.
-    Own(Box<Work>),
+    Local(Box<OperationContext>),
     /// `serve` has opened the hold, and runs the operations.
-    Served(Owner, Box<Context>),
+    Remote(OperationClient, Box<Context>),
 }
 
-impl Access {
-    pub(crate) fn ask<O: Operation>(&self, operation: &O) -> Outcome<O::Report> {
-        self.ask_for_rows(operation, &mut |_| Ok(()))
+impl HoldAccess {
+    pub(crate) fn run<O: Operation>(&self, operation: &O) -> CommandResult<O::Report> {
+        self.run_streaming(operation, &mut |_| Ok(()))
     }
 
-    pub(crate) fn ask_for_rows<O: Operation>(
+    pub(crate) fn run_streaming<O: Operation>(
         &self,
         operation: &O,
-        emit: &mut Rows<'_, O::Row>,
-    ) -> Outcome<O::Report> {
+        emit: &mut RowSink<'_, O::Row>,
+    ) -> CommandResult<O::Report> {
         match self {
-            Access::Own(work) => operation.run(work, emit),
-            Access::Served(owner, context) => owner.ask(operation, context, emit),
+            HoldAccess::Local(work) => operation.run(work, emit),
+            HoldAccess::Remote(owner, context) => owner.run(operation, context, emit),
         }
     }
 
     /// Releases the data directory, so that other processes can open it.
     pub(crate) fn close(&self) {
-        if let Access::Own(work) = self {
+        if let HoldAccess::Local(work) = self {
             work.close();
         }
     }

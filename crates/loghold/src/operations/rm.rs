@@ -11,19 +11,19 @@ use data_manager::error::ErrorKind;
 use data_manager::status::{ChunkState, ChunkStatus};
 
 use crate::args::{Blocks, RemoveArguments};
-use crate::operations::operation::{Operation, Rows, Work};
-use crate::operations::statuses::all_statuses;
-use crate::process::exit::{Exit, Failure, Outcome};
-use crate::reports::absent::dataset_is_absent;
+use crate::operations::operation::{Operation, OperationContext, RowSink};
+use crate::operations::scan::all_statuses;
+use crate::process::exit::{CommandError, CommandResult, Exit};
 use crate::reports::chunk::ChunkReport;
+use crate::reports::not_found::dataset_not_found;
 use crate::reports::path::PathReport;
 use crate::terminal::notes::Notes;
-use crate::text::block_range::show_block_range;
+use crate::text::block_range::format_block_range;
 use quantity::counted;
 
 /// The wait for removals times out after this long without progress. No other process can pin chunks while this one has
 /// the data directory.
-const REMOVAL_TIME_MAX: Duration = Duration::from_mins(1);
+const REMOVAL_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// The maximum number of leases listed in the message about delayed removals.
 const NAMES_SHOWN_MAX: usize = 5;
@@ -33,48 +33,52 @@ impl Operation for RemoveArguments {
     type Row = ();
     type Report = Vec<ChunkReport>;
 
-    fn removal(&self) -> Option<String> {
+    fn describe_removal(&self) -> Option<String> {
         let mut words = vec!["loghold chunk rm".to_owned()];
         words.extend(self.ids.iter().map(|id| format!(" {id}")));
         if let Some(dataset) = &self.dataset {
             words.push(format!(" --dataset {dataset}"));
         }
         if let Some(blocks) = &self.blocks {
-            words.push(format!(" --blocks {}", show_block_range(blocks)));
+            words.push(format!(" --blocks {}", format_block_range(blocks)));
         }
         Some(words.concat())
     }
 
-    fn run(&self, Work { hold, notes, .. }: &Work, _: &mut Rows<'_, ()>) -> Outcome<Vec<ChunkReport>> {
-        let mut selected = chosen(hold, notes, self)?;
+    fn run(
+        &self,
+        OperationContext { hold, notes, .. }: &OperationContext,
+        _: &mut RowSink<'_, ()>,
+    ) -> CommandResult<Vec<ChunkReport>> {
+        let mut selected = select_chunks(hold, notes, self)?;
         selected.sort_by_key(|status| (status.dataset_id, status.block_range.start, status.id));
         remove(hold, notes, &selected)
     }
 }
 
-fn chosen(hold: &Hold, notes: &Notes, arguments: &RemoveArguments) -> Outcome<Vec<ChunkStatus>> {
+fn select_chunks(hold: &Hold, notes: &Notes, arguments: &RemoveArguments) -> CommandResult<Vec<ChunkStatus>> {
     let mut statuses = all_statuses(hold);
     let Some(dataset) = &arguments.dataset else {
         let all_ids = statuses.iter().map(|status| status.id).collect();
         let ids = arguments.ids.iter().map(|prefix| prefix.resolve(&all_ids));
-        let ids = ids.collect::<Outcome<HashSet<ChunkId>>>()?;
+        let ids = ids.collect::<CommandResult<HashSet<ChunkId>>>()?;
         statuses.retain(|status| ids.contains(&status.id));
         return Ok(statuses);
     };
     statuses.retain(|status| status.dataset_id == dataset.id);
     if statuses.is_empty() {
-        return Err(dataset_is_absent(hold, dataset));
+        return Err(dataset_not_found(hold, dataset));
     }
     let Some(blocks) = &arguments.blocks else { return Ok(statuses) };
-    let selected = within(notes, statuses, blocks);
+    let selected = chunks_within(notes, statuses, blocks);
     if selected.is_empty() {
-        let message = format!("no chunk of {dataset} is inside blocks {}", show_block_range(blocks));
-        return Err(Failure::new(Exit::NotFound, message));
+        let message = format!("no chunk of {dataset} is inside blocks {}", format_block_range(blocks));
+        return Err(CommandError::new(Exit::NotFound, message));
     }
     Ok(selected)
 }
 
-fn remove(hold: &Hold, notes: &Notes, selected: &[ChunkStatus]) -> Outcome<Vec<ChunkReport>> {
+fn remove(hold: &Hold, notes: &Notes, selected: &[ChunkStatus]) -> CommandResult<Vec<ChunkReport>> {
     for status in selected {
         hold.delete_chunk(status.id);
     }
@@ -90,7 +94,7 @@ fn remove(hold: &Hold, notes: &Notes, selected: &[ChunkStatus]) -> Outcome<Vec<C
         if is_leased {
             blocking_leases.extend(status.leases.iter().map(String::as_str).chain(damaged.iter().copied()));
         } else {
-            wait_gone(hold, status.id)?;
+            wait_until_removed(hold, status.id)?;
         }
         reports.push(ChunkReport {
             state: if is_leased { "retired" } else { "removed" }.into(),
@@ -101,7 +105,7 @@ fn remove(hold: &Hold, notes: &Notes, selected: &[ChunkStatus]) -> Outcome<Vec<C
     }
     if !blocking_leases.is_empty() {
         let names = blocking_leases.into_iter().take(NAMES_SHOWN_MAX).collect::<Vec<_>>().join(", ");
-        notes.say(&format!(
+        notes.note(&format!(
             "leased chunks are hidden, and their files go when these leases end: {names} (`loghold lease ls`)"
         ));
     }
@@ -109,10 +113,10 @@ fn remove(hold: &Hold, notes: &Notes, selected: &[ChunkStatus]) -> Outcome<Vec<C
 }
 
 /// Waits until a chunk is removed. The timeout restarts as long as other removals make progress.
-fn wait_gone(hold: &Hold, id: ChunkId) -> Outcome<()> {
+fn wait_until_removed(hold: &Hold, id: ChunkId) -> CommandResult<()> {
     loop {
         let removed = hold.totals().removed;
-        match hold.wait_gone(id, REMOVAL_TIME_MAX) {
+        match hold.wait_gone(id, REMOVAL_TIMEOUT) {
             Err(error) if error.kind() == ErrorKind::TimedOut && hold.totals().removed > removed => {}
             result => return Ok(result?),
         }
@@ -120,7 +124,7 @@ fn wait_gone(hold: &Hold, id: ChunkId) -> Outcome<()> {
 }
 
 /// Returns the chunks that lie within the given blocks. Reports how many others lie only partly within them.
-fn within(notes: &Notes, statuses: Vec<ChunkStatus>, blocks: &Blocks) -> Vec<ChunkStatus> {
+fn chunks_within(notes: &Notes, statuses: Vec<ChunkStatus>, blocks: &Blocks) -> Vec<ChunkStatus> {
     let overlapping = statuses
         .into_iter()
         .filter(|status| status.block_range.start < blocks.end && blocks.start < status.block_range.end);
@@ -128,7 +132,7 @@ fn within(notes: &Notes, statuses: Vec<ChunkStatus>, blocks: &Blocks) -> Vec<Chu
         .partition(|status| blocks.start <= status.block_range.start && status.block_range.end <= blocks.end);
     if !beyond.is_empty() {
         let stay = if beyond.len() == 1 { "stays: it reaches" } else { "stay: they reach" };
-        notes.say(&format!("{} {stay} beyond the given blocks", counted(beyond.len(), "chunk")));
+        notes.note(&format!("{} {stay} beyond the given blocks", counted(beyond.len(), "chunk")));
     }
     inside
 }

@@ -10,17 +10,17 @@ use host::Clock;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::process::exit::{Exit, Failure, Outcome};
-use crate::reports::absent::dataset_is_absent;
+use crate::process::exit::{CommandError, CommandResult, Exit};
 use crate::reports::chunk::BlocksReport;
+use crate::reports::not_found::dataset_not_found;
 use crate::reports::path::PathReport;
-use crate::text::block_range::show_block_ranges;
+use crate::text::block_range::format_block_ranges;
 use data_manager::dataset::Dataset;
 use data_manager::suggestion::nearest;
 
 /// Selects files by dataset, block range and table.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Question<'a> {
+pub(crate) struct FileQuery<'a> {
     pub(crate) dataset: &'a Dataset,
     /// All blocks if `None`.
     pub(crate) blocks: Option<&'a std::ops::Range<u64>>,
@@ -42,29 +42,29 @@ pub(crate) struct FileReport {
 
 /// The selected files, and the references that pin their chunks.
 #[derive(Debug)]
-pub(crate) struct Selection {
+pub(crate) struct FileSelection {
     pub(crate) files: Vec<FileReport>,
     pub(crate) chunks: Vec<ChunkRef>,
     pub(crate) gaps: Vec<std::ops::Range<u64>>,
 }
 
-impl Selection {
+impl FileSelection {
     /// Finds the files, and pins their chunks. Fails if the dataset has no local chunks, or if no chunk in the range
     /// has any of the tables.
-    pub(crate) fn find(hold: &Hold, query: Question<'_>) -> Outcome<Selection> {
-        let Question { dataset, blocks, tables } = query;
+    pub(crate) fn find(hold: &Hold, query: FileQuery<'_>) -> CommandResult<FileSelection> {
+        let FileQuery { dataset, blocks, tables } = query;
         let view = hold.find_range(dataset.id, blocks.cloned().unwrap_or(0..u64::MAX));
         if view.chunks.is_empty() && hold.coverage(dataset.id).is_empty() {
-            return Err(dataset_is_absent(hold, dataset));
+            return Err(dataset_not_found(hold, dataset));
         }
         hold.note_dataset(dataset.text());
-        let mut selection = Selection { files: Vec::new(), chunks: Vec::new(), gaps: Vec::new() };
+        let mut selection = FileSelection { files: Vec::new(), chunks: Vec::new(), gaps: Vec::new() };
         let mut other_names = Vec::new();
-        for chunk in without_repeats(view.chunks, dataset)? {
+        for chunk in drop_covered_chunks(view.chunks, dataset)? {
             let files_before = selection.files.len();
             for name in chunk.file_names() {
-                if is_of_table(name, tables) {
-                    selection.files.push(report(&chunk, name));
+                if belongs_to_tables(name, tables) {
+                    selection.files.push(file_report(&chunk, name));
                 } else {
                     other_names.push(name.to_string());
                 }
@@ -74,7 +74,7 @@ impl Selection {
             }
         }
         if selection.files.is_empty() && !other_names.is_empty() {
-            return Err(table_is_absent(tables, other_names));
+            return Err(table_not_found(tables, other_names));
         }
         if blocks.is_some() {
             selection.gaps = view.gaps;
@@ -83,12 +83,12 @@ impl Selection {
     }
 
     /// Fails if some blocks of the range are missing.
-    pub(crate) fn expect_no_gaps(&self, dataset: &Dataset) -> Outcome<()> {
+    pub(crate) fn ensure_no_gaps(&self, dataset: &Dataset) -> CommandResult<()> {
         if self.gaps.is_empty() {
             return Ok(());
         }
-        let shown = show_block_ranges(&self.gaps);
-        Err(Failure::new(Exit::Incomplete, format!("blocks {shown} of {dataset} are not here")))
+        let shown = format_block_ranges(&self.gaps);
+        Err(CommandError::new(Exit::Incomplete, format!("blocks {shown} of {dataset} are not here")))
     }
 
     /// Acquires a lease on the selected chunks, and records its name in each file's report.
@@ -97,7 +97,7 @@ impl Selection {
         hold: &Hold,
         (name, owner): (&str, &str),
         lifetime: Duration,
-    ) -> Outcome<Lease> {
+    ) -> CommandResult<Lease> {
         let lease = hold.lease(name, owner, &self.chunks, lifetime)?;
         for file in &mut self.files {
             file.lease = Some(lease.name.clone());
@@ -108,7 +108,7 @@ impl Selection {
 
 /// Drops each chunk that lies within another, so that no block is read twice. Of two chunks with the same range, the
 /// later one is kept. Fails if two chunks overlap partially.
-fn without_repeats(mut chunks: Vec<ChunkRef>, dataset: &Dataset) -> Outcome<Vec<ChunkRef>> {
+fn drop_covered_chunks(mut chunks: Vec<ChunkRef>, dataset: &Dataset) -> CommandResult<Vec<ChunkRef>> {
     chunks.reverse();
     chunks.sort_by_key(|chunk| (chunk.block_range().start, std::cmp::Reverse(chunk.block_range().end)));
     chunks.dedup_by(|inner, outer| inner.block_range().end <= outer.block_range().end);
@@ -122,9 +122,9 @@ fn without_repeats(mut chunks: Vec<ChunkRef>, dataset: &Dataset) -> Outcome<Vec<
     let right_id = hex_id(&right.id());
     let message = format!(
         "two chunks of {dataset} have the blocks {}: {left_id} and {right_id}",
-        show_block_ranges(&[shared])
+        format_block_ranges(&[shared])
     );
-    Err(Failure::new(Exit::Error, message).hint("remove one of them with `loghold chunk rm`"))
+    Err(CommandError::new(Exit::Error, message).hint("remove one of them with `loghold chunk rm`"))
 }
 
 /// Waits until the chunks that only this lease kept are removed, so that the next command does not see them. Gives up
@@ -145,25 +145,25 @@ pub(crate) fn wait_for_freed(hold: &Hold, lease: &Lease) {
 }
 
 /// Generates a unique lease name from `purpose`, the process id and the time.
-pub(crate) fn made_up_name(purpose: &str) -> String {
+pub(crate) fn generate_lease_name(purpose: &str) -> String {
     let since = Clock::system().wall().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
     format!("{purpose}-{}-{:x}", std::process::id(), since.as_millis())
 }
 
 /// Sanitizes the owner of a lease: replaces control characters, and truncates it to the length limit.
-pub(crate) fn owner_text(text: &str) -> String {
+pub(crate) fn sanitize_owner(text: &str) -> String {
     let mut owner = text.replace(char::is_control, " ");
     owner.truncate(owner.floor_char_boundary(LEASE_OWNER_BYTES_MAX));
     owner
 }
 
 /// Returns the lease with this name, or an error that suggests a similar name.
-pub(crate) fn lease_named(hold: &Hold, name: &str) -> Outcome<LeaseStatus> {
+pub(crate) fn find_lease(hold: &Hold, name: &str) -> CommandResult<LeaseStatus> {
     let statuses = hold.leases();
     let names: Vec<String> = statuses.iter().map(|status| status.lease.name.clone()).collect();
     statuses.into_iter().find(|status| status.lease.name == name).ok_or_else(|| {
         let known: Vec<&str> = names.iter().map(String::as_str).collect();
-        let failure = Failure::new(Exit::NotFound, format!("there is no lease named {name:?}"));
+        let failure = CommandError::new(Exit::NotFound, format!("there is no lease named {name:?}"));
         match nearest(name, &known) {
             Some(near) => failure.hint(format!("did you mean {near:?}?")),
             None => failure.hint("`loghold lease ls` lists the leases"),
@@ -171,7 +171,7 @@ pub(crate) fn lease_named(hold: &Hold, name: &str) -> Outcome<LeaseStatus> {
     })
 }
 
-fn report(chunk: &ChunkRef, name: &str) -> FileReport {
+fn file_report(chunk: &ChunkRef, name: &str) -> FileReport {
     FileReport {
         path: PathReport::new(&chunk.path().join(name)),
         name: name.to_string(),
@@ -181,17 +181,19 @@ fn report(chunk: &ChunkRef, name: &str) -> FileReport {
     }
 }
 
-fn is_of_table(name: &str, tables: &[String]) -> bool {
+fn belongs_to_tables(name: &str, tables: &[String]) -> bool {
     tables.is_empty()
         || tables.iter().any(|table| name == table || name.strip_suffix(".parquet") == Some(table))
 }
 
-fn table_is_absent(tables: &[String], mut names: Vec<String>) -> Failure {
+fn table_not_found(tables: &[String], mut names: Vec<String>) -> CommandError {
     names.sort();
     names.dedup();
     let known: Vec<&str> = names.iter().map(|name| name.strip_suffix(".parquet").unwrap_or(name)).collect();
-    let failure =
-        Failure::new(Exit::NotFound, format!("no chunk has a file of the table {}", tables.join(" or ")));
+    let failure = CommandError::new(
+        Exit::NotFound,
+        format!("no chunk has a file of the table {}", tables.join(" or ")),
+    );
     match tables.first().and_then(|table| nearest(table, &known)) {
         Some(near) => failure.hint(format!("did you mean {near:?}?")),
         None => failure.hint(format!("tables here: {}", known.join(", "))),
@@ -204,8 +206,8 @@ mod tests {
 
     #[test]
     fn an_owner_is_cut_at_a_letter_and_cannot_steer_the_terminal() {
-        assert_eq!(owner_text("a\u{1b}[31m\nb"), "a [31m b");
-        let long = owner_text(&"é".repeat(300));
+        assert_eq!(sanitize_owner("a\u{1b}[31m\nb"), "a [31m b");
+        let long = sanitize_owner(&"é".repeat(300));
         assert_eq!(long.len(), LEASE_OWNER_BYTES_MAX);
     }
 }

@@ -8,8 +8,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::health::Health;
-use crate::health::trouble::Trouble;
-use crate::reports::chunk::{BlocksReport, ChunkReport, order};
+use crate::health::condition::HealthCondition;
+use crate::reports::chunk::{BlocksReport, ChunkReport, sort_key};
 use crate::reports::path::PathReport;
 
 /// The maximum length of each list in the report. The count beside a list includes the omitted rows.
@@ -19,10 +19,10 @@ const ROWS_MAX: usize = 1000;
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub(crate) struct StatusReport {
     pub(crate) is_well: bool,
-    pub(crate) troubles: Vec<Trouble>,
-    pub(crate) chunks: Counts,
+    pub(crate) troubles: Vec<HealthCondition>,
+    pub(crate) chunks: ChunkCounts,
     pub(crate) data_dirs: Vec<DataDirReport>,
-    pub(crate) datasets: Vec<BlocksHere>,
+    pub(crate) datasets: Vec<DatasetCoverage>,
     /// The first chunks that are wanted, but not here, in the order of dataset and block.
     pub(crate) missing: Vec<ChunkReport>,
     pub(crate) missing_chunks: usize,
@@ -30,7 +30,8 @@ pub(crate) struct StatusReport {
 }
 
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
-pub(crate) struct Counts {
+#[schemars(rename = "Counts")]
+pub(crate) struct ChunkCounts {
     pub(crate) ready: u64,
     pub(crate) ready_bytes: u64,
     pub(crate) queued: u64,
@@ -60,7 +61,8 @@ pub(crate) struct DataDirReport {
 
 /// The blocks of a dataset that can be read.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
-pub(crate) struct BlocksHere {
+#[schemars(rename = "BlocksHere")]
+pub(crate) struct DatasetCoverage {
     pub(crate) dataset_id: String,
     pub(crate) dataset_name: Option<String>,
     /// The first ranges of blocks.
@@ -82,23 +84,23 @@ pub(crate) struct SourceReport {
 }
 
 impl StatusReport {
-    pub(crate) fn of(hold: &Hold, health: &Health) -> StatusReport {
+    pub(crate) fn collect(hold: &Hold, health: &Health) -> StatusReport {
         let totals = hold.totals();
         let data_dirs = hold.data_dirs();
         let sources = hold.sources();
-        let conditions = health.troubles(hold);
+        let conditions = health.conditions(hold);
         let mut missing: Vec<ChunkStatus> = hold.statuses_unready();
         missing.retain(is_missing);
-        missing.sort_by_key(order);
+        missing.sort_by_key(sort_key);
         StatusReport {
             is_well: conditions.is_empty(),
             troubles: conditions,
-            chunks: Counts::of(&totals, &hold.partial_chunks()),
-            data_dirs: data_dirs.iter().map(DataDirReport::of).collect(),
-            datasets: hold.datasets().iter().map(|id| BlocksHere::of(hold, id)).collect(),
+            chunks: ChunkCounts::new(&totals, &hold.partial_chunks()),
+            data_dirs: data_dirs.iter().map(DataDirReport::new).collect(),
+            datasets: hold.datasets().iter().map(|id| DatasetCoverage::new(hold, id)).collect(),
             missing_chunks: missing.len(),
             missing: missing.iter().take(ROWS_MAX).map(ChunkReport::new).collect(),
-            sources: sources.into_iter().map(SourceReport::of).collect(),
+            sources: sources.into_iter().map(SourceReport::new).collect(),
         }
     }
 }
@@ -109,12 +111,12 @@ pub(crate) fn is_missing(status: &ChunkStatus) -> bool {
     status.is_wanted || status.state == ChunkState::Away
 }
 
-impl Counts {
-    fn of(totals: &Totals, partial: &[ChunkStatus]) -> Counts {
+impl ChunkCounts {
+    fn new(totals: &Totals, partial: &[ChunkStatus]) -> ChunkCounts {
         let Totals { ready, ready_bytes, queued, staging, failed, away, retired, removing, .. } = *totals;
         let partial_bytes = partial.iter().map(|status| status.bytes_done).fold(0, u64::saturating_add);
         let partial = partial.len() as u64;
-        Counts {
+        ChunkCounts {
             ready,
             ready_bytes,
             queued,
@@ -130,7 +132,7 @@ impl Counts {
 }
 
 impl DataDirReport {
-    fn of(status: &DataDirStatus) -> DataDirReport {
+    fn new(status: &DataDirStatus) -> DataDirReport {
         DataDirReport {
             path: PathReport::new(&status.path),
             ready_bytes: status.ready_bytes,
@@ -142,10 +144,10 @@ impl DataDirReport {
     }
 }
 
-impl BlocksHere {
-    pub(crate) fn of(hold: &Hold, dataset: &[u8; 32]) -> BlocksHere {
+impl DatasetCoverage {
+    pub(crate) fn new(hold: &Hold, dataset: &[u8; 32]) -> DatasetCoverage {
         let ranges = hold.coverage(*dataset);
-        BlocksHere {
+        DatasetCoverage {
             dataset_id: hex_id(dataset),
             dataset_name: hold.dataset_name(*dataset),
             blocks: ranges.iter().take(ROWS_MAX).map(BlocksReport::from).collect(),
@@ -155,7 +157,7 @@ impl BlocksHere {
 }
 
 impl SourceReport {
-    fn of(status: SourceStatus) -> SourceReport {
+    fn new(status: SourceStatus) -> SourceReport {
         SourceReport {
             source: status.source,
             successes: status.successes,

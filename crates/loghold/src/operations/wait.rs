@@ -9,10 +9,10 @@ use data_manager::status::{ChunkState, ChunkStatus};
 use service::{PATIENCE, Patience, Wanted, chunks_of, look};
 
 use crate::args::WaitArguments;
-use crate::operations::fetched::{End, fetch};
-use crate::operations::operation::{Operation, Rows, Work};
-use crate::process::exit::{Exit, Failure, Outcome};
-use crate::text::block_range::{show_block_range, show_block_ranges};
+use crate::operations::download::{DownloadEnd, wait_for_downloads};
+use crate::operations::operation::{Operation, OperationContext, RowSink};
+use crate::process::exit::{CommandError, CommandResult, Exit};
+use crate::text::block_range::{format_block_range, format_block_ranges};
 use quantity::counted;
 
 impl Operation for WaitArguments {
@@ -20,57 +20,63 @@ impl Operation for WaitArguments {
     type Row = ();
     type Report = ();
 
-    fn run(&self, work: &Work, _: &mut Rows<'_, ()>) -> Outcome<()> {
+    fn run(&self, work: &OperationContext, _: &mut RowSink<'_, ()>) -> CommandResult<()> {
         let hold = &work.hold;
         let dataset = &self.dataset;
         let blocks = &self.blocks;
         look(hold, chunks_of(hold, dataset.id, Some(blocks)))?;
         let gaps = hold.find_range(dataset.id, blocks.clone()).gaps;
-        let downloading = coming(hold, self, &gaps);
+        let downloading = downloads_in_gaps(hold, self, &gaps);
         let is_downloading =
-            |gap: &Range<u64>| downloading.iter().any(|status| overlap(&status.block_range, gap));
+            |gap: &Range<u64>| downloading.iter().any(|status| overlaps(&status.block_range, gap));
         let uncovered: Vec<_> = gaps.into_iter().filter(|gap| !is_downloading(gap)).collect();
         if !uncovered.is_empty() {
-            let shown = show_block_ranges(&uncovered);
+            let shown = format_block_ranges(&uncovered);
             let message = format!("blocks {shown} of {dataset} are not here, and nothing downloads them");
-            return Err(Failure::new(Exit::Incomplete, message).hint("fetch them with `loghold chunk get`"));
+            return Err(
+                CommandError::new(Exit::Incomplete, message).hint("fetch them with `loghold chunk get`")
+            );
         }
         wait_for(work, self, downloading)?;
         let view = hold.find_range(dataset.id, blocks.clone());
-        let range = show_block_range(blocks);
+        let range = format_block_range(blocks);
         let chunks = counted(view.chunks.len(), "chunk");
-        work.notes.say(&format!("blocks {range} of {dataset} are here, in {chunks}"));
+        work.notes.note(&format!("blocks {range} of {dataset} are here, in {chunks}"));
         Ok(())
     }
 }
 
 /// Returns the chunks that are being fetched and contain missing blocks.
-fn coming(hold: &Hold, arguments: &WaitArguments, gaps: &[Range<u64>]) -> Vec<ChunkStatus> {
+fn downloads_in_gaps(hold: &Hold, arguments: &WaitArguments, gaps: &[Range<u64>]) -> Vec<ChunkStatus> {
     let mut statuses = hold.statuses();
     statuses.retain(|status| {
         status.dataset_id == arguments.dataset.id
             && status.is_wanted
             && status.state != ChunkState::Ready
-            && gaps.iter().any(|gap| overlap(&status.block_range, gap))
+            && gaps.iter().any(|gap| overlaps(&status.block_range, gap))
     });
     statuses
 }
 
 /// Waits until these chunks are ready or given up. Fails if blocks are still missing then.
-fn wait_for(work: &Work, arguments: &WaitArguments, downloading: Vec<ChunkStatus>) -> Outcome<()> {
+fn wait_for(
+    work: &OperationContext,
+    arguments: &WaitArguments,
+    downloading: Vec<ChunkStatus>,
+) -> CommandResult<()> {
     let chunks: HashMap<ChunkId, Option<u64>> =
         downloading.into_iter().map(|status| (status.id, status.bytes_total)).collect();
     let wanted = Wanted { chunks, patience: Patience::Time(PATIENCE) };
-    let (settling, end) = fetch(work, wanted, arguments.timeout, || Ok(()))?;
+    let (settling, end) = wait_for_downloads(work, wanted, arguments.timeout, || Ok(()))?;
     let gaps = work.hold.find_range(arguments.dataset.id, arguments.blocks.clone()).gaps;
     if gaps.is_empty() {
         return Ok(());
     }
-    let missing = format!("blocks {} of {} are not here", show_block_ranges(&gaps), arguments.dataset);
+    let missing = format!("blocks {} of {} are not here", format_block_ranges(&gaps), arguments.dataset);
     let failure = match end {
-        End::Stopped(exit) => Failure::new(exit, format!("stopped: {missing}")),
-        End::TimedOut => Failure::new(Exit::TimedOut, format!("timed out: {missing}")),
-        End::Over(_) => Failure::new(Exit::Incomplete, missing),
+        DownloadEnd::Stopped(exit) => CommandError::new(exit, format!("stopped: {missing}")),
+        DownloadEnd::TimedOut => CommandError::new(Exit::TimedOut, format!("timed out: {missing}")),
+        DownloadEnd::Finished(_) => CommandError::new(Exit::Incomplete, missing),
     };
     Err(match settling.given_up().first_key_value() {
         Some((_, reason)) => failure.hint(reason.as_str()),
@@ -78,6 +84,6 @@ fn wait_for(work: &Work, arguments: &WaitArguments, downloading: Vec<ChunkStatus
     })
 }
 
-fn overlap(left: &Range<u64>, right: &Range<u64>) -> bool {
+fn overlaps(left: &Range<u64>, right: &Range<u64>) -> bool {
     left.start < right.end && right.start < left.end
 }

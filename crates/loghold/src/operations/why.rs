@@ -1,11 +1,11 @@
 //! `loghold chunk why`: reports the state of a chunk, or of all chunks that contain a block.
 
 use crate::args::WhyArguments;
-use crate::operations::operation::{Operation, Rows, Work};
-use crate::operations::statuses::all_statuses;
-use crate::process::exit::{Exit, Failure, Outcome};
-use crate::reports::absent::{block_is_absent, chunks_with};
+use crate::operations::operation::{Operation, OperationContext, RowSink};
+use crate::operations::scan::all_statuses;
+use crate::process::exit::{CommandError, CommandResult, Exit};
 use crate::reports::chunk::ChunkReport;
+use crate::reports::not_found::{block_not_found, chunks_containing};
 use crate::text::id_prefix::IdPrefix;
 use data_manager::Hold;
 use data_manager::dataset::Dataset;
@@ -16,13 +16,17 @@ impl Operation for WhyArguments {
     type Row = ();
     type Report = Vec<ChunkReport>;
 
-    fn run(&self, Work { hold, .. }: &Work, _: &mut Rows<'_, ()>) -> Outcome<Vec<ChunkReport>> {
+    fn run(
+        &self,
+        OperationContext { hold, .. }: &OperationContext,
+        _: &mut RowSink<'_, ()>,
+    ) -> CommandResult<Vec<ChunkReport>> {
         let statuses = match Subject::parse(self)? {
-            Subject::Chunk(prefix) => vec![chunk_of(hold, &prefix)?],
+            Subject::Chunk(prefix) => vec![find_by_prefix(hold, &prefix)?],
             Subject::Block(dataset, block) => {
-                let statuses = chunks_with(hold, &dataset, block);
+                let statuses = chunks_containing(hold, &dataset, block);
                 if statuses.is_empty() {
-                    return Err(block_is_absent(hold, &dataset, block));
+                    return Err(block_not_found(hold, &dataset, block));
                 }
                 statuses
             }
@@ -37,22 +41,22 @@ pub(crate) enum Subject {
 }
 
 impl Subject {
-    pub(crate) fn parse(arguments: &WhyArguments) -> Outcome<Subject> {
+    pub(crate) fn parse(arguments: &WhyArguments) -> CommandResult<Subject> {
         match arguments.block {
             Some(block) => {
-                Ok(Subject::Block(Dataset::parse(&arguments.subject).map_err(Failure::usage)?, block))
+                Ok(Subject::Block(Dataset::parse(&arguments.subject).map_err(CommandError::usage)?, block))
             }
             None => IdPrefix::parse(&arguments.subject).map(Subject::Chunk).map_err(|problem| {
-                Failure::usage(format!("{:?}: {problem}", arguments.subject))
+                CommandError::usage(format!("{:?}: {problem}", arguments.subject))
                     .hint("ask of a block with `loghold chunk why DATASET BLOCK`")
             }),
         }
     }
 }
 
-pub(crate) fn chunk_of(hold: &Hold, prefix: &IdPrefix) -> Outcome<ChunkStatus> {
+pub(crate) fn find_by_prefix(hold: &Hold, prefix: &IdPrefix) -> CommandResult<ChunkStatus> {
     let statuses = all_statuses(hold);
     let id = prefix.resolve(&statuses.iter().map(|status| status.id).collect())?;
     let status = statuses.into_iter().find(|status| status.id == id);
-    status.ok_or_else(|| Failure::new(Exit::NotFound, "the chunk has just gone"))
+    status.ok_or_else(|| CommandError::new(Exit::NotFound, "the chunk has just gone"))
 }

@@ -1,8 +1,8 @@
 //! User-facing messages about sealing and compaction, shared by `loghold seal` and the server.
 
-use crate::process::exit::Outcome;
+use crate::process::exit::CommandResult;
 use crate::terminal::notes::Notes;
-use crate::terminal::output::Stream;
+use crate::terminal::output::OutputWriter;
 use chunk_store::slowest_relay;
 use quantity::counted;
 use rtrans::Reader;
@@ -11,9 +11,9 @@ use sealer::{Error, Manifest, Misfits, Plan, Retain, Untaken};
 use serde::Serialize;
 
 /// Warns if a plan loses data: it trims sealed records from the log, and no table keeps them whole.
-pub(crate) fn say_of_plan(plan: &Plan, notes: &Notes) {
+pub(crate) fn warn_if_lossy(plan: &Plan, notes: &Notes) {
     if plan.retain == Retain::Unsealed && !plan.keeps_records() {
-        notes.say(
+        notes.note(
             "retain = \"unsealed\" removes sealed records from the log, and no table keeps what the columns do not name: add one with \
              columns = \"raw\" to keep it",
         );
@@ -21,16 +21,16 @@ pub(crate) fn say_of_plan(plan: &Plan, notes: &Notes) {
 }
 
 /// Reports misfits (records that do not match the plan). `outcome` says what happened to them.
-pub(crate) fn say_misfits(notes: &Notes, misfits: Option<&Misfits>, outcome: &str) {
+pub(crate) fn report_misfits(notes: &Notes, misfits: Option<&Misfits>, outcome: &str) {
     if let Some(Misfits { records, first, reason, .. }) = misfits {
         let records = counted(*records, "record");
-        notes.say(&format!("{records} {outcome}; the first is record {first}: {reason}"));
+        notes.note(&format!("{records} {outcome}; the first is record {first}: {reason}"));
     }
 }
 
 /// Reports the values that a new chunk lacks, because no column of the plan takes them.
-pub(crate) fn say_untaken(notes: &Notes, untaken: &Untaken) {
-    notes.say(&format!(
+pub(crate) fn report_dropped_values(notes: &Notes, untaken: &Untaken) {
+    notes.note(&format!(
         "{untaken}; the chunk lacks these values: add columns for them, or a table with columns = \"raw\""
     ));
 }
@@ -39,26 +39,26 @@ const REJECTED: &str = "fitted no table and went to _rejected.parquet";
 
 pub(crate) const UNPLACED: &str = "cannot be placed";
 
-pub(crate) const OVERTAKEN: &str = "another sealer was first; continuing after it";
+pub(crate) const LOST_RACE: &str = "another sealer was first; continuing after it";
 
 /// Prints a newly sealed chunk, and reports the records that were rejected from it.
-pub(crate) fn tell_sealed(
+pub(crate) fn print_sealed(
     chunk: &Manifest,
     rejected: Option<&Misfits>,
-    out: &mut Stream,
+    out: &mut OutputWriter,
     notes: &Notes,
-) -> Outcome<()> {
-    out.print_row(&CHUNK_HEADINGS, &ChunkReport::new(chunk), ChunkReport::cells)?;
-    say_misfits(notes, rejected, REJECTED);
+) -> CommandResult<()> {
+    out.print_row(&CHUNK_HEADINGS, &SealedChunkReport::new(chunk), SealedChunkReport::cells)?;
+    report_misfits(notes, rejected, REJECTED);
     Ok(())
 }
 
-pub(crate) fn upkeep_failed(error: &Error) -> String {
+pub(crate) fn maintenance_failed_message(error: &Error) -> String {
     format!("merging or removing files has failed, and is tried again: {error}")
 }
 
 /// Returns a message if sealing is waiting for a relay to confirm records.
-pub(crate) fn unconfirmed(log: &Reader) -> Result<Option<String>, Error> {
+pub(crate) fn unconfirmed_message(log: &Reader) -> Result<Option<String>, Error> {
     let Some(relay) = slowest_relay(log)?.filter(|relay| relay.lag > 0) else { return Ok(None) };
     let name = relay.name;
     let records = counted(relay.lag, "record");
@@ -70,7 +70,7 @@ pub(crate) fn unconfirmed(log: &Reader) -> Result<Option<String>, Error> {
 
 /// A newly sealed chunk. The JSON field names are a stable interface.
 #[derive(Debug, Serialize)]
-pub(crate) struct ChunkReport {
+pub(crate) struct SealedChunkReport {
     sequence: u64,
     chunk: String,
     first_block: u64,
@@ -85,10 +85,10 @@ pub(crate) struct ChunkReport {
 
 pub(crate) const CHUNK_HEADINGS: [&str; 6] = ["SEQUENCE", "BLOCKS", "RECORDS", "BYTES", "REJECTED", "PATH"];
 
-impl ChunkReport {
-    pub(crate) fn new(chunk: &Manifest) -> ChunkReport {
+impl SealedChunkReport {
+    pub(crate) fn new(chunk: &Manifest) -> SealedChunkReport {
         let rejected = chunk.files.values().filter(|file| file.kind == FileKind::Rejected);
-        ChunkReport {
+        SealedChunkReport {
             sequence: chunk.sequence,
             chunk: format!("0x{}", chunk.chunk),
             first_block: chunk.first_block,

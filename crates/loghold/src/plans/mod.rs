@@ -2,4 +2,4 @@
 
 pub(crate) mod file;
 pub(crate) mod messages;
-pub(crate) mod why;
+pub(crate) mod progress;

@@ -54,74 +54,74 @@ impl From<Exit> for ExitCode {
 
 /// The error of a command: an exit code, a message, and an optional hint on what to do next.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Failure {
+pub(crate) struct CommandError {
     pub(crate) exit: Exit,
     pub(crate) message: String,
     pub(crate) hint: Option<String>,
 }
 
-const MORE_HANDLES: &str = "allow more open files: `ulimit -n 1024`";
+const OPEN_FILES_HINT: &str = "allow more open files: `ulimit -n 1024`";
 
 /// The result of a command, and of most functions that commands call.
-pub(crate) type Outcome<T> = Result<T, Failure>;
+pub(crate) type CommandResult<T> = Result<T, CommandError>;
 
-impl Failure {
-    pub(crate) fn new(exit: Exit, message: impl Into<String>) -> Failure {
-        Failure { exit, message: message.into(), hint: None }
+impl CommandError {
+    pub(crate) fn new(exit: Exit, message: impl Into<String>) -> CommandError {
+        CommandError { exit, message: message.into(), hint: None }
     }
 
-    pub(crate) fn usage(message: impl Into<String>) -> Failure {
-        Failure::new(Exit::Usage, message)
+    pub(crate) fn usage(message: impl Into<String>) -> CommandError {
+        CommandError::new(Exit::Usage, message)
     }
 
     /// Converts an I/O error. `action` describes the operation, such as "reading chunks.json".
-    pub(crate) fn io(action: impl fmt::Display, error: &io::Error) -> Failure {
+    pub(crate) fn io(action: impl fmt::Display, error: &io::Error) -> CommandError {
         let exit = match error.kind() {
             io::ErrorKind::NotFound => Exit::NotFound,
             io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => Exit::DiskFull,
             _ => Exit::Error,
         };
-        let failure = Failure::new(exit, format!("{action}: {error}"));
-        if lacks_handles(error) { failure.hint(MORE_HANDLES) } else { failure }
+        let failure = CommandError::new(exit, format!("{action}: {error}"));
+        if lacks_handles(error) { failure.hint(OPEN_FILES_HINT) } else { failure }
     }
 
-    pub(crate) fn hint(mut self, hint: impl Into<String>) -> Failure {
+    pub(crate) fn hint(mut self, hint: impl Into<String>) -> CommandError {
         self.hint = Some(hint.into());
         self
     }
 }
 
-impl From<Error> for Failure {
-    fn from(error: Error) -> Failure {
+impl From<Error> for CommandError {
+    fn from(error: Error) -> CommandError {
         let message = error.to_string();
         match error.kind() {
-            ErrorKind::Invalid => Failure::usage(message),
-            ErrorKind::Conflict => Failure::new(Exit::Error, message)
+            ErrorKind::Invalid => CommandError::usage(message),
+            ErrorKind::Conflict => CommandError::new(Exit::Error, message)
                 .hint("an id names immutable content: give the new content a new id, or remove the old chunk first"),
-            ErrorKind::Missing => Failure::new(Exit::NotFound, message),
-            ErrorKind::Locked => Failure::new(Exit::Locked, message)
+            ErrorKind::Missing => CommandError::new(Exit::NotFound, message),
+            ErrorKind::Locked => CommandError::new(Exit::Locked, message)
                 .hint("one process at a time may own a data directory: end the other one, or use another --data-dir"),
-            ErrorKind::Full => Failure::new(Exit::DiskFull, message)
+            ErrorKind::Full => CommandError::new(Exit::DiskFull, message)
                 .hint("free some space and run the same command again: what was fetched is kept"),
             ErrorKind::Corrupt => {
-                Failure::new(Exit::Corrupt, message).hint("run `loghold chunk verify` to find and heal damage")
+                CommandError::new(Exit::Corrupt, message).hint("run `loghold chunk verify` to find and heal damage")
             }
-            ErrorKind::Source => Failure::new(Exit::SourceFails, message),
-            ErrorKind::TimedOut => Failure::new(Exit::TimedOut, message),
+            ErrorKind::Source => CommandError::new(Exit::SourceFails, message),
+            ErrorKind::TimedOut => CommandError::new(Exit::TimedOut, message),
             _ => {
                 let cause = error.source().and_then(|cause| cause.downcast_ref::<io::Error>());
                 let is_absent = cause.is_some_and(|cause| cause.kind() == io::ErrorKind::NotFound);
                 let exit = if is_absent { Exit::NotFound } else { Exit::Error };
-                Failure { hint: cause.and_then(advice).map(str::to_owned), ..Failure::new(exit, message) }
+                CommandError { hint: cause.and_then(data_dir_hint).map(str::to_owned), ..CommandError::new(exit, message) }
             }
         }
     }
 }
 
 /// Returns a hint for an OS error on a data directory.
-fn advice(error: &io::Error) -> Option<&'static str> {
+fn data_dir_hint(error: &io::Error) -> Option<&'static str> {
     if lacks_handles(error) {
-        return Some(MORE_HANDLES);
+        return Some(OPEN_FILES_HINT);
     }
     match error.kind() {
         // This error's message already includes the remedy.
@@ -137,25 +137,25 @@ fn advice(error: &io::Error) -> Option<&'static str> {
     }
 }
 
-impl From<service::Error> for Failure {
-    fn from(error: service::Error) -> Failure {
+impl From<service::Error> for CommandError {
+    fn from(error: service::Error) -> CommandError {
         match error {
             service::Error::Store(error) => error.into(),
             service::Error::Hold(error) => error.into(),
             service::Error::Log(error) => error.into(),
-            other => Failure::new(Exit::Error, other.to_string()),
+            other => CommandError::new(Exit::Error, other.to_string()),
         }
     }
 }
 
-impl From<streams::Error> for Failure {
-    fn from(error: streams::Error) -> Failure {
+impl From<streams::Error> for CommandError {
+    fn from(error: streams::Error) -> CommandError {
         use streams::Error as Stream;
-        let failure = |exit| Failure::new(exit, error.to_string());
+        let failure = |exit| CommandError::new(exit, error.to_string());
         match &error {
             Stream::Log(error) => error.clone().into(),
             Stream::Tables(error) => error.clone().into(),
-            Stream::Invalid(_) | Stream::TooLarge(_) | Stream::Unplanned { .. } => failure(Exit::Usage),
+            Stream::Invalid(_) | Stream::TooLarge(_) | Stream::PlanUnreadable { .. } => failure(Exit::Usage),
             Stream::NoStream(_) => failure(Exit::NotFound).hint("`loghold streams` lists them"),
             Stream::NameTaken(_) => failure(Exit::Error)
                 .hint("tables ignore upper and lower case, and have _ for . and -: choose a name that differs in more"),
@@ -163,35 +163,35 @@ impl From<streams::Error> for Failure {
                 failure(Exit::Error).hint("remove one with `loghold stream rm`, or raise --streams-max")
             }
             Stream::Unconfirmed(_) => failure(Exit::Usage).hint("add --yes to do so (`yes=true` over HTTP)"),
-            Stream::NoRoom(_) => failure(Exit::DiskFull).hint("nothing has changed: make room, and try again"),
+            Stream::DiskFull(_) => failure(Exit::DiskFull).hint("nothing has changed: make room, and try again"),
             Stream::Superseded(_) => failure(Exit::Error).hint("start the daemon once with --take-over, which sets that stream aside"),
-            Stream::Claimed(_) => failure(Exit::Locked),
+            Stream::NotOwner(_) => failure(Exit::Locked),
             Stream::NoConsumer(_) | Stream::NoDataset(_) => failure(Exit::NotFound),
             Stream::NoConsumers => failure(Exit::NotFound).hint("leave out --seen-by-all, and say what is to stay"),
-            Stream::OldId(_) => failure(Exit::Error)
+            Stream::AmbiguousId(_) => failure(Exit::Error)
                 .hint("read again by the consumer's name, or give `at` of the record in the place of its id"),
-            Stream::Unseen(_) => failure(Exit::Error).hint(
+            Stream::Unconsumed(_) => failure(Exit::Error).hint(
                 "remove only what they have seen with --seen-by-all, or a consumer that is not coming back with `loghold log consumers rm`; --force removes the records all the same, and they are told",
             ),
             Stream::Sealed(_) => failure(Exit::Error).hint(
                 "keep the sealed records, or remove them from the log all the same with --force (`force=true` over HTTP); they stay in the store",
             ),
-            Stream::OwnConsumer(_) | Stream::TakenBack(_) | Stream::OtherLog(_) | Stream::Later(_) | Stream::Disk(_) | Stream::KeyReused | Stream::OutOfSequence { .. } | Stream::OldEpoch(_) | Stream::Interrupted => failure(Exit::Error),
+            Stream::InternalConsumer(_) | Stream::Cancelled(_) | Stream::WrongLog(_) | Stream::Unavailable(_) | Stream::Io(_) | Stream::KeyReused | Stream::OutOfSequence { .. } | Stream::StaleEpoch(_) | Stream::Interrupted => failure(Exit::Error),
         }
     }
 }
 
-impl Failure {
+impl CommandError {
     /// Converts an error from truncating a log, with a hint if the target record was already trimmed.
-    pub(crate) fn of_truncate(error: streams::Error) -> Failure {
+    pub(crate) fn from_truncate(error: streams::Error) -> CommandError {
         let is_trimmed = matches!(error, streams::Error::Log(rtrans::Error::Trimmed { .. }));
-        let failure = Failure::from(error);
+        let failure = CommandError::from(error);
         if is_trimmed { failure.hint("--after 0 removes all records that are there") } else { failure }
     }
 }
 
-impl From<rtrans::Error> for Failure {
-    fn from(error: rtrans::Error) -> Failure {
+impl From<rtrans::Error> for CommandError {
+    fn from(error: rtrans::Error) -> CommandError {
         use rtrans::Error as Log;
         let message = error.to_string();
         let (exit, hint) = match &error {
@@ -245,18 +245,18 @@ impl From<rtrans::Error> for Failure {
             | Log::Unsupported { .. } => (Exit::Usage, None),
             _ => (Exit::Error, None),
         };
-        Failure { exit, message, hint: hint.map(str::to_owned) }
+        CommandError { exit, message, hint: hint.map(str::to_owned) }
     }
 }
 
-impl From<SourceError> for Failure {
-    fn from(error: SourceError) -> Failure {
+impl From<SourceError> for CommandError {
+    fn from(error: SourceError) -> CommandError {
         let exit = match error.kind {
             SourceErrorKind::Permanent => Exit::NotFound,
             SourceErrorKind::Refused => Exit::Usage,
             _ => Exit::SourceFails,
         };
-        Failure::new(exit, error.message)
+        CommandError::new(exit, error.message)
     }
 }
 
@@ -265,23 +265,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_the_system_refuses_comes_with_what_helps() {
+    fn os_errors_come_with_a_hint() {
         for (kind, words) in [
             (io::ErrorKind::PermissionDenied, "owns"),
             (io::ErrorKind::ReadOnlyFilesystem, "writable"),
             (io::ErrorKind::NotADirectory, "--data-dir"),
         ] {
-            assert!(advice(&io::Error::from(kind)).unwrap().contains(words), "{kind}");
+            assert!(data_dir_hint(&io::Error::from(kind)).unwrap().contains(words), "{kind}");
         }
         let no_handles = io::Error::from_raw_os_error(24);
-        assert_eq!(advice(&no_handles), Some(MORE_HANDLES));
-        assert_eq!(Failure::io("reading", &no_handles).hint.as_deref(), Some(MORE_HANDLES));
-        assert_eq!(advice(&io::Error::other("else")), None);
+        assert_eq!(data_dir_hint(&no_handles), Some(OPEN_FILES_HINT));
+        assert_eq!(CommandError::io("reading", &no_handles).hint.as_deref(), Some(OPEN_FILES_HINT));
+        assert_eq!(data_dir_hint(&io::Error::other("else")), None);
         for (kind, words) in [
             (io::ErrorKind::PermissionDenied, "owns the log"),
             (io::ErrorKind::ReadOnlyFilesystem, "writable"),
         ] {
-            let failure = Failure::from(rtrans::Error::from(io::Error::from(kind)));
+            let failure = CommandError::from(rtrans::Error::from(io::Error::from(kind)));
             assert!(failure.exit == Exit::Error && failure.hint.unwrap().contains(words), "{kind}");
         }
     }

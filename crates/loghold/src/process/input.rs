@@ -5,34 +5,34 @@ use std::path::Path;
 
 use host::{Disk, if_there};
 
-use crate::process::exit::{Failure, Outcome};
+use crate::process::exit::{CommandError, CommandResult};
 
 /// Reads a file, or stdin if the path is `-`.
-pub(crate) fn read_input(path: &Path, bytes_max: usize) -> Outcome<Vec<u8>> {
-    let shown = shown(path);
+pub(crate) fn read_input(path: &Path, bytes_max: usize) -> CommandResult<Vec<u8>> {
+    let shown = display_name(path);
     let bytes = if path.as_os_str() == "-" {
         read_bounded(io::stdin().lock(), bytes_max)
     } else {
         open(path).and_then(|file| read_file(file, bytes_max))
     };
-    let bytes = bytes.map_err(|error| Failure::io(format!("reading {shown}"), &error))?;
-    bytes.ok_or_else(|| Failure::usage(format!("{shown} is longer than {} MiB", bytes_max >> 20)))
+    let bytes = bytes.map_err(|error| CommandError::io(format!("reading {shown}"), &error))?;
+    bytes.ok_or_else(|| CommandError::usage(format!("{shown} is longer than {} MiB", bytes_max >> 20)))
 }
 
 /// Like [`read_input`], but strips a byte order mark and converts UTF-16 to UTF-8.
-pub(crate) fn read_text(path: &Path, bytes_max: usize) -> Outcome<Vec<u8>> {
+pub(crate) fn read_text(path: &Path, bytes_max: usize) -> CommandResult<Vec<u8>> {
     read_input(path, bytes_max).map(as_utf8)
 }
 
 /// Reads a file of keys or tokens. Users sometimes pass the secret itself instead of a path, so the error omits a
 /// missing path that looks like a secret.
-pub(crate) fn read_secrets(path: &Path, bytes_max: usize) -> Outcome<Vec<u8>> {
+pub(crate) fn read_secrets(path: &Path, bytes_max: usize) -> CommandResult<Vec<u8>> {
     let name = path.to_string_lossy();
     let may_be_secret =
         name.contains(':') || (name.len() >= 16 && !name.starts_with('/') && !name.contains('.'));
     read_text(path, bytes_max).map_err(|failure| match open(path) {
         Err(error) if may_be_secret && error.kind() == io::ErrorKind::NotFound => {
-            Failure::io("reading the file of keys or tokens", &error)
+            CommandError::io("reading the file of keys or tokens", &error)
                 .hint("the option takes the name of a file, and not the secret itself")
         }
         _ => failure,
@@ -40,7 +40,7 @@ pub(crate) fn read_secrets(path: &Path, bytes_max: usize) -> Outcome<Vec<u8>> {
 }
 
 /// Reads up to `bytes_max` bytes of a file. Returns `None` if the file does not exist.
-pub(crate) fn read_if_there(disk: &Disk, path: &Path, bytes_max: usize) -> io::Result<Option<Vec<u8>>> {
+pub(crate) fn read_if_exists(disk: &Disk, path: &Path, bytes_max: usize) -> io::Result<Option<Vec<u8>>> {
     let Some(file) = if_there(disk.open_file(path))? else { return Ok(None) };
     file.read_all(bytes_max as u64).map(Some)
 }
@@ -61,7 +61,7 @@ pub(crate) fn as_utf8(bytes: Vec<u8>) -> Vec<u8> {
 }
 
 /// Returns a path for use in messages, with `stdin` for `-`.
-pub(crate) fn shown(path: &Path) -> String {
+pub(crate) fn display_name(path: &Path) -> String {
     if path.as_os_str() == "-" { "stdin".to_string() } else { path.display().to_string() }
 }
 

@@ -1,10 +1,10 @@
 //! Process-level support for all commands and the server: exit codes, signals, runtimes and input.
 
-pub(crate) mod again;
 pub(crate) mod exit;
 pub(crate) mod input;
+pub(crate) mod restart;
 pub(crate) mod runtime;
-pub(crate) mod sealing_failure;
+pub(crate) mod sealing_error;
 pub(crate) mod secrets;
 pub(crate) mod size_limit;
 pub(crate) mod stop;

@@ -5,46 +5,46 @@ use std::{io, thread};
 use host::{RUNTIME_HANDLES, RUNTIME_THREADS, expect_handles, expect_threads};
 use tokio::runtime::{Builder, Runtime};
 
-use crate::process::exit::{Exit, Failure, Outcome};
-use crate::process::stop_signal::{StopSignal, Until};
+use crate::process::exit::{CommandError, CommandResult, Exit};
+use crate::process::stop_signal::{Cancellation, StopSignal};
 
 /// The size of tokio's blocking pool. It exceeds the connection limit, so that blocked requests can never starve a
 /// health probe or an append.
-const WAITING_THREADS_MAX: usize = 16 << 10;
+const BLOCKING_THREADS_MAX: usize = 16 << 10;
 
 /// Builds a multi-threaded runtime, whose tasks keep running while the caller blocks on something else.
-pub(crate) fn runtime_with_threads(threads: usize, name: &str) -> Outcome<Runtime> {
-    expect_handles(RUNTIME_HANDLES).map_err(|error| failed(&error))?;
+pub(crate) fn multi_thread_runtime(threads: usize, name: &str) -> CommandResult<Runtime> {
+    expect_handles(RUNTIME_HANDLES).map_err(|error| runtime_error(&error))?;
     // Tokio panics if it cannot start a thread.
-    expect_threads(threads + RUNTIME_THREADS).map_err(|error| failed(&error))?;
+    expect_threads(threads + RUNTIME_THREADS).map_err(|error| runtime_error(&error))?;
     let mut builder = Builder::new_multi_thread();
     builder
         .worker_threads(threads)
-        .max_blocking_threads(WAITING_THREADS_MAX)
+        .max_blocking_threads(BLOCKING_THREADS_MAX)
         .thread_name(name)
         .enable_all()
         .build()
-        .map_err(|error| failed(&error))
+        .map_err(|error| runtime_error(&error))
 }
 
 /// Builds the server's runtime, with one worker thread per core.
-pub(crate) fn server_runtime() -> Outcome<Runtime> {
-    runtime_with_threads(thread::available_parallelism().map_or(2, usize::from), "endpoint")
+pub(crate) fn server_runtime() -> CommandResult<Runtime> {
+    multi_thread_runtime(thread::available_parallelism().map_or(2, usize::from), "endpoint")
 }
 
 /// Builds a current-thread runtime, whose tasks run only during `block_on`.
-pub(crate) fn runtime() -> Outcome<Runtime> {
-    expect_handles(RUNTIME_HANDLES).map_err(|error| failed(&error))?;
-    Builder::new_current_thread().enable_all().build().map_err(|error| failed(&error))
+pub(crate) fn current_thread_runtime() -> CommandResult<Runtime> {
+    expect_handles(RUNTIME_HANDLES).map_err(|error| runtime_error(&error))?;
+    Builder::new_current_thread().enable_all().build().map_err(|error| runtime_error(&error))
 }
 
 /// Runs `work` until it finishes, a signal arrives, or `until` cancels it. Then shuts the runtime down without waiting
 /// for requests in flight.
 pub(crate) fn run_until_stopped(
     runtime: Runtime,
-    until: Until,
-    work: impl Future<Output = Outcome<Exit>>,
-) -> Outcome<Exit> {
+    until: Cancellation,
+    work: impl Future<Output = CommandResult<Exit>>,
+) -> CommandResult<Exit> {
     let result = runtime.block_on(async {
         let mut stop = StopSignal::listen_until(until)?;
         tokio::select! {
@@ -60,17 +60,17 @@ pub(crate) fn run_until_stopped(
 pub(crate) async fn in_thread<T: Send + 'static>(
     name: &str,
     work: impl FnOnce() -> T + Send + 'static,
-) -> Outcome<T> {
-    let join_error = |error| Failure::new(Exit::Error, format!("{name} has ended: {error}"));
+) -> CommandResult<T> {
+    let join_error = |error| CommandError::new(Exit::Error, format!("{name} has ended: {error}"));
     tokio::task::spawn_blocking(work).await.map_err(join_error)
 }
 
 /// Spawns a detached thread.
-pub(crate) fn start_thread(name: &str, work: impl FnOnce() + Send + 'static) -> Outcome<()> {
+pub(crate) fn spawn_detached(name: &str, work: impl FnOnce() + Send + 'static) -> CommandResult<()> {
     let thread = thread::Builder::new().name(name.to_owned()).spawn(work);
-    thread.map(drop).map_err(|error| Failure::io("starting a thread", &error))
+    thread.map(drop).map_err(|error| CommandError::io("starting a thread", &error))
 }
 
-fn failed(error: &io::Error) -> Failure {
-    Failure::io("starting the runtime", error)
+fn runtime_error(error: &io::Error) -> CommandError {
+    CommandError::io("starting the runtime", error)
 }

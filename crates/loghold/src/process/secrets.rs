@@ -3,8 +3,8 @@
 use std::borrow::Cow;
 
 /// Strips the user info and the query string from each URL in a command-line argument.
-pub(crate) fn without_secrets(word: &str) -> String {
-    let word = without_passwords(word);
+pub(crate) fn redact_urls(word: &str) -> String {
+    let word = redact_passwords(word);
     let mut parts = word.split("://");
     let first = parts.next().unwrap_or_default().to_owned();
     parts.fold(first, |text, part| {
@@ -16,7 +16,7 @@ pub(crate) fn without_secrets(word: &str) -> String {
 }
 
 /// Replaces the password of each URL in a message with `***`.
-pub(crate) fn without_passwords(message: &str) -> Cow<'_, str> {
+pub(crate) fn redact_passwords(message: &str) -> Cow<'_, str> {
     if !message.contains('@') {
         return message.into();
     }
@@ -37,11 +37,11 @@ pub(crate) fn without_passwords(message: &str) -> Cow<'_, str> {
         }
     });
     let ends_word = |letter: char| letter.is_whitespace() || ['"', '\'', '`'].contains(&letter);
-    text.split_inclusive(ends_word).map(without_password_of_mistyped_url).collect::<String>().into()
+    text.split_inclusive(ends_word).map(redact_malformed_url).collect::<String>().into()
 }
 
 /// Redacts the password in a malformed URL such as `ann:secret@host` or `http:/ann:secret@host`.
-fn without_password_of_mistyped_url(word: &str) -> Cow<'_, str> {
+fn redact_malformed_url(word: &str) -> Cow<'_, str> {
     if !word.contains("://")
         && let Some((before, host)) = word.rsplit_once('@')
     {
@@ -64,9 +64,9 @@ mod tests {
     #[test]
     fn a_message_keeps_all_but_its_passwords() {
         let message = "'s3://ann:a/b@c@host/p' and http://host:80/a@b: ask ann@example.com";
-        assert_eq!(without_passwords(message), message.replace("a/b@c", "***"));
+        assert_eq!(redact_passwords(message), message.replace("a/b@c", "***"));
         let mistyped = r#"'ann:secret@host:1' s3:/ann:secret@b {"to":"ann@example.com"}"#;
-        assert_eq!(without_passwords(mistyped), mistyped.replace("secret", "***"));
+        assert_eq!(redact_passwords(mistyped), mistyped.replace("secret", "***"));
     }
 
     #[test]
@@ -80,7 +80,7 @@ mod tests {
             ("s3://me:se/cret+secret@bucket/a", "s3://bucket/a"),
             ("a?b", "a?b"),
         ] {
-            let found = without_secrets(word);
+            let found = redact_urls(word);
             assert!(found == shown && !found.contains("secret"), "{found}");
         }
     }

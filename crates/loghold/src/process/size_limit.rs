@@ -3,11 +3,11 @@
 use quantity::show_bytes;
 use rustix::io::Errno;
 
-use crate::process::exit::Failure;
+use crate::process::exit::CommandError;
 
 /// Sets a hint with the file size limit if the error is `EFBIG`. That error can come through any crate, often as a
 /// string, so it is recognized by the system's message for it.
-pub(crate) fn explained(error: Failure) -> Failure {
+pub(crate) fn with_size_limit_hint(error: CommandError) -> CommandError {
     let efbig = Errno::FBIG.to_string();
     let is_too_large =
         error.message.contains(&efbig) || error.hint.as_ref().is_some_and(|hint| hint.contains(&efbig));

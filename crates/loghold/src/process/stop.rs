@@ -13,46 +13,46 @@ use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::task::yield_now;
 
-use crate::process::exit::{Exit, Outcome};
-use crate::process::runtime::{runtime, start_thread};
-use crate::process::stop_signal::{StopSignal, Until};
+use crate::process::exit::{CommandResult, Exit};
+use crate::process::runtime::{current_thread_runtime, spawn_detached};
+use crate::process::stop_signal::{Cancellation, StopSignal};
 
 /// A shared flag that is set when the command should stop. Cloning is cheap.
 #[derive(Clone, Debug)]
-pub(crate) struct Stop {
+pub(crate) struct StopFlag {
     exit: Arc<OnceLock<Exit>>,
     /// The runtime that listens for signals. It is shut down at the first signal.
-    listening: Handle,
+    signal_runtime: Handle,
 }
 
-impl Stop {
+impl StopFlag {
     /// Starts listening for signals on a background thread, which calls `on_stop` at the first one.
-    pub(crate) fn listen(on_stop: impl FnOnce(Exit) + Send + 'static) -> Outcome<Stop> {
-        Stop::listen_to(pending(), Until::default(), on_stop)
+    pub(crate) fn listen(on_stop: impl FnOnce(Exit) + Send + 'static) -> CommandResult<StopFlag> {
+        StopFlag::listen_to(pending(), Cancellation::default(), on_stop)
     }
 
-    /// Like [`Stop::listen`], but also stops when the reader of stdout exits. A command that follows a log would
+    /// Like [`StopFlag::listen`], but also stops when the reader of stdout exits. A command that follows a log would
     /// otherwise notice that only at its next write, and `tail -f | head` would hang until the next record.
-    pub(crate) fn listen_beside_reader(on_stop: impl FnOnce(Exit) + Send + 'static) -> Outcome<Stop> {
+    pub(crate) fn listen_with_stdout(on_stop: impl FnOnce(Exit) + Send + 'static) -> CommandResult<StopFlag> {
         let (closed_sender, closed_receiver) = oneshot::channel();
-        start_thread("reader", || wait_until_unread(closed_sender))?;
+        spawn_detached("reader", || wait_for_stdout_close(closed_sender))?;
         let stdout_closed = async {
             if closed_receiver.await.is_err() {
                 pending::<()>().await;
             }
         };
-        Stop::listen_to(stdout_closed, Until::default(), on_stop)
+        StopFlag::listen_to(stdout_closed, Cancellation::default(), on_stop)
     }
 
     fn listen_to(
         stdout_closed: impl Future<Output = ()> + Send + 'static,
-        until: Until,
+        until: Cancellation,
         on_stop: impl FnOnce(Exit) + Send + 'static,
-    ) -> Outcome<Stop> {
+    ) -> CommandResult<StopFlag> {
         let is_standalone = until.is_never();
-        let listening = runtime()?;
+        let listening = current_thread_runtime()?;
         let mut signals = listening.block_on(async { StopSignal::listen_until(until) })?;
-        let stop = Stop { exit: Arc::default(), listening: listening.handle().clone() };
+        let stop = StopFlag { exit: Arc::default(), signal_runtime: listening.handle().clone() };
         let shared_exit = Arc::clone(&stop.exit);
         let wait = move || {
             let exit = listening.block_on(async {
@@ -68,12 +68,12 @@ impl Stop {
             let _is_first = shared_exit.set(exit);
             drop(listening);
             on_stop(exit);
-            if is_standalone && let Ok(listening) = runtime() {
+            if is_standalone && let Ok(listening) = current_thread_runtime() {
                 let second_exit = listening.block_on(signals.received());
                 std::process::exit(second_exit as i32);
             }
         };
-        start_thread("signals", wait)?;
+        spawn_detached("signals", wait)?;
         Ok(stop)
     }
 
@@ -82,18 +82,18 @@ impl Stop {
         self.exit.get().copied()
     }
 
-    /// Like [`Stop::exit`], but first lets the listener process any signal that has already been delivered.
-    pub(crate) fn exit_by_now(&self) -> Option<Exit> {
+    /// Like [`StopFlag::exit`], but first lets the listener process any signal that has already been delivered.
+    pub(crate) fn poll_exit(&self) -> Option<Exit> {
         // Tokio polls for signals before it resumes a task that has yielded. If a signal is pending, the task is
         // cancelled when the runtime shuts down.
-        let barrier = self.listening.spawn(yield_now());
-        drop(self.listening.block_on(barrier));
+        let barrier = self.signal_runtime.spawn(yield_now());
+        drop(self.signal_runtime.block_on(barrier));
         self.exit()
     }
 }
 
 /// Blocks until the reader of stdout has closed it, and then notifies `closed`. Never returns if stdout is a file.
-fn wait_until_unread(closed: oneshot::Sender<()>) {
+fn wait_for_stdout_close(closed: oneshot::Sender<()>) {
     let stdout = io::stdout();
     let mut watched = [PollFd::new(&stdout, PollFlags::empty())];
     while let Err(Errno::INTR) = poll(&mut watched, None) {}
@@ -111,12 +111,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_question_that_is_asked_while_the_signal_arrives_is_answered() {
+    fn polling_while_the_signal_arrives_does_not_hang() {
         for _ in 0..2_000 {
             let (sender, end) = watch::channel(());
-            let stop = Stop::listen_to(pending(), Until::gone([end]), |_| {}).unwrap();
+            let stop = StopFlag::listen_to(pending(), Cancellation::on_close([end]), |_| {}).unwrap();
             thread::scope(|scope| {
-                scope.spawn(|| while stop.exit_by_now().is_none() {});
+                scope.spawn(|| while stop.poll_exit().is_none() {});
                 drop(sender);
             });
         }

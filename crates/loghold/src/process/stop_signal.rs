@@ -8,16 +8,16 @@ use rustix::process::Signal as Kind;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::watch;
 
-use crate::process::exit::{Exit, Failure, Outcome};
+use crate::process::exit::{CommandError, CommandResult, Exit};
 
 /// A cancellation token for a command that runs inside `serve`. It fires when the sender of any of its channels is
 /// dropped. The default token, for a standalone command, never fires.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Until(Vec<watch::Receiver<()>>);
+pub(crate) struct Cancellation(Vec<watch::Receiver<()>>);
 
-impl Until {
-    pub(crate) fn gone(receivers: impl Into<Vec<watch::Receiver<()>>>) -> Until {
-        Until(receivers.into())
+impl Cancellation {
+    pub(crate) fn on_close(receivers: impl Into<Vec<watch::Receiver<()>>>) -> Cancellation {
+        Cancellation(receivers.into())
     }
 
     /// Returns whether the token can never fire, which means that the command runs in its own process.
@@ -25,7 +25,7 @@ impl Until {
         self.0.is_empty()
     }
 
-    pub(crate) async fn over(&mut self) {
+    pub(crate) async fn cancelled(&mut self) {
         if self.0.is_empty() {
             return pending().await;
         }
@@ -41,10 +41,10 @@ pub(crate) struct Signals(Vec<(Kind, Signal)>);
 
 impl Signals {
     /// Installs the signal handlers. Must be called within a tokio runtime.
-    pub(crate) fn listen(kinds: &[Kind]) -> Outcome<Signals> {
+    pub(crate) fn listen(kinds: &[Kind]) -> CommandResult<Signals> {
         let listen = |kind: &Kind| Ok((*kind, signal(SignalKind::from_raw(kind.as_raw()))?));
         let signals = kinds.iter().map(listen).collect::<io::Result<_>>();
-        signals.map(Signals).map_err(|error| Failure::io("listening for signals", &error))
+        signals.map(Signals).map_err(|error| CommandError::io("listening for signals", &error))
     }
 
     pub(crate) async fn received(&mut self) -> Kind {
@@ -62,43 +62,43 @@ impl Signals {
 }
 
 /// Returns whether a signal usually comes from the keyboard: SIGINT or SIGQUIT.
-pub(crate) fn is_of_terminals(kind: Kind) -> bool {
+pub(crate) fn is_keyboard_signal(kind: Kind) -> bool {
     kind == Kind::INT || kind == Kind::QUIT
 }
 
 /// Returns the exit code of a process that stops because of this signal.
-pub(crate) fn exit_of(kind: Kind) -> Exit {
-    if is_of_terminals(kind) { Exit::Interrupted } else { Exit::Terminated }
+pub(crate) fn exit_for_signal(kind: Kind) -> Exit {
+    if is_keyboard_signal(kind) { Exit::Interrupted } else { Exit::Terminated }
 }
 
 /// Listens for Ctrl-C and SIGTERM, from the moment it is created.
 #[derive(Debug)]
 pub(crate) struct StopSignal {
     signals: Signals,
-    until: Until,
+    cancellation: Cancellation,
 }
 
 impl StopSignal {
     /// Installs the signal handlers. Must be called within a tokio runtime.
-    pub(crate) fn listen() -> Outcome<StopSignal> {
-        StopSignal::listen_until(Until::default())
+    pub(crate) fn listen() -> CommandResult<StopSignal> {
+        StopSignal::listen_until(Cancellation::default())
     }
 
     /// Like [`StopSignal::listen`], but also treats cancellation by `until` as a SIGTERM.
-    pub(crate) fn listen_until(until: Until) -> Outcome<StopSignal> {
-        Ok(StopSignal { signals: Signals::listen(&[Kind::INT, Kind::TERM])?, until })
+    pub(crate) fn listen_until(until: Cancellation) -> CommandResult<StopSignal> {
+        Ok(StopSignal { signals: Signals::listen(&[Kind::INT, Kind::TERM])?, cancellation: until })
     }
 
     /// Waits for a signal, and returns its exit code.
     pub(crate) async fn received(&mut self) -> Exit {
         tokio::select! {
-            kind = self.signals.received() => exit_of(kind),
-            () = self.until.over() => Exit::Terminated,
+            kind = self.signals.received() => exit_for_signal(kind),
+            () = self.cancellation.cancelled() => Exit::Terminated,
         }
     }
 }
 
 /// Waits until the sender of a watch channel is dropped, which signals shutdown.
-pub(crate) async fn end_of(mut running: watch::Receiver<()>) {
+pub(crate) async fn wait_closed(mut running: watch::Receiver<()>) {
     while running.changed().await.is_ok() {}
 }

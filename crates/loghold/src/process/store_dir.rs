@@ -7,14 +7,14 @@ use std::path::{Path, PathBuf};
 use chunk_store::missing_dir;
 use host::{Disk, Kind};
 
-use crate::process::exit::{Exit, Failure, Outcome};
+use crate::process::exit::{CommandError, CommandResult, Exit};
 use data_manager::suggestion::nearest;
 
 /// Fails if the store is a directory that does not exist.
-pub(crate) fn expect_store(store: &str) -> Outcome<()> {
+pub(crate) fn ensure_store_exists(store: &str) -> CommandResult<()> {
     let Some(path) = missing_dir(store) else { return Ok(()) };
-    let failure = Failure::new(Exit::NotFound, format!("there is no directory {}", path.display()));
-    Err(match meant(&path) {
+    let failure = CommandError::new(Exit::NotFound, format!("there is no directory {}", path.display()));
+    Err(match suggest_path(&path) {
         Some(similar) => failure.hint(format!("did you mean {}?", similar.display())),
         None => failure.hint("`loghold seal` makes it when it seals the first chunk"),
     })
@@ -22,7 +22,7 @@ pub(crate) fn expect_store(store: &str) -> Outcome<()> {
 
 /// Suggests a correction for a mistyped path: replaces its first missing component with a similar name, if the result
 /// exists.
-fn meant(path: &Path) -> Option<PathBuf> {
+fn suggest_path(path: &Path) -> Option<PathBuf> {
     let existing = path.ancestors().find(|ancestor| ancestor.is_dir())?;
     let mut missing = path.strip_prefix(existing).ok()?.components();
     let name = missing.next()?.as_os_str().to_str()?;

@@ -26,21 +26,21 @@ use crate::terminal::notes::Notes;
 const VERSION_MIN: [u64; 3] = [2, 15, 1];
 
 /// The key in the stream's metadata that records a failover. Its value is the timeline of the new primary.
-pub(crate) const TAKEN_OVER: &str = "loghold-taken-over";
+pub(crate) const FAILOVER_KEY: &str = "loghold-taken-over";
 
 /// The maximum number of unacknowledged records in flight.
-pub(crate) const WINDOW: usize = 1024;
+pub(crate) const IN_FLIGHT_MAX: usize = 1024;
 
 /// The timeouts for requests and for acknowledgements. They are short, so that a retry soon finds the new leader if the
 /// old one has died. All records in flight must be stored within the acknowledgement timeout.
-const ANSWER_MAX: Duration = Duration::from_secs(2);
-const ACK_MAX: Duration = Duration::from_secs(3);
-const PING_EVERY: Duration = Duration::from_secs(2);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+const ACK_TIMEOUT: Duration = Duration::from_secs(3);
+const PING_INTERVAL: Duration = Duration::from_secs(2);
 
 /// A sequence number that no stream reaches. A publish that expects it is rejected with the stream's actual last
 /// sequence.
-const NO_SEQUENCE: u64 = 1 << 62;
-const BARRIERS_MAX: usize = 100;
+const UNREACHABLE_SEQUENCE: u64 = 1 << 62;
+const BARRIER_ATTEMPTS_MAX: usize = 100;
 
 /// The configuration of the NATS cluster and of the stream that replicates a log.
 #[derive(Clone, Debug)]
@@ -62,13 +62,13 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    pub(crate) fn say_connected(&self, last: u64) {
+    pub(crate) fn log_connected(&self, last: u64) {
         let end = if last == 0 { "is empty".to_owned() } else { format!("ends with record {last}") };
-        self.notes.say(&format!("connected; the stream {end}"));
+        self.notes.note(&format!("connected; the stream {end}"));
     }
 
-    pub(crate) fn say_it_waits(&self, reason: &str) {
-        self.notes.say(&format!("waits, and tries again: {reason}"));
+    pub(crate) fn log_retry(&self, reason: &str) {
+        self.notes.note(&format!("waits, and tries again: {reason}"));
     }
 
     /// Returns the NATS subject of a timeline. The stream accepts only one subject at a time, so changing it fences all
@@ -89,13 +89,13 @@ impl Cluster {
 
     /// Returns the id of the last record that the stream and the log have in common. The common records form a prefix,
     /// so a binary search finds it.
-    pub(crate) async fn shared(&self, stream: &Stream, log: &Reader) -> Result<u64, Error> {
-        let state = stream.get_info().await.map_err(passing)?.state;
+    pub(crate) async fn last_common_record(&self, stream: &Stream, log: &Reader) -> Result<u64, Error> {
+        let state = stream.get_info().await.map_err(transient)?.state;
         let end = (log.next_id().get() - 1).min(state.last_sequence);
         let (mut common, mut diverged) = (state.first_sequence.saturating_sub(1), end + 1);
         while common + 1 < diverged {
             let middle = common.midpoint(diverged);
-            let remote = stream.get_raw_message(middle).await.map_err(passing)?;
+            let remote = stream.get_raw_message(middle).await.map_err(transient)?;
             let Some(id) = TransId::new(middle) else { return Ok(0) };
             let is_same = match self.timeline_of(&remote.subject) {
                 // The message has no timeline, so only its payload can be compared.
@@ -108,26 +108,27 @@ impl Cluster {
     }
 
     /// Returns the timeline that the stream currently accepts.
-    pub(crate) fn taken_by(&self, config: &Config) -> u64 {
+    pub(crate) fn accepted_timeline(&self, config: &Config) -> u64 {
         config.subjects.first().map_or(0, |subject| self.timeline_of(subject))
     }
 
     /// Fences other senders by making the stream accept only this timeline, and returns the stream's last sequence at
     /// that moment. Messages that other senders have in flight are either stored up to that sequence, or rejected.
-    pub(crate) async fn begin(
+    pub(crate) async fn fence(
         &self,
         context: &Context,
         timeline: u64,
         metadata: Option<(&str, String)>,
     ) -> Result<u64, Error> {
         let mut config =
-            context.get_stream(&self.stream).await.map_err(passing)?.cached_info().config.clone();
+            context.get_stream(&self.stream).await.map_err(transient)?.cached_info().config.clone();
         config.subjects = vec![self.subject(timeline)];
         config.metadata.extend(metadata.map(|(name, value)| (name.to_owned(), value)));
-        context.update_stream(&config).await.map_err(|error| of_stream(&error))?;
-        let barrier = || PublishMessage::build().payload("".into()).expected_last_sequence(NO_SEQUENCE);
-        for _ in 0..BARRIERS_MAX {
-            let sent = context.send_publish(self.subject(timeline), barrier()).await.map_err(passing)?;
+        context.update_stream(&config).await.map_err(|error| stream_error(&error))?;
+        let barrier =
+            || PublishMessage::build().payload("".into()).expected_last_sequence(UNREACHABLE_SEQUENCE);
+        for _ in 0..BARRIER_ATTEMPTS_MAX {
+            let sent = context.send_publish(self.subject(timeline), barrier()).await.map_err(transient)?;
             match sent.await {
                 Err(error) if error.kind() == PublishErrorKind::WrongLastSequence => {
                     let text = error.to_string();
@@ -135,21 +136,21 @@ impl Cluster {
                         rest.split(|letter: char| !letter.is_ascii_digit()).next()?.parse().ok()
                     });
                     return end.ok_or_else(|| {
-                        passing(format!("a server does not say where the stream ends: {text}"))
+                        transient(format!("a server does not say where the stream ends: {text}"))
                     });
                 }
                 // Some servers do not know the new subject yet.
                 Err(_) => tokio::time::sleep(Duration::from_millis(50)).await,
-                Ok(_) => return Err(passing("a server took a message that it had to refuse")),
+                Ok(_) => return Err(transient("a server took a message that it had to refuse")),
             }
         }
-        Err(passing("the servers take no records of this timeline yet"))
+        Err(transient("the servers take no records of this timeline yet"))
     }
 
     /// Connects to the cluster, and rejects servers that could lose an acknowledged record.
     pub(crate) async fn connect(&self) -> Result<Context, Error> {
         let mut options =
-            ConnectOptions::new().name("loghold").ping_interval(PING_EVERY).reconnect_delay_callback(
+            ConnectOptions::new().name("loghold").ping_interval(PING_INTERVAL).reconnect_delay_callback(
                 |tries| Duration::from_millis(20 * u64::try_from(tries).unwrap_or(12).clamp(1, 12)),
             );
         if let Some(file) = &self.credentials {
@@ -173,10 +174,10 @@ impl Cluster {
                  nats://user:password@one:4222"
             )),
             ConnectErrorKind::Configuration | ConnectErrorKind::ServerParse => Error::Unsafe(error.to_string()),
-            _ => passing(error),
+            _ => transient(error),
         })?;
         let version = client.server_info().version;
-        if numbers(&version) < VERSION_MIN.to_vec() {
+        if parse_version(&version) < VERSION_MIN.to_vec() {
             let [major, minor, patch] = VERSION_MIN;
             let message = format!(
                 "a server has version {version}, and earlier ones than {major}.{minor}.{patch} can lose acknowledged records: upgrade it"
@@ -185,25 +186,26 @@ impl Cluster {
         }
         let mut unreachable = Vec::new();
         for monitor in &self.monitors {
-            match expect_syncs(monitor).await {
+            match ensure_sync_always(monitor).await {
                 // One server may be down for a long time while the others continue.
-                Err(Error::Passing(reason)) => unreachable.push(reason),
+                Err(Error::Transient(reason)) => unreachable.push(reason),
                 result => result?,
             }
         }
         if let Some(reason) = unreachable.first().filter(|_| unreachable.len() == self.monitors.len()) {
-            return Err(passing(reason));
+            return Err(transient(reason));
         }
         for reason in unreachable {
-            self.notes.say(&format!("{reason}: it is not known whether this server syncs before it answers"));
+            self.notes
+                .note(&format!("{reason}: it is not known whether this server syncs before it answers"));
         }
         if self.monitors.is_empty() {
-            self.notes.say("it is not known whether the servers sync before they answer: name their monitoring addresses with --monitor");
+            self.notes.note("it is not known whether the servers sync before they answer: name their monitoring addresses with --monitor");
         }
         let context = jetstream::ContextBuilder::new()
-            .timeout(ANSWER_MAX)
-            .ack_timeout(ACK_MAX)
-            .max_ack_inflight(2 * WINDOW);
+            .timeout(REQUEST_TIMEOUT)
+            .ack_timeout(ACK_TIMEOUT)
+            .max_ack_inflight(2 * IN_FLIGHT_MAX);
         Ok(context.build(client))
     }
 
@@ -211,8 +213,8 @@ impl Cluster {
     /// at that record.
     pub(crate) async fn stream(&self, context: &Context, first: Option<Place>) -> Result<Stream, Error> {
         let Some(first) = first else {
-            let stream = context.get_stream(&self.stream).await.map_err(passing)?;
-            expect_safe(&stream.cached_info().config, 1)?;
+            let stream = context.get_stream(&self.stream).await.map_err(transient)?;
+            ensure_durable_config(&stream.cached_info().config, 1)?;
             return Ok(stream);
         };
         let (first, timeline) = (first.id.get(), first.timeline());
@@ -227,14 +229,14 @@ impl Cluster {
             first_sequence: (first > 1).then_some(first),
             ..Config::default()
         };
-        let stream = context.get_or_create_stream(config).await.map_err(|error| of_stream(&error))?;
-        expect_safe(&stream.cached_info().config, self.replicas)?;
+        let stream = context.get_or_create_stream(config).await.map_err(|error| stream_error(&error))?;
+        ensure_durable_config(&stream.cached_info().config, self.replicas)?;
         Ok(stream)
     }
 }
 
 /// Rejects a stream whose configuration could lose acknowledged records, and lists all settings to change.
-fn expect_safe(config: &Config, replicas: usize) -> Result<(), Error> {
+fn ensure_durable_config(config: &Config, replicas: usize) -> Result<(), Error> {
     let is_default_persistence = config.persist_mode.is_none_or(|mode| mode == PersistenceMode::Default);
     let more_replicas = format!("`num_replicas` to {replicas}, or name fewer with --replicas");
     let requirements = [
@@ -264,37 +266,37 @@ fn expect_safe(config: &Config, replicas: usize) -> Result<(), Error> {
 
 /// JetStream errors that persist until the configuration is changed. All others are treated as transient, such as those
 /// of an unreachable server.
-const LASTING: [ErrorCode; 3] = [
+const PERMANENT_ERRORS: [ErrorCode; 3] = [
     ErrorCode::STREAM_REPLICAS_NOT_SUPPORTED,
     ErrorCode::STREAM_INVALID_CONFIG,
     ErrorCode::STREAM_SUBJECT_OVERLAP,
 ];
 
 /// Classifies an error from creating or updating the stream as permanent or transient.
-fn of_stream(error: &CreateStreamError) -> Error {
+fn stream_error(error: &CreateStreamError) -> Error {
     match error.kind() {
-        CreateStreamErrorKind::JetStream(rejection) if LASTING.contains(&rejection.error_code()) => {
+        CreateStreamErrorKind::JetStream(rejection) if PERMANENT_ERRORS.contains(&rejection.error_code()) => {
             let is_single_server = rejection.error_code() == ErrorCode::STREAM_REPLICAS_NOT_SUPPORTED;
             let hint = if is_single_server { ": a single server takes --replicas 1" } else { "" };
             Error::Unsafe(format!("the servers refuse the stream: {rejection}{hint}"))
         }
-        _ => passing(error),
+        _ => transient(error),
     }
 }
 
 /// Wraps an error as transient, so that the caller retries.
-pub(crate) fn passing(error: impl std::fmt::Display) -> Error {
-    Error::Passing(error.to_string())
+pub(crate) fn transient(error: impl std::fmt::Display) -> Error {
+    Error::Transient(error.to_string())
 }
 
 /// Parses the numeric components of a version, and ignores a pre-release suffix.
-fn numbers(version: &str) -> Vec<u64> {
+fn parse_version(version: &str) -> Vec<u64> {
     let plain = version.split('-').next().unwrap_or_default();
     plain.split('.').map(|number| number.parse().unwrap_or_default()).collect()
 }
 
 /// Checks through a server's monitoring endpoint that it fsyncs before it acknowledges (`sync_always`).
-async fn expect_syncs(monitor: &str) -> Result<(), Error> {
+async fn ensure_sync_always(monitor: &str) -> Result<(), Error> {
     let address = monitor.trim().trim_start_matches("http://").trim_end_matches('/');
     let exchange = async {
         let mut connection = TcpStream::connect(address).await?;
@@ -304,10 +306,10 @@ async fn expect_syncs(monitor: &str) -> Result<(), Error> {
         connection.take(1 << 20).read_to_string(&mut response).await?;
         Ok::<String, std::io::Error>(response)
     };
-    let response = timeout(ANSWER_MAX, exchange)
+    let response = timeout(REQUEST_TIMEOUT, exchange)
         .await
-        .map_err(|_| Error::Passing(format!("{address} does not answer")))?;
-    let response = response.map_err(|error| Error::Passing(format!("{address}: {error}")))?;
+        .map_err(|_| Error::Transient(format!("{address} does not answer")))?;
+    let response = response.map_err(|error| Error::Transient(format!("{address}: {error}")))?;
     let body = response.split_once("\r\n\r\n").map(|(_, body)| body).unwrap_or_default();
     let status: Value = serde_json::from_str(body).map_err(|_| {
         Error::Unsafe(format!("{address} is no monitoring address of a server with JetStream"))
@@ -316,7 +318,7 @@ async fn expect_syncs(monitor: &str) -> Result<(), Error> {
         return Ok(());
     }
     if status.pointer("/disabled") == Some(&Value::Bool(true)) {
-        return Err(Error::Passing(format!("JetStream is off at {address}, as when its disk is full")));
+        return Err(Error::Transient(format!("JetStream is off at {address}, as when its disk is full")));
     }
     let problem = "answers before it syncs, so that a power cut takes acknowledged records";
     Err(Error::Unsafe(format!(
@@ -330,8 +332,8 @@ mod tests {
 
     #[test]
     fn versions_are_compared_by_their_numbers() {
-        assert!(numbers("2.9.25") < VERSION_MIN.to_vec());
-        assert!(numbers("2.15.1-RC.2") >= VERSION_MIN.to_vec());
-        assert!(numbers("2.100.0") > VERSION_MIN.to_vec());
+        assert!(parse_version("2.9.25") < VERSION_MIN.to_vec());
+        assert!(parse_version("2.15.1-RC.2") >= VERSION_MIN.to_vec());
+        assert!(parse_version("2.100.0") > VERSION_MIN.to_vec());
     }
 }

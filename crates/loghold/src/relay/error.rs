@@ -14,17 +14,17 @@ pub(crate) enum Error {
     OtherLog { id: u64, what: String },
     /// The stream and the log have diverged: they are identical up to record `after`, and differ from there on.
     #[error("the stream and this log are the same up to record {after}, and have others after it")]
-    Parted { after: u64 },
+    Diverged { after: u64 },
     /// This relay is fenced: another machine has taken over the stream, and sends its own records after `after`.
     #[error("another machine has taken the stream over after record {after}")]
-    TakenOver { after: u64 },
+    Fenced { after: u64 },
     /// Some records are neither in the stream nor in the log any more.
     #[error("records {first} to {last} are neither in the stream nor in the log any more")]
     Gone { first: u64, last: u64 },
     /// The servers permanently reject a record, because it is too large.
     #[error("record {id} cannot be sent: {what}")]
-    Refused { id: u64, what: String },
+    Rejected { id: u64, what: String },
     /// A transient error, which is retried and never ends a command.
     #[error("{0}")]
-    Passing(String),
+    Transient(String),
 }

@@ -8,12 +8,12 @@ const CRC: &str = "Loghold-Crc32";
 const AFTER: &str = "Loghold-After";
 
 /// Adds the header that links the first record of a timeline to the previous record's timeline.
-pub(crate) fn follow(headers: &mut HeaderMap, timeline: u64) {
+pub(crate) fn set_previous_timeline(headers: &mut HeaderMap, timeline: u64) {
     headers.insert(AFTER, timeline.to_string());
 }
 
 /// Reads the header that [`follow`] adds.
-pub(crate) fn followed(headers: Option<&HeaderMap>) -> Option<u64> {
+pub(crate) fn previous_timeline(headers: Option<&HeaderMap>) -> Option<u64> {
     headers?.get(AFTER)?.as_str().parse().ok()
 }
 
@@ -28,7 +28,7 @@ pub(crate) fn headers(id: u64, type_no: TypeNo, bytes: &[u8]) -> HeaderMap {
 }
 
 /// Verifies the checksum of a message, and returns the type of its record.
-pub(crate) fn read(id: u64, headers: Option<&HeaderMap>, bytes: &[u8]) -> Result<TypeNo, String> {
+pub(crate) fn verify(id: u64, headers: Option<&HeaderMap>, bytes: &[u8]) -> Result<TypeNo, String> {
     let text =
         |name: &str| headers.and_then(|headers| headers.get(name)).map(|value| value.as_str().to_owned());
     let type_no =
@@ -57,10 +57,10 @@ mod tests {
     fn a_message_is_believed_under_its_own_id_and_as_it_was_sent() {
         for type_no in [TypeNo(0), TypeNo(7), TypeNo(u32::MAX)] {
             let headers = headers(5, type_no, b"bytes");
-            assert_eq!(read(5, Some(&headers), b"bytes"), Ok(type_no));
-            assert!(read(6, Some(&headers), b"bytes").is_err());
-            assert!(read(5, Some(&headers), b"bytez").is_err());
+            assert_eq!(verify(5, Some(&headers), b"bytes"), Ok(type_no));
+            assert!(verify(6, Some(&headers), b"bytes").is_err());
+            assert!(verify(5, Some(&headers), b"bytez").is_err());
         }
-        assert!(read(5, None, b"bytes").unwrap_err().contains("another program"));
+        assert!(verify(5, None, b"bytes").unwrap_err().contains("another program"));
     }
 }

@@ -26,5 +26,5 @@ pub(crate) use sender::Relay;
 use std::time::Duration;
 
 /// The limits of the exponential backoff after a transient error.
-const PAUSE_MIN: Duration = Duration::from_millis(50);
-const PAUSE_MAX: Duration = Duration::from_secs(5);
+const BACKOFF_MIN: Duration = Duration::from_millis(50);
+const BACKOFF_MAX: Duration = Duration::from_secs(5);

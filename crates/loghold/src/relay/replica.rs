@@ -10,15 +10,15 @@ use async_nats::jetstream::stream::Stream;
 use futures_util::StreamExt;
 use rtrans::{Batch, Likeness, Log, Place, TransId, TypeNo};
 
-use crate::relay::cluster::{Cluster, TAKEN_OVER, passing};
+use crate::relay::cluster::{Cluster, FAILOVER_KEY, transient};
 use crate::relay::error::Error;
-use crate::relay::{PAUSE_MAX, PAUSE_MIN, message};
+use crate::relay::{BACKOFF_MAX, BACKOFF_MIN, message};
 
 /// The maximum number of records appended with one fsync.
-const BATCH: usize = 1024;
+const BATCH_RECORDS_MAX: usize = 1024;
 
 /// After this long without a record, the replica checks whether the stream has records that were not delivered.
-const SILENCE: Duration = Duration::from_secs(3);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Keeps a follower log identical to a JetStream stream. No other program may write to the log.
 #[derive(Debug)]
@@ -47,15 +47,15 @@ impl Replica {
     /// Any permanent error. The call is safe to retry.
     pub(crate) async fn take_over(&mut self) -> Result<u64, Error> {
         let timeline = self.log.new_timeline()?;
-        let metadata = || Some((TAKEN_OVER, timeline.to_string()));
+        let metadata = || Some((FAILOVER_KEY, timeline.to_string()));
         let last = loop {
             let fence =
-                async { self.cluster.begin(&self.cluster.connect().await?, timeline, metadata()).await };
+                async { self.cluster.fence(&self.cluster.connect().await?, timeline, metadata()).await };
             match fence.await {
-                Err(Error::Passing(reason)) => self.cluster.say_it_waits(&reason),
+                Err(Error::Transient(reason)) => self.cluster.log_retry(&reason),
                 result => break result?,
             }
-            tokio::time::sleep(PAUSE_MAX / 10).await;
+            tokio::time::sleep(BACKOFF_MAX / 10).await;
         };
         self.receive_up_to(last).await?;
         self.log.append_batch(&Batch::new().timeline(timeline))?;
@@ -64,13 +64,13 @@ impl Replica {
     }
 
     async fn receive_up_to(&mut self, end: u64) -> Result<(), Error> {
-        let mut backoff = PAUSE_MIN;
+        let mut backoff = BACKOFF_MIN;
         loop {
             let before = self.log.next_id();
             let Err(error) = self.receive(end).await else { return Ok(()) };
-            let Error::Passing(reason) = error else { return Err(error) };
-            self.cluster.say_it_waits(&reason);
-            backoff = if self.log.next_id() > before { PAUSE_MIN } else { (backoff * 2).min(PAUSE_MAX) };
+            let Error::Transient(reason) = error else { return Err(error) };
+            self.cluster.log_retry(&reason);
+            backoff = if self.log.next_id() > before { BACKOFF_MIN } else { (backoff * 2).min(BACKOFF_MAX) };
             tokio::time::sleep(backoff).await;
         }
     }
@@ -78,10 +78,10 @@ impl Replica {
     async fn receive(&mut self, end: u64) -> Result<(), Error> {
         let context = self.cluster.connect().await?;
         let stream = self.cluster.stream(&context, None).await?;
-        let state = stream.get_info().await.map_err(passing)?.state;
+        let state = stream.get_info().await.map_err(transient)?.state;
         let mut last = self.log.next_id().get() - 1;
         if state.last_sequence < last {
-            return Err(passing(format!(
+            return Err(transient(format!(
                 "the stream ends with record {}, and this log with {last}: its relay sends the others again",
                 state.last_sequence
             )));
@@ -95,41 +95,41 @@ impl Replica {
             deliver_policy: DeliverPolicy::ByStartSequence { start_sequence },
             ..OrderedConfig::default()
         };
-        let consumer = stream.create_consumer(config).await.map_err(passing)?;
-        self.cluster.say_connected(state.last_sequence);
+        let consumer = stream.create_consumer(config).await.map_err(transient)?;
+        self.cluster.log_connected(state.last_sequence);
         // The timeline of the last local record. The next record must be on the same timeline, or name it as its
         // predecessor.
         let mut timeline = TransId::new(last).map_or(0, |last| self.log.reader().place(last).timeline());
         if last >= end {
             return Ok(());
         }
-        let mut batches = consumer.messages().await.map_err(passing)?.ready_chunks(BATCH);
+        let mut batches = consumer.messages().await.map_err(transient)?.ready_chunks(BATCH_RECORDS_MAX);
         loop {
-            let Ok(next) = tokio::time::timeout(SILENCE, batches.next()).await else {
+            let Ok(next) = tokio::time::timeout(IDLE_TIMEOUT, batches.next()).await else {
                 // The delivering server may have died, which the NATS client is slow to notice.
-                if stream.get_info().await.map_err(passing)?.state.last_sequence > last {
-                    return Err(passing("the servers send nothing, though they have more records"));
+                if stream.get_info().await.map_err(transient)?.state.last_sequence > last {
+                    return Err(transient("the servers send nothing, though they have more records"));
                 }
                 continue;
             };
-            let messages = next.ok_or_else(|| passing("the servers have ended the stream of records"))?;
+            let messages = next.ok_or_else(|| transient("the servers have ended the stream of records"))?;
             let mut records: Vec<(TypeNo, Message)> = Vec::new();
             for message in messages {
-                let message = message.map_err(passing)?;
-                let id = message.info().map_err(passing)?.stream_sequence;
-                let type_no = message::read(id, message.headers.as_ref(), &message.payload)
+                let message = message.map_err(transient)?;
+                let id = message.info().map_err(transient)?.stream_sequence;
+                let type_no = message::verify(id, message.headers.as_ref(), &message.payload)
                     .map_err(|what| Error::OtherLog { id, what })?;
                 let message_timeline = self.cluster.timeline_of(&message.subject);
                 if id <= last {
                     if !self.is_same(id, message_timeline, type_no, &message)? {
-                        return Err(self.parted(&stream, id).await?);
+                        return Err(self.divergence_error(&stream, id).await?);
                     }
                     timeline = message_timeline;
                 } else if id == last + 1 + records.len() as u64 {
                     if message_timeline != timeline {
-                        let previous_timeline = message::followed(message.headers.as_ref());
+                        let previous_timeline = message::previous_timeline(message.headers.as_ref());
                         if id > 1 && previous_timeline != Some(timeline) {
-                            return Err(self.parted(&stream, id - 1).await?);
+                            return Err(self.divergence_error(&stream, id - 1).await?);
                         }
                         last = self.append(last, timeline, &records)?;
                         records.clear();
@@ -137,7 +137,7 @@ impl Replica {
                     }
                     records.push((type_no, message));
                 } else {
-                    return Err(passing(format!("record {id} came where another one was to come")));
+                    return Err(transient(format!("record {id} came where another one was to come")));
                 }
             }
             last = self.append(last, timeline, &records)?;
@@ -148,10 +148,10 @@ impl Replica {
     }
 
     /// Builds the error for a stream whose history has diverged from the log's.
-    async fn parted(&self, stream: &Stream, id: u64) -> Result<Error, Error> {
-        Ok(match self.cluster.shared(stream, self.log.reader()).await? {
+    async fn divergence_error(&self, stream: &Stream, id: u64) -> Result<Error, Error> {
+        Ok(match self.cluster.last_common_record(stream, self.log.reader()).await? {
             0 => Error::OtherLog { id, what: "this log never had it".to_owned() },
-            after => Error::Parted { after },
+            after => Error::Diverged { after },
         })
     }
 

@@ -15,18 +15,18 @@ use futures_util::stream::FuturesOrdered;
 use rtrans::{Consumer, Likeness, Place, Reader, Record, TransId};
 use tokio::sync::mpsc;
 
-use crate::relay::cluster::{Cluster, TAKEN_OVER, WINDOW, passing};
+use crate::relay::cluster::{Cluster, FAILOVER_KEY, IN_FLIGHT_MAX, transient};
 use crate::relay::error::Error;
-use crate::relay::{PAUSE_MAX, PAUSE_MIN, message};
+use crate::relay::{BACKOFF_MAX, BACKOFF_MIN, message};
 
 /// The number of records read ahead, and how often the idle reader thread checks whether its channel is closed.
-const AHEAD: usize = 512;
-const LOOK_EVERY: Duration = Duration::from_millis(200);
+const READ_AHEAD: usize = 512;
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// How soon the consumer's position is committed once all records are acknowledged. While records are in flight, it is
 /// committed only every `COMMIT_TICKS_MAX` intervals, because each commit is an fsync, possibly on a disk shared with a
 /// NATS server.
-const COMMIT_EVERY: Duration = Duration::from_millis(100);
+const COMMIT_INTERVAL: Duration = Duration::from_millis(100);
 const COMMIT_TICKS_MAX: u32 = 20;
 
 /// Publishes the records of a log to a JetStream stream. The relay is a consumer of the log, and its committed position
@@ -53,7 +53,7 @@ impl Relay {
         let log = Reader::open(log)?;
         let consumer = open_consumer(&log, consumer, Role::Relay)?;
         let acked = consumer.position().map_or(0, TransId::get);
-        Ok(Relay { log, consumer, cluster, context: None, window: Window(WINDOW), acked })
+        Ok(Relay { log, consumer, cluster, context: None, window: Window(IN_FLIGHT_MAX), acked })
     }
 
     /// Publishes the log's existing records, and then follows it. Returns only on an error.
@@ -61,14 +61,14 @@ impl Relay {
     /// # Errors
     /// Any permanent error. Transient errors are retried with exponential backoff.
     pub(crate) async fn run(&mut self) -> Result<Infallible, Error> {
-        let mut backoff = PAUSE_MIN;
+        let mut backoff = BACKOFF_MIN;
         loop {
             let before = self.consumer.position();
             let Err(error) = self.send().await;
-            let Error::Passing(reason) = error else { return Err(error) };
-            self.cluster.say_it_waits(&reason);
+            let Error::Transient(reason) = error else { return Err(error) };
+            self.cluster.log_retry(&reason);
             backoff =
-                if self.consumer.position() > before { PAUSE_MIN } else { (backoff * 2).min(PAUSE_MAX) };
+                if self.consumer.position() > before { BACKOFF_MIN } else { (backoff * 2).min(BACKOFF_MAX) };
             tokio::time::sleep(backoff).await;
         }
     }
@@ -82,11 +82,12 @@ impl Relay {
         self.log.refresh()?;
         let first = self.log.place(self.log.first_id());
         let stream = self.cluster.stream(&context, Some(first)).await?;
-        let End { last, mut timeline, mut taken_by } = self.end_of(&stream).await?;
-        self.cluster.say_connected(last);
+        let StreamEnd { last, mut timeline, accepted_timeline: mut taken_by } =
+            self.resume_position(&stream).await?;
+        self.cluster.log_connected(last);
         let mut records = follow(&self.log, last + 1);
         let mut acks = FuturesOrdered::new();
-        let mut commits = tokio::time::interval(COMMIT_EVERY);
+        let mut commits = tokio::time::interval(COMMIT_INTERVAL);
         let mut ticks = 0;
         loop {
             tokio::select! {
@@ -99,28 +100,28 @@ impl Relay {
                         ticks = 0;
                     }
                 }
-                Some(next) = acks.next(), if !acks.is_empty() => self.acked = self.window.answered(next)?,
+                Some(next) = acks.next(), if !acks.is_empty() => self.acked = self.window.on_ack(next)?,
                 read = records.recv(), if acks.len() < self.window.0 => {
-                    let (record, place) = read.ok_or_else(|| passing("the log is read again"))??;
+                    let (record, place) = read.ok_or_else(|| transient("the log is read again"))??;
                     let id = record.id.get();
                     let mut headers = message::headers(id, record.type_no, &record.bytes);
                     if place.timeline() != taken_by {
                         while let Some(next) = acks.next().await {
-                            self.acked = self.window.answered(next)?;
+                            self.acked = self.window.on_ack(next)?;
                         }
                         taken_by = place.timeline();
-                        if self.cluster.begin(&context, taken_by, None).await? != self.acked {
-                            return Err(passing("another relay has sent records"));
+                        if self.cluster.fence(&context, taken_by, None).await? != self.acked {
+                            return Err(transient("another relay has sent records"));
                         }
                     }
                     if place.timeline() != timeline {
-                        message::follow(&mut headers, timeline);
+                        message::set_previous_timeline(&mut headers, timeline);
                         timeline = place.timeline();
                     }
                     let message = PublishMessage::build().payload(record.bytes.into()).headers(headers);
                     let message = message.expected_last_sequence(id - 1);
                     let sent = context.send_publish(self.cluster.subject(timeline), message).await;
-                    let ack = sent.map_err(|error| of_publishing(id, &error))?;
+                    let ack = sent.map_err(|error| publish_error(id, &error))?;
                     acks.push_back(async move { ack.await.map(|_| id).map_err(|error| (id, error)) });
                 }
             }
@@ -128,28 +129,30 @@ impl Relay {
     }
 
     /// Finds the end of the stream, checks that its last record matches the log, and resets the consumer to it.
-    async fn end_of(&mut self, stream: &Stream) -> Result<End, Error> {
-        let info = stream.get_info().await.map_err(passing)?;
+    async fn resume_position(&mut self, stream: &Stream) -> Result<StreamEnd, Error> {
+        let info = stream.get_info().await.map_err(transient)?;
         let last = info.state.last_sequence;
         self.log.refresh()?;
         let (first, end) = (self.log.first_id().get(), self.log.next_id().get() - 1);
-        let taken_by = self.cluster.taken_by(&info.config);
+        let taken_by = self.cluster.accepted_timeline(&info.config);
         // `TransId::FIRST` is only a placeholder. The check is whether this log ever had the timeline that the stream
         // now accepts.
         if taken_by > 0 && self.log.look(Place::new(TransId::FIRST, taken_by))? == Likeness::Other {
-            return Err(self.taken_over(stream, &info.config).await);
+            return Err(self.fenced_error(stream, &info.config).await);
         }
         let remote = match stream.get_raw_message(last).await {
             Ok(remote) => Some(remote),
             // All messages were purged. The stream's configuration still names their timeline.
             Err(_) if info.state.messages == 0 => None,
-            Err(error) => return Err(passing(error)),
+            Err(error) => return Err(transient(error)),
         };
         let timeline = remote.as_ref().map_or(taken_by, |remote| self.cluster.timeline_of(&remote.subject));
         if let Some(id) = TransId::new(last).filter(|_| timeline > 0) {
             match self.log.look(Place::new(id, timeline))? {
                 Likeness::Same => {}
-                Likeness::Until(after) => return Err(Error::Parted { after: after.map_or(0, TransId::get) }),
+                Likeness::Until(after) => {
+                    return Err(Error::Diverged { after: after.map_or(0, TransId::get) });
+                }
                 Likeness::Other => {
                     return Err(Error::OtherLog { id: last, what: "this log never had it".to_owned() });
                 }
@@ -166,10 +169,10 @@ impl Relay {
             let what = format!("the servers have lost records {} to {}", last + 1, self.acked);
             self.cluster
                 .notes
-                .say(&format!("{what}, which they had acknowledged: they are sent again from this log"));
+                .note(&format!("{what}, which they had acknowledged: they are sent again from this log"));
         }
         if let (Some(id), Some(remote)) = (TransId::new(last).filter(|id| id.get() >= first), remote) {
-            let type_no = message::read(last, Some(&remote.headers), &remote.payload);
+            let type_no = message::verify(last, Some(&remote.headers), &remote.payload);
             let type_no = type_no.map_err(|what| Error::OtherLog { id: last, what })?;
             let local = self.log.read(id)?;
             if local.is_none_or(|local| local.type_no != type_no || local.bytes != remote.payload) {
@@ -178,36 +181,36 @@ impl Relay {
         }
         self.consumer.reset(TransId::new(last))?;
         self.acked = last;
-        Ok(End { last, timeline, taken_by })
+        Ok(StreamEnd { last, timeline, accepted_timeline: taken_by })
     }
 
     /// Builds the error for a stream that accepts another machine's timeline. After a deliberate failover, also fences
     /// the local log against further appends.
-    async fn taken_over(&self, stream: &Stream, config: &Config) -> Error {
-        let new_primary = config.metadata.get(TAKEN_OVER).and_then(|timeline| timeline.parse().ok());
+    async fn fenced_error(&self, stream: &Stream, config: &Config) -> Error {
+        let new_primary = config.metadata.get(FAILOVER_KEY).and_then(|timeline| timeline.parse().ok());
         let new_primary = new_primary.map(|timeline| self.log.look(Place::new(TransId::FIRST, timeline)));
         if matches!(new_primary, Some(Ok(Likeness::Other)))
             && let Err(error) = self.log.hand_over()
         {
             return error.into();
         }
-        match self.cluster.shared(stream, &self.log).await {
+        match self.cluster.last_common_record(stream, &self.log).await {
             Ok(0) => {
                 Error::OtherLog { id: 1, what: "this log never had what the stream takes now".to_owned() }
             }
-            Ok(after) => Error::TakenOver { after },
+            Ok(after) => Error::Fenced { after },
             Err(error) => error,
         }
     }
 }
 
 /// The state at the end of a JetStream stream.
-struct End {
+struct StreamEnd {
     last: u64,
     /// The timeline of the last record.
     timeline: u64,
     /// The timeline that the stream accepts.
-    taken_by: u64,
+    accepted_timeline: u64,
 }
 
 /// An adaptive limit on the records in flight, like TCP's congestion window. It shrinks after a timeout, because
@@ -218,18 +221,18 @@ struct Window(usize);
 impl Window {
     const MIN: usize = 16;
 
-    fn answered(&mut self, ack: Result<u64, (u64, PublishError)>) -> Result<u64, Error> {
+    fn on_ack(&mut self, ack: Result<u64, (u64, PublishError)>) -> Result<u64, Error> {
         match ack {
             Ok(id) => {
                 // Slow start: one more record per acknowledgement, so the window doubles with each round trip.
-                self.0 = (self.0 + 1).min(WINDOW);
+                self.0 = (self.0 + 1).min(IN_FLIGHT_MAX);
                 Ok(id)
             }
             Err((id, error)) => {
                 if error.kind() == PublishErrorKind::TimedOut {
                     self.0 = (self.0 / 4).max(Window::MIN);
                 }
-                Err(of_publishing(id, &error))
+                Err(publish_error(id, &error))
             }
         }
     }
@@ -237,11 +240,11 @@ impl Window {
 
 /// Follows the log from record `from` on a blocking thread, which exits when the receiver is dropped.
 fn follow(log: &Reader, from: u64) -> mpsc::Receiver<Result<(Record, Place), Error>> {
-    let (sender, receiver) = mpsc::channel(AHEAD);
+    let (sender, receiver) = mpsc::channel(READ_AHEAD);
     let mut follow = log.follow(TransId::new(from).unwrap_or(TransId::FIRST));
     tokio::task::spawn_blocking(move || {
         while !sender.is_closed() {
-            let read = match follow.next_within(LOOK_EVERY) {
+            let read = match follow.next_within(POLL_INTERVAL) {
                 Ok(None) => continue,
                 Ok(Some(record)) => {
                     let place = follow.place(record.id);
@@ -260,16 +263,16 @@ fn follow(log: &Reader, from: u64) -> mpsc::Receiver<Result<(Record, Place), Err
 
 /// Classifies a publish error. An oversized record is a permanent error. All others are transient: a leader election, a
 /// full stream, or a second relay of the same log.
-fn of_publishing(id: u64, error: &PublishError) -> Error {
+fn publish_error(id: u64, error: &PublishError) -> Error {
     let source = error.source().and_then(|source| source.downcast_ref::<jetstream::Error>());
     if source.is_some_and(|rejection| rejection.error_code() == ErrorCode::STREAM_MESSAGE_EXCEEDS_MAXIMUM) {
-        return Error::Refused { id, what: format!("{error}: raise `max_msg_size` of the stream") };
+        return Error::Rejected { id, what: format!("{error}: raise `max_msg_size` of the stream") };
     }
     match error.kind() {
         PublishErrorKind::MaxPayloadExceeded => {
             let what = format!("{error}: raise `max_payload` of the servers");
-            Error::Refused { id, what }
+            Error::Rejected { id, what }
         }
-        _ => passing(error),
+        _ => transient(error),
     }
 }

@@ -8,10 +8,10 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::args::OutputFormat;
-use crate::process::exit::{Exit, Outcome};
+use crate::process::exit::{CommandResult, Exit};
 use crate::reports::path::PathReport;
 use crate::terminal::output::print_rows;
-use crate::text::block_range::show_block_range;
+use crate::text::block_range::format_block_range;
 use crate::text::id_prefix::short_id;
 use quantity::{milliseconds, show_bytes};
 
@@ -67,14 +67,14 @@ impl ChunkReport {
             dataset_id: hex_id(&status.dataset_id),
             dataset_name: status.dataset_name.clone(),
             block_range: BlocksReport::from(&status.block_range),
-            state: state_word(status.state).into(),
+            state: state_name(status.state).into(),
             is_wanted: status.is_wanted,
             bytes: status.bytes_done,
             bytes_total: status.bytes_total,
             priority: status.priority.0,
             failed_tries: status.attempts,
             last_error: status.last_error.clone(),
-            last_failure: status.last_failure.map(|kind| failure_word(kind).into()),
+            last_failure: status.last_failure.map(|kind| failure_name(kind).into()),
             next_try_ms: status.next_try_in.map(milliseconds),
             source: status.source.clone(),
             pins: status.pins,
@@ -85,16 +85,16 @@ impl ChunkReport {
     }
 }
 
-pub(crate) fn is_here(status: &ChunkStatus) -> bool {
+pub(crate) fn is_reachable(status: &ChunkStatus) -> bool {
     status.state != ChunkState::Away
 }
 
 /// Returns the sort key of a chunk in lists: dataset, block range, id.
-pub(crate) fn order(status: &ChunkStatus) -> ([u8; 32], u64, u64, [u8; 32]) {
+pub(crate) fn sort_key(status: &ChunkStatus) -> ([u8; 32], u64, u64, [u8; 32]) {
     (status.dataset_id, status.block_range.start, status.block_range.end, status.id)
 }
 
-pub(crate) fn print_chunks(format: OutputFormat, reports: &[ChunkReport]) -> Outcome<Exit> {
+pub(crate) fn print_chunks(format: OutputFormat, reports: &[ChunkReport]) -> CommandResult<Exit> {
     print_rows(format, &["CHUNK", "DATASET", "BLOCKS", "STATE", "SIZE", "ERROR"], reports, cells)
 }
 
@@ -110,7 +110,7 @@ fn cells(report: &ChunkReport) -> Vec<String> {
     vec![
         short(&report.id),
         report.dataset_name.clone().unwrap_or_else(|| short(&report.dataset_id)),
-        show_block_range(&report.block_range.range()),
+        format_block_range(&report.block_range.range()),
         report.state.to_string(),
         size,
         report.last_error.clone().unwrap_or_default(),
@@ -118,7 +118,7 @@ fn cells(report: &ChunkReport) -> Vec<String> {
 }
 
 /// Returns the name of a state, as [`StateName`](crate::args::StateName) parses it.
-pub(crate) fn state_word(state: ChunkState) -> &'static str {
+pub(crate) fn state_name(state: ChunkState) -> &'static str {
     match state {
         ChunkState::Queued => "queued",
         ChunkState::Failed => "failed",
@@ -133,12 +133,12 @@ pub(crate) fn state_word(state: ChunkState) -> &'static str {
 }
 
 /// Returns the JSON name of a kind of download failure.
-fn failure_word(kind: FailureKind) -> &'static str {
+fn failure_name(kind: FailureKind) -> &'static str {
     match kind {
         FailureKind::Missing => "missing",
         FailureKind::Refused => "refused",
         FailureKind::Damaged => "damaged",
-        FailureKind::NoRoom => NO_ROOM,
+        FailureKind::NoRoom => DISK_FULL_FAILURE,
         FailureKind::Disk => "disk",
         FailureKind::Panicked => "panic",
         _ => "source",
@@ -146,4 +146,4 @@ fn failure_word(kind: FailureKind) -> &'static str {
 }
 
 /// The JSON name of a download failure due to a full disk.
-pub(crate) const NO_ROOM: &str = "no_room";
+pub(crate) const DISK_FULL_FAILURE: &str = "no_room";

@@ -1,6 +1,6 @@
 //! The report on a fleet: its latest placement plan, and the heartbeats of its workers.
 
-use crate::process::exit::Outcome;
+use crate::process::exit::CommandResult;
 use fleet::{Beat, Board, Outlook, Patience, Plan, Seat, Sign, State, copies_missing};
 use host::Clock;
 use quantity::milliseconds;
@@ -62,17 +62,17 @@ pub(crate) struct WorkerReport {
 }
 
 /// The state of a fleet as read from its store: the latest plan, and the heartbeats of workers and planners.
-pub(crate) struct Known {
+pub(crate) struct FleetSnapshot {
     pub(crate) board: Board,
     pub(crate) plan: Plan,
-    pub(crate) signs: BTreeMap<String, Sign>,
+    pub(crate) heartbeats: BTreeMap<String, Sign>,
     /// The most recent survey of a planner, if any planner has reported yet.
     outlook: Option<Outlook>,
     /// The heartbeat age at which a worker counts as silent.
     silent_after: Duration,
 }
 
-pub(crate) fn known(board: Board) -> Outcome<Known> {
+pub(crate) fn read_snapshot(board: Board) -> CommandResult<FleetSnapshot> {
     let now = Clock::system().wall();
     let signs = board.signs(now)?.into_iter().map(|sign| (sign.beat.name.clone(), sign)).collect();
     let plan = board.newer_plan(0)?.unwrap_or_else(|| Plan { version: 1, ..Plan::default() });
@@ -82,10 +82,10 @@ pub(crate) fn known(board: Board) -> Outcome<Known> {
     };
     let silent_after = outlook.as_ref().map(|outlook| Duration::from_millis(outlook.survey.silent_after_ms));
     let silent_after = silent_after.unwrap_or(Patience::default().silent);
-    Ok(Known { board, plan, signs, outlook, silent_after })
+    Ok(FleetSnapshot { board, plan, heartbeats: signs, outlook, silent_after })
 }
 
-impl Known {
+impl FleetSnapshot {
     /// Returns the codes of a worker's health conditions: those in its heartbeat, plus `stalled` if the planner sees no
     /// download progress.
     pub(crate) fn conditions(&self, heartbeat: &Beat) -> Vec<String> {
@@ -117,12 +117,12 @@ impl Known {
 }
 
 /// Reads the state of a fleet from its store, and builds the report.
-pub(crate) fn report(board: &Board) -> Outcome<FleetReport> {
-    let snapshot = known(board.clone())?;
+pub(crate) fn report(board: &Board) -> CommandResult<FleetReport> {
+    let snapshot = read_snapshot(board.clone())?;
     let plan = &snapshot.plan;
     let mut rows = Vec::new();
     let shares = snapshot.board.shares(plan)?;
-    for sign in snapshot.signs.values() {
+    for sign in snapshot.heartbeats.values() {
         let heartbeat = &sign.beat;
         let seat = plan.workers.iter().zip(&shares).find(|(seat, _)| seat.name == heartbeat.name);
         rows.push(WorkerReport {
@@ -140,7 +140,8 @@ pub(crate) fn report(board: &Board) -> Outcome<FleetReport> {
             address: heartbeat.address.clone(),
         });
     }
-    let present = snapshot.signs.values().filter(|sign| !snapshot.is_silent(sign)).map(|sign| &sign.beat);
+    let present =
+        snapshot.heartbeats.values().filter(|sign| !snapshot.is_silent(sign)).map(|sign| &sign.beat);
     let missing = copies_missing(&plan.stores, &shares, &present.collect::<Vec<_>>());
     Ok(FleetReport {
         plan: plan.number,

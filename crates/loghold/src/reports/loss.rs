@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use streams::Losses;
 
 use crate::args::OutputFormat;
-use crate::process::exit::{Exit, Failure, Outcome};
+use crate::process::exit::{CommandError, CommandResult, Exit};
 use crate::terminal::confirm::confirm;
 use crate::terminal::output::print_object;
 
@@ -43,7 +43,7 @@ struct LostChunk {
 }
 
 impl LossReport {
-    pub(crate) fn found(loss: Loss) -> LossReport {
+    pub(crate) fn from_store(loss: Loss) -> LossReport {
         let chunks = loss.chunks.into_iter().map(|(chunk, file)| LostChunk {
             first_record: chunk.first_transid,
             last_record: chunk.last_transid,
@@ -60,8 +60,8 @@ impl LossReport {
         }
     }
 
-    pub(crate) fn of_stream(Losses { store, rows_in_log, damaged, .. }: Losses) -> LossReport {
-        let mut report = LossReport::found(store);
+    pub(crate) fn from_stream(Losses { store, rows_in_log, damaged, .. }: Losses) -> LossReport {
+        let mut report = LossReport::from_store(store);
         for (chunk, rows) in report.chunks.iter_mut().zip(rows_in_log) {
             chunk.rows_mended = rows;
         }
@@ -70,10 +70,10 @@ impl LossReport {
     }
 
     pub(crate) fn accepted(loss: Loss) -> LossReport {
-        LossReport::found(loss).once_accepted()
+        LossReport::from_store(loss).into_accepted()
     }
 
-    pub(crate) fn once_accepted(self) -> LossReport {
+    pub(crate) fn into_accepted(self) -> LossReport {
         LossReport { is_accepted: !self.is_empty(), ..self }
     }
 
@@ -83,14 +83,14 @@ impl LossReport {
 
     /// Prompts the user to accept the loss. The prompt may stay open for long, so the confirmation counts only if
     /// `recheck` then finds the same loss.
-    pub(crate) fn confirm(&self, recheck: impl FnOnce() -> Outcome<LossReport>) -> Outcome<()> {
-        confirm(&self.action())?;
+    pub(crate) fn confirm(&self, recheck: impl FnOnce() -> CommandResult<LossReport>) -> CommandResult<()> {
+        confirm(&self.describe_action())?;
         let current = recheck()?;
         if current.broken_chain != self.broken_chain
             || current.chunks != self.chunks
             || current.damaged_records != self.damaged_records
         {
-            return Err(Failure::new(
+            return Err(CommandError::new(
                 Exit::Error,
                 "nothing was given up: the loss has changed since the question",
             )
@@ -99,7 +99,7 @@ impl LossReport {
         Ok(())
     }
 
-    fn action(&self) -> String {
+    fn describe_action(&self) -> String {
         let repaired: u64 = self.chunks.iter().map(|chunk| chunk.rows_mended).sum();
         let lost: Vec<&LostChunk> = self.chunks.iter().filter(|chunk| chunk.has_lost_rows()).collect();
         let rows = counted(lost.iter().map(|chunk| chunk.rows - chunk.rows_mended).sum::<u64>(), "row");
@@ -124,7 +124,7 @@ impl LossReport {
         format!("{}, and keep {}", steps.join(", "), counted(self.chunks_left, "chunk"))
     }
 
-    pub(crate) fn print(&self, format: OutputFormat) -> Outcome<Exit> {
+    pub(crate) fn print(&self, format: OutputFormat) -> CommandResult<Exit> {
         print_object(format, self, || {
             let mut lines = Vec::new();
             if let Some(reason) = &self.broken_chain {

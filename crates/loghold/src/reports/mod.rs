@@ -1,10 +1,10 @@
 //! The reports that the server sends and the commands print. Both use these types, so that their JSON has the same
 //! schema.
 
-pub(crate) mod absent;
 pub(crate) mod chunk;
 pub(crate) mod fleet;
 pub(crate) mod loss;
+pub(crate) mod not_found;
 pub(crate) mod path;
 pub(crate) mod protocol;
 pub(crate) mod query;

@@ -20,23 +20,23 @@ impl PathReport {
     pub(crate) fn new(path: &Path) -> PathReport {
         match path.to_str() {
             Some(text) => PathReport { path: Some(text.to_string()), path_url: None },
-            None => PathReport { path: None, path_url: url_of(path) },
+            None => PathReport { path: None, path_url: file_url(path) },
         }
     }
 
     /// Returns the path, byte for byte.
-    pub(crate) fn exact(&self) -> PathBuf {
+    pub(crate) fn to_path_buf(&self) -> PathBuf {
         let of_url = || Url::parse(self.path_url.as_ref()?).ok()?.to_file_path().ok();
         self.path.as_ref().map(PathBuf::from).or_else(of_url).unwrap_or_default()
     }
 
     /// Returns the path for display. A path that is not UTF-8 is shown as a percent-encoded URL.
-    pub(crate) fn shown(&self) -> &str {
+    pub(crate) fn as_str(&self) -> &str {
         self.path.as_deref().or(self.path_url.as_deref()).unwrap_or_default()
     }
 }
 
-fn url_of(path: &Path) -> Option<String> {
+fn file_url(path: &Path) -> Option<String> {
     let path = std::path::absolute(path).ok()?;
     Url::from_file_path(path).ok().map(String::from)
 }
@@ -54,7 +54,7 @@ mod tests {
         let report = PathReport::new(path);
         assert_eq!(report.path, None);
         assert_eq!(report.path_url.as_deref(), Some("file:///a%20%FF%25%C3%A9/%C3"));
-        assert_eq!(report.exact(), path);
+        assert_eq!(report.to_path_buf(), path);
     }
 
     #[test]

@@ -5,13 +5,13 @@ use std::borrow::Cow;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::process::exit::{Exit, Failure};
+use crate::process::exit::{CommandError, Exit};
 
 /// The media type of length-prefixed records. Each length has 4 bytes, little-endian.
 pub(crate) const FRAMES: &str = "application/x-loghold-records";
 
 /// Every error code of the API, with its HTTP status, the CLI's exit code, and its title. `None` means [`Exit::Error`].
-pub(crate) const CODES: [(&str, u16, Option<Exit>, &str); 34] = [
+pub(crate) const ERROR_CODES: [(&str, u16, Option<Exit>, &str); 34] = [
     ("invalid", 400, Some(Exit::Usage), "The request is invalid"),
     ("no_token", 401, None, "A valid token is required"),
     ("no_scope", 403, None, "The token does not allow this"),
@@ -60,7 +60,7 @@ pub(crate) struct Appended {
 }
 
 impl From<streams::Appended> for Appended {
-    fn from(streams::Appended { first, records, reached, .. }: streams::Appended) -> Appended {
+    fn from(streams::Appended { first, records, durability: reached, .. }: streams::Appended) -> Appended {
         Appended { first: first.map(rtrans::TransId::get), records, durability: reached.name().into() }
     }
 }
@@ -84,16 +84,16 @@ impl From<streams::Trimmed> for Trimmed {
 
 /// An error response (an RFC 9457 problem), as a client command deserializes it.
 #[derive(Debug, Deserialize)]
-pub(crate) struct Refusal {
+pub(crate) struct ProblemResponse {
     pub(crate) code: String,
     detail: String,
     hint: Option<String>,
 }
 
-impl From<Refusal> for Failure {
-    fn from(response: Refusal) -> Failure {
-        let entry = CODES.iter().find(|(code, ..)| *code == response.code);
+impl From<ProblemResponse> for CommandError {
+    fn from(response: ProblemResponse) -> CommandError {
+        let entry = ERROR_CODES.iter().find(|(code, ..)| *code == response.code);
         let exit = entry.and_then(|(_, _, exit, _)| *exit).unwrap_or(Exit::Error);
-        Failure { hint: response.hint, ..Failure::new(exit, response.detail) }
+        CommandError { hint: response.hint, ..CommandError::new(exit, response.detail) }
     }
 }

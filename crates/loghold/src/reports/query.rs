@@ -22,7 +22,7 @@ pub(crate) const FORMATS: [(&str, Format); 8] = [
 ///
 /// The server also aborts the connection, but a proxy may hide that. The marker makes parsers fail: it is an
 /// unterminated string in JSON and CSV, and a truncated message in Arrow.
-pub(crate) const BROKEN_OFF: &str = "\n\"Loghold broke this answer off: ";
+pub(crate) const ABORT_MARKER: &str = "\n\"Loghold broke this answer off: ";
 
 pub(crate) fn media_type(format: Format) -> &'static str {
     FORMATS.iter().find(|(_, other)| *other == format).map_or("", |(media_type, _)| media_type)

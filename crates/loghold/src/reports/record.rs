@@ -1,6 +1,6 @@
 //! The JSON form of a log record.
 
-use crate::text::timestamp::show_time;
+use crate::text::timestamp::format_timestamp;
 use rtrans::Record;
 use sealer::Envelope;
 use serde::Serialize;
@@ -22,30 +22,30 @@ pub(crate) struct RecordReport<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     hex: Option<Hex<'a>>,
     #[serde(flatten)]
-    sent: Option<SentReport<'a>>,
+    sent: Option<EnvelopeReport<'a>>,
 }
 
 /// The key, the headers and the timestamp that a Kafka producer sent with a value.
 #[derive(Debug, Serialize)]
-struct SentReport<'a> {
+struct EnvelopeReport<'a> {
     key: Option<Cow<'a, str>>,
     headers: Vec<(Cow<'a, str>, Option<Cow<'a, str>>)>,
     sent_at: Option<String>,
     tombstone: bool,
 }
 
-impl<'a> From<Envelope<'a>> for SentReport<'a> {
-    fn from(envelope: Envelope<'a>) -> SentReport<'a> {
+impl<'a> From<Envelope<'a>> for EnvelopeReport<'a> {
+    fn from(envelope: Envelope<'a>) -> EnvelopeReport<'a> {
         let headers = envelope
             .headers
             .iter()
             .map(|(name, value)| (Envelope::text_of(name), value.map(Envelope::text_of)));
-        SentReport {
+        EnvelopeReport {
             key: envelope.key.map(Envelope::text_of),
             headers: headers.collect(),
             sent_at: envelope
                 .sent_at_ms
-                .map(|time| show_time(UNIX_EPOCH + Duration::from_millis(time.unsigned_abs()))),
+                .map(|time| format_timestamp(UNIX_EPOCH + Duration::from_millis(time.unsigned_abs()))),
             tombstone: envelope.value.is_none(),
         }
     }
@@ -71,10 +71,10 @@ pub(crate) fn report(record: &Record) -> RecordReport<'_> {
     RecordReport {
         id: record.id.get(),
         type_no: record.type_no.0,
-        appended_at: record.appended_at.map(show_time),
+        appended_at: record.appended_at.map(format_timestamp),
         bytes: bytes.len(),
         text,
         hex: text.is_none().then_some(Hex(bytes)),
-        sent: envelope.map(SentReport::from),
+        sent: envelope.map(EnvelopeReport::from),
     }
 }

@@ -7,18 +7,18 @@ use std::os::unix::net::SocketAddr;
 use std::path::Path;
 
 /// The HTTP header with the id of the log's directory. It detects that another log has replaced the expected one.
-pub(crate) const LOG: &str = "x-loghold-log";
+pub(crate) const LOG_ID_HEADER: &str = "x-loghold-log";
 
 /// Returns the id of a directory: its device and inode numbers, which survive a rename.
-pub(crate) fn directory(dir: &Path) -> io::Result<String> {
+pub(crate) fn directory_id(dir: &Path) -> io::Result<String> {
     let stat = dir.metadata()?;
     Ok(format!("{:x}-{:x}", stat.dev(), stat.ino()))
 }
 
 /// Returns the socket address of the server that serves the log in `dir`. The socket is in the abstract namespace,
 /// because a socket file would be copied together with the log.
-pub(crate) fn address_of(dir: &Path) -> io::Result<SocketAddr> {
-    SocketAddr::from_abstract_name(format!("loghold-log-{}", directory(dir)?))
+pub(crate) fn socket_address(dir: &Path) -> io::Result<SocketAddr> {
+    SocketAddr::from_abstract_name(format!("loghold-log-{}", directory_id(dir)?))
 }
 
 /// The maximum size of a record, for appends and reads. `rtrans` allows no more.

@@ -2,7 +2,7 @@
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use streams::{InForce, Shown, Source};
+use streams::{EffectiveSettings, SettingView};
 
 /// One setting as it counts now.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
@@ -37,19 +37,19 @@ pub(crate) struct SetReport {
 }
 
 impl SettingReport {
-    pub(crate) fn all_of(effective: &InForce) -> Vec<SettingReport> {
-        let report = |Shown { name, value, source, stored }: &Shown| SettingReport {
+    pub(crate) fn list(effective: &EffectiveSettings) -> Vec<SettingReport> {
+        let report = |SettingView { name, value, source, stored }: &SettingView| SettingReport {
             name: (*name).to_owned(),
             value: value.clone(),
             source: match source {
-                Source::Default => SettingSource::Default,
-                Source::Stream => SettingSource::Stream,
-                Source::Option => SettingSource::Option,
-                Source::Held => SettingSource::Held,
+                streams::SettingSource::Default => SettingSource::Default,
+                streams::SettingSource::Stream => SettingSource::Stream,
+                streams::SettingSource::Option => SettingSource::Option,
+                streams::SettingSource::Suspended => SettingSource::Held,
             },
             stored: stored.clone(),
         };
-        effective.shown.iter().map(report).collect()
+        effective.views.iter().map(report).collect()
     }
 
     /// Returns the label and the text of this setting's line in human-readable output.

@@ -3,7 +3,7 @@
 use quantity::milliseconds;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use streams::{ConsumerState, Figures, Stream, table_of};
+use streams::{ConsumerState, Stream, StreamStats, table_of};
 
 /// The named streams of a daemon.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
@@ -87,13 +87,13 @@ pub(crate) struct PlannedTable {
 }
 
 impl StreamRow {
-    pub(crate) fn of(stream: &Stream, namespace: &str) -> StreamRow {
-        let Figures {
+    pub(crate) fn new(stream: &Stream, namespace: &str) -> StreamRow {
+        let StreamStats {
             rows,
             rate,
             last_hour,
             unsealed,
-            waits,
+            unsealed_age: waits,
             dead_bytes,
             bytes,
             chunks,
@@ -101,7 +101,7 @@ impl StreamRow {
             consumers,
             slowest,
             ..
-        } = stream.figures();
+        } = stream.stats();
         StreamRow {
             name: stream.name().to_owned(),
             table: format!("{namespace}.{}", table_of(stream.name())),
@@ -121,7 +121,7 @@ impl StreamRow {
 }
 
 impl From<ConsumerState> for ConsumerReport {
-    fn from(ConsumerState { status, waits }: ConsumerState) -> ConsumerReport {
+    fn from(ConsumerState { status, lag_time: waits }: ConsumerState) -> ConsumerReport {
         let position = status.position.map(rtrans::TransId::get);
         ConsumerReport { name: status.name, position, lag: status.lag, lag_ms: waits.map(milliseconds) }
     }
@@ -129,7 +129,7 @@ impl From<ConsumerState> for ConsumerReport {
 
 impl PlannedTable {
     /// Returns the tables of all plans of a log. Internal tables such as `_rejected` are omitted while they are empty.
-    pub(crate) fn all_of(stream: &Stream) -> Vec<PlannedTable> {
+    pub(crate) fn list(stream: &Stream) -> Vec<PlannedTable> {
         let backlogs = stream.backlogs();
         let mut tables = Vec::new();
         for output in stream.outputs() {
@@ -138,8 +138,10 @@ impl PlannedTable {
                 .iter()
                 .find(|backlog| backlog.dataset == plan.dataset)
                 .map_or(0, |backlog| backlog.records);
-            let shown =
-                output.rows().into_iter().filter(|(name, rows)| !name.starts_with('_') || *rows > Some(0));
+            let shown = output
+                .row_counts()
+                .into_iter()
+                .filter(|(name, rows)| !name.starts_with('_') || *rows > Some(0));
             tables.extend(shown.map(|(name, rows)| PlannedTable {
                 table: format!("{}.{name}", plan.dataset),
                 rows,

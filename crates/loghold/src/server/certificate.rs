@@ -10,13 +10,13 @@ use http_server::rustls::server::ParsedCertificate;
 use http_server::rustls::{CertificateError, Error, RootCertStore};
 use quantity::show_duration;
 
-use crate::health::trouble::Trouble;
+use crate::health::condition::HealthCondition;
 
 /// How long before the certificate expires the health condition is raised.
-const NOTICE: Duration = Duration::from_hours(14 * 24);
+const WARNING_PERIOD: Duration = Duration::from_hours(14 * 24);
 
 /// Returns when the first certificate in a PEM file expires, or `None` if it cannot be read.
-pub(super) fn end_of(file: &Path) -> Option<SystemTime> {
+pub(super) fn read_expiry(file: &Path) -> Option<SystemTime> {
     let certificates = connections::read_certificates(file).ok()?;
     let certificate = ParsedCertificate::try_from(certificates.first()?).ok()?;
     // Verification at the latest possible time always fails, and the error contains the expiry time.
@@ -37,15 +37,15 @@ pub(super) fn end_of(file: &Path) -> Option<SystemTime> {
 }
 
 /// Returns a health condition if the certificate has expired or expires soon.
-pub(super) fn trouble(expiry: Option<SystemTime>) -> Option<Trouble> {
+pub(super) fn health_condition(expiry: Option<SystemTime>) -> Option<HealthCondition> {
     let (code, message) = match expiry?.duration_since(Clock::system().wall()) {
-        Ok(left) if left <= NOTICE => {
+        Ok(left) if left <= WARNING_PERIOD => {
             ("certificate_ends", format!("the certificate of this server ends in {}", show_duration(left)))
         }
         Ok(_) => return None,
         Err(_) => ("certificate_ended", "the certificate of this server has ended".to_owned()),
     };
-    Some(Trouble::new(
+    Some(HealthCondition::new(
         code,
         message,
         "Renew it, and reload the service. Clients cannot connect once it has ended.",

@@ -1,30 +1,30 @@
 //! `loghold serve`: the server's startup, main loop and shutdown. The server owns the streams and a hold (chunk cache),
 //! and translates HTTP, S3, Kafka and command-line requests into calls on them.
 
-mod access;
-mod away;
+mod access_keys;
 mod certificate;
-mod chosen;
-mod daemon;
-mod door;
-mod forward;
-mod held;
+mod config;
+mod control_socket;
+mod endpoints;
 mod http;
 mod jobs;
 mod kafka;
-mod keys;
-mod named;
-mod operations;
-mod patience;
+mod listeners;
+mod location;
+mod mounts;
 mod peers;
-mod plans;
+mod permissions;
+mod proxy;
+mod proxy_client;
 mod query;
-mod refusals;
-mod rights;
+mod rejections;
+mod reserved_bytes;
 mod s3;
+mod single_logs;
 mod standby;
+mod state;
 mod supervisor;
-mod to_owner;
+mod timeouts;
 mod token;
 mod worker;
 
@@ -37,7 +37,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::maybe_done;
 use host::locked;
-use http_server::Patience;
+use http_server::Timeouts;
 use rustix::process::Signal;
 use sd_notify::NotifyState;
 use serde::Serialize;
@@ -47,22 +47,22 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::args::serve::ServeArguments;
-use crate::process::again::{begin_again, begin_overtaken, was_overtaken};
-use crate::process::exit::{Exit, Failure, Outcome};
-use crate::process::runtime::{server_runtime, start_thread};
-use crate::process::secrets::without_secrets;
-use crate::process::stop_signal::{Signals, StopSignal, end_of};
-use crate::server::access::{PerPort, Sockets};
-use crate::server::chosen::Chosen;
-use crate::server::daemon::Daemon;
-use crate::server::standby::Next;
+use crate::process::exit::{CommandError, CommandResult, Exit};
+use crate::process::restart::{restart, restart_as_fenced, was_fenced};
+use crate::process::runtime::{server_runtime, spawn_detached};
+use crate::process::secrets::redact_urls;
+use crate::process::stop_signal::{Signals, StopSignal, wait_closed};
+use crate::server::config::ServerConfig;
+use crate::server::listeners::{PerPort, Sockets};
+use crate::server::standby::StartupAction;
+use crate::server::state::ServerState;
 use crate::server::supervisor::Supervisor;
 use crate::terminal::notes::Notes;
-use crate::terminal::output::{print_object, say_json};
+use crate::terminal::output::{enable_json_logs, print_object};
 
 /// The timeout for closing the hold and the logs. In-flight responses get 8 s before that, so a shutdown takes at most
 /// 10 s. Whatever is still open then is left as after a crash, which loses no data.
-const CLOSE_MAX: Duration = Duration::from_millis(1500);
+const CLOSE_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// The timeout for writing the handover to the journal, counted from the stop signal.
 const HANDOVER_TIMEOUT: Duration = Duration::from_millis(8500);
@@ -72,14 +72,14 @@ const HANDOVER_TIME_MIN: Duration = Duration::from_millis(500);
 
 /// With `--ack bucket`, the timeout for draining requests before the handover. It is short, because a standby is
 /// waiting for the handover.
-const HELD_DRAIN_MAX: Duration = Duration::from_millis(600);
+const BUCKET_ACK_DRAIN_TIMEOUT: Duration = Duration::from_millis(600);
 
 /// The timeout for an S3 client that has stopped reading. Its response pins a file in the bucket cache.
-const STALL_MAX: Duration = Duration::from_mins(1);
+const S3_STALL_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// The startup report, printed once clients can connect. Its fields are a stable interface.
 #[derive(Debug, Serialize)]
-struct Serving {
+struct StartupReport {
     /// `None` if no bucket is served.
     s3: Option<String>,
     /// The URL of the HTTP API port.
@@ -87,19 +87,19 @@ struct Serving {
     /// The address of the Kafka port.
     #[serde(skip_serializing_if = "Option::is_none")]
     kafka: Option<SocketAddr>,
-    buckets: Vec<Served>,
+    buckets: Vec<ServedBucket>,
 }
 
 #[derive(Debug, Serialize)]
-struct Served {
+struct ServedBucket {
     name: String,
     url: String,
 }
 
 /// Runs `loghold serve` until it is stopped.
-pub(crate) fn run(arguments: &ServeArguments) -> Outcome<Exit> {
+pub(crate) fn run(arguments: &ServeArguments) -> CommandResult<Exit> {
     if arguments.json_messages || arguments.json_log {
-        say_json();
+        enable_json_logs();
     }
     let runtime = server_runtime()?;
     let result = start(&runtime);
@@ -108,8 +108,8 @@ pub(crate) fn run(arguments: &ServeArguments) -> Outcome<Exit> {
     result
 }
 
-fn start(runtime: &Runtime) -> Outcome<Exit> {
-    let config = Arc::new(Chosen::read()?);
+fn start(runtime: &Runtime) -> CommandResult<Exit> {
+    let config = Arc::new(ServerConfig::read()?);
     if let Some(location) = &config.location {
         location.ensure_no_foreign_entries()?;
     }
@@ -117,43 +117,43 @@ fn start(runtime: &Runtime) -> Outcome<Exit> {
         tracing::warn!("{warning}");
     }
     let (may_stand_by, mut promoted) =
-        match standby::wait(&config, runtime, |sockets| report(&config, sockets)) {
-            Err(error) => return standby::after_failure(error, None, &config, runtime),
-            Ok(Next::Start { may_stand_by }) => (may_stand_by, None),
-            Ok(Next::TakeOver(promoted)) => (true, Some(promoted)),
-            Ok(Next::End(exit)) => return Ok(exit),
+        match standby::wait_for_ownership(&config, runtime, |sockets| report_startup(&config, sockets)) {
+            Err(error) => return standby::handle_startup_error(error, None, &config, runtime),
+            Ok(StartupAction::Start { may_stand_by }) => (may_stand_by, None),
+            Ok(StartupAction::Failover(promoted)) => (true, Some(promoted)),
+            Ok(StartupAction::Exit(exit)) => return Ok(exit),
         };
     let sockets = promoted.as_mut().and_then(|promoted| promoted.sockets.take());
     let (supervisor, sockets) = match Supervisor::start(Arc::clone(&config), sockets, runtime.handle()) {
-        Err(error) if may_stand_by && named::is_of_namespace(&error) => return Err(begin_again()),
-        Err(error) => return standby::after_failure(error, promoted, &config, runtime),
+        Err(error) if may_stand_by && location::is_namespace_conflict(&error) => return Err(restart()),
+        Err(error) => return standby::handle_startup_error(error, promoted, &config, runtime),
         Ok(started) => started,
     };
-    let is_socket_activated = sockets.is_handed;
+    let is_socket_activated = sockets.is_socket_activated;
     let result = runtime.block_on(async {
         let has_reported = promoted.as_ref().is_some_and(|promoted| promoted.has_reported);
         // Install the signal handlers first: a caller may send a signal as soon as it sees the startup report.
         let hangups = Signals::listen(&[Signal::HUP])?;
         let stop = match promoted {
-            Some(promoted) => promoted.hand_over(),
+            Some(promoted) => promoted.complete_failover(),
             None => StopSignal::listen()?,
         };
         if let Some(kafka) = sockets.addresses().kafka {
-            supervisor.daemon.kafka.get_or_init(|| kafka);
+            supervisor.server.kafka_address.get_or_init(|| kafka);
         }
         if !has_reported {
-            report(&config, &sockets)?;
-            say(&supervisor.daemon, &sockets);
+            report_startup(&config, &sockets)?;
+            print_usage_hint(&supervisor.server, &sockets);
         }
         let listeners = sockets.listeners()?;
         drop(sockets);
-        Outcome::Ok(serve(supervisor, listeners, stop, hangups).await)
+        CommandResult::Ok(serve(supervisor, listeners, stop, hangups).await)
     })?;
     match result {
         // A fenced server restarts itself as a standby. Under socket activation it exits, and systemd restarts it.
-        Err(streams::Error::Claimed(reason)) if !is_socket_activated => {
-            Notes::new(&config.settings).tell(&format!("{reason}, so this one stands by"));
-            Err(begin_overtaken())
+        Err(streams::Error::NotOwner(reason)) if !is_socket_activated => {
+            Notes::new(&config.settings).print_line(&format!("{reason}, so this one stands by"));
+            Err(restart_as_fenced())
         }
         result => Ok(result?),
     }
@@ -168,68 +168,70 @@ async fn serve(
     hangups: Signals,
 ) -> Result<Exit, streams::Error> {
     let PerPort { s3: s3_listener, http: http_listener, kafka: kafka_listener } = listeners;
-    let server = Arc::clone(&supervisor.daemon);
+    let server = Arc::clone(&supervisor.server);
     let http = supervisor.http.clone();
-    let proxy = Arc::clone(&supervisor.others);
-    tokio::spawn(Arc::clone(&server).keep_looking());
-    tokio::spawn(Arc::clone(&server).keep_learning());
-    tokio::spawn(http.clone().keep_watching());
+    let proxy = Arc::clone(&supervisor.namespace_proxy);
+    tokio::spawn(Arc::clone(&server).run_periodic_checks());
+    tokio::spawn(Arc::clone(&server).discover_fleet_tables());
+    tokio::spawn(http.clone().run_sampler());
     let supervisor = Arc::new(Mutex::new(supervisor));
     let s3 = async {
         let Some(listener) = s3_listener else { return };
-        let timeouts =
-            Patience { stall_max: Some(STALL_MAX), ..patience::while_nobody_waits([&server.budget.answers]) };
+        let timeouts = Timeouts {
+            write_timeout: Some(S3_STALL_TIMEOUT),
+            ..timeouts::response_timeouts([&server.budget.responses])
+        };
         let state = Arc::clone(&server);
-        let s3_server = server.engines_server.clone().with_patience(timeouts);
+        let s3_server = server.s3_server.clone().with_timeouts(timeouts);
         let handler = move |request| {
-            let endpoint = Arc::clone(&state.now().engines.endpoint);
-            let proxied = proxy.may_want(&request).then(|| Box::pin(Arc::clone(&proxy).answer(&request)));
+            let endpoint = Arc::clone(&state.current().s3.endpoint);
+            let proxied = proxy.may_proxy(&request).then(|| Box::pin(Arc::clone(&proxy).proxy(&request)));
             async move {
                 if let Some(proxied) = proxied
                     && let Some(response) = proxied.await
                 {
                     return response;
                 }
-                endpoint.answer(request).await
+                endpoint.handle(request).await
             }
         };
-        s3_server.serve(listener, handler, end_of(server.running())).await;
+        s3_server.serve(listener, handler, wait_closed(server.running())).await;
     };
     let mut listening = pin!(maybe_done(async {
-        tokio::join!(s3, http.serve_operators(http_listener), kafka::serve(&server, kafka_listener))
+        tokio::join!(s3, http.serve_tcp(http_listener), kafka::serve(&server, kafka_listener))
     }));
     let result = tokio::select! {
         exit = stop.received() => Ok(exit),
-        () = keep_up(&supervisor, &server, hangups) => Ok(Exit::Terminated),
+        () = reload_loop(&supervisor, &server, hangups) => Ok(Exit::Terminated),
         // The supervisor stops the server if it cannot reopen the hold.
-        () = end_of(server.running()) => Ok(Exit::Error),
-        reason = server.streams.until_unable() => Err(reason),
+        () = wait_closed(server.running()) => Ok(Exit::Error),
+        reason = server.streams.wait_for_fatal_error() => Err(reason),
         () = listening.as_mut().then(|()| std::future::pending()) => Ok(Exit::Error),
     };
     server.stop();
     let stopped_at = Instant::now();
-    if server.streams.holds_answers() {
-        drop(timeout(HELD_DRAIN_MAX, listening.as_mut()).await);
+    if server.streams.acks_from_bucket() {
+        drop(timeout(BUCKET_ACK_DRAIN_TIMEOUT, listening.as_mut()).await);
     } else {
         listening.as_mut().await;
     }
     if result.is_ok() {
-        tokio::join!(say_farewell(&server, stopped_at), listening);
+        tokio::join!(write_handover(&server, stopped_at), listening);
     }
-    drop(timeout(CLOSE_MAX, aside(&supervisor, Supervisor::close)).await);
+    drop(timeout(CLOSE_TIMEOUT, run_on_supervisor(&supervisor, Supervisor::close)).await);
     result.map(|exit| if exit == Exit::Terminated { Exit::Done } else { exit })
 }
 
-async fn say_farewell(server: &Daemon, stopped_at: Instant) {
+async fn write_handover(server: &ServerState, stopped_at: Instant) {
     let streams = server.streams.clone();
     let deadline = (stopped_at + HANDOVER_TIMEOUT).max(Instant::now() + HANDOVER_TIME_MIN);
-    let reason =
-        match timeout_at(deadline, chunk_store::spawn_store_work(move || streams.say_farewell())).await {
-            Ok(Ok(Ok(()))) => return,
-            Ok(Ok(Err(error))) => error.to_string(),
-            _ => "it does not answer in time".to_owned(),
-        };
-    server.notes().tell(&if server.streams.holds_answers() {
+    let reason = match timeout_at(deadline, chunk_store::spawn_store_work(move || streams.hand_over())).await
+    {
+        Ok(Ok(Ok(()))) => return,
+        Ok(Ok(Err(error))) => error.to_string(),
+        _ => "it does not answer in time".to_owned(),
+    };
+    server.notes().print_line(&if server.streams.acks_from_bucket() {
         format!("the bucket has not heard of this stop, so a successor waits for some seconds: {reason}")
     } else {
         format!("the bucket may lack the last changes, so keep the directory, and start the next daemon in it: {reason}")
@@ -237,53 +239,56 @@ async fn say_farewell(server: &Daemon, stopped_at: Instant) {
 }
 
 /// Reloads the configuration on SIGHUP, and reopens the hold when mounts change. Returns when the terminal is closed.
-async fn keep_up(supervisor: &Arc<Mutex<Supervisor>>, server: &Daemon, mut hangups: Signals) {
+async fn reload_loop(supervisor: &Arc<Mutex<Supervisor>>, server: &ServerState, mut hangups: Signals) {
     let had_terminal = stderr().is_terminal();
     loop {
         let work = tokio::select! {
             // Closing the terminal also sends SIGHUP. In that case stderr is no longer a terminal.
             _ = hangups.received() => if had_terminal && !stderr().is_terminal() { return } else { Supervisor::reload },
-            () = away::changed(server) => Supervisor::follow_mounts,
+            () = mounts::wait_for_change(server) => Supervisor::apply_mount_changes,
         };
-        if let Err(error) = aside(supervisor, work).await {
-            server.notes().say(&error.message);
+        if let Err(error) = run_on_supervisor(supervisor, work).await {
+            server.notes().note(&error.message);
         }
     }
 }
 
 /// Runs a blocking supervisor method on its own thread, so that requests and signals are still handled.
-async fn aside(supervisor: &Arc<Mutex<Supervisor>>, work: fn(&mut Supervisor)) -> Outcome<()> {
+async fn run_on_supervisor(
+    supervisor: &Arc<Mutex<Supervisor>>,
+    work: fn(&mut Supervisor),
+) -> CommandResult<()> {
     let supervisor = Arc::clone(supervisor);
     let (done, finished) = oneshot::channel();
-    start_thread("supervisor", move || {
+    spawn_detached("supervisor", move || {
         work(&mut locked(&supervisor));
         let _nobody_waits = done.send(());
     })?;
     finished.await.map_err(|_| {
-        Failure::new(Exit::Error, "the settings could not be applied, because of a fault of the program")
+        CommandError::new(Exit::Error, "the settings could not be applied, because of a fault of the program")
     })
 }
 
 /// Prints the startup report with the addresses, and notifies systemd that the server is ready.
-fn report(config: &Chosen, sockets: &Sockets) -> Outcome<()> {
-    let Chosen { arguments, settings, .. } = config;
+fn report_startup(config: &ServerConfig, sockets: &Sockets) -> CommandResult<()> {
+    let ServerConfig { arguments, settings, .. } = config;
     let PerPort { s3, http, kafka } = sockets.addresses();
     if arguments.tls_cert.is_none() && http.iter().chain(&kafka).any(|address| !address.ip().is_loopback()) {
         Notes::new(settings)
-            .say("tokens and records cross the network unencrypted: --tls-cert protects them");
+            .note("tokens and records cross the network unencrypted: --tls-cert protects them");
     }
     let served = arguments
         .bucket
         .iter()
-        .filter(|bucket| config.location.is_none() || bucket.name != named::BUCKET)
-        .map(|bucket| Served { name: bucket.name.clone(), url: without_secrets(bucket.url.as_str()) });
+        .filter(|bucket| config.location.is_none() || bucket.name != location::STREAMS_BUCKET)
+        .map(|bucket| ServedBucket { name: bucket.name.clone(), url: redact_urls(bucket.url.as_str()) });
     let url = |address: SocketAddr| format!("{}://{address}", config.scheme());
     // Under socket activation, the S3 socket exists even if no bucket is served.
     let s3 = if arguments.bucket.is_empty() { None } else { s3.map(url) };
-    let serving = Serving { s3, http: http.map(url), kafka, buckets: served.collect() };
+    let serving = StartupReport { s3, http: http.map(url), kafka, buckets: served.collect() };
     // A server that restarted after being fenced prints nothing: the reader of the first report may have closed the
     // pipe.
-    if !was_overtaken() {
+    if !was_fenced() {
         print_object(settings.format, &serving, || {
             let buckets =
                 serving.buckets.iter().map(|bucket| format!("s3://{}  {}", bucket.name, bucket.url));
@@ -299,14 +304,14 @@ fn report(config: &Chosen, sockets: &Sockets) -> Outcome<()> {
 }
 
 /// Prints a hint on how to use the running server.
-fn say(server: &Daemon, sockets: &Sockets) {
-    let current = server.now();
+fn print_usage_hint(server: &ServerState, sockets: &Sockets) {
+    let current = server.current();
     let http = sockets.addresses().http;
-    server.notes().say(&match (server.streams.site().zip(http), current.engines.address) {
+    server.notes().note(&match (server.streams.node_config().zip(http), current.s3.address) {
         (Some((node, http)), _) => format!(
             "send records to {}://{http}/v1/streams/NAME/records, and query them with `loghold query`; their Parquet goes to {}/{}; ^C stops",
-            current.chosen.scheme(),
-            without_secrets(node.store.url()),
+            current.config.scheme(),
+            redact_urls(node.store.url()),
             node.namespace
         ),
         (None, Some(_)) => "engines can read now; ^C stops (`loghold serve --help` has their settings)".to_owned(),

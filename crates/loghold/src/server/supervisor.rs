@@ -12,17 +12,17 @@ use streams::{Catalog, Streams, Task};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
-use crate::process::exit::Outcome;
-use crate::server::access::{Credentials, Sockets, listen_to_shells};
-use crate::server::chosen::Chosen;
-use crate::server::daemon::{Daemon, Now};
-use crate::server::door::door_of;
-use crate::server::http::Http;
+use crate::process::exit::CommandResult;
+use crate::server::config::ServerConfig;
+use crate::server::control_socket::ControlSocket;
+use crate::server::endpoints::advertised_endpoints;
+use crate::server::http::HttpApi;
 use crate::server::jobs::{Job, JobState};
-use crate::server::named;
-use crate::server::operations::Operations;
-use crate::server::plans::Logs;
-use crate::server::s3::{Front, Others};
+use crate::server::listeners::{Credentials, Sockets, listen_log_socket};
+use crate::server::location;
+use crate::server::s3::{NamespaceProxy, S3Service};
+use crate::server::single_logs::SingleLogs;
+use crate::server::state::{Reloadable, ServerState};
 use crate::server::worker::Worker;
 use crate::terminal::notes::Notes;
 
@@ -31,20 +31,20 @@ pub(super) const TABLES_DIR: &str = ".tables";
 const SCRATCH_DIR: &str = "scratch";
 
 /// The timeout for stopping jobs. After it, the server continues without waiting for them.
-const JOBS_END_MAX: Duration = Duration::from_millis(700);
+const JOB_STOP_TIMEOUT: Duration = Duration::from_millis(700);
 
 /// Owns the server's components. Its methods block, so they must not be called from an async task.
 #[derive(Debug)]
 pub(super) struct Supervisor {
-    pub(super) daemon: Arc<Daemon>,
-    pub(super) http: Http,
-    pub(super) others: Arc<Others>,
-    front: Front,
+    pub(super) server: Arc<ServerState>,
+    pub(super) http: HttpApi,
+    pub(super) namespace_proxy: Arc<NamespaceProxy>,
+    s3_service: S3Service,
     runtime: Handle,
     jobs: Vec<Job>,
     /// `None` while the hold (chunk cache) is closed.
-    of_worker: Option<WorkerTasks>,
-    shells: Option<LogSocket>,
+    worker_tasks: Option<WorkerTasks>,
+    log_socket: Option<LogSocket>,
 }
 
 /// The tasks that serve the open hold. Dropping this stops them.
@@ -66,10 +66,10 @@ struct LogSocket {
 impl Supervisor {
     /// Starts the server. After a failover, `sockets` are the standby's sockets. Otherwise new ones are opened.
     pub(super) fn start(
-        config: Arc<Chosen>,
+        config: Arc<ServerConfig>,
         sockets: Option<Sockets>,
         runtime: &Handle,
-    ) -> Outcome<(Supervisor, Sockets)> {
+    ) -> CommandResult<(Supervisor, Sockets)> {
         let credentials = Credentials::read(&config.arguments)?;
         // Create the data directory first, with private permissions. As an implicit parent of the hold's directory, it
         // would be accessible to other users. An error is reported later, when the streams open it.
@@ -82,204 +82,208 @@ impl Supervisor {
     }
 
     fn start_with(
-        config: Arc<Chosen>,
+        config: Arc<ServerConfig>,
         credentials: Credentials,
         sockets: Option<Sockets>,
         worker: Arc<Worker>,
         runtime: &Handle,
-    ) -> Outcome<(Supervisor, Sockets)> {
+    ) -> CommandResult<(Supervisor, Sockets)> {
         // Bind after opening the hold: if another server is running, its lock gives a clearer error than its port.
         let sockets = match sockets {
             Some(sockets) => sockets,
             None => Sockets::open(&config.arguments, &credentials, &Notes::new(&config.settings))?,
         };
-        Logs::check(&config)?;
-        let s3_address = if config.arguments.bucket.is_empty() { None } else { sockets.of_engines() };
-        let jobs = JobState::all(&config, s3_address)?;
+        SingleLogs::check(&config)?;
+        let s3_address = if config.arguments.bucket.is_empty() { None } else { sockets.s3_address() };
+        let jobs = JobState::from_config(&config, s3_address)?;
         let budget = config.budget(&Notes::new(&config.settings));
-        let (scratch, catalog_dir) = room_for_tables(&worker.first_dir, &budget);
+        let (scratch, catalog_dir) = open_table_storage(&worker.first_dir, &budget);
         let streams = Streams::new(runtime, &scratch, &budget, &Clock::system());
         if let Some(location) = &config.location {
-            location.enter(&config, door_of(&config, &sockets), &streams)?;
+            location.open_streams(&config, advertised_endpoints(&config, &sockets), &streams)?;
         }
-        let catalog = Catalog::new(&streams, catalog_dir, named::BUCKET, config.arguments.stale_max);
-        let s3_server = credentials.server(&budget);
-        let s3_service = Front::new(
+        let catalog =
+            Catalog::new(&streams, catalog_dir, location::STREAMS_BUCKET, config.arguments.stale_max);
+        let s3_server = credentials.http_server(&budget);
+        let s3_service = S3Service::new(
             &streams,
             &catalog,
             &credentials,
             &s3_server,
-            sockets.of_engines(),
+            sockets.s3_address(),
             &config,
-            &budget.answers,
+            &budget.responses,
         );
-        let buckets = s3_service.open(&config, &worker, None, runtime)?;
-        named::configure(&streams, &config, s3_service.copies(&buckets));
-        let logs = Logs::open(&config, &streams, &Logs::default());
-        let s3 = s3_service.serve(buckets, logs.served.as_ref(), None);
-        let proxy = Arc::new(Others::new(&streams, &catalog, &s3_service.rest, &config));
-        let current = Now { chosen: config, worker, engines: s3, logs };
-        let server = Daemon::new(streams, catalog, credentials, s3_server, budget, current);
-        let http = Http::new(&server, &s3_service.rest);
+        let buckets = s3_service.open_buckets(&config, &worker, None, runtime)?;
+        location::configure_streams(&streams, &config, s3_service.table_copies(&buckets));
+        let logs = SingleLogs::open(&config, &streams, &SingleLogs::default());
+        let s3 = s3_service.build_state(buckets, logs.served.as_ref(), None);
+        let proxy = Arc::new(NamespaceProxy::new(&streams, &catalog, &s3_service.rest, &config));
+        let current = Reloadable { config, worker, s3, logs };
+        let server = ServerState::new(streams, catalog, credentials, s3_server, budget, current);
+        let http = HttpApi::new(&server, &s3_service.rest);
         let mut supervisor = Supervisor {
-            daemon: server,
+            server,
             http,
-            others: proxy,
-            front: s3_service,
+            namespace_proxy: proxy,
+            s3_service,
             runtime: runtime.clone(),
             jobs: Vec::new(),
-            of_worker: None,
-            shells: None,
+            worker_tasks: None,
+            log_socket: None,
         };
-        supervisor.run_beside(jobs)?;
+        supervisor.start_background_tasks(jobs)?;
         Ok((supervisor, sockets))
     }
 
     /// Reloads the config file, the plans and the credentials. If any of them is invalid, nothing changes.
     pub(super) fn reload(&mut self) {
         let applied = self.try_reload();
-        self.daemon.notes().say(&match &applied {
+        self.server.notes().note(&match &applied {
             Ok(()) => "settings, plans, keys, token and certificate were read again".to_owned(),
             Err(error) => {
                 format!("settings, plans, keys, token and certificate stay as they were: {}", error.message)
             }
         });
-        *locked(&self.daemon.refused) = applied.err().map(|error| error.message);
+        *locked(&self.server.reload_error) = applied.err().map(|error| error.message);
     }
 
-    fn try_reload(&mut self) -> Outcome<()> {
-        let previous = Arc::clone(&self.daemon.now().chosen);
-        let newer = Chosen::read()?;
-        previous.expect_same_door(&newer)?;
+    fn try_reload(&mut self) -> CommandResult<()> {
+        let previous = Arc::clone(&self.server.current().config);
+        let newer = ServerConfig::read()?;
+        previous.ensure_reloadable(&newer)?;
         let credentials = Credentials::read(&newer.arguments)?;
-        newer.expect_plans()?;
-        Logs::check(&newer)?;
+        newer.ensure_plans_valid()?;
+        SingleLogs::check(&newer)?;
         let newer = Arc::new(newer);
-        Logs::expect_fit(&newer, &self.daemon.streams)?;
+        SingleLogs::ensure_plans_compatible(&newer, &self.server.streams)?;
         self.apply(newer, &previous)?;
-        self.daemon.credentials.replace(credentials);
+        self.server.credentials.replace(credentials);
         Ok(())
     }
 
     /// Reopens the hold with the disks that are currently mounted.
-    pub(super) fn follow_mounts(&mut self) {
-        let config = Arc::clone(&self.daemon.now().chosen);
+    pub(super) fn apply_mount_changes(&mut self) {
+        let config = Arc::clone(&self.server.current().config);
         if let Err(error) = self.apply(Arc::clone(&config), &config) {
-            self.daemon
+            self.server
                 .notes()
-                .say(&format!("the data directories could not be opened again: {}", error.message));
+                .note(&format!("the data directories could not be opened again: {}", error.message));
         }
     }
 
     /// Applies a configuration. If that fails after the hold was closed, rolls back to `previous`. If the rollback
     /// fails too, stops the server.
-    fn apply(&mut self, config: Arc<Chosen>, previous: &Arc<Chosen>) -> Outcome<()> {
+    fn apply(&mut self, config: Arc<ServerConfig>, previous: &Arc<ServerConfig>) -> CommandResult<()> {
         let result = self.try_apply(config);
         if result.is_err()
-            && self.of_worker.is_none()
+            && self.worker_tasks.is_none()
             && let Err(error) = self.try_apply(Arc::clone(previous))
         {
-            self.daemon.notes().fail(&error);
-            self.daemon.stop();
+            self.server.notes().print_error(&error);
+            self.server.stop();
         }
         result
     }
 
-    fn try_apply(&mut self, config: Arc<Chosen>) -> Outcome<()> {
-        let previous = self.daemon.now();
+    fn try_apply(&mut self, config: Arc<ServerConfig>) -> CommandResult<()> {
+        let previous = self.server.current();
         let options = config.settings.hold_options()?;
-        let jobs = JobState::all(&config, previous.engines.address)?;
+        let jobs = JobState::from_config(&config, previous.s3.address)?;
         let unmounted = away_dirs(&options);
-        let has_same_disks =
-            unmounted.iter().map(|entry| &entry.dir).eq(previous.worker.away.iter().map(|entry| &entry.dir));
+        let has_same_disks = unmounted.iter().map(|entry| &entry.dir).eq(previous
+            .worker
+            .unmounted
+            .iter()
+            .map(|entry| &entry.dir));
         let keeps_worker =
-            self.of_worker.is_some() && has_same_disks && Worker::suits(&previous.chosen, &config);
+            self.worker_tasks.is_some() && has_same_disks && Worker::is_reusable(&previous.config, &config);
         let worker = if keeps_worker {
             Arc::clone(&previous.worker)
         } else {
             self.close_worker();
             Arc::new(Worker::open(&config, unmounted, &self.runtime)?)
         };
-        let buckets = self.front.open(&config, &worker, Some(&previous.engines), &self.runtime);
+        let buckets = self.s3_service.open_buckets(&config, &worker, Some(&previous.s3), &self.runtime);
         if buckets.is_err() && !keeps_worker {
             worker.hold.close();
         }
         let buckets = buckets?;
         // Limits that were set through the HTTP API stay in effect until the config file changes them.
-        if keeps_worker && options.limits != previous.chosen.settings.source_options().limits {
+        if keeps_worker && options.limits != previous.config.settings.source_options().limits {
             worker.hold.set_limits(options.limits)?;
         }
-        named::configure(&self.daemon.streams, &config, self.front.copies(&buckets));
-        let logs = Logs::open(&config, &self.daemon.streams, &previous.logs);
-        let s3 = self.front.serve(buckets, logs.served.as_ref(), Some(&previous.engines));
-        self.daemon.replace(Now { chosen: config, worker, engines: s3, logs });
-        self.run_beside(jobs)
+        location::configure_streams(&self.server.streams, &config, self.s3_service.table_copies(&buckets));
+        let logs = SingleLogs::open(&config, &self.server.streams, &previous.logs);
+        let s3 = self.s3_service.build_state(buckets, logs.served.as_ref(), Some(&previous.s3));
+        self.server.set_current(Reloadable { config, worker, s3, logs });
+        self.start_background_tasks(jobs)
     }
 
     /// Starts or updates the components that need the `ServerState`: the Unix sockets for local commands, and the jobs.
-    fn run_beside(&mut self, mut jobs: Vec<JobState>) -> Outcome<()> {
-        let current = self.daemon.now();
+    fn start_background_tasks(&mut self, mut jobs: Vec<JobState>) -> CommandResult<()> {
+        let current = self.server.current();
         let runtime = self.runtime.clone();
-        let Now { chosen: config, worker, .. } = &*current;
-        let health = &self.daemon.health;
+        let Reloadable { config, worker, .. } = &*current;
+        let health = &self.server.health;
         let _inside = runtime.enter();
-        if self.of_worker.is_none() {
+        if self.worker_tasks.is_none() {
             let (running, until) = watch::channel(());
-            let listener = Operations::listen(&worker.first_dir)?;
-            runtime.spawn(Operations::serve(listener, Arc::clone(&self.daemon), until));
+            let listener = ControlSocket::listen(&worker.first_dir)?;
+            runtime.spawn(ControlSocket::serve(listener, Arc::clone(&self.server), until));
             let mut tasks = Vec::new();
-            if let (Some(peers), Some(board)) = (&worker.neighbours, &worker.fleet) {
-                tasks.push(Task::start(
+            if let (Some(peers), Some(board)) = (&worker.peers, &worker.fleet) {
+                tasks.push(Task::spawn(
                     &runtime,
-                    Arc::clone(peers).follow(board.clone(), health.fleet.clone()),
+                    Arc::clone(peers).track_placements(board.clone(), health.fleet.clone()),
                 ));
             }
-            tasks.push(Task::start(&runtime, self.http.follow(&worker.hold)));
-            self.of_worker = Some(WorkerTasks { _running: running, _tasks: tasks });
+            tasks.push(Task::spawn(&runtime, self.http.publish_hold_events(&worker.hold)));
+            self.worker_tasks = Some(WorkerTasks { _running: running, _tasks: tasks });
         }
-        if self.shells.as_ref().map(|socket| &socket.log_dir) != config.arguments.log.as_ref() {
-            self.shells = config.arguments.log.clone().and_then(|log_dir| {
+        if self.log_socket.as_ref().map(|socket| &socket.log_dir) != config.arguments.log.as_ref() {
+            self.log_socket = config.arguments.log.clone().and_then(|log_dir| {
                 let (running, until) = watch::channel(());
-                let listener = listen_to_shells(&log_dir, &self.daemon.notes())?;
-                runtime.spawn(self.http.clone().serve_shells(listener, until));
+                let listener = listen_log_socket(&log_dir, &self.server.notes())?;
+                runtime.spawn(self.http.clone().serve_unix_socket(listener, until));
                 Some(LogSocket { log_dir, _running: running })
             });
         }
         // No job runs while a disk is unmounted, because it would download that disk's chunks again.
-        if !worker.away.is_empty() {
+        if !worker.unmounted.is_empty() {
             jobs.clear();
         }
         let obsolete =
-            self.jobs.extract_if(.., |job| !jobs.iter().any(|state| state.is_like(&job.state))).collect();
-        Job::end(obsolete, JOBS_END_MAX);
-        jobs.retain(|state| !self.jobs.iter().any(|job| state.is_like(&job.state)));
+            self.jobs.extract_if(.., |job| !jobs.iter().any(|state| state.is_same_job(&job.state))).collect();
+        Job::stop_all(obsolete, JOB_STOP_TIMEOUT);
+        jobs.retain(|state| !self.jobs.iter().any(|job| state.is_same_job(&job.state)));
         for state in jobs {
             self.jobs.push(Job::start(state, worker, health, &config.settings, &runtime)?);
         }
-        self.daemon.set_jobs(self.jobs.iter().map(|job| Arc::clone(&job.state)).collect());
+        self.server.set_jobs(self.jobs.iter().map(|job| Arc::clone(&job.state)).collect());
         Ok(())
     }
 
     fn close_worker(&mut self) {
-        let worker = Arc::clone(&self.daemon.now().worker);
-        if self.of_worker.take().is_some() {
-            Operations::forget(&worker.first_dir);
+        let worker = Arc::clone(&self.server.current().worker);
+        if self.worker_tasks.take().is_some() {
+            ControlSocket::remove(&worker.first_dir);
         }
-        Job::end(std::mem::take(&mut self.jobs), JOBS_END_MAX);
+        Job::stop_all(std::mem::take(&mut self.jobs), JOB_STOP_TIMEOUT);
         worker.hold.close();
     }
 
     /// Shuts down. The logs are closed first, because that makes their last records durable.
     pub(super) fn close(&mut self) {
-        self.shells = None;
-        self.daemon.streams.close();
+        self.log_socket = None;
+        self.server.streams.close();
         self.close_worker();
     }
 }
 
 /// Returns the scratch space for the files of snapshots, and the catalog's directory. If the disk is not writable, both
 /// are kept in memory only.
-fn room_for_tables(data_dir: &Path, budget: &Budget) -> (Scratch, Option<Disk>) {
+fn open_table_storage(data_dir: &Path, budget: &Budget) -> (Scratch, Option<Disk>) {
     let dir = data_dir.join(TABLES_DIR);
     let scratch =
         Disk::open(&dir.join(SCRATCH_DIR)).and_then(|disk| Scratch::on_disk(disk, budget.unsealed_bytes));

@@ -12,74 +12,81 @@ use tokio::sync::watch;
 
 use crate::args::settings::Settings;
 use crate::health::Health;
-use crate::health::trouble::Trouble;
-use crate::operations::context::open_or_make;
-use crate::operations::operation::Work;
-use crate::operations::wishes::Wishes;
-use crate::process::exit::{Failure, Outcome};
-use crate::process::stop_signal::Until;
-use crate::server::chosen::Chosen;
-use crate::server::peers::held::HeldFiles;
-use crate::server::peers::neighbours::Neighbours;
-use crate::server::peers::workers::WorkerSource;
+use crate::health::condition::HealthCondition;
+use crate::operations::context::open_or_create_hold;
+use crate::operations::operation::OperationContext;
+use crate::operations::pending_downloads::PendingDownloads;
+use crate::process::exit::{CommandError, CommandResult};
+use crate::process::stop_signal::Cancellation;
+use crate::server::config::ServerConfig;
+use crate::server::peers::fleet_peers::FleetPeers;
+use crate::server::peers::local_files::LocalChunkFiles;
+use crate::server::peers::sources::PeerSource;
 use crate::terminal::notes::Notes;
 
 /// An open hold. It is replaced when a disk is mounted or unmounted, or when its download settings change.
 #[derive(Debug)]
 pub(super) struct Worker {
     pub(super) hold: Hold,
-    pub(super) wishes: Arc<Wishes>,
+    pub(super) pending_downloads: Arc<PendingDownloads>,
     /// The data directories whose disks are not mounted.
-    pub(super) away: Vec<AwayDir>,
+    pub(super) unmounted: Vec<AwayDir>,
     /// The first data directory that is mounted.
     pub(super) first_dir: PathBuf,
-    pub(super) neighbours: Option<Arc<Neighbours>>,
+    pub(super) peers: Option<Arc<FleetPeers>>,
     /// The fleet that this worker belongs to.
     pub(super) fleet: Option<Board>,
     /// The index of the hold's files by source URL. `None` if no bucket is served.
-    pub(super) held: Option<HeldFiles>,
+    pub(super) local_files: Option<LocalChunkFiles>,
 }
 
 impl Worker {
     /// Opens the hold. It accepts local files as sources, because followers may use them. `chunk get` still requires
     /// `--allow-files`.
-    pub(super) fn open(config: &Chosen, unmounted: Vec<AwayDir>, runtime: &Handle) -> Outcome<Worker> {
+    pub(super) fn open(
+        config: &ServerConfig,
+        unmounted: Vec<AwayDir>,
+        runtime: &Handle,
+    ) -> CommandResult<Worker> {
         let arguments = &config.arguments;
-        let settings = &config.settings.without(&unmounted);
+        let settings = &config.settings.without_unmounted(&unmounted);
         let mut parts = Settings::hold_parts_with_files();
-        let peers = Neighbours::of(arguments, settings)?;
+        let peers = FleetPeers::from_config(arguments, settings)?;
         if let Some((fleet, peers)) = arguments.fleet.as_ref().zip(peers.as_ref()) {
             let _inside = runtime.enter();
             let source = Sources::new(settings.source_options())?.get(fleet)?;
-            parts.sources.push((fleet.scheme().to_owned(), Arc::new(WorkerSource::new(peers, source))));
+            parts.sources.push((fleet.scheme().to_owned(), Arc::new(PeerSource::new(peers, source))));
         }
-        let hold = open_or_make(settings, settings.hold_options()?, parts)?;
+        let hold = open_or_create_hold(settings, settings.hold_options()?, parts)?;
         let first_dir = settings.data_dirs().first().cloned().unwrap_or_default();
         let open_rest = || {
-            let fleet = arguments.fleet.as_ref().map(|url| settings.store(url.as_str())).transpose()?;
+            let fleet = arguments.fleet.as_ref().map(|url| settings.open_store(url.as_str())).transpose()?;
             let files = if arguments.bucket.is_empty() {
                 None
             } else {
-                Some(HeldFiles::follow(&hold).map_err(|error| Failure::io("starting a thread", &error))?)
+                Some(
+                    LocalChunkFiles::start(&hold)
+                        .map_err(|error| CommandError::io("starting a thread", &error))?,
+                )
             };
-            Ok((wishes_of(&hold, &first_dir)?, fleet.map(|store| Board::of(&store)), files))
+            Ok((resume_pending_downloads(&hold, &first_dir)?, fleet.map(|store| Board::of(&store)), files))
         };
-        let (pending, fleet, files) = open_rest().inspect_err(|_: &Failure| hold.close())?;
+        let (pending, fleet, files) = open_rest().inspect_err(|_: &CommandError| hold.close())?;
         Ok(Worker {
             hold,
-            wishes: pending,
-            away: unmounted,
+            pending_downloads: pending,
+            unmounted,
             first_dir,
-            neighbours: peers,
+            peers,
             fleet,
-            held: files,
+            local_files: files,
         })
     }
 
     /// Returns whether a hold that was opened with `previous` can stay open under `newer`.
-    pub(super) fn suits(previous: &Chosen, newer: &Chosen) -> bool {
-        let fingerprint = |Chosen { arguments, settings, .. }: &Chosen| {
-            let given = &settings.given;
+    pub(super) fn is_reusable(previous: &ServerConfig, newer: &ServerConfig) -> bool {
+        let fingerprint = |ServerConfig { arguments, settings, .. }: &ServerConfig| {
+            let given = &settings.global;
             // Fleet workers read each other's buckets with the first access key, so buckets and keys matter too.
             let peers = arguments.fleet.as_ref().map(|fleet| (fleet, &arguments.bucket, &arguments.keys));
             format!("{:?}", (settings.data_dirs(), given.allow_private, &given.ca_file, &given.mirror, peers))
@@ -88,41 +95,47 @@ impl Worker {
     }
 
     /// Returns the context for running an operation on the hold.
-    pub(super) fn work(&self, settings: &Settings, health: &Health, notes: Notes, until: Until) -> Work {
-        Work {
+    pub(super) fn operation_context(
+        &self,
+        settings: &Settings,
+        health: &Health,
+        notes: Notes,
+        until: Cancellation,
+    ) -> OperationContext {
+        OperationContext {
             hold: self.hold.clone(),
-            settings: settings.without(&self.away),
+            settings: settings.without_unmounted(&self.unmounted),
             notes,
-            wishes: Some(Arc::clone(&self.wishes)),
-            until,
+            pending_downloads: Some(Arc::clone(&self.pending_downloads)),
+            cancellation: until,
             health: health.clone(),
             lag: watch::Sender::default(),
         }
     }
 
     /// Drops the persisted download requests for chunks that have arrived or were removed.
-    pub(super) fn settle(&self) {
-        if let Err(error) = self.wishes.settle(&self.hold) {
+    pub(super) fn prune_pending_downloads(&self) {
+        if let Err(error) = self.pending_downloads.prune(&self.hold) {
             tracing::warn!(%error, "chunks that have come, or were removed, are asked for again at the next start");
         }
     }
 
-    pub(super) fn troubles(&self) -> Vec<Trouble> {
+    pub(super) fn health_conditions(&self) -> Vec<HealthCondition> {
         let condition = |AwayDir { dir, mount }: &AwayDir| {
             let message = format!("the disk of {} is not mounted at {}", dir.display(), mount.display());
-            Trouble::new(
+            HealthCondition::new(
                 "disk_away",
                 message,
                 "Mount it. Until then its chunks cannot be read, and no chunk is downloaded.",
             )
         };
-        self.away.iter().map(condition).collect()
+        self.unmounted.iter().map(condition).collect()
     }
 }
 
-fn wishes_of(hold: &Hold, dir: &Path) -> Outcome<Arc<Wishes>> {
-    let failed = |error: io::Error| Failure::io("reading what was asked for before", &error);
-    let pending = Wishes::open(dir).map_err(failed)?;
+fn resume_pending_downloads(hold: &Hold, dir: &Path) -> CommandResult<Arc<PendingDownloads>> {
+    let failed = |error: io::Error| CommandError::io("reading what was asked for before", &error);
+    let pending = PendingDownloads::open(dir).map_err(failed)?;
     pending.resume(hold).map_err(failed)?;
     Ok(Arc::new(pending))
 }

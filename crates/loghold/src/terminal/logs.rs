@@ -10,32 +10,32 @@ use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
 use tracing_subscriber::util::SubscriberInitExt;
 
 use crate::args::GlobalArguments;
-use crate::terminal::output::{json_line, note_line, print_message, says_json};
+use crate::terminal::output::{json_line, json_logs_enabled, note_line, print_message};
 
 /// The crates whose events are shown.
-const OURS: [&str; 6] = ["buckets", "data_manager", "host", "loghold", "object_cache", "streams"];
+const LOGGED_CRATES: [&str; 6] = ["buckets", "data_manager", "host", "loghold", "object_cache", "streams"];
 
 /// Installs the global `tracing` subscriber.
-pub(crate) fn show(arguments: &GlobalArguments) {
+pub(crate) fn init(arguments: &GlobalArguments) {
     let level_max = match (arguments.quiet, arguments.verbose) {
         (true, _) => Level::ERROR,
         (false, true) => Level::DEBUG,
         (false, false) => Level::WARN,
     };
-    let targets = Targets::new().with_targets(OURS.map(|name| (name, level_max)));
+    let targets = Targets::new().with_targets(LOGGED_CRATES.map(|name| (name, level_max)));
     // This fails only if a subscriber is already installed, which then receives the events.
-    let _already_installed = tracing_subscriber::registry().with(Messages.with_filter(targets)).try_init();
+    let _already_installed = tracing_subscriber::registry().with(StderrLayer.with_filter(targets)).try_init();
 }
 
 /// A `tracing` layer that prints each event like the program's other messages, as a note or a JSON line.
-struct Messages;
+struct StderrLayer;
 
-impl<S: Subscriber> Layer<S> for Messages {
+impl<S: Subscriber> Layer<S> for StderrLayer {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
-        let mut fields = Fields::default();
+        let mut fields = EventFields::default();
         event.record(&mut fields);
         let message = fields.0.remove("message").unwrap_or_default();
-        let line = if says_json() {
+        let line = if json_logs_enabled() {
             let level = event.metadata().level().as_str().to_ascii_lowercase();
             let fields = fields.0.into_iter().map(|(name, value)| (name.to_owned(), value.into()));
             json_line(&level, &message, fields.collect())
@@ -49,9 +49,9 @@ impl<S: Subscriber> Layer<S> for Messages {
 
 /// Collects the fields of an event as strings, including its `message`.
 #[derive(Default)]
-struct Fields(BTreeMap<&'static str, String>);
+struct EventFields(BTreeMap<&'static str, String>);
 
-impl Visit for Fields {
+impl Visit for EventFields {
     fn record_str(&mut self, field: &Field, value: &str) {
         self.0.insert(field.name(), value.to_owned());
     }

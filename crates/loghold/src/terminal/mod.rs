@@ -1,7 +1,7 @@
 //! Terminal I/O: results on stdout, messages and progress on stderr, and confirmation prompts.
 
-pub(crate) mod asker;
 pub(crate) mod confirm;
+pub(crate) mod ipc;
 pub(crate) mod logs;
 pub(crate) mod notes;
 pub(crate) mod output;

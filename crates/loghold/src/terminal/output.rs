@@ -12,10 +12,10 @@ use serde::Serialize;
 use serde_json::{Map, Value, json};
 
 use crate::args::OutputFormat;
-use crate::process::exit::{Exit, Failure, Outcome};
-use crate::process::secrets::without_passwords;
+use crate::process::exit::{CommandError, CommandResult, Exit};
+use crate::process::secrets::redact_passwords;
 use crate::terminal::notes::Notes;
-use crate::text::timestamp::show_time;
+use crate::text::timestamp::format_timestamp;
 
 const BOLD: Style = Style::new().bold();
 const ERROR: Style = AnsiColor::Red.on_default().bold();
@@ -23,7 +23,7 @@ const HINT: Style = AnsiColor::Cyan.on_default().bold();
 const NOTE: Style = AnsiColor::Yellow.on_default().bold();
 
 /// Sets for the whole process whether colours are used.
-pub(crate) fn use_colors(when: clap::ColorChoice) {
+pub(crate) fn set_color_choice(when: clap::ColorChoice) {
     let choice = match when {
         clap::ColorChoice::Auto => ColorChoice::Auto,
         clap::ColorChoice::Always => ColorChoice::Always,
@@ -32,21 +32,21 @@ pub(crate) fn use_colors(when: clap::ColorChoice) {
     choice.write_global();
 }
 
-static SAYS_JSON: OnceLock<()> = OnceLock::new();
+static JSON_LOGS: OnceLock<()> = OnceLock::new();
 
 /// Enables JSON logging for the whole process: each line on stderr becomes a JSON object, for log collectors.
-pub(crate) fn say_json() {
+pub(crate) fn enable_json_logs() {
     // This may be called more than once.
-    let _already_enabled = SAYS_JSON.set(());
+    let _already_enabled = JSON_LOGS.set(());
 }
 
-pub(crate) fn says_json() -> bool {
-    SAYS_JSON.get().is_some()
+pub(crate) fn json_logs_enabled() -> bool {
+    JSON_LOGS.get().is_some()
 }
 
 /// Formats a log message as one JSON object with a timestamp and the given extra fields.
 pub(crate) fn json_line(level: &str, message: &str, extra_fields: Map<String, Value>) -> String {
-    let time = show_time(Clock::system().wall());
+    let time = format_timestamp(Clock::system().wall());
     let mut line = json!({ "time": time, "level": level, "message": message });
     if let Some(fields) = line.as_object_mut() {
         fields.extend(extra_fields);
@@ -60,7 +60,7 @@ pub(crate) fn print_rows<R: Serialize>(
     headings: &[&str],
     rows: &[R],
     cells: impl Fn(&R) -> Vec<String>,
-) -> Outcome<Exit> {
+) -> CommandResult<Exit> {
     print_as(format, rows, rows, |out| {
         write_table(out, heading_style(), headings, &rows.iter().map(cells).collect::<Vec<_>>())
     })
@@ -71,14 +71,14 @@ pub(crate) fn print_object<R: Serialize>(
     format: OutputFormat,
     object: &R,
     fields: impl FnOnce() -> Vec<(&'static str, String)>,
-) -> Outcome<Exit> {
+) -> CommandResult<Exit> {
     print_as(format, object, slice::from_ref(object), |out| {
         let fields = fields();
         let width = fields.iter().map(|(name, _)| name.chars().count()).max().unwrap_or(0);
         let bold = heading_style();
-        fields
-            .iter()
-            .try_for_each(|(name, value)| writeln!(out, "{bold}{name:<width$}{bold:#}  {}", plain(value)))
+        fields.iter().try_for_each(|(name, value)| {
+            writeln!(out, "{bold}{name:<width$}{bold:#}  {}", escape_control(value))
+        })
     })
 }
 
@@ -87,7 +87,7 @@ pub(crate) fn print_lines<R: Serialize>(
     format: OutputFormat,
     rows: &[R],
     line: impl Fn(&R) -> Vec<u8>,
-) -> Outcome<Exit> {
+) -> CommandResult<Exit> {
     print_as(format, rows, rows, |out| {
         rows.iter().try_for_each(|row| {
             out.write_all(&line(row))?;
@@ -102,7 +102,7 @@ fn print_as<R: Serialize>(
     document: &(impl Serialize + ?Sized),
     rows: &[R],
     text: impl FnOnce(&mut dyn Write) -> io::Result<()>,
-) -> Outcome<Exit> {
+) -> CommandResult<Exit> {
     print(|out| match format {
         OutputFormat::Table => text(out),
         OutputFormat::Json => {
@@ -115,31 +115,31 @@ fn print_as<R: Serialize>(
 
 /// A buffered writer that prints results incrementally: as one array in JSON, or below one header row in a table.
 /// Dropping it closes the array, so the output is valid JSON even after an error or a signal.
-pub(crate) struct Stream {
+pub(crate) struct OutputWriter {
     out: BufWriter<Box<dyn Write + Send>>,
-    is_ended: bool,
+    is_finished: bool,
     pub(crate) format: OutputFormat,
     /// How many results were printed.
     pub(crate) count: u64,
 }
 
-impl Stream {
-    pub(crate) fn new(format: OutputFormat) -> Stream {
-        Stream::to(io::stdout(), format)
+impl OutputWriter {
+    pub(crate) fn new(format: OutputFormat) -> OutputWriter {
+        OutputWriter::with_writer(io::stdout(), format)
     }
 
     /// Prints to `out` instead of stdout.
-    pub(crate) fn to(out: impl Write + Send + 'static, format: OutputFormat) -> Stream {
-        Stream { out: BufWriter::new(Box::new(out)), is_ended: false, format, count: 0 }
+    pub(crate) fn with_writer(out: impl Write + Send + 'static, format: OutputFormat) -> OutputWriter {
+        OutputWriter { out: BufWriter::new(Box::new(out)), is_finished: false, format, count: 0 }
     }
 
     /// Prints to the server's log instead of stdout, for a job that runs inside the server.
-    pub(crate) fn to_notes(notes: &Notes) -> Stream {
-        Stream::to(notes.clone(), OutputFormat::Table)
+    pub(crate) fn to_notes(notes: &Notes) -> OutputWriter {
+        OutputWriter::with_writer(notes.clone(), OutputFormat::Table)
     }
 
     /// Prints and flushes one result: `line` in the text formats, or `row` as JSON.
-    pub(crate) fn print_line<R: Serialize>(&mut self, row: &R, line: &str) -> Outcome<()> {
+    pub(crate) fn print_line<R: Serialize>(&mut self, row: &R, line: &str) -> CommandResult<()> {
         self.write(|| row, |out, _| out.write_all(format!("{line}\n").as_bytes()))?;
         self.flush()
     }
@@ -150,7 +150,7 @@ impl Stream {
         headings: &[&str],
         row: &R,
         cells: impl Fn(&R) -> Vec<String>,
-    ) -> Outcome<()> {
+    ) -> CommandResult<()> {
         let text = |out: &mut dyn Write, is_first: bool| {
             let mut table = Vec::new();
             write_table(&mut table, heading_style(), headings, &[cells(row)])?;
@@ -167,7 +167,7 @@ impl Stream {
         &mut self,
         row: impl FnOnce() -> R,
         text: impl FnOnce(&mut dyn Write, bool) -> io::Result<()>,
-    ) -> Outcome<()> {
+    ) -> CommandResult<()> {
         let out = &mut self.out;
         let is_first = self.count == 0;
         self.count += 1;
@@ -178,50 +178,50 @@ impl Stream {
             OutputFormat::Jsonl => write_json_line(out, &row()),
             OutputFormat::Table | OutputFormat::Raw => text(out, is_first),
         };
-        written.map_err(|error| not_printed(&error))
+        written.map_err(|error| stdout_error(&error))
     }
 
-    pub(crate) fn flush(&mut self) -> Outcome<()> {
-        self.out.flush().map_err(|error| not_printed(&error))
+    pub(crate) fn flush(&mut self) -> CommandResult<()> {
+        self.out.flush().map_err(|error| stdout_error(&error))
     }
 
     /// Closes the JSON array, if there is one, and flushes. Unlike `drop`, this reports write errors.
-    pub(crate) fn end(&mut self) -> Outcome<()> {
-        self.is_ended = true;
+    pub(crate) fn finish(&mut self) -> CommandResult<()> {
+        self.is_finished = true;
         let end: &[u8] = match (self.format, self.count) {
             (OutputFormat::Json, 0) => b"[]\n",
             (OutputFormat::Json, _) => b"\n]\n",
             _ => b"",
         };
-        self.out.write_all(end).map_err(|error| not_printed(&error))?;
+        self.out.write_all(end).map_err(|error| stdout_error(&error))?;
         self.flush()
     }
 }
 
-impl Drop for Stream {
+impl Drop for OutputWriter {
     fn drop(&mut self) {
-        if !self.is_ended {
+        if !self.is_finished {
             // The command is already ending for another reason, so a write error is ignored.
-            let _unprinted = self.end();
+            let _unprinted = self.finish();
         }
     }
 }
 
 /// Runs `write` on buffered stdout, and returns [`Exit::Done`]. It bypasses `anstream`, whose stripping of colour codes
 /// would also remove bytes from paths.
-pub(crate) fn print(write: impl FnOnce(&mut dyn Write) -> io::Result<()>) -> Outcome<Exit> {
+pub(crate) fn print(write: impl FnOnce(&mut dyn Write) -> io::Result<()>) -> CommandResult<Exit> {
     let mut out = BufWriter::new(io::stdout().lock());
-    write(&mut out).map_err(|error| not_printed(&error))?;
-    out.flush().map_err(|error| not_printed(&error))?;
+    write(&mut out).map_err(|error| stdout_error(&error))?;
+    out.flush().map_err(|error| stdout_error(&error))?;
     Ok(Exit::Done)
 }
 
 /// Converts an error from writing to stdout.
-fn not_printed(error: &io::Error) -> Failure {
+fn stdout_error(error: &io::Error) -> CommandError {
     match error.kind() {
         // The reader of the pipe has exited, as `head` does. The command ends without a message.
-        io::ErrorKind::BrokenPipe => Failure::new(Exit::PipeClosed, ""),
-        _ => Failure::io("writing to stdout", error),
+        io::ErrorKind::BrokenPipe => CommandError::new(Exit::PipeClosed, ""),
+        _ => CommandError::io("writing to stdout", error),
     }
 }
 
@@ -232,32 +232,32 @@ pub(crate) fn or_none(number: Option<impl ToString>) -> String {
 
 /// Prints a line on stderr, with passwords redacted. Write errors are ignored.
 pub(crate) fn print_message(line: &str) {
-    let _ignored = writeln!(anstream::stderr().lock(), "{}", without_passwords(line));
+    let _ignored = writeln!(anstream::stderr().lock(), "{}", redact_passwords(line));
 }
 
 /// Reports on stderr why the program has failed.
-pub(crate) fn print_failure(failure: &Failure) {
+pub(crate) fn print_error(failure: &CommandError) {
     if failure.exit == Exit::PipeClosed {
         return;
     }
-    if says_json() {
+    if json_logs_enabled() {
         let mut hint = Map::new();
         if let Some(text) = &failure.hint {
             hint.insert("hint".to_owned(), json!(text));
         }
         return print_message(&json_line("error", &failure.message, hint));
     }
-    print_message(&format!("{ERROR}error:{ERROR:#} {}", plain(&failure.message)));
+    print_message(&format!("{ERROR}error:{ERROR:#} {}", escape_control(&failure.message)));
     if let Some(hint) = &failure.hint {
-        print_message(&format!("{HINT}hint:{HINT:#} {}", plain(hint)));
+        print_message(&format!("{HINT}hint:{HINT:#} {}", escape_control(hint)));
     }
 }
 
 /// Prints clap's help or usage error, and exits. Passwords are redacted, because the text may quote a URL from an
 /// option or an environment variable.
-pub(crate) fn end_with_usage(error: &clap::Error) -> ! {
+pub(crate) fn exit_with_usage(error: &clap::Error) -> ! {
     let text = error.render().to_string();
-    let redacted = without_passwords(&text);
+    let redacted = redact_passwords(&text);
     if redacted == text {
         error.exit();
     }
@@ -271,11 +271,11 @@ pub(crate) fn end_with_usage(error: &clap::Error) -> ! {
 
 /// Formats a message with the prefix `note:`.
 pub(crate) fn note_line(text: &str) -> String {
-    format!("{NOTE}note:{NOTE:#} {}", plain(text))
+    format!("{NOTE}note:{NOTE:#} {}", escape_control(text))
 }
 
 /// Escapes control characters, so that untrusted text cannot inject terminal escape sequences.
-pub(crate) fn plain(text: &str) -> Cow<'_, str> {
+pub(crate) fn escape_control(text: &str) -> Cow<'_, str> {
     if text.chars().any(char::is_control) {
         text.chars()
             .flat_map(|c| if c.is_control() { c.escape_default().collect::<Vec<_>>() } else { vec![c] })
@@ -303,7 +303,7 @@ fn write_table(out: &mut dyn Write, bold: Style, headings: &[&str], rows: &[Vec<
     let width_of = |text: &str| text.chars().count();
     let mut widths: Vec<usize> = headings.iter().map(|heading| width_of(heading)).collect();
     let rows: Vec<Vec<Cow<'_, str>>> =
-        rows.iter().map(|row| row.iter().map(|cell| plain(cell)).collect()).collect();
+        rows.iter().map(|row| row.iter().map(|cell| escape_control(cell)).collect()).collect();
     for row in &rows {
         for (width, cell) in widths.iter_mut().zip(row) {
             *width = (*width).max(width_of(cell));
@@ -331,7 +331,7 @@ mod tests {
     fn an_array_is_whole_whatever_ends_a_command() {
         for rows in 0..3 {
             let (reader, writer) = io::pipe().unwrap();
-            let mut out = Stream::to(writer, OutputFormat::Json);
+            let mut out = OutputWriter::with_writer(writer, OutputFormat::Json);
             (0..rows).for_each(|row| out.print_line(&row, "a row").unwrap());
             drop(out);
             let printed = io::read_to_string(reader).unwrap();
@@ -351,8 +351,8 @@ mod tests {
     }
 
     #[test]
-    fn foreign_text_cannot_steer_the_terminal() {
-        assert_eq!(plain("a\u{1b}[31mb\n"), "a\\u{1b}[31mb\\n");
-        assert_eq!(plain("plain é"), "plain é");
+    fn untrusted_text_cannot_control_the_terminal() {
+        assert_eq!(escape_control("a\u{1b}[31mb\n"), "a\\u{1b}[31mb\\n");
+        assert_eq!(escape_control("plain é"), "plain é");
     }
 }

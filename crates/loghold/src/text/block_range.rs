@@ -6,11 +6,11 @@ use std::ops::Range;
 
 /// Parses `a..b` or `a..=b` into a half-open range.
 pub(crate) fn parse_block_range(text: &str) -> Result<Range<u64>, String> {
-    const WANTED: &str = "write it as FIRST..END (without END) or FIRST..=LAST, such as 0..36";
-    let (start, end) = text.split_once("..").ok_or(WANTED)?;
+    const SYNTAX_HINT: &str = "write it as FIRST..END (without END) or FIRST..=LAST, such as 0..36";
+    let (start, end) = text.split_once("..").ok_or(SYNTAX_HINT)?;
     let last = end.strip_prefix('=');
     if start.is_empty() || last.unwrap_or(end).is_empty() {
-        return Err(format!("{text} names one end, or none: {WANTED}"));
+        return Err(format!("{text} names one end, or none: {SYNTAX_HINT}"));
     }
     let start = parse_block(start)?;
     let end = match last {
@@ -23,7 +23,7 @@ pub(crate) fn parse_block_range(text: &str) -> Result<Range<u64>, String> {
 }
 
 /// Like [`parse_block_range`], and also parses `a..`, which stands for all blocks from `a` on.
-pub(crate) fn parse_block_range_from(text: &str) -> Result<Range<u64>, String> {
+pub(crate) fn parse_open_block_range(text: &str) -> Result<Range<u64>, String> {
     match text.strip_suffix("..") {
         Some(start) => parse_block(start).map(|start| start..u64::MAX),
         None => parse_block_range(text),
@@ -39,14 +39,14 @@ pub(crate) fn parse_block(text: &str) -> Result<u64, String> {
 }
 
 /// Formats a half-open range in the syntax of [`parse_block_range`].
-pub(crate) fn show_block_range(range: &Range<u64>) -> String {
+pub(crate) fn format_block_range(range: &Range<u64>) -> String {
     format!("{}..{}", range.start, range.end)
 }
 
 /// Formats a list of ranges, truncated to the first few so that a message stays short.
-pub(crate) fn show_block_ranges(ranges: &[Range<u64>]) -> String {
+pub(crate) fn format_block_ranges(ranges: &[Range<u64>]) -> String {
     const SHOWN_MAX: usize = 5;
-    let text = ranges.iter().take(SHOWN_MAX).map(show_block_range).collect::<Vec<_>>().join(", ");
+    let text = ranges.iter().take(SHOWN_MAX).map(format_block_range).collect::<Vec<_>>().join(", ");
     if ranges.len() > SHOWN_MAX {
         return format!("{text} and {} more", ranges.len() - SHOWN_MAX);
     }
@@ -62,14 +62,14 @@ mod tests {
         assert_eq!(parse_block_range("0..36"), Ok(0..36));
         assert_eq!(parse_block_range("0..=35"), Ok(0..36));
         assert_eq!(parse_block_range("0..18446744073709551615"), Ok(0..u64::MAX));
-        assert_eq!(parse_block_range(&show_block_range(&(7..9))), Ok(7..9));
-        assert_eq!(parse_block_range_from("7.."), Ok(7..u64::MAX));
-        assert_eq!(parse_block_range_from("7..9"), Ok(7..9));
-        assert!(parse_block_range_from("..").is_err());
+        assert_eq!(parse_block_range(&format_block_range(&(7..9))), Ok(7..9));
+        assert_eq!(parse_open_block_range("7.."), Ok(7..u64::MAX));
+        assert_eq!(parse_open_block_range("7..9"), Ok(7..9));
+        assert!(parse_open_block_range("..").is_err());
     }
 
     #[test]
-    fn what_is_not_a_range_with_blocks_is_refused() {
+    fn what_is_not_a_range_with_blocks_is_rejected() {
         for text in [
             "",
             "5",
@@ -99,6 +99,6 @@ mod tests {
     #[test]
     fn a_long_list_of_ranges_is_cut_and_says_so() {
         let ranges: Vec<_> = (0..8).map(|block| block..block + 1).collect();
-        assert!(show_block_ranges(&ranges).ends_with("4..5 and 3 more"));
+        assert!(format_block_ranges(&ranges).ends_with("4..5 and 3 more"));
     }
 }

@@ -6,7 +6,7 @@ use std::fmt;
 use data_manager::data_chunk::{ChunkId, hex_id, parse_hex_id};
 use serde::{Deserialize, Serialize};
 
-use crate::process::exit::{Exit, Failure, Outcome};
+use crate::process::exit::{CommandError, CommandResult, Exit};
 
 /// The first hex digits of a chunk id, at least four, in lower case and without `0x`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,7 +30,7 @@ impl IdPrefix {
     }
 
     /// Returns the only id in `ids` that starts with this prefix. Fails if there is none, or more than one.
-    pub(crate) fn resolve(&self, ids: &BTreeSet<ChunkId>) -> Outcome<ChunkId> {
+    pub(crate) fn resolve(&self, ids: &BTreeSet<ChunkId>) -> CommandResult<ChunkId> {
         // The matching ids lie between the prefix padded with `0` and the prefix padded with `f`.
         let lowest = parse_hex_id(&format!("{:0<64}", self.0)).unwrap_or_default();
         let highest = parse_hex_id(&format!("{:f<64}", self.0)).unwrap_or_default();
@@ -38,10 +38,10 @@ impl IdPrefix {
         match (found.next(), found.next()) {
             (Some(&id), None) => Ok(id),
             (Some(first), Some(second)) => {
-                let failure = Failure::usage(format!("{self} begins more than one chunk id"));
+                let failure = CommandError::usage(format!("{self} begins more than one chunk id"));
                 Err(failure.hint(format!("give more digits: {} or {}", hex_id(first), hex_id(second))))
             }
-            _ => Err(Failure::new(Exit::NotFound, format!("there is no chunk {self} here"))
+            _ => Err(CommandError::new(Exit::NotFound, format!("there is no chunk {self} here"))
                 .hint("`loghold chunk ls` shows the chunks that are here")),
         }
     }
@@ -71,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_the_beginning_of_an_id_is_refused() {
+    fn what_is_not_the_beginning_of_an_id_is_rejected() {
         for text in ["", "0x", "abc", "0xabcg", "é123", &"a".repeat(65)] {
             assert!(IdPrefix::parse(text).is_err(), "{text:?} was taken");
         }

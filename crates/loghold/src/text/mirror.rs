@@ -9,8 +9,8 @@ pub(crate) fn parse_mirror(text: &str) -> Result<Mirror, String> {
         .map(|(prefix, other)| (prefix.trim(), other.trim_start_matches('=').trim()))
         .find(|(prefix, other)| is_url(prefix) && is_url(other))
         .map(|(prefix, other)| Mirror {
-            prefix: with_plain_host(prefix),
-            others: vec![with_plain_host(other)],
+            prefix: lowercase_origin(prefix),
+            others: vec![lowercase_origin(other)],
         })
         .ok_or_else(|| {
             "write it as PREFIX=OTHER, such as https://data.example/=https://mirror.example/data/".to_string()
@@ -18,7 +18,7 @@ pub(crate) fn parse_mirror(text: &str) -> Result<Mirror, String> {
 }
 
 /// Lowercases the scheme and the host of a URL, so that it can be compared as a string.
-fn with_plain_host(text: &str) -> String {
+fn lowercase_origin(text: &str) -> String {
     let host = text.find("://").map_or(0, |at| at + 3);
     let end = text.get(host..).and_then(|rest| rest.find('/')).map_or(text.len(), |len| host + len);
     let (front, path) = text.split_at(end);
@@ -53,7 +53,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_two_urls_is_refused() {
+    fn what_is_not_two_urls_is_rejected() {
         for text in ["", "=", "https://data.example/", "https://data.example/=", "=https://a.example/", "a=b"]
         {
             assert!(parse_mirror(text).is_err(), "{text:?} was taken");

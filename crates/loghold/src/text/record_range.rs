@@ -28,7 +28,7 @@ impl RecordRange {
         (TransId::new(self.ids.start).map_or(Bound::Unbounded, Bound::Included), Bound::Excluded(end))
     }
 
-    pub(crate) fn show(&self) -> String {
+    pub(crate) fn format(&self) -> String {
         match (self.is_single, self.ids.end) {
             (true, _) => self.ids.start.to_string(),
             (false, u64::MAX) => format!("{}..", self.ids.start),
@@ -38,7 +38,7 @@ impl RecordRange {
 }
 
 /// Parses an id, which has only decimal digits.
-pub(crate) fn parse_record(text: &str) -> Result<u64, String> {
+pub(crate) fn parse_record_id(text: &str) -> Result<u64, String> {
     if text.is_empty() || !text.bytes().all(|byte| byte.is_ascii_digit()) {
         return Err(format!("{text:?} is not a record's id (decimal digits)"));
     }
@@ -54,18 +54,18 @@ fn too_high(text: &str) -> String {
 /// Parses `7`, `a..b`, `a..=b`, `a..`, `..b`, `..=b`, `..`.
 pub(crate) fn parse_record_range(text: &str) -> Result<RecordRange, String> {
     let Some((start, end)) = text.split_once("..") else {
-        let id = parse_record(text)?;
+        let id = parse_record_id(text)?;
         if id == 0 {
             return Err("ids begin with 1".to_string());
         }
         let end = id.checked_add(1).ok_or_else(|| too_high(text))?;
         return Ok(RecordRange { ids: id..end, is_single: true });
     };
-    let start = if start.is_empty() { 0 } else { parse_record(start)? };
+    let start = if start.is_empty() { 0 } else { parse_record_id(start)? };
     let end = match end.strip_prefix('=') {
-        Some(last) => parse_record(last)?.checked_add(1).ok_or_else(|| too_high(last))?,
+        Some(last) => parse_record_id(last)?.checked_add(1).ok_or_else(|| too_high(last))?,
         None if end.is_empty() => u64::MAX,
-        None => parse_record(end)?,
+        None => parse_record_id(end)?,
     };
     // Ids begin with 1, so a range with the end 0 or 1 is empty.
     if start.max(1) < end {
@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_a_range_with_records_is_refused() {
+    fn what_is_not_a_range_with_records_is_rejected() {
         for text in [
             "",
             "0",

@@ -12,35 +12,35 @@ use chrono::{
 use quantity::parse_duration;
 
 /// A number with at least this many digits is a Unix timestamp. As a duration in seconds, it would be over 30 years.
-const DIGITS_SINCE_1970: usize = 10;
+const UNIX_TIMESTAMP_DIGITS: usize = 10;
 
-const DAY: &str = "%Y-%m-%d";
-const CLOCKS: [&str; 2] = ["%H:%M:%S%.f", "%H:%M"];
+const DATE_FORMAT: &str = "%Y-%m-%d";
+const TIME_FORMATS: [&str; 2] = ["%H:%M:%S%.f", "%H:%M"];
 
 /// A timestamp from the command line, which may be relative to the current time and the local time zone.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Moment {
-    At(SystemTime),
+pub(crate) enum TimeSpec {
+    Absolute(SystemTime),
     Ago(Duration),
     /// A date and time in the local time zone.
     Local(NaiveDateTime),
     /// A local time of day, `days_ago` days before today.
     OnDay {
         days_ago: u64,
-        clock: NaiveTime,
+        time_of_day: NaiveTime,
     },
 }
 
-impl Moment {
+impl TimeSpec {
     /// Resolves the timestamp, with `now` as the current time.
-    pub(crate) fn at(self, now: SystemTime) -> SystemTime {
+    pub(crate) fn resolve(self, now: SystemTime) -> SystemTime {
         match self {
-            Moment::At(time) => time,
-            Moment::Ago(ago) => now.checked_sub(ago).unwrap_or(UNIX_EPOCH),
-            Moment::Local(time) => of_local(time),
-            Moment::OnDay { days_ago, clock } => {
+            TimeSpec::Absolute(time) => time,
+            TimeSpec::Ago(ago) => now.checked_sub(ago).unwrap_or(UNIX_EPOCH),
+            TimeSpec::Local(time) => local_to_utc(time),
+            TimeSpec::OnDay { days_ago, time_of_day: clock } => {
                 let today = DateTime::<Local>::from(now).date_naive();
-                of_local(today.checked_sub_days(Days::new(days_ago)).unwrap_or(today).and_time(clock))
+                local_to_utc(today.checked_sub_days(Days::new(days_ago)).unwrap_or(today).and_time(clock))
             }
         }
     }
@@ -51,7 +51,7 @@ impl Moment {
 ///
 /// Only `chrono`'s lookup from UTC to the offset is used. Its lookup from local time is off by an hour when clocks are
 /// set back.
-fn of_local(time: NaiveDateTime) -> SystemTime {
+fn local_to_utc(time: NaiveDateTime) -> SystemTime {
     let utc = |offset: FixedOffset| time.checked_sub_offset(offset).unwrap_or(time);
     let offset_at = |time: NaiveDateTime| Local.offset_from_utc_datetime(&time).fix();
     let offset_after_days = |days| offset_at(time.checked_add_signed(TimeDelta::days(days)).unwrap_or(time));
@@ -63,18 +63,18 @@ fn of_local(time: NaiveDateTime) -> SystemTime {
 }
 
 /// Parses a timestamp or a duration ago, in the forms that users commonly type and that `date` prints.
-pub(crate) fn parse_moment(text: &str) -> Result<Moment, String> {
+pub(crate) fn parse_time_spec(text: &str) -> Result<TimeSpec, String> {
     let text = text.trim();
     if let Some(seconds) = text.strip_prefix('@') {
-        return parse_since_1970(seconds);
+        return parse_unix_timestamp(seconds);
     }
     let (integer, _) = text.split_once('.').unwrap_or((text, ""));
-    if integer.len() >= DIGITS_SINCE_1970 && integer.bytes().all(|byte| byte.is_ascii_digit()) {
-        return parse_since_1970(text);
+    if integer.len() >= UNIX_TIMESTAMP_DIGITS && integer.bytes().all(|byte| byte.is_ascii_digit()) {
+        return parse_unix_timestamp(text);
     }
-    let midnight = |days_ago| Ok(Moment::OnDay { days_ago, clock: NaiveTime::MIN });
+    let midnight = |days_ago| Ok(TimeSpec::OnDay { days_ago, time_of_day: NaiveTime::MIN });
     match text {
-        "now" => return Ok(Moment::Ago(Duration::ZERO)),
+        "now" => return Ok(TimeSpec::Ago(Duration::ZERO)),
         "today" => return midnight(0),
         "yesterday" => return midnight(1),
         _ => {}
@@ -84,16 +84,16 @@ pub(crate) fn parse_moment(text: &str) -> Result<Moment, String> {
         && let Ok(day) = NaiveDate::parse_from_str(text, "%Y%m%d")
         && day.year() >= 1970
     {
-        return Ok(Moment::Local(day.and_time(NaiveTime::MIN)));
+        return Ok(TimeSpec::Local(day.and_time(NaiveTime::MIN)));
     }
     if let Ok(ago) = parse_duration(text) {
-        return Ok(Moment::Ago(ago));
+        return Ok(TimeSpec::Ago(ago));
     }
     if text.contains('/') {
         return Err(format!("{text:?} could be read in two ways: write the year first, as in 2026-01-31"));
     }
-    if let Some(clock) = parse_clock(text) {
-        return Ok(Moment::OnDay { days_ago: 0, clock });
+    if let Some(clock) = parse_time_of_day(text) {
+        return Ok(TimeSpec::OnDay { days_ago: 0, time_of_day: clock });
     }
     let (moment, year) = parse_date(text).ok_or_else(|| {
         format!("{text:?} is no time: write 2026-01-31, 2026-01-31T12:00:00Z, what `date -Iseconds` prints, or how long ago, such as 15m")
@@ -102,54 +102,56 @@ pub(crate) fn parse_moment(text: &str) -> Result<Moment, String> {
 }
 
 /// Parses a Unix timestamp in seconds, with an optional fraction.
-fn parse_since_1970(text: &str) -> Result<Moment, String> {
+fn parse_unix_timestamp(text: &str) -> Result<TimeSpec, String> {
     let (integer, fraction) = text.split_once('.').unwrap_or((text, "0"));
     let is_number = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     if !is_number(integer) || !is_number(fraction) || fraction.len() > 9 {
         return Err(format!("@{text} is no number of seconds since 1970, such as @1767225600"));
     }
     let nanos = format!("{fraction:0<9}").parse().unwrap_or_default();
-    let seconds = if integer.len() <= DIGITS_SINCE_1970 { integer.parse().ok() } else { None };
+    let seconds = if integer.len() <= UNIX_TIMESTAMP_DIGITS { integer.parse().ok() } else { None };
     let time = seconds.and_then(|seconds| UNIX_EPOCH.checked_add(Duration::new(seconds, nanos)));
-    time.map(Moment::At).ok_or_else(|| {
+    time.map(TimeSpec::Absolute).ok_or_else(|| {
         format!("{integer} is too large for seconds since 1970: write milliseconds after a point, as in @1767225600.250")
     })
 }
 
-fn parse_clock(text: &str) -> Option<NaiveTime> {
+fn parse_time_of_day(text: &str) -> Option<NaiveTime> {
     let text = text.replace(',', ".");
-    let clock = CLOCKS.iter().find_map(|form| NaiveTime::parse_from_str(&text, form).ok());
-    clock.filter(is_no_leap_second)
+    let clock = TIME_FORMATS.iter().find_map(|form| NaiveTime::parse_from_str(&text, form).ok());
+    clock.filter(is_not_leap_second)
 }
 
 /// Parses a date with an optional time and zone. Also returns its year.
-fn parse_date(text: &str) -> Option<(Moment, i32)> {
-    let at = |time: DateTime<Utc>| (Moment::At(time.into()), time.year());
+fn parse_date(text: &str) -> Option<(TimeSpec, i32)> {
+    let at = |time: DateTime<Utc>| (TimeSpec::Absolute(time.into()), time.year());
     if let Ok(time) = DateTime::parse_from_rfc2822(text) {
         return Some(at(time.to_utc()));
     }
     // `date` prints a space or a T between day and time, and a comma or a point after the second.
     let text = text.replacen([' ', 't'], "T", 1).replace(',', ".").replace("UTC", "Z");
-    let day = |text: &str| NaiveDate::parse_from_str(text, DAY).ok().map(|day| day.and_time(NaiveTime::MIN));
+    let day = |text: &str| {
+        NaiveDate::parse_from_str(text, DATE_FORMAT).ok().map(|day| day.and_time(NaiveTime::MIN))
+    };
     if let Some(time) = text.strip_suffix('Z').and_then(day) {
         return Some(at(time.and_utc()));
     }
-    let zoned = |clock: &&str| DateTime::parse_from_str(&text, &format!("{DAY}T{clock}%#z")).ok();
-    if let Some(time) = CLOCKS.iter().find_map(zoned) {
-        return is_no_leap_second(&time).then(|| at(time.to_utc()));
+    let zoned = |clock: &&str| DateTime::parse_from_str(&text, &format!("{DATE_FORMAT}T{clock}%#z")).ok();
+    if let Some(time) = TIME_FORMATS.iter().find_map(zoned) {
+        return is_not_leap_second(&time).then(|| at(time.to_utc()));
     }
-    let local = |clock: &&str| NaiveDateTime::parse_from_str(&text, &format!("{DAY}T{clock}")).ok();
-    let time = day(&text).or_else(|| CLOCKS.iter().find_map(local))?;
-    is_no_leap_second(&time).then(|| (Moment::Local(time), time.year()))
+    let local = |clock: &&str| NaiveDateTime::parse_from_str(&text, &format!("{DATE_FORMAT}T{clock}")).ok();
+    let time = day(&text).or_else(|| TIME_FORMATS.iter().find_map(local))?;
+    is_not_leap_second(&time).then(|| (TimeSpec::Local(time), time.year()))
 }
 
 /// Returns `false` for a leap second, which neither record timestamps nor the system clock can represent.
-fn is_no_leap_second(time: &impl Timelike) -> bool {
+fn is_not_leap_second(time: &impl Timelike) -> bool {
     time.nanosecond() < 1_000_000_000
 }
 
 /// Formats a timestamp in RFC 3339, such as `2026-01-31T12:00:00.000001Z`.
-pub(crate) fn show_time(time: SystemTime) -> String {
+pub(crate) fn format_timestamp(time: SystemTime) -> String {
     let micros = time.duration_since(UNIX_EPOCH).unwrap_or_default().as_micros();
     let time = i64::try_from(micros).ok().and_then(DateTime::from_timestamp_micros);
     // A record may contain any timestamp, so clamp it to the latest one that `chrono` can represent.
@@ -162,8 +164,8 @@ mod tests {
 
     /// Returns the time in UTC, for texts that mean the same time wherever the user is.
     fn at(text: &str) -> String {
-        match parse_moment(text) {
-            Ok(Moment::At(time)) => show_time(time),
+        match parse_time_spec(text) {
+            Ok(TimeSpec::Absolute(time)) => format_timestamp(time),
             other => format!("{other:?}"),
         }
     }
@@ -175,8 +177,11 @@ mod tests {
         {
             assert_eq!(at(text), text);
         }
-        assert_eq!(show_time(UNIX_EPOCH + Duration::from_secs(1 << 62)), "+262142-12-31T23:59:59.999999Z");
-        assert_eq!(parse_moment("15m"), Ok(Moment::Ago(Duration::from_mins(15))));
+        assert_eq!(
+            format_timestamp(UNIX_EPOCH + Duration::from_secs(1 << 62)),
+            "+262142-12-31T23:59:59.999999Z"
+        );
+        assert_eq!(parse_time_spec("15m"), Ok(TimeSpec::Ago(Duration::from_mins(15))));
     }
 
     #[test]
@@ -205,8 +210,8 @@ mod tests {
 
     #[test]
     fn a_time_without_a_zone_is_what_the_users_clocks_show() {
-        let local = |text: &str| match parse_moment(text) {
-            Ok(Moment::Local(time)) => time.to_string(),
+        let local = |text: &str| match parse_time_spec(text) {
+            Ok(TimeSpec::Local(time)) => time.to_string(),
             other => format!("{other:?}"),
         };
         assert_eq!(local("2024-02-29"), "2024-02-29 00:00:00");
@@ -214,22 +219,25 @@ mod tests {
         assert_eq!(local("2024-03-01 07:08"), "2024-03-01 07:08:00");
         assert_eq!(local("2024-03-01T07:08:09.5"), "2024-03-01 07:08:09.500");
         let noon = NaiveTime::from_hms_opt(12, 0, 0).unwrap();
-        assert_eq!(parse_moment("12:00"), Ok(Moment::OnDay { days_ago: 0, clock: noon }));
-        assert_eq!(parse_moment("yesterday"), Ok(Moment::OnDay { days_ago: 1, clock: NaiveTime::MIN }));
+        assert_eq!(parse_time_spec("12:00"), Ok(TimeSpec::OnDay { days_ago: 0, time_of_day: noon }));
+        assert_eq!(
+            parse_time_spec("yesterday"),
+            Ok(TimeSpec::OnDay { days_ago: 1, time_of_day: NaiveTime::MIN })
+        );
     }
 
     #[test]
     fn a_number_is_seconds_ago_unless_it_is_plainly_a_time() {
-        assert_eq!(parse_moment("90"), Ok(Moment::Ago(Duration::from_secs(90))));
-        assert_eq!(parse_moment("20240230"), Ok(Moment::Ago(Duration::from_secs(20_240_230))));
-        assert_eq!(parse_moment("999999999"), Ok(Moment::Ago(Duration::from_secs(999_999_999))));
+        assert_eq!(parse_time_spec("90"), Ok(TimeSpec::Ago(Duration::from_secs(90))));
+        assert_eq!(parse_time_spec("20240230"), Ok(TimeSpec::Ago(Duration::from_secs(20_240_230))));
+        assert_eq!(parse_time_spec("999999999"), Ok(TimeSpec::Ago(Duration::from_secs(999_999_999))));
         assert_eq!(at("1000000000"), "2001-09-09T01:46:40.000000Z");
-        let milliseconds = parse_moment("1797606972123").unwrap_err();
+        let milliseconds = parse_time_spec("1797606972123").unwrap_err();
         assert!(milliseconds.contains("after a point"), "{milliseconds}");
     }
 
     #[test]
-    fn what_is_no_time_is_refused() {
+    fn what_is_not_a_timestamp_is_rejected() {
         for text in [
             "",
             "2026-02-29",
@@ -253,7 +261,7 @@ mod tests {
             "@1.",
             "@99999999999",
         ] {
-            assert!(parse_moment(text).is_err(), "{text}");
+            assert!(parse_time_spec(text).is_err(), "{text}");
         }
     }
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use buckets::{FromMemory, Reason};
+use buckets::{ClassifiedError, StaleResponse};
 use futures_util::TryStreamExt;
 use object_store::path::Path;
 use object_store::{Error, GetOptions, GetRange, GetResult, ObjectMeta, Result};
@@ -43,7 +43,7 @@ pub(super) struct Told {
     pub(super) turn: Option<Turn>,
     /// The version of this response, if it has no tag. No other response can be matched to it.
     pub(super) own: Option<Arc<Version>>,
-    pub(super) from_memory: Option<FromMemory>,
+    pub(super) from_memory: Option<StaleResponse>,
 }
 
 impl CachedStore {
@@ -91,7 +91,7 @@ impl CachedStore {
         let is_for_others = match &told {
             Ok(told) => told.own.is_none(),
             // A store that is in trouble gets no more requests than before.
-            Err(error) => Reason::of(error).is_transient(),
+            Err(error) => ClassifiedError::classify(error).is_transient(),
         };
         if let Some(turn) = turn.take_if(|_| !is_for_others) {
             turn.release_all();
@@ -155,7 +155,7 @@ impl CachedStore {
         // Azure does not support requests for the last bytes, and all stores refuse a range beyond the end.
         if let Some(Err(error @ (Error::NotSupported { .. } | Error::Generic { .. }))) = &answer
             && has_range
-            && Reason::of(error).status().is_none_or(|status| status < 500)
+            && ClassifiedError::classify(error).status().is_none_or(|status| status < 500)
         {
             has_bytes = false;
             answer = self.source.ask(location, GetOptions { head: true, ..GetOptions::default() }).await;
@@ -199,7 +199,7 @@ impl CachedStore {
         let age = told.map(|told| self.now().saturating_sub(told)).filter(|age| outage.remembers(*age));
         let age = age.ok_or_else(|| outage.error())?;
         outage.count_from_memory();
-        Ok(Told { from_memory: Some(FromMemory { age }), ..Told::default() })
+        Ok(Told { from_memory: Some(StaleResponse { age }), ..Told::default() })
     }
 
     /// Returns true if a version has to be fetched whole before any reader can see it, so that no query begins
@@ -270,7 +270,8 @@ impl CachedStore {
             let object = if is_remembered { known.listed(location) } else { known.get(location) };
             let Some(object) = object.filter(|_| meta.e_tag.is_some()) else { return meta };
             let is_described = fetched.is_some();
-            let found = fetched.unwrap_or_else(|| Version::new(meta.clone(), buckets::Stored::default()));
+            let found =
+                fetched.unwrap_or_else(|| Version::new(meta.clone(), buckets::ObjectHeaders::default()));
             object.history.record(found, is_described, asked, now);
             object.history.shown().is_some_and(|(shown, _)| is_same(&shown.meta, &meta))
         };

@@ -1,6 +1,6 @@
 //! Tests which version a request gets. Times are in seconds.
 
-use buckets::Stored;
+use buckets::ObjectHeaders;
 
 use super::Want::{Beginning, Named, Part, Whole};
 use super::*;
@@ -22,7 +22,7 @@ fn version(etag: &str, ends: &[u64]) -> Version {
         e_tag: Some(etag.into()),
         version: None,
     };
-    let version = Version::new(meta, Stored::default());
+    let version = Version::new(meta, ObjectHeaders::default());
     let parts: Vec<_> = [4].iter().chain(ends).zip(ends).map(|(start, end)| *start..*end).collect();
     version.content.bounds.set(PartBounds::with(&parts)).unwrap();
     version

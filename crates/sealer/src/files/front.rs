@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::{fmt, io};
 
-use budget::Share;
+use budget::Reservation;
 use bytes::Bytes;
 use chunk_store::{FileEntry, FileKind};
 use ring::digest::{Context, SHA256};
@@ -27,7 +27,7 @@ pub(crate) struct Front {
     blake3: Box<blake3::Hasher>,
     sha256: Context,
     /// The memory for the rest of the file, if that is long.
-    share: Option<Arc<Share>>,
+    share: Option<Arc<Reservation>>,
 }
 
 impl Default for Front {
@@ -48,7 +48,7 @@ impl Front {
     }
 
     /// Keeps the memory for a rest of this length, unless that is short. A store may hang, and other jobs must go on.
-    pub(crate) fn hold(&mut self, mut share: Share, rest: usize) {
+    pub(crate) fn hold(&mut self, mut share: Reservation, rest: usize) {
         if rest > HELD_BYTES_MIN {
             share.shrink(rest);
             self.share = Some(Arc::new(share));
@@ -60,9 +60,9 @@ impl Front {
     }
 
     /// Waits for the memory to have the whole file at once, as a bucket needs it.
-    pub(crate) fn room_for_whole(&self) -> Option<Share> {
+    pub(crate) fn room_for_whole(&self) -> Option<Reservation> {
         let scratch = self.scratch.as_ref().filter(|_| self.share.is_none() && !self.pieces.is_empty())?;
-        Some(scratch.memory().wait_for(usize::try_from(self.len()).unwrap_or(usize::MAX)))
+        Some(scratch.memory().reserve_blocking(usize::try_from(self.len()).unwrap_or(usize::MAX)))
     }
 
     pub(crate) fn len(&self) -> u64 {

@@ -19,7 +19,7 @@ use crate::files::work::WorkGuard;
 pub struct Scratch {
     files: Arc<Room>,
     /// For the jobs that make files.
-    memory: budget::Room,
+    memory: budget::MemoryPool,
     guard: Option<Arc<dyn WorkGuard>>,
 }
 
@@ -75,7 +75,7 @@ impl Scratch {
 
     /// Lets the jobs that make files take their memory from a room, and wait for it.
     #[must_use]
-    pub fn within(self, memory: &budget::Room) -> Scratch {
+    pub fn within(self, memory: &budget::MemoryPool) -> Scratch {
         Scratch { memory: memory.clone(), ..self }
     }
 
@@ -85,7 +85,7 @@ impl Scratch {
         Scratch { guard: Some(guard), ..self.clone() }
     }
 
-    pub(crate) fn memory(&self) -> &budget::Room {
+    pub(crate) fn memory(&self) -> &budget::MemoryPool {
         &self.memory
     }
 

@@ -5,7 +5,7 @@
 
 use std::fmt;
 
-use budget::Share;
+use budget::Reservation;
 use chunk_store::Error;
 
 use crate::files::scratch::Scratch;
@@ -69,7 +69,7 @@ impl Job {
 pub(crate) struct Work<'s> {
     pub(crate) scratch: &'s Scratch,
     job: String,
-    share: Share,
+    share: Reservation,
     /// How much it may take. That is more than its share if it has the whole room.
     granted: usize,
     /// What it has asked for in vain.
@@ -84,15 +84,21 @@ impl Scratch {
         &self,
         job: Job,
         mut run: impl FnMut(&mut Work<'_>) -> Result<T, Error>,
-    ) -> Result<(T, Share), Error> {
+    ) -> Result<(T, Reservation), Error> {
         let job = job.name();
         let is_alone = self.guard().map_or(Ok(false), |guard| guard.admit(&job))?;
-        let mut work =
-            Work { scratch: self, job, share: Share::default(), granted: 0, lacks: None, is_heavy: false };
+        let mut work = Work {
+            scratch: self,
+            job,
+            share: Reservation::default(),
+            granted: 0,
+            lacks: None,
+            is_heavy: false,
+        };
         let mut bytes = if is_alone { usize::MAX } else { FIRST_BYTES };
         loop {
-            work.share = Share::default();
-            work.share = self.memory().wait_for(bytes);
+            work.share = Reservation::default();
+            work.share = self.memory().reserve_blocking(bytes);
             work.grant(bytes);
             let done = run(&mut work);
             match work.lacks.take() {
@@ -137,14 +143,14 @@ impl Drop for Work<'_> {
 
 #[cfg(test)]
 mod tests {
-    use budget::Room;
+    use budget::MemoryPool;
 
     use super::*;
 
     #[test]
     fn a_job_that_lacks_memory_gives_its_own_back_and_begins_again() {
-        let room = Room::new(100 << 20, 4 << 20);
-        let (scratch, other) = (Scratch::in_memory(0).within(&room), room.wait_for(60 << 20));
+        let room = MemoryPool::new(100 << 20, 4 << 20);
+        let (scratch, other) = (Scratch::in_memory(0).within(&room), room.reserve_blocking(60 << 20));
         std::thread::scope(|scope| {
             let job = scope.spawn(|| {
                 let mut tries = 0;
@@ -154,7 +160,7 @@ mod tests {
                 };
                 scratch.work(Job::Peek, run).map(|(tries, share)| (tries, share.bytes() >> 20))
             });
-            while room.waiting() == 0 {
+            while room.waiters() == 0 {
                 std::thread::yield_now();
             }
             drop(other);

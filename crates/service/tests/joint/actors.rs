@@ -9,7 +9,7 @@ use chunk_store::object_store::{self, ObjectStore, ObjectStoreExt};
 use futures_util::TryStreamExt;
 use host::sim::Random;
 use sealer::{Compacted, Compaction, Line, LiveStore, Objects, Reading, Step, compact_each};
-use streams::{Output, Sealing};
+use streams::{Output, SealingMode};
 
 use crate::bucket::{FILE, number_in, rows};
 use crate::stream::{output_of, stream_on};
@@ -28,7 +28,7 @@ pub(crate) fn sealer(world: &World, gate: &Gate, number: usize) {
             state.image.has_sealer = true;
             let stream =
                 if number == 0 { state.stream.clone() } else { stream_on(&state.image.sim, &world.time).0 };
-            (before.starts, output_of(&stream, plan, &store, Sealing::Forced))
+            (before.starts, output_of(&stream, plan, &store, SealingMode::Forced))
         });
         match output.seal() {
             Ok(Some(Step::Overtaken)) => world.count("overtaken sealers", 1),
@@ -102,7 +102,7 @@ pub(crate) fn live_tables(world: &World, gate: &Gate, number: usize) {
                 );
             }
             let (stream, scratch) = stream_on(&world.state().image.sim, &world.time);
-            let output = output_of(&stream, &plan, &store, Sealing::Elsewhere);
+            let output = output_of(&stream, &plan, &store, SealingMode::External);
             let (kept, asked) = (Objects::new(&scratch, &world.time.clock()), Arc::clone(&output));
             let live = LiveStore::over(
                 (objects, "s3://joint"),
@@ -113,7 +113,7 @@ pub(crate) fn live_tables(world: &World, gate: &Gate, number: usize) {
             (before.starts, live, Some(output))
         });
         if let Some(output) = output.as_ref().filter(|_| dice.below(3) == 0) {
-            output.look();
+            output.poll();
         }
         match runtime.block_on(all_rows(live)) {
             Ok(rows) => world.expect_table(&before, &rows),

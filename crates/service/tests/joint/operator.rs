@@ -64,7 +64,7 @@ impl<'a> Operator<'a> {
 
     fn append(&mut self) {
         let (record, mut state) = (self.next_record(), self.world.state());
-        let appended = change(&state.stream, Append::of(record)).unwrap();
+        let appended = change(&state.stream, Append::new(record)).unwrap();
         state.image.records.push(self.number);
         assert_eq!(appended.first, TransId::new(state.image.records.len() as u64));
     }
@@ -162,7 +162,7 @@ impl<'a> Operator<'a> {
         let next = stream.reader().unwrap().next_id();
         let got = std::thread::scope(|scope| {
             let syncs = sim.hold_syncs();
-            let append = scope.spawn(|| change(&stream, Append::of(record)));
+            let append = scope.spawn(|| change(&stream, Append::new(record)));
             assert!(syncs.wait_for_one(SYNC_WAIT_MAX));
             let readers = [other_process, Reader::open_on(&sim.disk()).unwrap()];
             let got = readers.iter().find_map(|log| log.follow(next).next_within(Duration::ZERO).unwrap());

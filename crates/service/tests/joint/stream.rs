@@ -6,8 +6,8 @@ use std::sync::Arc;
 use host::sim::{ManualClock, SimDisk};
 use sealer::{Plan, Scratch, Store};
 use streams::{
-    Change, Error, Event, Home, Output, OutputSettings, PlanSource, Sealing, Stream, StreamSettings, Streams,
-    To,
+    Change, Error, LogLocation, Output, OutputEvent, OutputSettings, PlanSource, SealingMode, Stream,
+    StreamSettings, Streams, Target,
 };
 
 /// So little that some files of the head are on the disk.
@@ -29,17 +29,17 @@ impl PlanSource for Fixed {
         true
     }
 
-    fn report(&self, _: Event<'_>) {}
+    fn report(&self, _: OutputEvent<'_>) {}
 }
 
 /// Returns a stream of the log on this disk, and the room for its unsealed records.
 pub(crate) fn stream_on(sim: &SimDisk, time: &ManualClock) -> (Stream, Scratch) {
     let scratch = Scratch::on_disk(SimDisk::new(0).disk(), MEMORY_BYTES_MAX).unwrap();
-    (Stream::new(Home::Simulated(sim.disk()), &scratch, &time.clock()), scratch)
+    (Stream::new(LogLocation::Simulated(sim.disk()), &scratch, &time.clock()), scratch)
 }
 
 /// Gives a stream one dataset, in the place of the one that it had.
-pub(crate) fn output_of(stream: &Stream, plan: &Plan, store: &Store, sealing: Sealing) -> Arc<Output> {
+pub(crate) fn output_of(stream: &Stream, plan: &Plan, store: &Store, sealing: SealingMode) -> Arc<Output> {
     stream.configure(StreamSettings::default());
     let output = OutputSettings {
         name: plan.consumer.clone(),
@@ -50,10 +50,10 @@ pub(crate) fn output_of(stream: &Stream, plan: &Plan, store: &Store, sealing: Se
     stream.outputs().pop().unwrap()
 }
 
-pub(crate) fn change<C: Change>(stream: &Stream, change: C) -> Result<C::Done, Error> {
-    let streams = Streams::by_hand(&Scratch::in_memory(0), &host::Clock::system());
+pub(crate) fn change<C: Change>(stream: &Stream, change: C) -> Result<C::Response, Error> {
+    let streams = Streams::without_tasks(&Scratch::in_memory(0), &host::Clock::system());
     tokio::runtime::Builder::new_current_thread()
         .build()
         .unwrap()
-        .block_on(streams.change(To::Stream(stream), change))
+        .block_on(streams.change(Target::Stream(stream), change))
 }

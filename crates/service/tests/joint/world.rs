@@ -8,7 +8,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use host::sim::{ManualClock, Random, SimDisk};
 use rtrans::{Log, Options, Reader, Threads};
 use sealer::Plan;
-use streams::{KeepForNow, Stream};
+use streams::{OverrideLogRetention, Stream};
 
 use crate::bucket::{Bucket, FILE};
 use crate::stream::{change, stream_on};
@@ -177,6 +177,6 @@ pub(crate) fn start_stream(sim: &SimDisk, time: &ManualClock) -> Stream {
     drop(Log::open_on(&sim.disk(), &time.clock(), options).unwrap());
     let (stream, _) = stream_on(sim, time);
     // This opens the log for writing.
-    change(&stream, KeepForNow(Vec::new())).unwrap();
+    change(&stream, OverrideLogRetention(Vec::new())).unwrap();
     stream
 }

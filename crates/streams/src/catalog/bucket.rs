@@ -9,8 +9,8 @@ use object_store::path::Path;
 use tokio::sync::Mutex as AsyncMutex;
 use url::Url;
 
-use crate::catalog::names::Named;
-use crate::catalog::search::{FOLDERS_MAX, Search};
+use crate::catalog::names::StoreRef;
+use crate::catalog::search::{FOLDERS_MAX, SearchResult};
 
 /// A bucket in which engines can read files.
 #[derive(Debug)]
@@ -22,20 +22,20 @@ pub struct CatalogBucket {
     url: Url,
     /// An uncached client, because the catalog must see the newest objects.
     pub(super) store: Arc<dyn ObjectStore>,
-    pub(super) stale_max: Duration,
+    pub(super) max_staleness: Duration,
     /// When the bucket was last searched. Locked during a search.
     pub(super) searched_at: Arc<AsyncMutex<Option<Duration>>>,
-    pub(super) seen: Mutex<Searched>,
+    pub(super) last_search: Mutex<SearchState>,
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Searched {
+pub(super) struct SearchState {
     /// The stores that the last successful search found, or `None` if no search has succeeded yet.
-    pub(super) stores: Option<Vec<Named>>,
+    pub(super) stores: Option<Vec<StoreRef>>,
     /// One error message for each store whose first manifest could not be read.
     pub(super) unreadable: Vec<String>,
     /// Whether a request timed out waiting for the running search, or the last search failed.
-    pub(super) is_away: bool,
+    pub(super) is_unreachable: bool,
 }
 
 impl CatalogBucket {
@@ -52,9 +52,9 @@ impl CatalogBucket {
             alias,
             url,
             store,
-            stale_max,
+            max_staleness: stale_max,
             searched_at: Arc::default(),
-            seen: Mutex::default(),
+            last_search: Mutex::default(),
         }
     }
 
@@ -71,8 +71,8 @@ impl CatalogBucket {
     }
 
     /// Returns whether the last search proved that `store` is not in this bucket.
-    pub(super) fn lacks(&self, store: &Named) -> bool {
-        let last_search = locked(&self.seen);
+    pub(super) fn is_known_to_lack(&self, store: &StoreRef) -> bool {
+        let last_search = locked(&self.last_search);
         last_search.unreadable.is_empty()
             && last_search.stores.as_ref().is_some_and(|stores| !stores.contains(store))
     }
@@ -82,15 +82,15 @@ impl CatalogBucket {
     }
 
     /// Returns whether the last successful search found `store`.
-    pub(super) fn has(&self, store: &Named) -> bool {
-        locked(&self.seen).stores.as_ref().is_some_and(|stores| stores.contains(store))
+    pub(super) fn contains(&self, store: &StoreRef) -> bool {
+        locked(&self.last_search).stores.as_ref().is_some_and(|stores| stores.contains(store))
     }
 
     /// Records the result of a search. `None` means that the search failed.
-    pub(super) fn note(&self, search: Option<Search>, is_first: bool) {
-        let mut last_search = locked(&self.seen);
-        last_search.is_away = search.is_none();
-        let Some(Search { stores, is_cut }) = search else { return };
+    pub(super) fn record_search(&self, search: Option<SearchResult>, is_first: bool) {
+        let mut last_search = locked(&self.last_search);
+        last_search.is_unreachable = search.is_none();
+        let Some(SearchResult { stores, is_truncated: is_cut }) = search else { return };
         if is_cut && is_first {
             let advice = "serve the folder of a dataset as a bucket of its own";
             tracing::warn!(
@@ -100,7 +100,7 @@ impl CatalogBucket {
         }
         last_search.unreadable = stores.iter().filter_map(|(_, dataset)| dataset.clone().err()).collect();
         let to_store_ref = |(path, dataset): (Path, Result<String, String>)| {
-            Some(Named { url: self.url_of(&path), dataset: dataset.ok()? })
+            Some(StoreRef { url: self.url_of(&path), dataset: dataset.ok()? })
         };
         last_search.stores = Some(stores.into_iter().filter_map(to_store_ref).collect());
     }

@@ -18,37 +18,37 @@ use futures_util::future::join_all;
 use host::{Disk, locked};
 use sealer::{IcebergTable, Store};
 
-use crate::catalog::bucket::Searched;
+use crate::catalog::bucket::SearchState;
 pub use crate::catalog::bucket::{CatalogBucket, path_in};
-use crate::catalog::names::{Found, Named, Names};
+use crate::catalog::names::{FoundStore, NameMap, StoreRef};
 use crate::catalog::namespace::Contents;
 pub use crate::catalog::namespace::{Namespace, OpenTable};
-use crate::catalog::sealed::Sealed;
+use crate::catalog::sealed::SealedDataset;
 use crate::catalog::search::search;
 use crate::catalog::shared_store::SharedStore;
-use crate::condition::{Concern, Condition};
+use crate::condition::{Condition, ConditionKind};
 use crate::error::Error;
 use crate::file_check;
+use crate::node::name::RECORDS;
+use crate::node::ownership::Owner;
 use crate::output::Output;
 use crate::registry::Streams;
-use crate::site::claim::Owner;
-use crate::site::name::RECORDS;
 use crate::stream::Stream;
 
 /// The maximum age of a bucket's search result when all datasets are listed.
-const SEARCH_EVERY: Duration = Duration::from_secs(30);
+const SEARCH_MAX_AGE_FOR_LIST: Duration = Duration::from_secs(30);
 /// The maximum age of a bucket's search result when an unknown name is looked up.
-const SEARCH_AGAIN: Duration = Duration::from_secs(1);
+const SEARCH_MAX_AGE_FOR_LOOKUP: Duration = Duration::from_secs(1);
 /// The maximum age of a bucket's search result when no query is waiting for it.
-const SEARCH_UNASKED: Duration = Duration::from_mins(10);
+const SEARCH_MAX_AGE_IN_BACKGROUND: Duration = Duration::from_mins(10);
 
 /// How long a request waits for a bucket search. After the timeout, the search continues in the background.
-const SEARCH_MAX: Duration = Duration::from_secs(3);
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(3);
 /// The timeout for the first search of a bucket, while no names are known.
-const FIRST_SEARCH_MAX: Duration = Duration::from_secs(20);
+const FIRST_SEARCH_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The file that persists the name map across restarts.
-const NAMES: &str = "names.json";
+const NAMES_FILE: &str = "names.json";
 const NAMES_BYTES_MAX: u64 = 64 << 20;
 
 /// Resolves namespace and table names to datasets. Cloning is cheap.
@@ -59,7 +59,7 @@ pub struct Catalog(Arc<Shared>);
 struct Shared {
     streams: Streams,
     /// The store of the named streams. Its namespaces shadow datasets of the same name.
-    named: Option<SharedStore>,
+    store: Option<SharedStore>,
     /// The directory that holds the persisted name map. Locked while the map is written.
     disk: Mutex<Option<Disk>>,
     state: Mutex<State>,
@@ -68,7 +68,7 @@ struct Shared {
 #[derive(Debug, Default)]
 struct State {
     buckets: Vec<Arc<CatalogBucket>>,
-    names: Names,
+    names: NameMap,
     /// Names assigned by an earlier process whose stores no search of this process has confirmed yet.
     inherited: Vec<String>,
     /// A cache of the namespaces requested so far, each with the bucket that it is read from.
@@ -85,12 +85,12 @@ impl Catalog {
         let shared = SharedStore::new(streams, bucket, stale_max);
         let saved = disk
             .as_ref()
-            .and_then(|disk| disk.open_file(NAMES.as_ref()).ok()?.read_all(NAMES_BYTES_MAX).ok());
-        let names: Names = saved.and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default();
+            .and_then(|disk| disk.open_file(NAMES_FILE.as_ref()).ok()?.read_all(NAMES_BYTES_MAX).ok());
+        let names: NameMap = saved.and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default();
         let state = State { inherited: names.0.keys().cloned().collect(), names, ..State::default() };
         Catalog(Arc::new(Shared {
             streams: streams.clone(),
-            named: shared,
+            store: shared,
             disk: Mutex::new(disk),
             state: Mutex::new(state),
         }))
@@ -105,8 +105,8 @@ impl Catalog {
 
     /// Returns the names of all namespaces, in order.
     pub async fn names(&self) -> Vec<String> {
-        let mut names = BTreeSet::from_iter(self.datasets().await);
-        if let Some(shared) = &self.0.named {
+        let mut names = BTreeSet::from_iter(self.dataset_names().await);
+        if let Some(shared) = &self.0.store {
             names.extend(shared.namespaces().await);
         }
         names.into_iter().collect()
@@ -116,8 +116,8 @@ impl Catalog {
     ///
     /// # Errors
     /// [`Error::NoDataset`], with whatever the catalog knows about the name.
-    pub async fn expect_namespace(&self, name: &str) -> Result<(), Error> {
-        if self.shared_with(name).await.is_none() {
+    pub async fn ensure_namespace(&self, name: &str) -> Result<(), Error> {
+        if self.shared_store_for(name).await.is_none() {
             self.namespace(name).await?;
         }
         Ok(())
@@ -128,7 +128,7 @@ impl Catalog {
     /// # Errors
     /// Those of [`Catalog::load`].
     pub async fn tables(&self, namespace: &str) -> Result<Vec<String>, Error> {
-        match self.shared_with(namespace).await {
+        match self.shared_store_for(namespace).await {
             Some(shared) => shared.tables(namespace).await,
             None => self.namespace(namespace).await?.tables().await,
         }
@@ -139,7 +139,7 @@ impl Catalog {
     /// # Errors
     /// Those of [`Catalog::load`].
     pub async fn has_table(&self, namespace: &str, table: &str) -> Result<bool, Error> {
-        match self.shared_with(namespace).await {
+        match self.shared_store_for(namespace).await {
             Some(shared) => shared.has_table(namespace, table).await,
             None => Ok(self.tables(namespace).await?.iter().any(|name| name == table)),
         }
@@ -149,9 +149,9 @@ impl Catalog {
     /// namespace has no such table.
     ///
     /// # Errors
-    /// Those of [`Catalog::expect_namespace`] and of [`Namespace::load`].
+    /// Those of [`Catalog::ensure_namespace`] and of [`Namespace::load`].
     pub async fn load(&self, namespace: &str, table: &str) -> Result<Option<(IcebergTable, String)>, Error> {
-        let Some((dataset, table)) = self.dataset_with(namespace, table).await? else { return Ok(None) };
+        let Some((dataset, table)) = self.resolve_table(namespace, table).await? else { return Ok(None) };
         Ok(dataset.load(table).await?.map(|table| (table, dataset.location().to_owned())))
     }
 
@@ -160,17 +160,17 @@ impl Catalog {
     /// # Errors
     /// Those of [`Catalog::load`].
     pub async fn open_table(&self, namespace: &str, table: &str) -> Result<Option<OpenTable>, Error> {
-        let Some((dataset, table)) = self.dataset_with(namespace, table).await? else { return Ok(None) };
+        let Some((dataset, table)) = self.resolve_table(namespace, table).await? else { return Ok(None) };
         dataset.open(table).await
     }
 
     /// Returns the dataset that would contain `table`, and the table's name within that dataset.
-    async fn dataset_with<'t>(
+    async fn resolve_table<'t>(
         &self,
         namespace: &str,
         table: &'t str,
     ) -> Result<Option<(Arc<Namespace>, &'t str)>, Error> {
-        Ok(match self.shared_with(namespace).await {
+        Ok(match self.shared_store_for(namespace).await {
             Some(shared) => shared.dataset(namespace, table).await?.map(|dataset| (dataset, RECORDS)),
             None => Some((self.namespace(namespace).await?, table)),
         })
@@ -181,19 +181,19 @@ impl Catalog {
     /// # Errors
     /// Fails if the object store does.
     pub async fn owner_of(&self, namespace: &str) -> Result<Option<Owner>, Error> {
-        match &self.0.named {
+        match &self.0.store {
             Some(shared) => shared.owner_of(namespace).await,
             None => Ok(None),
         }
     }
 
-    async fn shared_with(&self, namespace: &str) -> Option<&SharedStore> {
-        let shared = self.0.named.as_ref()?;
-        shared.has(namespace).await.then_some(shared)
+    async fn shared_store_for(&self, namespace: &str) -> Option<&SharedStore> {
+        let shared = self.0.store.as_ref()?;
+        shared.has_namespace(namespace).await.then_some(shared)
     }
 
-    async fn datasets(&self) -> Vec<String> {
-        self.search(SEARCH_EVERY).await;
+    async fn dataset_names(&self) -> Vec<String> {
+        self.search(SEARCH_MAX_AGE_FOR_LIST).await;
         let mut state = locked(&self.0.state);
         let live = self.name_outputs(&mut state);
         let exists = |name: &&String| live.contains_key(*name) || state.bucket_of(name).is_some();
@@ -203,14 +203,14 @@ impl Catalog {
     /// Returns the dataset called `name`.
     ///
     /// # Errors
-    /// [`Error::NoDataset`], with whatever the catalog knows about the name; [`Error::Later`] if a bucket has never
+    /// [`Error::NoDataset`], with whatever the catalog knows about the name; [`Error::Unavailable`] if a bucket has never
     /// been reachable.
     pub async fn namespace(&self, name: &str) -> Result<Arc<Namespace>, Error> {
         if let Some(namespace) = self.open(name, true)? {
             return Ok(namespace);
         }
-        self.search(SEARCH_AGAIN).await;
-        self.open(name, false)?.ok_or_else(|| locked(&self.0.state).why_not(name))
+        self.search(SEARCH_MAX_AGE_FOR_LOOKUP).await;
+        self.open(name, false)?.ok_or_else(|| locked(&self.0.state).not_found_error(name))
     }
 
     /// Opens the namespace `name`, or returns it from the cache. If `is_before_search`, a name inherited from an
@@ -227,7 +227,7 @@ impl Catalog {
         let found = state
             .buckets
             .iter()
-            .filter(|bucket| output.is_some() || !bucket.lacks(store_ref))
+            .filter(|bucket| output.is_some() || !bucket.is_known_to_lack(store_ref))
             .find_map(|bucket| Some((Arc::clone(bucket), bucket.path_of(&store_ref.url)?)));
         let Some((bucket, path)) = found else { return Ok(None) };
         let location = format!("s3://{}/{path}", bucket.alias).trim_end_matches('/').to_owned();
@@ -246,10 +246,10 @@ impl Catalog {
         let streams = &self.0.streams;
         let contents = match output {
             Some(output) => Contents::Live(output),
-            None => Contents::Sealed(Sealed::new(&store, bucket.is_directory(), streams.clock())),
+            None => Contents::Sealed(SealedDataset::new(&store, bucket.is_directory(), streams.clock())),
         };
         let namespace =
-            Arc::new(Namespace::new(location, store, contents, streams.objects(), bucket.stale_max));
+            Arc::new(Namespace::new(location, store, contents, streams.objects(), bucket.max_staleness));
         state.opened.insert(name.to_owned(), (bucket, Arc::clone(&namespace)));
         Ok(Some(namespace))
     }
@@ -261,22 +261,23 @@ impl Catalog {
             let Some(plan) = output.known_plan() else { continue };
             let found = state.buckets.iter().find_map(|bucket| Some((bucket, bucket.path_of(&plan.store)?)));
             let Some((bucket, path)) = found else { continue };
-            let store = Named { url: bucket.url_of(&path), dataset: plan.dataset.clone() };
+            let store = StoreRef { url: bucket.url_of(&path), dataset: plan.dataset.clone() };
             if !state.names.0.values().any(|assigned| *assigned == store) {
                 if live.contains_key(&plan.dataset) {
-                    state.names.add(&[Found {
+                    state.names.assign_found(&[FoundStore {
                         bucket: bucket.name.clone(),
                         path: path.to_string(),
                         store: store.clone(),
                     }]);
                 } else {
-                    state.names.plan(plan.dataset.clone(), store.clone());
+                    state.names.assign_planned(plan.dataset.clone(), store.clone());
                 }
             }
             // If the store holds a different dataset than the plan names, queries must fail rather than silently omit
             // the unsealed records. So that dataset's name is bound to the output too.
-            let belongs_to_output =
-                |assigned: &Named| *assigned == store || (assigned.url == store.url && bucket.has(assigned));
+            let belongs_to_output = |assigned: &StoreRef| {
+                *assigned == store || (assigned.url == store.url && bucket.contains(assigned))
+            };
             for (name, _) in state.names.0.iter().filter(|(_, assigned)| belongs_to_output(assigned)) {
                 live.entry(name.clone()).or_insert_with(|| Arc::clone(&output));
             }
@@ -288,28 +289,28 @@ impl Catalog {
     /// assigned in bucket order.
     async fn search(&self, age_max: Duration) {
         let buckets = locked(&self.0.state).buckets.clone();
-        join_all(buckets.iter().map(|bucket| self.search_in(bucket, age_max))).await;
+        join_all(buckets.iter().map(|bucket| self.search_bucket(bucket, age_max))).await;
         let before = locked(&self.0.state).names.clone();
         let names = {
             let mut state = locked(&self.0.state);
             self.name_outputs(&mut state);
-            state.name_found();
+            state.name_found_stores();
             state.names.clone()
         };
         if names != before {
             let catalog = self.clone();
-            drop(tokio::task::spawn_blocking(move || catalog.save()).await);
+            drop(tokio::task::spawn_blocking(move || catalog.save_names()).await);
         }
     }
 
-    async fn search_in(&self, bucket: &Arc<CatalogBucket>, age_max: Duration) {
+    async fn search_bucket(&self, bucket: &Arc<CatalogBucket>, age_max: Duration) {
         let task_bucket = Arc::clone(bucket);
         let clock = self.0.streams.clock().clone();
         let has_names = !locked(&self.0.state).names.0.is_empty();
-        let timeout = match &*locked(&bucket.seen) {
-            Searched { is_away: true, .. } => Duration::ZERO,
-            Searched { stores: None, .. } if !has_names => FIRST_SEARCH_MAX,
-            _ => SEARCH_MAX,
+        let timeout = match &*locked(&bucket.last_search) {
+            SearchState { is_unreachable: true, .. } => Duration::ZERO,
+            SearchState { stores: None, .. } if !has_names => FIRST_SEARCH_TIMEOUT,
+            _ => SEARCH_TIMEOUT,
         };
         if timeout.is_zero() && bucket.searched_at.try_lock().is_err() {
             return;
@@ -318,20 +319,20 @@ impl Catalog {
             let mut searched_at = Arc::clone(&task_bucket.searched_at).lock_owned().await;
             if searched_at.is_none_or(|at| clock.monotonic().saturating_sub(at) >= age_max) {
                 let found = search(&task_bucket.store).await;
-                task_bucket.note(found.ok(), searched_at.is_none());
+                task_bucket.record_search(found.ok(), searched_at.is_none());
                 *searched_at = Some(clock.monotonic());
             }
         });
         if tokio::time::timeout(timeout, searching).await.is_err() && bucket.searched_at.try_lock().is_err() {
-            locked(&bucket.seen).is_away = true;
+            locked(&bucket.last_search).is_unreachable = true;
         }
     }
 
-    fn save(&self) {
+    fn save_names(&self) {
         let disk = locked(&self.0.disk);
         let json = serde_json::to_vec(&locked(&self.0.state).names).unwrap_or_default();
         if let Some(disk) = disk.as_ref()
-            && let Err(error) = disk.publish_file(NAMES.as_ref(), &json)
+            && let Err(error) = disk.publish_file(NAMES_FILE.as_ref(), &json)
         {
             tracing::warn!(%error, "the names of the datasets cannot be kept for the next start");
         }
@@ -339,10 +340,10 @@ impl Catalog {
 
     /// Returns health conditions for sealed datasets that could not be loaded or have missing files. Does not block.
     pub fn health(&self) -> Vec<Condition> {
-        let remote_failures = self.0.named.as_ref().map(SharedStore::failures).unwrap_or_default();
+        let remote_failures = self.0.store.as_ref().map(SharedStore::failures).unwrap_or_default();
         let state = locked(&self.0.state);
         let unreadable = state.buckets.iter().flat_map(|bucket| {
-            let reasons = locked(&bucket.seen).unreadable.clone();
+            let reasons = locked(&bucket.last_search).unreadable.clone();
             reasons
                 .into_iter()
                 .map(|reason| format!("a dataset in the bucket {} cannot be read: {reason}", bucket.name))
@@ -356,13 +357,18 @@ impl Catalog {
             failures.map(|(name, reason)| format!("the rows of {name} cannot be queried: {reason}"));
         let mut messages: Vec<String> = unreadable.chain(failing).collect();
         messages.sort();
-        let incomplete = sealed().filter_map(|(name, sealed)| file_check::condition(name, &sealed.missing()));
-        messages.into_iter().map(|message| Concern::TableFailing.because(message)).chain(incomplete).collect()
+        let incomplete = sealed()
+            .filter_map(|(name, sealed)| file_check::missing_files_condition(name, &sealed.missing_files()));
+        messages
+            .into_iter()
+            .map(|message| ConditionKind::TableFailing.with_message(message))
+            .chain(incomplete)
+            .collect()
     }
 
     /// Preloads the table metadata of `store`, so that its tables can be queried even if the store is unreachable at
     /// the first query.
-    pub async fn learn(&self, store: &str) {
+    pub async fn preload(&self, store: &str) {
         let is_served = locked(&self.0.state).buckets.iter().any(|bucket| bucket.path_of(store).is_some());
         let url = store.trim_end_matches('/');
         let name = || {
@@ -376,7 +382,7 @@ impl Catalog {
         if !is_served || name().is_some_and(|name| locked(&self.0.state).opened.contains_key(&name)) {
             return;
         }
-        self.search(SEARCH_UNASKED).await;
+        self.search(SEARCH_MAX_AGE_IN_BACKGROUND).await;
         if let Some(name) = name()
             && let Ok(Some(namespace)) = self.open(&name, false)
         {
@@ -387,9 +393,9 @@ impl Catalog {
 
     /// Rechecks the sealed datasets that have been queried, so that health conditions appear and clear without further
     /// queries.
-    pub async fn look_again(&self) {
-        if let Some(shared) = &self.0.named {
-            shared.look_again();
+    pub async fn recheck(&self) {
+        if let Some(shared) = &self.0.store {
+            shared.recheck();
         }
         let buckets = {
             let state = locked(&self.0.state);
@@ -397,11 +403,11 @@ impl Catalog {
                 .opened
                 .values()
                 .filter_map(|(_, namespace)| namespace.sealed())
-                .for_each(Sealed::check_aside);
+                .for_each(SealedDataset::check_in_background);
             state.buckets.clone()
         };
-        if buckets.iter().any(|bucket| !locked(&bucket.seen).unreadable.is_empty()) {
-            self.search(SEARCH_AGAIN).await;
+        if buckets.iter().any(|bucket| !locked(&bucket.last_search).unreadable.is_empty()) {
+            self.search(SEARCH_MAX_AGE_FOR_LOOKUP).await;
         }
     }
 }
@@ -410,39 +416,41 @@ impl State {
     /// Returns the bucket that contains the store called `name`, unless a search proved that the store is gone.
     fn bucket_of(&self, name: &str) -> Option<&Arc<CatalogBucket>> {
         let store = self.names.0.get(name)?;
-        self.buckets.iter().find(|bucket| bucket.path_of(&store.url).is_some() && !bucket.lacks(store))
+        self.buckets
+            .iter()
+            .find(|bucket| bucket.path_of(&store.url).is_some() && !bucket.is_known_to_lack(store))
     }
 
     /// Assigns names to the stores that searches have discovered. An inherited name is released if its store is gone or
     /// no longer served.
-    fn name_found(&mut self) {
+    fn name_found_stores(&mut self) {
         for name in std::mem::take(&mut self.inherited) {
-            match self.bucket_of(&name).map(|bucket| locked(&bucket.seen).stores.is_some()) {
+            match self.bucket_of(&name).map(|bucket| locked(&bucket.last_search).stores.is_some()) {
                 None => drop(self.names.0.remove(&name)),
                 Some(false) => self.inherited.push(name),
                 Some(true) => {}
             }
         }
         for bucket in &self.buckets {
-            let found = |store: Named| {
-                Some(Found {
+            let found = |store: StoreRef| {
+                Some(FoundStore {
                     bucket: bucket.name.clone(),
                     path: bucket.path_of(&store.url)?.to_string(),
                     store,
                 })
             };
-            let stores = locked(&bucket.seen).stores.clone().unwrap_or_default();
-            self.names.add(&stores.into_iter().filter_map(found).collect::<Vec<_>>());
+            let stores = locked(&bucket.last_search).stores.clone().unwrap_or_default();
+            self.names.assign_found(&stores.into_iter().filter_map(found).collect::<Vec<_>>());
         }
     }
 
-    fn why_not(&self, name: &str) -> Error {
-        let others: Vec<&str> = self.names.of_dataset(name).filter(|other| *other != name).collect();
-        let unreachable = self.buckets.iter().find(|bucket| locked(&bucket.seen).is_away);
+    fn not_found_error(&self, name: &str) -> Error {
+        let others: Vec<&str> = self.names.names_for_dataset(name).filter(|other| *other != name).collect();
+        let unreachable = self.buckets.iter().find(|bucket| locked(&bucket.last_search).is_unreachable);
         if let Some(bucket) = unreachable
-            && locked(&bucket.seen).stores.is_none()
+            && locked(&bucket.last_search).stores.is_none()
         {
-            return Error::Later(format!(
+            return Error::Unavailable(format!(
                 "the bucket {} does not answer, so it is not known whether it has a dataset {name}",
                 bucket.name
             ));

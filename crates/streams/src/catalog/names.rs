@@ -6,16 +6,16 @@ use serde::{Deserialize, Serialize};
 
 /// A sealed dataset that was found in a bucket.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Found {
+pub(super) struct FoundStore {
     pub(super) bucket: String,
     /// The store's folder within the bucket.
     pub(super) path: String,
-    pub(super) store: Named,
+    pub(super) store: StoreRef,
 }
 
 /// The store and dataset that a namespace name refers to.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Named {
+pub(super) struct StoreRef {
     /// The URL of the store, without a trailing slash.
     pub(super) url: String,
     pub(super) dataset: String,
@@ -23,20 +23,20 @@ pub(super) struct Named {
 
 /// The namespace names assigned so far.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Names(pub(super) BTreeMap<String, Named>);
+pub(super) struct NameMap(pub(super) BTreeMap<String, StoreRef>);
 
-impl Names {
+impl NameMap {
     /// Assigns `name` to the store of a plan. The user chose this name explicitly, so it overrides any earlier
     /// assignment.
-    pub(super) fn plan(&mut self, name: String, store: Named) {
+    pub(super) fn assign_planned(&mut self, name: String, store: StoreRef) {
         self.0.insert(name, store);
     }
 
     /// Names the stores of one bucket that have no name yet. A store gets the name of its dataset. If that name is
     /// taken, or several new stores compete for it, the name is qualified with the bucket, the path and finally a
     /// number.
-    pub(super) fn add(&mut self, found: &[Found]) {
-        let new: Vec<&Found> = found
+    pub(super) fn assign_found(&mut self, found: &[FoundStore]) {
+        let new: Vec<&FoundStore> = found
             .iter()
             .filter(|candidate| !self.0.values().any(|assigned| *assigned == candidate.store))
             .collect();
@@ -57,7 +57,7 @@ impl Names {
     }
 
     /// Returns the names of the stores with this dataset.
-    pub(super) fn of_dataset<'a>(&'a self, dataset: &'a str) -> impl Iterator<Item = &'a str> {
+    pub(super) fn names_for_dataset<'a>(&'a self, dataset: &'a str) -> impl Iterator<Item = &'a str> {
         self.0.iter().filter(move |(_, store)| store.dataset == dataset).map(|(name, _)| name.as_str())
     }
 }
@@ -67,13 +67,13 @@ mod tests {
     use super::*;
 
     fn names(searches: &[&[&str]]) -> Vec<(String, String)> {
-        let mut names = Names::default();
+        let mut names = NameMap::default();
         for paths in searches {
             let found = |path: &&str| {
-                let store = Named { url: (*path).to_owned(), dataset: "w".to_owned() };
-                Found { bucket: "b".to_owned(), path: (*path).to_owned(), store }
+                let store = StoreRef { url: (*path).to_owned(), dataset: "w".to_owned() };
+                FoundStore { bucket: "b".to_owned(), path: (*path).to_owned(), store }
             };
-            names.add(&paths.iter().map(found).collect::<Vec<_>>());
+            names.assign_found(&paths.iter().map(found).collect::<Vec<_>>());
         }
         names.0.into_iter().map(|(name, store)| (name, store.url)).collect()
     }

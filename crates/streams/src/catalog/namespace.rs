@@ -9,12 +9,12 @@ use host::locked;
 use sealer::{Dataset, IcebergManifests, IcebergTable, Objects, Store, TableFile};
 use tokio::sync::{Mutex as AsyncMutex, Semaphore};
 
-use crate::catalog::sealed::Sealed;
+use crate::catalog::sealed::SealedDataset;
 use crate::error::{Error, blocking};
 use crate::output::Output;
 
 /// How many Parquet footers are read in the first batch. Queries can use the footers after each batch.
-const FOOTERS_FIRST: usize = 256;
+const FIRST_FOOTER_BATCH: usize = 256;
 /// How many threads read footers from an object store.
 const FOOTER_READERS: usize = 8;
 
@@ -29,23 +29,23 @@ pub struct Namespace {
     store: Store,
     pub(super) contents: Contents,
     objects: Objects,
-    pub(super) stale_max: Duration,
-    loads: Arc<Semaphore>,
-    described: Mutex<HashMap<String, Arc<Described>>>,
+    pub(super) max_staleness: Duration,
+    load_permits: Arc<Semaphore>,
+    table_caches: Mutex<HashMap<String, Arc<TableMetadataCache>>>,
 }
 
 #[derive(Debug)]
 pub(super) enum Contents {
     Live(Arc<Output>),
-    Sealed(Sealed),
+    Sealed(SealedDataset),
 }
 
 /// The Iceberg manifests and Parquet footers that are cached between loads of one table.
 #[derive(Debug, Default)]
-struct Described {
+struct TableMetadataCache {
     manifests: Mutex<IcebergManifests>,
     /// Held while footers are read.
-    reading: Arc<AsyncMutex<()>>,
+    footer_lock: Arc<AsyncMutex<()>>,
 }
 
 /// A snapshot of a table. All its files stay readable for [`Objects::KEPT_FOR`].
@@ -55,11 +55,11 @@ pub struct OpenTable {
     pub location: String,
     name: String,
     dataset: Dataset,
-    described: Arc<Described>,
+    cache: Arc<TableMetadataCache>,
 }
 
 /// Converts an opened table into the result of a load. Runs on the blocking thread that opened the table.
-type Then<T> = fn(&Namespace, OpenTable) -> Result<Option<T>, Error>;
+type ConvertTable<T> = fn(&Namespace, OpenTable) -> Result<Option<T>, Error>;
 
 impl OpenTable {
     /// Returns the table's Iceberg schema.
@@ -70,7 +70,7 @@ impl OpenTable {
     /// Returns the table's data files, with value ranges for the field ids in `columns`. May block while manifests are
     /// built.
     pub fn files(&self, columns: &[u32]) -> Vec<TableFile> {
-        self.dataset.files_of(&self.name, columns, &locked(&self.described.manifests).footers)
+        self.dataset.files_of(&self.name, columns, &locked(&self.cache.manifests).footers)
     }
 }
 
@@ -84,7 +84,15 @@ impl Namespace {
     ) -> Namespace {
         let objects = objects.clone();
         let loads = Arc::new(Semaphore::new(LOADS_MAX));
-        Namespace { location, store, contents, objects, stale_max, loads, described: Mutex::default() }
+        Namespace {
+            location,
+            store,
+            contents,
+            objects,
+            max_staleness: stale_max,
+            load_permits: loads,
+            table_caches: Mutex::default(),
+        }
     }
 
     /// Returns the URL of the folder that contains all objects of the dataset, as engines see it.
@@ -93,7 +101,7 @@ impl Namespace {
     }
 
     /// Returns the sealed dataset, or `None` if this process has the dataset's log.
-    pub(super) fn sealed(&self) -> Option<&Sealed> {
+    pub(super) fn sealed(&self) -> Option<&SealedDataset> {
         if let Contents::Sealed(sealed) = &self.contents { Some(sealed) } else { None }
     }
 
@@ -105,7 +113,7 @@ impl Namespace {
     pub async fn tables(self: &Arc<Self>) -> Result<Vec<String>, Error> {
         let names = |dataset: &Dataset| dataset.all_tables().map(str::to_owned).collect();
         match &self.contents {
-            Contents::Sealed(sealed) => Ok(names(&sealed.look(self.stale_max).await?)),
+            Contents::Sealed(sealed) => Ok(names(&sealed.load(self.max_staleness).await?)),
             Contents::Live(output) => {
                 let output = Arc::clone(output);
                 blocking(move || Ok(output.table_names()?)).await
@@ -119,41 +127,43 @@ impl Namespace {
     /// # Errors
     /// [`Error::Tables`] if the store is damaged or unreachable, or the log does not continue it.
     pub async fn load(self: &Arc<Self>, name: &str) -> Result<Option<IcebergTable>, Error> {
-        self.look(name, Namespace::describe).await
+        self.with_table(name, Namespace::to_iceberg).await
     }
 
     /// Like [`Namespace::load`], for an engine that needs no manifests.
     pub(super) async fn open(self: &Arc<Self>, name: &str) -> Result<Option<OpenTable>, Error> {
-        self.look(name, |_, table| Ok(Some(table))).await
+        self.with_table(name, |_, table| Ok(Some(table))).await
     }
 
-    async fn look<T: Send + 'static>(
+    async fn with_table<T: Send + 'static>(
         self: &Arc<Self>,
         name: &str,
-        convert: Then<T>,
+        convert: ConvertTable<T>,
     ) -> Result<Option<T>, Error> {
         match &self.contents {
-            Contents::Sealed(sealed) => self.look_at(sealed.look(self.stale_max).await?, name, convert).await,
+            Contents::Sealed(sealed) => {
+                self.with_table_of(sealed.load(self.max_staleness).await?, name, convert).await
+            }
             Contents::Live(output) => {
-                output.unless_silent(self.look_at(Dataset::default(), name, convert)).await
+                output.fail_fast_if_unresponsive(self.with_table_of(Dataset::default(), name, convert)).await
             }
         }
     }
 
     /// Opens a table on a blocking thread. `sealed` is used only for a dataset whose log is not in this process.
-    async fn look_at<T: Send + 'static>(
+    async fn with_table_of<T: Send + 'static>(
         self: &Arc<Self>,
         sealed: Dataset,
         name: &str,
-        convert: Then<T>,
+        convert: ConvertTable<T>,
     ) -> Result<Option<T>, Error> {
-        let permit = Arc::clone(&self.loads).acquire_owned().await;
+        let permit = Arc::clone(&self.load_permits).acquire_owned().await;
         let namespace = Arc::clone(self);
         let name = name.to_owned();
         blocking(move || {
             let dataset =
                 if let Contents::Live(output) = &namespace.contents { output.snapshot()? } else { sealed };
-            let result = match namespace.keep(name, dataset) {
+            let result = match namespace.open_snapshot(name, dataset) {
                 Some(table) => convert(&namespace, table),
                 None => Ok(None),
             };
@@ -165,17 +175,17 @@ impl Namespace {
 
     /// Opens a table of `dataset`: keeps the files of its head (the unsealed records) readable, and starts reading the
     /// uncached Parquet footers in the background.
-    fn keep(&self, name: String, dataset: Dataset) -> Option<OpenTable> {
+    fn open_snapshot(&self, name: String, dataset: Dataset) -> Option<OpenTable> {
         if !dataset.all_tables().any(|table| table == name) {
             return None;
         }
-        let described = Arc::clone(locked(&self.described).entry(name.clone()).or_default());
+        let described = Arc::clone(locked(&self.table_caches).entry(name.clone()).or_default());
         self.objects.keep_head(&self.location, &dataset);
         // Finding the missing footers visits every chunk, so loads skip it while a footer read is in progress.
-        if let Ok(reading) = Arc::clone(&described.reading).try_lock_owned() {
+        if let Ok(reading) = Arc::clone(&described.footer_lock).try_lock_owned() {
             let missing = locked(&described.manifests).footers.missing(&name, &dataset);
             if !missing.is_empty() {
-                let store = self.store_of_footers();
+                let store = self.footer_store();
                 let cache = Arc::clone(&described);
                 let name = name.clone();
                 let dataset = dataset.clone();
@@ -186,12 +196,12 @@ impl Namespace {
                 });
             }
         }
-        Some(OpenTable { location: self.location.clone(), name, dataset, described })
+        Some(OpenTable { location: self.location.clone(), name, dataset, cache: described })
     }
 
-    fn describe(
+    fn to_iceberg(
         &self,
-        OpenTable { name, dataset, described, .. }: OpenTable,
+        OpenTable { name, dataset, cache: described, .. }: OpenTable,
     ) -> Result<Option<IcebergTable>, Error> {
         let table = dataset.iceberg(&name, &self.location, &mut locked(&described.manifests));
         if let Some(table) = &table {
@@ -202,10 +212,10 @@ impl Namespace {
 
     /// Returns the store to read footers from. For a local directory, the output's own store reads directly, whereas
     /// the bucket's client switches threads for each read.
-    fn store_of_footers(&self) -> Store {
+    fn footer_store(&self) -> Store {
         match &self.contents {
             Contents::Live(output)
-                if let Ok((_, store, _)) = output.parts()
+                if let Ok((_, store, _)) = output.plan_store_and_log()
                     && store.url().starts_with("file:") =>
             {
                 store
@@ -215,7 +225,7 @@ impl Namespace {
     }
 }
 
-impl Described {
+impl TableMetadataCache {
     async fn read_footers(
         &self,
         store: &Store,
@@ -225,7 +235,7 @@ impl Described {
     ) -> Result<(), Error> {
         let shared = Arc::new((table, dataset));
         let mut rest = missing;
-        let mut batch_len = FOOTERS_FIRST;
+        let mut batch_len = FIRST_FOOTER_BATCH;
         // A local directory has no request latency to hide, so more threads would only take CPU from queries.
         let threads = if store.url().starts_with("file:") { 1 } else { FOOTER_READERS };
         while !rest.is_empty() {

@@ -12,138 +12,145 @@ use crate::error::{Error, blocking};
 use crate::file_check::FileCheck;
 
 /// How long a load waits for the store before it falls back to the cached tables.
-const ANSWER_MAX: Duration = Duration::from_secs(3);
+const REFRESH_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The interval between background checks of the manifest chain and some data files, for a healthy dataset in a bucket.
-const CHECK_BUCKET_EVERY: Duration = Duration::from_mins(1);
+const BUCKET_CHECK_INTERVAL: Duration = Duration::from_mins(1);
 /// The interval between background checks for a local directory or a failing dataset.
-const CHECK_EVERY: Duration = Duration::from_secs(5);
+const FAST_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
-pub(super) struct Sealed {
+pub(super) struct SealedDataset {
     store: Store,
     is_directory: bool,
     /// Locked for the duration of a file check.
     files: Arc<AsyncMutex<FileCheck>>,
     /// Locked during a refresh from the store. The lock is async, so waiters do not occupy threads.
     tables: Arc<AsyncMutex<SealedTables>>,
-    last: Arc<Mutex<Last>>,
+    state: Arc<Mutex<RefreshState>>,
     clock: Clock,
 }
 
 #[derive(Debug, Default)]
-struct Last {
+struct RefreshState {
     /// The result and the time of the last successful refresh.
-    known: Option<(Dataset, Duration)>,
+    cached: Option<(Dataset, Duration)>,
     /// The error of the last refresh, if it failed.
     failure: Option<sealer::Error>,
     is_slow: bool,
     /// When the last background check started.
     checked_at: Duration,
     /// The files that the last background check found missing.
-    missing: Vec<String>,
+    missing_files: Vec<String>,
 }
 
-impl Sealed {
-    pub(super) fn new(store: &Store, is_directory: bool, clock: &Clock) -> Sealed {
-        Sealed {
+impl SealedDataset {
+    pub(super) fn new(store: &Store, is_directory: bool, clock: &Clock) -> SealedDataset {
+        SealedDataset {
             tables: Arc::new(AsyncMutex::new(SealedTables::of(store))),
             store: store.clone(),
             is_directory,
             files: Arc::default(),
-            last: Arc::new(Mutex::new(Last { checked_at: clock.monotonic(), ..Last::default() })),
+            state: Arc::new(Mutex::new(RefreshState {
+                checked_at: clock.monotonic(),
+                ..RefreshState::default()
+            })),
             clock: clock.clone(),
         }
     }
 
     /// Returns the current tables. While the store is unreachable, returns the cached tables if they are no older than
     /// `stale_max`.
-    pub(super) async fn look(&self, stale_max: Duration) -> Result<Dataset, Error> {
+    pub(super) async fn load(&self, stale_max: Duration) -> Result<Dataset, Error> {
         let (cached, is_unreachable) = {
-            let last = locked(&self.last);
+            let last = locked(&self.state);
             let cached =
-                last.known.clone().filter(|(_, at)| self.clock.monotonic().saturating_sub(*at) <= stale_max);
+                last.cached.clone().filter(|(_, at)| self.clock.monotonic().saturating_sub(*at) <= stale_max);
             (cached, last.is_slow || last.failure.as_ref().is_some_and(sealer::Error::is_transient))
         };
-        let Some((cached, _)) = cached else { return self.ask().await };
+        let Some((cached, _)) = cached else { return self.refresh().await };
         if is_unreachable {
-            self.ask_aside();
+            self.refresh_in_background();
             return Ok(cached);
         }
-        match tokio::time::timeout(ANSWER_MAX, self.ask()).await {
+        match tokio::time::timeout(REFRESH_TIMEOUT, self.refresh()).await {
             Ok(Err(Error::Tables(error))) if error.is_transient() => Ok(cached),
             Ok(result) => result,
             Err(_) => {
-                locked(&self.last).is_slow = true;
+                locked(&self.state).is_slow = true;
                 Ok(cached)
             }
         }
     }
 
-    async fn ask(&self) -> Result<Dataset, Error> {
+    async fn refresh(&self) -> Result<Dataset, Error> {
         let mut tables = Arc::clone(&self.tables).lock_owned().await;
-        let last = Arc::clone(&self.last);
+        let last = Arc::clone(&self.state);
         let clock = self.clock.clone();
-        blocking(move || Ok(look(&mut tables, &last, &clock)?)).await
+        blocking(move || Ok(refresh_tables(&mut tables, &last, &clock)?)).await
     }
 
     /// Starts a refresh on a background thread, unless one is already running.
-    fn ask_aside(&self) {
+    fn refresh_in_background(&self) {
         if let Ok(mut tables) = Arc::clone(&self.tables).try_lock_owned() {
-            let last = Arc::clone(&self.last);
+            let last = Arc::clone(&self.state);
             let clock = self.clock.clone();
-            chunk_store::spawn_store_work(move || look(&mut tables, &last, &clock).map(drop));
+            chunk_store::spawn_store_work(move || refresh_tables(&mut tables, &last, &clock).map(drop));
         }
     }
 
     /// Checks the manifest chain and a sample of the data files on background threads, if a check is due.
-    pub(super) fn check_aside(&self) {
+    pub(super) fn check_in_background(&self) {
         let now = self.clock.monotonic();
         let is_failing = self.failure().is_some();
         let cached = {
-            let mut last = locked(&self.last);
-            let check_often = self.is_directory || is_failing || !last.missing.is_empty();
-            let interval = if check_often { CHECK_EVERY } else { CHECK_BUCKET_EVERY };
+            let mut last = locked(&self.state);
+            let check_often = self.is_directory || is_failing || !last.missing_files.is_empty();
+            let interval = if check_often { FAST_CHECK_INTERVAL } else { BUCKET_CHECK_INTERVAL };
             if now.saturating_sub(last.checked_at) < interval {
                 return;
             }
             last.checked_at = now;
-            last.known.clone()
+            last.cached.clone()
         };
-        self.ask_aside();
+        self.refresh_in_background();
         let Some((dataset, _)) = cached else { return };
         let Ok(mut files) = Arc::clone(&self.files).try_lock_owned() else { return };
         let store = self.store.clone();
         let is_directory = self.is_directory;
-        let last = Arc::clone(&self.last);
+        let last = Arc::clone(&self.state);
         chunk_store::spawn_store_work(move || {
             // Errors are ignored here, because an unreachable store has its own health condition.
             if let Ok(missing) = files.check(&store, is_directory, dataset.chunks()) {
-                locked(&last).missing = missing;
+                locked(&last).missing_files = missing;
             }
         });
     }
 
     /// Returns the files that the last check did not find.
-    pub(super) fn missing(&self) -> Vec<String> {
-        locked(&self.last).missing.clone()
+    pub(super) fn missing_files(&self) -> Vec<String> {
+        locked(&self.state).missing_files.clone()
     }
 
     /// Returns the error of the last refresh. A transient error is reported only if there are no cached tables to
     /// serve.
     pub(super) fn failure(&self) -> Option<sealer::Error> {
-        let last = locked(&self.last);
-        last.failure.clone().filter(|error| !error.is_transient() || last.known.is_none())
+        let last = locked(&self.state);
+        last.failure.clone().filter(|error| !error.is_transient() || last.cached.is_none())
     }
 }
 
-fn look(tables: &mut SealedTables, last: &Mutex<Last>, clock: &Clock) -> Result<Dataset, sealer::Error> {
+fn refresh_tables(
+    tables: &mut SealedTables,
+    last: &Mutex<RefreshState>,
+    clock: &Clock,
+) -> Result<Dataset, sealer::Error> {
     let result = tables.look();
     let mut last = locked(last);
     last.failure = result.as_ref().err().cloned();
     last.is_slow = false;
     if let Ok(dataset) = &result {
-        last.known = Some((dataset.clone(), clock.monotonic()));
+        last.cached = Some((dataset.clone(), clock.monotonic()));
     }
     result
 }

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use buckets::Reason;
+use buckets::ClassifiedError;
 use object_store::path::Path;
 use object_store::{Error, ObjectStore, ObjectStoreExt};
 use sealer::{Manifest, Store};
@@ -23,28 +23,28 @@ const MANIFEST_BYTES_MAX: u64 = 64 << 20;
 
 /// The result of a search.
 #[derive(Debug, Default)]
-pub(super) struct Search {
+pub(super) struct SearchResult {
     /// The folder of each store, with its dataset name or the error that prevented reading the name.
     pub(super) stores: Vec<(Path, Result<String, String>)>,
     /// Whether folders were skipped because of [`FOLDERS_MAX`].
-    pub(super) is_cut: bool,
+    pub(super) is_truncated: bool,
 }
 
 /// Searches a bucket for sealed stores. Skips subfolders whose listing fails permanently, for example for lack of
 /// permission.
-pub(super) async fn search(bucket: &Arc<dyn ObjectStore>) -> Result<Search, Error> {
-    let mut search = Search::default();
+pub(super) async fn search(bucket: &Arc<dyn ObjectStore>) -> Result<SearchResult, Error> {
+    let mut search = SearchResult::default();
     let mut queue = VecDeque::from([(Path::default(), 0)]);
     for _ in 0..FOLDERS_MAX {
         let Some((folder, depth)) = queue.pop_front() else { break };
         let prefix = if folder.as_ref().is_empty() { None } else { Some(&folder) };
         let folders = match bucket.list_with_delimiter(prefix).await {
             Err(Error::NotFound { .. }) => continue,
-            Err(error) if depth > 0 && !Reason::of(&error).is_transient() => continue,
+            Err(error) if depth > 0 && !ClassifiedError::classify(&error).is_transient() => continue,
             listed => listed?.common_prefixes,
         };
         if folders.iter().any(|folder| folder.filename() == Some("manifests")) {
-            if let Some(dataset) = dataset_in(bucket, &folder).await? {
+            if let Some(dataset) = read_dataset_name(bucket, &folder).await? {
                 search.stores.push((folder, dataset));
             }
         } else if depth < DEPTH_MAX {
@@ -52,12 +52,12 @@ pub(super) async fn search(bucket: &Arc<dyn ObjectStore>) -> Result<Search, Erro
             queue.extend(folders.into_iter().take(capacity + 1).map(|folder| (folder, depth + 1)));
         }
     }
-    search.is_cut = !queue.is_empty();
+    search.is_truncated = !queue.is_empty();
     Ok(search)
 }
 
 /// Returns the name of the dataset in a folder. `None` if nothing is sealed there.
-async fn dataset_in(
+async fn read_dataset_name(
     bucket: &Arc<dyn ObjectStore>,
     folder: &Path,
 ) -> Result<Option<Result<String, String>>, Error> {
@@ -65,9 +65,9 @@ async fn dataset_in(
     let found = match bucket.get(&path).await {
         Ok(found) if found.meta.size <= MANIFEST_BYTES_MAX => found,
         Ok(_) => return Ok(None),
-        Err(Error::NotFound { .. }) => return dataset_without_first(bucket, folder).await,
-        Err(error) if Reason::of(&error).is_transient() => return Err(error),
-        Err(error) => return Ok(Some(Err(format!("{path}: {}", Reason::of(&error))))),
+        Err(Error::NotFound { .. }) => return read_dataset_name_from_chain(bucket, folder).await,
+        Err(error) if ClassifiedError::classify(&error).is_transient() => return Err(error),
+        Err(error) => return Ok(Some(Err(format!("{path}: {}", ClassifiedError::classify(&error))))),
     };
     let manifest = Manifest::decode(path.as_ref(), &found.bytes().await?);
     Ok(Some(manifest.map(|manifest| manifest.dataset).map_err(|error| error.to_string())))
@@ -75,7 +75,7 @@ async fn dataset_in(
 
 /// Reads the dataset name of a store whose first manifest is missing, for example because of a bucket lifecycle rule.
 /// Such a store keeps its name, and is still readable if it has epochs (checkpoints of the manifest chain).
-async fn dataset_without_first(
+async fn read_dataset_name_from_chain(
     bucket: &Arc<dyn ObjectStore>,
     folder: &Path,
 ) -> Result<Option<Result<String, String>>, Error> {

@@ -12,27 +12,27 @@ use tokio::sync::Mutex as AsyncMutex;
 use tokio::time::timeout;
 
 use crate::catalog::namespace::{Contents, Namespace};
-use crate::catalog::sealed::Sealed;
+use crate::catalog::sealed::SealedDataset;
 use crate::error::{Error, blocking};
+use crate::node::Node;
+use crate::node::name::table_of;
+use crate::node::ownership::{Owner, namespaces};
 use crate::registry::Streams;
-use crate::site::OpenSite;
-use crate::site::claim::{Owner, namespaces};
-use crate::site::name::table_of;
 
 /// How long a cached listing or owner stays fresh.
-const LIST_AGAIN: Duration = Duration::from_secs(1);
+const CACHE_TTL: Duration = Duration::from_secs(1);
 /// How long a request waits for the store before it falls back to the cached listing or owner.
-const LIST_MAX: Duration = Duration::from_secs(3);
+const STORE_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Debug)]
 pub(super) struct SharedStore {
-    site: Arc<OpenSite>,
+    node: Arc<Node>,
     streams: Streams,
     /// The name of the store's bucket, as engines see it.
     bucket: String,
-    stale_max: Duration,
+    max_staleness: Duration,
     /// Cached table listings by namespace. The key `None` holds the listing of namespaces.
-    lists: Mutex<HashMap<Option<String>, Arc<List>>>,
+    listings: Mutex<HashMap<Option<String>, Arc<ListingCache>>>,
     /// The cached owners of other namespaces, each with the time of the lookup.
     owners: Mutex<HashMap<String, (Option<Owner>, Duration)>>,
     /// A cache of the tables requested so far, keyed by `namespace.table`.
@@ -40,26 +40,26 @@ pub(super) struct SharedStore {
 }
 
 /// Maps each table or namespace name to its folder.
-type Names = Arc<BTreeMap<String, String>>;
+type FolderMap = Arc<BTreeMap<String, String>>;
 
 #[derive(Debug, Default)]
-struct List {
+struct ListingCache {
     /// The last listing, and the time at which it was requested.
-    known: Mutex<Option<(Names, Duration)>>,
+    cached: Mutex<Option<(FolderMap, Duration)>>,
     /// Held during a listing, so that concurrent requests share one result.
-    asking: Arc<AsyncMutex<()>>,
+    refresh_lock: Arc<AsyncMutex<()>>,
 }
 
 impl SharedStore {
     /// Returns `None` if the server has no named streams.
     pub(super) fn new(streams: &Streams, bucket: &str, stale_max: Duration) -> Option<SharedStore> {
-        let node = Arc::clone(streams.open_site().ok()?);
+        let node = Arc::clone(streams.node().ok()?);
         Some(SharedStore {
-            site: node,
+            node,
             streams: streams.clone(),
             bucket: bucket.to_owned(),
-            stale_max,
-            lists: Mutex::default(),
+            max_staleness: stale_max,
+            listings: Mutex::default(),
             owners: Mutex::default(),
             opened: Mutex::default(),
         })
@@ -67,37 +67,44 @@ impl SharedStore {
 
     /// Lists the namespaces. This server's own namespace is included even if the store is unreachable.
     pub(super) async fn namespaces(&self) -> Vec<String> {
-        self.list(None).await.unwrap_or_default().keys().chain([&self.site.site.namespace]).cloned().collect()
+        self.list(None)
+            .await
+            .unwrap_or_default()
+            .keys()
+            .chain([&self.node.config.namespace])
+            .cloned()
+            .collect()
     }
 
-    pub(super) async fn has(&self, namespace: &str) -> bool {
-        namespace == self.site.site.namespace || self.namespaces().await.iter().any(|name| name == namespace)
+    pub(super) async fn has_namespace(&self, namespace: &str) -> bool {
+        namespace == self.node.config.namespace
+            || self.namespaces().await.iter().any(|name| name == namespace)
     }
 
     /// Returns the owner of another server's namespace. Falls back to the last known owner while the store is
     /// unreachable.
     pub(super) async fn owner_of(&self, namespace: &str) -> Result<Option<Owner>, Error> {
-        if namespace == self.site.site.namespace || !self.has(namespace).await {
+        if namespace == self.node.config.namespace || !self.has_namespace(namespace).await {
             return Ok(None);
         }
         let now = self.streams.clock().monotonic();
         let cached = locked(&self.owners).get(namespace).cloned();
         if let Some((owner, cached_at)) = &cached
-            && now.saturating_sub(*cached_at) < LIST_AGAIN
+            && now.saturating_sub(*cached_at) < CACHE_TTL
         {
             return Ok(owner.clone());
         }
-        let store = self.site.site.store.clone();
+        let store = self.node.config.store.clone();
         let name = namespace.to_owned();
         let last_owner = cached.and_then(|(owner, _)| owner);
         let previous = last_owner.clone();
         let lookup = blocking(move || match previous {
             Some(previous) => Ok(previous.successor(&store, &name)?.or(Some(previous))),
-            None => Owner::of(&store, &name),
+            None => Owner::current(&store, &name),
         });
-        let result = timeout(LIST_MAX, lookup)
+        let result = timeout(STORE_TIMEOUT, lookup)
             .await
-            .unwrap_or_else(|_| Err(Error::Later("the store does not answer".to_owned())));
+            .unwrap_or_else(|_| Err(Error::Unavailable("the store does not answer".to_owned())));
         let owner = match result {
             Ok(owner) => owner,
             Err(_) if last_owner.is_some() => last_owner,
@@ -107,12 +114,12 @@ impl SharedStore {
         Ok(owner)
     }
 
-    fn is_live(&self, namespace: &str) -> bool {
-        namespace == self.site.site.namespace && self.site.tenure.expect_not_lost().is_ok()
+    fn is_owned(&self, namespace: &str) -> bool {
+        namespace == self.node.config.namespace && self.node.ownership.ensure_not_fenced().is_ok()
     }
 
     pub(super) async fn tables(&self, namespace: &str) -> Result<Vec<String>, Error> {
-        if self.is_live(namespace) {
+        if self.is_owned(namespace) {
             return Ok(self.streams.tables());
         }
         Ok(self.list(Some(namespace)).await?.keys().cloned().collect())
@@ -120,8 +127,8 @@ impl SharedStore {
 
     /// Returns whether a table exists. `name` may be the table name or the stream name.
     pub(super) async fn has_table(&self, namespace: &str, name: &str) -> Result<bool, Error> {
-        if self.is_live(namespace) {
-            return Ok(self.streams.of_table(&table_of(name))?.is_some());
+        if self.is_owned(namespace) {
+            return Ok(self.streams.by_table(&table_of(name))?.is_some());
         }
         Ok(self.list(Some(namespace)).await?.contains_key(&table_of(name)))
     }
@@ -129,11 +136,11 @@ impl SharedStore {
     /// Returns the dataset of a table.
     pub(super) async fn dataset(&self, namespace: &str, name: &str) -> Result<Option<Arc<Namespace>>, Error> {
         let table = table_of(name);
-        if namespace == self.site.site.namespace {
-            self.site.expect_current().await?;
+        if namespace == self.node.config.namespace {
+            self.node.ensure_current().await?;
         }
-        let (folder, live) = if self.is_live(namespace) {
-            let Some(stream) = self.streams.of_table(&table)? else { return Ok(None) };
+        let (folder, live) = if self.is_owned(namespace) {
+            let Some(stream) = self.streams.by_table(&table)? else { return Ok(None) };
             (stream.folder().await?, Some(Arc::clone(&stream.own()?.output)))
         } else {
             let Some(folder) = self.list(Some(namespace)).await?.get(&table).cloned() else {
@@ -152,15 +159,17 @@ impl SharedStore {
         if let Some(cached) = opened.get(&key).filter(is_same) {
             return Ok(Some(Arc::clone(cached)));
         }
-        let store = self.site.site.cards_of(namespace).store_in(&folder);
+        let store = self.node.config.metadata_store(namespace).store_in(&folder);
         let contents = match live {
             Some(output) => Contents::Live(output),
-            None => {
-                Contents::Sealed(Sealed::new(&store, store.url().starts_with("file:"), self.streams.clock()))
-            }
+            None => Contents::Sealed(SealedDataset::new(
+                &store,
+                store.url().starts_with("file:"),
+                self.streams.clock(),
+            )),
         };
         let dataset =
-            Arc::new(Namespace::new(location, store, contents, self.streams.objects(), self.stale_max));
+            Arc::new(Namespace::new(location, store, contents, self.streams.objects(), self.max_staleness));
         opened.insert(key, Arc::clone(&dataset));
         Ok(Some(dataset))
     }
@@ -175,30 +184,30 @@ impl SharedStore {
     }
 
     /// Evicts the tables of removed streams from the cache, and rechecks the failing tables of other servers.
-    pub(super) fn look_again(&self) {
+    pub(super) fn recheck(&self) {
         let mut opened = locked(&self.opened);
         opened.retain(|key, dataset| match (&dataset.contents, key.split_once('.')) {
-            (Contents::Live(_), Some((_, table))) => matches!(self.streams.of_table(table), Ok(Some(_))),
+            (Contents::Live(_), Some((_, table))) => matches!(self.streams.by_table(table), Ok(Some(_))),
             _ => true,
         });
         let sealed = opened.values().filter_map(|dataset| dataset.sealed());
-        sealed.filter(|sealed| sealed.failure().is_some()).for_each(Sealed::check_aside);
+        sealed.filter(|sealed| sealed.failure().is_some()).for_each(SealedDataset::check_in_background);
     }
 
     /// Lists the tables of `namespace`, or the namespaces for `None`. Falls back to the last listing while the store is
     /// unreachable.
-    async fn list(&self, namespace: Option<&str>) -> Result<Names, Error> {
+    async fn list(&self, namespace: Option<&str>) -> Result<FolderMap, Error> {
         let namespace = namespace.map(str::to_owned);
         let clock = self.streams.clock().clone();
-        let cache = Arc::clone(locked(&self.lists).entry(namespace.clone()).or_default());
+        let cache = Arc::clone(locked(&self.listings).entry(namespace.clone()).or_default());
         let task_cache = Arc::clone(&cache);
-        let node = Arc::clone(&self.site);
+        let node = Arc::clone(&self.node);
         let began = clock.monotonic();
-        let refresh = timeout(LIST_MAX, async move {
-            let guard = Arc::clone(&task_cache.asking).lock_owned().await;
-            if locked(&task_cache.known)
+        let refresh = timeout(STORE_TIMEOUT, async move {
+            let guard = Arc::clone(&task_cache.refresh_lock).lock_owned().await;
+            if locked(&task_cache.cached)
                 .as_ref()
-                .is_some_and(|(_, at)| began.saturating_sub(*at) < LIST_AGAIN)
+                .is_some_and(|(_, at)| began.saturating_sub(*at) < CACHE_TTL)
             {
                 return Ok(());
             }
@@ -206,28 +215,28 @@ impl SharedStore {
                 let requested_at = clock.monotonic();
                 // The guard moves into this thread, so it stays held if the request times out.
                 let _guard = guard;
-                let names = names_in(&node, namespace.as_deref())?;
-                *locked(&task_cache.known) = Some((Arc::new(names), requested_at));
+                let names = list_names(&node, namespace.as_deref())?;
+                *locked(&task_cache.cached) = Some((Arc::new(names), requested_at));
                 Ok(())
             })
             .await
         });
         let refreshed =
-            refresh.await.unwrap_or_else(|_| Err(Error::Later("the store does not answer".to_owned())));
-        if let Some((names, _)) = &*locked(&cache.known) {
+            refresh.await.unwrap_or_else(|_| Err(Error::Unavailable("the store does not answer".to_owned())));
+        if let Some((names, _)) = &*locked(&cache.cached) {
             return Ok(Arc::clone(names));
         }
         refreshed?;
-        Ok(Names::default())
+        Ok(FolderMap::default())
     }
 }
 
-fn names_in(
-    OpenSite { site: config, .. }: &OpenSite,
+fn list_names(
+    Node { config, .. }: &Node,
     namespace: Option<&str>,
 ) -> Result<BTreeMap<String, String>, Error> {
     match namespace {
-        Some(namespace) => config.cards_of(namespace).folders(),
+        Some(namespace) => config.metadata_store(namespace).folders(),
         None => Ok(namespaces(&config.store)?.into_iter().map(|name| (name.clone(), name)).collect()),
     }
 }

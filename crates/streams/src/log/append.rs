@@ -6,7 +6,7 @@ use sealer::Envelope;
 use sha2::{Digest, Sha256};
 
 use crate::error::Error;
-use crate::log::producers::Sequence;
+use crate::log::producers::BatchSequence;
 use crate::log::record_ref::RecordRef;
 
 /// The maximum number of records in one append. Each record has a memory overhead until the append is written.
@@ -20,13 +20,13 @@ pub struct Append {
     /// The durability that the records must reach before the append is acknowledged.
     pub level: Level,
     /// Makes the append conditional: it succeeds only if this record is the last one in the log.
-    pub behind: Option<RecordRef>,
+    pub expected_last: Option<RecordRef>,
     /// How the body is divided into records.
-    pub form: Form,
+    pub format: BodyFormat,
     /// The idempotency key, for deduplication. A retry of the append must carry the same key.
     pub key: Option<String>,
     /// The sequence number of an idempotent producer. If set, deduplication uses it instead of `key`.
-    pub sequence: Option<Sequence>,
+    pub sequence: Option<BatchSequence>,
     /// The target partition, if the records are envelopes with space reserved for a stamp (partition and offset).
     pub partition: Option<u32>,
     /// The records.
@@ -35,7 +35,7 @@ pub struct Append {
 
 /// How a body is divided into records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum Form {
+pub enum BodyFormat {
     /// The body is one record.
     #[default]
     Whole,
@@ -55,19 +55,19 @@ pub struct Appended {
     /// The number of records.
     pub records: u64,
     /// The durability that the records have reached.
-    pub reached: Level,
+    pub durability: Level,
     /// The partition offset of the first record, if this process assigned it.
     pub offset: Option<u64>,
 }
 
 impl Append {
     /// Returns a durable append of one record.
-    pub fn of(body: impl Into<Bytes>) -> Append {
+    pub fn new(body: impl Into<Bytes>) -> Append {
         Append {
             type_no: 0,
             level: Level::Disk,
-            behind: None,
-            form: Form::Whole,
+            expected_last: None,
+            format: BodyFormat::Whole,
             key: None,
             sequence: None,
             partition: None,
@@ -79,56 +79,62 @@ impl Append {
     ///
     /// # Errors
     /// [`Error::Invalid`] if the body ends within a record; [`Error::TooLarge`] beyond [`RECORDS_MAX`].
-    pub fn count(&self) -> Result<usize, Error> {
-        if self.form == Form::Lines {
+    pub fn record_count(&self) -> Result<usize, Error> {
+        if self.format == BodyFormat::Lines {
             // Counting line feeds is much faster than splitting at each. A trailing line feed does not start another
             // line.
             let count =
                 self.body.split_last().map_or(0, |(_, rest)| 1 + memchr::memchr_iter(b'\n', rest).count());
-            return if count <= RECORDS_MAX { Ok(count) } else { Err(too_many()) };
+            return if count <= RECORDS_MAX { Ok(count) } else { Err(too_many_records()) };
         }
-        self.fold(0, |count, _| count + 1)
+        self.fold_records(0, |count, _| count + 1)
     }
 
     /// Returns the size that the body would have if each record were wrapped in `envelope`.
     ///
     /// # Errors
-    /// Those of [`Append::count`].
-    pub fn bytes_in(&self, envelope: &Envelope<'_>) -> Result<usize, Error> {
+    /// Those of [`Append::record_count`].
+    pub fn enveloped_len(&self, envelope: &Envelope<'_>) -> Result<usize, Error> {
         let mut empty = vec![0; 4];
         envelope.write(&mut empty);
-        Ok(self.body.len() + self.count()? * empty.len())
+        Ok(self.body.len() + self.record_count()? * empty.len())
     }
 
     /// Wraps each record in a copy of `envelope`.
     ///
     /// # Errors
-    /// Those of [`Append::count`].
+    /// Those of [`Append::record_count`].
     pub fn enveloped(self, envelope: &Envelope<'_>) -> Result<Append, Error> {
         let mut envelope = envelope.clone();
         let mut encoded = Vec::new();
-        let body = self.fold(Vec::with_capacity(self.bytes_in(&envelope)?), |mut body, record| {
-            envelope.value = Some(record);
-            encoded.clear();
-            envelope.write(&mut encoded);
-            body.extend(u32::try_from(encoded.len()).unwrap_or(u32::MAX).to_le_bytes());
-            body.extend_from_slice(&encoded);
-            body
-        })?;
-        Ok(Append { type_no: Envelope::TYPE.0, form: Form::Envelopes, body: body.into(), ..self })
+        let body =
+            self.fold_records(Vec::with_capacity(self.enveloped_len(&envelope)?), |mut body, record| {
+                envelope.value = Some(record);
+                encoded.clear();
+                envelope.write(&mut encoded);
+                body.extend(u32::try_from(encoded.len()).unwrap_or(u32::MAX).to_le_bytes());
+                body.extend_from_slice(&encoded);
+                body
+            })?;
+        Ok(Append { type_no: Envelope::TYPE.0, format: BodyFormat::Envelopes, body: body.into(), ..self })
     }
 
     pub(crate) fn batch(&self) -> Result<Batch<'_>, Error> {
-        let batch = self.fold(Batch::new(), |batch, record| batch.push(TypeNo(self.type_no), record))?;
+        let batch =
+            self.fold_records(Batch::new(), |batch, record| batch.push(TypeNo(self.type_no), record))?;
         Ok(batch.level(self.level))
     }
 
-    fn fold<'a, T>(&'a self, mut accumulator: T, mut add: impl FnMut(T, &'a [u8]) -> T) -> Result<T, Error> {
+    fn fold_records<'a, T>(
+        &'a self,
+        mut accumulator: T,
+        mut add: impl FnMut(T, &'a [u8]) -> T,
+    ) -> Result<T, Error> {
         let mut rest = &self.body[..];
-        let split_first = match self.form {
-            Form::Whole => return Ok(add(accumulator, rest)),
-            Form::Lines => first_line,
-            Form::Frames | Form::Envelopes => first_frame,
+        let split_first = match self.format {
+            BodyFormat::Whole => return Ok(add(accumulator, rest)),
+            BodyFormat::Lines => split_first_line,
+            BodyFormat::Frames | BodyFormat::Envelopes => split_first_frame,
         };
         for _ in 0..=RECORDS_MAX {
             if rest.is_empty() {
@@ -139,34 +145,34 @@ impl Append {
             rest = after;
             accumulator = add(accumulator, record);
         }
-        Err(too_many())
+        Err(too_many_records())
     }
 
     /// Returns the digests of the idempotency key and of the content, as the log stores them.
-    pub(crate) fn digests(&self) -> Option<AppendKey> {
+    pub(crate) fn append_key(&self) -> Option<AppendKey> {
         let key = Sha256::digest(self.key.as_ref()?.as_bytes());
         let content = Sha256::new()
             .chain_update(self.type_no.to_le_bytes())
-            .chain_update([self.form as u8])
+            .chain_update([self.format as u8])
             .chain_update(&self.body)
             .finalize();
         Some(AppendKey { key: *key.first_chunk()?, digest: u32::from_le_bytes(*content.first_chunk()?) })
     }
 }
 
-fn too_many() -> Error {
+fn too_many_records() -> Error {
     Error::TooLarge(format!("an append has {RECORDS_MAX} records at the most"))
 }
 
 /// Splits off the first line. The last line needs no line break.
-fn first_line(body: &[u8]) -> Option<(&[u8], &[u8])> {
+fn split_first_line(body: &[u8]) -> Option<(&[u8], &[u8])> {
     let (line, rest) = body.split_at_checked(memchr::memchr(b'\n', body).unwrap_or(body.len()))?;
     // Strips the carriage return of a CRLF line ending. In JSON it would only be whitespace.
     Some((line.strip_suffix(b"\r").unwrap_or(line), rest.get(1..).unwrap_or_default()))
 }
 
 /// Splits off the first length-prefixed record. Returns `None` if the body is truncated.
-fn first_frame(body: &[u8]) -> Option<(&[u8], &[u8])> {
+fn split_first_frame(body: &[u8]) -> Option<(&[u8], &[u8])> {
     let (len, rest) = body.split_first_chunk()?;
     rest.split_at_checked(usize::try_from(u32::from_le_bytes(*len)).ok()?)
 }
@@ -175,32 +181,35 @@ fn first_frame(body: &[u8]) -> Option<(&[u8], &[u8])> {
 mod tests {
     use super::*;
 
-    fn records(form: Form, body: &[u8]) -> Option<Vec<Vec<u8>>> {
-        let append = Append { form, ..Append::of(body.to_vec()) };
-        let all = append.fold(Vec::new(), |all, record| [all, vec![record.to_vec()]].concat()).ok();
-        assert_eq!(append.count().ok(), all.as_ref().map(Vec::len));
+    fn records(form: BodyFormat, body: &[u8]) -> Option<Vec<Vec<u8>>> {
+        let append = Append { format: form, ..Append::new(body.to_vec()) };
+        let all = append.fold_records(Vec::new(), |all, record| [all, vec![record.to_vec()]].concat()).ok();
+        assert_eq!(append.record_count().ok(), all.as_ref().map(Vec::len));
         all
     }
 
     #[test]
     fn a_record_stands_behind_its_length() {
-        assert_eq!(records(Form::Frames, b"\x02\0\0\0ab\0\0\0\0").unwrap(), [&b"ab"[..], b""]);
-        assert_eq!(records(Form::Frames, b"\x02\0\0\0a"), None);
-        assert_eq!(records(Form::Frames, b"\x02\0"), None);
+        assert_eq!(records(BodyFormat::Frames, b"\x02\0\0\0ab\0\0\0\0").unwrap(), [&b"ab"[..], b""]);
+        assert_eq!(records(BodyFormat::Frames, b"\x02\0\0\0a"), None);
+        assert_eq!(records(BodyFormat::Frames, b"\x02\0"), None);
     }
 
     #[test]
     fn a_record_stands_on_each_line() {
-        assert_eq!(records(Form::Lines, b"a\nb\r\n\nc").unwrap(), [&b"a"[..], b"b", b"", b"c"]);
-        assert_eq!(records(Form::Lines, b"").unwrap().len(), 0);
+        assert_eq!(records(BodyFormat::Lines, b"a\nb\r\n\nc").unwrap(), [&b"a"[..], b"b", b"", b"c"]);
+        assert_eq!(records(BodyFormat::Lines, b"").unwrap().len(), 0);
     }
 
     #[test]
     fn an_append_has_a_bounded_number_of_records() {
-        let count = |lines| Append { form: Form::Lines, ..Append::of(vec![b'\n'; lines]) }.count();
+        let count =
+            |lines| Append { format: BodyFormat::Lines, ..Append::new(vec![b'\n'; lines]) }.record_count();
         assert_eq!(count(RECORDS_MAX).unwrap(), RECORDS_MAX);
         assert!(matches!(count(RECORDS_MAX + 1), Err(Error::TooLarge(_))));
-        let count = |frames: usize| Append { form: Form::Frames, ..Append::of(vec![0; 4 * frames]) }.count();
+        let count = |frames: usize| {
+            Append { format: BodyFormat::Frames, ..Append::new(vec![0; 4 * frames]) }.record_count()
+        };
         assert_eq!(count(RECORDS_MAX).unwrap(), RECORDS_MAX);
         assert!(matches!(count(RECORDS_MAX + 1), Err(Error::TooLarge(_))));
     }

@@ -8,37 +8,37 @@ use host::{Clock, locked};
 use rtrans::{Moment, Reader, TransId};
 
 use crate::error::Error;
-use crate::log::read::Start;
+use crate::log::read::StartPosition;
 use crate::log::record_ref::RecordRef;
 
 /// A plain record id is ambiguous if the log was rolled back within this window. Applies to consumers that have not
 /// read from this process.
-const ROLLBACK_COUNTS: Duration = Duration::from_hours(1);
+const ROLLBACK_WINDOW: Duration = Duration::from_hours(1);
 
 /// For each consumer of one log, the log's state when the consumer last started reading from this process. Commits use
 /// it to detect rollbacks since that read.
 ///
 /// A consumer's entry is locked while its position changes, which serializes concurrent commits.
 #[derive(Debug, Default)]
-pub(crate) struct Readings(Mutex<HashMap<String, Arc<Mutex<Option<Moment>>>>>);
+pub(crate) struct ConsumerSessions(Mutex<HashMap<String, Arc<Mutex<Option<Moment>>>>>);
 
-impl Readings {
-    fn of(&self, name: &str) -> Arc<Mutex<Option<Moment>>> {
+impl ConsumerSessions {
+    fn entry(&self, name: &str) -> Arc<Mutex<Option<Moment>>> {
         Arc::clone(locked(&self.0).entry(name.to_owned()).or_default())
     }
 
-    pub(crate) fn note(&self, name: &str, moment: Moment) {
-        *locked(&self.of(name)) = Some(moment);
+    pub(crate) fn record_read(&self, name: &str, moment: Moment) {
+        *locked(&self.entry(name)) = Some(moment);
     }
 
     /// Creates a consumer unless it exists. Returns whether it was created.
-    pub(crate) fn join(&self, log: &Reader, name: &str, start: Start) -> Result<bool, Error> {
+    pub(crate) fn create(&self, log: &Reader, name: &str, start: StartPosition) -> Result<bool, Error> {
         if log.consumer_status(name)?.is_some() {
             return Ok(false);
         }
         // A consumer position must not be beyond the end of the log.
-        let begin = start.find(log)?.0.min(log.next_id());
-        let entry = self.of(name);
+        let begin = start.resolve(log)?.0.min(log.next_id());
+        let entry = self.entry(name);
         let _guard = locked(&entry);
         match log.consumer(name) {
             Ok(mut consumer) if consumer.is_new() => consumer.reset(begin.previous())?,
@@ -58,7 +58,7 @@ impl Readings {
         record: RecordRef,
         clock: &Clock,
     ) -> Result<bool, Error> {
-        let entry = self.of(name);
+        let entry = self.entry(name);
         let read_at = locked(&entry);
         let mut consumer = match log.consumer(name) {
             Ok(consumer) => consumer,
@@ -70,9 +70,9 @@ impl Readings {
                 return Err(error.into());
             }
         };
-        let (position, _) = record.find(log)?;
+        let (position, _) = record.resolve(log)?;
         if let (RecordRef::Id(_), Some(id)) = (record, position) {
-            expect_unambiguous(log, is_foreign, id, *read_at, clock)?;
+            ensure_unambiguous(log, is_foreign, id, *read_at, clock)?;
         }
         let is_new = consumer.is_new();
         consumer.reset(position)?;
@@ -86,7 +86,7 @@ impl Readings {
         name: &str,
         is_skipped: impl Fn(TransId) -> bool,
     ) -> Result<(), Error> {
-        let entry = self.of(name);
+        let entry = self.entry(name);
         let _guard = locked(&entry);
         let Some(status) = log.consumer_status(name)? else { return Ok(()) };
         let unread = TransId::after(status.position).max(log.first_id()).get()..log.next_id().get();
@@ -100,7 +100,7 @@ impl Readings {
         }
     }
 
-    pub(crate) fn leave(&self, log: &Reader, name: &str) -> Result<(), Error> {
+    pub(crate) fn remove(&self, log: &Reader, name: &str) -> Result<(), Error> {
         if !log.remove_consumer(name)? {
             return Err(Error::NoConsumer(name.to_owned()));
         }
@@ -111,7 +111,7 @@ impl Readings {
 
 /// Fails if `id` may refer to a record that was rolled back or belonged to a replaced log. `read_at` is the log's state
 /// when the client started reading, if known.
-pub(crate) fn expect_unambiguous(
+pub(crate) fn ensure_unambiguous(
     log: &Reader,
     is_foreign: bool,
     id: TransId,
@@ -119,8 +119,10 @@ pub(crate) fn expect_unambiguous(
     clock: &Clock,
 ) -> Result<(), Error> {
     if read_at.is_none() && is_foreign {
-        return Err(Error::OldId("another log is in the place of the one that this id is of".to_owned()));
+        return Err(Error::AmbiguousId(
+            "another log is in the place of the one that this id is of".to_owned(),
+        ));
     }
-    let since = read_at.unwrap_or_else(|| Moment::at(clock.wall() - ROLLBACK_COUNTS));
-    log.expect_kept(id, since).map_err(|error| Error::OldId(error.to_string()))
+    let since = read_at.unwrap_or_else(|| Moment::at(clock.wall() - ROLLBACK_WINDOW));
+    log.expect_kept(id, since).map_err(|error| Error::AmbiguousId(error.to_string()))
 }

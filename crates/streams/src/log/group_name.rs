@@ -9,9 +9,9 @@ use sha2::{Digest, Sha256};
 use crate::error::Error;
 
 /// The prefix that separates a group's consumer from other consumers, such as the sealer.
-const AS_IT_IS: &str = "kafka.";
+const VERBATIM_PREFIX: &str = "kafka.";
 /// The prefix for a group name that had to be sanitized or shortened.
-const CHANGED: &str = "kafka_";
+const SANITIZED_PREFIX: &str = "kafka_";
 
 /// A consumer name may have 64 bytes, of which this many remain after the prefix.
 const NAME_BYTES_MAX: usize = 58;
@@ -20,13 +20,13 @@ const SHORTENED_BYTES_MAX: usize = 41;
 
 /// Returns the consumer name for a Kafka group. Any group name is accepted, and different groups get different
 /// consumers.
-pub fn consumer_of(group: &str) -> String {
+pub fn consumer_for_group(group: &str) -> String {
     let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "._-".contains(letter);
     if group.len() <= NAME_BYTES_MAX && group.chars().all(is_plain) {
-        return format!("{AS_IT_IS}{group}");
+        return format!("{VERBATIM_PREFIX}{group}");
     }
     let plain = group.chars().map(|letter| if is_plain(letter) { letter } else { '_' });
-    let mut name = format!("{CHANGED}{}-", plain.take(SHORTENED_BYTES_MAX).collect::<String>());
+    let mut name = format!("{SANITIZED_PREFIX}{}-", plain.take(SHORTENED_BYTES_MAX).collect::<String>());
     for byte in Sha256::digest(group).iter().take(8) {
         let _cannot_fail = write!(name, "{byte:02x}");
     }
@@ -34,20 +34,20 @@ pub fn consumer_of(group: &str) -> String {
 }
 
 /// Returns the Kafka group that `consumer` stands for. Returns `None` for other consumers and for sanitized names.
-pub(crate) fn group_of(consumer: &str) -> Option<&str> {
-    consumer.strip_prefix(AS_IT_IS)
+pub(crate) fn group_for_consumer(consumer: &str) -> Option<&str> {
+    consumer.strip_prefix(VERBATIM_PREFIX)
 }
 
 /// Returns whether `consumer` holds the position of a Kafka consumer group.
-pub fn is_of_group(consumer: &str) -> bool {
-    consumer.starts_with(AS_IT_IS) || consumer.starts_with(CHANGED)
+pub fn is_group_consumer(consumer: &str) -> bool {
+    consumer.starts_with(VERBATIM_PREFIX) || consumer.starts_with(SANITIZED_PREFIX)
 }
 
 /// Fails if Kafka clients use the log. A rollback reassigns offsets to other records, and not all clients detect that.
-pub(crate) fn expect_no_topic(log: &Reader) -> Result<(), Error> {
+pub(crate) fn ensure_not_used_by_kafka(log: &Reader) -> Result<(), Error> {
     let is_produced = log.tail(1).flatten().any(|last| Envelope::is_type(last.type_no));
-    if is_produced || log.consumers()?.iter().any(|consumer| is_of_group(&consumer.name)) {
-        return Err(Error::Unseen(
+    if is_produced || log.consumers()?.iter().any(|consumer| is_group_consumer(&consumer.name)) {
+        return Err(Error::Unconsumed(
             "Kafka's clients use this stream, and some would not notice that its last records are replaced"
                 .to_owned(),
         ));
@@ -61,11 +61,11 @@ mod tests {
 
     #[test]
     fn any_group_gets_a_consumer_of_its_own() {
-        assert_eq!(consumer_of("sealer"), "kafka.sealer");
+        assert_eq!(consumer_for_group("sealer"), "kafka.sealer");
         let names = ["a b", "a/b", "a_b", &"é".repeat(99), &"x".repeat(58), &"x".repeat(59), &"x".repeat(60)]
-            .map(consumer_of);
+            .map(consumer_for_group);
         assert!(
-            names.iter().all(|name| name.len() <= 64 && name.is_ascii() && is_of_group(name)),
+            names.iter().all(|name| name.len() <= 64 && name.is_ascii() && is_group_consumer(name)),
             "{names:?}"
         );
         assert_eq!(names.iter().collect::<std::collections::HashSet<_>>().len(), names.len());

@@ -7,15 +7,15 @@
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 
-use budget::{Room, Share};
+use budget::{MemoryPool, Reservation};
 use futures_util::FutureExt;
 use futures_util::future::{Shared, ready};
 use rtrans::{AppendKey, Batch, KeyedAppend, Level, Log, TransId};
 use tokio::sync::Mutex;
 
-use crate::error::{Answer, Error};
+use crate::error::{Completion, Error};
 use crate::log::append::Appended;
-use crate::log::counting::Counting;
+use crate::log::append_meter::AppendMeter;
 
 /// The maximum number of producers tracked per log. Eviction is LRU.
 const PRODUCERS_MAX: usize = 4096;
@@ -29,11 +29,11 @@ const PRODUCER_BYTES: usize = 2 << 10;
 const BATCHES_MAX: usize = 8;
 
 /// Sequence numbers wrap around to 0 at this value.
-const SEQUENCES: u64 = 1 << 31;
+const SEQUENCE_MODULUS: u64 = 1 << 31;
 
 /// Identifies a batch of an idempotent producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Sequence {
+pub struct BatchSequence {
     /// The id of the producer.
     pub producer: u64,
     /// The producer epoch, which increases when the producer restarts its sequence numbers.
@@ -43,15 +43,15 @@ pub struct Sequence {
 }
 
 /// The completion of a queued or finished append, which retries of that append share.
-pub(crate) type Written = Shared<Answer<Appended>>;
+pub(crate) type SharedCompletion = Shared<Completion<Appended>>;
 
 /// The idempotent producers of one log, by producer id.
 #[derive(Debug, Default)]
 pub(crate) struct Producers {
-    known: HashMap<u64, ProducerEntry>,
+    entries: HashMap<u64, ProducerEntry>,
     /// Counts lookups, as the logical clock for LRU eviction.
-    turns: u64,
-    memory: Share,
+    lookups: u64,
+    reservation: Reservation,
 }
 
 #[derive(Debug, Default)]
@@ -66,65 +66,70 @@ pub(crate) struct Producer {
     epoch: u16,
     /// The sequence number that the next batch must have. An unknown producer may start at any number, because it may
     /// have been evicted.
-    next: Option<u32>,
-    batches: VecDeque<Sent>,
+    next_sequence: Option<u32>,
+    batches: VecDeque<RecentBatch>,
 }
 
 #[derive(Debug)]
-struct Sent {
-    first: u32,
+struct RecentBatch {
+    first_sequence: u32,
     count: u64,
     /// The id that the batch's last record gets if the append succeeds.
-    last: Option<TransId>,
-    written: Written,
+    last_id: Option<TransId>,
+    completion: SharedCompletion,
 }
 
-impl Sequence {
-    pub(super) fn key(self) -> AppendKey {
+impl BatchSequence {
+    pub(super) fn to_key(self) -> AppendKey {
         let [low, high] = self.epoch.to_le_bytes();
         let [a, b, c, d] = self.first.to_le_bytes();
         AppendKey::in_series(self.producer, [low, high, a, b, c, d])
     }
 
-    fn of(key: AppendKey) -> Option<Sequence> {
+    fn from_key(key: AppendKey) -> Option<BatchSequence> {
         let (producer, [low, high, first @ ..]) = key.series()?;
-        Some(Sequence { producer, epoch: u16::from_le_bytes([low, high]), first: u32::from_le_bytes(first) })
+        Some(BatchSequence {
+            producer,
+            epoch: u16::from_le_bytes([low, high]),
+            first: u32::from_le_bytes(first),
+        })
     }
 }
 
 impl Producers {
     /// Rebuilds the producer state from the keyed appends in the log. Records that were there when the log was opened
     /// are durable.
-    pub(crate) fn of_log(appends: &[KeyedAppend], pool: &Room) -> Producers {
+    pub(crate) fn from_log(appends: &[KeyedAppend], pool: &MemoryPool) -> Producers {
         let mut producers = Producers::default();
         for append in appends {
-            let Some(sequence) = Sequence::of(append.key) else { continue };
+            let Some(sequence) = BatchSequence::from_key(append.key) else { continue };
             let appended = Appended {
                 first: Some(append.first),
                 records: append.count.into(),
-                reached: Level::Disk,
+                durability: Level::Disk,
                 offset: None,
             };
-            let producer = producers.get(sequence.producer, pool);
+            let producer = producers.get_or_insert(sequence.producer, pool);
             let mut producer = producer.try_lock().expect("the producer is not shared yet");
-            producer.note(sequence, appended.records, None, ready(Ok(appended)).boxed().shared());
+            producer.record_batch(sequence, appended.records, None, ready(Ok(appended)).boxed().shared());
         }
         producers
     }
 
-    pub(crate) fn get(&mut self, id: u64, pool: &Room) -> Arc<Mutex<Producer>> {
-        let bytes = (self.known.len() + 1).saturating_sub(PRODUCERS_MIN) * PRODUCER_BYTES;
-        if !self.known.contains_key(&id) {
-            let has_capacity = self.known.len() < PRODUCERS_MAX && pool.try_grow(&mut self.memory, bytes);
+    pub(crate) fn get_or_insert(&mut self, id: u64, pool: &MemoryPool) -> Arc<Mutex<Producer>> {
+        let bytes = (self.entries.len() + 1).saturating_sub(PRODUCERS_MIN) * PRODUCER_BYTES;
+        if !self.entries.contains_key(&id) {
+            let has_capacity =
+                self.entries.len() < PRODUCERS_MAX && pool.try_grow(&mut self.reservation, bytes);
             if !has_capacity
-                && let Some((&oldest, _)) = self.known.iter().min_by_key(|(_, entry)| entry.last_used)
+                && let Some((&oldest, _)) = self.entries.iter().min_by_key(|(_, entry)| entry.last_used)
             {
-                self.known.remove(&oldest);
+                self.entries.remove(&oldest);
             }
         }
-        self.turns += 1;
-        let entry = self.known.entry(id).or_default();
-        entry.last_used = self.turns;
+        self.lookups += 1;
+        let entry = self.entries.entry(id).or_default();
+        entry.last_used = self.lookups;
         Arc::clone(&entry.producer)
     }
 }
@@ -135,64 +140,70 @@ impl Producer {
         &mut self,
         log: &Log,
         batch: Batch<'_>,
-        sequence: Sequence,
+        sequence: BatchSequence,
         count: u64,
-        meter: Counting,
-    ) -> Result<Written, Error> {
-        let mut batch = batch.key(sequence.key());
+        meter: AppendMeter,
+    ) -> Result<SharedCompletion, Error> {
+        let mut batch = batch.key(sequence.to_key());
         let ticket = loop {
-            if let Some(completion) = self.admit(sequence, count)? {
+            if let Some(completion) = self.check_sequence(sequence, count)? {
                 return Ok(completion);
             }
-            let Some(previous) = self.batches.back().filter(|previous| previous.written.peek().is_none())
+            let Some(previous) = self.batches.back().filter(|previous| previous.completion.peek().is_none())
             else {
                 break log.enqueue(&batch).await?;
             };
             // If the previous batch fails, for example on a full disk, this one must fail too. So the append is
             // conditional on directly following that batch.
             let unconditional = batch.clone();
-            match log.enqueue(&batch.expect_last(previous.last)).await {
+            match log.enqueue(&batch.expect_last(previous.last_id)).await {
                 // Another producer's records came in between, or the previous batch has failed. Waits for its outcome,
                 // and retries.
-                Err(rtrans::Error::Conflict { .. }) => drop(previous.written.clone().await),
+                Err(rtrans::Error::Conflict { .. }) => drop(previous.completion.clone().await),
                 queued => break queued?,
             }
             batch = unconditional;
         };
         let last = ticket.id().and_then(|first| TransId::new(first.get() + count - 1));
-        let completion = meter.outcome_of(ticket).shared();
-        self.note(sequence, count, last, completion.clone());
+        let completion = meter.track(ticket).shared();
+        self.record_batch(sequence, count, last, completion.clone());
         Ok(completion)
     }
 
     /// Checks a batch's sequence number. Returns the original completion for a duplicate, and `None` for the expected
     /// next batch.
-    pub(super) fn admit(&mut self, sequence: Sequence, count: u64) -> Result<Option<Written>, Error> {
-        let has_failed = |sent: &Sent| matches!(sent.written.clone().now_or_never(), Some(Err(_)));
+    pub(super) fn check_sequence(
+        &mut self,
+        sequence: BatchSequence,
+        count: u64,
+    ) -> Result<Option<SharedCompletion>, Error> {
+        let has_failed = |sent: &RecentBatch| matches!(sent.completion.clone().now_or_never(), Some(Err(_)));
         if let Some(failed) = self.batches.iter().position(has_failed) {
-            self.next = self.batches.drain(failed..).next().map(|sent| sent.first);
+            self.next_sequence = self.batches.drain(failed..).next().map(|sent| sent.first_sequence);
         }
         if sequence.epoch < self.epoch {
-            return Err(Error::OldEpoch(self.epoch));
+            return Err(Error::StaleEpoch(self.epoch));
         }
-        let Some(next) = self.next.map(|next| if sequence.epoch > self.epoch { 0 } else { next }) else {
+        let Some(next) = self.next_sequence.map(|next| if sequence.epoch > self.epoch { 0 } else { next })
+        else {
             return Ok(None);
         };
-        let is_same =
-            |sent: &&Sent| (sequence.epoch, sequence.first, count) == (self.epoch, sent.first, sent.count);
+        let is_same = |sent: &&RecentBatch| {
+            (sequence.epoch, sequence.first, count) == (self.epoch, sent.first_sequence, sent.count)
+        };
         match self.batches.iter().find(is_same) {
-            Some(sent) => Ok(Some(sent.written.clone())),
+            Some(sent) => Ok(Some(sent.completion.clone())),
             None if sequence.first == next => Ok(None),
-            None => Err(Error::OutOfSequence { expected: next, found: sequence.first }),
+            None => Err(Error::OutOfSequence { expected: next, actual: sequence.first }),
         }
     }
 
-    pub(super) fn note(
+    pub(super) fn record_batch(
         &mut self,
-        Sequence { epoch, first, .. }: Sequence,
+        BatchSequence { epoch, first, .. }: BatchSequence,
         count: u64,
         last: Option<TransId>,
-        written: Written,
+        written: SharedCompletion,
     ) {
         if self.epoch != epoch {
             self.epoch = epoch;
@@ -201,8 +212,13 @@ impl Producer {
         if self.batches.len() == BATCHES_MAX {
             self.batches.pop_front();
         }
-        self.batches.push_back(Sent { first, count, last, written });
-        self.next = u32::try_from((u64::from(first) + count) % SEQUENCES).ok();
+        self.batches.push_back(RecentBatch {
+            first_sequence: first,
+            count,
+            last_id: last,
+            completion: written,
+        });
+        self.next_sequence = u32::try_from((u64::from(first) + count) % SEQUENCE_MODULUS).ok();
     }
 }
 
@@ -210,24 +226,28 @@ impl Producer {
 mod tests {
     use super::*;
 
-    fn at(epoch: u16, first: u32) -> Sequence {
-        Sequence { producer: 7, epoch, first }
+    fn at(epoch: u16, first: u32) -> BatchSequence {
+        BatchSequence { producer: 7, epoch, first }
     }
 
     /// Returns the first record id for a duplicate batch, 0 for the expected next batch, and the error for any other.
-    fn admitted(producer: &mut Producer, sequence: Sequence) -> Result<u64, String> {
-        let duplicate = producer.admit(sequence, 2).map_err(|error| error.to_string())?;
+    fn admitted(producer: &mut Producer, sequence: BatchSequence) -> Result<u64, String> {
+        let duplicate = producer.check_sequence(sequence, 2).map_err(|error| error.to_string())?;
         Ok(duplicate.map_or(0, |written| written.now_or_never().unwrap().unwrap().first.unwrap().get()))
     }
 
     #[test]
     fn a_producer_continues_after_its_batches_in_the_log_also_where_its_numbers_begin_anew() {
-        let stored =
-            |first, id| KeyedAppend { key: at(1, first).key(), first: TransId::new(id).unwrap(), count: 2 };
-        let pool = Room::undivided(0);
-        let other = KeyedAppend { key: AppendKey { digest: 5, ..at(1, 1).key() }, ..stored(0, 20) };
-        let producer = Producers::of_log(&[stored((1 << 31) - 3, 5), stored((1 << 31) - 1, 9), other], &pool)
-            .get(7, &pool);
+        let stored = |first, id| KeyedAppend {
+            key: at(1, first).to_key(),
+            first: TransId::new(id).unwrap(),
+            count: 2,
+        };
+        let pool = MemoryPool::undivided(0);
+        let other = KeyedAppend { key: AppendKey { digest: 5, ..at(1, 1).to_key() }, ..stored(0, 20) };
+        let producer =
+            Producers::from_log(&[stored((1 << 31) - 3, 5), stored((1 << 31) - 1, 9), other], &pool)
+                .get_or_insert(7, &pool);
         let producer = &mut producer.try_lock().unwrap();
         let outcomes = [at(1, (1 << 31) - 3), at(1, (1 << 31) - 1), at(1, 1), at(2, 0)]
             .map(|sent| admitted(producer, sent));
@@ -241,7 +261,7 @@ mod tests {
     fn no_batch_overtakes_one_that_has_failed() {
         let mut producer = Producer::default();
         assert_eq!(admitted(&mut producer, at(0, 40)), Ok(0), "a producer that is not known begins anywhere");
-        producer.note(at(0, 40), 2, None, ready(Err(Error::Interrupted)).boxed().shared());
+        producer.record_batch(at(0, 40), 2, None, ready(Err(Error::Interrupted)).boxed().shared());
         assert!(admitted(&mut producer, at(0, 42)).is_err());
         assert_eq!(admitted(&mut producer, at(0, 40)), Ok(0));
     }

@@ -28,7 +28,7 @@ impl RecordRef {
 
     /// Resolves the reference to a record id. If the record was rolled back, returns the last surviving record and the
     /// rollback error.
-    pub(crate) fn find(self, reader: &Reader) -> Result<(Option<TransId>, Option<rtrans::Error>), Error> {
+    pub(crate) fn resolve(self, reader: &Reader) -> Result<(Option<TransId>, Option<rtrans::Error>), Error> {
         let place = match self {
             RecordRef::Id(id) => return Ok((TransId::new(id), None)),
             RecordRef::Place(place) => place,
@@ -36,7 +36,7 @@ impl RecordRef {
         match reader.look(place)? {
             Likeness::Same => Ok((Some(place.id), None)),
             Likeness::Until(after) => Ok((after, Some(rtrans::Error::RolledBack { after }))),
-            Likeness::Other => Err(Error::OtherLog(format!(
+            Likeness::Other => Err(Error::WrongLog(format!(
                 "{place} is a record of another log, or of a copy that was appended to by itself"
             ))),
         }

@@ -10,24 +10,24 @@ use host::{Clock, TimeSource};
 use rtrans::{Batch, KeyedAppend, Level, Log, Record, TransId};
 
 use crate::error::Error;
-use crate::log::epochs::TIMELINE_AHEAD;
-use crate::log::home::Home;
+use crate::log::leader_epochs::TIMELINE_SKEW_MAX;
+use crate::log::location::LogLocation;
 
 /// The target size of each append to the new log. A keyed append is never split, so it may be larger.
 const BATCH_BYTES: usize = 1 << 20;
 
 /// The constant difference between two numberings, given by the ids of one record in both.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Shift {
+pub(crate) struct IdShift {
     pub(crate) old: TransId,
     pub(crate) new: TransId,
 }
 
 #[derive(Debug)]
-pub(crate) struct Renumbered {
+pub(crate) struct RenumberedLog {
     log: Log,
-    time: Arc<Replayed>,
-    shift: Shift,
+    clock: Arc<ReplayClock>,
+    shift: IdShift,
     /// The old id of the first record copied from the old log.
     pub(crate) first: TransId,
     /// The old id of the next record to copy.
@@ -36,15 +36,15 @@ pub(crate) struct Renumbered {
 
 /// A clock that reports the timestamp of the record being copied, so that the copy keeps that timestamp.
 #[derive(Debug)]
-struct Replayed {
+struct ReplayClock {
     clock: Clock,
     /// Microseconds since the Unix epoch, or 0 to use the real time.
     micros: AtomicU64,
 }
 
-impl Shift {
+impl IdShift {
     /// Returns whether all records keep their ids.
-    pub(crate) fn is_none(self) -> bool {
+    pub(crate) fn is_zero(self) -> bool {
         self.old == self.new
     }
 
@@ -54,41 +54,42 @@ impl Shift {
     }
 }
 
-impl Renumbered {
+impl RenumberedLog {
     /// Creates the new log in an empty directory. Copying starts at the record `first` of the old log.
-    pub(crate) fn begin(
-        location: &Home,
+    pub(crate) fn create(
+        location: &LogLocation,
         clock: &Clock,
-        shift: Shift,
+        shift: IdShift,
         first: TransId,
-    ) -> Result<Renumbered, Error> {
-        let time = Arc::new(Replayed { clock: clock.clone(), micros: AtomicU64::new(0) });
-        let log = location.new_writer(&Clock::custom(Arc::<Replayed>::clone(&time)))?;
+    ) -> Result<RenumberedLog, Error> {
+        let time = Arc::new(ReplayClock { clock: clock.clone(), micros: AtomicU64::new(0) });
+        let log = location.create_writer(&Clock::custom(Arc::<ReplayClock>::clone(&time)))?;
         log.begin_at(TransId::new(shift.apply(first.get())).unwrap_or(TransId::FIRST))?;
-        Ok(Renumbered { log, time, shift, first, next: first })
+        Ok(RenumberedLog { log, clock: time, shift, first, next: first })
     }
 
-    /// Like [`Renumbered::begin`], but first writes the `earlier` records, which already have their new ids.
-    pub(crate) fn after(
+    /// Like [`RenumberedLog::create`], but first writes the `earlier` records, which already have their new ids.
+    pub(crate) fn create_with_prefix(
         earlier: impl Iterator<Item = Result<Record, Error>>,
         reserve_space: &dyn Fn(usize) -> Result<(), Error>,
-        location: &Home,
+        location: &LogLocation,
         clock: &Clock,
-        shift: Shift,
+        shift: IdShift,
         first: TransId,
-    ) -> Result<Renumbered, Error> {
-        let changed = || Error::Later("the table has changed while its records were read".to_owned());
+    ) -> Result<RenumberedLog, Error> {
+        let changed = || Error::Unavailable("the table has changed while its records were read".to_owned());
         let mut earlier = earlier.peekable();
         let oldest = earlier.peek().cloned().ok_or_else(changed)??;
         // These records get a timeline older than any they had before. Their leader epoch therefore does not increase,
         // and a Kafka client that has read them need not rewind.
-        let time = Arc::new(Replayed { clock: clock.clone(), micros: AtomicU64::new(0) });
-        time.set(oldest.appended_at.and_then(|at| at.checked_sub(TIMELINE_AHEAD)));
-        let writer = || location.new_writer(&Clock::custom(Arc::<Replayed>::clone(&time)));
+        let time = Arc::new(ReplayClock { clock: clock.clone(), micros: AtomicU64::new(0) });
+        time.set(oldest.appended_at.and_then(|at| at.checked_sub(TIMELINE_SKEW_MAX)));
+        let writer = || location.create_writer(&Clock::custom(Arc::<ReplayClock>::clone(&time)));
         let log = writer()?;
-        let identity = Shift { old: first, new: first };
+        let identity = IdShift { old: first, new: first };
         log.begin_at(oldest.id)?;
-        let mut filled = Renumbered { log, time: Arc::clone(&time), shift: identity, first, next: oldest.id };
+        let mut filled =
+            RenumberedLog { log, clock: Arc::clone(&time), shift: identity, first, next: oldest.id };
         let consecutive = earlier.enumerate().map(|(index, record)| {
             let record = record?;
             if record.id.get() == oldest.id.get() + index as u64 { Ok(record) } else { Err(changed()) }
@@ -99,11 +100,11 @@ impl Renumbered {
         }
         filled.log.close()?;
         time.set(None);
-        Ok(Renumbered { log: writer()?, time: Arc::clone(&time), shift, first, next: first })
+        Ok(RenumberedLog { log: writer()?, clock: Arc::clone(&time), shift, first, next: first })
     }
 
     /// Returns whether the new log starts with records restored from the table.
-    pub(crate) fn is_refilled(&self) -> bool {
+    pub(crate) fn has_restored_prefix(&self) -> bool {
         self.log.first_id().get() < self.shift.apply(self.first.get())
     }
 
@@ -151,7 +152,7 @@ impl Renumbered {
 
     fn append(&mut self, run: &[Record], key: Option<&KeyedAppend>) -> Result<(), Error> {
         let (Some(first), Some(last)) = (run.first(), run.last()) else { return Ok(()) };
-        self.time.set(first.appended_at);
+        self.clock.set(first.appended_at);
         let mut batch = Batch::new().level(Level::Os);
         for record in run {
             batch = batch.push(record.type_no, &record.bytes);
@@ -180,7 +181,7 @@ impl Renumbered {
             };
             let next = TransId::after(status.position);
             // The follower's position is among the records restored from the table, which keep their ids.
-            let next = if self.is_refilled() && role == Role::Follower && next <= self.first {
+            let next = if self.has_restored_prefix() && role == Role::Follower && next <= self.first {
                 next.max(self.log.first_id()).get().min(self.shift.apply(self.first.get()))
             } else {
                 self.shift.apply(next.max(self.first).get())
@@ -202,7 +203,7 @@ impl Renumbered {
     }
 }
 
-impl Replayed {
+impl ReplayClock {
     /// Sets the time to report. `None` selects the real time.
     fn set(&self, time: Option<SystemTime>) {
         let since = time.and_then(|time| time.duration_since(UNIX_EPOCH).ok()).unwrap_or_default();
@@ -210,7 +211,7 @@ impl Replayed {
     }
 }
 
-impl TimeSource for Replayed {
+impl TimeSource for ReplayClock {
     fn monotonic(&self) -> Duration {
         self.clock.monotonic()
     }

@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use rtrans::{ConsumerStatus, Reader, TransId};
 
-use crate::log::keep::Keep;
+use crate::log::retention::LogRetention;
 
 /// The state of a stream's log.
 #[derive(Debug, Clone)]
@@ -16,7 +16,7 @@ pub struct LogState {
     /// The requested consumers.
     pub consumers: Vec<ConsumerState>,
     /// The log retention rules in effect.
-    pub keep: Vec<Keep>,
+    pub retention: Vec<LogRetention>,
 }
 
 /// The position and lag of a consumer.
@@ -25,14 +25,14 @@ pub struct ConsumerState {
     /// The consumer's name, position and number of unread records.
     pub status: ConsumerStatus,
     /// The age of the oldest unread record.
-    pub waits: Option<Duration>,
+    pub lag_time: Option<Duration>,
 }
 
 impl ConsumerState {
     /// Computes a consumer's lag. `stalled_for` is how long its position has not moved. That duration stands in for the
     /// record's age if the record's timestamp is in the future (after a clock jump), or its data file is only in the
     /// bucket.
-    pub(crate) fn of(
+    pub(crate) fn new(
         log: &Reader,
         status: ConsumerStatus,
         now: SystemTime,
@@ -48,6 +48,6 @@ impl ConsumerState {
             let appended_at = log.peek(next).and_then(|record| record.appended_at);
             appended_at.map(|at| now.duration_since(at).unwrap_or(stalled_for))
         };
-        ConsumerState { status, waits }
+        ConsumerState { status, lag_time: waits }
     }
 }

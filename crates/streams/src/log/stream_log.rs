@@ -12,88 +12,88 @@ use host::{Clock, locked};
 use rtrans::{Batch, KeyedAppend, Level, Log, Reader};
 use tokio::sync::watch;
 
-use crate::error::{Answer, Error, blocking};
-use crate::log::append::{Append, Appended, Form};
-use crate::log::consumers::Readings;
-use crate::log::copied::Copied;
-use crate::log::counting::Counting;
-use crate::log::epochs::{Epochs, epoch_after};
-use crate::log::flow::Flow;
-use crate::log::home::Home;
-use crate::log::idempotency::{KeyRoom, Keys};
+use crate::error::{Completion, Error, blocking};
+use crate::log::append::{Append, Appended, BodyFormat};
+use crate::log::append_meter::AppendMeter;
+use crate::log::consumers::ConsumerSessions;
+use crate::log::idempotency::{DedupPools, IdempotencyCache};
+use crate::log::ingest_rate::IngestRate;
+use crate::log::journal_link::JournalLink;
+use crate::log::leader_epochs::{LeaderEpochs, epoch_after};
+use crate::log::location::LogLocation;
+use crate::log::offset_assigner::OffsetAssigner;
 use crate::log::producers::Producers;
-use crate::log::stamping::Stamper;
 
 #[derive(Debug)]
 pub(crate) struct StreamLog {
-    pub(crate) home: Home,
+    pub(crate) location: LogLocation,
     pub(crate) clock: Clock,
     /// The log that is currently at the location. `None` until a log was opened.
-    opened: ArcSwapOption<Opened>,
+    opened: ArcSwapOption<OpenLog>,
     /// Held while the log is opened, replaced or closed.
-    turn: Mutex<()>,
+    open_lock: Mutex<()>,
     was_written: AtomicBool,
     is_closed: AtomicBool,
-    keys: Mutex<Keys>,
-    key_room: KeyRoom,
+    idempotency: Mutex<IdempotencyCache>,
+    dedup_pools: DedupPools,
     producers: Mutex<Producers>,
-    flow: Arc<(Mutex<Flow>, Clock)>,
+    ingest_rate: Arc<(Mutex<IngestRate>, Clock)>,
     /// The failure of the last append, unless the request itself was at fault.
-    pub(crate) refusal: ArcSwapOption<Refusal>,
-    pub(crate) refused: AtomicU64,
+    pub(crate) last_failure: ArcSwapOption<FailedAppend>,
+    pub(crate) failed_appends: AtomicU64,
     /// Signals each append and each rollback by this process.
     pub(crate) changes: watch::Sender<()>,
     /// The leader epoch that began at the last possible truncation: process start, a rollback, or the replacement of
     /// the log.
     first_epoch: AtomicI32,
     /// Set if a journal replicates this log.
-    pub(super) copied: OnceLock<Copied>,
+    pub(super) journal: OnceLock<JournalLink>,
 }
 
 /// The open handles of one log. Valid until another log replaces it at its location.
 #[derive(Debug)]
-pub(crate) struct Opened {
+pub(crate) struct OpenLog {
     pub(crate) reader: Reader,
     pub(crate) writer: Option<Log>,
     /// How many times the log at this location has been replaced.
     pub(crate) generation: u64,
     /// Whether this log replaced another one without this process's involvement.
-    pub(crate) is_foreign: bool,
-    pub(crate) readings: Arc<Readings>,
+    pub(crate) was_replaced_externally: bool,
+    pub(crate) consumers: Arc<ConsumerSessions>,
 }
 
 /// A failed append.
 #[derive(Debug)]
-pub(crate) struct Refusal {
+pub(crate) struct FailedAppend {
     pub(crate) error: rtrans::Error,
     /// If the disk was full: the free bytes at which the append is expected to succeed.
     pub(crate) free_bytes_min: Option<u64>,
 }
 
 impl StreamLog {
-    pub(crate) fn new(location: Home, clock: &Clock, dedup_pools: &KeyRoom) -> StreamLog {
+    pub(crate) fn new(location: LogLocation, clock: &Clock, dedup_pools: &DedupPools) -> StreamLog {
         StreamLog {
-            home: location,
+            location,
             clock: clock.clone(),
             opened: ArcSwapOption::default(),
-            turn: Mutex::default(),
+            open_lock: Mutex::default(),
             was_written: AtomicBool::new(false),
             is_closed: AtomicBool::new(false),
-            keys: Mutex::default(),
-            key_room: dedup_pools.clone(),
+            idempotency: Mutex::default(),
+            dedup_pools: dedup_pools.clone(),
             producers: Mutex::default(),
-            flow: Arc::new((Mutex::default(), clock.clone())),
-            refusal: ArcSwapOption::default(),
-            refused: AtomicU64::new(0),
+            ingest_rate: Arc::new((Mutex::default(), clock.clone())),
+            last_failure: ArcSwapOption::default(),
+            failed_appends: AtomicU64::new(0),
             changes: watch::Sender::default(),
             first_epoch: epoch_after(clock.wall()).into(),
-            copied: OnceLock::new(),
+            journal: OnceLock::new(),
         }
     }
 
     /// Returns the log that is currently at the location, and reopens it if it was replaced. An operator may have
     /// restored a backup there, or the disk may be unmounted.
-    pub(crate) fn opened(&self) -> Result<Arc<Opened>, rtrans::Error> {
+    pub(crate) fn opened(&self) -> Result<Arc<OpenLog>, rtrans::Error> {
         let cached = self.opened.load_full();
         if let Some(opened) = &cached {
             match opened.reader.expect_in_place().and_then(|()| opened.reader.refresh()) {
@@ -102,42 +102,43 @@ impl StreamLog {
                 Err(rtrans::Error::Closed) if !self.is_closed.load(Ordering::Relaxed) => {}
                 // A failed writer's reader fails with it, but the files can still be read through a new reader.
                 Err(rtrans::Error::Locked { .. } | rtrans::Error::Poisoned(_)) if opened.writer.is_some() => {
-                    return self.read_apart(opened);
+                    return self.reopen_reader(opened);
                 }
                 Err(error) => return Err(error),
                 Ok(()) => return Ok(Arc::clone(opened)),
             }
         }
-        let _guard = locked(&self.turn);
+        let _guard = locked(&self.open_lock);
         let generation = cached.map_or(0, |cached| cached.generation + 1);
         if let Some(newer) = self.opened.load_full()
             && newer.generation >= generation
         {
             return Ok(newer);
         }
-        if let Some(link) = self.copied.get() {
-            link.forget_log();
+        if let Some(link) = self.journal.get() {
+            link.reset_watermark();
         }
         // A log that cannot be opened for writing can still be read. The next append reports the error.
-        let writer = if matches!(self.home, Home::Own { .. }) { self.open_writer().ok() } else { None };
+        let writer =
+            if matches!(self.location, LogLocation::Named { .. }) { self.open_writer().ok() } else { None };
         let reader = if let Some(log) = &writer {
             // If this fails, the log merely keeps its file handles.
             let _ignored = log.rest();
             log.reader().clone()
         } else {
-            self.take_keys(Vec::new());
-            self.home.reader()?
+            self.load_dedup_state(Vec::new());
+            self.location.open_reader()?
         };
         if generation > 0 {
             self.begin_epoch();
-            tracing::warn!(log = %self.home, "another log is in its place, and is offered from now on");
+            tracing::warn!(log = %self.location, "another log is in its place, and is offered from now on");
         }
-        Ok(self.put(Opened {
+        Ok(self.install(OpenLog {
             reader,
             writer,
             generation,
-            is_foreign: generation > 0,
-            readings: Arc::default(),
+            was_replaced_externally: generation > 0,
+            consumers: Arc::default(),
         }))
     }
 
@@ -145,22 +146,22 @@ impl StreamLog {
         if self.is_closed.load(Ordering::Relaxed) {
             return Err(rtrans::Error::Closed);
         }
-        let log = self.home.writer(&self.clock)?;
-        if let Some(link) = self.copied.get() {
-            link.prepare(&log)?;
+        let log = self.location.open_writer(&self.clock)?;
+        if let Some(link) = self.journal.get() {
+            link.prepare_writer(&log)?;
         }
         self.was_written.store(true, Ordering::Relaxed);
-        self.take_keys(log.keyed_appends()?);
+        self.load_dedup_state(log.keyed_appends()?);
         Ok(log)
     }
 
-    fn take_keys(&self, appends: Vec<KeyedAppend>) {
-        *locked(&self.producers) = Producers::of_log(&appends, &self.key_room.producers);
-        *locked(&self.keys) = Keys::of_log(appends);
+    fn load_dedup_state(&self, appends: Vec<KeyedAppend>) {
+        *locked(&self.producers) = Producers::from_log(&appends, &self.dedup_pools.producers);
+        *locked(&self.idempotency) = IdempotencyCache::from_log(appends);
     }
 
     /// Syncs the log, and releases its file handles until the next write.
-    pub(crate) fn rest(&self) {
+    pub(crate) fn release_files(&self) {
         if let Some(opened) = self.last_opened()
             && let Some(writer) = &opened.writer
         {
@@ -171,51 +172,53 @@ impl StreamLog {
 
     /// Opens a standalone reader after the writer has failed. The failed writer is kept, because its error determines
     /// whether a new writer may be opened.
-    fn read_apart(&self, failed: &Arc<Opened>) -> Result<Arc<Opened>, rtrans::Error> {
-        let _guard = locked(&self.turn);
+    fn reopen_reader(&self, failed: &Arc<OpenLog>) -> Result<Arc<OpenLog>, rtrans::Error> {
+        let _guard = locked(&self.open_lock);
         match self.opened.load_full().filter(|newer| !Arc::ptr_eq(newer, failed)) {
             Some(newer) => Ok(newer),
-            None => Ok(self.put(failed.with(self.home.reader()?, failed.writer.clone()))),
+            None => {
+                Ok(self.install(failed.with_handles(self.location.open_reader()?, failed.writer.clone())))
+            }
         }
     }
 
-    fn put(&self, opened: Opened) -> Arc<Opened> {
+    fn install(&self, opened: OpenLog) -> Arc<OpenLog> {
         let opened = Arc::new(opened);
         self.opened.store(Some(Arc::clone(&opened)));
         opened
     }
 
     /// Returns the log as it was last opened, without checking the disk.
-    pub(crate) fn last_opened(&self) -> Option<Arc<Opened>> {
+    pub(crate) fn last_opened(&self) -> Option<Arc<OpenLog>> {
         self.opened.load_full()
     }
 
     /// Like [`StreamLog::opened`], and opens the log for writing if necessary.
-    fn written(&self) -> Result<Arc<Opened>, rtrans::Error> {
+    fn opened_for_writing(&self) -> Result<Arc<OpenLog>, rtrans::Error> {
         let opened = self.opened()?;
-        if opened.is_written() {
+        if opened.is_writable() {
             return Ok(opened);
         }
-        let _guard = locked(&self.turn);
+        let _guard = locked(&self.open_lock);
         let opened = self.opened.load_full().unwrap_or(opened);
-        if opened.is_written() {
+        if opened.is_writable() {
             return Ok(opened);
         }
         let log = self.open_writer()?;
-        Ok(self.put(opened.with(log.reader().clone(), Some(log))))
+        Ok(self.install(opened.with_handles(log.reader().clone(), Some(log))))
     }
 
     /// Returns the log's writer. Appends, trims and sealers of this process all share this one writer.
     pub(crate) fn writer(&self) -> Result<Log, rtrans::Error> {
-        self.written()?.writer.clone().ok_or(rtrans::Error::Closed)
+        self.opened_for_writing()?.writer.clone().ok_or(rtrans::Error::Closed)
     }
 
     /// Like [`StreamLog::writer`], and also returns the generation: how many times the log has been replaced.
     pub(crate) fn writer_and_generation(&self) -> Result<(Log, u64), rtrans::Error> {
         // Skips the check of the location if possible, because that check would wait for appends in flight.
-        let opened = match self.last_opened().filter(|opened| opened.is_written()) {
+        let opened = match self.last_opened().filter(|opened| opened.is_writable()) {
             Some(opened) => opened,
-            None => self.written()?,
+            None => self.opened_for_writing()?,
         };
         Ok((opened.writer.clone().ok_or(rtrans::Error::Closed)?, opened.generation))
     }
@@ -236,7 +239,9 @@ impl StreamLog {
 
     /// Returns the current leader epoch, which no record's epoch exceeds. Does not block.
     pub(crate) fn last_epoch(&self) -> i32 {
-        self.last_opened().map_or(0, |opened| Epochs::of(&opened.reader).last()).max(self.first_epoch())
+        self.last_opened()
+            .map_or(0, |opened| LeaderEpochs::from_log(&opened.reader).last())
+            .max(self.first_epoch())
     }
 
     fn begin_epoch(&self) {
@@ -248,7 +253,7 @@ impl StreamLog {
 
     /// Starts a new leader epoch after a rollback, and drops the deduplication state of the removed appends so that
     /// they can be retried.
-    pub(crate) fn note_rollback(&self, log: &Log, since: rtrans::Moment) -> Result<(), rtrans::Error> {
+    pub(crate) fn handle_rollback(&self, log: &Log, since: rtrans::Moment) -> Result<(), rtrans::Error> {
         self.begin_epoch();
         // New appends may already have reused ids, so the end of the log does not show where it was truncated.
         let end = log.next_id();
@@ -258,8 +263,8 @@ impl StreamLog {
             Ok(()) => end.previous(),
         };
         let appends = log.keyed_appends()?;
-        *locked(&self.producers) = Producers::of_log(&appends, &self.key_room.producers);
-        locked(&self.keys).roll_back(last_kept, appends);
+        *locked(&self.producers) = Producers::from_log(&appends, &self.dedup_pools.producers);
+        locked(&self.idempotency).roll_back(last_kept, appends);
         self.changes.send_replace(());
         Ok(())
     }
@@ -268,8 +273,8 @@ impl StreamLog {
     /// `swap` receives the only writer of the old log, with no records hidden, and must close it before replacing the
     /// log. Appends and readers wait meanwhile.
     pub(crate) fn replace(&self, swap: impl FnOnce(Log) -> Result<(), Error>) -> Result<(), Error> {
-        let old = self.written()?;
-        let _guard = locked(&self.turn);
+        let old = self.opened_for_writing()?;
+        let _guard = locked(&self.open_lock);
         let closed = match &old.writer {
             Some(writer) => writer.clone().close(),
             None => Ok(()),
@@ -282,32 +287,38 @@ impl StreamLog {
             }
             Err(error) => Err(Error::from(error)),
         };
-        if let Some(link) = self.copied.get() {
-            link.forget_log();
+        if let Some(link) = self.journal.get() {
+            link.reset_watermark();
         }
         let log = self.open_writer()?;
         let generation = old.generation + 1;
         let reader = log.reader().clone();
         let readings = Arc::default();
         self.begin_epoch();
-        self.put(Opened { reader, writer: Some(log), generation, is_foreign: old.is_foreign, readings });
+        self.install(OpenLog {
+            reader,
+            writer: Some(log),
+            generation,
+            was_replaced_externally: old.was_replaced_externally,
+            consumers: readings,
+        });
         self.changes.send_replace(());
         replaced
     }
 
     /// Returns the log's ingest statistics.
-    pub(crate) fn flow(&self) -> &Mutex<Flow> {
-        &self.flow.0
+    pub(crate) fn ingest_rate(&self) -> &Mutex<IngestRate> {
+        &self.ingest_rate.0
     }
 
     /// Shrinks the deduplication cache to its current quota, which frees memory for other logs.
-    pub(crate) fn fit_keys(&self) {
-        locked(&self.keys).fit();
+    pub(crate) fn evict_excess_keys(&self) {
+        locked(&self.idempotency).evict_excess();
     }
 
     /// Makes all records durable, and lets other processes write the log.
     pub(crate) fn close(&self) -> Result<(), rtrans::Error> {
-        let _guard = locked(&self.turn);
+        let _guard = locked(&self.open_lock);
         self.is_closed.store(true, Ordering::Relaxed);
         if let Some(opened) = self.opened.load().as_ref()
             && let Some(writer) = &opened.writer
@@ -319,14 +330,17 @@ impl StreamLog {
 
     /// Enqueues an append behind those of earlier calls, and returns its completion. Retries with the same idempotency
     /// key or producer sequence number are deduplicated.
-    pub(crate) async fn begin(self: &Arc<Self>, append: Append) -> Result<Answer<Appended>, Error> {
+    pub(crate) async fn begin_append(
+        self: &Arc<Self>,
+        append: Append,
+    ) -> Result<Completion<Appended>, Error> {
         let log = Arc::clone(self);
         let bytes = append.body.len();
-        let opened = match self.to_append().await {
+        let opened = match self.opened_for_append().await {
             Ok(opened) => opened,
             Err(error) => return Err(self.record_failure(error, bytes)),
         };
-        let is_ordered = append.form == Form::Envelopes;
+        let is_ordered = append.format == BodyFormat::Envelopes;
         let queued = match self.enqueue(&opened, &append).await {
             // A producer of envelopes relies on ordering, so it must see a failure before it sends the next batch.
             Err(error) if is_ordered => return Err(self.record_failure(error, bytes)),
@@ -337,60 +351,60 @@ impl StreamLog {
                 Ok(completion) => completion.await,
                 Err(error) => Err(error),
             };
-            if appended.is_err() && !is_ordered && !opened.is_written() {
+            if appended.is_err() && !is_ordered && !opened.is_writable() {
                 // The writer found that it no longer owns the log, and has acknowledged nothing. So it is safe to retry
                 // the append with a new writer.
                 let retry = async {
-                    let reopened = log.to_append().await?;
+                    let reopened = log.opened_for_append().await?;
                     let completion = log.enqueue(&reopened, &append).await?;
                     completion.await
                 };
                 appended = Box::pin(retry).await;
             }
-            log.note_outcome(appended, bytes)
+            log.record_outcome(appended, bytes)
         };
         Ok(completion.boxed())
     }
 
-    /// Like [`StreamLog::begin`], for envelopes that need offsets in `partition`.
-    pub(crate) async fn begin_stamped(
+    /// Like [`StreamLog::begin_append`], for envelopes that need offsets in `partition`.
+    pub(crate) async fn begin_partition_append(
         self: &Arc<Self>,
         append: Append,
         partition: u32,
-        assigner: &mut Stamper,
-        opened: &Opened,
-    ) -> Result<Answer<Appended>, Error> {
+        assigner: &mut OffsetAssigner,
+        opened: &OpenLog,
+    ) -> Result<Completion<Appended>, Error> {
         let stream_log = Arc::clone(self);
         let bytes = append.body.len();
         let queued = async {
             let log = opened.writer.as_ref().ok_or(rtrans::Error::Closed)?;
-            let producer = append
-                .sequence
-                .map(|sequence| locked(&self.producers).get(sequence.producer, &self.key_room.producers));
+            let producer = append.sequence.map(|sequence| {
+                locked(&self.producers).get_or_insert(sequence.producer, &self.dedup_pools.producers)
+            });
             let mut producer = match &producer {
                 Some(producer) => Some(producer.lock().await),
                 None => None,
             };
-            let meter = Counting { flow: Arc::clone(&self.flow), bytes };
+            let meter = AppendMeter { ingest_rate: Arc::clone(&self.ingest_rate), bytes };
             assigner.enqueue(log, append, partition, producer.as_deref_mut(), meter).await
         };
         let completion = match queued.await {
             Ok(completion) => completion,
             Err(error) => return Err(self.record_failure(error, bytes)),
         };
-        Ok(completion.map(move |appended| stream_log.note_outcome(appended, bytes)).boxed())
+        Ok(completion.map(move |appended| stream_log.record_outcome(appended, bytes)).boxed())
     }
 
     /// Records the outcome of an append of `bytes`, and passes it through. A success wakes the readers that wait for
     /// records.
-    fn note_outcome(&self, appended: Result<Appended, Error>, bytes: usize) -> Result<Appended, Error> {
+    fn record_outcome(&self, appended: Result<Appended, Error>, bytes: usize) -> Result<Appended, Error> {
         let appended = appended.map_err(|error| self.record_failure(error, bytes))?;
         if self.changes.receiver_count() > 0 {
             self.changes.send_replace(());
         }
         // Loads before storing, so that successful appends do not contend for this cache line.
-        if self.refusal.load().is_some() {
-            self.refusal.store(None);
+        if self.last_failure.load().is_some() {
+            self.last_failure.store(None);
         }
         Ok(appended)
     }
@@ -399,49 +413,53 @@ impl StreamLog {
     /// health check.
     fn record_failure(&self, error: Error, bytes: usize) -> Error {
         let failure = match &error {
-            Error::Log(cause) if !is_of_caller(cause) => {
+            Error::Log(cause) if !is_client_error(cause) => {
                 // Besides the records, the log needs disk space for a new data file.
                 let needed = 2 * bytes as u64 + (1 << 20);
-                let free =
-                    if matches!(cause, rtrans::Error::DiskFull(_)) { self.home.free_bytes() } else { None };
-                Some(Refusal {
+                let free = if matches!(cause, rtrans::Error::DiskFull(_)) {
+                    self.location.free_bytes()
+                } else {
+                    None
+                };
+                Some(FailedAppend {
                     error: cause.clone(),
                     free_bytes_min: free.map(|free| free.saturating_add(needed)),
                 })
             }
             _ => None,
         };
-        self.refused.fetch_add(1, Ordering::Relaxed);
+        self.failed_appends.fetch_add(1, Ordering::Relaxed);
         if let Some(failure) = failure {
-            self.refusal.store(Some(Arc::new(failure)));
+            self.last_failure.store(Some(Arc::new(failure)));
         }
         error
     }
 
     /// Returns the log, open for writing. Does not check the location, because the writer detects a replaced log by
     /// itself.
-    pub(crate) async fn to_append(self: &Arc<Self>) -> Result<Arc<Opened>, Error> {
-        if let Some(opened) = self.last_opened().filter(|opened| opened.is_written()) {
+    pub(crate) async fn opened_for_append(self: &Arc<Self>) -> Result<Arc<OpenLog>, Error> {
+        if let Some(opened) = self.last_opened().filter(|opened| opened.is_writable()) {
             return Ok(opened);
         }
         let log = Arc::clone(self);
         // Opening the log may scan a large part of it.
-        blocking(move || Ok(log.written()?)).await
+        blocking(move || Ok(log.opened_for_writing()?)).await
     }
 
-    async fn enqueue(&self, opened: &Arc<Opened>, append: &Append) -> Result<Answer<Appended>, Error> {
+    async fn enqueue(&self, opened: &Arc<OpenLog>, append: &Append) -> Result<Completion<Appended>, Error> {
         let log = opened.writer.as_ref().ok_or(rtrans::Error::Closed)?;
-        let meter = Counting { flow: Arc::clone(&self.flow), bytes: append.body.len() };
+        let meter = AppendMeter { ingest_rate: Arc::clone(&self.ingest_rate), bytes: append.body.len() };
         if let Some(sequence) = append.sequence {
-            let producer = locked(&self.producers).get(sequence.producer, &self.key_room.producers);
-            let count = append.count()? as u64;
+            let producer =
+                locked(&self.producers).get_or_insert(sequence.producer, &self.dedup_pools.producers);
+            let count = append.record_count()? as u64;
             let written = producer.lock().await.enqueue(log, append.batch()?, sequence, count, meter).await?;
             return Ok(written.boxed());
         }
-        let Some(key) = append.digests() else {
-            return Ok(meter.outcome_of(log.enqueue(&opened.batch_of(append)?).await?));
+        let Some(key) = append.append_key() else {
+            return Ok(meter.track(log.enqueue(&opened.conditional_batch(append)?).await?));
         };
-        let outcome = locked(&self.keys).attempt(key, &self.key_room)?;
+        let outcome = locked(&self.idempotency).get_or_insert(key, &self.dedup_pools)?;
         let opened = Arc::clone(opened);
         let log = log.clone();
         let append = append.clone();
@@ -449,33 +467,33 @@ impl StreamLog {
         // the same outcome.
         let written = tokio::spawn(async move {
             let write =
-                async || meter.outcome_of(log.enqueue(&opened.batch_of(&append)?.key(key)).await?).await;
+                async || meter.track(log.enqueue(&opened.conditional_batch(&append)?.key(key)).await?).await;
             let appended = *outcome.get_or_try_init(write).await?;
-            if append.level != Level::Disk || appended.reached == Level::Disk {
+            if append.level != Level::Disk || appended.durability == Level::Disk {
                 return Ok(appended);
             }
             // The original append with this key requested a lower durability level than this retry.
             log.sync_async().await?;
-            Ok(Appended { reached: Level::Disk, ..appended })
+            Ok(Appended { durability: Level::Disk, ..appended })
         });
         Ok(written.map(|joined| joined.unwrap_or(Err(Error::Interrupted))).boxed())
     }
 }
 
-impl Opened {
-    fn with(&self, reader: Reader, writer: Option<Log>) -> Opened {
-        Opened {
+impl OpenLog {
+    fn with_handles(&self, reader: Reader, writer: Option<Log>) -> OpenLog {
+        OpenLog {
             reader,
             writer,
             generation: self.generation,
-            is_foreign: self.is_foreign,
-            readings: Arc::clone(&self.readings),
+            was_replaced_externally: self.was_replaced_externally,
+            consumers: Arc::clone(&self.consumers),
         }
     }
 
     /// Returns whether this process can append. A log that was closed, replaced or taken over by another process must
     /// be reopened.
-    pub(crate) fn is_written(&self) -> bool {
+    pub(crate) fn is_writable(&self) -> bool {
         let is_stale = |log: &Log| {
             matches!(
                 log.failure(),
@@ -485,10 +503,10 @@ impl Opened {
         self.writer.as_ref().is_some_and(|log| !is_stale(log))
     }
 
-    fn batch_of<'a>(&self, append: &'a Append) -> Result<Batch<'a>, Error> {
+    fn conditional_batch<'a>(&self, append: &'a Append) -> Result<Batch<'a>, Error> {
         let mut batch = append.batch()?;
-        if let Some(expected_last) = append.behind {
-            let (last, rollback) = expected_last.find(&self.reader)?;
+        if let Some(expected_last) = append.expected_last {
+            let (last, rollback) = expected_last.resolve(&self.reader)?;
             if let Some(rollback) = rollback {
                 return Err(rollback.into());
             }
@@ -508,7 +526,7 @@ impl Opened {
 
 /// Returns whether an append failed because of the request itself or because of overload, rather than a fault of the
 /// log.
-fn is_of_caller(error: &rtrans::Error) -> bool {
+fn is_client_error(error: &rtrans::Error) -> bool {
     use rtrans::Error::{Conflict, Full, RolledBack, TooLarge, Unsupported};
     matches!(error, Conflict { .. } | Full { .. } | RolledBack { .. } | TooLarge { .. } | Unsupported { .. })
 }

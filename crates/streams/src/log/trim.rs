@@ -50,7 +50,7 @@ pub struct Trimmed {
 
 impl Trim {
     /// Returns whether any limit is set, apart from the consumer positions.
-    pub fn is_bounded(&self) -> bool {
+    pub fn has_limit(&self) -> bool {
         self.older_than.is_some() || self.before.or(self.keep_records).or(self.keep_bytes).is_some()
     }
 }
@@ -58,9 +58,9 @@ impl Trim {
 /// Removes the oldest records of a log.
 ///
 /// # Errors
-/// [`Error::Unseen`], [`Error::NoConsumers`], and those of the log.
+/// [`Error::Unconsumed`], [`Error::NoConsumers`], and those of the log.
 pub fn trim(log: &Log, params: &Trim) -> Result<Trimmed, Error> {
-    let first = first_that_stays(log, params)?;
+    let first = first_retained(log, params)?;
     let mut notes = Vec::new();
     // A consumer's position may be before records that are already gone. That must not block a trim that removes
     // nothing.
@@ -75,12 +75,15 @@ pub fn trim(log: &Log, params: &Trim) -> Result<Trimmed, Error> {
             .collect();
         let message = format!("not all records before {first} were seen by {}", behind.join(", "));
         if !params.force {
-            return Err(Error::Unseen(message));
+            return Err(Error::Unconsumed(message));
         }
         notes.push(message);
     }
-    let trimmed =
-        if params.dry_run { after_trim(log, first)? } else { left(log, log.trim_before(first)?.records) };
+    let trimmed = if params.dry_run {
+        preview_trim(log, first)?
+    } else {
+        trim_result(log, log.trim_before(first)?.records)
+    };
     let is_coarse = log.parameters().format_version == 1;
     if is_coarse && (params.dry_run || trimmed.first.is_some_and(|kept| kept < first.get())) {
         notes.push("format 1 removes whole directories only: some records before that one stay".to_owned());
@@ -92,13 +95,13 @@ pub fn trim(log: &Log, params: &Trim) -> Result<Trimmed, Error> {
 }
 
 /// Returns the first record that is within all the given limits.
-fn first_that_stays(log: &Log, params: &Trim) -> Result<TransId, Error> {
+fn first_retained(log: &Log, params: &Trim) -> Result<TransId, Error> {
     let Trim { before, older_than, keep_records, keep_bytes, seen_by_all, .. } = *params;
     let policy = Retention {
         bytes_max: keep_bytes,
         age_max: older_than,
         // Without any limit, only the consumer positions restrict the trim.
-        records_max: if params.is_bounded() { keep_records } else { Some(0) },
+        records_max: if params.has_limit() { keep_records } else { Some(0) },
         consumers: Consumers::Ignore,
     };
     let first = log.first_kept(&policy)?.max(before.and_then(TransId::new)).unwrap_or_else(|| log.first_id());
@@ -110,7 +113,7 @@ fn first_that_stays(log: &Log, params: &Trim) -> Result<TransId, Error> {
 }
 
 /// Returns what a trim before `first` would leave, for a dry run.
-fn after_trim(log: &Log, first: TransId) -> Result<Trimmed, Error> {
+fn preview_trim(log: &Log, first: TransId) -> Result<Trimmed, Error> {
     let next = log.next_id();
     let oldest = log.first_id();
     if first > next {
@@ -134,7 +137,7 @@ fn after_trim(log: &Log, first: TransId) -> Result<Trimmed, Error> {
 pub fn truncate(log: &Log, params: Truncate) -> Result<Trimmed, Error> {
     let last = TransId::new(params.after);
     let mut notes = Vec::new();
-    if let Some(sealed) = sealed_after(log, last)? {
+    if let Some(sealed) = describe_sealed_after(log, last)? {
         if !params.force {
             return Err(Error::Sealed(sealed));
         }
@@ -144,12 +147,12 @@ pub fn truncate(log: &Log, params: Truncate) -> Result<Trimmed, Error> {
     }
     let next = log.next_id();
     log.truncate_after(last)?;
-    Ok(Trimmed { notes, ..left(log, next.get().saturating_sub(log.next_id().get())) })
+    Ok(Trimmed { notes, ..trim_result(log, next.get().saturating_sub(log.next_id().get())) })
 }
 
 /// Returns a message that lists the sealers which have sealed records after `last`, if there are any. If `last` is
 /// `None`, all retained records count.
-fn sealed_after(log: &Log, last: Option<TransId>) -> Result<Option<String>, Error> {
+fn describe_sealed_after(log: &Log, last: Option<TransId>) -> Result<Option<String>, Error> {
     let first_removed = last.map_or_else(|| log.first_id(), TransId::next);
     // `rtrans` rejects these rollbacks itself, and `force` would not help.
     if first_removed < log.first_id() || log.finalized()?.is_some_and(|upto| first_removed <= upto) {
@@ -167,7 +170,7 @@ fn sealed_after(log: &Log, last: Option<TransId>) -> Result<Option<String>, Erro
 }
 
 /// Returns the result of a trim or truncation from the log's current range.
-fn left(log: &Log, records_removed: u64) -> Trimmed {
+fn trim_result(log: &Log, records_removed: u64) -> Trimmed {
     let first = log.first().map(TransId::get);
     let last = log.last().map(TransId::get);
     Trimmed { first, last, records_removed, notes: Vec::new() }

@@ -3,10 +3,10 @@
 //! An output owns the dataset's manifest chain and its head (the unsealed records). If the dataset is sealed in this
 //! process, the output also owns the sealer and the keeper (the compactor, which also applies retention and erasure).
 
+mod maintenance;
 mod sealing;
-mod seen;
 mod settings;
-mod upkeep;
+mod status;
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
@@ -19,15 +19,15 @@ use sealer::{Dataset, Halt, LiveTables, Outlook, Plan, Scratch, Store, Upkeep};
 use tokio::sync::Notify;
 
 use crate::condition::Condition;
-use crate::crash::unless_crashed;
 use crate::error::Error;
 use crate::file_check::FileCheck;
 use crate::log::stream_log::StreamLog;
-use crate::output::sealing::Running;
-pub(crate) use crate::output::sealing::Turn;
-use crate::output::seen::{NextChunk, Seen};
-pub use crate::output::settings::{Event, OutputSettings, PlanSource, Sealing, StoreSpace};
-use crate::output::upkeep::Keeping;
+use crate::output::maintenance::RunningKeeper;
+pub(crate) use crate::output::sealing::NextStep;
+use crate::output::sealing::SealerState;
+pub use crate::output::settings::{OutputEvent, OutputSettings, PlanSource, SealingMode, StoreSpace};
+use crate::output::status::{NextChunk, OutputStatus};
+use crate::panic_guard::catch_panic;
 
 /// How often a bucket is polled for new manifests while the tables are being queried, if nothing in this process
 /// suggests a change. A refresh takes up to seven requests. A local directory is refreshed at every poll.
@@ -37,10 +37,10 @@ const IDLE_REFRESH_INTERVAL: Duration = Duration::from_mins(10);
 
 /// Queries that need the store fail fast once it has been unresponsive for this long, because each waiting query would
 /// occupy a thread.
-const SILENCE_MAX: Duration = Duration::from_secs(5);
+const STORE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How often a waiting query checks whether the store has become unresponsive.
-const ASK_EVERY: Duration = Duration::from_secs(1);
+const STORE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The records that are waiting to be sealed into a dataset.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -50,7 +50,7 @@ pub struct Backlog {
     /// The number of unsealed records.
     pub records: u64,
     /// The age of the oldest unsealed record.
-    pub waits: Duration,
+    pub age: Duration,
     /// The number of records that were rejected because they fit no table.
     pub rejected: u64,
     /// The number of misfits (type mismatches): values that fit no column of a table with an inferred schema.
@@ -69,19 +69,19 @@ pub struct Output {
     /// Locked while the store is opened, which needs no network request.
     tables: Mutex<Option<Arc<Tables>>>,
     /// Locked for a whole step of the sealer.
-    sealer: Mutex<Running>,
+    sealer: Mutex<SealerState>,
     /// The plan's maintenance settings (compaction and retention), if it has any.
-    upkeep: Mutex<Option<Upkeep>>,
+    maintenance: Mutex<Option<Upkeep>>,
     /// Locked for a whole step of the keeper.
-    keeper: Mutex<Option<Keeping>>,
-    has_upkeep: Notify,
+    keeper: Mutex<Option<RunningKeeper>>,
+    maintenance_due: Notify,
     /// Wakes the sealer task after a settings change.
     pub(crate) configured: Notify,
     /// Notifies waiters that a chunk was sealed.
     pub(crate) sealed: Notify,
     /// Locked while the store's data files are being checked.
-    files: Mutex<FileCheck>,
-    seen: Mutex<Seen>,
+    file_check: Mutex<FileCheck>,
+    status: Mutex<OutputStatus>,
 }
 
 /// The tables of one plan and one log.
@@ -103,13 +103,13 @@ impl Output {
             plan: Mutex::default(),
             tables: Mutex::default(),
             sealer: Mutex::default(),
-            upkeep: Mutex::default(),
+            maintenance: Mutex::default(),
             keeper: Mutex::default(),
-            has_upkeep: Notify::new(),
+            maintenance_due: Notify::new(),
             configured: Notify::new(),
             sealed: Notify::new(),
-            files: Mutex::default(),
-            seen: Mutex::default(),
+            file_check: Mutex::default(),
+            status: Mutex::default(),
         }
     }
 
@@ -141,7 +141,7 @@ impl Output {
     ///
     /// # Errors
     /// Those that the tables or the sealer would have with the new plan.
-    pub fn expect_fit(&self, source: &dyn PlanSource) -> Result<(), sealer::Error> {
+    pub fn validate_plan(&self, source: &dyn PlanSource) -> Result<(), sealer::Error> {
         let (Ok((tables, log)), Ok(plan)) = (self.tables(), source.plan()) else { return Ok(()) };
         let Some(current) = tables.live.outlook(&log) else { return Ok(()) };
         if *tables.plan == plan {
@@ -170,14 +170,14 @@ impl Output {
         // The revision is read first, so that a concurrent change causes another reload.
         let revision = source.revision();
         let loaded = source.plan()?;
-        let maintenance = source.upkeep()?;
+        let maintenance = source.maintenance()?;
         let mut cached = locked(&self.plan);
         if let Some((newer, cached_revision)) = &*cached
             && *cached_revision > revision
         {
             return Ok(Arc::clone(newer));
         }
-        *locked(&self.upkeep) = maintenance;
+        *locked(&self.maintenance) = maintenance;
         // An unchanged plan keeps its `Arc`, because the tables are reopened when the pointer changes.
         let plan = match cached.take() {
             Some((previous, _)) if *previous == loaded => previous,
@@ -207,7 +207,8 @@ impl Output {
 
     /// Registers the plan's sealer as a consumer of the log, even if the sealer runs in another process.
     pub(crate) fn register(&self, log: &Reader) -> Result<(), Error> {
-        let plan = self.plan().map_err(|cause| Error::Unplanned { plan: self.settings().name, cause })?;
+        let plan =
+            self.plan().map_err(|cause| Error::PlanUnreadable { plan: self.settings().name, cause })?;
         Ok(register(log, &plan.consumer, Role::Sealer)?)
     }
 
@@ -230,7 +231,7 @@ impl Output {
     ///
     /// # Errors
     /// Fails if any of the three cannot be opened.
-    pub fn parts(&self) -> Result<(Arc<Plan>, Store, Reader), sealer::Error> {
+    pub fn plan_store_and_log(&self) -> Result<(Arc<Plan>, Store, Reader), sealer::Error> {
         let (tables, log) = self.tables()?;
         Ok((Arc::clone(&tables.plan), tables.store.clone(), log))
     }
@@ -240,14 +241,14 @@ impl Output {
     /// # Errors
     /// Those of [`LiveTables::snapshot`].
     pub fn snapshot(&self) -> Result<Dataset, sealer::Error> {
-        let readable_before = self.source().expect_may_show();
+        let readable_before = self.source().ensure_readable();
         let snapshot = self.for_query(|| {
             let (tables, log) = self.tables()?;
             tables.live.snapshot(&log)
         });
-        locked(&self.seen).is_queried = true;
+        locked(&self.status).is_queried = true;
         readable_before?;
-        self.source().expect_may_show()?;
+        self.source().ensure_readable()?;
         snapshot
     }
 
@@ -257,39 +258,39 @@ impl Output {
         work: impl FnOnce() -> Result<T, sealer::Error>,
     ) -> Result<T, sealer::Error> {
         let (tables, _) = self.tables()?;
-        self.expect_answer()?;
+        self.ensure_store_responsive()?;
         // The background poll records this wait too, but it may still be queued for a permit.
-        let starts_wait = tables.live.needs_store() && locked(&self.seen).asked_since.is_none();
+        let starts_wait = tables.live.needs_store() && locked(&self.status).waiting_since.is_none();
         if starts_wait {
-            locked(&self.seen).asked_since = Some(self.now());
+            locked(&self.status).waiting_since = Some(self.now());
         }
-        let result = self.source().expect_current().and_then(|()| work());
-        let mut status = locked(&self.seen);
-        status.load_failure = result.as_ref().err().cloned();
+        let result = self.source().ensure_current().and_then(|()| work());
+        let mut status = locked(&self.status);
+        status.snapshot_failure = result.as_ref().err().cloned();
         if starts_wait {
-            status.asked_since = None;
+            status.waiting_since = None;
         }
         result
     }
 
     /// Awaits `work`, which takes a snapshot, but fails early if the store is unresponsive.
-    pub(crate) async fn unless_silent<T>(
+    pub(crate) async fn fail_fast_if_unresponsive<T>(
         &self,
         work: impl Future<Output = Result<T, Error>>,
     ) -> Result<T, Error> {
         let mut work = std::pin::pin!(work);
         loop {
-            match tokio::time::timeout(ASK_EVERY, &mut work).await {
+            match tokio::time::timeout(STORE_CHECK_INTERVAL, &mut work).await {
                 Ok(result) => return result,
-                Err(_) => self.expect_answer()?,
+                Err(_) => self.ensure_store_responsive()?,
             }
         }
     }
 
     /// Fails if a snapshot needs the store and the store has been unresponsive for too long. Does not block.
-    fn expect_answer(&self) -> Result<(), sealer::Error> {
-        let waiting_since = locked(&self.seen).asked_since;
-        if waiting_since.is_some_and(|since| self.now().saturating_sub(since) > SILENCE_MAX)
+    fn ensure_store_responsive(&self) -> Result<(), sealer::Error> {
+        let waiting_since = locked(&self.status).waiting_since;
+        if waiting_since.is_some_and(|since| self.now().saturating_sub(since) > STORE_TIMEOUT)
             && self.needs_store()
         {
             let what = "the manifests are not read yet: the store is slow, or does not answer".to_owned();
@@ -318,7 +319,7 @@ impl Output {
     }
 
     /// Returns each table's name and row count as of the last poll. Does not contact the store.
-    pub fn rows(&self) -> Vec<(String, Option<u64>)> {
+    pub fn row_counts(&self) -> Vec<(String, Option<u64>)> {
         let cached = self.outlook().map(|outlook| outlook.dataset);
         let with_rows = |name: String| {
             let rows = cached.as_ref().map(|dataset| dataset.rows(&name));
@@ -328,69 +329,69 @@ impl Output {
     }
 
     /// Polls the dataset: reads new manifests if necessary, prepares the head, and updates the health status.
-    pub fn look(&self) {
-        let result = self.try_look();
-        locked(&self.seen).failure = result.err();
+    pub fn poll(&self) {
+        let result = self.try_poll();
+        locked(&self.status).poll_failure = result.err();
     }
 
-    /// Like [`Output::look`], and records a panic as a failure.
-    pub(crate) fn take_look(&self) {
-        let result = unless_crashed(|| self.try_look());
-        locked(&self.seen).failure = result.err();
+    /// Like [`Output::poll`], and records a panic as a failure.
+    pub(crate) fn poll_catching_panic(&self) {
+        let result = catch_panic(|| self.try_poll());
+        locked(&self.status).poll_failure = result.err();
     }
 
-    fn try_look(&self) -> Result<(), sealer::Error> {
+    fn try_poll(&self) -> Result<(), sealer::Error> {
         let needs_store = self.needs_store();
         if needs_store {
-            locked(&self.seen).asked_since.get_or_insert(self.now());
+            locked(&self.status).waiting_since.get_or_insert(self.now());
         }
-        let current = self.source().expect_current();
+        let current = self.source().ensure_current();
         if needs_store {
-            locked(&self.seen).asked_since = None;
+            locked(&self.status).waiting_since = None;
         }
         current?;
         let (tables, log) = self.tables()?;
-        self.look_at(&tables, &log)
+        self.poll_tables(&tables, &log)
     }
 
-    fn look_at(&self, tables: &Tables, log: &Reader) -> Result<(), sealer::Error> {
+    fn poll_tables(&self, tables: &Tables, log: &Reader) -> Result<(), sealer::Error> {
         let Tables { plan, store, live, .. } = tables;
         let sealed = log.consumer_status(&plan.consumer)?.and_then(|sealer| sealer.position);
         let is_caught_up = live
             .outlook(log)
             .is_some_and(|outlook| outlook.first_unsealed.is_none_or(|first| Some(first) > sealed));
 
-        let status = locked(&self.seen);
+        let status = locked(&self.status);
         let interval = if status.is_queried { QUERIED_REFRESH_INTERVAL } else { IDLE_REFRESH_INTERVAL };
-        let is_healthy = status.failure.is_none() && status.missing.is_empty();
+        let is_healthy = status.poll_failure.is_none() && status.missing_files.is_empty();
         let is_recent = status.refreshed_at.is_some_and(|at| self.now().saturating_sub(at) < interval);
         let is_sealing = status.is_sealing(self.now());
         drop(status);
 
         let mut refreshed = Ok(());
         if !(is_caught_up && is_healthy && is_recent) || store.url().starts_with("file:") {
-            locked(&self.seen).asked_since = Some(self.now());
+            locked(&self.status).waiting_since = Some(self.now());
             refreshed = live.refresh(log).and_then(|()| self.check_files(tables, log));
-            let mut status = locked(&self.seen);
+            let mut status = locked(&self.status);
             status.refreshed_at = Some(self.now());
-            status.asked_since = None;
+            status.waiting_since = None;
             status.is_queried = false;
         }
         // While chunks are being sealed, they reveal the rejected records, so the head need not read those records too.
         // Errors are ignored: a sealer may trim the records concurrently, and a persistent error also fails the next
         // snapshot.
         let _left_to_snapshots = if is_sealing { live.tend_between_chunks(log) } else { live.tend(log) };
-        if locked(&self.seen).load_failure.is_some() {
+        if locked(&self.status).snapshot_failure.is_some() {
             drop(self.snapshot());
         }
-        let is_elsewhere = self.settings().sealing == Sealing::Elsewhere;
+        let is_elsewhere = self.settings().sealing == SealingMode::External;
         let next_chunk = is_elsewhere
             .then(|| NextChunk { is_due: live.is_due(log), bytes: unsealed_bytes(plan, log, sealed) });
         let outlook = live.outlook(log);
-        locked(&self.seen).note(outlook.as_ref(), next_chunk, self.now());
+        locked(&self.status).record_poll(outlook.as_ref(), next_chunk, self.now());
         // Another process may have sealed or compacted chunks, or accepted a data loss.
         let version = outlook.map(|outlook| outlook.dataset.version());
-        let previous_version = std::mem::replace(&mut locked(&self.seen).version, version);
+        let previous_version = std::mem::replace(&mut locked(&self.status).version, version);
         if previous_version != version {
             self.wake_keeper();
         }
@@ -400,8 +401,9 @@ impl Output {
     fn check_files(&self, tables: &Tables, log: &Reader) -> Result<(), sealer::Error> {
         let Some(outlook) = tables.live.outlook(log) else { return Ok(()) };
         let is_directory = tables.store.url().starts_with("file:");
-        let missing = locked(&self.files).check(&tables.store, is_directory, outlook.dataset.chunks())?;
-        locked(&self.seen).missing = missing;
+        let missing =
+            locked(&self.file_check).check(&tables.store, is_directory, outlook.dataset.chunks())?;
+        locked(&self.status).missing_files = missing;
         Ok(())
     }
 
@@ -411,27 +413,27 @@ impl Output {
 
     /// Returns the total size of the chunks as of the last poll. Does not block.
     pub(crate) fn sealed_bytes(&self) -> u64 {
-        locked(&self.seen).sealed_bytes
+        locked(&self.status).sealed_bytes
     }
 
     /// Clears the recorded failures. The next steps record again any failure that persists.
-    pub(crate) fn forget_failures(&self) {
-        let mut status = locked(&self.seen);
-        status.failure = None;
-        status.load_failure = None;
+    pub(crate) fn clear_failures(&self) {
+        let mut status = locked(&self.status);
+        status.poll_failure = None;
+        status.snapshot_failure = None;
         status.sealer_failure = None;
-        status.upkeep_failure = None;
+        status.maintenance_failure = None;
     }
 
     /// Makes the tables and the keeper reread the store from scratch. Their cached state is invalid once the store has
     /// lost files.
-    pub(crate) fn forget_store(&self) {
+    pub(crate) fn invalidate_tables(&self) {
         *locked(&self.tables) = None;
     }
 
     /// Reads new manifests from the store.
     pub(crate) fn refresh(&self) -> Result<(), sealer::Error> {
-        self.source().expect_current()?;
+        self.source().ensure_current()?;
         let (tables, log) = self.tables()?;
         tables.live.refresh(&log)
     }
@@ -443,27 +445,27 @@ impl Output {
     }
 
     /// Returns whether the last poll and the last snapshot found no problem.
-    pub(crate) fn is_well(&self) -> bool {
-        let status = locked(&self.seen);
-        status.failure.is_none() && status.load_failure.is_none() && status.missing.is_empty()
+    pub(crate) fn is_healthy(&self) -> bool {
+        let status = locked(&self.status);
+        status.poll_failure.is_none() && status.snapshot_failure.is_none() && status.missing_files.is_empty()
     }
 
     /// Returns whether the sealer found that the log has diverged from the store. Does not block.
-    pub(crate) fn has_other_history(&self) -> bool {
+    pub(crate) fn has_diverged(&self) -> bool {
         matches!(self.sealer_failure(), Some(sealer::Error::Halted(Halt::LogDiffers { .. })))
     }
 
     pub(crate) fn misfits(&self) -> u64 {
-        locked(&self.seen).misfits
+        locked(&self.status).misfits
     }
 
     /// Returns the error that stopped this process's sealer, while the sealer waits to restart.
     pub fn sealer_failure(&self) -> Option<sealer::Error> {
-        locked(&self.seen).sealer_failure.clone()
+        locked(&self.status).sealer_failure.clone()
     }
 
     pub(crate) fn rejected(&self) -> u64 {
-        locked(&self.seen).rejected.unwrap_or(0)
+        locked(&self.status).rejected.unwrap_or(0)
     }
 
     /// Returns the health conditions recorded by the last polls and steps. Does not block.
@@ -471,7 +473,7 @@ impl Output {
         let settings = self.settings();
         let plan = self.known_plan();
         let dataset = plan.as_ref().map_or(settings.name.as_str(), |plan| &plan.dataset);
-        locked(&self.seen).conditions(dataset, settings.sealing, self.needs_store(), self.now())
+        locked(&self.status).conditions(dataset, settings.sealing, self.needs_store(), self.now())
     }
 
     fn now(&self) -> Duration {

@@ -7,14 +7,14 @@ use host::locked;
 use rtrans::{Reader, TransId};
 use sealer::{Error, Plan, Sealer, Shape, Source, Step};
 
-use crate::crash::unless_crashed;
-use crate::log::stream_log::Opened;
-use crate::output::seen::PendingChunk;
-use crate::output::{Event, Output, Sealing, Tables, unsealed_bytes};
+use crate::log::stream_log::OpenLog;
+use crate::output::status::PendingChunk;
+use crate::output::{Output, OutputEvent, SealingMode, Tables, unsealed_bytes};
+use crate::panic_guard::catch_panic;
 
 /// The initial backoff before a failed sealer restarts. It doubles with each further failure.
-const PAUSE: Duration = Duration::from_secs(5);
-const PAUSE_MAX: Duration = Duration::from_mins(1);
+const BACKOFF_MIN: Duration = Duration::from_secs(5);
+const BACKOFF_MAX: Duration = Duration::from_mins(1);
 
 /// The estimated work per chunk byte when a pin (a type override) rewrites a table. The records are many times as large
 /// as the compressed chunk.
@@ -24,40 +24,40 @@ const PIN_BYTES_PER_CHUNK: u64 = 4 << 20;
 
 /// When a background task should run its next step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Turn {
+pub(crate) enum NextStep {
     /// Immediately: a chunk was sealed, and another may be due.
     Now,
     /// When the task is woken, for example by a change of the log, or at its regular interval.
-    Soon,
+    WhenWoken,
     /// After this delay.
     After(Duration),
 }
 
-impl Turn {
-    pub(crate) fn earlier(self, other: Turn) -> Turn {
+impl NextStep {
+    pub(crate) fn earlier(self, other: NextStep) -> NextStep {
         match (self, other) {
-            (Turn::Now, _) | (_, Turn::Now) => Turn::Now,
-            (Turn::After(delay), Turn::After(other)) => Turn::After(delay.min(other)),
-            (Turn::Soon, next) | (next, Turn::Soon) => next,
+            (NextStep::Now, _) | (_, NextStep::Now) => NextStep::Now,
+            (NextStep::After(delay), NextStep::After(other)) => NextStep::After(delay.min(other)),
+            (NextStep::WhenWoken, next) | (next, NextStep::WhenWoken) => next,
         }
     }
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Running {
-    sealer: Option<Started>,
-    last_pause: Option<Duration>,
+pub(super) struct SealerState {
+    sealer: Option<RunningSealer>,
+    last_backoff: Option<Duration>,
     /// The first record of the last reported run of unplaced records (records that name no block).
     unplaced: Option<TransId>,
 }
 
 /// A running sealer, with the inputs whose change requires a restart.
 #[derive(Debug)]
-struct Started {
+struct RunningSealer {
     sealer: Sealer,
     tables: Arc<Tables>,
-    opened: Weak<Opened>,
-    sealing: Sealing,
+    opened: Weak<OpenLog>,
+    sealing: SealingMode,
     /// Whether the sealer's last step succeeded.
     has_stepped: bool,
 }
@@ -70,12 +70,12 @@ impl Output {
     pub fn seal(&self) -> Result<Option<Step>, Error> {
         let mut state = locked(&self.sealer);
         let sealing = self.settings().sealing;
-        if sealing == Sealing::Elsewhere {
-            *state = Running::default();
+        if sealing == SealingMode::External {
+            *state = SealerState::default();
             return Ok(None);
         }
-        let Running { sealer, unplaced, .. } = &mut *state;
-        self.source().expect_current()?;
+        let SealerState { sealer, unplaced, .. } = &mut *state;
+        self.source().ensure_current()?;
         let (tables, log) = self.tables()?;
         let opened = self.log.last_opened().as_ref().map(Arc::downgrade).unwrap_or_default();
         sealer.take_if(|old| {
@@ -83,23 +83,23 @@ impl Output {
         });
         let started = match sealer {
             Some(started) => started,
-            none => none.insert(self.start(tables, sealing)?),
+            none => none.insert(self.start_sealer(tables, sealing)?),
         };
         let mut step = None;
         if !started.has_stepped || started.sealer.wants_step() {
             let plan = &started.tables.plan;
             let sealed = log.consumer_status(&plan.consumer)?.and_then(|sealer| sealer.position);
             let bytes = unsealed_bytes(plan, &log, sealed);
-            locked(&self.seen).work.get_or_insert(PendingChunk { since: self.now(), bytes });
+            locked(&self.status).pending_chunk.get_or_insert(PendingChunk { since: self.now(), bytes });
             let mut rewritten = 0;
             if !started.has_stepped {
                 rewritten = rewritten_bytes(&started.tables, &log);
-                if let Some(pending) = &mut locked(&self.seen).work {
+                if let Some(pending) = &mut locked(&self.status).pending_chunk {
                     pending.bytes = rewritten.saturating_add(bytes);
                 }
             }
             started.has_stepped = false;
-            self.source().expect_may_seal()?;
+            self.source().ensure_writable()?;
             step = Some(started.sealer.step()?);
             started.has_stepped = true;
             if rewritten > 0 {
@@ -112,30 +112,30 @@ impl Output {
         match &step {
             Some(Step::Sealed(chunk)) => {
                 self.wake_keeper();
-                source.report(Event::Sealed(chunk, started.sealer.rejected()));
+                source.report(OutputEvent::Sealed(chunk, started.sealer.rejected()));
                 if let Some(untaken) = started.sealer.untaken() {
-                    source.report(Event::Untaken(untaken));
+                    source.report(OutputEvent::Untaken(untaken));
                 }
             }
-            Some(Step::Overtaken) => source.report(Event::Overtaken),
+            Some(Step::Overtaken) => source.report(OutputEvent::LostRace),
             _ => {
                 let misfits = started.sealer.unplaced();
                 if let Some(misfits) = misfits
                     && Some(misfits.first) != *unplaced
                 {
-                    source.report(Event::Unplaced(misfits));
+                    source.report(OutputEvent::Unplaced(misfits));
                 }
                 *unplaced = misfits.map(|misfits| misfits.first);
             }
         }
-        locked(&self.seen).note_step(step.as_ref(), started.sealer.rejected(), self.now());
+        locked(&self.status).record_step(step.as_ref(), started.sealer.rejected(), self.now());
         Ok(step)
     }
 
     /// Seals all sealable records now, regardless of the size and age thresholds for a chunk.
     pub(crate) fn seal_now(&self) -> Result<(), Error> {
         self.seal()?;
-        self.settings().source.expect_may_seal()?;
+        self.settings().source.ensure_writable()?;
         if let Some(started) = &mut locked(&self.sealer).sealer {
             started.sealer.seal_now()?;
         }
@@ -145,11 +145,11 @@ impl Output {
     /// Stops the sealer, and runs `work` while holding the sealer lock. The sealer restarts at its next step.
     pub(crate) fn without_sealer<T>(&self, work: impl FnOnce() -> T) -> T {
         let mut state = locked(&self.sealer);
-        *state = Running::default();
+        *state = SealerState::default();
         work()
     }
 
-    fn start(&self, tables: Arc<Tables>, sealing: Sealing) -> Result<Started, Error> {
+    fn start_sealer(&self, tables: Arc<Tables>, sealing: SealingMode) -> Result<RunningSealer, Error> {
         let plan = Plan::clone(&tables.plan);
         let writer = if plan.needs_writer() { Some(self.log.writer()?) } else { None };
         let opened = self.log.opened()?;
@@ -160,7 +160,7 @@ impl Output {
         let mut sealer =
             Sealer::open_on(plan, source, &tables.store, &self.log.clock)?.with_scratch(&self.scratch);
         let source = self.settings().source;
-        if sealing != Sealing::Forced {
+        if sealing != SealingMode::Forced {
             sealer = sealer.questioning_first_chunk();
         }
         if source.is_store_trusted() {
@@ -169,8 +169,8 @@ impl Output {
         if let Some(guard) = source.pin_guard() {
             sealer = sealer.guarding_pins(guard);
         }
-        source.report(Event::Began(&tables.plan));
-        Ok(Started { sealer, tables, opened: Arc::downgrade(&opened), sealing, has_stepped: false })
+        source.report(OutputEvent::Started(&tables.plan));
+        Ok(RunningSealer { sealer, tables, opened: Arc::downgrade(&opened), sealing, has_stepped: false })
     }
 
     /// Returns the time until the records that the sealer has seen are old enough to be sealed.
@@ -179,26 +179,26 @@ impl Output {
     }
 
     /// Records that the sealer has pending work, so that a store that hangs before the step is reported too.
-    pub(crate) fn note_work(&self) {
-        locked(&self.seen).work.get_or_insert(PendingChunk { since: self.now(), bytes: 0 });
+    pub(crate) fn mark_pending(&self) {
+        locked(&self.status).pending_chunk.get_or_insert(PendingChunk { since: self.now(), bytes: 0 });
     }
 
     /// Runs `prepare` and then one sealer step, and returns when to run the next step. A transient failure is retried
     /// after a second. Any other failure restarts the sealer with exponential backoff.
-    pub(crate) fn take_turn(&self, prepare: impl FnOnce() -> Result<(), Error>) -> Turn {
+    pub(crate) fn run_sealer_step(&self, prepare: impl FnOnce() -> Result<(), Error>) -> NextStep {
         // The user may have fixed the plan, as the error message advised.
         if self.sealer_failure().is_some() {
             drop(self.read_plan());
         }
-        let prepared = unless_crashed(prepare);
+        let prepared = catch_panic(prepare);
         let is_transient = prepared.as_ref().is_err_and(Error::is_transient);
-        let error = match prepared.and_then(|()| unless_crashed(|| self.seal())) {
+        let error = match prepared.and_then(|()| catch_panic(|| self.seal())) {
             Ok(step) => {
-                locked(&self.sealer).last_pause = None;
+                locked(&self.sealer).last_backoff = None;
                 return if matches!(step, Some(Step::Sealed(_) | Step::Overtaken)) {
-                    Turn::Now
+                    NextStep::Now
                 } else {
-                    Turn::Soon
+                    NextStep::WhenWoken
                 };
             }
             Err(error) => error,
@@ -206,20 +206,20 @@ impl Output {
         let source = self.settings().source;
         let mut state = locked(&self.sealer);
         if is_transient || state.sealer.as_ref().is_some_and(|started| started.sealer.may_pass(&error)) {
-            let previous = locked(&self.seen).retrying.replace(error.clone());
+            let previous = locked(&self.status).retrying.replace(error.clone());
             if previous.is_none_or(|previous| previous.to_string() != error.to_string()) {
-                source.report(Event::Retrying(&error));
+                source.report(OutputEvent::Retrying(&error));
             }
-            return Turn::After(Duration::from_secs(1));
+            return NextStep::After(Duration::from_secs(1));
         }
-        let backoff = state.last_pause.map_or(PAUSE, |last| (2 * last).min(PAUSE_MAX));
-        *state = Running { last_pause: Some(backoff), ..Running::default() };
-        source.report(Event::Failed(&error, backoff));
-        let mut status = locked(&self.seen);
+        let backoff = state.last_backoff.map_or(BACKOFF_MIN, |last| (2 * last).min(BACKOFF_MAX));
+        *state = SealerState { last_backoff: Some(backoff), ..SealerState::default() };
+        source.report(OutputEvent::Failed(&error, backoff));
+        let mut status = locked(&self.status);
         status.sealer_failure = Some(error);
-        status.work = None;
+        status.pending_chunk = None;
         status.retrying = None;
-        Turn::After(backoff)
+        NextStep::After(backoff)
     }
 }
 

@@ -24,7 +24,7 @@ pub trait PlanSource: fmt::Debug + Send + Sync {
     ///
     /// # Errors
     /// Fails if the plan cannot be confirmed.
-    fn expect_current(&self) -> Result<(), sealer::Error> {
+    fn ensure_current(&self) -> Result<(), sealer::Error> {
         Ok(())
     }
 
@@ -32,7 +32,7 @@ pub trait PlanSource: fmt::Debug + Send + Sync {
     ///
     /// # Errors
     /// Fails if the tables must not be served at the moment.
-    fn expect_may_show(&self) -> Result<(), sealer::Error> {
+    fn ensure_readable(&self) -> Result<(), sealer::Error> {
         Ok(())
     }
 
@@ -54,7 +54,7 @@ pub trait PlanSource: fmt::Debug + Send + Sync {
     ///
     /// # Errors
     /// [`sealer::Error::Plan`].
-    fn upkeep(&self) -> Result<Option<Upkeep>, sealer::Error> {
+    fn maintenance(&self) -> Result<Option<Upkeep>, sealer::Error> {
         Ok(None)
     }
 
@@ -74,25 +74,25 @@ pub trait PlanSource: fmt::Debug + Send + Sync {
     ///
     /// # Errors
     /// Fails if this process must not write to the store.
-    fn expect_may_seal(&self) -> Result<(), sealer::Error> {
+    fn ensure_writable(&self) -> Result<(), sealer::Error> {
         Ok(())
     }
 
     /// Receives an event of the sealer or the keeper.
-    fn report(&self, event: Event<'_>);
+    fn report(&self, event: OutputEvent<'_>);
 }
 
 /// An event of an output's sealer or keeper (the compactor).
 #[derive(Clone, Copy, Debug)]
-pub enum Event<'a> {
+pub enum OutputEvent<'a> {
     /// The sealer has started with this plan.
-    Began(&'a Plan),
+    Started(&'a Plan),
     /// The sealer has sealed a chunk. The second field describes the records that it rejected, if any.
     Sealed(&'a Manifest, Option<&'a Misfits>),
     /// These values fit no column of the chunk that was just sealed.
     Untaken(&'a Untaken),
     /// Another sealer has published a chunk first.
-    Overtaken,
+    LostRace,
     /// Some unsealed records have no block number, so they cannot be assigned to a chunk.
     Unplaced(&'a Misfits),
     /// A sealer step failed with a new transient error, and will be retried.
@@ -100,16 +100,16 @@ pub enum Event<'a> {
     /// The sealer has failed, and restarts after this backoff.
     Failed(&'a sealer::Error, Duration),
     /// Maintenance failed with a new error, and will be retried.
-    UpkeepFailed(&'a sealer::Error),
+    MaintenanceFailed(&'a sealer::Error),
 }
 
 /// Whether a dataset is sealed in this process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Sealing {
+pub enum SealingMode {
     /// Another process seals the dataset, or none does.
-    Elsewhere,
+    External,
     /// This process seals the dataset, but fails if most records of the first chunk are rejected.
-    Here,
+    Local,
     /// This process seals the dataset, without checking the first chunk.
     Forced,
 }
@@ -122,7 +122,7 @@ pub struct OutputSettings {
     /// The source of the plan.
     pub source: Arc<dyn PlanSource>,
     /// Whether this process seals the dataset.
-    pub sealing: Sealing,
+    pub sealing: SealingMode,
 }
 
 /// The free space on the disk of a store.
@@ -134,5 +134,5 @@ pub struct StoreSpace {
     /// full disk.
     pub(crate) usable: u64,
     /// Whether disk space is so low that dead files should be deleted before their grace period ends.
-    pub(crate) is_short: bool,
+    pub(crate) is_low: bool,
 }

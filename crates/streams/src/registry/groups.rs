@@ -11,9 +11,9 @@ use std::time::Duration;
 use host::locked;
 
 use crate::error::Error;
-use crate::log::group_name::{consumer_of, group_of};
+use crate::log::group_name::{consumer_for_group, group_for_consumer};
+use crate::node::dir::{ChangeScope, StreamsDir};
 use crate::registry::Streams;
-use crate::site::dir::{ChangeScope, StreamsDir};
 use crate::stream::Stream;
 
 const GROUPS_MAX: usize = 10_000;
@@ -21,18 +21,18 @@ const GROUPS_MAX: usize = 10_000;
 #[derive(Debug, Default)]
 pub(super) struct Groups {
     /// The idle time of each group in milliseconds. Locked while the list is saved, and while a group is removed.
-    idle: Mutex<BTreeMap<String, u64>>,
+    idle_ms: Mutex<BTreeMap<String, u64>>,
     /// The groups that were used since the idle times were last updated.
     used: Mutex<HashSet<String>>,
     /// Whether the directory had no list of groups, so that the list must be rebuilt from the consumers of the logs.
-    is_in_doubt: AtomicBool,
+    needs_rebuild: AtomicBool,
 }
 
 impl Groups {
-    pub(super) fn read(&self, dir: &StreamsDir) {
+    pub(super) fn load(&self, dir: &StreamsDir) {
         let stored = dir.groups();
-        self.is_in_doubt.store(stored.is_none(), Ordering::Relaxed);
-        *locked(&self.idle) = stored.unwrap_or_default();
+        self.needs_rebuild.store(stored.is_none(), Ordering::Relaxed);
+        *locked(&self.idle_ms) = stored.unwrap_or_default();
     }
 }
 
@@ -40,11 +40,11 @@ impl Groups {
 impl Streams {
     /// Returns the names of the groups that have committed offsets.
     pub fn groups(&self) -> Vec<String> {
-        locked(&self.0.groups.idle).keys().cloned().collect()
+        locked(&self.0.groups.idle_ms).keys().cloned().collect()
     }
 
     /// Marks a group as in use, so that it does not expire. Does not block.
-    pub fn keep_group(&self, group: &str) {
+    pub fn mark_group_used(&self, group: &str) {
         let mut used = locked(&self.0.groups.used);
         // The set needs a limit: it includes groups without offsets, and a client can invent any number of those.
         if used.len() < 2 * GROUPS_MAX && !used.contains(group) {
@@ -53,9 +53,9 @@ impl Streams {
     }
 
     /// Persists a group before its first commit, so that a crash cannot leave a consumer that never expires.
-    pub(crate) fn note_group(&self, group: &str) -> Result<(), Error> {
-        let node = self.open_site()?;
-        let mut idle = locked(&self.0.groups.idle);
+    pub(crate) fn register_group(&self, group: &str) -> Result<(), Error> {
+        let node = self.node()?;
+        let mut idle = locked(&self.0.groups.idle_ms);
         if !idle.contains_key(group) {
             if idle.len() >= GROUPS_MAX {
                 return Err(Error::TooLarge(format!(
@@ -68,7 +68,7 @@ impl Streams {
                 return Err(error);
             }
         }
-        self.keep_group(group);
+        self.mark_group_used(group);
         Ok(())
     }
 
@@ -77,37 +77,37 @@ impl Streams {
     /// # Errors
     /// Those of [`Streams::find`], and log errors.
     pub fn has_position(&self, group: &str, stream: &str) -> Result<bool, Error> {
-        Ok(self.find(stream)?.reader()?.consumer_status(&consumer_of(group))?.is_some())
+        Ok(self.find(stream)?.reader()?.consumer_status(&consumer_for_group(group))?.is_some())
     }
 
     /// Returns the membership states that [`StoreMembers`](crate::StoreMembers) has stored, skipping unreadable ones.
     pub fn stored_members(&self) -> Vec<Vec<u8>> {
-        self.open_site().map(|node| node.dir.members()).unwrap_or_default()
+        self.node().map(|node| node.dir.members()).unwrap_or_default()
     }
 
     /// Removes a group and its offsets. Returns whether the group existed.
     pub(crate) fn remove_group(&self, group: &str) -> Result<bool, Error> {
-        let node = self.open_site()?;
-        let mut idle = locked(&self.0.groups.idle);
+        let node = self.node()?;
+        let mut idle = locked(&self.0.groups.idle_ms);
         if !idle.contains_key(group) {
             return Ok(false);
         }
-        self.remove_positions(&HashSet::from([consumer_of(group)]))?;
+        self.remove_positions(&HashSet::from([consumer_for_group(group)]))?;
         idle.remove(group);
         node.dir.save_groups(&idle)?;
         Ok(true)
     }
 
     /// Adds `elapsed` to the idle time of each unused group, and removes the groups that have expired.
-    pub(crate) fn age_groups(&self, elapsed: Duration) -> Result<(), Error> {
-        let node = self.open_site()?;
-        node.tenure.expect_not_lost()?;
-        let discovered = if self.0.groups.is_in_doubt.swap(false, Ordering::Relaxed) {
+    pub(crate) fn expire_groups(&self, elapsed: Duration) -> Result<(), Error> {
+        let node = self.node()?;
+        node.ownership.ensure_not_fenced()?;
+        let discovered = if self.0.groups.needs_rebuild.swap(false, Ordering::Relaxed) {
             self.groups_in_logs()
         } else {
             Vec::new()
         };
-        let mut idle = locked(&self.0.groups.idle);
+        let mut idle = locked(&self.0.groups.idle_ms);
         let before = idle.clone();
         let used = std::mem::take(&mut *locked(&self.0.groups.used));
         for (group, idle_ms) in idle.iter_mut() {
@@ -120,15 +120,15 @@ impl Streams {
         for group in discovered {
             idle.entry(group).or_default();
         }
-        let is_expired = |idle_ms: &u64| Duration::from_millis(*idle_ms) > node.rules().group_expiry;
+        let is_expired = |idle_ms: &u64| Duration::from_millis(*idle_ms) > node.defaults().group_expiry;
         let expired: HashSet<String> = idle
             .iter()
             .filter(|(_, idle_ms)| is_expired(idle_ms))
-            .map(|(group, _)| consumer_of(group))
+            .map(|(group, _)| consumer_for_group(group))
             .collect();
         if !expired.is_empty() {
             self.remove_positions(&expired)?;
-            idle.retain(|group, _| !expired.contains(&consumer_of(group)));
+            idle.retain(|group, _| !expired.contains(&consumer_for_group(group)));
         }
         if *idle != before {
             node.dir.save_groups(&idle)?;
@@ -139,9 +139,9 @@ impl Streams {
     fn groups_in_logs(&self) -> Vec<String> {
         let mut groups = Vec::new();
         for stream in self.named() {
-            let consumers = stream.step(|stream| stream.reader().ok()?.consumers().ok());
+            let consumers = stream.run_step(|stream| stream.reader().ok()?.consumers().ok());
             for consumer in consumers.flatten().unwrap_or_default() {
-                if let Some(group) = group_of(&consumer.name) {
+                if let Some(group) = group_for_consumer(&consumer.name) {
                     groups.push(group.to_owned());
                 }
             }
@@ -158,14 +158,14 @@ impl Streams {
                     let result = stream.remove_consumer(&consumer.name);
                     // Even a failed removal may have changed files.
                     if let Some(named) = stream.named() {
-                        named.site.dir.touch(ChangeScope::Table(&named.table));
+                        named.node.dir.mark_dirty(ChangeScope::Table(&named.table));
                     }
                     result?;
                 }
             }
             Ok(())
         };
-        let results: Vec<_> = self.named().iter().filter_map(|stream| stream.step(remove_from)).collect();
+        let results: Vec<_> = self.named().iter().filter_map(|stream| stream.run_step(remove_from)).collect();
         results.into_iter().collect()
     }
 }

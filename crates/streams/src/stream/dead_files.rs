@@ -7,8 +7,8 @@ use std::sync::Mutex;
 
 use host::locked;
 
-use crate::site::own_files::TABLE_FILES;
-use crate::stream::Own;
+use crate::node::own_files::TABLE_FILES;
+use crate::stream::NamedParts;
 
 /// The size of each dead chunk directory. Chunks are immutable, so each is measured once.
 #[derive(Debug, Default)]
@@ -22,11 +22,11 @@ impl DeadFiles {
     }
 }
 
-impl Own {
+impl NamedParts {
     pub(super) fn measure_dead_files(&self) {
-        let Own { named, output } = self;
-        let (Some(disk), Some(outlook)) = (named.site.store_disk(), output.outlook()) else { return };
-        let table = Path::new(&named.site.site.namespace).join(named.card().folder());
+        let NamedParts { named, output } = self;
+        let (Some(disk), Some(outlook)) = (named.node.store_disk(), output.outlook()) else { return };
+        let table = Path::new(&named.node.config.namespace).join(named.metadata().folder());
         let live: HashSet<&str> = outlook.dataset.chunks().iter().map(|chunk| chunk.path.as_str()).collect();
         let last_block = outlook.dataset.chunks().last().map(|chunk| chunk.last_block);
         let measured = locked(&named.dead_files.0).clone().unwrap_or_default();

@@ -40,7 +40,7 @@ impl Stream {
         if let Some(cached) = slot.get() {
             return Ok(ErasedRecords(Arc::clone(cached)));
         }
-        let erased = named.erasures.in_current_log()?;
+        let erased = named.erasures.erased_ids_in_current_log()?;
         let mut ids = erased.ids;
         if erased.unknown_upto > 0 {
             ids.extend(self.ids_without_rows(erased.unknown_upto)?);
@@ -56,7 +56,7 @@ impl Stream {
         let mut chain = ManifestChain::of(&store);
         chain.refresh()?;
         let mut missing = Vec::new();
-        for chunk in chain.live().into_iter().filter(|chunk| !refill::is_whole(chunk)) {
+        for chunk in chain.live().into_iter().filter(|chunk| !refill::has_all_records(chunk)) {
             let mut unchecked = chunk.first_transid.max(first)..chunk.last_transid.min(last) + 1;
             if unchecked.is_empty() {
                 continue;

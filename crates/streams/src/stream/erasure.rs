@@ -12,13 +12,13 @@ use quantity::counted;
 use rtrans::{Likeness, Log, Place, TransId};
 use sealer::Keeper;
 
-use crate::crash::unless_crashed;
 use crate::error::{Error, blocking};
-use crate::log::group_name::is_of_group;
+use crate::log::group_name::is_group_consumer;
 use crate::log::trim::{Trim, trim};
-use crate::output::Turn;
-use crate::stream::requests::Request;
-use crate::stream::{Own, Stream};
+use crate::output::NextStep;
+use crate::panic_guard::catch_panic;
+use crate::stream::erasure_requests::ErasureRequest;
+use crate::stream::{NamedParts, Stream};
 
 /// The maximum number of records that may await erasure from one table.
 pub const ERASED_MAX: usize = 1_000_000;
@@ -27,22 +27,22 @@ pub const ERASED_MAX: usize = 1_000_000;
 pub const PENDING_ERASED_MAX: usize = 5_000_000;
 
 /// How often a blocked or failed erasure is retried.
-const RETRY_EVERY: Duration = Duration::from_secs(5);
+const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The progress of a stream's erasures. Each count is a number of records in unfinished requests.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Erasing {
+pub struct ErasureProgress {
     /// Records whose rows may still be in the table.
     pub in_table: u64,
     /// Records whose values may still be in replaced files of the store, or in cached copies of those files.
     pub in_files: u64,
     /// The time until the replaced files are deleted.
-    pub files_stay_for: Option<Duration>,
+    pub remaining_grace: Option<Duration>,
     /// Records that may still be in a data file of the log.
     pub in_log: u64,
     /// What prevents their removal from the log, such as the names of consumers.
-    pub log_waits_for: Option<String>,
+    pub log_blocked_by: Option<String>,
     /// Whether the cleanup policy keeps the records in the log until the log's own retention removes them.
     pub is_log_kept: bool,
     /// The error of the last step, which will be retried.
@@ -55,16 +55,16 @@ pub struct Erasing {
 impl Stream {
     /// Persists an erasure request. The stream's maintenance task carries it out.
     pub(crate) fn begin_erasure(&self, mut records: Vec<u64>, as_of: Option<Place>) -> Result<(), Error> {
-        let Own { named, output } = self.own()?;
+        let NamedParts { named, output } = self.own()?;
         records.sort_unstable();
         records.dedup();
         if records.is_empty() {
             return Ok(());
         }
-        let _aligned = self.aligned()?;
+        let _aligned = self.lock_aligned()?;
         let log = self.log().writer()?;
         let last_id = log.next_id().get() - 1;
-        self.expect_still(&log, as_of)?;
+        self.ensure_unchanged_since(&log, as_of)?;
         // An id that is not assigned yet would erase a future record.
         if let Some(unknown) = records.iter().find(|record| !(1..=last_id).contains(record)) {
             let message =
@@ -75,16 +75,16 @@ impl Stream {
         if let Some(last) = log.next_id().previous() {
             log.finalize(last)?;
         }
-        let mut request = Request::of(records);
-        request.place_in(log.reader());
-        named.erasures.change(|pending| {
+        let mut request = ErasureRequest::new(records);
+        request.bind_to_log(log.reader());
+        named.erasures.update(|pending| {
             if pending.iter().chain([&request]).map(|request| request.records.len()).sum::<usize>() > ERASED_MAX {
-                return Err(Error::Later(format!(
+                return Err(Error::Unavailable(format!(
                     "{} wait to be erased already",
                     counted(ERASED_MAX, "record")
                 )));
             }
-            if pending.iter().chain([&request]).flat_map(Request::named).count() > PENDING_ERASED_MAX {
+            if pending.iter().chain([&request]).flat_map(ErasureRequest::record_ids).count() > PENDING_ERASED_MAX {
                 return Err(Error::TooLarge(format!(
                     "the unfinished erasures of a stream may have {PENDING_ERASED_MAX} records: wait until `loghold stream show` lists none"
                 )));
@@ -92,18 +92,18 @@ impl Stream {
             pending.push(request);
             Ok(())
         })?;
-        locked(&named.erasures.hindrances).failure = None;
+        locked(&named.erasures.obstacles).failure = None;
         output.wake_keeper();
         Ok(())
     }
 
     /// Fails if the log no longer has the record at `as_of`, because the ids chosen at that point may now mean other
     /// records.
-    fn expect_still(&self, log: &Log, as_of: Option<Place>) -> Result<(), Error> {
+    fn ensure_unchanged_since(&self, log: &Log, as_of: Option<Place>) -> Result<(), Error> {
         if let Some(place) = as_of
             && (place.id >= log.next_id() || log.reader().look(place)? != Likeness::Same)
         {
-            return Err(Error::OtherLog(format!(
+            return Err(Error::WrongLog(format!(
                 "the stream {} has lost records or was replaced since these numbers were chosen, so they may mean other rows now: choose them again",
                 self.name()
             )));
@@ -114,12 +114,12 @@ impl Stream {
     /// Returns the place (id and timeline) of the stream's last record, after aligning the log's ids with the table's.
     ///
     /// # Errors
-    /// [`Error::OtherLog`] if the record at `as_of`, an earlier result of this method, is gone. Those of the log, and
+    /// [`Error::WrongLog`] if the record at `as_of`, an earlier result of this method, is gone. Those of the log, and
     /// those of the store unless the ids were aligned before.
     pub fn last_place(&self, as_of: Option<Place>) -> Result<Option<Place>, Error> {
-        let _aligned = self.aligned()?;
+        let _aligned = self.lock_aligned()?;
         let log = self.log().writer()?;
-        self.expect_still(&log, as_of)?;
+        self.ensure_unchanged_since(&log, as_of)?;
         Ok(log.next_id().previous().map(|last| log.reader().place(last)))
     }
 
@@ -128,7 +128,7 @@ impl Stream {
     ///
     /// # Errors
     /// Those of the log.
-    pub fn others_leaving_with(&self, records: &[u64]) -> Result<Option<u64>, Error> {
+    pub fn other_records_trimmed_by(&self, records: &[u64]) -> Result<Option<u64>, Error> {
         let log = self.log().writer()?;
         let mut records = records.to_vec();
         records.retain(|record| (log.first_id().get()..log.next_id().get()).contains(record));
@@ -148,32 +148,32 @@ impl Stream {
     ///
     /// # Errors
     /// Those of the disk.
-    pub async fn erasing(&self) -> Result<Erasing, Error> {
+    pub async fn erasure_progress(&self) -> Result<ErasureProgress, Error> {
         let stream = self.clone();
-        blocking(move || stream.unless_removed(Stream::erasing_now)).await
+        blocking(move || stream.unless_removed(Stream::erasure_progress_blocking)).await
     }
 
-    pub(crate) fn erasing_now(&self) -> Result<Erasing, Error> {
+    pub(crate) fn erasure_progress_blocking(&self) -> Result<ErasureProgress, Error> {
         let named = &self.own()?.named;
-        let obstacles = locked(&named.erasures.hindrances).clone();
+        let obstacles = locked(&named.erasures.obstacles).clone();
         let requests = named.erasures.all()?;
         let now = self.log().clock.monotonic();
-        let count = |is_pending: fn(&Request) -> bool| -> u64 {
+        let count = |is_pending: fn(&ErasureRequest) -> bool| -> u64 {
             requests.iter().filter(|request| is_pending(request)).map(|request| request.count).sum()
         };
-        let in_table = count(Request::is_in_table);
-        let in_files = count(Request::is_in_files);
-        let in_log = count(Request::is_in_log);
-        let grace_left = match obstacles.files_go_at {
+        let in_table = count(ErasureRequest::is_in_table);
+        let in_files = count(ErasureRequest::is_in_files);
+        let in_log = count(ErasureRequest::is_in_log);
+        let grace_left = match obstacles.files_deleted_at {
             Some(at) if in_table == 0 => at.saturating_sub(now),
-            _ => named.in_force().upkeep.grace,
+            _ => named.settings().maintenance.grace,
         };
-        Ok(Erasing {
+        Ok(ErasureProgress {
             in_table,
             in_files,
-            files_stay_for: (in_files > 0).then_some(grace_left),
+            remaining_grace: (in_files > 0).then_some(grace_left),
             in_log,
-            log_waits_for: if in_log > 0 { obstacles.in_log } else { None },
+            log_blocked_by: if in_log > 0 { obstacles.log_blocked_by } else { None },
             is_log_kept: self.is_compacted(),
             failure: obstacles.failure,
             opened_ms: named.opened_ms,
@@ -182,58 +182,58 @@ impl Stream {
 
     /// Advances all pending erasures, and returns when to run again. Dead files are deleted by the regular maintenance
     /// steps, once their grace period ends.
-    pub(super) fn go_on_erasing(&self, parts: &Own) -> Turn {
+    pub(super) fn advance_erasures(&self, parts: &NamedParts) -> NextStep {
         let erasures = &parts.named.erasures;
-        let result = unless_crashed(|| {
+        let result = catch_panic(|| {
             if erasures.all()?.is_empty() {
-                let mut obstacles = locked(&erasures.hindrances);
-                obstacles.in_log = None;
-                obstacles.files_go_at = None;
+                let mut obstacles = locked(&erasures.obstacles);
+                obstacles.log_blocked_by = None;
+                obstacles.files_deleted_at = None;
                 return Ok(());
             }
-            let _aligned = self.aligned()?;
-            parts.note_erased()?;
+            let _aligned = self.lock_aligned()?;
+            parts.record_erased_upto()?;
             // Every step runs even if an earlier one fails, so that the log, the table and the caches do not block each
             // other.
             let steps = [
-                unless_crashed(|| self.erase_from_log(parts)),
-                unless_crashed(|| parts.erase_from_table()),
-                unless_crashed(|| {
-                    parts.check_table()?;
-                    erasures.note_table_checked();
+                catch_panic(|| self.erase_from_log(parts)),
+                catch_panic(|| parts.erase_from_table()),
+                catch_panic(|| {
+                    parts.erase_reappeared_rows()?;
+                    erasures.mark_table_checked();
                     Ok(())
                 }),
-                unless_crashed(|| parts.erase_from_files()),
+                catch_panic(|| parts.erase_from_files()),
             ];
             steps.into_iter().collect::<Result<(), Error>>()
         });
-        let mut obstacles = locked(&erasures.hindrances);
+        let mut obstacles = locked(&erasures.obstacles);
         obstacles.failure = result.err().map(|error| error.to_string());
-        if obstacles.failure.is_some() || obstacles.in_log.is_some() {
-            return Turn::After(RETRY_EVERY);
+        if obstacles.failure.is_some() || obstacles.log_blocked_by.is_some() {
+            return NextStep::After(RETRY_INTERVAL);
         }
-        match obstacles.files_go_at {
-            Some(at) => Turn::After(at.saturating_sub(parts.now()).max(RETRY_EVERY)),
-            None => Turn::Soon,
+        match obstacles.files_deleted_at {
+            Some(at) => NextStep::After(at.saturating_sub(parts.now()).max(RETRY_INTERVAL)),
+            None => NextStep::WhenWoken,
         }
     }
 
     /// Erases again any erased rows that a table repair has restored from the log, and then allows queries again.
-    pub(super) fn check_mended_table(&self, parts: &Own) -> Result<(), Error> {
-        let _aligned = self.aligned()?;
-        parts.check_table()?;
-        parts.named.erasures.note_table_checked();
+    pub(super) fn recheck_repaired_table(&self, parts: &NamedParts) -> Result<(), Error> {
+        let _aligned = self.lock_aligned()?;
+        parts.erase_reappeared_rows()?;
+        parts.named.erasures.mark_table_checked();
         Ok(())
     }
 
     /// Advances the consumers that block a trim before `end` past erased records. A consumer never receives an erased
     /// record, so it cannot commit one, and would keep the last records of an idle stream in the log forever. Kafka
     /// groups are not moved, because their clients would reset their offsets.
-    fn move_consumers_over_erased(&self, log: &Log, end: TransId) -> Result<(), Error> {
+    fn advance_consumers_past_erased(&self, log: &Log, end: TransId) -> Result<(), Error> {
         for name in log.who_blocks(end)?.into_iter().map(|blocker| blocker.consumer) {
-            if !is_of_group(&name) && !self.is_own_consumer(&name) {
+            if !is_group_consumer(&name) && !self.is_internal_consumer(&name) {
                 let erased = self.erased_records()?;
-                self.log().opened()?.readings.skip_while(log.reader(), &name, |id| erased.contains(id))?;
+                self.log().opened()?.consumers.skip_while(log.reader(), &name, |id| erased.contains(id))?;
             }
         }
         Ok(())
@@ -241,17 +241,17 @@ impl Stream {
 
     /// Trims the log through the data file that contains the last erased record, once all consumers have read that
     /// file.
-    fn erase_from_log(&self, Own { named, output }: &Own) -> Result<(), Error> {
+    fn erase_from_log(&self, NamedParts { named, output }: &NamedParts) -> Result<(), Error> {
         let Some(last) = named.erasures.all()?.iter().filter_map(|request| request.last_in_log).max() else {
             return Ok(());
         };
-        let log = self.writer_to_trim()?;
+        let log = self.writer_for_trim()?;
         // An erasure never trims a compacted topic, so it finishes only when the log's own retention has removed the
         // file.
         if self.is_compacted()
             && log.file_end_of(TransId::new(last).unwrap_or(TransId::FIRST))? > log.first_id()
         {
-            locked(&named.erasures.hindrances).in_log = Some("its cleanup-policy".to_owned());
+            locked(&named.erasures.obstacles).log_blocked_by = Some("its cleanup-policy".to_owned());
             return Ok(());
         }
         let end = match TransId::new(last).min(log.next_id().previous()) {
@@ -261,7 +261,7 @@ impl Stream {
         // With `--ack bucket`, the file's last records stay hidden from readers, including the sealer, until they are
         // replicated.
         if end > log.next_id() {
-            named.site.pass_journal(&named.table)?;
+            named.node.flush_journal(&named.table)?;
         }
         if log.who_blocks(end)?.iter().any(|blocker| chunk_store::is_sealer(log.reader(), &blocker.consumer))
         {
@@ -269,12 +269,12 @@ impl Stream {
             // Queries read these records from the log until the table has seen their chunks.
             output.refresh()?;
         }
-        self.move_consumers_over_erased(&log, end)?;
+        self.advance_consumers_past_erased(&log, end)?;
         let mut blockers: Vec<String> =
             log.who_blocks(end)?.into_iter().map(|blocker| blocker.consumer).collect();
         let is_read = end > log.first_id()
-            && self.is_read_before(end, named.erasures.all()?.iter().any(|request| request.is_read));
-        named.erasures.change(|pending| {
+            && self.has_reader_before(end, named.erasures.all()?.iter().any(|request| request.is_read));
+        named.erasures.update(|pending| {
             for request in pending {
                 request.is_read = is_read && request.is_in_log();
             }
@@ -283,14 +283,15 @@ impl Stream {
         if is_read {
             blockers.push("a Kafka client that is reading".to_owned());
         }
-        locked(&named.erasures.hindrances).in_log = (!blockers.is_empty()).then(|| blockers.join(", "));
+        locked(&named.erasures.obstacles).log_blocked_by =
+            (!blockers.is_empty()).then(|| blockers.join(", "));
         if !blockers.is_empty() {
             return Ok(());
         }
         trim(&log, &Trim { before: Some(end.get()), ..Trim::default() })?;
         log.remove_freed_files()?;
-        named.site.purge_journal(&named.table, end.get())?;
-        named.erasures.change(|pending| {
+        named.node.purge_journal(&named.table, end.get())?;
+        named.erasures.update(|pending| {
             for request in pending {
                 request.last_in_log.take_if(|id| *id <= last);
             }
@@ -299,13 +300,13 @@ impl Stream {
     }
 }
 
-impl Own {
+impl NamedParts {
     /// Records the highest erased id in the stream metadata, so that a directory restored from before the erasure
     /// purges its log.
-    fn note_erased(&self) -> Result<(), Error> {
+    fn record_erased_upto(&self) -> Result<(), Error> {
         let requests = self.named.erasures.all()?;
         let last = requests.iter().filter_map(|request| request.records.last()).max().copied().unwrap_or(0);
-        self.named.decide(|metadata, _| metadata.erased_upto = metadata.erased_upto.max(last))
+        self.named.update_metadata(|metadata, _| metadata.erased_upto = metadata.erased_upto.max(last))
     }
 
     fn erase_from_table(&self) -> Result<(), Error> {
@@ -316,12 +317,12 @@ impl Own {
         let Some(&last) = records.last() else { return Ok(()) };
         // The request must be replicated before the table changes. Otherwise the log of a new owner would keep the
         // values after a failover.
-        self.named.site.pass_journal(&self.named.table)?;
+        self.named.node.flush_journal(&self.named.table)?;
         // A new request may have been persisted since the caller updated the metadata.
-        self.note_erased()?;
+        self.record_erased_upto()?;
         output.seal_now()?;
         let erased = output.erase(&records).map_err(|error| match error {
-            sealer::Error::Plan { key, .. } if key == "records" => Error::Later(format!(
+            sealer::Error::Plan { key, .. } if key == "records" => Error::Unavailable(format!(
                 "record {last} cannot be sealed yet: does a relay of the log stand still?"
             )),
             error => error.into(),
@@ -329,7 +330,7 @@ impl Own {
         let epoch = erased.ok_or(Error::Interrupted)?.epoch;
         // The next maintenance step determines when the grace period ends.
         output.wake_keeper();
-        self.named.erasures.change(|pending| {
+        self.named.erasures.update(|pending| {
             for request in pending.iter_mut().filter(|request| {
                 request.is_in_table() && requests.iter().any(|handled| handled.records == request.records)
             }) {
@@ -344,7 +345,7 @@ impl Own {
 
     /// Erases again the rows that have reappeared in the table while their erasure was unfinished, for example after a
     /// restore.
-    fn check_table(&self) -> Result<(), Error> {
+    fn erase_reappeared_rows(&self) -> Result<(), Error> {
         let requests = self.named.erasures.all()?;
         let output = &self.output;
         let unchecked = requests.iter().filter(|request| request.is_unchecked());
@@ -353,12 +354,12 @@ impl Own {
             return Ok(());
         }
         output.seal_now()?;
-        let sealed = output.change_store(Keeper::last_sealed)?.unwrap_or(0);
+        let sealed = output.with_keeper(Keeper::last_sealed)?.unwrap_or(0);
         records.retain(|record| *record <= sealed);
         records.sort_unstable();
         let erased = output.erase(&records)?.ok_or(Error::Interrupted)?;
         output.wake_keeper();
-        self.named.erasures.change(|pending| {
+        self.named.erasures.update(|pending| {
             for request in pending.iter_mut().filter(|request| {
                 request.is_unchecked()
                     && requests.iter().any(|handled| handled.taken_out == request.taken_out)
@@ -376,18 +377,18 @@ impl Own {
     /// Finishes the file stage of the erasures whose replaced files the keeper has deleted, by evicting the cached
     /// copies.
     fn erase_from_files(&self) -> Result<(), Error> {
-        let Own { named, output } = self;
+        let NamedParts { named, output } = self;
         let requests = named.erasures.all()?;
         let epochs = || requests.iter().filter_map(|request| request.epoch);
-        let left = epochs().filter_map(|epoch| output.files_stay_for(epoch)).max();
-        locked(&named.erasures.hindrances).files_go_at = left.map(|left| self.now().saturating_add(left));
-        let Some(swept) = epochs().filter(|epoch| output.files_stay_for(*epoch).is_none()).max() else {
+        let left = epochs().filter_map(|epoch| output.remaining_grace(epoch)).max();
+        locked(&named.erasures.obstacles).files_deleted_at = left.map(|left| self.now().saturating_add(left));
+        let Some(swept) = epochs().filter(|epoch| output.remaining_grace(*epoch).is_none()).max() else {
             return Ok(());
         };
         let done = requests.iter().filter(|request| request.epoch.is_some_and(|epoch| epoch <= swept));
         let unseen_since = done.map(|request| request.unseen_since).max().unwrap_or_default();
-        named.site.copies.forget(&named.card().folder(), self.now().saturating_sub(unseen_since))?;
-        named.erasures.change(|pending| {
+        named.node.cache.evict(&named.metadata().folder(), self.now().saturating_sub(unseen_since))?;
+        named.erasures.update(|pending| {
             for request in pending {
                 request.epoch.take_if(|epoch| *epoch <= swept);
             }
@@ -396,6 +397,6 @@ impl Own {
     }
 
     fn now(&self) -> Duration {
-        self.named.site.clock.monotonic()
+        self.named.node.clock.monotonic()
     }
 }

@@ -4,41 +4,41 @@ use std::time::Duration;
 
 use host::locked;
 
-use crate::condition::{Concern, Condition};
-use crate::crash::crash_of;
+use crate::condition::{Condition, ConditionKind};
 use crate::error::Error;
-use crate::log::keep::Keep;
+use crate::log::health_check;
+use crate::log::retention::LogRetention;
 use crate::log::trim::{Trim, trim};
-use crate::log::watch;
-use crate::stream::{Own, Stream};
+use crate::panic_guard::panic_error_of;
+use crate::stream::{NamedParts, Stream};
 
 /// A health check of the log that takes longer than this indicates a hung disk.
-const LOOK_MAX: Duration = Duration::from_secs(10);
+const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Default)]
-pub(super) struct Watched {
+pub(super) struct LogHealth {
     conditions: Vec<Condition>,
     /// The start time of the running health check, if any.
-    since: Option<Duration>,
+    check_started_at: Option<Duration>,
     /// The error of the last retention run.
-    pub(super) not_trimmed: Option<Error>,
+    pub(super) retention_error: Option<Error>,
     /// The size of the log. Measured only while disk space is low, and 0 otherwise.
     log_bytes: u64,
 }
 
 impl Stream {
     /// Checks the log and its consumers, and records the resulting health conditions.
-    pub fn look(&self) {
-        locked(&self.0.watched).since = Some(self.0.log.clock.monotonic());
-        let conditions = watch::look(&self.0.log, &self.keep(), &self.0.progress);
-        self.0.log.fit_keys();
+    pub fn check_log(&self) {
+        locked(&self.0.log_health).check_started_at = Some(self.0.log.clock.monotonic());
+        let conditions = health_check::check(&self.0.log, &self.log_retention(), &self.0.stalls);
+        self.0.log.evict_excess_keys();
         let log_bytes = match self.named() {
-            Some(named) if named.site.room.is_short() => named.site.dir.log_bytes(&named.table),
+            Some(named) if named.node.disk_space.is_low() => named.node.dir.log_bytes(&named.table),
             _ => 0,
         };
-        let mut health = locked(&self.0.watched);
+        let mut health = locked(&self.0.log_health);
         health.conditions = conditions;
-        health.since = None;
+        health.check_started_at = None;
         health.log_bytes = log_bytes;
     }
 
@@ -46,86 +46,89 @@ impl Stream {
     /// low, and a table in a bucket counts as 0. Does not block.
     pub(crate) fn disk_bytes(&self) -> [u64; 2] {
         let local =
-            self.0.own.as_ref().filter(|parts| parts.named.site.site.store.url().starts_with("file:"));
-        [locked(&self.0.watched).log_bytes, local.map_or(0, |parts| parts.output.sealed_bytes())]
+            self.0.own.as_ref().filter(|parts| parts.named.node.config.store.url().starts_with("file:"));
+        [locked(&self.0.log_health).log_bytes, local.map_or(0, |parts| parts.output.sealed_bytes())]
     }
 
-    /// Like [`Stream::look`], and records a panic as a health condition.
-    pub(crate) fn take_look(&self) {
-        if let Some(crash) = crash_of(|| self.look()) {
-            let message = format!("{} cannot be checked: {crash}", self.home().called());
-            let mut health = locked(&self.0.watched);
-            health.conditions = vec![Concern::LogFailed.because(message)];
-            health.since = None;
+    /// Like [`Stream::check_log`], and records a panic as a health condition.
+    pub(crate) fn check_log_catching_panic(&self) {
+        if let Some(crash) = panic_error_of(|| self.check_log()) {
+            let message = format!("{} cannot be checked: {crash}", self.location().description());
+            let mut health = locked(&self.0.log_health);
+            health.conditions = vec![ConditionKind::LogFailed.with_message(message)];
+            health.check_started_at = None;
         }
     }
 
     /// Applies the log retention rules. A failure is reported as a health condition.
-    pub(crate) fn retain(&self) {
-        let rules = self.keep();
+    pub(crate) fn apply_log_retention(&self) {
+        let rules = self.log_retention();
         let apply = || -> Result<(), Error> {
-            let writer = self.writer_to_trim()?;
-            Ok(Keep::apply(&rules, &writer)?)
+            let writer = self.writer_for_trim()?;
+            Ok(LogRetention::apply(&rules, &writer)?)
         };
         let mut result = Ok(());
-        let crash = if rules.is_empty() { None } else { crash_of(|| result = apply()) };
-        locked(&self.0.watched).not_trimmed = crash.or(result.err());
+        let crash = if rules.is_empty() { None } else { panic_error_of(|| result = apply()) };
+        locked(&self.0.log_health).retention_error = crash.or(result.err());
     }
 
     /// Trims the log for a background task, on a best-effort basis. Skips compacted topics. Errors are ignored, but a
     /// panic is reported as a health condition.
-    pub(crate) fn take_trim(&self, params: &Trim) {
+    pub(crate) fn trim_best_effort(&self, params: &Trim) {
         if self.is_compacted() {
             return;
         }
-        let crash = crash_of(|| {
-            if let Ok(writer) = self.writer_to_trim() {
+        let crash = panic_error_of(|| {
+            if let Ok(writer) = self.writer_for_trim() {
                 drop(trim(&writer, params));
             }
         });
         if let Some(crash) = crash {
-            locked(&self.0.watched).not_trimmed = Some(crash);
+            locked(&self.0.log_health).retention_error = Some(crash);
         }
     }
 
     /// Returns the health conditions recorded by the last checks. Does not block, so it works even while a disk or a
     /// store hangs.
     pub fn health(&self) -> Vec<Condition> {
-        let log_name = self.home().called();
-        let is_hung = self.is_disk_silent();
-        let health = locked(&self.0.watched);
+        let log_name = self.location().description();
+        let is_hung = self.is_disk_hung();
+        let health = locked(&self.0.log_health);
         let mut conditions = health.conditions.clone();
         if is_hung {
             conditions = vec![
-                Concern::LogAway
-                    .because(format!("{log_name} takes no records, because its disk does not answer")),
+                ConditionKind::LogUnavailable
+                    .with_message(format!("{log_name} takes no records, because its disk does not answer")),
             ];
         }
-        let is_unreachable = conditions.iter().any(|condition| condition.concern == Concern::LogAway);
-        if !is_unreachable && let Some(error) = &health.not_trimmed {
+        let is_unreachable =
+            conditions.iter().any(|condition| condition.kind == ConditionKind::LogUnavailable);
+        if !is_unreachable && let Some(error) = &health.retention_error {
             conditions.push(
-                Concern::LogNotTrimmed
-                    .because(format!("old records cannot be removed from {log_name}: {error}")),
+                ConditionKind::LogNotTrimmed
+                    .with_message(format!("old records cannot be removed from {log_name}: {error}")),
             );
         }
         drop(health);
         conditions.extend(self.outputs().iter().flat_map(|output| output.conditions()));
         match &self.0.own {
-            Some(parts) => parts.with_own_conditions(conditions),
+            Some(parts) => parts.stream_conditions(conditions),
             None => conditions,
         }
     }
 
     /// Returns whether a health check of the log has been blocked on the disk for too long. Does not block.
-    pub(crate) fn is_disk_silent(&self) -> bool {
+    pub(crate) fn is_disk_hung(&self) -> bool {
         let now = self.0.log.clock.monotonic();
-        locked(&self.0.watched).since.is_some_and(|since| now.saturating_sub(since) > LOOK_MAX)
+        locked(&self.0.log_health)
+            .check_started_at
+            .is_some_and(|since| now.saturating_sub(since) > CHECK_TIMEOUT)
     }
 }
 
-impl Own {
+impl NamedParts {
     /// Adds the conditions that only named streams have, removes redundant ones, and labels all with the stream name.
-    fn with_own_conditions(&self, mut conditions: Vec<Condition>) -> Vec<Condition> {
+    fn stream_conditions(&self, mut conditions: Vec<Condition>) -> Vec<Condition> {
         let named = &self.named;
         let name = &named.name;
         let labelled = |condition, needs_take_over| Condition {
@@ -133,39 +136,47 @@ impl Own {
             needs_take_over,
             ..condition
         };
-        if let Err(error) = named.expect_not_superseded() {
-            return vec![labelled(Concern::StreamUnreadable.because(error.to_string()), true)];
+        if let Err(error) = named.ensure_not_superseded() {
+            return vec![labelled(ConditionKind::StreamUnreadable.with_message(error.to_string()), true)];
         }
         // Without the log everything else fails too, and the advice for those conditions would mislead. The condition
         // is reported as a failing table, because an unreachable log would take the whole server out of service.
-        if let Some(unreachable) = conditions.iter().find(|condition| condition.concern == Concern::LogAway) {
-            return vec![labelled(Concern::TableFailing.because(unreachable.what.clone()), true)];
+        if let Some(unreachable) =
+            conditions.iter().find(|condition| condition.kind == ConditionKind::LogUnavailable)
+        {
+            return vec![labelled(
+                ConditionKind::TableFailing.with_message(unreachable.message.clone()),
+                true,
+            )];
         }
-        if let Some(reason) = named.deaths.pause() {
-            use Concern::{RecordsUnsealed, SealerFailing, SealerStuck, TableFailing, UpkeepFailing};
-            let caused_by_pause = [RecordsUnsealed, SealerFailing, SealerStuck, TableFailing, UpkeepFailing];
-            conditions.retain(|condition| !caused_by_pause.contains(&condition.concern));
-            conditions.push(Concern::TablePaused.because(reason));
+        if let Some(reason) = named.crash_guard.pause_reason() {
+            use ConditionKind::{
+                MaintenanceFailing, RecordsUnsealed, SealerFailing, SealerStuck, TableFailing,
+            };
+            let caused_by_pause =
+                [RecordsUnsealed, SealerFailing, SealerStuck, TableFailing, MaintenanceFailing];
+            conditions.retain(|condition| !caused_by_pause.contains(&condition.kind));
+            conditions.push(ConditionKind::TablePaused.with_message(reason));
         }
-        let failing = |message| Concern::UpkeepFailing.because(message);
+        let failing = |message| ConditionKind::MaintenanceFailing.with_message(message);
         let mut all = Vec::new();
         if let Some(reason) = named.erasures.failure() {
             all.push(failing(format!("records of {name} cannot be erased: {reason}")));
         }
-        if let Some(reason) = named.numbers.failure() {
+        if let Some(reason) = named.alignment.failure() {
             all.push(failing(format!("the log of {name} cannot get the numbers of its table: {reason}")));
         }
         all.extend(conditions);
-        if let Some(limit) = &named.in_force().missed_bound {
-            all.push(Concern::ExpiryHeld.because(format!(
+        if let Some(limit) = &named.settings().missing_limit {
+            all.push(ConditionKind::RetentionSuspended.with_message(format!(
                 "no rows of {name} expire, because its own bound has gone missing, and the one for all streams is stricter than its last one ({limit})"
             )));
         }
-        let has_diverged = self.output.has_other_history();
+        let has_diverged = self.output.has_diverged();
         all.into_iter()
             .map(|condition| {
                 let needs_take_over = has_diverged
-                    && matches!(condition.concern, Concern::SealerFailing | Concern::TableFailing);
+                    && matches!(condition.kind, ConditionKind::SealerFailing | ConditionKind::TableFailing);
                 labelled(condition, needs_take_over)
             })
             .collect()

@@ -10,8 +10,8 @@ use sealer::Error::{Damaged, Halted};
 use sealer::{Continuation, Halt, Loss, Mender, abandon_pin, accept_loss, continue_store, skip_lost_numbers};
 
 use crate::error::{Error, blocking};
-use crate::site::name::SEALER;
-use crate::stream::{Own, Stream};
+use crate::node::name::SEALER;
+use crate::stream::{NamedParts, Stream};
 
 /// The data that a stream has lost.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -35,28 +35,28 @@ impl Stream {
         blocking(move || stream.unless_removed(|stream| stream.find_losses(stream.own()?))).await
     }
 
-    fn find_losses(&self, parts: &Own) -> Result<Losses, Error> {
-        parts.named.compare()?;
+    fn find_losses(&self, parts: &NamedParts) -> Result<Losses, Error> {
+        parts.named.merge_with_store()?;
         let loss = self.loss_in_store(parts)?;
-        let (plan, store, log) = parts.output.parts()?;
+        let (plan, store, log) = parts.output.plan_store_and_log()?;
         let mut rows_in_log = vec![0; loss.chunks.len()];
         if !loss.chunks.is_empty()
             && let Some(mender) = Mender::open(&plan, &log, &store)?
         {
-            let erased = parts.named.erasures.never_again()?;
+            let erased = parts.named.erasures.erased_ids()?;
             let mender = mender.without(&erased.ids, erased.unknown_upto);
             rows_in_log =
                 loss.chunks.iter().map(|(chunk, _)| mender.rows_for(chunk)).collect::<Result<_, _>>()?;
         }
-        Ok(Losses { store: loss, rows_in_log, damaged: damaged_in(&log)? })
+        Ok(Losses { store: loss, rows_in_log, damaged: corrupt_ranges(&log)? })
     }
 
-    fn loss_in_store(&self, Own { named, output }: &Own) -> Result<Loss, Error> {
+    fn loss_in_store(&self, NamedParts { named, output }: &NamedParts) -> Result<Loss, Error> {
         // The sealer's position is read before the store, so that a running sealer does not appear to be ahead of the
         // store.
         let sealed = self.reader()?.consumer_status(SEALER)?.and_then(|sealer| sealer.position);
         let mut loss = Loss::of(&named.table_store())?;
-        if loss.broken_chain.is_some() || named.erasures.of_joining_log()?.is_some() {
+        if loss.broken_chain.is_some() || named.erasures.joining_requests()?.is_some() {
             return Ok(loss);
         }
         loss.broken_chain = match output.refresh() {
@@ -89,21 +89,21 @@ impl Stream {
     /// Repairs what the log can rebuild and gives up the rest, so that the table can be queried again. Returns what was
     /// lost, and how many rows of each chunk were recovered.
     pub(crate) fn accept_loss(&self) -> Result<Losses, Error> {
-        let parts @ Own { named, output } = self.own()?;
-        let alignment_guard = named.numbers.doubt();
+        let parts @ NamedParts { named, output } = self.own()?;
+        let alignment_guard = named.alignment.invalidate();
         let mut losses = self.find_losses(parts)?;
         for ids in &losses.damaged {
             self.log().writer()?.give_up(*ids.start(), *ids.end())?;
         }
         if !losses.store.is_empty() {
-            named.doubt_store();
-            named.erasures.doubt_table()?;
+            named.invalidate_stored();
+            named.erasures.require_table_check()?;
             // If this call fails halfway, the maintenance task still rechecks the table for erased rows.
             output.wake_keeper();
-            losses.rows_in_log = output.without_sealer(|| parts.mend_store(&losses.store))?;
-            output.forget_store();
+            losses.rows_in_log = output.without_sealer(|| parts.repair_store(&losses.store))?;
+            output.invalidate_tables();
             // A rebuilt file may have the same name as a damaged one, so the cached copies are evicted.
-            let _checked_by_the_cache = named.site.copies.forget(&named.card().folder(), Duration::MAX);
+            let _checked_by_the_cache = named.node.cache.evict(&named.metadata().folder(), Duration::MAX);
         }
         drop(alignment_guard);
         output.wake();
@@ -113,20 +113,20 @@ impl Stream {
             output.seal()?;
             output.refresh()?;
         }
-        if named.erasures.expect_table_checked().is_err() {
-            self.check_mended_table(parts)?;
+        if named.erasures.ensure_table_checked().is_err() {
+            self.recheck_repaired_table(parts)?;
         }
-        output.look();
+        output.poll();
         Ok(losses)
     }
 }
 
-impl Own {
-    fn mend_store(&self, loss: &Loss) -> Result<Vec<u64>, Error> {
-        let Own { named, output } = self;
-        let (plan, store, log) = output.parts()?;
-        let clock = &named.site.clock;
-        let erased = named.erasures.never_again()?;
+impl NamedParts {
+    fn repair_store(&self, loss: &Loss) -> Result<Vec<u64>, Error> {
+        let NamedParts { named, output } = self;
+        let (plan, store, log) = output.plan_store_and_log()?;
+        let clock = &named.node.clock;
+        let erased = named.erasures.erased_ids()?;
         let open_mender = || -> Result<_, Error> {
             let mender = Mender::open(&plan, &log, &store)?;
             Ok(mender.map(|mender| {
@@ -152,7 +152,7 @@ impl Own {
         accept_loss(&store, clock)?;
         // A renumbered log that has not joined the table yet is left to `join_table`, which knows where it continues
         // the table.
-        if named.erasures.of_joining_log()?.is_none() {
+        if named.erasures.joining_requests()?.is_none() {
             let mut continuation = Continuation::default();
             continuation.accepts_loss = true;
             let continued = continue_store(&plan, &log, &store, continuation)?;
@@ -170,7 +170,7 @@ impl Own {
     }
 }
 
-pub(super) fn damaged_in(log: &Reader) -> Result<Vec<RangeInclusive<TransId>>, Error> {
+pub(super) fn corrupt_ranges(log: &Reader) -> Result<Vec<RangeInclusive<TransId>>, Error> {
     let end = log.next_id();
     let mut damaged = Vec::new();
     let mut batches = log.batches(log.first_id()..end).in_passing();

@@ -1,23 +1,23 @@
 //! `Stream`: one log and the datasets produced from it. A named stream has exactly one table, whose schema is inferred.
 
+mod alignment;
+pub(crate) mod background;
+mod crash_loop;
 mod dead_files;
-mod deaths;
+mod diverged;
 pub(crate) mod erased;
 pub(crate) mod erasure;
-pub(crate) mod figures;
+mod erasure_requests;
 mod health;
 pub(crate) mod loss;
 pub(crate) mod named;
-mod numbers;
 pub(crate) mod offsets;
 mod pinning;
 mod readers;
 mod refill;
-mod requests;
 pub(crate) mod settings;
-mod strays;
+pub(crate) mod stats;
 pub(crate) mod table;
-pub(crate) mod tending;
 pub(crate) mod topic;
 
 use std::cmp::Reverse;
@@ -30,27 +30,27 @@ use rtrans::{ConsumerStatus, Follow, Log, Metrics, Reader};
 use sealer::Scratch;
 
 use crate::error::Error;
-use crate::log::home::Home;
-use crate::log::idempotency::KeyRoom;
-use crate::log::keep::Keep;
-use crate::log::read::Read;
+use crate::log::idempotency::DedupPools;
+use crate::log::location::LogLocation;
+use crate::log::read::ReadSpec;
+use crate::log::retention::LogRetention;
 use crate::log::state::{ConsumerState, LogState};
 use crate::log::stream_log::StreamLog;
-use crate::output::{Backlog, Output, OutputSettings, PlanSource, Sealing};
-use crate::progress::Progress;
-use crate::site::name::RECORDS;
-use crate::site::settings::Cleanup;
-use crate::stream::health::Watched;
-use crate::stream::named::Named;
+use crate::node::name::RECORDS;
+use crate::node::settings::CleanupPolicy;
+use crate::output::{Backlog, Output, OutputSettings, PlanSource, SealingMode};
+use crate::stall_tracker::StallTracker;
+use crate::stream::health::LogHealth;
+use crate::stream::named::NamedState;
 
 /// How often a read retries finding its start position when concurrent rollbacks interfere.
-const ROLLBACKS_MAX: usize = 16;
+const ROLLBACK_RETRIES_MAX: usize = 16;
 
 /// The outputs and the log retention of a single log.
 #[derive(Clone, Debug, Default)]
 pub struct StreamSettings {
     /// The log retention rules. Without any rule, the log keeps all records.
-    pub keep: Vec<Keep>,
+    pub retention: Vec<LogRetention>,
     /// The datasets.
     pub outputs: Vec<OutputSettings>,
     /// The names of this process's followers. They are registered as consumers, so that retention keeps their unread
@@ -70,83 +70,83 @@ struct Shared {
     log: Arc<StreamLog>,
     scratch: Scratch,
     /// `None` for a single log, as opposed to a named stream.
-    own: Option<Own>,
-    parts: Mutex<Parts>,
-    progress: Mutex<Progress>,
-    watched: Mutex<Watched>,
-    partitions: topic::Partitions,
-    readers: Mutex<readers::Readers>,
-    turns: offsets::Turns,
+    own: Option<NamedParts>,
+    config: Mutex<ActiveConfig>,
+    stalls: Mutex<StallTracker>,
+    log_health: Mutex<LogHealth>,
+    partitions: topic::PartitionState,
+    readers: Mutex<readers::ActiveReaders>,
+    commit_locks: offsets::CommitLocks,
     /// Whether the log is active, and so may keep its file handles between steps.
-    is_awake: AtomicBool,
+    is_active: AtomicBool,
     /// Whether the stream has ended. Each step holds the read lock, so no step is still running once this is true.
     is_ended: RwLock<bool>,
 }
 
 /// The parts that only a named stream has.
 #[derive(Debug)]
-pub(crate) struct Own {
-    pub(crate) named: Arc<Named>,
+pub(crate) struct NamedParts {
+    pub(crate) named: Arc<NamedState>,
     /// The output that produces the stream's table.
     pub(crate) output: Arc<Output>,
 }
 
 #[derive(Debug, Default)]
-struct Parts {
+struct ActiveConfig {
     /// The log retention rules from the settings.
-    configured: Vec<Keep>,
+    configured_retention: Vec<LogRetention>,
     /// The log retention rules in effect. They differ from the settings after an `OverrideLogRetention`.
-    keep: Vec<Keep>,
+    retention: Vec<LogRetention>,
     outputs: Vec<Arc<Output>>,
     followers: Vec<String>,
 }
 
-impl Parts {
+impl ActiveConfig {
     /// Adopts the retention rules from the settings if they have changed, which ends any override.
-    fn take_keep(&mut self, rules: &[Keep]) {
-        if self.configured != rules {
-            self.configured = rules.to_vec();
-            self.keep = rules.to_vec();
+    fn adopt_retention(&mut self, rules: &[LogRetention]) {
+        if self.configured_retention != rules {
+            self.configured_retention = rules.to_vec();
+            self.retention = rules.to_vec();
         }
     }
 }
 
 impl Stream {
     /// Creates a stream for a single log, without outputs. The log is opened lazily, and need not exist yet.
-    pub fn new(location: Home, scratch: &Scratch, clock: &Clock) -> Stream {
-        Stream::of(StreamLog::new(location, clock, &KeyRoom::default()), scratch, None)
+    pub fn new(location: LogLocation, scratch: &Scratch, clock: &Clock) -> Stream {
+        Stream::from_log(StreamLog::new(location, clock, &DedupPools::default()), scratch, None)
     }
 
     /// Creates a stream without reading its log, so that a thousand streams can start at once.
-    pub(crate) fn of(log: StreamLog, scratch: &Scratch, named: Option<Named>) -> Stream {
+    pub(crate) fn from_log(log: StreamLog, scratch: &Scratch, named: Option<NamedState>) -> Stream {
         let log = Arc::new(log);
         let scratch = match &named {
-            Some(named) => scratch.guarded_by(Arc::<deaths::Deaths>::clone(&named.deaths)),
+            Some(named) => scratch.guarded_by(Arc::<crash_loop::CrashLoopGuard>::clone(&named.crash_guard)),
             None => scratch.clone(),
         };
         let mut outputs = Vec::new();
         let mut named_parts = None;
         if let Some(named) = named {
             let named = Arc::new(named);
-            let source: Arc<dyn PlanSource> = Arc::<Named>::clone(&named);
-            let settings = OutputSettings { name: RECORDS.to_owned(), source, sealing: Sealing::Forced };
+            let source: Arc<dyn PlanSource> = Arc::<NamedState>::clone(&named);
+            let settings = OutputSettings { name: RECORDS.to_owned(), source, sealing: SealingMode::Forced };
             let output = Arc::new(Output::new(&log, &scratch, settings.clone()));
             output.configure(settings);
             outputs.push(Arc::clone(&output));
-            named_parts = Some(Own { named, output });
+            named_parts = Some(NamedParts { named, output });
         }
         let is_single_log = named_parts.is_none();
         Stream(Arc::new(Shared {
             log,
             scratch,
             own: named_parts,
-            parts: Mutex::new(Parts { outputs, ..Parts::default() }),
-            progress: Mutex::default(),
-            watched: Mutex::default(),
-            partitions: topic::Partitions::default(),
+            config: Mutex::new(ActiveConfig { outputs, ..ActiveConfig::default() }),
+            stalls: Mutex::default(),
+            log_health: Mutex::default(),
+            partitions: topic::PartitionState::default(),
             readers: Mutex::default(),
-            turns: offsets::Turns::default(),
-            is_awake: AtomicBool::new(is_single_log),
+            commit_locks: offsets::CommitLocks::default(),
+            is_active: AtomicBool::new(is_single_log),
             is_ended: RwLock::new(false),
         }))
     }
@@ -166,13 +166,13 @@ impl Stream {
         };
         let outputs = settings.outputs.into_iter().map(output).collect();
         {
-            let mut config = locked(&self.0.parts);
-            config.take_keep(&settings.keep);
+            let mut config = locked(&self.0.config);
+            config.adopt_retention(&settings.retention);
             config.outputs = outputs;
             config.followers = settings.followers;
         }
         if let Ok(opened) = self.0.log.opened() {
-            let _retried_before_each_trim = self.register(&opened.reader);
+            let _retried_before_each_trim = self.register_consumers(&opened.reader);
         }
     }
 
@@ -182,27 +182,27 @@ impl Stream {
     }
 
     /// Returns whether this process has appended any record to the stream. Does not block.
-    pub fn has_taken_records(&self) -> bool {
-        locked(self.log().flow()).records > 0
+    pub fn has_appended(&self) -> bool {
+        locked(self.log().ingest_rate()).records > 0
     }
 
-    pub(crate) fn named(&self) -> Option<&Named> {
+    pub(crate) fn named(&self) -> Option<&NamedState> {
         self.0.own.as_ref().map(|parts| &*parts.named)
     }
 
-    pub(crate) fn own(&self) -> Result<&Own, Error> {
-        let not_named = || Error::Invalid(format!("{} is no named stream", self.home().called()));
+    pub(crate) fn own(&self) -> Result<&NamedParts, Error> {
+        let not_named = || Error::Invalid(format!("{} is no named stream", self.location().description()));
         self.0.own.as_ref().ok_or_else(not_named)
     }
 
     /// Returns the location of the stream's log.
-    pub fn home(&self) -> &Home {
-        &self.0.log.home
+    pub fn location(&self) -> &LogLocation {
+        &self.0.log.location
     }
 
     /// Returns the stream's outputs. Does not block.
     pub fn outputs(&self) -> Vec<Arc<Output>> {
-        locked(&self.0.parts).outputs.clone()
+        locked(&self.0.config).outputs.clone()
     }
 
     pub(crate) fn log(&self) -> &Arc<StreamLog> {
@@ -210,23 +210,23 @@ impl Stream {
     }
 
     /// Returns the log retention rules in effect. Does not block.
-    pub(crate) fn keep(&self) -> Vec<Keep> {
-        let mut config = locked(&self.0.parts);
+    pub(crate) fn log_retention(&self) -> Vec<LogRetention> {
+        let mut config = locked(&self.0.config);
         if let Some(named) = self.named() {
-            config.take_keep(&named.in_force().keep);
+            config.adopt_retention(&named.settings().log_retention);
         }
-        config.keep.clone()
+        config.retention.clone()
     }
 
     /// Returns whether the cleanup policy includes `compact`. Applications keep their state in such a log, so only its
     /// own retention rules may remove records. Loghold performs no log compaction by key.
     pub(crate) fn is_compacted(&self) -> bool {
-        self.named().is_some_and(|named| named.in_force().cleanup != Cleanup::Delete)
+        self.named().is_some_and(|named| named.settings().cleanup != CleanupPolicy::Delete)
     }
 
-    pub(crate) fn expect_not_compacted(&self) -> Result<(), Error> {
+    pub(crate) fn ensure_not_compacted(&self) -> Result<(), Error> {
         if self.is_compacted() {
-            return Err(Error::Unseen(format!(
+            return Err(Error::Unconsumed(format!(
                 "the stream {} has the cleanup-policy compact, so applications keep their state in its log",
                 self.name()
             )));
@@ -235,28 +235,28 @@ impl Stream {
     }
 
     /// Overrides the log retention rules until the stream settings next change, and applies them immediately.
-    pub(crate) fn keep_for_now(&self, rules: Vec<Keep>) -> Result<(), Error> {
-        self.expect_not_compacted()?;
+    pub(crate) fn override_log_retention(&self, rules: Vec<LogRetention>) -> Result<(), Error> {
+        self.ensure_not_compacted()?;
         // Adopts the current settings first, so that they are not later mistaken for a change that ends the override.
-        self.keep();
-        Keep::apply(&rules, &self.writer_to_trim()?)?;
-        locked(&self.0.parts).keep = rules;
-        locked(&self.0.watched).not_trimmed = None;
+        self.log_retention();
+        LogRetention::apply(&rules, &self.writer_for_trim()?)?;
+        locked(&self.0.config).retention = rules;
+        locked(&self.0.log_health).retention_error = None;
         Ok(())
     }
 
     /// Returns the writer for a trim, after registering all sealers and followers as consumers. Registration is
     /// repeated before each trim, because the log may have been replaced.
-    pub(crate) fn writer_to_trim(&self) -> Result<Log, Error> {
+    pub(crate) fn writer_for_trim(&self) -> Result<Log, Error> {
         let writer = self.0.log.writer()?;
-        self.register(writer.reader())?;
-        self.store_marks();
+        self.register_consumers(writer.reader())?;
+        self.save_offset_index();
         Ok(writer)
     }
 
     /// Registers all sealers and followers as consumers. Tries all of them, and then returns the first error.
-    fn register(&self, log: &Reader) -> Result<(), Error> {
-        let followers = locked(&self.0.parts).followers.clone();
+    fn register_consumers(&self, log: &Reader) -> Result<(), Error> {
+        let followers = locked(&self.0.config).followers.clone();
         let followers = followers.iter().map(|name| Ok(register(log, name, Role::Follower)?));
         let registered: Vec<_> =
             self.outputs().iter().map(|output| output.register(log)).chain(followers).collect();
@@ -267,16 +267,16 @@ impl Stream {
     /// rolled back. Does not create a missing consumer: [`Join`](crate::Join) does that.
     ///
     /// # Errors
-    /// [`Error::OtherLog`], and those of the log.
-    pub fn read(&self, params: &Read) -> Result<(Follow, Option<rtrans::Error>), Error> {
-        self.expect_numbered()?;
+    /// [`Error::WrongLog`], and those of the log.
+    pub fn read(&self, params: &ReadSpec) -> Result<(Follow, Option<rtrans::Error>), Error> {
+        self.ensure_ids_final()?;
         let opened = self.0.log.opened()?;
         let log = &opened.reader;
         let mut tries = 0;
         loop {
             // The log's state is captured before anything is read, so that a concurrent rollback is detected.
             let moment = log.moment();
-            let (from, rollback) = params.find(log)?;
+            let (from, rollback) = params.resolve(log)?;
             let follow = log.follow(from);
             let Some(name) = &params.consumer else { return Ok((follow, rollback)) };
             let unchanged = match from.previous() {
@@ -285,10 +285,10 @@ impl Stream {
             };
             match unchanged {
                 Ok(()) => {
-                    opened.readings.note(name, moment);
+                    opened.consumers.record_read(name, moment);
                     return Ok((follow, rollback));
                 }
-                Err(error) if tries == ROLLBACKS_MAX => return Err(error.into()),
+                Err(error) if tries == ROLLBACK_RETRIES_MAX => return Err(error.into()),
                 Err(_) => tries += 1,
             }
         }
@@ -309,7 +309,7 @@ impl Stream {
 
     /// Returns whether the consumer `name` is a sealer or a relay, whose position records which data is sealed or
     /// replicated.
-    pub fn is_own_consumer(&self, name: &str) -> bool {
+    pub fn is_internal_consumer(&self, name: &str) -> bool {
         self.reader().is_ok_and(|log| is_sealer(&log, name) || is_relay(&log, name))
     }
 
@@ -331,7 +331,7 @@ impl Stream {
     ///
     /// # Errors
     /// Those of the log.
-    pub fn state_of(&self, consumer: &str) -> Result<LogState, Error> {
+    pub fn state_for_consumer(&self, consumer: &str) -> Result<LogState, Error> {
         let log = self.reader()?;
         Ok(self.state_with(&log, log.consumer_status(consumer)?))
     }
@@ -343,14 +343,14 @@ impl Stream {
     ) -> LogState {
         let clock = &self.0.log.clock;
         let state = |status| {
-            let stalled_for = locked(&self.0.progress).still_for(&status, clock.monotonic());
-            ConsumerState::of(log, status, clock.wall(), stalled_for)
+            let stalled_for = locked(&self.0.stalls).stalled_for(&status, clock.monotonic());
+            ConsumerState::new(log, status, clock.wall(), stalled_for)
         };
         // `next_id` refreshes the reader, so it must be called before `first`.
         let next = log.next_id();
         let first = log.first().filter(|first| *first < next);
-        let keep = self.keep();
-        LogState { first, next, consumers: consumers.into_iter().map(state).collect(), keep }
+        let keep = self.log_retention();
+        LogState { first, next, consumers: consumers.into_iter().map(state).collect(), retention: keep }
     }
 
     /// Returns the sealing backlog of each dataset.
@@ -366,7 +366,7 @@ impl Stream {
             Some(Backlog {
                 dataset: plan.dataset.clone(),
                 records: sealer.status.lag,
-                waits: sealer.waits.unwrap_or_default(),
+                age: sealer.lag_time.unwrap_or_default(),
                 rejected: output.rejected(),
                 misfits: output.misfits(),
             })
@@ -380,37 +380,38 @@ impl Stream {
     }
 
     /// Returns how many appends have failed. Does not block.
-    pub fn appends_refused(&self) -> u64 {
-        self.0.log.refused.load(Ordering::Relaxed)
+    pub fn failed_appends(&self) -> u64 {
+        self.0.log.failed_appends.load(Ordering::Relaxed)
     }
 
     /// Runs `work` on the stream, or returns `None` if the stream has ended. Afterwards, an idle log releases its file
     /// handles.
-    pub(crate) fn step<T>(&self, work: impl FnOnce(&Stream) -> T) -> Option<T> {
+    pub(crate) fn run_step<T>(&self, work: impl FnOnce(&Stream) -> T) -> Option<T> {
         let is_ended = self.0.is_ended.read().unwrap_or_else(PoisonError::into_inner);
         let result = (!*is_ended).then(|| work(self));
-        if !self.is_awake().load(Ordering::Relaxed) {
-            self.0.log.rest();
+        if !self.is_active().load(Ordering::Relaxed) {
+            self.0.log.release_files();
         }
         result
     }
 
-    /// Like [`Stream::step`], but returns an error if the stream was removed.
+    /// Like [`Stream::run_step`], but returns an error if the stream was removed.
     pub(crate) fn unless_removed<T>(
         &self,
         work: impl FnOnce(&Stream) -> Result<T, Error>,
     ) -> Result<T, Error> {
-        self.step(work).ok_or_else(|| Error::NoStream(format!("the stream {} was removed", self.name())))?
+        self.run_step(work)
+            .ok_or_else(|| Error::NoStream(format!("the stream {} was removed", self.name())))?
     }
 
-    pub(crate) fn is_awake(&self) -> &AtomicBool {
-        &self.0.is_awake
+    pub(crate) fn is_active(&self) -> &AtomicBool {
+        &self.0.is_active
     }
 
     /// Ends the stream: aborts any rewrite for a pin, waits for the running steps, and closes the log.
     pub(crate) fn end(&self) {
         if let Some(named) = self.named() {
-            named.stop_pins("the stream is removed");
+            named.abort_pins("the stream is removed");
         }
         *self.0.is_ended.write().unwrap_or_else(PoisonError::into_inner) = true;
         self.close_quietly();
@@ -418,7 +419,7 @@ impl Stream {
 
     pub(crate) fn close_quietly(&self) {
         if let Err(error) = self.close() {
-            tracing::debug!(log = %self.home(), %error, "it had failed before it was closed");
+            tracing::debug!(log = %self.location(), %error, "it had failed before it was closed");
         }
     }
 
@@ -428,7 +429,7 @@ impl Stream {
     /// Those of [`Log::close`].
     pub fn close(&self) -> Result<(), Error> {
         if let Some(named) = self.named() {
-            named.deaths.close();
+            named.crash_guard.close();
         }
         Ok(self.0.log.close()?)
     }

@@ -16,40 +16,40 @@ use rtrans::TransId;
 use serde::{Deserialize, Serialize};
 
 use crate::error::Error;
-use crate::log::consumers::expect_unambiguous;
-use crate::log::group_name::{consumer_of, is_of_group};
+use crate::log::consumers::ensure_unambiguous;
+use crate::log::group_name::{consumer_for_group, is_group_consumer};
 use crate::log::record_ref::RecordRef;
 use crate::stream::Stream;
 use crate::stream::topic::Topic;
 
 /// Striped locks that serialize the commits of each group.
-pub(super) type Turns = [Mutex<()>; 8];
+pub(super) type CommitLocks = [Mutex<()>; 8];
 
 /// The committed offset and metadata string of each partition.
-pub type Offsets = BTreeMap<u32, (u64, String)>;
+pub type GroupOffsets = BTreeMap<u32, (u64, String)>;
 
 /// What a group commits for one partition.
 #[derive(Clone, Debug)]
-pub struct Offset {
+pub struct OffsetCommit {
     /// The partition.
     pub partition: u32,
     /// The position to commit.
     pub position: GroupPosition,
     /// The leader epoch of the last record that the group has read, if the client sent one.
-    pub epoch: Option<i32>,
+    pub leader_epoch: Option<i32>,
     /// Kafka's commit metadata: an opaque string that is returned with the offset.
-    pub text: String,
+    pub metadata: String,
 }
 
 /// The position of a group in a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum GroupPosition {
     /// The group reads this offset next.
-    Before(u64),
+    Offset(u64),
     /// The group is at the partition's earliest retained offset.
-    First,
+    Earliest,
     /// The group has no committed offset.
-    Nowhere,
+    Unset,
 }
 
 /// The result of an offset commit.
@@ -62,18 +62,18 @@ pub struct GroupCommitted {
 }
 
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Stored {
+struct StoredOffsets {
     /// The consumer's position before and after the commit. The file is written first, and a crash may come before the
     /// consumer moves, so both positions are valid.
     positions: [Option<u64>; 2],
-    offsets: Offsets,
+    offsets: GroupOffsets,
 }
 
 /// A group's committed state in one topic.
 struct GroupState {
     /// The position of the group's consumer in the log.
     position: u64,
-    offsets: Offsets,
+    offsets: GroupOffsets,
 }
 
 impl Stream {
@@ -81,9 +81,9 @@ impl Stream {
     ///
     /// # Errors
     /// Those of [`Stream::topic`].
-    pub fn offsets_of(&self, group: &str) -> Result<Offsets, Error> {
-        let consumer = consumer_of(group);
-        let _guard = self.turn_of(&consumer);
+    pub fn committed_offsets(&self, group: &str) -> Result<GroupOffsets, Error> {
+        let consumer = consumer_for_group(group);
+        let _guard = self.lock_commits(&consumer);
         Ok(self.read_offsets(&self.topic()?, &consumer)?.map(|state| state.offsets).unwrap_or_default())
     }
 
@@ -92,12 +92,12 @@ impl Stream {
         let named = &self.own()?.named;
         let Some(status) = topic.log.consumer_status(consumer)? else { return Ok(None) };
         let position = status.position.map_or(0, TransId::get);
-        let stored: Option<Stored> = named.site.dir.offsets(&named.table, consumer)?;
+        let stored: Option<StoredOffsets> = named.node.dir.offsets(&named.table, consumer)?;
         let offsets = match stored.filter(|stored| stored.positions.contains(&Some(position))) {
             Some(stored) => stored.offsets,
             None if topic.partitions == 1 => [(0, (position, String::new()))].into(),
             None => {
-                let entry = topic.at(TransId::after(status.position))?;
+                let entry = topic.entry_at(TransId::after(status.position))?;
                 // A group that has fallen behind a trim gets offsets that are out of range, so that its next fetch
                 // reports the gap.
                 let missed = (entry.id().get() - 1).saturating_sub(position);
@@ -111,15 +111,19 @@ impl Stream {
         Ok(Some(GroupState { position, offsets }))
     }
 
-    pub(crate) fn commit_offsets(&self, group: &str, commits: Vec<Offset>) -> Result<GroupCommitted, Error> {
-        let consumer = consumer_of(group);
-        let _guard = self.turn_of(&consumer);
+    pub(crate) fn commit_offsets(
+        &self,
+        group: &str,
+        commits: Vec<OffsetCommit>,
+    ) -> Result<GroupCommitted, Error> {
+        let consumer = consumer_for_group(group);
+        let _guard = self.lock_commits(&consumer);
         let topic = self.topic()?;
         let previous = self.read_offsets(&topic, &consumer)?;
         let mut offsets = previous.as_ref().map(|state| state.offsets.clone()).unwrap_or_default();
-        let apply = |commit: Offset| {
-            match self.checked(&topic, &commit)? {
-                Some(offset) => offsets.insert(commit.partition, (offset, commit.text)),
+        let apply = |commit: OffsetCommit| {
+            match self.validate_commit(&topic, &commit)? {
+                Some(offset) => offsets.insert(commit.partition, (offset, commit.metadata)),
                 None => offsets.remove(&commit.partition),
             };
             Ok(())
@@ -132,28 +136,34 @@ impl Stream {
 
     /// Returns the offset to commit, or `None` to delete the partition's offset. Fails if the offset may refer to a
     /// rolled-back record.
-    fn checked(&self, topic: &Topic, commit: &Offset) -> Result<Option<u64>, Error> {
+    fn validate_commit(&self, topic: &Topic, commit: &OffsetCommit) -> Result<Option<u64>, Error> {
         let offsets = topic.offsets(commit.partition);
         let offset = match commit.position {
-            GroupPosition::Before(offset) => offset,
-            GroupPosition::First => return Ok(Some(offsets.start)),
-            GroupPosition::Nowhere => return Ok(None),
+            GroupPosition::Offset(offset) => offset,
+            GroupPosition::Earliest => return Ok(Some(offsets.start)),
+            GroupPosition::Unset => return Ok(None),
         };
-        let end = match commit.epoch {
+        let end = match commit.leader_epoch {
             Some(epoch) => topic.end_of_epoch(commit.partition, epoch)?,
             None => offsets.end,
         };
         if offset > end {
-            return Err(Error::OldId(format!(
+            return Err(Error::AmbiguousId(format!(
                 "the offset {offset} is beyond the end of its partition, or of its epoch, at {end}"
             )));
         }
-        let next = topic.before(commit.partition, offset).id();
+        let next = topic.floor_entry(commit.partition, offset).id();
         // Without a leader epoch, the client may have read this offset before a rollback.
-        if commit.epoch.is_none() && offset > offsets.start && !self.was_got(next) {
+        if commit.leader_epoch.is_none() && offset > offsets.start && !self.was_delivered(next) {
             let opened = self.log().opened()?;
             if let Some(last) = next.previous() {
-                expect_unambiguous(&opened.reader, opened.is_foreign, last, None, &self.log().clock)?;
+                ensure_unambiguous(
+                    &opened.reader,
+                    opened.was_replaced_externally,
+                    last,
+                    None,
+                    &self.log().clock,
+                )?;
             }
         }
         Ok(Some(offset))
@@ -164,12 +174,16 @@ impl Stream {
         topic: &Topic,
         consumer: &str,
         previous: Option<GroupState>,
-        offsets: Offsets,
+        offsets: GroupOffsets,
     ) -> Result<(), Error> {
         let named = &self.own()?.named;
         let opened = self.log().opened()?;
         let needed = |(partition, (offset, _)): (&u32, &(u64, String))| {
-            if topic.partitions == 1 { *offset } else { topic.before(*partition, *offset).id().get() - 1 }
+            if topic.partitions == 1 {
+                *offset
+            } else {
+                topic.floor_entry(*partition, *offset).id().get() - 1
+            }
         };
         let Some(position) = offsets.iter().map(needed).min() else {
             if previous.is_some() {
@@ -181,19 +195,19 @@ impl Stream {
         // yet.
         let unread = (0..topic.partitions).filter(|partition| !offsets.contains_key(partition));
         let position = unread
-            .map(|partition| topic.before(partition, topic.offsets(partition).start).id().get() - 1)
+            .map(|partition| topic.floor_entry(partition, topic.offsets(partition).start).id().get() - 1)
             .fold(position, u64::min);
         let before = previous.as_ref().map(|state| state.position);
         if previous.is_some_and(|state| state.position == position && state.offsets == offsets) {
             return Ok(());
         }
         let is_plain = topic.partitions == 1 && offsets.values().all(|(_, metadata)| metadata.is_empty());
-        let stored = (!is_plain).then_some(Stored { positions: [before, Some(position)], offsets });
-        named.site.dir.save_offsets(&named.table, consumer, stored.as_ref())?;
+        let stored = (!is_plain).then_some(StoredOffsets { positions: [before, Some(position)], offsets });
+        named.node.dir.save_offsets(&named.table, consumer, stored.as_ref())?;
         if before != Some(position) {
-            opened.readings.note(consumer, opened.reader.moment());
-            opened.readings.commit(
-                (&opened.reader, opened.is_foreign),
+            opened.consumers.record_read(consumer, opened.reader.moment());
+            opened.consumers.commit(
+                (&opened.reader, opened.was_replaced_externally),
                 consumer,
                 RecordRef::Id(position),
                 &self.log().clock,
@@ -205,23 +219,23 @@ impl Stream {
     /// Removes a consumer, and its offsets file if it belongs to a Kafka group.
     pub(crate) fn remove_consumer(&self, consumer: &str) -> Result<(), Error> {
         let opened = self.log().opened()?;
-        opened.readings.leave(&opened.reader, consumer)?;
-        self.forget_offsets(consumer)
+        opened.consumers.remove(&opened.reader, consumer)?;
+        self.delete_offsets_file(consumer)
     }
 
     /// Deletes a group's offsets file, so that its offsets are derived from the consumer's position. Called before the
     /// consumer is moved by something other than a group commit.
-    pub(crate) fn forget_offsets(&self, consumer: &str) -> Result<(), Error> {
+    pub(crate) fn delete_offsets_file(&self, consumer: &str) -> Result<(), Error> {
         if let Some(named) = self.named()
-            && is_of_group(consumer)
+            && is_group_consumer(consumer)
         {
-            named.site.dir.save_offsets(&named.table, consumer, None::<&Stored>)?;
+            named.node.dir.save_offsets(&named.table, consumer, None::<&StoredOffsets>)?;
         }
         Ok(())
     }
 
-    fn turn_of(&self, consumer: &str) -> impl Sized + use<'_> {
-        let locks = &self.0.turns;
+    fn lock_commits(&self, consumer: &str) -> impl Sized + use<'_> {
+        let locks = &self.0.commit_locks;
         let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one(consumer);
         locks.get(usize::from(hash.to_le_bytes()[0]) % locks.len()).map(locked)
     }

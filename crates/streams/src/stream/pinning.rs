@@ -8,39 +8,39 @@ use quantity::show_bytes;
 use sealer::{Pin, PinGuard, SealedTables, Shape, abandon_pin};
 
 use crate::error::Error;
-use crate::site::OpenSite;
-use crate::stream::{Own, Stream};
+use crate::node::Node;
+use crate::stream::{NamedParts, Stream};
 
 /// Lets the pending pins of one stream be aborted.
 #[derive(Debug)]
-pub(super) struct Pinning {
-    site: Arc<OpenSite>,
+pub(super) struct PinControl {
+    node: Arc<Node>,
     /// Why the pending pins must be rolled back. Cleared once the rollback is done.
-    stop: Mutex<Option<String>>,
+    abort: Mutex<Option<String>>,
     /// The reason for the last rollback.
-    taken_back: Mutex<String>,
+    last_rollback_reason: Mutex<String>,
 }
 
-impl Pinning {
-    pub(super) fn new(node: &Arc<OpenSite>) -> Pinning {
-        Pinning { site: Arc::clone(node), stop: Mutex::default(), taken_back: Mutex::default() }
+impl PinControl {
+    pub(super) fn new(node: &Arc<Node>) -> PinControl {
+        PinControl { node: Arc::clone(node), abort: Mutex::default(), last_rollback_reason: Mutex::default() }
     }
 
-    pub(super) fn stop(&self, reason: &str) {
-        locked(&self.stop).get_or_insert_with(|| reason.to_owned());
+    pub(super) fn abort(&self, reason: &str) {
+        locked(&self.abort).get_or_insert_with(|| reason.to_owned());
     }
 
-    pub(super) fn is_stopped(&self) -> bool {
-        locked(&self.stop).is_some()
+    pub(super) fn is_aborted(&self) -> bool {
+        locked(&self.abort).is_some()
     }
 }
 
-impl PinGuard for Pinning {
+impl PinGuard for PinControl {
     fn expect_may_write(&self, bytes: u64) -> Result<(), sealer::Error> {
-        if self.site.room_in_store().is_some_and(|free| free < bytes) {
-            self.stop("the disk of the store has no room for a second copy of the rows");
+        if self.node.spare_store_bytes().is_some_and(|free| free < bytes) {
+            self.abort("the disk of the store has no room for a second copy of the rows");
         }
-        match &*locked(&self.stop) {
+        match &*locked(&self.abort) {
             Some(reason) => {
                 Err(sealer::Error::Store { what: format!("a pin was stopped: {reason}"), is_transient: true })
             }
@@ -53,7 +53,7 @@ impl Stream {
     /// Overrides the type of a column, and returns once the table has the new type. If the store is unreachable or the
     /// server crashes, the sealer resumes the work later.
     pub(crate) fn pin(&self, pin: Pin) -> Result<(), Error> {
-        let Own { named, output } = self.own()?;
+        let NamedParts { named, output } = self.own()?;
         self.prepare_sealing()?;
         let table = output.snapshot()?;
         let mut pin = pin;
@@ -66,33 +66,33 @@ impl Stream {
         if table.shape().is_some_and(|schema| schema.is_rewritten_by(&pin)) {
             let needed = table.sealed_bytes();
             let dead = named.dead_files.bytes().unwrap_or(0);
-            if named.site.room_in_store().is_some_and(|free| free < needed && needed <= free + dead) {
+            if named.node.spare_store_bytes().is_some_and(|free| free < needed && needed <= free + dead) {
                 output.delete_dead_files()?;
             }
-            if let Some(free) = named.site.room_in_store()
+            if let Some(free) = named.node.spare_store_bytes()
                 && free < needed
             {
                 let needed = show_bytes(needed);
                 let free = show_bytes(free);
-                return Err(Error::NoRoom(format!(
+                return Err(Error::DiskFull(format!(
                     "this pin writes the {needed} of {} again, and the disk of the store has {free} to spare",
                     named.name
                 )));
             }
             // Engines have already seen the columns of the unsealed records. Sealing those records first preserves
             // their field ids.
-            if !table.chunks().is_empty() && !self.waiting_pins()?.contains(&pin) {
+            if !table.chunks().is_empty() && !self.pending_pins()?.contains(&pin) {
                 output.seal_now()?;
             }
         }
-        named.decide(|metadata, now_ms| metadata.pin(pin.clone(), now_ms))?;
+        named.update_metadata(|metadata, now_ms| metadata.pin(pin.clone(), now_ms))?;
         output.wake();
         // A sealer with a new plan applies its pins first.
         let sealed = output.seal();
-        self.take_back_failed_pins(sealed.as_ref().err());
-        if !named.card().pins().iter().any(|kept| kept.path() == pin.path() && *kept == pin) {
-            let reason = locked(&named.pinning.taken_back).clone();
-            return Err(Error::TakenBack(format!(
+        self.roll_back_failed_pins(sealed.as_ref().err());
+        if !named.metadata().pins().iter().any(|kept| kept.path() == pin.path() && *kept == pin) {
+            let reason = locked(&named.pin_control.last_rollback_reason).clone();
+            return Err(Error::Cancelled(format!(
                 "the pin was taken back, and the table is as before: {reason}"
             )));
         }
@@ -111,10 +111,10 @@ impl Stream {
     }
 
     /// Adds `pins` to a stream that has never had a record. Columns that are already pinned keep their type.
-    pub(crate) fn furnish(&self, pins: Vec<Pin>) -> Result<(), Error> {
-        let Own { named, output } = self.own()?;
+    pub(crate) fn ensure_schema(&self, pins: Vec<Pin>) -> Result<(), Error> {
+        let NamedParts { named, output } = self.own()?;
         if self.state(0)?.next.previous().is_none() {
-            named.decide(|metadata, now_ms| {
+            named.update_metadata(|metadata, now_ms| {
                 let pinned: Vec<String> = metadata.pins().iter().map(Pin::path).collect();
                 for pin in pins.into_iter().filter(|pin| !pinned.contains(&pin.path())) {
                     metadata.pin(pin, now_ms);
@@ -128,57 +128,57 @@ impl Stream {
     /// Cancels the pins that the table does not have yet, and deletes their partial files. Returns the cancelled pins.
     pub(crate) fn cancel_pins(&self) -> Result<Vec<Pin>, Error> {
         let named = &self.own()?.named;
-        let before = self.waiting_pins()?;
+        let before = self.pending_pins()?;
         if !before.is_empty() {
-            named.pinning.stop("it was cancelled");
-            self.take_back_pins()?;
+            named.pin_control.abort("it was cancelled");
+            self.roll_back_pins()?;
         }
         // A pin may have completed in the meantime.
-        let kept = named.card().pins();
+        let kept = named.metadata().pins();
         Ok(before.into_iter().filter(|pin| !kept.contains(pin)).collect())
     }
 
     /// Rolls back the pending pins if they were aborted or hit a damaged file, because a pending pin blocks all
     /// sealing. Returns whether a rollback was done.
-    pub(super) fn take_back_failed_pins(&self, failure: Option<&sealer::Error>) -> bool {
+    pub(super) fn roll_back_failed_pins(&self, failure: Option<&sealer::Error>) -> bool {
         let Some(named) = self.named() else { return false };
         if let Some(damaged @ sealer::Error::Damaged { name, .. }) = failure
             && name.starts_with("chunks/")
-            && self.waiting_pins().is_ok_and(|pins| !pins.is_empty())
+            && self.pending_pins().is_ok_and(|pins| !pins.is_empty())
         {
-            named.pinning.stop(&format!("{damaged}, which `loghold stream accept-loss` mends"));
+            named.pin_control.abort(&format!("{damaged}, which `loghold stream accept-loss` mends"));
         }
-        named.pinning.is_stopped() && self.take_back_pins().is_ok()
+        named.pin_control.is_aborted() && self.roll_back_pins().is_ok()
     }
 
-    pub(super) fn take_back_pins(&self) -> Result<(), Error> {
-        let Own { named, output } = self.own()?;
+    pub(super) fn roll_back_pins(&self) -> Result<(), Error> {
+        let NamedParts { named, output } = self.own()?;
         output.without_sealer(|| {
-            let Some(reason) = locked(&named.pinning.stop).clone() else { return Ok(()) };
-            named.site.tenure.expect_own()?;
-            named.compare()?;
+            let Some(reason) = locked(&named.pin_control.abort).clone() else { return Ok(()) };
+            named.node.ownership.ensure_owner()?;
+            named.merge_with_store()?;
             // The partial files are deleted first, because saving the metadata needs disk space too.
-            abandon_pin(&named.table_store(), &named.site.clock)?;
-            let schema = match self.sealed_shape() {
+            abandon_pin(&named.table_store(), &named.node.clock)?;
+            let schema = match self.sealed_schema() {
                 Ok(schema) => schema,
                 Err(error) => {
                     // After data loss the table may have no readable schema. Only the sealer can repair that, so the
                     // abort is lifted.
-                    *locked(&named.pinning.stop) = None;
+                    *locked(&named.pin_control.abort) = None;
                     return Err(error);
                 }
             };
-            let before = named.card();
-            named.decide(|metadata, now_ms| {
+            let before = named.metadata();
+            named.update_metadata(|metadata, now_ms| {
                 if let Some(schema) = &schema {
                     metadata.withdraw_pins(schema, now_ms);
                 }
             })?;
-            if named.card() != before {
+            if named.metadata() != before {
                 tracing::warn!(stream = named.name, "a pin was taken back: {reason}");
             }
-            *locked(&named.pinning.taken_back) = reason;
-            *locked(&named.pinning.stop) = None;
+            *locked(&named.pin_control.last_rollback_reason) = reason;
+            *locked(&named.pin_control.abort) = None;
             output.wake();
             Ok(())
         })
@@ -188,8 +188,8 @@ impl Stream {
     /// may be an old backup, so the table's own pins win.
     pub(super) fn withdraw_undated_pins(&self) -> Result<(), Error> {
         let named = &self.own()?.named;
-        let schema = if named.card().has_undated_pins() { self.sealed_shape()? } else { None };
-        named.decide(|metadata, now_ms| {
+        let schema = if named.metadata().has_undated_pins() { self.sealed_schema()? } else { None };
+        named.update_metadata(|metadata, now_ms| {
             if let Some(schema) = &schema {
                 metadata.withdraw_undated_pins(schema, now_ms);
             }
@@ -198,18 +198,18 @@ impl Stream {
 
     /// Returns the requested pins that a table with `schema` does not have yet. Does not block.
     pub fn pins_missing_in(&self, schema: &Shape) -> Vec<Pin> {
-        let pins = self.named().map(|named| named.card().pins()).unwrap_or_default();
+        let pins = self.named().map(|named| named.metadata().pins()).unwrap_or_default();
         pins.into_iter().filter(|pin| !schema.has_pin(pin)).collect()
     }
 
-    fn waiting_pins(&self) -> Result<Vec<Pin>, Error> {
+    fn pending_pins(&self) -> Result<Vec<Pin>, Error> {
         let named = &self.own()?.named;
-        named.compare()?;
-        let schema = if named.card().pins().is_empty() { None } else { self.sealed_shape()? };
+        named.merge_with_store()?;
+        let schema = if named.metadata().pins().is_empty() { None } else { self.sealed_schema()? };
         Ok(schema.map(|schema| self.pins_missing_in(&schema)).unwrap_or_default())
     }
 
-    fn sealed_shape(&self) -> Result<Option<Shape>, Error> {
+    fn sealed_schema(&self) -> Result<Option<Shape>, Error> {
         Ok(SealedTables::of(&self.own()?.named.table_store()).look()?.shape().cloned())
     }
 }

@@ -15,7 +15,7 @@ use crate::stream::topic::Topic;
 
 /// A connection that has not fetched for this long no longer counts as reading. This is Kafka's default
 /// `max.poll.interval.ms`.
-const READING_FOR: Duration = Duration::from_mins(5);
+const READER_IDLE_TIMEOUT: Duration = Duration::from_mins(5);
 
 /// The position of one connection in one partition.
 #[derive(Debug)]
@@ -27,23 +27,24 @@ struct FetchPosition {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Readers {
+pub(super) struct ActiveReaders {
     /// Keyed by the address of the connection's liveness token, and by partition.
-    reading: HashMap<(usize, u32), FetchPosition>,
+    positions: HashMap<(usize, u32), FetchPosition>,
     /// The number of positions left after the last pruning. The map is pruned again when it has doubled.
-    counted: usize,
+    len_after_prune: usize,
     /// The log's first leader epoch, and the id after the last record delivered to any client since that epoch began.
-    got: Option<(i32, TransId)>,
+    delivered: Option<(i32, TransId)>,
     /// The deadline for clients that were reading before a restart to reconnect.
-    awaited_until: Option<Duration>,
+    reconnect_deadline: Option<Duration>,
 }
 
-impl Readers {
-    fn forget_gone(&mut self, now: Duration) {
-        self.reading.retain(|_, position| {
-            position.connection.strong_count() > 0 && now.saturating_sub(position.fetched_at) < READING_FOR
+impl ActiveReaders {
+    fn prune(&mut self, now: Duration) {
+        self.positions.retain(|_, position| {
+            position.connection.strong_count() > 0
+                && now.saturating_sub(position.fetched_at) < READER_IDLE_TIMEOUT
         });
-        self.counted = self.reading.len();
+        self.len_after_prune = self.positions.len();
     }
 }
 
@@ -51,34 +52,35 @@ impl Readers {
 impl Stream {
     /// Records that a connection needs the records of `partition` starting at `from`. The position is tracked until
     /// `alive` is dropped.
-    pub fn note_reading(&self, alive: &Arc<()>, partition: u32, from: TransId) {
+    pub fn record_fetch_position(&self, alive: &Arc<()>, partition: u32, from: TransId) {
         let now = self.log().clock.monotonic();
         let mut readers = locked(&self.0.readers);
         let position = FetchPosition { connection: Arc::downgrade(alive), next: from, fetched_at: now };
-        readers.reading.insert((Arc::as_ptr(alive).addr(), partition), position);
-        if readers.reading.len() > 2 * readers.counted {
-            readers.forget_gone(now);
+        readers.positions.insert((Arc::as_ptr(alive).addr(), partition), position);
+        if readers.positions.len() > 2 * readers.len_after_prune {
+            readers.prune(now);
         }
     }
 
     /// Records that the records of `topic` before `next` have been delivered to a client.
-    pub fn note_got(&self, topic: &Topic, next: TransId) {
+    pub fn record_delivered(&self, topic: &Topic, next: TransId) {
         let mut readers = locked(&self.0.readers);
-        readers.got = readers.got.max(Some((topic.first_epoch, next)));
+        readers.delivered = readers.delivered.max(Some((topic.first_epoch, next)));
     }
 
     /// Returns whether the records before `next` have been delivered to some client since the last possible truncation.
-    pub(super) fn was_got(&self, next: TransId) -> bool {
-        locked(&self.0.readers).got >= Some((self.log().first_epoch(), next))
+    pub(super) fn was_delivered(&self, next: TransId) -> bool {
+        locked(&self.0.readers).delivered >= Some((self.log().first_epoch(), next))
     }
 
     /// Returns whether a connection still needs a record before `id`. `was_read` says whether that was so before the
     /// restart. Only the first call uses it, to give such clients time to reconnect.
-    pub(super) fn is_read_before(&self, id: TransId, was_read: bool) -> bool {
+    pub(super) fn has_reader_before(&self, id: TransId, was_read: bool) -> bool {
         let now = self.log().clock.monotonic();
         let mut readers = locked(&self.0.readers);
-        readers.forget_gone(now);
-        let until = *readers.awaited_until.get_or_insert(if was_read { now + READING_FOR } else { now });
-        now < until || readers.reading.values().any(|position| position.next < id)
+        readers.prune(now);
+        let until =
+            *readers.reconnect_deadline.get_or_insert(if was_read { now + READER_IDLE_TIMEOUT } else { now });
+        now < until || readers.positions.values().any(|position| position.next < id)
     }
 }

@@ -20,7 +20,7 @@ pub(super) fn first_without_hole(store: &Store, end: TransId) -> Result<TransId,
         if chunk.last_transid + 1 < first {
             break;
         }
-        if !is_whole(chunk) {
+        if !has_all_records(chunk) {
             let ids = records(store, chunk.first_transid..first).map(|record| Ok(record?.id.get()));
             let ids = ids.collect::<Result<Vec<_>, Error>>()?;
             let consecutive =
@@ -33,7 +33,7 @@ pub(super) fn first_without_hole(store: &Store, end: TransId) -> Result<TransId,
     Ok(TransId::new(first).unwrap_or(end))
 }
 
-pub(super) fn is_whole(chunk: &Manifest) -> bool {
+pub(super) fn has_all_records(chunk: &Manifest) -> bool {
     chunk.files.values().map(|file| file.rows).sum::<u64>() == chunk.last_transid - chunk.first_transid + 1
 }
 

@@ -5,13 +5,13 @@ use rtrans::TransId;
 use sealer::{Expiry, Upkeep};
 
 use crate::error::Error;
-use crate::site::card::Card;
-use crate::site::settings::{EXPIRE, InForce, KEEP, PARTITIONS, Setting};
-use crate::stream::{Own, Stream};
+use crate::node::metadata::StreamMetadata;
+use crate::node::settings::{EXPIRE, EffectiveSettings, KEEP, PARTITIONS, Setting};
+use crate::stream::{NamedParts, Stream};
 
 /// Whether the user has confirmed settings that would delete rows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Consent {
+pub enum Confirmation {
     /// Not confirmed: such settings are rejected.
     Missing,
     /// Confirmed: such settings are applied.
@@ -22,17 +22,21 @@ pub enum Consent {
 
 impl Stream {
     /// Applies `settings` atomically. Returns an upper estimate of the rows that they delete.
-    pub(crate) fn set(&self, settings: &[Setting], confirmation: Consent) -> Result<u64, Error> {
-        let parts @ Own { named, output } = self.own()?;
-        named.compare()?;
-        let mut metadata = Card::clone(&named.card());
+    pub(crate) fn update_settings(
+        &self,
+        settings: &[Setting],
+        confirmation: Confirmation,
+    ) -> Result<u64, Error> {
+        let parts @ NamedParts { named, output } = self.own()?;
+        named.merge_with_store()?;
+        let mut metadata = StreamMetadata::clone(&named.metadata());
         for setting in settings {
             setting.apply(&mut metadata, 0);
         }
         // Command-line options for this stream are ignored here: they apply only to this run, and nobody is asked to
         // confirm when the server restarts without them.
-        let InForce { upkeep: after, partitions, .. } =
-            InForce::without_options(&metadata, &named.site.rules());
+        let EffectiveSettings { maintenance: after, partitions, .. } =
+            EffectiveSettings::without_options(&metadata, &named.node.defaults());
         if partitions < self.partitions() {
             return Err(Error::Invalid(format!(
                 "{} has {} partitions, and that number can only grow",
@@ -41,22 +45,22 @@ impl Stream {
             )));
         }
         let has = |name| settings.iter().any(|setting| setting.name == name);
-        let is_stricter = has(EXPIRE) && after.is_stricter_than(&named.in_force().upkeep);
-        let rows = if is_stricter { self.rows_beyond(parts, &after)? } else { 0 };
+        let is_stricter = has(EXPIRE) && after.is_stricter_than(&named.settings().maintenance);
+        let rows = if is_stricter { self.rows_expired_by(parts, &after)? } else { 0 };
         match confirmation {
-            Consent::DryRun => return Ok(rows),
-            Consent::Missing if rows > 0 => {
+            Confirmation::DryRun => return Ok(rows),
+            Confirmation::Missing if rows > 0 => {
                 let rows = counted(rows, "row");
                 return Err(Error::Unconfirmed(format!(
                     "that would remove up to {rows} of {} for good",
                     named.name
                 )));
             }
-            _ if partitions > 1 => self.store_first_marks(parts)?,
+            _ if partitions > 1 => self.save_initial_offset_index(parts)?,
             _ => {}
         }
-        named.decide(|metadata, now_ms| {
-            let before = InForce::of(metadata, &named.site.rules()).partitions;
+        named.update_metadata(|metadata, now_ms| {
+            let before = EffectiveSettings::resolve(metadata, &named.node.defaults()).partitions;
             // A concurrent request may have raised the partition count in the meantime.
             let accepted =
                 settings.iter().filter(|setting| setting.name != PARTITIONS || partitions >= before);
@@ -65,17 +69,23 @@ impl Stream {
             }
         })?;
         if has(KEEP) {
-            host::locked(&self.0.parts).keep.clone_from(&named.in_force().keep);
+            host::locked(&self.0.config).retention.clone_from(&named.settings().log_retention);
         }
         output.wake();
-        named.publish().map_err(|error| {
-            Error::Later(format!("the settings count here, and the store gets them when it answers: {error}"))
+        named.publish_metadata().map_err(|error| {
+            Error::Unavailable(format!(
+                "the settings count here, and the store gets them when it answers: {error}"
+            ))
         })?;
         Ok(rows)
     }
 
     /// Counts the sealed and unsealed rows that the retention limits in `maintenance` would delete.
-    fn rows_beyond(&self, Own { output, .. }: &Own, maintenance: &Upkeep) -> Result<u64, Error> {
+    fn rows_expired_by(
+        &self,
+        NamedParts { output, .. }: &NamedParts,
+        maintenance: &Upkeep,
+    ) -> Result<u64, Error> {
         // The sealer's position is read before the chunks, so that records sealed in between are not missed.
         let log = self.reader()?;
         let now = self.log().clock.wall();
@@ -90,7 +100,7 @@ impl Stream {
                 kept = kept.max(log.seek_time(oldest)?.unwrap_or(next));
             }
         }
-        let in_chunks = output.change_store(|keeper| keeper.rows_beyond(maintenance))?.unwrap_or(0);
+        let in_chunks = output.with_keeper(|keeper| keeper.rows_beyond(maintenance))?.unwrap_or(0);
         Ok(in_chunks + (kept.get() - first.get()))
     }
 }

@@ -8,21 +8,21 @@ use sealer::{Dataset, Manifest, NewestRows};
 
 use crate::error::{Error, blocking};
 use crate::log::trim::Trim;
-use crate::output::{Output, Turn};
-use crate::site::claim::IfClaimed;
-use crate::site::settings::InForce;
-use crate::stream::{Own, Stream};
+use crate::node::ownership::IfClaimed;
+use crate::node::settings::EffectiveSettings;
+use crate::output::{NextStep, Output};
+use crate::stream::{NamedParts, Stream};
 
 /// The identity and effective settings of a named stream.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
-pub struct About {
+pub struct StreamInfo {
     /// The unique id of the stream. `None` for a stream created by an earlier version, until the store has been read.
     pub id: Option<String>,
     /// The URL of the table's store.
     pub store: String,
     /// The effective settings.
-    pub settings: InForce,
+    pub settings: EffectiveSettings,
 }
 
 impl Stream {
@@ -30,11 +30,11 @@ impl Stream {
     ///
     /// # Errors
     /// [`Error::Invalid`] for a single log, as in all methods that concern the table of a named stream.
-    pub fn about(&self) -> Result<About, Error> {
+    pub fn info(&self) -> Result<StreamInfo, Error> {
         let named = &self.own()?.named;
         let store = named.table_store().url().to_owned();
-        let settings = InForce::clone(&named.in_force());
-        Ok(About { id: named.card().id.clone(), store, settings })
+        let settings = EffectiveSettings::clone(&named.settings());
+        Ok(StreamInfo { id: named.metadata().id.clone(), store, settings })
     }
 
     /// Returns the stream's table with every record that was acknowledged before this call.
@@ -42,7 +42,7 @@ impl Stream {
     /// # Errors
     /// Those of [`Output::snapshot`]. Also fails if the store is needed and has been unresponsive for several seconds.
     pub async fn snapshot(&self) -> Result<Dataset, Error> {
-        self.own()?.named.site.expect_current().await?;
+        self.own()?.named.node.ensure_current().await?;
         self.for_query(Output::snapshot).await
     }
 
@@ -63,7 +63,7 @@ impl Stream {
         if !named.is_current() {
             self.for_query(|output| output.for_query(|| Ok(()))).await?;
         }
-        Ok(named.card().folder())
+        Ok(named.metadata().folder())
     }
 
     async fn for_query<T: Send + 'static>(
@@ -72,59 +72,60 @@ impl Stream {
     ) -> Result<T, Error> {
         let output = &self.own()?.output;
         let task_output = Arc::clone(output);
-        output.unless_silent(blocking(move || Ok(work(&task_output)?))).await
+        output.fail_fast_if_unresponsive(blocking(move || Ok(work(&task_output)?))).await
     }
 
     /// Resumes a table that the crash loop guard has paused. Returns whether the table was paused.
     pub(crate) fn resume(&self) -> Result<bool, Error> {
-        let Own { named, output } = self.own()?;
-        let was_paused = named.deaths.resume();
-        output.forget_failures();
+        let NamedParts { named, output } = self.own()?;
+        let was_paused = named.crash_guard.resume();
+        output.clear_failures();
         output.wake();
         Ok(was_paused)
     }
 
     /// Runs one sealer step for `output`, and returns when to run the next step.
-    pub(crate) fn take_sealing_turn(&self, output: &Output) -> Turn {
-        let mut next_step = output.take_turn(|| self.prepare_sealing().map_err(Error::of_store));
+    pub(crate) fn run_sealer_step(&self, output: &Output) -> NextStep {
+        let mut next_step =
+            output.run_sealer_step(|| self.prepare_sealing().map_err(Error::into_sealer_error));
         let Some(named) = self.named() else { return next_step };
         // The previous owner may have sealed one last chunk during the failover.
-        let may_continue = named.site.site.if_claimed == IfClaimed::TakeOver && output.has_other_history();
+        let may_continue = named.node.config.if_claimed == IfClaimed::TakeOver && output.has_diverged();
         if (may_continue && self.continue_table().is_ok())
-            || self.take_back_failed_pins(output.sealer_failure().as_ref())
+            || self.roll_back_failed_pins(output.sealer_failure().as_ref())
         {
-            next_step = Turn::After(Duration::ZERO);
+            next_step = NextStep::After(Duration::ZERO);
         }
         let unsealed = self.backlogs().pop().map_or(0, |backlog| backlog.records);
-        locked(self.log().flow()).note_unsealed(unsealed);
+        locked(self.log().ingest_rate()).set_unsealed(unsealed);
         next_step
     }
 
     /// Prepares a sealer step: rolls back aborted pins, and aligns the record ids of the log and the table.
     pub(super) fn prepare_sealing(&self) -> Result<(), Error> {
-        let Ok(Own { named, .. }) = self.own() else { return Ok(()) };
-        if named.pinning.is_stopped() {
-            self.take_back_pins()?;
+        let Ok(NamedParts { named, .. }) = self.own() else { return Ok(()) };
+        if named.pin_control.is_aborted() {
+            self.roll_back_pins()?;
         }
         self.align_if_due()
     }
 
     /// Runs one maintenance step for `output` (compaction, retention and erasure), and returns when to run the next
     /// step.
-    pub(crate) fn take_upkeep_turn(&self, output: &Output) -> Turn {
-        let next_maintenance = output.take_upkeep_turn();
+    pub(crate) fn run_maintenance_step(&self, output: &Output) -> NextStep {
+        let next_maintenance = output.run_maintenance_step();
         let Ok(parts) = self.own() else { return next_maintenance };
         self.trim_expired(parts);
-        let next_erasure = self.go_on_erasing(parts);
+        let next_erasure = self.advance_erasures(parts);
         parts.measure_dead_files();
         next_maintenance.earlier(next_erasure)
     }
 
     /// Applies the table's retention to the log: trims the records of expired rows, as far as all consumers have read
     /// them.
-    fn trim_expired(&self, Own { named, output }: &Own) {
+    fn trim_expired(&self, NamedParts { named, output }: &NamedParts) {
         let Some(outlook) = output.outlook() else { return };
-        if named.in_force().upkeep.expire.is_empty() {
+        if named.settings().maintenance.expire.is_empty() {
             return;
         }
         let Some(next) = outlook.first_unsealed else { return };
@@ -138,7 +139,7 @@ impl Stream {
             first.zip(last).map_or(0, |(first, last)| last.last_transid - first.first_transid + 1);
         let before = next.get().saturating_sub(sealed_and_kept);
         if last.is_some() && self.reader().is_ok_and(|log| log.first_id().get() < before) {
-            self.take_trim(&Trim { before: Some(before), seen_by_all: true, ..Trim::default() });
+            self.trim_best_effort(&Trim { before: Some(before), seen_by_all: true, ..Trim::default() });
         }
     }
 }

@@ -7,34 +7,34 @@ use host::locked;
 use rtrans::{Reader, TransId};
 use tokio::sync::OwnedMutexGuard;
 
-use crate::error::{Answer, Error, blocking};
+use crate::error::{Completion, Error, blocking};
 use crate::log::append::{Append, Appended};
-use crate::log::epochs::Epochs;
-use crate::log::mark::Mark;
-use crate::log::marks::{Marks, traced_back};
-use crate::log::stamping::Stamper;
-use crate::log::stream_log::Opened;
-use crate::site::settings::InForce;
-use crate::stream::named::Named;
-use crate::stream::{Own, Stream};
+use crate::log::index_entry::IndexEntry;
+use crate::log::leader_epochs::LeaderEpochs;
+use crate::log::offset_assigner::OffsetAssigner;
+use crate::log::offset_index::{OffsetIndex, derive_entry_before};
+use crate::log::stream_log::OpenLog;
+use crate::node::settings::EffectiveSettings;
+use crate::stream::named::NamedState;
+use crate::stream::{NamedParts, Stream};
 
 /// A stream's offset index and offset assigner.
 #[derive(Debug, Default)]
-pub(super) struct Partitions {
+pub(super) struct PartitionState {
     /// The cached offset index, with the log's first leader epoch for which it is valid.
-    known: Mutex<Option<(i32, Arc<Marks>)>>,
+    index: Mutex<Option<(i32, Arc<OffsetIndex>)>>,
     /// Held while the log is scanned for the index, or is rolled back. Guards the id range of the index that was last
     /// saved.
-    turn: Mutex<Option<Range<TransId>>>,
-    stamper: Arc<tokio::sync::Mutex<Option<Stamping>>>,
+    index_lock: Mutex<Option<Range<TransId>>>,
+    assigner: Arc<tokio::sync::Mutex<Option<AssignerState>>>,
 }
 
 /// An offset assigner, with the log and the first leader epoch for which it is valid.
 #[derive(Debug)]
-pub(crate) struct Stamping {
-    opened: Weak<Opened>,
+pub(crate) struct AssignerState {
+    opened: Weak<OpenLog>,
     first_epoch: i32,
-    assigner: Stamper,
+    assigner: OffsetAssigner,
 }
 
 /// A snapshot of a stream as Kafka clients see it.
@@ -46,36 +46,36 @@ pub struct Topic {
     pub partitions: u32,
     /// A client with an earlier leader epoch than this must check whether the log was truncated.
     pub first_epoch: i32,
-    marks: Arc<Marks>,
+    index: Arc<OffsetIndex>,
 }
 
 impl Topic {
     /// Returns the range of offsets in a partition.
     pub fn offsets(&self, partition: u32) -> Range<u64> {
-        self.marks.start.offset(partition)..self.marks.end.offset(partition)
+        self.index.start.offset(partition)..self.index.end.offset(partition)
     }
 
     /// Returns the range of record ids in the log.
     pub fn ids(&self) -> Range<TransId> {
-        self.marks.ids()
+        self.index.ids()
     }
 
     /// Returns an index entry from which a forward scan reaches `offset` of `partition`. Does no I/O.
-    pub fn before(&self, partition: u32, offset: u64) -> Arc<Mark> {
-        self.marks.before(partition, offset)
+    pub fn floor_entry(&self, partition: u32, offset: u64) -> Arc<IndexEntry> {
+        self.index.floor_entry(partition, offset)
     }
 
     /// Returns the exact index entry before the record `id`, clamped to the range of the log.
     ///
     /// # Errors
     /// Those of the log.
-    pub fn at(&self, id: TransId) -> Result<Mark, Error> {
-        self.marks.at(&self.log, id.clamp(self.ids().start, self.ids().end)).map_err(passing)
+    pub fn entry_at(&self, id: TransId) -> Result<IndexEntry, Error> {
+        self.index.entry_at(&self.log, id.clamp(self.ids().start, self.ids().end)).map_err(into_retryable)
     }
 
     /// Returns the first record of each leader epoch.
-    pub fn epochs(&self) -> Epochs {
-        Epochs::of(&self.log)
+    pub fn epochs(&self) -> LeaderEpochs {
+        LeaderEpochs::from_log(&self.log)
     }
 
     /// Returns the end offset of the leader epoch `epoch` in `partition`, as in Kafka's `OffsetForLeaderEpoch`.
@@ -83,33 +83,33 @@ impl Topic {
     /// # Errors
     /// Those of the log.
     pub fn end_of_epoch(&self, partition: u32, epoch: i32) -> Result<u64, Error> {
-        Ok(self.at(self.epochs().end_of(epoch).unwrap_or(self.ids().end))?.offset(partition))
+        Ok(self.entry_at(self.epochs().end_of(epoch).unwrap_or(self.ids().end))?.offset(partition))
     }
 }
 
 /// Makes the errors of a concurrent trim or rollback retryable, because they say nothing about the requested offset.
-fn passing(error: rtrans::Error) -> Error {
+fn into_retryable(error: rtrans::Error) -> Error {
     match error {
         rtrans::Error::Trimmed { .. }
         | rtrans::Error::RolledBack { .. }
-        | rtrans::Error::BeyondEnd { .. } => Error::Later(error.to_string()),
+        | rtrans::Error::BeyondEnd { .. } => Error::Unavailable(error.to_string()),
         error => error.into(),
     }
 }
 
 impl Stream {
     /// Returns the effective settings, or `None` for a single log. Does not block.
-    pub fn in_force(&self) -> Option<Arc<InForce>> {
-        self.named().map(Named::in_force)
+    pub fn settings(&self) -> Option<Arc<EffectiveSettings>> {
+        self.named().map(NamedState::settings)
     }
 
     /// Returns the number of partitions. Does not block.
     pub fn partitions(&self) -> u32 {
-        self.named().map_or(1, |named| named.in_force().partitions)
+        self.named().map_or(1, |named| named.settings().partitions)
     }
 
     /// Returns the current leader epoch, which all partitions share. Does not block.
-    pub fn epoch(&self) -> i32 {
+    pub fn leader_epoch(&self) -> i32 {
         self.log().last_epoch()
     }
 
@@ -118,117 +118,122 @@ impl Stream {
     /// # Errors
     /// Those of the log, and those of the table if the offsets can only be recovered from there.
     pub fn topic(&self) -> Result<Topic, Error> {
-        self.expect_numbered()?;
+        self.ensure_ids_final()?;
         let log = self.reader()?;
-        if let Some(topic) = self.known_topic(&log) {
+        if let Some(topic) = self.topic_from_cache(&log) {
             return Ok(topic);
         }
         let state = &self.0.partitions;
-        let _guard = locked(&state.turn);
+        let _guard = locked(&state.index_lock);
         let first_epoch = self.log().first_epoch();
         let log = self.reader()?;
         let ids = log.first_id()..log.next_id();
-        let cached = locked(&state.known)
+        let cached = locked(&state.index)
             .as_ref()
             .filter(|(epoch, _)| *epoch == first_epoch)
-            .map(|(_, index)| Marks::clone(index));
+            .map(|(_, index)| OffsetIndex::clone(index));
         let from_disk = || {
             let named = self.named()?;
-            Marks::restored(named.site.dir.marks(&named.table)?, &log)
+            OffsetIndex::from_stored(named.node.dir.offset_index(&named.table)?, &log)
         };
         let mut index = match cached.or_else(from_disk) {
             Some(index) if index.start.id() <= ids.start && ids.start <= index.end.id() => index,
-            _ => Marks::from(self.find_start(&log, ids.clone())?),
+            _ => OffsetIndex::starting_at(self.find_start_entry(&log, ids.clone())?),
         };
-        index.follow(&log, ids).map_err(passing)?;
+        index.catch_up(&log, ids).map_err(into_retryable)?;
         let index = Arc::new(index);
-        *locked(&state.known) = Some((first_epoch, Arc::clone(&index)));
-        Ok(Topic { log, partitions: self.partitions(), first_epoch, marks: index })
+        *locked(&state.index) = Some((first_epoch, Arc::clone(&index)));
+        Ok(Topic { log, partitions: self.partitions(), first_epoch, index })
     }
 
     /// The non-blocking fast path of [`Stream::topic`]. Returns `None` unless this process writes the log and the
     /// offset index is up to date.
-    pub fn topic_at_once(&self) -> Option<Topic> {
+    pub fn cached_topic(&self) -> Option<Topic> {
         let opened = self.log().last_opened()?;
-        if !opened.is_written() || self.expect_numbered().is_err() {
+        if !opened.is_writable() || self.ensure_ids_final().is_err() {
             return None;
         }
-        self.known_topic(&opened.reader)
+        self.topic_from_cache(&opened.reader)
     }
 
-    fn known_topic(&self, log: &Reader) -> Option<Topic> {
+    fn topic_from_cache(&self, log: &Reader) -> Option<Topic> {
         // The partition count is read after the ids. If it is still 1, none of these records has a stamp.
         let first_epoch = self.log().first_epoch();
         let ids = log.first_id()..log.next_id();
-        let index = match (self.partitions(), &*locked(&self.0.partitions.known)) {
-            (1, _) => Arc::new(Marks::of_one(ids)),
+        let index = match (self.partitions(), &*locked(&self.0.partitions.index)) {
+            (1, _) => Arc::new(OffsetIndex::single_partition(ids)),
             (_, Some((epoch, index))) if *epoch == first_epoch && index.ids() == ids => Arc::clone(index),
             _ => return None,
         };
-        Some(Topic { log: log.clone(), partitions: self.partitions(), first_epoch, marks: index })
+        Some(Topic { log: log.clone(), partitions: self.partitions(), first_epoch, index })
     }
 
     /// Computes the index entry at the start of the log when there is no usable index. The table supplies the offsets
     /// of partitions that have no record left in the log.
-    fn find_start(&self, log: &Reader, ids: Range<TransId>) -> Result<Mark, Error> {
+    fn find_start_entry(&self, log: &Reader, ids: Range<TransId>) -> Result<IndexEntry, Error> {
         if ids.start == TransId::FIRST {
-            return Ok(Mark::new(ids.start, Vec::new()));
+            return Ok(IndexEntry::new(ids.start, Vec::new()));
         }
         let table = self.own()?.output.snapshot()?;
-        let end = Mark::new(
+        let end = IndexEntry::new(
             ids.end,
             table.shape().map(|schema| schema.next_offsets().to_vec()).unwrap_or_default(),
         );
-        traced_back(log, ids, &end, None).map_err(passing)
+        derive_entry_before(log, ids, &end, None).map_err(into_retryable)
     }
 
     /// Caches the positions at which readers of `topic` stopped, so that their next fetch needs no scan. Does not
     /// block.
-    pub fn remember(&self, topic: &Topic, cursors: Vec<Mark>) {
-        if let Some((epoch, index)) = &mut *locked(&self.0.partitions.known)
+    pub fn cache_cursors(&self, topic: &Topic, cursors: Vec<IndexEntry>) {
+        if let Some((epoch, index)) = &mut *locked(&self.0.partitions.index)
             && *epoch == topic.first_epoch
         {
             let index = Arc::make_mut(index);
             for cursor in cursors {
-                index.remember(cursor);
+                index.add_cursor(cursor);
             }
         }
     }
 
     /// Saves the offset index, so that neither a trim nor a restart forces a scan of the whole log. Errors are ignored,
     /// because the index can be rebuilt.
-    pub(super) fn store_marks(&self) {
+    pub(super) fn save_offset_index(&self) {
         let Some(named) = self.named() else { return };
         if self.partitions() <= 1 {
             return;
         }
         let Ok(topic) = self.topic() else { return };
-        let mut stored = locked(&self.0.partitions.turn);
+        let mut stored = locked(&self.0.partitions.index_lock);
         let is_new = topic.first_epoch == self.log().first_epoch() && *stored != Some(topic.ids());
-        if is_new && named.site.dir.save_marks(&named.table, &topic.marks.stored(&topic.log)).is_ok() {
+        if is_new
+            && named.node.dir.save_offset_index(&named.table, &topic.index.to_stored(&topic.log)).is_ok()
+        {
             *stored = Some(topic.ids());
         }
     }
 
     /// Saves the initial offset index before a topic gets its second partition. The index records that all records so
     /// far are in partition 0.
-    pub(super) fn store_first_marks(&self, Own { named, .. }: &Own) -> Result<(), Error> {
+    pub(super) fn save_initial_offset_index(
+        &self,
+        NamedParts { named, .. }: &NamedParts,
+    ) -> Result<(), Error> {
         let topic = self.topic()?;
         if topic.partitions > 1 {
             Ok(())
         } else {
-            named.site.dir.save_marks(&named.table, &topic.marks.stored(&topic.log))
+            named.node.dir.save_offset_index(&named.table, &topic.index.to_stored(&topic.log))
         }
     }
 
     /// Blocks the assignment of offsets until the returned guard is dropped.
-    pub(crate) async fn stop_stamping(&self) -> OwnedMutexGuard<Option<Stamping>> {
-        Arc::clone(&self.0.partitions.stamper).lock_owned().await
+    pub(crate) async fn lock_offset_assigner(&self) -> OwnedMutexGuard<Option<AssignerState>> {
+        Arc::clone(&self.0.partitions.assigner).lock_owned().await
     }
 
     /// Runs `roll_back` while no scan for the offset index is in progress, and marks the saved index as outdated.
-    pub(crate) fn without_marks<T>(&self, roll_back: impl FnOnce() -> T) -> T {
-        let mut stored = locked(&self.0.partitions.turn);
+    pub(crate) fn with_index_locked<T>(&self, roll_back: impl FnOnce() -> T) -> T {
+        let mut stored = locked(&self.0.partitions.index_lock);
         *stored = None;
         roll_back()
     }
@@ -237,9 +242,9 @@ impl Stream {
         &self,
         append: Append,
         partition: u32,
-    ) -> Result<Answer<Appended>, Error> {
-        let mut state = self.stop_stamping().await;
-        let opened = self.log().to_append().await?;
+    ) -> Result<Completion<Appended>, Error> {
+        let mut state = self.lock_offset_assigner().await;
+        let opened = self.log().opened_for_append().await?;
         let first_epoch = self.log().first_epoch();
         state.take_if(|state| {
             state.opened.as_ptr() != Arc::as_ptr(&opened) || state.first_epoch != first_epoch
@@ -254,11 +259,11 @@ impl Stream {
                 if let Some(writer) = &writer {
                     writer.sync()?;
                 }
-                Ok(Mark::clone(&stream.topic()?.marks.end))
+                Ok(IndexEntry::clone(&stream.topic()?.index.end))
             });
-            let assigner = Stamper::after(end.await?);
-            state.insert(Stamping { opened: Arc::downgrade(&opened), first_epoch, assigner })
+            let assigner = OffsetAssigner::new(end.await?);
+            state.insert(AssignerState { opened: Arc::downgrade(&opened), first_epoch, assigner })
         };
-        self.log().begin_stamped(append, partition, &mut current.assigner, &opened).await
+        self.log().begin_partition_append(append, partition, &mut current.assigner, &opened).await
     }
 }

@@ -10,8 +10,8 @@ use rtrans::{Options, Threads, TypeNo};
 use sealer::{Plan, Store};
 
 use super::*;
-use crate::condition::Concern;
-use crate::output::{Event, Turn};
+use crate::condition::ConditionKind;
+use crate::output::{NextStep, OutputEvent};
 
 const MOMENT: Duration = Duration::from_millis(1);
 
@@ -21,42 +21,42 @@ struct Bucket {
     objects: Store,
     requests: Mutex<u64>,
     /// Set while writes fail. The value says whether the error is transient.
-    refusal: Mutex<Option<bool>>,
+    write_error: Mutex<Option<bool>>,
 }
 
 impl Bucket {
-    fn asked(&self) -> &dyn Place {
+    fn count_request(&self) -> &dyn Place {
         *locked(&self.requests) += 1;
         self.objects.place()
     }
 
-    fn written(&self) -> Result<&dyn Place, sealer::Error> {
-        match *locked(&self.refusal) {
+    fn check_write(&self) -> Result<&dyn Place, sealer::Error> {
+        match *locked(&self.write_error) {
             Some(is_transient) => Err(sealer::Error::Store { what: "no writes".to_owned(), is_transient }),
-            None => Ok(self.asked()),
+            None => Ok(self.count_request()),
         }
     }
 }
 
 impl Place for Bucket {
     fn put(&self, name: &str, bytes: Bytes) -> Result<(), sealer::Error> {
-        self.written()?.put(name, bytes)
+        self.check_write()?.put(name, bytes)
     }
 
     fn put_new(&self, name: &str, bytes: Bytes) -> Result<Created, sealer::Error> {
-        self.written()?.put_new(name, bytes)
+        self.check_write()?.put_new(name, bytes)
     }
 
     fn get(&self, name: &str, bytes_max: u64) -> Result<Option<Bytes>, sealer::Error> {
-        self.asked().get(name, bytes_max)
+        self.count_request().get(name, bytes_max)
     }
 
     fn list(&self, directory: &str, after: &str) -> Result<Vec<String>, sealer::Error> {
-        self.asked().list(directory, after)
+        self.count_request().list(directory, after)
     }
 
     fn remove(&self, name: &str) -> Result<(), sealer::Error> {
-        self.written()?.remove(name)
+        self.check_write()?.remove(name)
     }
 }
 
@@ -80,7 +80,7 @@ impl PlanSource for TenEach {
         true
     }
 
-    fn report(&self, _: Event<'_>) {}
+    fn report(&self, _: OutputEvent<'_>) {}
 }
 
 struct World {
@@ -90,7 +90,7 @@ struct World {
 }
 
 impl World {
-    fn new(sealing: Sealing) -> World {
+    fn new(sealing: SealingMode) -> World {
         let time = ManualClock::new(UNIX_EPOCH + Duration::from_hours(1));
         let disk = SimDisk::new(1).disk();
         drop(
@@ -98,8 +98,8 @@ impl World {
                 .unwrap(),
         );
         let objects = Store::on_disk("memory://objects", &SimDisk::new(2).disk()).unwrap();
-        let bucket = Arc::new(Bucket { objects, requests: Mutex::new(0), refusal: Mutex::new(None) });
-        let stream = Stream::new(Home::Simulated(disk), &Scratch::in_memory(1 << 20), &time.clock());
+        let bucket = Arc::new(Bucket { objects, requests: Mutex::new(0), write_error: Mutex::new(None) });
+        let stream = Stream::new(LogLocation::Simulated(disk), &Scratch::in_memory(1 << 20), &time.clock());
         stream.log().writer().unwrap();
         let world = World { time, bucket, stream };
         world.seal(sealing);
@@ -107,7 +107,7 @@ impl World {
         world
     }
 
-    fn seal(&self, sealing: Sealing) {
+    fn seal(&self, sealing: SealingMode) {
         let source = Arc::new(TenEach(Arc::clone(&self.bucket)));
         let outputs = vec![OutputSettings { name: "d".to_owned(), source, sealing }];
         self.stream.configure(StreamSettings { outputs, ..StreamSettings::default() });
@@ -124,17 +124,17 @@ impl World {
     }
 
     /// Advances the clock, runs one step of each task, and returns the conditions.
-    fn after(&self, time: Duration) -> Vec<Concern> {
+    fn after(&self, time: Duration) -> Vec<ConditionKind> {
         self.time.advance(time);
-        self.output().take_turn(|| Ok(()));
-        self.output().take_look();
-        self.stream.take_look();
-        self.stream.health().iter().map(|condition| condition.concern).collect()
+        self.output().run_sealer_step(|| Ok(()));
+        self.output().poll_catching_panic();
+        self.stream.check_log_catching_panic();
+        self.stream.health().iter().map(|condition| condition.kind).collect()
     }
 
     /// Checks that the conditions change after exactly this long, counted from the next steps.
     #[track_caller]
-    fn expect_change(&self, from: &[Concern], time: Duration, to: &[Concern]) {
+    fn assert_change(&self, from: &[ConditionKind], time: Duration, to: &[ConditionKind]) {
         assert_eq!(self.after(Duration::ZERO), from);
         assert_eq!(self.after(time.saturating_sub(MOMENT)), from, "it has come early");
         assert_eq!(self.after(MOMENT), to);
@@ -149,32 +149,32 @@ const FITTING: &str = r#"{"n":1}"#;
 
 #[test]
 fn a_sealer_whose_writes_fail_is_stuck_after_eight_seconds_and_until_one_succeeds() {
-    let world = World::new(Sealing::Here);
-    *locked(&world.bucket.refusal) = Some(true);
+    let world = World::new(SealingMode::Local);
+    *locked(&world.bucket.write_error) = Some(true);
     world.append(10, FITTING);
-    world.expect_change(&[], Duration::from_secs(8), &[Concern::SealerStuck]);
+    world.assert_change(&[], Duration::from_secs(8), &[ConditionKind::SealerStuck]);
     assert_eq!(world.output().snapshot().unwrap().rows("t"), 10);
-    *locked(&world.bucket.refusal) = None;
+    *locked(&world.bucket.write_error) = None;
     assert_eq!(world.after(Duration::ZERO), []);
     assert_eq!(world.stream.backlogs()[0].records, 0);
 }
 
 #[test]
 fn a_sealer_that_has_failed_for_good_pauses_twice_as_long_each_time_up_to_a_minute() {
-    let world = World::new(Sealing::Here);
-    *locked(&world.bucket.refusal) = Some(false);
+    let world = World::new(SealingMode::Local);
+    *locked(&world.bucket.write_error) = Some(false);
     world.append(10, FITTING);
     for seconds in [5, 10, 20, 40, 60, 60] {
-        assert_eq!(world.output().take_turn(|| Ok(())), Turn::After(Duration::from_secs(seconds)));
+        assert_eq!(world.output().run_sealer_step(|| Ok(())), NextStep::After(Duration::from_secs(seconds)));
     }
-    assert_eq!(world.after(Duration::ZERO), [Concern::SealerFailing]);
-    *locked(&world.bucket.refusal) = None;
+    assert_eq!(world.after(Duration::ZERO), [ConditionKind::SealerFailing]);
+    *locked(&world.bucket.write_error) = None;
     assert_eq!(world.after(Duration::ZERO), []);
 }
 
 #[test]
-fn a_bucket_without_a_due_chunk_is_asked_every_ten_minutes_and_every_minute_under_queries() {
-    let world = World::new(Sealing::Here);
+fn a_bucket_without_a_due_chunk_is_polled_every_ten_minutes_and_every_minute_under_queries() {
+    let world = World::new(SealingMode::Local);
     for (is_queried, every) in [(false, Duration::from_mins(10)), (true, Duration::from_mins(1))] {
         let before = world.requests();
         world.append(4, FITTING);
@@ -182,45 +182,45 @@ fn a_bucket_without_a_due_chunk_is_asked_every_ten_minutes_and_every_minute_unde
             world.output().snapshot().unwrap();
         }
         world.time.advance(every.saturating_sub(MOMENT));
-        world.output().take_look();
+        world.output().poll_catching_panic();
         assert_eq!(world.requests(), before);
         world.time.advance(MOMENT);
-        world.output().take_look();
+        world.output().poll_catching_panic();
         assert!(world.requests() > before);
     }
 }
 
 #[test]
 fn a_chunk_that_nobody_seals_is_a_pile_after_eight_seconds_and_fewer_records_are_none() {
-    let world = World::new(Sealing::Elsewhere);
+    let world = World::new(SealingMode::External);
     world.append(9, FITTING);
-    world.expect_change(&[], Duration::from_secs(30), &[]);
+    world.assert_change(&[], Duration::from_secs(30), &[]);
     world.append(1, FITTING);
-    world.expect_change(&[], Duration::from_secs(8), &[Concern::RecordsUnsealed]);
-    world.seal(Sealing::Here);
+    world.assert_change(&[], Duration::from_secs(8), &[ConditionKind::RecordsUnsealed]);
+    world.seal(SealingMode::Local);
     assert_eq!(world.after(Duration::ZERO), []);
 }
 
 #[test]
 fn a_rejected_record_is_a_condition_for_ten_minutes_without_a_query() {
-    let world = World::new(Sealing::Here);
+    let world = World::new(SealingMode::Local);
     world.append(9, FITTING);
     world.append(1, r#"{"n":{"was":"a number"}}"#);
-    world.expect_change(&[Concern::RecordsRejected], Duration::from_mins(10), &[]);
+    world.assert_change(&[ConditionKind::RecordsRejected], Duration::from_mins(10), &[]);
 }
 
 #[test]
 fn a_consumer_that_stands_still_is_stuck_after_five_minutes_and_a_relay_after_ten_seconds() {
     for (role, time, kind) in [
-        (Role::Follower, Duration::from_mins(5), Concern::ConsumerStuck),
-        (Role::Relay, Duration::from_secs(10), Concern::RelayStuck),
+        (Role::Follower, Duration::from_mins(5), ConditionKind::ConsumerStuck),
+        (Role::Relay, Duration::from_secs(10), ConditionKind::RelayStuck),
     ] {
-        let world = World::new(Sealing::Here);
+        let world = World::new(SealingMode::Local);
         let log = world.stream.reader().unwrap();
         register(&log, "still", role).unwrap();
-        world.expect_change(&[], 2 * time, &[]);
+        world.assert_change(&[], 2 * time, &[]);
         world.append(1, FITTING);
-        world.expect_change(&[], time, &[kind]);
+        world.assert_change(&[], time, &[kind]);
         log.consumer("still").unwrap().commit(log.last().unwrap()).unwrap();
         assert_eq!(world.after(Duration::ZERO), []);
     }
@@ -228,10 +228,10 @@ fn a_consumer_that_stands_still_is_stuck_after_five_minutes_and_a_relay_after_te
 
 #[test]
 fn a_consumer_that_keeps_records_beyond_their_age_is_stuck_after_ten_seconds_and_is_named() {
-    let world = World::new(Sealing::Here);
-    world.stream.keep_for_now(vec![Keep::parse("1s").unwrap()]).unwrap();
+    let world = World::new(SealingMode::Local);
+    world.stream.override_log_retention(vec![LogRetention::parse("1s").unwrap()]).unwrap();
     register(&world.stream.reader().unwrap(), "mailer", Role::Follower).unwrap();
     world.append(10, FITTING);
-    world.expect_change(&[], Duration::from_secs(10), &[Concern::ConsumerStuck]);
+    world.assert_change(&[], Duration::from_secs(10), &[ConditionKind::ConsumerStuck]);
     assert_eq!(world.stream.health()[0].consumer.as_deref(), Some("mailer"));
 }

@@ -5,14 +5,14 @@
 
 use crate::args::FilesArguments;
 use crate::operations::context::Context;
-use crate::process::exit::{Exit, Outcome};
+use crate::process::exit::{CommandResult, Exit};
 use crate::terminal::output::print_lines;
 
-pub(crate) fn run(context: &Context, arguments: &FilesArguments) -> Outcome<Exit> {
-    let open = if arguments.lease.is_some() { Context::hold } else { Context::look };
-    let found = context.access(open)?.ask(arguments)?;
+pub(crate) fn run(context: &Context, arguments: &FilesArguments) -> CommandResult<Exit> {
+    let open = if arguments.lease.is_some() { Context::open_hold } else { Context::open_for_reading };
+    let found = context.access(open)?.run(arguments)?;
     print_lines(context.settings.format, &found.files, |file| {
-        file.path.exact().into_os_string().into_encoded_bytes()
+        file.path.to_path_buf().into_os_string().into_encoded_bytes()
     })?;
     match found.incomplete {
         Some(error) => Err(error),

@@ -10,15 +10,17 @@ use url::Url;
 
 use crate::args::{ImportArguments, OutputFormat};
 use crate::commands::chunk::remote::{fetch, is_directory, list};
-use crate::import::assignment::{ASSIGNMENT_BYTES_MAX, Assignment, Selection, check_name, unpack};
+use crate::import::assignment::{
+    ASSIGNMENT_BYTES_MAX, Assignment, ChunkFilter, decompress, verify_digest_in_name,
+};
 use crate::import::detect::{ImportFormat, detect};
 use crate::import::manifest::read_manifest;
 use crate::import::sqd::read_listing;
 use crate::operations::context::Context;
-use crate::process::exit::{Exit, Failure, Outcome};
-use crate::process::input::{as_utf8, read_input, shown};
-use crate::terminal::output::Stream;
-use crate::text::block_range::show_block_ranges;
+use crate::process::exit::{CommandError, CommandResult, Exit};
+use crate::process::input::{as_utf8, display_name, read_input};
+use crate::terminal::output::OutputWriter;
+use crate::text::block_range::format_block_ranges;
 use data_manager::dataset::Dataset;
 use data_manager::descriptor::Descriptor;
 use quantity::counted;
@@ -27,14 +29,14 @@ use quantity::counted;
 pub(crate) type Digest = [u8; 32];
 
 /// A callback that receives descriptors in source order. An error stops the import.
-pub(crate) type Taker<'a> = dyn FnMut(Descriptor) -> Outcome<()> + 'a;
+pub(crate) type DescriptorSink<'a> = dyn FnMut(Descriptor) -> CommandResult<()> + 'a;
 
-pub(crate) fn run(context: &Context, arguments: &ImportArguments) -> Outcome<Exit> {
-    let mut out = Stream::new(OutputFormat::Jsonl);
+pub(crate) fn run(context: &Context, arguments: &ImportArguments) -> CommandResult<Exit> {
+    let mut out = OutputWriter::new(OutputFormat::Jsonl);
     let imported =
         import(context, arguments, None, &mut |descriptor| out.write(|| descriptor, |_, _| Ok(())));
     // Flush the descriptors that were printed, even if the import failed later.
-    out.end()?;
+    out.finish()?;
     imported?;
     Ok(Exit::Done)
 }
@@ -47,19 +49,21 @@ pub(crate) fn import(
     context: &Context,
     arguments: &ImportArguments,
     mut last_digest: Option<&mut Option<Digest>>,
-    sink: &mut Taker<'_>,
-) -> Outcome<bool> {
-    let mut location = Place::parse(arguments)?;
+    sink: &mut DescriptorSink<'_>,
+) -> CommandResult<bool> {
+    let mut location = ListLocation::parse(arguments)?;
     let format = arguments.format;
     match &location {
-        Place::Url(url)
+        ListLocation::Url(url)
             if format == ImportFormat::Sqd || (format == ImportFormat::Auto && is_listing(url)) =>
         {
             import_listing(context, arguments, url)?.into_iter().try_for_each(sink)?;
             return Ok(true);
         }
-        Place::File(file) if format == ImportFormat::Sqd => {
-            return Err(Failure::usage(format!("{file} is a file: a listing needs a directory or a URL")));
+        ListLocation::File(file) if format == ImportFormat::Sqd => {
+            return Err(CommandError::usage(format!(
+                "{file} is a file: a listing needs a directory or a URL"
+            )));
         }
         _ => {}
     }
@@ -69,10 +73,10 @@ pub(crate) fn import(
         return Ok(false);
     }
     if format == ImportFormat::Auto
-        && let Some(url) = named_assignment(&bytes)
+        && let Some(url) = assignment_url(&bytes)
     {
-        context.notes.say(&format!("the network's state names {}", redacted(&url)));
-        location = Place::Url(url);
+        context.notes.note(&format!("the network's state names {}", redacted(&url)));
+        location = ListLocation::Url(url);
         bytes = location.read(context)?;
     }
     match if format == ImportFormat::Auto { detect(&bytes) } else { format } {
@@ -80,7 +84,7 @@ pub(crate) fn import(
             import_manifest(context, arguments, &location, &bytes)?.into_iter().try_for_each(sink)?;
         }
         _ if last_digest.is_some() && arguments.worker.is_none() => {
-            return Err(Failure::usage("an assignment is for many workers")
+            return Err(CommandError::usage("an assignment is for many workers")
                 .hint("--worker PEERID says which one this is"));
         }
         _ => import_assignment(context, arguments, &location, bytes, sink)?,
@@ -92,7 +96,7 @@ pub(crate) fn import(
 }
 
 /// The location of a chunk list.
-enum Place {
+enum ListLocation {
     Url(Url),
     /// A local file, or `-` for stdin.
     File(String),
@@ -103,61 +107,61 @@ fn is_listing(url: &Url) -> bool {
     url.path().ends_with('/')
 }
 
-impl Place {
-    fn parse(arguments: &ImportArguments) -> Outcome<Place> {
+impl ListLocation {
+    fn parse(arguments: &ImportArguments) -> CommandResult<ListLocation> {
         let source = &arguments.source;
         if source.contains("://") {
             let url = Url::parse(source)
-                .map_err(|problem| Failure::usage(format!("SOURCE is not a URL: {problem}")))?;
+                .map_err(|problem| CommandError::usage(format!("SOURCE is not a URL: {problem}")))?;
             let is_bucket = matches!(url.path(), "" | "/") && !matches!(url.scheme(), "http" | "https");
             let is_listing = is_bucket || arguments.format == ImportFormat::Sqd;
-            return Ok(Place::Url(if is_listing { with_slash(url) } else { url }));
+            return Ok(ListLocation::Url(if is_listing { with_trailing_slash(url) } else { url }));
         }
         if source == "-" || !is_directory(Path::new(source))? {
-            return Ok(Place::File(source.clone()));
+            return Ok(ListLocation::File(source.clone()));
         }
-        let absolute =
-            std::path::absolute(source).map_err(|error| Failure::io(format!("finding {source}"), &error))?;
+        let absolute = std::path::absolute(source)
+            .map_err(|error| CommandError::io(format!("finding {source}"), &error))?;
         Url::from_directory_path(absolute)
-            .map(Place::Url)
-            .map_err(|()| Failure::usage(format!("{source} cannot be written as a URL")))
+            .map(ListLocation::Url)
+            .map_err(|()| CommandError::usage(format!("{source} cannot be written as a URL")))
     }
 
-    fn read(&self, context: &Context) -> Outcome<Vec<u8>> {
+    fn read(&self, context: &Context) -> CommandResult<Vec<u8>> {
         let bytes_max = usize::try_from(ASSIGNMENT_BYTES_MAX).unwrap_or(usize::MAX);
         match self {
-            Place::File(file) => read_input(Path::new(file), bytes_max),
-            Place::Url(url) if is_listing(url) => {
-                Err(Failure::usage(format!("{} is a directory: name a file in it", redacted(url))))
+            ListLocation::File(file) => read_input(Path::new(file), bytes_max),
+            ListLocation::Url(url) if is_listing(url) => {
+                Err(CommandError::usage(format!("{} is a directory: name a file in it", redacted(url))))
             }
-            Place::Url(url) => fetch(&context.settings, url, bytes_max),
+            ListLocation::Url(url) => fetch(&context.settings, url, bytes_max),
         }
     }
 
     /// Returns the location for use in messages, without credentials.
-    fn shown(&self) -> String {
+    fn display_name(&self) -> String {
         match self {
-            Place::File(file) => shown(Path::new(file)),
-            Place::Url(url) => redacted(url),
+            ListLocation::File(file) => display_name(Path::new(file)),
+            ListLocation::Url(url) => redacted(url),
         }
     }
 
     /// Returns the last segment of the path.
-    fn name(&self) -> Option<&str> {
+    fn file_name(&self) -> Option<&str> {
         match self {
-            Place::File(file) => Path::new(file).file_name()?.to_str(),
-            Place::Url(url) => url.path_segments()?.next_back(),
+            ListLocation::File(file) => Path::new(file).file_name()?.to_str(),
+            ListLocation::Url(url) => url.path_segments()?.next_back(),
         }
     }
 
     /// Returns the base URL for the relative file names in a manifest.
-    fn base(&self) -> Outcome<Url> {
+    fn base_url(&self) -> CommandResult<Url> {
         match self {
-            Place::Url(url) => Ok(url.clone()),
-            Place::File(file) => {
+            ListLocation::Url(url) => Ok(url.clone()),
+            ListLocation::File(file) => {
                 let path = if file == "-" { None } else { std::path::absolute(file).ok() };
                 path.and_then(|path| Url::from_file_path(path).ok()).ok_or_else(|| {
-                    Failure::usage("the place of the manifest's files is not known")
+                    CommandError::usage("the place of the manifest's files is not known")
                         .hint("give --base-url URL")
                 })
             }
@@ -166,23 +170,28 @@ impl Place {
 }
 
 /// Lists the objects below `url`, and derives chunk descriptors from their paths.
-fn import_listing(context: &Context, arguments: &ImportArguments, url: &Url) -> Outcome<Vec<Descriptor>> {
+fn import_listing(
+    context: &Context,
+    arguments: &ImportArguments,
+    url: &Url,
+) -> CommandResult<Vec<Descriptor>> {
     let dataset = match &arguments.dataset {
         Some(dataset) => dataset.clone(),
         None if !matches!(url.scheme(), "file" | "http" | "https") => {
-            Dataset::parse(url.as_str().trim_end_matches('/')).map_err(Failure::usage)?
+            Dataset::parse(url.as_str().trim_end_matches('/')).map_err(CommandError::usage)?
         }
         None => {
             return Err(
-                Failure::usage("a listing does not say which dataset it is").hint("give --dataset NAME")
+                CommandError::usage("a listing does not say which dataset it is").hint("give --dataset NAME")
             );
         }
     };
     let objects = list(&context.settings, url)?;
-    let listing = read_listing(&dataset, objects).map_err(|problem| wrong(&redacted(url), &problem))?;
+    let listing =
+        read_listing(&dataset, objects).map_err(|problem| invalid_input(&redacted(url), &problem))?;
     let notes = &context.notes;
     if let Some(example) = &listing.foreign_example {
-        notes.say(&format!(
+        notes.note(&format!(
             "left out as no file of a chunk: {}, such as {example}",
             counted(listing.foreign, "object")
         ));
@@ -190,16 +199,16 @@ fn import_listing(context: &Context, arguments: &ImportArguments, url: &Url) -> 
     if let Some(example) = listing.incomplete.first() {
         let have = if listing.incomplete.len() == 1 { "has" } else { "have" };
         let chunks = counted(listing.incomplete.len(), "chunk");
-        notes.say(&format!("{chunks} {have} no blocks.parquet yet, such as {example}"));
+        notes.note(&format!("{chunks} {have} no blocks.parquet yet, such as {example}"));
     }
     if !listing.gaps.is_empty() {
-        notes.say(&format!("blocks {} are in no chunk", show_block_ranges(&listing.gaps)));
+        notes.note(&format!("blocks {} are in no chunk", format_block_ranges(&listing.gaps)));
     }
     if listing.overlaps > 0 {
-        notes.say(&format!("overlaps with the chunk ahead: {}", counted(listing.overlaps, "chunk")));
+        notes.note(&format!("overlaps with the chunk ahead: {}", counted(listing.overlaps, "chunk")));
     }
     if listing.chunks.is_empty() {
-        return Err(Failure::new(Exit::NotFound, format!("{} holds no complete chunk", redacted(url)))
+        return Err(CommandError::new(Exit::NotFound, format!("{} holds no complete chunk", redacted(url)))
             .hint("chunks have paths such as <top>/<first block>-<last block>-<hash>/<table>.parquet"));
     }
     Ok(listing.chunks)
@@ -209,17 +218,17 @@ fn import_listing(context: &Context, arguments: &ImportArguments, url: &Url) -> 
 fn import_manifest(
     context: &Context,
     arguments: &ImportArguments,
-    location: &Place,
+    location: &ListLocation,
     bytes: &[u8],
-) -> Outcome<Vec<Descriptor>> {
+) -> CommandResult<Vec<Descriptor>> {
     let base = match &arguments.base_url {
-        Some(base) => with_slash(base.clone()),
-        None => location.base()?,
+        Some(base) => with_trailing_slash(base.clone()),
+        None => location.base_url()?,
     };
     let manifest = read_manifest(bytes, arguments.dataset.as_ref(), &base)
-        .map_err(|problem| wrong(&location.shown(), &problem))?;
+        .map_err(|problem| invalid_input(&location.display_name(), &problem))?;
     if manifest.unchecked_digests > 0 {
-        context.notes.say("the manifest's MD5 digests are not checked; its sizes are");
+        context.notes.note("the manifest's MD5 digests are not checked; its sizes are");
     }
     Ok(manifest.chunks)
 }
@@ -228,48 +237,48 @@ fn import_manifest(
 fn import_assignment(
     context: &Context,
     arguments: &ImportArguments,
-    location: &Place,
+    location: &ListLocation,
     published: Vec<u8>,
-    sink: &mut Taker<'_>,
-) -> Outcome<()> {
-    let shown = location.shown();
-    match location.name().and_then(|name| check_name(name, &published)) {
-        Some(Err(problem)) => return Err(Failure::new(Exit::Corrupt, format!("{shown}: {problem}"))),
-        Some(Ok(())) => context.notes.say("the assignment's digest is the one in its name"),
+    sink: &mut DescriptorSink<'_>,
+) -> CommandResult<()> {
+    let shown = location.display_name();
+    match location.file_name().and_then(|name| verify_digest_in_name(name, &published)) {
+        Some(Err(problem)) => return Err(CommandError::new(Exit::Corrupt, format!("{shown}: {problem}"))),
+        Some(Ok(())) => context.notes.note("the assignment's digest is the one in its name"),
         None => {}
     }
-    let bytes = unpack(published).map_err(|problem| wrong(&shown, &problem))?;
+    let bytes = decompress(published).map_err(|problem| invalid_input(&shown, &problem))?;
     let parse_error = |problem: String| {
-        wrong(&shown, &problem)
+        invalid_input(&shown, &problem)
             .hint("an SQD assignment is read in its first version, as FlatBuffer; JSON is a manifest")
     };
     let assignment = Assignment::parse(&bytes).map_err(parse_error)?;
-    let mut selection = Selection { dataset: arguments.dataset.clone(), worker: None };
+    let mut selection = ChunkFilter { dataset: arguments.dataset.clone(), worker: None };
     if let Some(peer) = &arguments.worker {
-        let number = assignment.worker_number(peer).map_err(parse_error)?;
+        let number = assignment.worker_index(peer).map_err(parse_error)?;
         selection.worker = Some(number.ok_or_else(|| {
-            let workers = assignment.workers_len();
-            Failure::new(
+            let workers = assignment.worker_count();
+            CommandError::new(
                 Exit::NotFound,
-                format!("worker {} is not among the {workers} workers of this assignment", peer.text()),
+                format!("worker {} is not among the {workers} workers of this assignment", peer.to_base58()),
             )
         })?);
     }
     let mut is_empty = true;
     let mut sink_error = None;
-    let skipped = assignment.each_chunk(&selection, |chunk| {
+    let skipped = assignment.for_each_chunk(&selection, |chunk| {
         is_empty = false;
         sink_error = sink(chunk).err();
         sink_error.is_none()
     });
     if let Some((count, example)) = skipped.map_err(parse_error)? {
         let reason = "is not <top>/<first block>-<last block>-<hash>";
-        context.notes.say(&format!("left out: {}, as the id {reason}: {example}", counted(count, "chunk")));
+        context.notes.note(&format!("left out: {}, as the id {reason}: {example}", counted(count, "chunk")));
     }
     if is_empty {
         const NAMES_MAX: usize = 8;
         let names = assignment.dataset_names(NAMES_MAX).map_err(parse_error)?.join(", ");
-        let error = Failure::new(Exit::NotFound, "the assignment has no such chunk");
+        let error = CommandError::new(Exit::NotFound, "the assignment has no such chunk");
         return Err(error.hint(format!("its datasets begin with {names}")));
     }
     match sink_error {
@@ -279,24 +288,24 @@ fn import_assignment(
 }
 
 /// If `bytes` is the state document of the SQD network, returns the URL of the current assignment that it points to.
-fn named_assignment(bytes: &[u8]) -> Option<Url> {
+fn assignment_url(bytes: &[u8]) -> Option<Url> {
     #[derive(Deserialize)]
-    struct State {
-        assignment: Named,
+    struct NetworkState {
+        assignment: AssignmentLink,
     }
     #[derive(Deserialize)]
-    struct Named {
+    struct AssignmentLink {
         fb_url_v1: String,
     }
-    let state: State = serde_json::from_slice(bytes).ok()?;
+    let state: NetworkState = serde_json::from_slice(bytes).ok()?;
     Url::parse(&state.assignment.fb_url_v1).ok().filter(|url| matches!(url.scheme(), "http" | "https"))
 }
 
-fn wrong(source: &str, problem: &str) -> Failure {
-    Failure::usage(format!("{source}: {problem}"))
+fn invalid_input(source: &str, problem: &str) -> CommandError {
+    CommandError::usage(format!("{source}: {problem}"))
 }
 
-fn with_slash(mut url: Url) -> Url {
+fn with_trailing_slash(mut url: Url) -> Url {
     if !url.path().ends_with('/') {
         let path = format!("{}/", url.path());
         url.set_path(&path);

@@ -10,33 +10,35 @@ pub(crate) mod why;
 use crate::args::ChunkCommand;
 use crate::args::settings::Settings;
 use crate::operations::context::Context;
-use crate::process::exit::{Exit, Outcome};
+use crate::process::exit::{CommandResult, Exit};
 use crate::reports::chunk::print_chunks;
 use crate::terminal::output::print_lines;
 
-pub(crate) fn run(command: ChunkCommand, settings: Settings) -> Outcome<Exit> {
+pub(crate) fn run(command: ChunkCommand, settings: Settings) -> CommandResult<Exit> {
     let context = Context::new(settings);
     let format = context.settings.format;
     match command {
         ChunkCommand::Get(arguments) => get::run(&context, &arguments),
-        ChunkCommand::Rm(arguments) => print_chunks(format, &context.access(Context::hold)?.ask(&arguments)?),
+        ChunkCommand::Rm(arguments) => {
+            print_chunks(format, &context.access(Context::open_hold)?.run(&arguments)?)
+        }
         ChunkCommand::Ls(arguments) => {
             let mut reports = Vec::new();
-            context.access(Context::look)?.ask_for_rows(&arguments, &mut |report| {
+            context.access(Context::open_for_reading)?.run_streaming(&arguments, &mut |report| {
                 reports.push(report);
                 Ok(())
             })?;
             print_chunks(format, &reports)
         }
         ChunkCommand::Find(arguments) => {
-            let found = context.access(Context::look)?.ask(&arguments)?;
+            let found = context.access(Context::open_for_reading)?.run(&arguments)?;
             print_lines(format, &[found], |found| {
-                [found.path.exact().as_os_str().as_encoded_bytes(), b"  ", found.id.as_bytes()].concat()
+                [found.path.to_path_buf().as_os_str().as_encoded_bytes(), b"  ", found.id.as_bytes()].concat()
             })
         }
         ChunkCommand::Why(arguments) => why::run(&context, &arguments),
         ChunkCommand::Wait(arguments) => {
-            context.access(Context::hold)?.ask(&arguments)?;
+            context.access(Context::open_hold)?.run(&arguments)?;
             Ok(Exit::Done)
         }
         ChunkCommand::Files(arguments) => files::run(&context, &arguments),

@@ -10,46 +10,47 @@ use futures_util::StreamExt;
 use url::Url;
 
 use crate::args::settings::Settings;
-use crate::process::exit::{Failure, Outcome};
-use crate::process::runtime::runtime;
+use crate::process::exit::{CommandError, CommandResult};
+use crate::process::runtime::current_thread_runtime;
 
 /// The maximum number of attempts per request.
-const TRIES_MAX: u32 = 4;
+const ATTEMPTS_MAX: u32 = 4;
 
 /// The delay before the first retry. It doubles with each further retry.
-const FIRST_WAIT: Duration = Duration::from_millis(500);
+const INITIAL_BACKOFF: Duration = Duration::from_millis(500);
 
 /// The read timeout: how long a source may send nothing. It also caps the retry delay.
-const STALL_MAX: Duration = Duration::from_secs(30);
+const READ_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Lists everything below a URL.
-pub(crate) fn list(settings: &Settings, url: &Url) -> Outcome<Vec<Listed>> {
-    ask(settings, url, &async |source| source.list(url.clone()).await)
+pub(crate) fn list(settings: &Settings, url: &Url) -> CommandResult<Vec<Listed>> {
+    with_retries(settings, url, &async |source| source.list(url.clone()).await)
 }
 
 /// Fetches one whole object.
-pub(crate) fn fetch(settings: &Settings, url: &Url, bytes_max: usize) -> Outcome<Vec<u8>> {
-    ask(settings, url, &async |source| fetch_once(source, url, bytes_max).await)
+pub(crate) fn fetch(settings: &Settings, url: &Url, bytes_max: usize) -> CommandResult<Vec<u8>> {
+    with_retries(settings, url, &async |source| fetch_once(source, url, bytes_max).await)
 }
 
 /// Runs a request, and retries transient errors with exponential backoff.
-fn ask<T>(
+fn with_retries<T>(
     settings: &Settings,
     url: &Url,
     request: &impl AsyncFn(&dyn DataSource) -> Result<T, SourceError>,
-) -> Outcome<T> {
-    runtime()?.block_on(async {
+) -> CommandResult<T> {
+    current_thread_runtime()?.block_on(async {
         let mut sources = Sources::new(settings.source_options())?;
         // Local files are allowed, because the user named this source on the command line. It does not come
         // from a descriptor.
         sources.register("file", Arc::new(FileSource));
         let source = sources.get(url)?;
         let mut attempts = 1;
-        let mut backoff = FIRST_WAIT;
+        let mut backoff = INITIAL_BACKOFF;
         loop {
             match request(&*source).await {
-                Err(error) if attempts < TRIES_MAX && may_pass(error.kind) => {
-                    tokio::time::sleep(error.retry_after.unwrap_or_default().clamp(backoff, STALL_MAX)).await;
+                Err(error) if attempts < ATTEMPTS_MAX && is_retryable(error.kind) => {
+                    tokio::time::sleep(error.retry_after.unwrap_or_default().clamp(backoff, READ_TIMEOUT))
+                        .await;
                     backoff *= 2;
                     attempts += 1;
                 }
@@ -59,7 +60,7 @@ fn ask<T>(
     })
 }
 
-fn may_pass(kind: SourceErrorKind) -> bool {
+fn is_retryable(kind: SourceErrorKind) -> bool {
     matches!(kind, SourceErrorKind::Transient | SourceErrorKind::Internal | SourceErrorKind::Busy)
 }
 
@@ -67,12 +68,12 @@ async fn fetch_once(source: &dyn DataSource, url: &Url, bytes_max: usize) -> Res
     let shown = redacted(url);
     let request = FetchRequest { url: url.clone(), range: None, validator: None };
     let stalled =
-        |_| SourceError::new(SourceErrorKind::Transient, format!("{shown}: no answer for {STALL_MAX:?}"));
-    let response = tokio::time::timeout(STALL_MAX, source.fetch(request)).await.map_err(stalled)??;
+        |_| SourceError::new(SourceErrorKind::Transient, format!("{shown}: no answer for {READ_TIMEOUT:?}"));
+    let response = tokio::time::timeout(READ_TIMEOUT, source.fetch(request)).await.map_err(stalled)??;
     let length = response.length;
     let mut body = response.body;
     let mut bytes = Vec::new();
-    while let Some(part) = tokio::time::timeout(STALL_MAX, body.next()).await.map_err(stalled)? {
+    while let Some(part) = tokio::time::timeout(READ_TIMEOUT, body.next()).await.map_err(stalled)? {
         bytes.extend_from_slice(&part?);
         if bytes.len() > bytes_max {
             let message = format!("{shown} is longer than {} MiB", bytes_max >> 20);
@@ -87,8 +88,8 @@ async fn fetch_once(source: &dyn DataSource, url: &Url, bytes_max: usize) -> Res
 }
 
 /// Returns whether a local path is a directory. Fails if it does not exist.
-pub(crate) fn is_directory(path: &Path) -> Outcome<bool> {
+pub(crate) fn is_directory(path: &Path) -> CommandResult<bool> {
     path.metadata()
         .map(|metadata| metadata.is_dir())
-        .map_err(|error| Failure::io(format!("looking at {}", path.display()), &error))
+        .map_err(|error| CommandError::io(format!("looking at {}", path.display()), &error))
 }

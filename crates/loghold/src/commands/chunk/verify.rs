@@ -2,15 +2,15 @@
 
 use crate::args::VerifyArguments;
 use crate::operations::context::Context;
-use crate::operations::verify::Verified;
-use crate::process::exit::{Exit, Failure, Outcome};
+use crate::operations::verify::VerifyOutcome;
+use crate::process::exit::{CommandError, CommandResult, Exit};
 use crate::terminal::output::print_rows;
 use quantity::counted;
 
 const HEADINGS: [&str; 4] = ["CHUNK", "STATE", "DAMAGE", "ERROR"];
 
-pub(crate) fn run(context: &Context, arguments: &VerifyArguments) -> Outcome<Exit> {
-    let Verified { damaged: damages, stopped } = context.access(Context::hold)?.ask(arguments)?;
+pub(crate) fn run(context: &Context, arguments: &VerifyArguments) -> CommandResult<Exit> {
+    let VerifyOutcome { damaged: damages, stopped } = context.access(Context::open_hold)?.run(arguments)?;
     print_rows(context.settings.format, &HEADINGS, &damages, |damage| {
         let state = if damage.is_healed { "healed" } else { "damaged" };
         let error = damage.error.clone().unwrap_or_default();
@@ -19,9 +19,9 @@ pub(crate) fn run(context: &Context, arguments: &VerifyArguments) -> Outcome<Exi
     let not_healed = damages.iter().filter(|damage| !damage.is_healed).count();
     let remaining = counted(not_healed, "damaged chunk");
     match stopped {
-        Some(exit) => Err(Failure::new(exit, format!("stopped before {remaining} could be healed"))),
+        Some(exit) => Err(CommandError::new(exit, format!("stopped before {remaining} could be healed"))),
         _ if not_healed > 0 => {
-            let failure = Failure::new(Exit::Corrupt, format!("{remaining} could not be healed"));
+            let failure = CommandError::new(Exit::Corrupt, format!("{remaining} could not be healed"));
             Err(failure.hint("damaged chunks are moved to .quarantine, and missing ones are shown again when they are back; or download them again with `loghold chunk get`"))
         }
         _ => Ok(Exit::Done),

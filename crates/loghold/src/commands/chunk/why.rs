@@ -3,21 +3,21 @@
 use crate::args::WhyArguments;
 use crate::operations::context::Context;
 use crate::operations::why::Subject;
-use crate::process::exit::{Exit, Outcome};
+use crate::process::exit::{CommandResult, Exit};
 use crate::reports::chunk::ChunkReport;
-use crate::terminal::output::{plain, print_lines};
-use crate::text::block_range::show_block_range;
+use crate::terminal::output::{escape_control, print_lines};
+use crate::text::block_range::format_block_range;
 use quantity::{show_bytes, show_duration};
 use std::time::Duration;
 
-pub(crate) fn run(context: &Context, arguments: &WhyArguments) -> Outcome<Exit> {
+pub(crate) fn run(context: &Context, arguments: &WhyArguments) -> CommandResult<Exit> {
     // Validate the arguments before opening the hold (the local chunk cache).
     Subject::parse(arguments)?;
-    let reports = context.access(Context::look)?.ask(arguments)?;
-    print_lines(context.settings.format, &reports, |report| paragraph(report).into_bytes())
+    let reports = context.access(Context::open_for_reading)?.run(arguments)?;
+    print_lines(context.settings.format, &reports, |report| format_report(report).into_bytes())
 }
 
-fn paragraph(report: &ChunkReport) -> String {
+fn format_report(report: &ChunkReport) -> String {
     let wanted = match (report.is_wanted, &*report.state) {
         (true, _) => "wanted",
         (false, "partial") => "left by an earlier download",
@@ -30,7 +30,7 @@ fn paragraph(report: &ChunkReport) -> String {
     let lines = [
         ("chunk", Some(report.id.clone())),
         ("dataset", Some(report.dataset_name.as_ref().unwrap_or(&report.dataset_id).clone())),
-        ("blocks", Some(show_block_range(&report.block_range.range()))),
+        ("blocks", Some(format_block_range(&report.block_range.range()))),
         ("state", Some(format!("{}, {wanted}", report.state))),
         ("size", Some(format!("{}{total}", show_bytes(report.bytes)))),
         ("tries", (report.failed_tries > 0).then(|| format!("{} failed in a row", report.failed_tries))),
@@ -39,8 +39,9 @@ fn paragraph(report: &ChunkReport) -> String {
         ("source", report.source.clone()),
         ("pins", (report.pins > 0).then(|| format!("{}, for {pinned_for}", report.pins))),
         ("leases", Some(report.leases.join(", ")).filter(|leases| !leases.is_empty())),
-        ("path", Some(report.path.shown().to_owned()).filter(|path| !path.is_empty())),
+        ("path", Some(report.path.as_str().to_owned()).filter(|path| !path.is_empty())),
     ];
-    let lines = lines.into_iter().filter_map(|(name, value)| Some(format!("{name:<8}  {}", plain(&value?))));
+    let lines =
+        lines.into_iter().filter_map(|(name, value)| Some(format!("{name:<8}  {}", escape_control(&value?))));
     lines.collect::<Vec<_>>().join("\n")
 }

@@ -3,13 +3,13 @@
 use crate::args::fleet::FollowArguments;
 use crate::args::settings::Settings;
 use crate::commands::chunk::import::{Digest, import};
-use crate::operations::assigning::Assigning;
+use crate::operations::assign::AssignOperation;
 use crate::operations::context::Context;
-use crate::operations::operation::Access;
-use crate::process::exit::{Exit, Failure, Outcome};
-use crate::process::stop::Stop;
-use crate::terminal::notes::LastProblem;
-use crate::terminal::output::Stream;
+use crate::operations::operation::HoldAccess;
+use crate::process::exit::{CommandError, CommandResult, Exit};
+use crate::process::stop::StopFlag;
+use crate::terminal::notes::WarningDeduplicator;
+use crate::terminal::output::OutputWriter;
 use host::Clock;
 use quantity::counted;
 use serde::Serialize;
@@ -17,7 +17,7 @@ use std::sync::mpsc::{RecvTimeoutError, sync_channel};
 use std::time::Duration;
 
 /// How often the download progress is polled.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The download progress. The JSON field names are a stable interface.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -26,24 +26,24 @@ struct Progress {
     chunks_missing: usize,
 }
 
-pub(super) fn run(arguments: &FollowArguments, settings: &Settings) -> Outcome<Exit> {
+pub(super) fn run(arguments: &FollowArguments, settings: &Settings) -> CommandResult<Exit> {
     let context = Context::new(settings.clone());
-    let access = context.access(Context::hold_or_new)?;
+    let access = context.access(Context::open_or_create)?;
     let result = follow(arguments, &context, &access);
     access.close();
     result
 }
 
-fn follow(arguments: &FollowArguments, context: &Context, access: &Access) -> Outcome<Exit> {
+fn follow(arguments: &FollowArguments, context: &Context, access: &HoldAccess) -> CommandResult<Exit> {
     let (stop_sender, stopped) = sync_channel(1);
-    let _stop = Stop::listen(move |exit| {
+    let _stop = StopFlag::listen(move |exit| {
         let _receiver_dropped = stop_sender.send(exit);
     })?;
-    let mut out = Stream::new(context.settings.format);
+    let mut out = OutputWriter::new(context.settings.format);
     let mut last_digest = None;
     let mut chunks = None;
     let mut last_printed = None;
-    let mut last_problem = LastProblem::default();
+    let mut last_problem = WarningDeduplicator::default();
     let clock = Clock::system();
     let mut read_at: Option<Duration> = None;
     loop {
@@ -61,10 +61,10 @@ fn follow(arguments: &FollowArguments, context: &Context, access: &Access) -> Ou
                     Some(format!("everything stays as it is: {}", failure.message))
                 }
             };
-            last_problem.say(&context.notes, problem);
+            last_problem.report(&context.notes, problem);
             read_at = Some(clock.monotonic());
         }
-        let missing = access.ask(&Assigning::Missing)?;
+        let missing = access.run(&AssignOperation::Missing)?;
         let progress = chunks.map(|chunks| Progress { chunks, chunks_missing: missing });
         if progress != last_printed
             && let Some(progress) = progress
@@ -74,7 +74,7 @@ fn follow(arguments: &FollowArguments, context: &Context, access: &Access) -> Ou
             out.print_line(&progress, &line)?;
             last_printed = Some(progress);
         }
-        match stopped.recv_timeout(LOOK_EVERY.min(arguments.every)) {
+        match stopped.recv_timeout(POLL_INTERVAL.min(arguments.every)) {
             Err(RecvTimeoutError::Timeout) => {}
             Ok(exit) => return Ok(exit),
             Err(RecvTimeoutError::Disconnected) => return Ok(Exit::Terminated),
@@ -87,9 +87,9 @@ fn follow(arguments: &FollowArguments, context: &Context, access: &Access) -> Ou
 fn apply_list(
     arguments: &FollowArguments,
     context: &Context,
-    access: &Access,
+    access: &HoldAccess,
     last_digest: &mut Option<Digest>,
-) -> Outcome<Option<usize>> {
+) -> CommandResult<Option<usize>> {
     let mut descriptors = Vec::new();
     let is_new = import(context, &arguments.import, Some(last_digest), &mut |descriptor| {
         descriptors.push(descriptor);
@@ -100,8 +100,8 @@ fn apply_list(
     }
     let count = descriptors.len();
     if count == 0 {
-        return Err(Failure::new(Exit::NotFound, "no chunk is named"));
+        return Err(CommandError::new(Exit::NotFound, "no chunk is named"));
     }
-    access.ask(&Assigning::All { descriptors, drain: arguments.drain })?;
+    access.run(&AssignOperation::All { descriptors, drain: arguments.drain })?;
     Ok(Some(count))
 }

@@ -8,11 +8,11 @@ pub(crate) mod report;
 
 use crate::args::fleet::{FleetCommand, Meeting};
 use crate::args::settings::Settings;
-use crate::operations::join::store_of;
-use crate::process::exit::{Exit, Outcome};
+use crate::operations::join::open_fleet_store;
+use crate::process::exit::{CommandResult, Exit};
 use ::fleet::Board;
 
-pub(crate) fn run(command: &FleetCommand, settings: &Settings) -> Outcome<Exit> {
+pub(crate) fn run(command: &FleetCommand, settings: &Settings) -> CommandResult<Exit> {
     match command {
         FleetCommand::Join(arguments) => join::run(arguments, settings),
         FleetCommand::Follow(arguments) => follow::run(arguments, settings),
@@ -28,6 +28,6 @@ pub(crate) fn run(command: &FleetCommand, settings: &Settings) -> Outcome<Exit> 
 }
 
 /// Opens the fleet's board: the objects in the store through which workers and planners coordinate.
-fn board_of(meeting: &Meeting, settings: &Settings) -> Outcome<Board> {
-    Ok(Board::of(&store_of(meeting, settings)?))
+fn open_board(meeting: &Meeting, settings: &Settings) -> CommandResult<Board> {
+    Ok(Board::of(&open_fleet_store(meeting, settings)?))
 }

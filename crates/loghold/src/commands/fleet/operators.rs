@@ -8,42 +8,42 @@ use serde::Serialize;
 
 use crate::args::fleet::{DrainArguments, Meeting, PauseArguments};
 use crate::args::settings::Settings;
-use crate::commands::fleet::board_of;
-use crate::process::exit::{Exit, Failure, Outcome};
-use crate::process::runtime::{run_until_stopped, runtime};
-use crate::process::stop_signal::Until;
+use crate::commands::fleet::open_board;
+use crate::process::exit::{CommandError, CommandResult, Exit};
+use crate::process::runtime::{current_thread_runtime, run_until_stopped};
+use crate::process::stop_signal::Cancellation;
 use crate::terminal::notes::Notes;
 use crate::terminal::output::print_rows;
 
 /// How often `drain --wait` checks whether the worker can be shut down.
-const LOOK_EVERY: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The replication factor for a block range. The JSON field names are a stable interface.
 #[derive(Debug, Serialize)]
-struct WishReport {
+struct ReplicationRuleReport {
     dataset: Option<String>,
     first_block: u64,
     before_block: Option<u64>,
     copies: u32,
 }
 
-pub(super) fn copies(meeting: &Meeting, copies: &[Rule], settings: &Settings) -> Outcome<Exit> {
-    let board = board_of(meeting, settings)?;
+pub(super) fn copies(meeting: &Meeting, copies: &[Rule], settings: &Settings) -> CommandResult<Exit> {
+    let board = open_board(meeting, settings)?;
     if !copies.is_empty() {
         board.set_wishes(copies)?;
-        Notes::new(settings).say("planners go by it from their next look on");
+        Notes::new(settings).note("planners go by it from their next look on");
     }
     let wishes = board.wishes()?.ok_or_else(|| {
-        Failure::new(Exit::NotFound, "nobody has said yet how many copies this fleet is to have")
+        CommandError::new(Exit::NotFound, "nobody has said yet how many copies this fleet is to have")
             .hint("`loghold fleet copies 2` does")
     })?;
-    let report = |Rule { dataset, wish }: Rule| WishReport {
+    let report = |Rule { dataset, wish }: Rule| ReplicationRuleReport {
         dataset,
         first_block: wish.from,
         before_block: wish.before,
         copies: wish.copies,
     };
-    let rows: Vec<WishReport> = wishes.into_iter().map(report).collect();
+    let rows: Vec<ReplicationRuleReport> = wishes.into_iter().map(report).collect();
     print_rows(settings.format, &["DATASET", "FROM", "BEFORE", "COPIES"], &rows, |row| {
         let before = row.before_block.map(|block| block.to_string()).unwrap_or_default();
         let dataset = row.dataset.clone().unwrap_or_else(|| "all".to_owned());
@@ -52,23 +52,23 @@ pub(super) fn copies(meeting: &Meeting, copies: &[Rule], settings: &Settings) ->
 }
 
 /// Sets or clears a drain or pause request for a worker. Setting one fails if the worker has never joined the fleet.
-fn want(board: &Board, request: Want, name: &str, is_wanted: bool) -> Outcome<()> {
+fn set_worker_request(board: &Board, request: Want, name: &str, is_wanted: bool) -> CommandResult<()> {
     if is_wanted && board.beat_of(name)?.is_none() {
         let message = format!("no worker {name:?} has ever joined this fleet");
-        return Err(Failure::new(Exit::NotFound, message).hint("`loghold fleet status` lists them"));
+        return Err(CommandError::new(Exit::NotFound, message).hint("`loghold fleet status` lists them"));
     }
     Ok(board.want(request, name, is_wanted)?)
 }
 
-pub(super) fn drain(arguments: &DrainArguments, settings: &Settings) -> Outcome<Exit> {
+pub(super) fn drain(arguments: &DrainArguments, settings: &Settings) -> CommandResult<Exit> {
     let DrainArguments { meeting, name, undo, wait } = arguments;
-    let board = board_of(meeting, settings)?;
+    let board = open_board(meeting, settings)?;
     let notes = Notes::new(settings);
-    want(&board, Want::Leaving, name, !undo)?;
+    set_worker_request(&board, Want::Leaving, name, !undo)?;
     if *wait {
-        return wait_until_free(&board, name, &notes);
+        return wait_until_drained(&board, name, &notes);
     }
-    notes.say(if *undo {
+    notes.note(if *undo {
         "it takes chunks again with the next placement"
     } else {
         "its chunks go to others with the next placements; `--wait` says when it may be switched off"
@@ -76,10 +76,10 @@ pub(super) fn drain(arguments: &DrainArguments, settings: &Settings) -> Outcome<
     Ok(Exit::Done)
 }
 
-pub(super) fn pause(arguments: &PauseArguments, settings: &Settings) -> Outcome<Exit> {
+pub(super) fn pause(arguments: &PauseArguments, settings: &Settings) -> CommandResult<Exit> {
     let PauseArguments { meeting, name, undo } = arguments;
-    want(&board_of(meeting, settings)?, Want::Paused, name, !undo)?;
-    Notes::new(settings).say(if *undo {
+    set_worker_request(&open_board(meeting, settings)?, Want::Paused, name, !undo)?;
+    Notes::new(settings).note(if *undo {
         "it takes chunks again with the next placement; if it is still off, others fetch what it has"
     } else {
         "from the next look of a planner on it may be switched off, and nothing moves; `--undo` ends the maintenance"
@@ -88,30 +88,30 @@ pub(super) fn pause(arguments: &PauseArguments, settings: &Settings) -> Outcome<
 }
 
 /// Waits until a draining worker has handed over all of its chunks.
-fn wait_until_free(board: &Board, name: &str, notes: &Notes) -> Outcome<Exit> {
-    run_until_stopped(runtime()?, Until::default(), async {
+fn wait_until_drained(board: &Board, name: &str, notes: &Notes) -> CommandResult<Exit> {
+    run_until_stopped(current_thread_runtime()?, Cancellation::default(), async {
         let mut last_reported = None;
         loop {
-            let remaining = chunks_left(board, name)?;
+            let remaining = remaining_chunks(board, name)?;
             if remaining == Some(0) {
-                notes.say(&format!("others have all that {name} had: it may be switched off"));
+                notes.note(&format!("others have all that {name} had: it may be switched off"));
                 return Ok(Exit::Done);
             }
             if last_reported != Some(remaining) {
-                notes.say(&match remaining {
+                notes.note(&match remaining {
                     Some(remaining) => format!("{remaining} chunks are not at others yet"),
                     None => "no planner has seen it yet".to_owned(),
                 });
                 last_reported = Some(remaining);
             }
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     })
 }
 
 /// Returns how many chunks a draining worker still has to hand over, or `None` if the latest plan does not reflect the
 /// drain request yet.
-fn chunks_left(board: &Board, name: &str) -> Outcome<Option<u64>> {
+fn remaining_chunks(board: &Board, name: &str) -> CommandResult<Option<u64>> {
     let Some(plan) = board.newer_plan(0)? else { return Ok(None) };
     // A worker that was lost and then drained is no longer in the plan.
     let Some(seat) = plan.workers.iter().find(|seat| seat.name == name) else { return Ok(Some(0)) };

@@ -8,13 +8,13 @@ use serde::Serialize;
 
 use crate::args::fleet::{PlanArguments, PlanningArguments, RunArguments};
 use crate::args::settings::Settings;
-use crate::commands::fleet::board_of;
-use crate::operations::join::store_of;
-use crate::process::exit::{Exit, Failure, Outcome};
-use crate::process::runtime::{in_thread, run_until_stopped, runtime};
-use crate::process::stop_signal::Until;
-use crate::terminal::notes::{LastProblem, Notes};
-use crate::terminal::output::Stream;
+use crate::commands::fleet::open_board;
+use crate::operations::join::open_fleet_store;
+use crate::process::exit::{CommandError, CommandResult, Exit};
+use crate::process::runtime::{current_thread_runtime, in_thread, run_until_stopped};
+use crate::process::stop_signal::Cancellation;
+use crate::terminal::notes::{Notes, WarningDeduplicator};
+use crate::terminal::output::OutputWriter;
 
 /// A summary of a placement plan. The JSON field names are a stable interface.
 #[derive(Debug, Serialize)]
@@ -71,8 +71,12 @@ impl PlanReport {
     }
 }
 
-fn planner(arguments: &PlanningArguments, timeouts: Patience, settings: &Settings) -> Outcome<Planner> {
-    let fleet_store = store_of(&arguments.meeting, settings)?;
+fn build_planner(
+    arguments: &PlanningArguments,
+    timeouts: Patience,
+    settings: &Settings,
+) -> CommandResult<Planner> {
+    let fleet_store = open_fleet_store(&arguments.meeting, settings)?;
     let board = Board::of(&fleet_store);
     let mut other_urls: Vec<String> = arguments.store.iter().map(ToString::to_string).collect();
     if other_urls.is_empty()
@@ -83,64 +87,65 @@ fn planner(arguments: &PlanningArguments, timeouts: Patience, settings: &Setting
     }
     let mut stores: Vec<Store> = vec![fleet_store.clone()];
     for url in &other_urls {
-        stores.push(settings.store(url)?);
+        stores.push(settings.open_store(url)?);
     }
     let planner = Planner::new(board, &stores, arguments.copies.clone(), (timeouts, Clock::system()));
     Ok(planner.with_moves(arguments.moves_max.unwrap_or(u64::MAX)))
 }
 
-pub(super) fn plan(arguments: &PlanArguments, settings: &Settings) -> Outcome<Exit> {
+pub(super) fn plan(arguments: &PlanArguments, settings: &Settings) -> CommandResult<Exit> {
     let PlanningArguments { meeting, copies, .. } = &arguments.planning;
     if !arguments.dry_run && !copies.is_empty() {
         // Persist the replication rules, so that other planners use them too.
-        board_of(meeting, settings)?.set_wishes(copies)?;
+        open_board(meeting, settings)?.set_wishes(copies)?;
     }
-    let planner = planner(&arguments.planning, Patience::default(), settings)?;
+    let planner = build_planner(&arguments.planning, Patience::default(), settings)?;
     let mut planner = if arguments.dry_run { planner.dry() } else { planner };
     let mut round = planner.round()?;
     if round.has_lost {
         round = planner.round()?;
     }
     if round.plan.is_none() && !round.is_frozen {
-        return Err(Failure::new(Exit::NotFound, "no worker has joined this fleet")
+        return Err(CommandError::new(Exit::NotFound, "no worker has joined this fleet")
             .hint("run `loghold serve --fleet URL` on each worker"));
     }
     let report = PlanReport::new(&round);
-    let mut out = Stream::new(settings.format);
+    let mut out = OutputWriter::new(settings.format);
     out.print_line(&report, &report.line())?;
-    out.end()?;
+    out.finish()?;
     if round.is_frozen {
         let message = "so many workers are silent at once that nothing is decided";
-        return Err(Failure::new(Exit::Incomplete, message)
+        return Err(CommandError::new(Exit::Incomplete, message)
             .hint("`loghold fleet drain` gives up those that will not come back"));
     }
     Ok(if round.copies_short > 0 { Exit::Incomplete } else { Exit::Done })
 }
 
 /// Runs one planning round. Also returns the URL of a store whose manifests have disappeared, if there is one.
-fn look(planner: &mut Planner) -> Result<(Round, Option<String>), chunk_store::Error> {
+fn run_round(planner: &mut Planner) -> Result<(Round, Option<String>), chunk_store::Error> {
     let round = planner.round()?;
     Ok((round, planner.lost_store()?))
 }
 
-pub(super) fn run(arguments: &RunArguments, settings: &Settings) -> Outcome<Exit> {
+pub(super) fn run(arguments: &RunArguments, settings: &Settings) -> CommandResult<Exit> {
     if arguments.silent_after > arguments.lost_after {
-        return Err(Failure::usage("--lost-after is shorter than --silent-after"));
+        return Err(CommandError::usage("--lost-after is shorter than --silent-after"));
     }
     let PlanningArguments { meeting, copies, .. } = &arguments.planning;
     let notes = Notes::new(settings);
-    let wishes = board_of(meeting, settings)?.wishes()?;
+    let wishes = open_board(meeting, settings)?.wishes()?;
     if !copies.is_empty() && wishes.is_some_and(|wishes| wishes != *copies) {
         let message = "--copies is not what the fleet goes by: `loghold fleet copies` shows and changes that";
-        notes.say(message);
+        notes.note(message);
     }
     let timeouts = Patience { silent: arguments.silent_after, lost: arguments.lost_after };
-    let mut planner = planner(&arguments.planning, timeouts, settings)?.every(arguments.every);
-    let mut out = Stream::new(settings.format);
-    let mut last_problem = LastProblem::default();
-    run_until_stopped(runtime()?, Until::default(), async {
+    let mut planner = build_planner(&arguments.planning, timeouts, settings)?.every(arguments.every);
+    let mut out = OutputWriter::new(settings.format);
+    let mut last_problem = WarningDeduplicator::default();
+    run_until_stopped(current_thread_runtime()?, Cancellation::default(), async {
         loop {
-            let (round, returned) = in_thread("the planner", move || (look(&mut planner), planner)).await?;
+            let (round, returned) =
+                in_thread("the planner", move || (run_round(&mut planner), planner)).await?;
             planner = returned;
             let problem = match round {
                 Ok((round, lost)) => {
@@ -157,7 +162,7 @@ pub(super) fn run(arguments: &RunArguments, settings: &Settings) -> Outcome<Exit
                 }
                 Err(error) => return Err(error.into()),
             };
-            last_problem.say(&notes, problem);
+            last_problem.report(&notes, problem);
             tokio::time::sleep(arguments.every).await;
         }
     })

@@ -2,9 +2,9 @@
 
 use crate::args::fleet::{BlockArguments, Meeting};
 use crate::args::settings::Settings;
-use crate::commands::fleet::board_of;
-use crate::process::exit::{Exit, Failure, Outcome};
-use crate::reports::fleet::{known, report};
+use crate::commands::fleet::open_board;
+use crate::process::exit::{CommandError, CommandResult, Exit};
+use crate::reports::fleet::{read_snapshot, report};
 use crate::terminal::notes::Notes;
 use crate::terminal::output::print_rows;
 use chunk_store::ManifestChain;
@@ -37,8 +37,8 @@ struct RoleReport {
     is_silent: bool,
 }
 
-pub(super) fn status(meeting: &Meeting, settings: &Settings) -> Outcome<Exit> {
-    let fleet = report(&board_of(meeting, settings)?)?;
+pub(super) fn status(meeting: &Meeting, settings: &Settings) -> CommandResult<Exit> {
+    let fleet = report(&open_board(meeting, settings)?)?;
     print_rows(settings.format, &HEADINGS, &fleet.workers, |row| {
         let text = |text: &Option<String>| text.clone().unwrap_or_default();
         vec![
@@ -57,48 +57,48 @@ pub(super) fn status(meeting: &Meeting, settings: &Settings) -> Outcome<Exit> {
     })?;
     let notes = Notes::new(settings);
     if fleet.plan == 0 {
-        notes.say("there is no placement yet: run `loghold fleet run` somewhere");
+        notes.note("there is no placement yet: run `loghold fleet run` somewhere");
     }
     if let Some(planner) = &fleet.planner {
         if planner.is_stopped {
             let idle_for = show_duration(Duration::from_millis(planner.last_look_ms));
-            notes.say(&format!("no planner has looked for {idle_for}: run `loghold fleet run` somewhere"));
+            notes.note(&format!("no planner has looked for {idle_for}: run `loghold fleet run` somewhere"));
         } else if planner.is_frozen {
-            notes.say(
+            notes.note(
                 "so many workers are silent that nothing is decided until they are back; `loghold fleet drain` gives up those that will not come",
             );
         }
     }
     if fleet.copies_short > 0 {
-        notes.say(&format!("{} copies are missing, as no worker has room for them", fleet.copies_short));
+        notes.note(&format!("{} copies are missing, as no worker has room for them", fleet.copies_short));
     }
     let others = fleet.copies_missing - fleet.copies_short;
     if others > 0 {
-        notes.say(&format!("{others} copies are missing, as workers are silent or have yet to fetch them"));
+        notes.note(&format!("{others} copies are missing, as workers are silent or have yet to fetch them"));
     }
     if fleet.copies_sharing > 0 {
         let sharing = fleet.copies_sharing;
-        notes.say(&format!("{sharing} copies are still in the rack of another one of their chunk"));
+        notes.note(&format!("{sharing} copies are still in the rack of another one of their chunk"));
     }
     Ok(if fleet.copies_missing > 0 { Exit::Incomplete } else { Exit::Done })
 }
 
-pub(super) fn route(arguments: &BlockArguments, settings: &Settings) -> Outcome<Exit> {
-    let mut readable = roles(arguments, settings)?;
+pub(super) fn route(arguments: &BlockArguments, settings: &Settings) -> CommandResult<Exit> {
+    let mut readable = worker_roles(arguments, settings)?;
     readable.retain(|row| row.is_here && !row.is_silent);
     print_roles(settings, &readable)?;
     if readable.is_empty() {
         let message = format!("no worker has the chunk of block {} yet", arguments.block);
-        return Err(Failure::new(Exit::Incomplete, message).hint("it can be read from the store"));
+        return Err(CommandError::new(Exit::Incomplete, message).hint("it can be read from the store"));
     }
     Ok(Exit::Done)
 }
 
-pub(super) fn why(arguments: &BlockArguments, settings: &Settings) -> Outcome<Exit> {
-    print_roles(settings, &roles(arguments, settings)?)
+pub(super) fn why(arguments: &BlockArguments, settings: &Settings) -> CommandResult<Exit> {
+    print_roles(settings, &worker_roles(arguments, settings)?)
 }
 
-fn print_roles(settings: &Settings, rows: &[RoleReport]) -> Outcome<Exit> {
+fn print_roles(settings: &Settings, rows: &[RoleReport]) -> CommandResult<Exit> {
     print_rows(settings.format, &CHUNK_HEADINGS, rows, |row| {
         let here = if row.is_here { "yes" } else { "no" };
         let address = row.address.clone().unwrap_or_default();
@@ -114,11 +114,11 @@ fn print_roles(settings: &Settings, rows: &[RoleReport]) -> Outcome<Exit> {
     })
 }
 
-fn roles(arguments: &BlockArguments, settings: &Settings) -> Outcome<Vec<RoleReport>> {
-    let view = known(board_of(&arguments.meeting, settings)?)?;
+fn worker_roles(arguments: &BlockArguments, settings: &Settings) -> CommandResult<Vec<RoleReport>> {
+    let view = read_snapshot(open_board(&arguments.meeting, settings)?)?;
     let id = arguments.dataset.id;
     for (store_index, store) in view.plan.stores.iter().enumerate() {
-        let mut chain = ManifestChain::of(&settings.store(&store.url)?);
+        let mut chain = ManifestChain::of(&settings.open_store(&store.url)?);
         chain.refresh()?;
         let is_named = |name: &str| parse_hex_id(name).unwrap_or_else(|| dataset_id(name)) == id;
         if !chain.last().is_some_and(|last| is_named(&last.dataset)) {
@@ -131,7 +131,7 @@ fn roles(arguments: &BlockArguments, settings: &Settings) -> Outcome<Vec<RoleRep
             let has = |lists: &[fleet::Ranges]| {
                 lists.get(store_index).is_some_and(|list| list.contains(chunk.sequence))
             };
-            let heartbeat = view.signs.get(&seat.name);
+            let heartbeat = view.heartbeats.get(&seat.name);
             let holds = heartbeat.and_then(|heartbeat| heartbeat.beat.holds.get(&store.url));
             RoleReport {
                 name: seat.name.clone(),
@@ -152,5 +152,5 @@ fn roles(arguments: &BlockArguments, settings: &Settings) -> Outcome<Vec<RoleRep
     }
     let message =
         format!("block {} of {} is in no chunk of this fleet", arguments.block, arguments.dataset.text());
-    Err(Failure::new(Exit::NotFound, message))
+    Err(CommandError::new(Exit::NotFound, message))
 }

@@ -12,80 +12,82 @@ use serde::Serialize;
 
 use crate::args::OutputFormat;
 use crate::args::log::AppendArguments;
-use crate::commands::log::keeping::keep_small;
-use crate::commands::log::meter::Meter;
-use crate::commands::log::records_in::each_record;
-use crate::commands::log::{Context, append_served, options_of};
-use crate::process::exit::{Exit, Failure, Outcome};
-use crate::process::runtime::start_thread;
-use crate::process::stop::Stop;
+use crate::commands::log::meter::ProgressMeter;
+use crate::commands::log::records_in::for_each_record;
+use crate::commands::log::retention::start_retention;
+use crate::commands::log::{LogContext, append_remote, open_options};
+use crate::process::exit::{CommandError, CommandResult, Exit};
+use crate::process::runtime::spawn_detached;
+use crate::process::stop::StopFlag;
 use crate::terminal::notes::Notes;
-use crate::terminal::output::Stream;
+use crate::terminal::output::OutputWriter;
 
 /// The maximum number of appends in flight, whose ids are not printed yet. The log itself limits their total size.
-const TICKETS_MAX: usize = 1 << 16;
+const IN_FLIGHT_MAX: usize = 1 << 16;
 
 /// A message to the thread that prints the ids. Events arrive in input order.
 enum Event {
     /// A record of this many bytes was submitted to the log.
     Appended(Ticket, usize),
     /// The final line of the input, which has no line feed and is not appended yet, and the id of the previous record.
-    Rest(Vec<u8>, Option<TransId>),
+    UnterminatedLine(Vec<u8>, Option<TransId>),
     /// The input ended or failed, or a signal arrived.
-    Ended(Outcome<Exit>),
+    Ended(CommandResult<Exit>),
 }
 
-pub(crate) fn run(context: &Context, arguments: AppendArguments) -> Outcome<Exit> {
-    let options = options_of(arguments.create, &arguments.parameters)?;
-    if let Some(served) = context.served()? {
-        return append_served::run(context, &served, arguments);
+pub(crate) fn run(context: &LogContext, arguments: AppendArguments) -> CommandResult<Exit> {
+    let options = open_options(arguments.create, &arguments.parameters)?;
+    if let Some(served) = context.find_server()? {
+        return append_remote::run(context, &served, arguments);
     }
-    let scheduling = context.schedule(arguments.scheduling);
+    let scheduling = context.apply_scheduling(arguments.scheduling);
     let log = context.writer(&Options { level: arguments.durability.into(), scheduling, ..options })?;
-    let _retention = keep_small(&log, arguments.keep.clone(), context.notes.clone())?;
-    let (sender, events) = sync_channel(TICKETS_MAX);
+    let _retention = start_retention(&log, arguments.keep.clone(), context.notes.clone())?;
+    let (sender, events) = sync_channel(IN_FLIGHT_MAX);
     let on_stop = sender.clone();
     // If the channel is full, the signal is queued behind the pending events.
-    let stop = Stop::listen(move |exit| drop(on_stop.send(Event::Ended(Ok(exit)))))?;
+    let stop = StopFlag::listen(move |exit| drop(on_stop.send(Event::Ended(Ok(exit)))))?;
     let writer = log.clone();
     let notes = context.notes.clone();
     let type_no = TypeNo(arguments.type_no);
     // Group commit: records that are read during an fsync are committed by the next one.
-    start_thread("input", move || {
+    spawn_detached("input", move || {
         scheduling.apply_here();
         let mut previous = None;
-        let read = each_record(&arguments, &notes, |bytes, is_terminated| {
+        let read = for_each_record(&arguments, &notes, |bytes, is_terminated| {
             if !is_terminated {
-                return Ok(sender.send(Event::Rest(bytes.to_vec(), previous)).is_ok());
+                return Ok(sender.send(Event::UnterminatedLine(bytes.to_vec(), previous)).is_ok());
             }
-            let ticket = writer.append_batch_async(&behind(previous, type_no, bytes))?;
+            let ticket = writer.append_batch_async(&batch_after(previous, type_no, bytes))?;
             previous = ticket.id();
             // If the receiver is gone, the command is over.
             Ok(sender.send(Event::Appended(ticket, bytes.len())).is_ok())
         });
         drop(sender.send(Event::Ended(read.map(|()| Exit::Done))));
     })?;
-    let mut printer = Printer::new(context.format, &context.notes);
+    let mut printer = IdPrinter::new(context.format, &context.notes);
     // Ctrl-C usually also kills the program that writes to stdin, in the middle of a line, and that partial line must
     // not become a record. The signal is sent before stdin closes, and the kernel delivers it to this thread rather
     // than to the reading thread. So the check is reliable only here.
-    let append_unterminated = |bytes: &[u8], previous| match stop.exit_by_now() {
+    let append_unterminated = |bytes: &[u8], previous| match stop.poll_exit() {
         Some(exit) => Ok(Err(exit)),
-        None => log.append_batch_async(&behind(previous, type_no, bytes)).map(Ok).map_err(Failure::from),
+        None => {
+            log.append_batch_async(&batch_after(previous, type_no, bytes)).map(Ok).map_err(CommandError::from)
+        }
     };
-    let result = printer.print(&events, append_unterminated);
+    let result = printer.print_events(&events, append_unterminated);
     let finished = printer.finish();
     // Closing the log waits for all appends in flight. The reading thread may still be blocked on stdin, but it can no
     // longer append.
-    let closed = log.close().map_err(Failure::from);
-    let exit = result.map_err(go_on_behind)?;
-    finished.and(closed).map_err(go_on_behind)?;
+    let closed = log.close().map_err(CommandError::from);
+    let exit = result.map_err(with_resume_hint)?;
+    finished.and(closed).map_err(with_resume_hint)?;
     Ok(exit)
 }
 
 /// Adds a hint to a disk-full error: records may be in the log although their ids were not printed, so rerunning the
 /// same command could duplicate them.
-fn go_on_behind(failure: Failure) -> Failure {
+fn with_resume_hint(failure: CommandError) -> CommandError {
     match failure.exit {
         Exit::DiskFull => failure.hint(
             "records with printed ids are kept, and maybe some after them: `loghold log ls` shows the last one",
@@ -96,15 +98,15 @@ fn go_on_behind(failure: Failure) -> Failure {
 
 /// Returns a conditional append that succeeds only directly after the record `previous`. If one append fails because
 /// the disk is briefly full, the appends pipelined after it then fail too, instead of leaving a gap in the input.
-fn behind(previous: Option<TransId>, type_no: TypeNo, bytes: &[u8]) -> Batch<'_> {
+fn batch_after(previous: Option<TransId>, type_no: TypeNo, bytes: &[u8]) -> Batch<'_> {
     let batch = Batch::new().push(type_no, bytes);
     if previous.is_some() { batch.expect_last(previous) } else { batch }
 }
 
 /// Prints the ids of appended records.
-pub(super) struct Printer {
-    out: Stream,
-    meter: Option<Meter>,
+pub(super) struct IdPrinter {
+    out: OutputWriter,
+    meter: Option<ProgressMeter>,
     bytes: u64,
 }
 
@@ -113,29 +115,29 @@ struct Appended {
     id: u64,
 }
 
-impl Printer {
-    pub(super) fn new(format: OutputFormat, notes: &Notes) -> Printer {
+impl IdPrinter {
+    pub(super) fn new(format: OutputFormat, notes: &Notes) -> IdPrinter {
         // On a terminal, the printed ids already show the progress.
-        let meter = (!io::stdout().is_terminal()).then(|| Meter::new(notes, "appended"));
-        Printer { out: Stream::new(format), meter, bytes: 0 }
+        let meter = (!io::stdout().is_terminal()).then(|| ProgressMeter::new(notes, "appended"));
+        IdPrinter { out: OutputWriter::new(format), meter, bytes: 0 }
     }
 
-    fn print(
+    fn print_events(
         &mut self,
         events: &Receiver<Event>,
-        append_unterminated: impl Fn(&[u8], Option<TransId>) -> Outcome<Result<Ticket, Exit>>,
-    ) -> Outcome<Exit> {
+        append_unterminated: impl Fn(&[u8], Option<TransId>) -> CommandResult<Result<Ticket, Exit>>,
+    ) -> CommandResult<Exit> {
         loop {
             let event = if let Ok(event) = events.try_recv() {
                 event
             } else {
                 self.flush()?;
                 let message = "the thread that reads the input has ended";
-                events.recv().map_err(|_| Failure::new(Exit::Error, message))?
+                events.recv().map_err(|_| CommandError::new(Exit::Error, message))?
             };
             let (ticket, bytes) = match event {
                 Event::Appended(ticket, bytes) => (ticket, bytes),
-                Event::Rest(rest, previous) => match append_unterminated(&rest, previous)? {
+                Event::UnterminatedLine(rest, previous) => match append_unterminated(&rest, previous)? {
                     Ok(ticket) => (ticket, rest.len()),
                     Err(exit) => return Ok(exit),
                 },
@@ -150,10 +152,10 @@ impl Printer {
     }
 
     /// Prints the ids of consecutive records.
-    pub(super) fn print_ids(&mut self, ids: Range<u64>, bytes: usize) -> Outcome<()> {
+    pub(super) fn print_ids(&mut self, ids: Range<u64>, bytes: usize) -> CommandResult<()> {
         for id in ids {
             let printed = self.out.write(|| Appended { id }, |out, _| writeln!(out, "{id}"));
-            printed.map_err(|failure| self.unprinted(failure))?;
+            printed.map_err(|failure| self.with_append_notice(failure))?;
         }
         self.bytes += bytes as u64;
         if let Some(meter) = &mut self.meter {
@@ -162,21 +164,21 @@ impl Printer {
         Ok(())
     }
 
-    pub(super) fn flush(&mut self) -> Outcome<()> {
-        self.out.flush().map_err(|failure| self.unprinted(failure))
+    pub(super) fn flush(&mut self) -> CommandResult<()> {
+        self.out.flush().map_err(|failure| self.with_append_notice(failure))
     }
 
-    pub(super) fn finish(mut self) -> Outcome<()> {
+    pub(super) fn finish(mut self) -> CommandResult<()> {
         drop(self.meter.take());
-        self.out.end().map_err(|failure| self.unprinted(failure))
+        self.out.finish().map_err(|failure| self.with_append_notice(failure))
     }
 
     /// Extends an output error to say that records were appended even though their ids were not printed.
-    fn unprinted(&self, failure: Failure) -> Failure {
+    fn with_append_notice(&self, failure: CommandError) -> CommandError {
         if self.out.count == 0 {
             return failure;
         }
         let message = format!("{}; records were appended, but not all of their ids printed", failure.message);
-        Failure { message, ..failure }
+        CommandError { message, ..failure }
     }
 }

@@ -7,9 +7,9 @@ use std::path::Path;
 
 use serde::Serialize;
 
-use crate::commands::log::meter::{Meter, while_working};
-use crate::commands::log::{Context, check};
-use crate::process::exit::{Exit, Failure, Outcome};
+use crate::commands::log::meter::{ProgressMeter, run_with_progress};
+use crate::commands::log::{LogContext, check};
+use crate::process::exit::{CommandError, CommandResult, Exit};
 use crate::reports::path::PathReport;
 use crate::terminal::output::{or_none, print_object};
 use quantity::show_bytes;
@@ -26,20 +26,20 @@ struct BackupReport {
     bytes: u64,
 }
 
-pub(crate) fn run(context: &Context, to: &Path) -> Outcome<Exit> {
+pub(crate) fn run(context: &LogContext, to: &Path) -> CommandResult<Exit> {
     let reader = context.reader()?;
-    let meter = Meter::new(&context.notes, "copying");
+    let meter = ProgressMeter::new(&context.notes, "copying");
     // Give an existing empty directory the log's permissions. A directory that the backup creates is already private,
     // and a non-empty one is rejected below and must stay untouched.
     let entries = host::Disk::open_existing(to).and_then(|disk| disk.list(Path::new("")));
     if entries.is_ok_and(|entries| entries.iter().all(|entry| entry.name == "lost+found"))
         && let Err(error) = host::restrict_like(to, context.dir()?)
     {
-        context.notes.say(&format!("{} cannot get the permissions of the log: {error}", to.display()));
+        context.notes.note(&format!("{} cannot get the permissions of the log: {error}", to.display()));
     }
     let target = to.to_owned();
-    let copied = while_working(meter, || 0, move || reader.backup(target))?;
-    let copied = copied.map_err(|error| of_backup(error, to))?;
+    let copied = run_with_progress(meter, || 0, move || reader.backup(target))?;
+    let copied = copied.map_err(|error| backup_error(error, to))?;
     let ids = copied.findings.ids;
     let report = BackupReport {
         path: PathReport::new(to),
@@ -51,7 +51,7 @@ pub(crate) fn run(context: &Context, to: &Path) -> Outcome<Exit> {
     };
     print_object(context.format, &report, || {
         vec![
-            ("path", report.path.shown().to_string()),
+            ("path", report.path.as_str().to_string()),
             ("first", or_none(report.first)),
             ("last", or_none(report.last)),
             ("records", report.records.to_string()),
@@ -62,17 +62,17 @@ pub(crate) fn run(context: &Context, to: &Path) -> Outcome<Exit> {
     if copied.findings.is_sound() {
         return Ok(Exit::Done);
     }
-    check::say(context, &copied.findings);
-    Err(Failure::new(Exit::Corrupt, "the log is damaged, and so is its copy")
+    check::print_summary(context, &copied.findings);
+    Err(CommandError::new(Exit::Corrupt, "the log is damaged, and so is its copy")
         .hint("run `loghold log check` on both; older backups may be whole"))
 }
 
 /// Converts a backup error. A partial copy is never a valid log, because the log's parameters are written last.
-fn of_backup(error: rtrans::Error, to: &Path) -> Failure {
+fn backup_error(error: rtrans::Error, to: &Path) -> CommandError {
     match error {
-        rtrans::Error::Exists { path } => Failure::usage(format!("{} is not empty", path.display()))
+        rtrans::Error::Exists { path } => CommandError::usage(format!("{} is not empty", path.display()))
             .hint("a backup needs an empty directory: name another, or remove the rest of a backup that was stopped"),
-        rtrans::Error::DiskFull(cause) => Failure::new(Exit::DiskFull, cause.to_string())
+        rtrans::Error::DiskFull(cause) => CommandError::new(Exit::DiskFull, cause.to_string())
             .hint(format!("the copy in {} is no log yet: remove it, free some room and begin again", to.display())),
         other => other.into(),
     }

@@ -3,9 +3,9 @@
 use rtrans::{CheckProgress, Finding, FindingKind, Findings, Severity, check_watched};
 use serde::Serialize;
 
-use crate::commands::log::Context;
-use crate::commands::log::meter::Meter;
-use crate::process::exit::{Exit, Failure, Outcome};
+use crate::commands::log::LogContext;
+use crate::commands::log::meter::ProgressMeter;
+use crate::process::exit::{CommandError, CommandResult, Exit};
 use crate::terminal::output::print_rows;
 use quantity::{counted, show_bytes};
 
@@ -25,7 +25,7 @@ struct FindingReport {
 
 const HEADINGS: [&str; 6] = ["SEVERITY", "KIND", "RECORDS", "FILE", "BYTE", "WHAT"];
 
-fn report(finding: &Finding) -> FindingReport {
+fn finding_report(finding: &Finding) -> FindingReport {
     FindingReport {
         severity: finding.severity.name(),
         kind: finding.kind.name(),
@@ -48,29 +48,29 @@ fn cells(report: &FindingReport) -> Vec<String> {
     vec![report.severity.to_string(), report.kind.to_string(), records, path, offset, report.what.clone()]
 }
 
-pub(crate) fn run(context: &Context, rate: Option<u64>) -> Outcome<Exit> {
+pub(crate) fn run(context: &LogContext, rate: Option<u64>) -> CommandResult<Exit> {
     let disk = context.disk()?;
-    let mut meter = Meter::new(&context.notes, "checked");
+    let mut meter = ProgressMeter::new(&context.notes, "checked");
     let findings = check_watched(&disk, &mut |progress: CheckProgress| {
         meter.show(progress.bytes_done, Some(progress.bytes_all), String::new);
         if let Some(rate) = rate {
-            meter.keep_to(rate, progress.bytes_done);
+            meter.throttle(rate, progress.bytes_done);
         }
         Ok(())
     });
     drop(meter);
     let findings = findings?;
-    say(context, &findings);
-    let reports: Vec<FindingReport> = findings.list.iter().map(report).collect();
+    print_summary(context, &findings);
+    let reports: Vec<FindingReport> = findings.list.iter().map(finding_report).collect();
     print_rows(context.format, &HEADINGS, &reports, cells)?;
     match findings.worst() {
-        Some(Severity::Damage) => Err(damaged(&findings)),
+        Some(Severity::Damage) => Err(corruption_error(&findings)),
         _ => Ok(Exit::Done),
     }
 }
 
 /// Prints a note with the number of records, files and bytes that were verified.
-pub(crate) fn say(context: &Context, findings: &Findings) {
+pub(crate) fn print_summary(context: &LogContext, findings: &Findings) {
     if findings.files == 0 && !findings.list.is_empty() {
         return;
     }
@@ -79,21 +79,21 @@ pub(crate) fn say(context: &Context, findings: &Findings) {
     let bytes = show_bytes(findings.bytes);
     let files = counted(findings.files, "file");
     let are = if findings.records == 1 { "is as it was" } else { "are as they were" };
-    context.notes.say(&format!("{records} in {files} ({bytes}) {are} written{ids}"));
+    context.notes.note(&format!("{records} in {files} ({bytes}) {are} written{ids}"));
 }
 
-fn damaged(findings: &Findings) -> Failure {
+fn corruption_error(findings: &Findings) -> CommandError {
     let is_damage = |finding: &&Finding| finding.severity == Severity::Damage;
     let damage: Vec<&Finding> = findings.list.iter().filter(is_damage).collect();
     if damage.iter().any(|finding| finding.kind == FindingKind::Metadata) {
         let message = "the log's parameters are damaged, and without them nothing can be read";
-        return Failure::new(Exit::Corrupt, message)
+        return CommandError::new(Exit::Corrupt, message)
             .hint("`loghold log repair` can often find out what they were");
     }
     let ids = damage.iter().filter_map(|finding| finding.at.ids);
     let lost = ids.map(|(first, last)| last.get().saturating_sub(first.get()).saturating_add(1)).sum::<u64>();
     let places = counted(damage.len(), "damaged place");
     let records = counted(lost, "record");
-    Failure::new(Exit::Corrupt, format!("{places}, {records} cannot be read"))
+    CommandError::new(Exit::Corrupt, format!("{places}, {records} cannot be read"))
         .hint("restore the log from a backup, or see what `loghold log repair` would do")
 }

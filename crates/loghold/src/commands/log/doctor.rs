@@ -7,8 +7,8 @@ use rtrans::Error;
 use rtrans::doctor::{Sample, measure};
 use serde::Serialize;
 
-use crate::commands::log::Context;
-use crate::process::exit::{Exit, Failure, Outcome};
+use crate::commands::log::LogContext;
+use crate::process::exit::{CommandError, CommandResult, Exit};
 use crate::reports::path::PathReport;
 use crate::terminal::output::print_object;
 
@@ -26,14 +26,14 @@ struct DoctorReport {
     warnings: Vec<String>,
 }
 
-pub(crate) fn run(context: &Context, dir: Option<&Path>) -> Outcome<Exit> {
+pub(crate) fn run(context: &LogContext, dir: Option<&Path>) -> CommandResult<Exit> {
     let dir = match dir {
         Some(dir) => dir,
         None => context.dir()?,
     };
     let measured = measure(dir).map_err(|error| match error {
         Error::NotALog { path } => {
-            Failure::new(Exit::NotFound, format!("{} is no directory", path.display()))
+            CommandError::new(Exit::NotFound, format!("{} is no directory", path.display()))
                 .hint("name the directory where a log is, or is to be")
         }
         other => other.into(),
@@ -48,10 +48,12 @@ pub(crate) fn run(context: &Context, dir: Option<&Path>) -> Outcome<Exit> {
         large_p50_us: measured.large.p50.as_micros(),
         warnings: measured.warnings.clone(),
     };
-    let percentiles = |sample: Sample| format!("{} (99th percentile {})", show(sample.p50), show(sample.p99));
+    let percentiles = |sample: Sample| {
+        format!("{} (99th percentile {})", format_latency(sample.p50), format_latency(sample.p99))
+    };
     print_object(context.format, &report, || {
         vec![
-            ("path", report.path.shown().to_string()),
+            ("path", report.path.as_str().to_string()),
             ("file system", report.file_system.clone()),
             ("4 KiB over old bytes, synced", percentiles(measured.overwrite)),
             ("4 KiB at the end, synced", percentiles(measured.extend)),
@@ -59,12 +61,12 @@ pub(crate) fn run(context: &Context, dir: Option<&Path>) -> Outcome<Exit> {
         ]
     })?;
     for warning in &report.warnings {
-        context.notes.say(warning);
+        context.notes.note(warning);
     }
     Ok(Exit::Done)
 }
 
-fn show(latency: Duration) -> String {
+fn format_latency(latency: Duration) -> String {
     let micros = latency.as_micros();
     if micros < 1000 {
         format!("{micros} us")

@@ -8,19 +8,19 @@ use rtrans::{Error, Log, Options, Reader, TransId, resume_import};
 use serde::Serialize;
 
 use crate::args::log::ImportLogArguments;
-use crate::commands::log::meter::{Meter, while_working};
-use crate::commands::log::{Context, options_of};
-use crate::process::exit::{Exit, Failure, Outcome};
-use crate::process::input::read_if_there;
-use crate::process::stop::Stop;
+use crate::commands::log::meter::{ProgressMeter, run_with_progress};
+use crate::commands::log::{LogContext, open_options};
+use crate::process::exit::{CommandError, CommandResult, Exit};
+use crate::process::input::read_if_exists;
+use crate::process::stop::StopFlag;
 use crate::terminal::output::{or_none, print_object};
 use quantity::counted;
 
 /// The name of the marker file in the target log's directory. It exists while an import is unfinished.
-const MARK: &str = "importing";
+const MARKER_FILE: &str = "importing";
 
 /// The size limit of the marker file, which holds only a path and a record id.
-const MARK_BYTES_MAX: usize = 64 << 10;
+const MARKER_BYTES_MAX: usize = 64 << 10;
 
 /// A summary of the import.
 #[derive(Debug, Serialize)]
@@ -35,38 +35,40 @@ struct ImportReport {
     lost: u64,
 }
 
-pub(crate) fn run(context: &Context, arguments: &ImportLogArguments) -> Outcome<Exit> {
+pub(crate) fn run(context: &LogContext, arguments: &ImportLogArguments) -> CommandResult<Exit> {
     // Open the source log first, so that a wrong path does not leave an empty target log behind.
     let from = Reader::open(&arguments.from).map_err(|error| match error {
-        Error::NotALog { path } => Failure::new(Exit::NotFound, format!("{} holds no log", path.display()))
-            .hint("name the directory of the log that is to be copied"),
+        Error::NotALog { path } => {
+            CommandError::new(Exit::NotFound, format!("{} holds no log", path.display()))
+                .hint("name the directory of the log that is to be copied")
+        }
         other => other.into(),
     })?;
-    if is_same(&arguments.from, context.dir()?) {
-        return Err(Failure::usage("a log is not imported into itself"));
+    if is_same_dir(&arguments.from, context.dir()?) {
+        return Err(CommandError::usage("a log is not imported into itself"));
     }
-    let options = options_of(arguments.create, &arguments.parameters)?;
-    let scheduling = context.schedule(arguments.scheduling);
+    let options = open_options(arguments.create, &arguments.parameters)?;
+    let scheduling = context.apply_scheduling(arguments.scheduling);
     let log = context.writer(&Options { scheduling, ..options })?;
-    let meter = Meter::new(&context.notes, "imported");
+    let meter = ProgressMeter::new(&context.notes, "imported");
     let disk = context.disk()?;
-    let marker = mark_of(context, &log, &disk, &arguments.from)?;
-    marker.leave(&disk)?;
+    let marker = resume_or_new_marker(context, &log, &disk, &arguments.from)?;
+    marker.write(&disk)?;
     let to = log.clone();
     let log_to_close = log.clone();
     // On a signal, close the log. Further appends then fail, which aborts the import.
-    let stop = Stop::listen(move |_| drop(log_to_close.close()))?;
+    let stop = StopFlag::listen(move |_| drop(log_to_close.close()))?;
     let after = TransId::new(marker.after);
     let work = move || resume_import(&from, &to, after);
-    let imported = while_working(meter, || log.metrics().bytes, work)?;
+    let imported = run_with_progress(meter, || log.metrics().bytes, work)?;
     let last_id = log.next_id().previous();
     let closed = log.close();
     let imported = match (imported, closed) {
         (Ok(imported), Ok(())) => imported,
-        (Err(error), _) | (_, Err(error)) => return Err(of_import(error, stop.exit(), &marker, last_id)),
+        (Err(error), _) | (_, Err(error)) => return Err(import_error(error, stop.exit(), &marker, last_id)),
     };
     // Everything is synced, so there is nothing left to resume.
-    Mark::take_away(&disk)?;
+    ImportMarker::remove(&disk)?;
     let report = ImportReport {
         records: imported.records,
         found: imported.found,
@@ -87,10 +89,10 @@ pub(crate) fn run(context: &Context, arguments: &ImportLogArguments) -> Outcome<
         return Ok(Exit::Done);
     }
     for damage in imported.damaged.iter().take(10) {
-        context.notes.say(&format!("damaged: {damage}"));
+        context.notes.note(&format!("damaged: {damage}"));
     }
     let lost = counted(imported.lost, "record");
-    Err(Failure::new(
+    Err(CommandError::new(
         Exit::Corrupt,
         format!("{lost} of the other log could not be read, and are not in this one"),
     ))
@@ -98,12 +100,17 @@ pub(crate) fn run(context: &Context, arguments: &ImportLogArguments) -> Outcome<
 
 /// Returns the marker for this import. If an earlier import was interrupted and some of its records are still in the
 /// log, returns that import's marker, so that it is resumed.
-fn mark_of(context: &Context, log: &Log, disk: &Disk, from: &Path) -> Outcome<Mark> {
+fn resume_or_new_marker(
+    context: &LogContext,
+    log: &Log,
+    disk: &Disk,
+    from: &Path,
+) -> CommandResult<ImportMarker> {
     let last = log.next_id().previous().map_or(0, TransId::get);
-    if let Some(marker) = Mark::read(disk)?.filter(|marker| marker.after < last) {
+    if let Some(marker) = ImportMarker::read(disk)?.filter(|marker| marker.after < last) {
         let message =
             format!("continuing an import from {} that began after record {}", marker.from, marker.after);
-        context.notes.say(&message);
+        context.notes.note(&message);
         return Ok(marker);
     }
     let from = from.canonicalize().unwrap_or_else(|_| from.to_owned());
@@ -112,28 +119,33 @@ fn mark_of(context: &Context, log: &Log, disk: &Disk, from: &Path) -> Outcome<Ma
             "all of {} is copied after record {last}, also the records that a finished import has copied before",
             from.display()
         );
-        context.notes.say(&message);
+        context.notes.note(&message);
     }
-    Ok(Mark { after: last, from: from.to_string_lossy().into_owned() })
+    Ok(ImportMarker { after: last, from: from.to_string_lossy().into_owned() })
 }
 
 /// Converts an import error, with a hint on how many records were copied and how to resume or undo the import.
-fn of_import(error: Error, signal: Option<Exit>, marker: &Mark, last: Option<TransId>) -> Failure {
+fn import_error(
+    error: Error,
+    signal: Option<Exit>,
+    marker: &ImportMarker,
+    last: Option<TransId>,
+) -> CommandError {
     if let Error::Unsupported { .. } = error {
-        return Failure::usage(format!(
+        return CommandError::usage(format!(
             "an import from {} was cut off, and the records after {} are not all from the log that is named now",
             marker.from, marker.after
         ))
         .hint(format!(
-            "name that log to continue with it, or remove the records after {0}: `loghold log truncate --after {0}`; where those records are to stay, remove the file {MARK} in the log's directory",
+            "name that log to continue with it, or remove the records after {0}: `loghold log truncate --after {0}`; where those records are to stay, remove the file {MARKER_FILE} in the log's directory",
             marker.after
         ));
     }
-    let failure = Failure::from(error);
+    let failure = CommandError::from(error);
     if failure.exit == Exit::Usage {
         return failure;
     }
-    let failure = signal.map_or(failure, |exit| Failure::new(exit, "stopped"));
+    let failure = signal.map_or(failure, |exit| CommandError::new(exit, "stopped"));
     match last.map_or(0, TransId::get).saturating_sub(marker.after) {
         0 => failure,
         count => failure.hint(format!(
@@ -145,55 +157,56 @@ fn of_import(error: Error, signal: Option<Exit>, marker: &Mark, last: Option<Tra
 }
 
 /// Returns whether two paths resolve to the same directory. Returns `false` if either does not exist.
-fn is_same(left: &Path, right: &Path) -> bool {
+fn is_same_dir(left: &Path, right: &Path) -> bool {
     left.canonicalize().is_ok_and(|left| right.canonicalize().is_ok_and(|right| left == right))
 }
 
 /// Records where an unfinished import began. If the import is killed, the next run resumes it, and checks the records
 /// that were already copied against the source.
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Mark {
+struct ImportMarker {
     /// The last record id of the target log when the import began, or 0 if there was none.
     after: u64,
     /// The source log's directory.
     from: String,
 }
 
-impl Mark {
+impl ImportMarker {
     /// Reads the marker file of an unfinished import, if there is one.
-    fn read(disk: &Disk) -> Outcome<Option<Mark>> {
-        let bytes = read_if_there(disk, Path::new(MARK), MARK_BYTES_MAX).map_err(|error| failed(&error))?;
+    fn read(disk: &Disk) -> CommandResult<Option<ImportMarker>> {
+        let bytes = read_if_exists(disk, Path::new(MARKER_FILE), MARKER_BYTES_MAX)
+            .map_err(|error| marker_io_error(&error))?;
         let Some(bytes) = bytes else { return Ok(None) };
-        let marker = String::from_utf8(bytes).ok().and_then(|text| Mark::parse(&text));
+        let marker = String::from_utf8(bytes).ok().and_then(|text| ImportMarker::parse(&text));
         let damaged = || {
-            Failure::usage(format!(
-                "the file `{MARK}` in the log's directory is none that an import has left"
+            CommandError::usage(format!(
+                "the file `{MARKER_FILE}` in the log's directory is none that an import has left"
             ))
             .hint("remove it when no import into this log was cut off")
         };
         marker.ok_or_else(damaged).map(Some)
     }
 
-    fn parse(text: &str) -> Option<Mark> {
+    fn parse(text: &str) -> Option<ImportMarker> {
         let (after, from) = text.strip_suffix('\n')?.strip_prefix("after ")?.split_once("\nfrom ")?;
-        Some(Mark { after: after.parse().ok()?, from: from.to_owned() })
+        Some(ImportMarker { after: after.parse().ok()?, from: from.to_owned() })
     }
 
     /// Writes the marker file durably. Must be called before the first record is appended.
-    fn leave(&self, disk: &Disk) -> Outcome<()> {
+    fn write(&self, disk: &Disk) -> CommandResult<()> {
         let text = format!("after {}\nfrom {}\n", self.after, self.from);
-        disk.publish_file(Path::new(MARK), text.as_bytes()).map_err(|error| Error::from(error).into())
+        disk.publish_file(Path::new(MARKER_FILE), text.as_bytes()).map_err(|error| Error::from(error).into())
     }
 
     /// Removes the marker file after a complete import. The removal is not synced: if a power failure brings the file
     /// back, the next import finds that all records are already there.
-    fn take_away(disk: &Disk) -> Outcome<()> {
-        disk.remove_file(Path::new(MARK)).map_err(|error| failed(&error))
+    fn remove(disk: &Disk) -> CommandResult<()> {
+        disk.remove_file(Path::new(MARKER_FILE)).map_err(|error| marker_io_error(&error))
     }
 }
 
-fn failed(error: &io::Error) -> Failure {
-    Failure::io(format!("the file `{MARK}` of an import"), error)
+fn marker_io_error(error: &io::Error) -> CommandError {
+    CommandError::io(format!("the file `{MARKER_FILE}` of an import"), error)
 }
 
 #[cfg(test)]
@@ -201,13 +214,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_mark_is_read_back_whatever_the_path() {
+    fn a_marker_is_read_back_whatever_the_path() {
         for from in ["/logs/old", "", "a\nfrom b", "after 7"] {
-            let marker = Mark { after: 7, from: from.to_owned() };
-            assert_eq!(Mark::parse(&format!("after 7\nfrom {from}\n")), Some(marker));
+            let marker = ImportMarker { after: 7, from: from.to_owned() };
+            assert_eq!(ImportMarker::parse(&format!("after 7\nfrom {from}\n")), Some(marker));
         }
         for text in ["", "after 7", "after x\nfrom y\n", "after 7\nfrom y"] {
-            assert_eq!(Mark::parse(text), None, "{text:?}");
+            assert_eq!(ImportMarker::parse(text), None, "{text:?}");
         }
     }
 }

@@ -10,8 +10,8 @@ use rtrans::{Create, Options, Parameters, TransId};
 use serde::Serialize;
 
 use crate::args::log::ParametersArguments;
-use crate::commands::log::Context;
-use crate::process::exit::{Exit, Failure, Outcome};
+use crate::commands::log::LogContext;
+use crate::process::exit::{CommandError, CommandResult, Exit};
 use crate::reports::path::PathReport;
 use crate::terminal::output::{or_none, print_object};
 use quantity::show_bytes;
@@ -36,18 +36,18 @@ struct Overview {
     gaps: Vec<(TransId, TransId)>,
 }
 
-pub(crate) fn init(context: &Context, arguments: &ParametersArguments) -> Outcome<Exit> {
+pub(crate) fn init(context: &LogContext, arguments: &ParametersArguments) -> CommandResult<Exit> {
     let parameters = Some(arguments.resolved());
     context.writer(&Options { parameters, create: Create::New, ..Options::default() })?.close()?;
     run(context)
 }
 
-pub(crate) fn run(context: &Context) -> Outcome<Exit> {
+pub(crate) fn run(context: &LogContext) -> CommandResult<Exit> {
     let reader = context.reader()?;
     let disk = context.disk()?;
     let next = reader.next_id();
     let first = reader.first().filter(|first| *first < next);
-    let data_files = data_files(&disk).map_err(|error| Failure::io("listing the log", &error))?;
+    let data_files = data_file_stats(&disk).map_err(|error| CommandError::io("listing the log", &error))?;
     let overview = Overview {
         path: PathReport::new(disk.root()),
         first,
@@ -63,7 +63,7 @@ pub(crate) fn run(context: &Context) -> Outcome<Exit> {
     print_object(context.format, &overview, || {
         let gaps = overview.gaps.iter().map(|(first, last)| format!("{first}..={last}")).collect::<Vec<_>>();
         let mut parts = vec![
-            ("path", overview.path.shown().to_string()),
+            ("path", overview.path.as_str().to_string()),
             ("first", or_none(overview.first)),
             ("last", or_none(overview.last)),
             ("next", overview.next.to_string()),
@@ -73,13 +73,13 @@ pub(crate) fn run(context: &Context) -> Outcome<Exit> {
             ("consumers", overview.consumers.to_string()),
             ("gaps", if gaps.is_empty() { "none".to_string() } else { gaps.join(", ") }),
         ];
-        parts.extend(named(overview.parameters).map(|(name, value)| (name, value.to_string())));
+        parts.extend(parameter_fields(overview.parameters).map(|(name, value)| (name, value.to_string())));
         parts
     })
 }
 
 /// Returns the log's parameters under the names that the original `rtrans` program uses.
-fn named(parameters: Parameters) -> [(&'static str, u64); 7] {
+fn parameter_fields(parameters: Parameters) -> [(&'static str, u64); 7] {
     [
         ("format_version", parameters.format_version.into()),
         ("size_per_index", parameters.size_per_index.into()),
@@ -99,7 +99,7 @@ struct DataFileStats {
 }
 
 /// Counts the data files of a log. Files that are deleted concurrently are skipped.
-fn data_files(disk: &Disk) -> std::io::Result<DataFileStats> {
+fn data_file_stats(disk: &Disk) -> std::io::Result<DataFileStats> {
     let mut stats = DataFileStats::default();
     for dir in disk.list(Path::new(""))? {
         let is_numbered = dir.name.to_str().is_some_and(|name| name.parse::<u64>().is_ok());

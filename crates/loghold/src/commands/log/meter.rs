@@ -9,36 +9,36 @@ use std::time::Duration;
 use host::Clock;
 use indicatif::{ProgressBar, ProgressStyle};
 
-use crate::process::exit::{Failure, Outcome};
-use crate::process::runtime::start_thread;
+use crate::process::exit::{CommandError, CommandResult};
+use crate::process::runtime::spawn_detached;
 use crate::terminal::notes::Notes;
 use quantity::{show_bytes, show_duration};
 
 /// On a terminal, progress is first shown after this delay, so short operations show none.
-const QUIET: Duration = Duration::from_secs(1);
+const TERMINAL_DELAY: Duration = Duration::from_secs(1);
 
 /// The delay before the first plain line. The interval then doubles with each line, up to a day, so that a long run
 /// does not flood a service's log.
-const FIRST_LINE: Duration = Duration::from_secs(5);
-const LINE_EVERY_MAX: Duration = Duration::from_hours(24);
+const FIRST_LINE_DELAY: Duration = Duration::from_secs(5);
+const LINE_INTERVAL_MAX: Duration = Duration::from_hours(24);
 
 /// How often the line on a terminal is redrawn.
-const DRAW_EVERY: Duration = Duration::from_millis(200);
+const REDRAW_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Shows the progress of one operation. Dropping it clears the line on the terminal.
 #[derive(Debug)]
-pub(crate) struct Meter {
+pub(crate) struct ProgressMeter {
     verb: &'static str,
     clock: Clock,
-    began: Duration,
-    next_at: Duration,
+    started_at: Duration,
+    next_update_at: Duration,
     bar: Option<ProgressBar>,
     is_quiet: bool,
 }
 
-impl Meter {
+impl ProgressMeter {
     /// `verb` starts each progress line, as in `checked 1.20 GiB`.
-    pub(crate) fn new(notes: &Notes, verb: &'static str) -> Meter {
+    pub(crate) fn new(notes: &Notes, verb: &'static str) -> ProgressMeter {
         let clock = Clock::system();
         let began = clock.monotonic();
         let bar = (!notes.is_quiet() && std::io::stderr().is_terminal()).then(|| {
@@ -46,12 +46,19 @@ impl Meter {
                 ProgressStyle::with_template("{msg}").unwrap_or_else(|_| ProgressStyle::default_bar());
             ProgressBar::new(0).with_style(style)
         });
-        let next_at = if bar.is_some() { QUIET } else { FIRST_LINE };
-        Meter { verb, clock, began, next_at, bar, is_quiet: notes.is_quiet() }
+        let next_at = if bar.is_some() { TERMINAL_DELAY } else { FIRST_LINE_DELAY };
+        ProgressMeter {
+            verb,
+            clock,
+            started_at: began,
+            next_update_at: next_at,
+            bar,
+            is_quiet: notes.is_quiet(),
+        }
     }
 
     /// Adds a progress bar, if stderr is a terminal and the total size is known.
-    pub(crate) fn with_bar(self, bytes_total: Option<u64>) -> Meter {
+    pub(crate) fn with_bar(self, bytes_total: Option<u64>) -> ProgressMeter {
         let style = ProgressStyle::with_template("[{bar:20}] {wide_msg}").ok();
         if let (Some(bar), Some(bytes_total), Some(style)) = (&self.bar, bytes_total, style) {
             bar.set_style(style.progress_chars("=> "));
@@ -67,14 +74,17 @@ impl Meter {
         bytes_total: Option<u64>,
         suffix: impl FnOnce() -> String,
     ) {
-        let elapsed = self.clock.monotonic().saturating_sub(self.began);
-        if self.is_quiet || elapsed < self.next_at {
+        let elapsed = self.clock.monotonic().saturating_sub(self.started_at);
+        if self.is_quiet || elapsed < self.next_update_at {
             return;
         }
-        let interval =
-            if self.bar.is_some() { DRAW_EVERY } else { elapsed.clamp(FIRST_LINE, LINE_EVERY_MAX) };
-        self.next_at = elapsed.saturating_add(interval);
-        let line = format!("{}{}", summary(self.verb, elapsed, bytes_done, bytes_total), suffix());
+        let interval = if self.bar.is_some() {
+            REDRAW_INTERVAL
+        } else {
+            elapsed.clamp(FIRST_LINE_DELAY, LINE_INTERVAL_MAX)
+        };
+        self.next_update_at = elapsed.saturating_add(interval);
+        let line = format!("{}{}", progress_line(self.verb, elapsed, bytes_done, bytes_total), suffix());
         match &self.bar {
             Some(bar) => {
                 bar.set_message(line);
@@ -86,11 +96,11 @@ impl Meter {
     }
 
     /// Limits the rate: sleeps until the average rate since the start is at most `bytes_per_second_max`.
-    pub(crate) fn keep_to(&self, bytes_per_second_max: u64, bytes_done: u64) {
+    pub(crate) fn throttle(&self, bytes_per_second_max: u64, bytes_done: u64) {
         let millis = u128::from(bytes_done).saturating_mul(1000) / u128::from(bytes_per_second_max.max(1));
         let due = Duration::from_millis(u64::try_from(millis).unwrap_or(u64::MAX));
         loop {
-            let left = due.saturating_sub(self.clock.monotonic().saturating_sub(self.began));
+            let left = due.saturating_sub(self.clock.monotonic().saturating_sub(self.started_at));
             if left.is_zero() {
                 return;
             }
@@ -101,7 +111,7 @@ impl Meter {
 }
 
 /// Formats a progress line, such as `checked 1.20 GiB of 3.40 GiB, 350 MiB/s, 6s left`.
-fn summary(verb: &str, elapsed: Duration, done: u64, total: Option<u64>) -> String {
+fn progress_line(verb: &str, elapsed: Duration, done: u64, total: Option<u64>) -> String {
     let millis = u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX).max(1);
     let rate = done.saturating_mul(1000) / millis;
     let of_total = total.map_or_else(String::new, |total| format!(" of {}", show_bytes(total)));
@@ -116,19 +126,19 @@ fn summary(verb: &str, elapsed: Duration, done: u64, total: Option<u64>) -> Stri
 }
 
 /// Runs `work` on a separate thread, and shows its progress. `progress` returns the number of bytes processed so far.
-pub(crate) fn while_working<T: Send + 'static>(
-    mut meter: Meter,
+pub(crate) fn run_with_progress<T: Send + 'static>(
+    mut meter: ProgressMeter,
     progress: impl Fn() -> u64,
     work: impl FnOnce() -> T + Send + 'static,
-) -> Outcome<T> {
+) -> CommandResult<T> {
     let (sender, receiver) = sync_channel(1);
-    start_thread("work", move || drop(sender.send(work())))?;
+    spawn_detached("work", move || drop(sender.send(work())))?;
     loop {
-        match receiver.recv_timeout(DRAW_EVERY) {
+        match receiver.recv_timeout(REDRAW_INTERVAL) {
             Ok(result) => return Ok(result),
             Err(RecvTimeoutError::Timeout) => meter.show(progress(), None, String::new),
             Err(RecvTimeoutError::Disconnected) => {
-                return Err(Failure::new(
+                return Err(CommandError::new(
                     crate::process::exit::Exit::Error,
                     "the work ended without an outcome",
                 ));
@@ -143,12 +153,12 @@ mod tests {
 
     #[test]
     fn the_line_says_how_far_how_fast_and_how_long() {
-        let line = summary("checked", Duration::from_secs(4), 1 << 30, Some(3 << 30));
+        let line = progress_line("checked", Duration::from_secs(4), 1 << 30, Some(3 << 30));
         assert_eq!(line, "checked 1.00 GiB of 3.00 GiB, 256 MiB/s, 8s left");
         assert_eq!(
-            summary("imported", Duration::from_secs(4), 4 << 20, None),
+            progress_line("imported", Duration::from_secs(4), 4 << 20, None),
             "imported 4.00 MiB, 1.00 MiB/s"
         );
-        assert_eq!(summary("copying", Duration::from_secs(4), 0, None), "copying, for 4s now");
+        assert_eq!(progress_line("copying", Duration::from_secs(4), 0, None), "copying, for 4s now");
     }
 }

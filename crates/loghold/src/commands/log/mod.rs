@@ -1,13 +1,13 @@
 //! `loghold log`: the commands that work directly on a single log directory.
 
 mod append;
-mod append_served;
+mod append_remote;
 mod backup;
 mod check;
+pub(crate) mod client;
 mod consumers;
 mod doctor;
 mod import;
-mod keeping;
 mod ls;
 pub(crate) mod meter;
 mod read;
@@ -16,7 +16,7 @@ pub(crate) mod records_out;
 #[cfg(feature = "nats")]
 mod relay;
 mod repair;
-pub(crate) mod served;
+mod retention;
 mod tail;
 pub(crate) mod trim;
 pub(crate) mod truncate;
@@ -24,8 +24,8 @@ pub(crate) mod truncate;
 use crate::args::OutputFormat;
 use crate::args::log::{LogArguments, LogCommand, ParametersArguments};
 use crate::args::settings::Settings;
-use crate::commands::log::served::ServedLog;
-use crate::process::exit::{Exit, Failure, Outcome};
+use crate::commands::log::client::LogClient;
+use crate::process::exit::{CommandError, CommandResult, Exit};
 use crate::reports::served_log::RECORD_BYTES_MAX;
 use crate::terminal::notes::Notes;
 use host::Disk;
@@ -34,43 +34,43 @@ use std::path::{Path, PathBuf};
 
 /// The settings that all `loghold log` subcommands share.
 #[derive(Debug)]
-pub(crate) struct Context {
+pub(crate) struct LogContext {
     pub(crate) format: OutputFormat,
     pub(crate) notes: Notes,
     log: Option<PathBuf>,
 }
 
-impl Context {
+impl LogContext {
     /// The log's directory.
-    fn dir(&self) -> Outcome<&Path> {
+    fn dir(&self) -> CommandResult<&Path> {
         self.log
             .as_deref()
             .filter(|dir| !dir.as_os_str().is_empty())
-            .ok_or_else(|| Failure::usage("no log is named").hint("give --log DIR, or set LOGHOLD_LOG"))
+            .ok_or_else(|| CommandError::usage("no log is named").hint("give --log DIR, or set LOGHOLD_LOG"))
     }
 
     /// Opens the log for reading. Another process may be writing it.
-    fn reader(&self) -> Outcome<Reader> {
-        Reader::open(self.dir()?).map_err(of_what_is_there)
+    fn reader(&self) -> CommandResult<Reader> {
+        Reader::open(self.dir()?).map_err(open_existing_error)
     }
 
     /// Opens the directory of an existing log.
-    fn disk(&self) -> Outcome<Disk> {
+    fn disk(&self) -> CommandResult<Disk> {
         let dir = self.dir()?;
         // If the directory cannot be accessed, opening it below reports the reason.
         if !dir.is_dir() && dir.try_exists().is_ok() {
             return Err(Error::NotALog { path: dir.to_owned() }.into());
         }
-        Disk::open(dir).map_err(|error| Failure::from(Error::from(error)))
+        Disk::open(dir).map_err(|error| CommandError::from(Error::from(error)))
     }
 
     /// Applies a scheduling priority to the calling thread, and warns if the OS grants only a lower one. Returns the
     /// requested priority, for the log's own threads.
-    fn schedule(&self, requested: Scheduling) -> Scheduling {
+    fn apply_scheduling(&self, requested: Scheduling) -> Scheduling {
         let granted = requested.apply_here();
         // Older kernels do not support the default priority, so only warn if a higher one was requested.
         if granted < requested && requested > Options::default().scheduling {
-            self.notes.say(&format!(
+            self.notes.note(&format!(
                 "--scheduling {} is not permitted: {}",
                 requested.name(),
                 granted.name()
@@ -80,21 +80,21 @@ impl Context {
     }
 
     /// Returns a client for the server that has this log open, if there is one.
-    fn served(&self) -> Outcome<Option<ServedLog>> {
-        ServedLog::find(self.dir()?)
+    fn find_server(&self) -> CommandResult<Option<LogClient>> {
+        LogClient::find(self.dir()?)
     }
 
     /// Opens the log for writing, and reports what its recovery found.
-    fn writer(&self, options: &Options) -> Outcome<Log> {
+    fn writer(&self, options: &Options) -> CommandResult<Log> {
         self.open(options, Log::open)
     }
 
-    /// Like [`Context::writer`], but `open` chooses between `Log::open` and `Log::open_follower`.
+    /// Like [`LogContext::writer`], but `open` chooses between `Log::open` and `Log::open_follower`.
     fn open<'a>(
         &'a self,
         options: &Options,
         open: fn(&'a Path, Options) -> Result<Log, Error>,
-    ) -> Outcome<Log> {
+    ) -> CommandResult<Log> {
         let dir = self.dir()?;
         // A writer takes the lock first, which would leave a lock file in a directory that has no log. A reader fails
         // without that side effect.
@@ -105,18 +105,18 @@ impl Context {
         let opened = open(dir, Options { record_bytes_max: RECORD_BYTES_MAX, ..options.clone() });
         let has_parameters = options.parameters.is_some();
         let log =
-            opened.map_err(|error| if has_parameters { error.into() } else { of_what_is_there(error) })?;
+            opened.map_err(|error| if has_parameters { error.into() } else { open_existing_error(error) })?;
         if is_new && matches!(self.disk()?.keeps_names(), Ok(false)) {
-            self.notes.say(
+            self.notes.note(
                 "its file system cannot sync a directory: a power cut may take new files of the log away",
             );
         }
         let recovery = log.recovery();
         if !recovery.is_clean() {
-            self.notes.say(&recovery.to_string());
+            self.notes.note(&recovery.to_string());
         }
         if !recovery.damaged.is_empty() {
-            self.notes.say("what is damaged cannot be read, all else can: see `loghold log check`");
+            self.notes.note("what is damaged cannot be read, all else can: see `loghold log check`");
         }
         Ok(log)
     }
@@ -124,10 +124,10 @@ impl Context {
 
 /// Converts an error from opening an existing log. The user gave no parameters, so invalid ones mean that the log's
 /// metadata file is corrupt.
-fn of_what_is_there(error: Error) -> Failure {
+fn open_existing_error(error: Error) -> CommandError {
     match error {
         Error::BadParameters { .. } => {
-            Failure::new(Exit::Corrupt, format!("the log's parameters are damaged: {error}"))
+            CommandError::new(Exit::Corrupt, format!("the log's parameters are damaged: {error}"))
                 .hint("`loghold log repair` can often find out what they were")
         }
         other => other.into(),
@@ -135,17 +135,17 @@ fn of_what_is_there(error: Error) -> Failure {
 }
 
 /// Options for a log that may have to be created.
-fn options_of(create: bool, parameters: &ParametersArguments) -> Outcome<Options> {
-    let parameters = parameters.given();
+fn open_options(create: bool, parameters: &ParametersArguments) -> CommandResult<Options> {
+    let parameters = parameters.explicit();
     if !create && parameters.is_some() {
-        return Err(Failure::usage("parameters are given when a log is created").hint("add --create"));
+        return Err(CommandError::usage("parameters are given when a log is created").hint("add --create"));
     }
     let create = if create { Create::IfMissing } else { Create::Never };
     Ok(Options { parameters, create, ..Options::default() })
 }
 
-pub(crate) fn run(arguments: LogArguments, settings: &Settings) -> Outcome<Exit> {
-    let context = Context { format: settings.format, notes: Notes::new(settings), log: arguments.log };
+pub(crate) fn run(arguments: LogArguments, settings: &Settings) -> CommandResult<Exit> {
+    let context = LogContext { format: settings.format, notes: Notes::new(settings), log: arguments.log };
     match arguments.command {
         LogCommand::Init(arguments) => ls::init(&context, &arguments),
         LogCommand::Append(arguments) => append::run(&context, arguments),
@@ -165,7 +165,7 @@ pub(crate) fn run(arguments: LogArguments, settings: &Settings) -> Outcome<Exit>
         #[cfg(feature = "nats")]
         LogCommand::Replica(arguments) => relay::replica(&context, &arguments, settings),
         #[cfg(feature = "nats")]
-        LogCommand::TakeOver(arguments) => relay::take_over(&context, &arguments, settings),
+        LogCommand::TakeOver(arguments) => relay::fail_over(&context, &arguments, settings),
         LogCommand::Doctor { dir } => doctor::run(&context, dir.as_deref()),
     }
 }

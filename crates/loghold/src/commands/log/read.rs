@@ -8,40 +8,41 @@ use host::Clock;
 use rtrans::{Error, Reader, Record, TransId, TypeNo};
 
 use crate::args::log::ReadArguments;
-use crate::commands::log::Context;
-use crate::commands::log::records_out::{print_record, records_out};
-use crate::process::exit::{Exit, Failure, Outcome};
+use crate::commands::log::LogContext;
+use crate::commands::log::records_out::{print_record, record_writer};
+use crate::process::exit::{CommandError, CommandResult, Exit};
 use crate::terminal::notes::Notes;
-use crate::terminal::output::Stream;
+use crate::terminal::output::OutputWriter;
 use crate::text::record_range::RecordRange;
-use crate::text::timestamp::{Moment, show_time};
+use crate::text::timestamp::{TimeSpec, format_timestamp};
 use quantity::counted;
 
-pub(crate) fn run(context: &Context, arguments: &ReadArguments) -> Outcome<Exit> {
-    let out = records_out(context.format, arguments.print)?;
+pub(crate) fn run(context: &LogContext, arguments: &ReadArguments) -> CommandResult<Exit> {
+    let out = record_writer(context.format, arguments.print)?;
     let reader = context.reader()?;
-    let mut printer = RecordPrinter { reader, arguments, out, trouble: Trouble::new(context.notes.clone()) };
+    let mut printer =
+        RecordPrinter { reader, arguments, out, skipped: SkippedRecords::new(context.notes.clone()) };
     printer.read()?;
-    printer.end()
+    printer.finish()
 }
 
 /// Tracks the non-fatal errors of a read, which are corrupt and trimmed records, and derives the exit code from them.
 #[derive(Debug)]
-pub(crate) struct Trouble {
+pub(crate) struct SkippedRecords {
     notes: Notes,
     damaged: u64,
     trimmed: Option<TransId>,
     gaps: Vec<(TransId, TransId)>,
 }
 
-impl Trouble {
-    pub(crate) fn new(notes: Notes) -> Trouble {
-        Trouble { notes, damaged: 0, trimmed: None, gaps: Vec::new() }
+impl SkippedRecords {
+    pub(crate) fn new(notes: Notes) -> SkippedRecords {
+        SkippedRecords { notes, damaged: 0, trimmed: None, gaps: Vec::new() }
     }
 
     /// Reports a non-fatal error, so that the caller can continue reading. Returns any other error. Records that a
     /// repair has discarded do not count as corruption.
-    pub(crate) fn pass(&mut self, reader: &Reader, error: Error) -> Outcome<()> {
+    pub(crate) fn skip_or_fail(&mut self, reader: &Reader, error: Error) -> CommandResult<()> {
         match error {
             Error::Corrupt(corruption) => {
                 if self.gaps.is_empty() {
@@ -51,16 +52,16 @@ impl Trouble {
                     self.gaps.iter().any(|(from, upto)| *from <= first && last <= *upto)
                 });
                 if is_repaired_gap {
-                    self.notes.say(&format!("passed over what a repair has given up: {corruption}"));
+                    self.notes.note(&format!("passed over what a repair has given up: {corruption}"));
                 } else {
                     self.damaged += 1;
-                    self.notes.say(&format!("damaged: {corruption}"));
+                    self.notes.note(&format!("damaged: {corruption}"));
                 }
                 Ok(())
             }
             Error::Trimmed { first } => {
                 self.trimmed = Some(first);
-                self.notes.say(&format!("records before {first} were trimmed"));
+                self.notes.note(&format!("records before {first} were trimmed"));
                 Ok(())
             }
             other => Err(other.into()),
@@ -68,10 +69,10 @@ impl Trouble {
     }
 
     /// Returns the command's result: an error after corruption, or [`Exit::Incomplete`] if records were trimmed.
-    pub(crate) fn outcome(&self) -> Outcome<Exit> {
+    pub(crate) fn exit_status(&self) -> CommandResult<Exit> {
         if self.damaged > 0 {
             let places = counted(self.damaged, "place");
-            return Err(Failure::new(Exit::Corrupt, format!("records are damaged in {places}"))
+            return Err(CommandError::new(Exit::Corrupt, format!("records are damaged in {places}"))
                 .hint("`loghold log check` says what else is"));
         }
         Ok(if self.trimmed.is_some() { Exit::Incomplete } else { Exit::Done })
@@ -81,41 +82,41 @@ impl Trouble {
 struct RecordPrinter<'a> {
     reader: Reader,
     arguments: &'a ReadArguments,
-    out: Stream,
-    trouble: Trouble,
+    out: OutputWriter,
+    skipped: SkippedRecords,
 }
 
 impl RecordPrinter<'_> {
-    fn read(&mut self) -> Outcome<()> {
+    fn read(&mut self) -> CommandResult<()> {
         let arguments = self.arguments;
         if !arguments.ranges.is_empty() {
             return arguments.ranges.iter().try_for_each(|range| self.read_range(range));
         }
-        let mut range = self.of_times()?;
+        let mut range = self.range_for_timestamps()?;
         if let Some(count) = arguments.last {
-            range.ids = last_of_types(&self.reader, range.ids, &arguments.types, count);
+            range.ids = last_records_range(&self.reader, range.ids, &arguments.types, count);
         }
         self.read_range(&range)
     }
 
     /// Converts `--since` (inclusive) and `--until` (exclusive) into an id range. Without either, the range has all
     /// records.
-    fn of_times(&self) -> Outcome<RecordRange> {
+    fn range_for_timestamps(&self) -> CommandResult<RecordRange> {
         let mut range = RecordRange::all();
         let now = Clock::system().wall();
-        let since = self.arguments.since.map(|moment| moment.at(now));
-        let until = self.arguments.until.map(|moment| moment.at(now));
+        let since = self.arguments.since.map(|moment| moment.resolve(now));
+        let until = self.arguments.until.map(|moment| moment.resolve(now));
         if let (Some(since), Some(until)) = (since, until)
             && since >= until
         {
-            let since = show_time(since);
-            let until = show_time(until);
-            return Err(Failure::usage(format!("there is no time from {since} to before {until}")));
+            let since = format_timestamp(since);
+            let until = format_timestamp(until);
+            return Err(CommandError::usage(format!("there is no time from {since} to before {until}")));
         }
         // Read the end of the log before looking up the timestamps, because records that are appended concurrently may
         // be later than `now`.
         let next = self.reader.next_id().get();
-        let first_at = |time| Outcome::Ok(self.reader.seek_time(time)?.map_or(next, TransId::get));
+        let first_at = |time| CommandResult::Ok(self.reader.seek_time(time)?.map_or(next, TransId::get));
         if let Some(since) = since {
             range.ids.start = first_at(since)?;
         }
@@ -125,57 +126,57 @@ impl RecordPrinter<'_> {
         Ok(range)
     }
 
-    fn read_range(&mut self, range: &RecordRange) -> Outcome<()> {
+    fn read_range(&mut self, range: &RecordRange) -> CommandResult<()> {
         let ReadArguments { types, last, reverse, .. } = self.arguments;
         let mut records = self.reader.scan(range.bounds()).types(types.iter().copied());
         if !reverse {
-            return records.try_for_each(|record| self.take(record));
+            return records.try_for_each(|record| self.handle_record(record));
         }
         if last.is_none() || types.is_empty() {
-            return self.reader.scan_rev(range.bounds()).try_for_each(|record| self.take(record));
+            return self.reader.scan_rev(range.bounds()).try_for_each(|record| self.handle_record(record));
         }
         // The index can filter by type only in forward scans. `--last` limits the number of records, so collect their
         // ids and read them in reverse.
         let ids: Vec<Result<TransId, Error>> = records.map(|record| record.map(|record| record.id)).collect();
         for id in ids.into_iter().rev() {
             match id.and_then(|id| self.reader.read(id)) {
-                Ok(Some(record)) => self.take(Ok(record))?,
+                Ok(Some(record)) => self.handle_record(Ok(record))?,
                 Ok(None) => {}
-                Err(error) => self.take(Err(error))?,
+                Err(error) => self.handle_record(Err(error))?,
             }
         }
         Ok(())
     }
 
-    fn take(&mut self, record: Result<Record, Error>) -> Outcome<()> {
+    fn handle_record(&mut self, record: Result<Record, Error>) -> CommandResult<()> {
         match record {
-            Ok(record) if self.is_wanted(&record) => {
+            Ok(record) if self.matches_type_filter(&record) => {
                 let is_single = matches!(self.arguments.ranges.as_slice(), [range] if range.is_single);
                 print_record(&mut self.out, &record, self.arguments.print, is_single)
             }
             Ok(_) => Ok(()),
-            Err(error) => self.trouble.pass(&self.reader, error),
+            Err(error) => self.skipped.skip_or_fail(&self.reader, error),
         }
     }
 
-    fn is_wanted(&self, record: &Record) -> bool {
+    fn matches_type_filter(&self, record: &Record) -> bool {
         self.arguments.types.is_empty() || self.arguments.types.contains(&record.type_no)
     }
 
-    fn end(mut self) -> Outcome<Exit> {
-        self.out.end()?;
+    fn finish(mut self) -> CommandResult<Exit> {
+        self.out.finish()?;
         let times = self.arguments.since.or(self.arguments.until);
         let has_filter =
             !self.arguments.ranges.is_empty() || times.is_some() || !self.arguments.types.is_empty();
-        let exit = self.trouble.outcome()?;
+        let exit = self.skipped.exit_status()?;
         if self.out.count > 0 || !has_filter {
             return Ok(exit);
         }
         let message = match self.arguments.ranges.as_slice() {
-            [] if times.is_some() => of_times_asked(self.arguments),
+            [] if times.is_some() => empty_time_range_message(self.arguments),
             [] => "no record of that kind is there".to_string(),
             ranges => {
-                let ranges: Vec<String> = ranges.iter().map(RecordRange::show).collect();
+                let ranges: Vec<String> = ranges.iter().map(RecordRange::format).collect();
                 format!("no record of {} is there", ranges.join(", "))
             }
         };
@@ -186,16 +187,16 @@ impl RecordPrinter<'_> {
             Some(_) => format!("the log is empty: the records before {first} were trimmed"),
             None => "the log is empty".to_string(),
         };
-        Err(Failure::new(Exit::NotFound, message).hint(hint))
+        Err(CommandError::new(Exit::NotFound, message).hint(hint))
     }
 }
 
 /// Returns the message for a time range without records. It shows the resolved timestamps in UTC, because a timestamp
 /// without a zone may not be what the user meant.
-fn of_times_asked(arguments: &ReadArguments) -> String {
+fn empty_time_range_message(arguments: &ReadArguments) -> String {
     let now = Clock::system().wall();
-    let describe = |word, moment: Option<Moment>| {
-        moment.map_or_else(String::new, |moment| format!(" {word} {}", show_time(moment.at(now))))
+    let describe = |word, moment: Option<TimeSpec>| {
+        moment.map_or_else(String::new, |moment| format!(" {word} {}", format_timestamp(moment.resolve(now))))
     };
     let kind = if arguments.types.is_empty() { "" } else { " of that kind" };
     let since = describe("since", arguments.since);
@@ -208,7 +209,12 @@ fn of_times_asked(arguments: &ReadArguments) -> String {
 ///
 /// The index can filter by type only in forward scans, so this scans windows of doubling size, moving back from the
 /// end.
-pub(crate) fn last_of_types(reader: &Reader, ids: Range<u64>, types: &[TypeNo], count: u64) -> Range<u64> {
+pub(crate) fn last_records_range(
+    reader: &Reader,
+    ids: Range<u64>,
+    types: &[TypeNo],
+    count: u64,
+) -> Range<u64> {
     let end = ids.end.min(reader.next_id().get());
     let start = reader.first_id().get().max(ids.start).min(end);
     if types.is_empty() || count == 0 {
@@ -221,7 +227,8 @@ pub(crate) fn last_of_types(reader: &Reader, ids: Range<u64>, types: &[TypeNo], 
     let mut remaining = count;
     while window_end > start {
         let window = window_end.saturating_sub(window_len).max(start)..window_end;
-        let records = reader.scan(id_of(window.start)..id_of(window.end)).types(types.iter().copied());
+        let records =
+            reader.scan(id_or_first(window.start)..id_or_first(window.end)).types(types.iter().copied());
         let found: Vec<Result<u64, Error>> = records.map(|record| Ok(record?.id.get())).collect();
         for id in found.iter().rev().flatten() {
             remaining -= 1;
@@ -240,6 +247,6 @@ pub(crate) fn last_of_types(reader: &Reader, ids: Range<u64>, types: &[TypeNo], 
     first..end
 }
 
-fn id_of(number: u64) -> TransId {
+fn id_or_first(number: u64) -> TransId {
     TransId::new(number).unwrap_or(TransId::FIRST)
 }

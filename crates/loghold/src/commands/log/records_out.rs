@@ -2,33 +2,33 @@
 
 use crate::args::OutputFormat;
 use crate::args::log::PrintArguments;
-use crate::process::exit::{Failure, Outcome};
+use crate::process::exit::{CommandError, CommandResult};
 use crate::reports::record::report;
-use crate::terminal::output::{Stream, plain};
-use crate::text::timestamp::show_time;
+use crate::terminal::output::{OutputWriter, escape_control};
+use crate::text::timestamp::format_timestamp;
 use rtrans::Record;
 use sealer::Envelope;
 use std::io::{self, Write};
 
 /// How many characters of a record the table shows.
-const SHOWN_CHARS_MAX: usize = 120;
+const PREVIEW_CHARS_MAX: usize = 120;
 
 /// Creates the output writer for records. Fails if `--framed` is used without `-o raw`.
-pub(crate) fn records_out(format: OutputFormat, print: PrintArguments) -> Outcome<Stream> {
+pub(crate) fn record_writer(format: OutputFormat, print: PrintArguments) -> CommandResult<OutputWriter> {
     if print.framed && format != OutputFormat::Raw {
-        return Err(Failure::usage("--framed is about bytes alone").hint("add -o raw"));
+        return Err(CommandError::usage("--framed is about bytes alone").hint("add -o raw"));
     }
-    Ok(Stream::new(format))
+    Ok(OutputWriter::new(format))
 }
 
 /// Prints a record. `is_single` means that only this record was requested, by its id: the raw format then writes
 /// exactly its bytes, without a line feed.
 pub(crate) fn print_record(
-    out: &mut Stream,
+    out: &mut OutputWriter,
     record: &Record,
     print: PrintArguments,
     is_single: bool,
-) -> Outcome<()> {
+) -> CommandResult<()> {
     let id = record.id;
     let bytes = Envelope::value_of(record.type_no, &record.bytes);
     let is_raw = out.format == OutputFormat::Raw;
@@ -46,21 +46,21 @@ pub(crate) fn print_record(
         if is_first {
             writeln!(out, "{:>10}  {:>10}  {:<27}  {:>8}  RECORD", "ID", "TYPE", "TIME", "BYTES")?;
         }
-        let time = record.appended_at.map_or_else(|| "-".to_string(), show_time);
+        let time = record.appended_at.map_or_else(|| "-".to_string(), format_timestamp);
         let id = id.get();
         let type_no = record.type_no.0;
         let len = bytes.len();
-        writeln!(out, "{id:>10}  {type_no:>10}  {time:<27}  {len:>8}  {}", shown(bytes))
+        writeln!(out, "{id:>10}  {type_no:>10}  {time:<27}  {len:>8}  {}", preview(bytes))
     };
     out.write(|| report(record), text)
 }
 
 /// Returns the beginning of a record as printable text.
-fn shown(bytes: &[u8]) -> String {
-    let head = bytes.get(..bytes.len().min(SHOWN_CHARS_MAX * 4)).unwrap_or_default();
+fn preview(bytes: &[u8]) -> String {
+    let head = bytes.get(..bytes.len().min(PREVIEW_CHARS_MAX * 4)).unwrap_or_default();
     let text = String::from_utf8_lossy(head);
-    let plain = plain(&text);
-    let mut shown: String = plain.chars().take(SHOWN_CHARS_MAX).collect();
+    let plain = escape_control(&text);
+    let mut shown: String = plain.chars().take(PREVIEW_CHARS_MAX).collect();
     if shown.len() < plain.len() || head.len() < bytes.len() {
         shown.push('…');
     }
@@ -73,8 +73,8 @@ mod tests {
 
     #[test]
     fn a_long_record_is_cut_and_says_so() {
-        assert_eq!(shown(b"short\n"), "short\\n");
-        let long = shown(&[b'x'; 1000]);
-        assert!(long.ends_with("x…") && long.chars().count() == SHOWN_CHARS_MAX + 1, "{long}");
+        assert_eq!(preview(b"short\n"), "short\\n");
+        let long = preview(&[b'x'; 1000]);
+        assert!(long.ends_with("x…") && long.chars().count() == PREVIEW_CHARS_MAX + 1, "{long}");
     }
 }

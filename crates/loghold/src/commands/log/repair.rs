@@ -4,18 +4,18 @@ use rtrans::{check_on, plan_repair, repair};
 use serde::Serialize;
 
 use crate::args::log::RepairArguments;
-use crate::commands::log::{Context, check};
-use crate::process::exit::{Exit, Failure, Outcome};
+use crate::commands::log::{LogContext, check};
+use crate::process::exit::{CommandError, CommandResult, Exit};
 use crate::terminal::output::print_rows;
 
 /// A step of the repair, or damage that no step can repair.
 #[derive(Debug, Serialize)]
-struct Step {
+struct RepairStep {
     state: &'static str,
     what: String,
 }
 
-pub(crate) fn run(context: &Context, arguments: &RepairArguments) -> Outcome<Exit> {
+pub(crate) fn run(context: &LogContext, arguments: &RepairArguments) -> CommandResult<Exit> {
     let disk = context.disk()?;
     let findings = check_on(&disk)?;
     let full_plan = plan_repair(disk.root(), &findings)?;
@@ -24,23 +24,23 @@ pub(crate) fn run(context: &Context, arguments: &RepairArguments) -> Outcome<Exi
     let state = if arguments.yes { "done" } else { "planned" };
     let mut steps = Vec::new();
     for action in &plan.actions {
-        steps.push(Step { state, what: action.to_string() });
+        steps.push(RepairStep { state, what: action.to_string() });
     }
     for action in full_plan.actions.iter().filter(|action| !plan.actions.contains(action)) {
-        steps.push(Step { state: "needs --give-up", what: action.to_string() });
+        steps.push(RepairStep { state: "needs --give-up", what: action.to_string() });
     }
     for finding in &full_plan.unmendable {
-        steps.push(Step { state: "cannot be mended", what: finding.to_string() });
+        steps.push(RepairStep { state: "cannot be mended", what: finding.to_string() });
     }
     print_rows(context.format, &["STATE", "WHAT"], &steps, |step| {
         vec![step.state.to_string(), step.what.clone()]
     })?;
     let Some(repaired) = repaired else {
         if steps.is_empty() {
-            context.notes.say("nothing has to be mended");
+            context.notes.note("nothing has to be mended");
             return Ok(Exit::Done);
         }
-        context.notes.say(match (plan.actions.is_empty(), full_plan.actions.is_empty()) {
+        context.notes.note(match (plan.actions.is_empty(), full_plan.actions.is_empty()) {
             (false, _) => "nothing was changed: make a backup of the directory, then add --yes to repair it",
             (true, false) => {
                 "nothing was changed: make a backup of the directory first; --give-up --yes removes unreadable records for ever"
@@ -49,13 +49,13 @@ pub(crate) fn run(context: &Context, arguments: &RepairArguments) -> Outcome<Exi
         });
         return Ok(if findings.is_sound() { Exit::Done } else { Exit::Corrupt });
     };
-    check::say(context, &repaired.findings);
+    check::print_summary(context, &repaired.findings);
     if repaired.findings.is_sound() {
         return Ok(Exit::Done);
     }
     let damage = repaired.findings.list.iter().find(|finding| finding.severity == rtrans::Severity::Damage);
     let first = damage.map_or_else(String::new, |finding| format!(": {}", finding.at));
-    Err(Failure::new(Exit::Corrupt, format!("damage is left{first}")).hint(
+    Err(CommandError::new(Exit::Corrupt, format!("damage is left{first}")).hint(
         "restore the log from a backup, or add --give-up; records of format 1 are left behind by an import",
     ))
 }

@@ -4,27 +4,27 @@ use rtrans::{Create, Options};
 use streams::trim;
 
 use crate::args::log::TrimArguments;
-use crate::commands::log::Context;
-use crate::process::exit::{Exit, Failure, Outcome};
+use crate::commands::log::LogContext;
+use crate::process::exit::{CommandError, CommandResult, Exit};
 use crate::reports::protocol::Trimmed;
 use crate::terminal::output::{or_none, print_object};
 
-pub(crate) fn run(context: &Context, arguments: &TrimArguments) -> Outcome<Exit> {
+pub(crate) fn run(context: &LogContext, arguments: &TrimArguments) -> CommandResult<Exit> {
     if arguments.before == Some(0) {
-        return Err(Failure::usage("ids begin with 1: before 0 there is nothing to trim"));
+        return Err(CommandError::usage("ids begin with 1: before 0 there is nothing to trim"));
     }
-    if let Some(served) = context.served()? {
-        return print(context, served.trim(arguments)?);
+    if let Some(served) = context.find_server()? {
+        return print_trimmed(context, served.trim(arguments)?);
     }
     let log = context.writer(&Options { create: Create::Never, ..Options::default() })?;
     let trimmed = trim(&log, &arguments.into())?;
     log.close()?;
-    print(context, trimmed.into())
+    print_trimmed(context, trimmed.into())
 }
 
-pub(super) fn print(context: &Context, mut trimmed: Trimmed) -> Outcome<Exit> {
+pub(super) fn print_trimmed(context: &LogContext, mut trimmed: Trimmed) -> CommandResult<Exit> {
     for note in std::mem::take(&mut trimmed.notes) {
-        context.notes.say(&note);
+        context.notes.note(&note);
     }
     print_object(context.format, &trimmed, || {
         vec![

@@ -7,16 +7,17 @@ use rtrans::{Error, Reader, Record};
 use sealer::Proposal;
 use url::Url;
 
-use crate::process::exit::{Failure, Outcome};
+use crate::process::exit::{CommandError, CommandResult};
 
 /// The number of records that are sampled to propose a plan.
-const RECORDS_MAX: usize = 4;
+const SAMPLE_RECORDS: usize = 4;
 
 /// Returns an example plan as TOML. Its store is the directory `store` in the working directory.
-pub(super) fn example(log: Option<&Path>) -> Outcome<String> {
-    let store = std::path::absolute("store").map_err(|error| Failure::io("the present directory", &error))?;
+pub(super) fn example_plan(log: Option<&Path>) -> CommandResult<String> {
+    let store =
+        std::path::absolute("store").map_err(|error| CommandError::io("the present directory", &error))?;
     let store = Url::from_file_path(store)
-        .map_err(|()| Failure::usage("the present directory cannot be written as a URL"))?;
+        .map_err(|()| CommandError::usage("the present directory cannot be written as a URL"))?;
     let records = match log {
         Some(log) => first_records(log)?,
         None => Vec::new(),
@@ -47,14 +48,14 @@ fn log_option(log: &Path) -> String {
 }
 
 /// Returns the first records of a log. Another program may write to the log at the same time.
-fn first_records(log: &Path) -> Outcome<Vec<Record>> {
+fn first_records(log: &Path) -> CommandResult<Vec<Record>> {
     let reader = match Reader::open(log) {
         // The log does not exist yet.
         Err(Error::NotALog { .. }) => return Ok(Vec::new()),
         reader => reader?,
     };
     // Skip corrupt and trimmed records. The sealer reports them later.
-    let records = reader.scan(reader.first_id()..).take(RECORDS_MAX);
+    let records = reader.scan(reader.first_id()..).take(SAMPLE_RECORDS);
     let records = records.filter(|record| !matches!(record, Err(Error::Corrupt(_) | Error::Trimmed { .. })));
     Ok(records.collect::<Result<_, _>>()?)
 }

@@ -10,10 +10,10 @@ use serde::Serialize;
 
 use crate::args::sealing::FindArguments;
 use crate::args::settings::Settings;
-use crate::commands::sealing::{log_behind, named, store_to_read};
+use crate::commands::sealing::{open_source_log, open_store_to_read, split_positionals};
 use crate::plans::file::read_plan;
-use crate::process::exit::{Exit, Failure, Outcome};
-use crate::process::store_dir::expect_store;
+use crate::process::exit::{CommandError, CommandResult, Exit};
+use crate::process::store_dir::ensure_store_exists;
 use crate::terminal::output::print_rows;
 use crate::text::block_range::parse_block;
 
@@ -21,7 +21,7 @@ const HEADINGS: [&str; 4] = ["BLOCK", "PLACE", "RECORDS", "PATH"];
 
 /// The location of a block. The JSON field names are a stable interface.
 #[derive(Debug, Serialize)]
-struct Found {
+struct BlockLocation {
     block: u64,
     /// `chunk` or `head`.
     place: &'static str,
@@ -32,34 +32,34 @@ struct Found {
     last_transid: u64,
 }
 
-pub(crate) fn run(arguments: &FindArguments, settings: &Settings) -> Outcome<Exit> {
+pub(crate) fn run(arguments: &FindArguments, settings: &Settings) -> CommandResult<Exit> {
     let plan = match &arguments.unsealed.plan {
         Some(path) => Some(read_plan(path)?),
         None => None,
     };
-    let (url, block) = named(&arguments.words, plan.as_ref(), "BLOCK")?;
-    let block = parse_block(block).map_err(Failure::usage)?;
+    let (url, block) = split_positionals(&arguments.words, plan.as_ref(), "BLOCK")?;
+    let block = parse_block(block).map_err(CommandError::usage)?;
     if plan.is_none() {
-        expect_store(url)?;
+        ensure_store_exists(url)?;
     }
-    let store = store_to_read(url, settings)?;
-    let log = log_behind(arguments.unsealed.log.as_ref(), plan.as_ref())?;
+    let store = open_store_to_read(url, settings)?;
+    let log = open_source_log(arguments.unsealed.log.as_ref(), plan.as_ref())?;
     let or_log = if log.is_some() { " or in the log" } else { "; --plan and --log look in the log as well" };
-    let mut found = in_chunk(&store, block)?;
+    let mut found = find_in_chunks(&store, block)?;
     if let Some(plan) = plan
         && let Some(log) = log
         && found.is_none()
     {
-        found = in_head(&store, plan, log, block)?;
+        found = find_in_log(&store, plan, log, block)?;
     }
     let Some(found) = found else {
         let message = format!("no record of block {block} is in a chunk{or_log}");
-        return Err(Failure::new(Exit::NotFound, message));
+        return Err(CommandError::new(Exit::NotFound, message));
     };
-    print_rows(settings.format, &HEADINGS, &[found], Found::cells)
+    print_rows(settings.format, &HEADINGS, &[found], BlockLocation::cells)
 }
 
-fn in_chunk(store: &Store, block: u64) -> Outcome<Option<Found>> {
+fn find_in_chunks(store: &Store, block: u64) -> CommandResult<Option<BlockLocation>> {
     let mut chain = ManifestChain::of(store);
     chain.refresh()?;
     if chain.head().is_none_or(|head| head.last_block < block) {
@@ -69,7 +69,7 @@ fn in_chunk(store: &Store, block: u64) -> Outcome<Option<Found>> {
     let chunk = chain.live().into_iter().find(|chunk| covers(chunk.first_block, chunk.last_block));
     // Block numbers need not be contiguous, so a chunk's range can cover blocks that it does not contain.
     let chunk = chunk.filter(|chunk| !chunk.gaps.iter().any(|[first, last]| covers(*first, *last)));
-    Ok(chunk.map(|chunk| Found {
+    Ok(chunk.map(|chunk| BlockLocation {
         block,
         place: "chunk",
         chunk: Some(format!("0x{}", chunk.chunk)),
@@ -79,7 +79,7 @@ fn in_chunk(store: &Store, block: u64) -> Outcome<Option<Found>> {
     }))
 }
 
-fn in_head(store: &Store, plan: Plan, log: Reader, block: u64) -> Outcome<Option<Found>> {
+fn find_in_log(store: &Store, plan: Plan, log: Reader, block: u64) -> CommandResult<Option<BlockLocation>> {
     let mut reading = Reading::new(store, Some((plan, log)), block..block.saturating_add(1));
     let mut ids: Option<(TransId, TransId)> = None;
     while let Some(line) = reading.next_within(Duration::ZERO)? {
@@ -87,7 +87,7 @@ fn in_head(store: &Store, plan: Plan, log: Reader, block: u64) -> Outcome<Option
             ids = Some((ids.map_or(id, |(first, _)| first), id));
         }
     }
-    Ok(ids.map(|(first, last)| Found {
+    Ok(ids.map(|(first, last)| BlockLocation {
         block,
         place: "head",
         chunk: None,
@@ -97,7 +97,7 @@ fn in_head(store: &Store, plan: Plan, log: Reader, block: u64) -> Outcome<Option
     }))
 }
 
-impl Found {
+impl BlockLocation {
     fn cells(&self) -> Vec<String> {
         vec![
             self.block.to_string(),

@@ -6,8 +6,8 @@ use sealer::{Error, Loss, accept_clock, accept_loss};
 use serde::Serialize;
 
 use crate::args::settings::Settings;
-use crate::process::exit::{Exit, Failure, Outcome};
-use crate::process::store_dir::expect_store;
+use crate::process::exit::{CommandError, CommandResult, Exit};
+use crate::process::store_dir::ensure_store_exists;
 use crate::reports::loss::LossReport;
 use crate::terminal::output::print_object;
 
@@ -17,15 +17,15 @@ struct ClockReport<'a> {
     url: &'a str,
 }
 
-pub(super) fn accept(url: &str, settings: &Settings) -> Outcome<Exit> {
-    expect_store(url)?;
-    let loss = accept_loss(&settings.store(url)?, &Clock::system()).map_err(failure)?;
+pub(super) fn accept(url: &str, settings: &Settings) -> CommandResult<Exit> {
+    ensure_store_exists(url)?;
+    let loss = accept_loss(&settings.open_store(url)?, &Clock::system()).map_err(loss_error)?;
     LossReport::accepted(loss).print(settings.format)
 }
 
-pub(super) fn accept_if_confirmed(url: &str, settings: &Settings) -> Outcome<Exit> {
-    expect_store(url)?;
-    let find_loss = || Ok(LossReport::found(Loss::of(&settings.store(url)?).map_err(failure)?));
+pub(super) fn accept_if_confirmed(url: &str, settings: &Settings) -> CommandResult<Exit> {
+    ensure_store_exists(url)?;
+    let find_loss = || Ok(LossReport::from_store(Loss::of(&settings.open_store(url)?).map_err(loss_error)?));
     let report = find_loss()?;
     if report.is_empty() {
         return report.print(settings.format);
@@ -34,20 +34,20 @@ pub(super) fn accept_if_confirmed(url: &str, settings: &Settings) -> Outcome<Exi
     accept(url, settings)
 }
 
-fn failure(error: Error) -> Failure {
+fn loss_error(error: Error) -> CommandError {
     match error {
-        Error::Damaged { .. } => Failure::from(error).hint(
+        Error::Damaged { .. } => CommandError::from(error).hint(
             "nothing was changed; a list of columns, and the files of the layout sqd, have to come back from a backup",
         ),
         other => other.into(),
     }
 }
 
-pub(super) fn trust_clock(url: &str, settings: &Settings) -> Outcome<Exit> {
-    expect_store(url)?;
-    let store = settings.store(url)?;
+pub(super) fn run_accept_clock(url: &str, settings: &Settings) -> CommandResult<Exit> {
+    ensure_store_exists(url)?;
+    let store = settings.open_store(url)?;
     if store.dataset()?.is_none() {
-        return Err(Failure::new(Exit::NotFound, format!("nothing is sealed into {url}")));
+        return Err(CommandError::new(Exit::NotFound, format!("nothing is sealed into {url}")));
     }
     accept_clock(&store)?;
     let state = "the rows that are too old by the clock expire within an hour".to_owned();

@@ -3,15 +3,15 @@
 mod example;
 pub(crate) mod find;
 pub(crate) mod loss;
+pub(crate) mod maintenance;
 pub(crate) mod read;
 pub(crate) mod seal;
 pub(crate) mod store;
-pub(crate) mod upkeep;
 pub(crate) mod why;
 
 use crate::args::settings::Settings;
-use crate::plans::file::log_of_environment;
-use crate::process::exit::{Failure, Outcome};
+use crate::plans::file::log_dir_from_env;
+use crate::process::exit::{CommandError, CommandResult};
 use chunk_store::missing_dir;
 use rtrans::Reader;
 use sealer::{Error, Plan, Store};
@@ -19,10 +19,13 @@ use std::path::PathBuf;
 
 /// Opens the log that the chunks are sealed from: the one in `--log`, or else the one in `LOGHOLD_LOG` if there is a
 /// plan.
-pub(crate) fn log_behind(log_option: Option<&PathBuf>, plan: Option<&Plan>) -> Outcome<Option<Reader>> {
+pub(crate) fn open_source_log(
+    log_option: Option<&PathBuf>,
+    plan: Option<&Plan>,
+) -> CommandResult<Option<Reader>> {
     let dir = match log_option {
         Some(dir) => Some(dir.clone()),
-        None if plan.is_some() => log_of_environment(),
+        None if plan.is_some() => log_dir_from_env(),
         None => None,
     };
     let Some(dir) = dir else { return Ok(None) };
@@ -30,26 +33,26 @@ pub(crate) fn log_behind(log_option: Option<&PathBuf>, plan: Option<&Plan>) -> O
 }
 
 /// Opens the store at a URL for reading. A local directory that does not exist counts as empty, and is not created.
-fn store_to_read(url: &str, settings: &Settings) -> Result<Store, Error> {
-    if missing_dir(url).is_some() { Store::open_to_read(url) } else { settings.store(url) }
+fn open_store_to_read(url: &str, settings: &Settings) -> Result<Store, Error> {
+    if missing_dir(url).is_some() { Store::open_to_read(url) } else { settings.open_store(url) }
 }
 
 /// Splits the positional arguments into the store's URL and the operand. They are `URL OPERAND`, or only `OPERAND` if a
 /// plan names the store. `operand_name` is used in error messages.
-fn named<'a>(
+fn split_positionals<'a>(
     positionals: &'a [String],
     plan: Option<&'a Plan>,
     operand_name: &str,
-) -> Outcome<(&'a str, &'a str)> {
+) -> CommandResult<(&'a str, &'a str)> {
     match (positionals, plan) {
         ([operand], Some(plan)) => Ok((&plan.store, operand)),
         ([url, operand], None) => Ok((url, operand)),
         ([], Some(_)) => {
-            Err(Failure::usage(format!("{operand_name} is missing: the plan names the store alone")))
+            Err(CommandError::usage(format!("{operand_name} is missing: the plan names the store alone")))
         }
-        ([_, _], Some(_)) => Err(Failure::usage("a URL and --plan: the plan names the store already")),
-        _ => {
-            Err(Failure::usage(format!("name the store: URL {operand_name}, or --plan FILE {operand_name}")))
-        }
+        ([_, _], Some(_)) => Err(CommandError::usage("a URL and --plan: the plan names the store already")),
+        _ => Err(CommandError::usage(format!(
+            "name the store: URL {operand_name}, or --plan FILE {operand_name}"
+        ))),
     }
 }

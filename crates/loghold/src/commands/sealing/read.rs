@@ -12,60 +12,60 @@ use service::HeldCopies;
 use crate::args::OutputFormat;
 use crate::args::sealing::ReadLineArguments;
 use crate::args::settings::Settings;
-use crate::commands::sealing::{log_behind, named, store_to_read};
-use crate::operations::context::expect_data_dirs;
+use crate::commands::sealing::{open_source_log, open_store_to_read, split_positionals};
+use crate::operations::context::ensure_data_dirs;
 use crate::plans::file::read_plan;
-use crate::process::exit::{Exit, Failure, Outcome};
-use crate::process::stop::Stop;
-use crate::process::store_dir::expect_store;
+use crate::process::exit::{CommandError, CommandResult, Exit};
+use crate::process::stop::StopFlag;
+use crate::process::store_dir::ensure_store_exists;
 use crate::terminal::notes::Notes;
-use crate::terminal::output::Stream;
-use crate::text::block_range::{parse_block_range_from, show_block_ranges};
+use crate::terminal::output::OutputWriter;
+use crate::text::block_range::{format_block_ranges, parse_open_block_range};
 
 /// The longest that a read blocks before the command checks for a stop signal. A new record ends the wait immediately.
-const WAIT: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-pub(crate) fn run(arguments: &ReadLineArguments, settings: &Settings) -> Outcome<Exit> {
+pub(crate) fn run(arguments: &ReadLineArguments, settings: &Settings) -> CommandResult<Exit> {
     let (mut reading, blocks) = open(arguments, settings)?;
     let format = settings.format;
-    let mut out = Stream::new(if format == OutputFormat::Table { OutputFormat::Jsonl } else { format });
-    let stop = Stop::listen_beside_reader(|_| {})?;
+    let mut out = OutputWriter::new(if format == OutputFormat::Table { OutputFormat::Jsonl } else { format });
+    let stop = StopFlag::listen_with_stdout(|_| {})?;
     while stop.exit().is_none() {
         // Read available records without blocking, and flush the output before waiting for more.
         let line = match reading.next_within(Duration::ZERO)? {
             Some(line) => Some(line),
             None if arguments.follow && !reading.is_done() => {
                 out.flush()?;
-                reading.next_within(WAIT)?
+                reading.next_within(POLL_INTERVAL)?
             }
             None => break,
         };
         if let Some(line) = line {
-            print(&mut out, &line)?;
+            print_line(&mut out, &line)?;
         }
     }
-    out.end()?;
-    let covered = account(&reading, &blocks, &Notes::new(settings));
+    out.finish()?;
+    let covered = report_coverage(&reading, &blocks, &Notes::new(settings));
     Ok(stop.exit().unwrap_or(covered))
 }
 
-fn open(arguments: &ReadLineArguments, settings: &Settings) -> Outcome<(Reading, Range<u64>)> {
+fn open(arguments: &ReadLineArguments, settings: &Settings) -> CommandResult<(Reading, Range<u64>)> {
     let plan = match &arguments.unsealed.plan {
         Some(path) => Some(read_plan(path)?),
         None => None,
     };
-    let (url, range) = named(&arguments.words, plan.as_ref(), "RANGE")?;
-    let blocks = parse_block_range_from(range).map_err(Failure::usage)?;
+    let (url, range) = split_positionals(&arguments.words, plan.as_ref(), "RANGE")?;
+    let blocks = parse_open_block_range(range).map_err(CommandError::usage)?;
     if plan.is_none() {
-        expect_store(url)?;
+        ensure_store_exists(url)?;
     }
     // A reader that follows opens the store even if its directory does not exist yet, because chunks may
     // still be sealed there.
-    let store = if arguments.follow { settings.store(url) } else { store_to_read(url, settings) }?;
-    let store = beside_hold(store, settings);
-    let log = log_behind(arguments.unsealed.log.as_ref(), plan.as_ref())?;
+    let store = if arguments.follow { settings.open_store(url) } else { open_store_to_read(url, settings) }?;
+    let store = with_chunk_cache(store, settings);
+    let log = open_source_log(arguments.unsealed.log.as_ref(), plan.as_ref())?;
     if arguments.follow && log.is_none() {
-        return Err(Failure::usage("--follow needs the log: name it with --log")
+        return Err(CommandError::usage("--follow needs the log: name it with --log")
             .hint("give --log DIR, or set LOGHOLD_LOG"));
     }
     Ok((Reading::new(&store, plan.zip(log), blocks.clone()), blocks))
@@ -73,16 +73,16 @@ fn open(arguments: &ReadLineArguments, settings: &Settings) -> Outcome<(Reading,
 
 /// Makes the store read chunks from the hold (the local chunk cache), if one is configured, to save requests. The store
 /// has every chunk, so a missing or unreadable hold is not an error.
-fn beside_hold(store: Store, settings: &Settings) -> Store {
+fn with_chunk_cache(store: Store, settings: &Settings) -> Store {
     if settings.data_dirs().is_empty() {
         return store;
     }
-    match expect_data_dirs(settings).and_then(|()| Ok(Hold::look(settings.hold_options()?)?)) {
+    match ensure_data_dirs(settings).and_then(|()| Ok(Hold::look(settings.hold_options()?)?)) {
         Ok(hold) => store.with_copies(Arc::new(HeldCopies(hold))),
         Err(failure) => {
             let notes = Notes::new(settings);
             if notes.is_verbose() {
-                notes.say(&format!("no chunk is taken from the hold: {}", failure.message));
+                notes.note(&format!("no chunk is taken from the hold: {}", failure.message));
             }
             store
         }
@@ -90,7 +90,7 @@ fn beside_hold(store: Store, settings: &Settings) -> Store {
 }
 
 /// Reports which blocks were printed. Returns [`Exit::Incomplete`] if these are fewer than requested.
-fn account(reading: &Reading, blocks: &Range<u64>, notes: &Notes) -> Exit {
+fn report_coverage(reading: &Reading, blocks: &Range<u64>, notes: &Notes) -> Exit {
     let Covered { first, last, lines, gaps, lost } = reading.covered();
     let is_complete =
         reading.is_done() || blocks.end == u64::MAX || last.is_some_and(|last| last + 1 >= blocks.end);
@@ -99,31 +99,31 @@ fn account(reading: &Reading, blocks: &Range<u64>, notes: &Notes) -> Exit {
         _ => "no lines".to_string(),
     };
     let missing =
-        if gaps.is_empty() { String::new() } else { format!("; none of {}", show_block_ranges(gaps)) };
+        if gaps.is_empty() { String::new() } else { format!("; none of {}", format_block_ranges(gaps)) };
     if !notes.is_quiet() && (!is_complete || !gaps.is_empty() || notes.is_verbose()) {
-        notes.say(&format!("{summary}{missing}"));
+        notes.note(&format!("{summary}{missing}"));
     }
     for (first, last) in lost {
-        notes.say(&format!("records {first}..={last} are neither in a chunk nor in the log any more"));
+        notes.note(&format!("records {first}..={last} are neither in a chunk nor in the log any more"));
     }
     if is_complete && lost.is_empty() { Exit::Done } else { Exit::Incomplete }
 }
 
 /// Prints a record, row or rollback as JSON. The raw format prints only a record's value.
-fn print(out: &mut Stream, line: &Line) -> Outcome<()> {
+fn print_line(out: &mut OutputWriter, line: &Line) -> CommandResult<()> {
     let bytes = match line {
         Line::Record { record, .. } => sealer::Envelope::value_of(record.type_no, &record.bytes),
         _ if out.format == OutputFormat::Raw => {
             let message = "bytes alone are printed of records only, and these are rows or a rollback";
-            return Err(Failure::usage(message).hint("use -o jsonl"));
+            return Err(CommandError::usage(message).hint("use -o jsonl"));
         }
         _ => b"",
     };
-    out.write(|| report(line), |out, _| out.write_all(bytes).and_then(|()| out.write_all(b"\n")))
+    out.write(|| line_to_json(line), |out, _| out.write_all(bytes).and_then(|()| out.write_all(b"\n")))
 }
 
 /// Converts a record, row or rollback to JSON. The field names are a stable interface.
-fn report(line: &Line) -> Value {
+fn line_to_json(line: &Line) -> Value {
     match line {
         Line::Record { block, record } => {
             let mut report = json!(crate::reports::record::report(record));

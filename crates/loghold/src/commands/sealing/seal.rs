@@ -2,43 +2,50 @@
 //!
 //! The command is crash-safe: it can be killed at any time.
 
-use super::example::example;
+use super::example::example_plan;
 use crate::args::sealing::SealArguments;
 use crate::args::settings::Settings;
-use crate::commands::sealing::{upkeep, why};
-use crate::plans::file::read_plan_with_upkeep;
-use crate::plans::messages::unconfirmed;
-use crate::plans::messages::{OVERTAKEN, UNPLACED, say_misfits, say_of_plan, say_untaken, tell_sealed};
-use crate::process::exit::{Exit, Failure, Outcome};
-use crate::process::stop::Stop;
-use crate::terminal::notes::{LastProblem, Notes};
-use crate::terminal::output::{Stream, print};
+use crate::commands::sealing::{maintenance, why};
+use crate::plans::file::read_plan_with_maintenance;
+use crate::plans::messages::unconfirmed_message;
+use crate::plans::messages::{
+    LOST_RACE, UNPLACED, print_sealed, report_dropped_values, report_misfits, warn_if_lossy,
+};
+use crate::process::exit::{CommandError, CommandResult, Exit};
+use crate::process::stop::StopFlag;
+use crate::terminal::notes::{Notes, WarningDeduplicator};
+use crate::terminal::output::{OutputWriter, print};
 use chunk_store::{Role, register};
 use host::Clock;
 use rtrans::{Create, Log, Options, Reader};
 use sealer::{Error, Keeper, Plan, Sealer, Source, Step, Upkeep};
 use std::path::Path;
 
-pub(crate) fn run(arguments: &SealArguments, settings: &Settings) -> Outcome<Exit> {
+pub(crate) fn run(arguments: &SealArguments, settings: &Settings) -> CommandResult<Exit> {
     if arguments.example {
-        let plan = example(arguments.log.as_deref())?;
+        let plan = example_plan(arguments.log.as_deref())?;
         return print(|out| out.write_all(plan.as_bytes()));
     }
     if arguments.why {
-        let SealInputs { plan, log, .. } = plan_and_log(arguments)?;
+        let SealInputs { plan, log, .. } = read_inputs(arguments)?;
         return why::run(&plan, log, settings);
     }
-    let mut out = Stream::new(settings.format);
+    let mut out = OutputWriter::new(settings.format);
     let exit = seal(arguments, settings, &mut out, &Notes::new(settings))?;
-    out.end()?;
+    out.finish()?;
     Ok(exit)
 }
 
 /// Seals a log, and reports each chunk as soon as it is sealed.
-fn seal(arguments: &SealArguments, settings: &Settings, out: &mut Stream, notes: &Notes) -> Outcome<Exit> {
-    let SealInputs { plan, maintenance, log } = plan_and_log(arguments)?;
-    say_of_plan(&plan, notes);
-    let mut sealer = open(plan.clone(), log, settings)?;
+fn seal(
+    arguments: &SealArguments,
+    settings: &Settings,
+    out: &mut OutputWriter,
+    notes: &Notes,
+) -> CommandResult<Exit> {
+    let SealInputs { plan, maintenance, log } = read_inputs(arguments)?;
+    warn_if_lossy(&plan, notes);
+    let mut sealer = open_sealer(plan.clone(), log, settings)?;
     let keeper = maintenance
         .map(|maintenance| Keeper::new(plan, maintenance, sealer.chain().store(), &Clock::system()));
     if !arguments.force {
@@ -48,14 +55,14 @@ fn seal(arguments: &SealArguments, settings: &Settings, out: &mut Stream, notes:
         sealer = sealer.to_end();
     }
     if arguments.follow {
-        follow(&mut sealer, keeper, out, &Stop::listen(|_| {})?, notes)
+        follow(&mut sealer, keeper, out, &StopFlag::listen(|_| {})?, notes)
     } else {
-        let exit = once(&mut sealer, out, notes)?;
+        let exit = seal_ready_chunks(&mut sealer, out, notes)?;
         if let Some(keeper) = keeper {
-            upkeep::catch_up(keeper, notes)?;
+            maintenance::run_due_steps(keeper, notes)?;
         }
-        if let Some(waiting) = unconfirmed(&Reader::open(log)?)? {
-            notes.say(&waiting);
+        if let Some(waiting) = unconfirmed_message(&Reader::open(log)?)? {
+            notes.note(&waiting);
         }
         Ok(exit)
     }
@@ -70,52 +77,52 @@ struct SealInputs<'a> {
 }
 
 /// Reads the plan file. The argument parser requires `--plan` and `--log`, except with `--example`.
-fn plan_and_log(arguments: &SealArguments) -> Outcome<SealInputs<'_>> {
+fn read_inputs(arguments: &SealArguments) -> CommandResult<SealInputs<'_>> {
     let (Some(log), Some(plan)) = (&arguments.log, &arguments.plan) else {
-        return Err(Failure::usage("--log and --plan are needed"));
+        return Err(CommandError::usage("--log and --plan are needed"));
     };
-    let (plan, maintenance) = read_plan_with_upkeep(plan)?;
+    let (plan, maintenance) = read_plan_with_maintenance(plan)?;
     Ok(SealInputs { plan, maintenance, log })
 }
 
 /// Prints the result of one sealer step.
-fn tell(sealer: &Sealer, step: &Step, out: &mut Stream, notes: &Notes) -> Outcome<()> {
+fn report_step(sealer: &Sealer, step: &Step, out: &mut OutputWriter, notes: &Notes) -> CommandResult<()> {
     match step {
         Step::Sealed(chunk) => {
-            tell_sealed(chunk, sealer.rejected(), out, notes)?;
+            print_sealed(chunk, sealer.rejected(), out, notes)?;
             if let Some(untaken) = sealer.untaken() {
-                say_untaken(notes, untaken);
+                report_dropped_values(notes, untaken);
             }
         }
-        Step::Overtaken => notes.say(OVERTAKEN),
+        Step::Overtaken => notes.note(LOST_RACE),
         Step::Waiting { .. } => {}
     }
     Ok(())
 }
 
 /// Seals all chunks that are ready. Each is reported immediately, because sealing the next may fail.
-fn once(sealer: &mut Sealer, out: &mut Stream, notes: &Notes) -> Outcome<Exit> {
+fn seal_ready_chunks(sealer: &mut Sealer, out: &mut OutputWriter, notes: &Notes) -> CommandResult<Exit> {
     loop {
         let step = sealer.step()?;
-        tell(sealer, &step, out, notes)?;
+        report_step(sealer, &step, out, notes)?;
         if let Step::Waiting { records } = step {
             if records > 0 {
-                notes.say(&format!("{records} final records wait for the rest of their chunk"));
+                notes.note(&format!("{records} final records wait for the rest of their chunk"));
             }
-            say_misfits(notes, sealer.unplaced(), UNPLACED);
+            report_misfits(notes, sealer.unplaced(), UNPLACED);
             return Ok(Exit::Done);
         }
     }
 }
 
-fn open(plan: Plan, log: &Path, settings: &Settings) -> Outcome<Sealer> {
+fn open_sealer(plan: Plan, log: &Path, settings: &Settings) -> CommandResult<Sealer> {
     let source = if plan.needs_writer() {
         let writer = Log::open(log, Options { create: Create::Never, ..Options::default() });
         Source::Writer(writer.map_err(Error::from)?)
     } else {
         Source::Reader(Reader::open(log).map_err(Error::from)?)
     };
-    let store = match settings.store(&plan.store) {
+    let store = match settings.open_store(&plan.store) {
         Ok(store) => store,
         Err(error) => {
             // If the store is unreachable, register the sealer's consumer, so that the log retains its records until
@@ -134,19 +141,19 @@ fn open(plan: Plan, log: &Path, settings: &Settings) -> Outcome<Sealer> {
 fn follow(
     sealer: &mut Sealer,
     keeper: Option<Keeper>,
-    out: &mut Stream,
-    stop: &Stop,
+    out: &mut OutputWriter,
+    stop: &StopFlag,
     notes: &Notes,
-) -> Outcome<Exit> {
+) -> CommandResult<Exit> {
     let wake_keeper = match keeper {
-        Some(keeper) => Some(upkeep::start(keeper, notes.clone())?),
+        Some(keeper) => Some(maintenance::start(keeper, notes.clone())?),
         None => None,
     };
     let mut reported_misfit = None;
-    let mut last_problem = LastProblem::default();
+    let mut last_problem = WarningDeduplicator::default();
     let on_step = |sealer: &Sealer, step: &Result<Step, Error>| {
         if let Ok(step) = step {
-            tell(sealer, step, out, notes)?;
+            report_step(sealer, step, out, notes)?;
         }
         if let (Some(wake_keeper), Ok(Step::Sealed(_) | Step::Overtaken)) = (&wake_keeper, step) {
             let _is_awake_already = wake_keeper.try_send(());
@@ -154,9 +161,9 @@ fn follow(
         let first = sealer.unplaced().map(|misfits| misfits.first);
         if matches!(step, Ok(Step::Waiting { .. })) && first != reported_misfit {
             reported_misfit = first;
-            say_misfits(notes, sealer.unplaced(), UNPLACED);
+            report_misfits(notes, sealer.unplaced(), UNPLACED);
         }
-        last_problem.say(notes, step.as_ref().err().map(|error| format!("{error}; trying again")));
+        last_problem.report(notes, step.as_ref().err().map(|error| format!("{error}; trying again")));
         Ok(())
     };
     sealer.keep_sealing(on_step, || stop.exit())

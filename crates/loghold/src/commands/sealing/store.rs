@@ -12,12 +12,12 @@ use serde::Serialize;
 
 use crate::args::sealing::{CompactArguments, ContinueArguments, StoreCommand};
 use crate::args::settings::Settings;
-use crate::commands::log::meter::Meter;
-use crate::commands::sealing::{loss, store_to_read};
+use crate::commands::log::meter::ProgressMeter;
+use crate::commands::sealing::{loss, open_store_to_read};
 use crate::plans::file::read_plan;
-use crate::plans::messages::{CHUNK_HEADINGS, ChunkReport};
-use crate::process::exit::{Exit, Failure, Outcome};
-use crate::process::store_dir::expect_store;
+use crate::plans::messages::{CHUNK_HEADINGS, SealedChunkReport};
+use crate::process::exit::{CommandError, CommandResult, Exit};
+use crate::process::store_dir::ensure_store_exists;
 use crate::terminal::notes::Notes;
 use crate::terminal::output::{print_object, print_rows};
 
@@ -62,7 +62,7 @@ struct ContinueReport {
 
 const CHECK_HEADINGS: [&str; 7] = ["URL", "RACES", "WRITERS", "WINNERS", "CHUNKS", "FILES", "PROBLEMS"];
 
-pub(crate) fn run(command: &StoreCommand, settings: &Settings) -> Outcome<Exit> {
+pub(crate) fn run(command: &StoreCommand, settings: &Settings) -> CommandResult<Exit> {
     match command {
         StoreCommand::Check { url, endpoint, quick } => {
             check(url.as_str(), endpoint, if *quick { Depth::Footers } else { Depth::Digests }, settings)
@@ -71,20 +71,20 @@ pub(crate) fn run(command: &StoreCommand, settings: &Settings) -> Outcome<Exit> 
             repair(url.as_str(), if *force { Begun::Finish } else { Begun::Refuse }, settings)
         }
         StoreCommand::Continue(arguments) => continue_with_log(arguments, settings),
-        StoreCommand::Compact(arguments) => put_together(arguments, settings),
+        StoreCommand::Compact(arguments) => compact(arguments, settings),
         StoreCommand::AcceptLoss { url, yes: true } => loss::accept(url.as_str(), settings),
         StoreCommand::AcceptLoss { url, yes: false } => loss::accept_if_confirmed(url.as_str(), settings),
-        StoreCommand::AcceptClock { url } => loss::trust_clock(url.as_str(), settings),
-        StoreCommand::Iceberg { url } => describe(url.as_str(), settings),
+        StoreCommand::AcceptClock { url } => loss::run_accept_clock(url.as_str(), settings),
+        StoreCommand::Iceberg { url } => write_iceberg_metadata(url.as_str(), settings),
     }
 }
 
-fn check(url: &str, endpoints: &[String], depth: Depth, settings: &Settings) -> Outcome<Exit> {
-    let others = endpoints.iter().map(|endpoint| settings.store_at(url, Some(endpoint)));
-    let store = settings.store(url)?;
+fn check(url: &str, endpoints: &[String], depth: Depth, settings: &Settings) -> CommandResult<Exit> {
+    let others = endpoints.iter().map(|endpoint| settings.open_store_at(url, Some(endpoint)));
+    let store = settings.open_store(url)?;
     let notes = Notes::new(settings);
     let checked = store.check_beside(&others.collect::<Result<Vec<_>, _>>()?)?;
-    let mut meter = Meter::new(&notes, "checked");
+    let mut meter = ProgressMeter::new(&notes, "checked");
     let mut audit_store =
         |store: &_| audit(store, depth, &mut |done, total| meter.show(done, Some(total), String::new));
     let mut found = audit_store(&store)?;
@@ -122,25 +122,25 @@ fn check(url: &str, endpoints: &[String], depth: Depth, settings: &Settings) -> 
     })?;
     let Some((first, others)) = report.problems.split_first() else { return Ok(exit) };
     for ProblemReport { name, what } in others {
-        notes.say(&format!("{name}: {what}"));
+        notes.note(&format!("{name}: {what}"));
     }
     let total = counted(report.problems.len(), "problem");
-    Err(Failure::new(Exit::Corrupt, format!("{}: {} (the store has {total})", first.name, first.what))
-        .hint(DAMAGE))
+    Err(CommandError::new(Exit::Corrupt, format!("{}: {} (the store has {total})", first.name, first.what))
+        .hint(DAMAGE_HINT))
 }
 
-const DAMAGE: &str = "put missing and damaged objects back from a backup of the store. Otherwise run `loghold stream accept-loss NAME` \
+const DAMAGE_HINT: &str = "put missing and damaged objects back from a backup of the store. Otherwise run `loghold stream accept-loss NAME` \
                       for a stream, or give them up with `loghold store accept-loss`. `loghold store repair` mends a compaction that does not hold what it replaces";
 
-fn repair(url: &str, begun: Begun, settings: &Settings) -> Outcome<Exit> {
-    expect_store(url)?;
-    let set_aside = chunk_store::repair(&settings.store(url)?, begun).map_err(|error| match error {
-        Error::Damaged { .. } => Failure::from(error).hint(
+fn repair(url: &str, begun: Begun, settings: &Settings) -> CommandResult<Exit> {
+    ensure_store_exists(url)?;
+    let set_aside = chunk_store::repair(&settings.open_store(url)?, begun).map_err(|error| match error {
+        Error::Damaged { .. } => CommandError::from(error).hint(
             "nothing was changed, because no compaction caused this. `loghold store check` names all objects \
              that have to come back from a backup of the store",
         ),
         Error::Store { .. } if begun == Begun::Refuse => {
-            Failure::from(error).hint("if a repair was interrupted, and none runs now, add --force")
+            CommandError::from(error).hint("if a repair was interrupted, and none runs now, add --force")
         }
         other => other.into(),
     })?;
@@ -154,17 +154,17 @@ fn repair(url: &str, begun: Begun, settings: &Settings) -> Outcome<Exit> {
     })
 }
 
-fn continue_with_log(arguments: &ContinueArguments, settings: &Settings) -> Outcome<Exit> {
+fn continue_with_log(arguments: &ContinueArguments, settings: &Settings) -> CommandResult<Exit> {
     let plan = read_plan(&arguments.plan)?;
     let log = Reader::open(&arguments.log).map_err(Error::from)?;
     let mut options = Continuation::default();
     options.from = arguments.from.and_then(TransId::new);
     options.accepts_loss = arguments.force;
-    let store = store_to_read(&plan.store, settings)?;
+    let store = open_store_to_read(&plan.store, settings)?;
     let Continued { is_changed, first_in_log, first_in_store, unsealed, lost, first_late, .. } =
-        continue_store(&plan, &log, &store, options).map_err(not_continued)?;
+        continue_store(&plan, &log, &store, options).map_err(continue_error)?;
     if let Some(id) = first_late {
-        Notes::new(settings).say(&format!(
+        Notes::new(settings).note(&format!(
             "record {id} names a block that is sealed already: it goes to _rejected.parquet, as do all records before the first new block"
         ));
     }
@@ -192,18 +192,18 @@ fn continue_with_log(arguments: &ContinueArguments, settings: &Settings) -> Outc
     })
 }
 
-fn not_continued(error: Error) -> Failure {
+fn continue_error(error: Error) -> CommandError {
     match error {
-        Error::Plan { key, what } if key == "from" => Failure::usage(what).hint(
+        Error::Plan { key, what } if key == "from" => CommandError::usage(what).hint(
             "--from names the first record of the log that is not in the store: 1 for a new log, or the record \
              after the last one of a backup. With --force it overrules the store",
         ),
-        Error::Plan { key, what } if key == "late" => Failure::usage(what).hint(
+        Error::Plan { key, what } if key == "late" => CommandError::usage(what).hint(
             "nothing was changed. If the store has these records, skip them with --from ID --force. Otherwise let \
              the plan say late = \"reject\", which keeps them in _rejected.parquet",
         ),
-        Error::Plan { key, what } if key == "log" => Failure::usage(what),
-        Error::Damaged { .. } | Error::Halted(Halt::StoreBehind { .. }) => Failure::from(error).hint(
+        Error::Plan { key, what } if key == "log" => CommandError::usage(what),
+        Error::Damaged { .. } | Error::Halted(Halt::StoreBehind { .. }) => CommandError::from(error).hint(
             "put the missing manifests back, if you can. If only the newest ones are missing, --force continues after \
              the last one that is there, and seals again what the log still has",
         ),
@@ -211,27 +211,27 @@ fn not_continued(error: Error) -> Failure {
     }
 }
 
-fn describe(url: &str, settings: &Settings) -> Outcome<Exit> {
-    let written = write_iceberg(&store_to_read(url, settings)?)?;
+fn write_iceberg_metadata(url: &str, settings: &Settings) -> CommandResult<Exit> {
+    let written = write_iceberg(&open_store_to_read(url, settings)?)?;
     if written.is_empty() {
-        return Err(Failure::new(Exit::NotFound, format!("nothing is sealed into {url}")));
+        return Err(CommandError::new(Exit::NotFound, format!("nothing is sealed into {url}")));
     }
     print_rows(settings.format, &["TABLE", "ROWS", "FILES", "URL"], &written, |table| {
         vec![table.table.clone(), table.rows.to_string(), table.files.to_string(), table.url.clone()]
     })
 }
 
-fn put_together(arguments: &CompactArguments, settings: &Settings) -> Outcome<Exit> {
+fn compact(arguments: &CompactArguments, settings: &Settings) -> CommandResult<Exit> {
     let plan = read_plan(&arguments.plan)?;
     let notes = Notes::new(settings);
-    let store = store_to_read(&plan.store, settings)?;
+    let store = open_store_to_read(&plan.store, settings)?;
     let chunks_min = usize::try_from(arguments.chunks_min).unwrap_or(usize::MAX);
     let limits = Compaction { bytes_max: arguments.bytes_max, chunks_min };
     let mut reports = Vec::new();
     let result = compact_each(&plan, &store, limits, &mut |compacted| match compacted {
-        Compacted::Merged(chunk) => reports.push(ChunkReport::new(&chunk)),
+        Compacted::Merged(chunk) => reports.push(SealedChunkReport::new(&chunk)),
         Compacted::Overtaken(blocks) => {
-            notes.say(&format!(
+            notes.note(&format!(
                 "blocks {blocks:?} are skipped: another compaction, an erasure or the expiry was first"
             ));
         }
@@ -239,7 +239,7 @@ fn put_together(arguments: &CompactArguments, settings: &Settings) -> Outcome<Ex
     });
     // Compactions that finished before an error are committed, so print them too.
     if result.is_ok() || !reports.is_empty() {
-        print_rows(settings.format, &CHUNK_HEADINGS, &reports, ChunkReport::cells)?;
+        print_rows(settings.format, &CHUNK_HEADINGS, &reports, SealedChunkReport::cells)?;
     }
     result?;
     Ok(Exit::Done)

@@ -3,9 +3,9 @@
 //! It is safe to run while a sealer is running.
 
 use crate::args::settings::Settings;
-use crate::commands::sealing::store_to_read;
-use crate::plans::why::{WhyReport, report_on};
-use crate::process::exit::{Exit, Outcome};
+use crate::commands::sealing::open_store_to_read;
+use crate::plans::progress::{SealProgressReport, seal_progress};
+use crate::process::exit::{CommandResult, Exit};
 use crate::terminal::output::print_rows;
 use rtrans::Reader;
 use sealer::Plan;
@@ -13,8 +13,8 @@ use std::path::Path;
 
 const HEADINGS: [&str; 6] = ["STATE", "SEALED TO BLOCK", "RECORD", "UNSEALED", "FINAL", "REASON"];
 
-pub(super) fn run(plan: &Plan, log: &Path, settings: &Settings) -> Outcome<Exit> {
+pub(super) fn run(plan: &Plan, log: &Path, settings: &Settings) -> CommandResult<Exit> {
     let log = Reader::open(log).map_err(sealer::Error::from)?;
-    let report = report_on(plan, &log, &store_to_read(&plan.store, settings)?)?;
-    print_rows(settings.format, &HEADINGS, &[report], WhyReport::cells)
+    let report = seal_progress(plan, &log, &open_store_to_read(&plan.store, settings)?)?;
+    print_rows(settings.format, &HEADINGS, &[report], SealProgressReport::cells)
 }

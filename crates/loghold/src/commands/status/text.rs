@@ -7,13 +7,13 @@ use quantity::{counted, show_bytes, show_duration};
 
 use crate::args::OutputFormat;
 use crate::commands::stream::list::{HEADINGS, cells};
-use crate::operations::looking::Seen;
-use crate::operations::status::{BlocksHere, StatusReport};
-use crate::process::exit::{Exit, Outcome};
+use crate::operations::inspect::StatusSnapshot;
+use crate::operations::status::{DatasetCoverage, StatusReport};
+use crate::process::exit::{CommandResult, Exit};
 use crate::reports::chunk::{BlocksReport, ChunkReport};
 use crate::reports::table::{PlannedTable, StreamRow, StreamsReport};
 use crate::terminal::output::{print, print_object, print_rows};
-use crate::text::block_range::{show_block_range, show_block_ranges};
+use crate::text::block_range::{format_block_range, format_block_ranges};
 
 /// How many missing chunks and how many streams are listed at most.
 const MISSING_SHOWN_MAX: usize = 10;
@@ -23,16 +23,16 @@ const STREAMS_SHOWN_MAX: usize = 20;
 const NAME_END_MAX: usize = 16;
 
 /// The minutes that each bar of a sparkline covers.
-const MINUTES_IN_BAR: usize = 5;
+const MINUTES_PER_BAR: usize = 5;
 const BARS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
 
 /// Prints the status. `download_rate` is shown in the section about the hold.
 pub(super) fn print_status(
     format: OutputFormat,
-    snapshot: &Seen,
+    snapshot: &StatusSnapshot,
     download_rate: Option<String>,
-) -> Outcome<Exit> {
-    print_object(format, &snapshot.shown(), || lines(snapshot, download_rate))?;
+) -> CommandResult<Exit> {
+    print_object(format, &snapshot.as_json(), || status_lines(snapshot, download_rate))?;
     let mut streams: Vec<&StreamRow> = match &snapshot.streams {
         Some(report) => report.streams.iter().collect(),
         None => Vec::new(),
@@ -50,7 +50,7 @@ pub(super) fn print_status(
     print(|out| writeln!(out))?;
     print_rows(format, &headings, &streams, |row| {
         let [name, _, stats @ ..] = cells(row);
-        [shortened(name), plot(&row.last_hour)].into_iter().chain(stats).collect()
+        [elide_name(name), sparkline(&row.last_hour)].into_iter().chain(stats).collect()
     })?;
     if hidden == 0 {
         return Ok(Exit::Done);
@@ -59,7 +59,7 @@ pub(super) fn print_status(
 }
 
 /// Elides the middle of a long stream name, which would push the other columns off the screen. Stream names are ASCII.
-fn shortened(mut name: String) -> String {
+fn elide_name(mut name: String) -> String {
     if name.len() > 2 * NAME_END_MAX {
         name.replace_range(
             name.floor_char_boundary(NAME_END_MAX)..name.ceil_char_boundary(name.len() - NAME_END_MAX + 1),
@@ -69,20 +69,20 @@ fn shortened(mut name: String) -> String {
     name
 }
 
-fn lines(
-    Seen { status, streams, tables, .. }: &Seen,
+fn status_lines(
+    StatusSnapshot { status, streams, tables, .. }: &StatusSnapshot,
     download_rate: Option<String>,
 ) -> Vec<(&'static str, String)> {
     let mut lines = vec![("state", if status.is_well { "well" } else { "needs care" }.to_owned())];
     lines.extend(status.troubles.iter().map(|condition| ("trouble", condition.to_string())));
     if let Some(report) = streams {
         lines.extend(report.warnings.iter().map(|warning| ("warning", warning.clone())));
-        lines.extend(of_streams(report));
+        lines.extend(stream_lines(report));
     }
-    lines.extend(tables.iter().map(|table| ("table", of_table(table))));
+    lines.extend(tables.iter().map(|table| ("table", table_line(table))));
     let is_hold_used = !status.datasets.is_empty() || status.missing_chunks > 0 || status.chunks.partial > 0;
     if is_hold_used || (streams.is_none() && tables.is_empty()) {
-        lines.extend(of_hold(status));
+        lines.extend(hold_lines(status));
         if let Some(rate) = download_rate {
             lines.push(("coming", rate));
         }
@@ -90,7 +90,7 @@ fn lines(
     lines
 }
 
-fn of_streams(report: &StreamsReport) -> [(&'static str, String); 3] {
+fn stream_lines(report: &StreamsReport) -> [(&'static str, String); 3] {
     let rows: Option<u64> = report.streams.iter().map(|row| row.rows).sum();
     let summary = match (report.streams.len(), rows) {
         (0, _) => "none yet; `loghold append NAME FILE` makes the first one".to_owned(),
@@ -115,7 +115,7 @@ fn of_streams(report: &StreamsReport) -> [(&'static str, String); 3] {
     ]
 }
 
-fn of_table(PlannedTable { table, rows, unsealed }: &PlannedTable) -> String {
+fn table_line(PlannedTable { table, rows, unsealed }: &PlannedTable) -> String {
     let rows = rows.map_or_else(|| "its rows are not known yet".to_owned(), |rows| counted(rows, "row"));
     let unsealed =
         (*unsealed > 0).then(|| format!("; its dataset has {} to seal", counted(*unsealed, "record")));
@@ -123,8 +123,8 @@ fn of_table(PlannedTable { table, rows, unsealed }: &PlannedTable) -> String {
 }
 
 /// Renders per-minute record counts as a sparkline. A dot marks an interval without records.
-fn plot(minutes: &[u64]) -> String {
-    let sums: Vec<u64> = minutes.chunks(MINUTES_IN_BAR).map(|counts| counts.iter().sum()).collect();
+fn sparkline(minutes: &[u64]) -> String {
+    let sums: Vec<u64> = minutes.chunks(MINUTES_PER_BAR).map(|counts| counts.iter().sum()).collect();
     let peak = sums.iter().copied().max().unwrap_or(0).max(1);
     let bar = |sum: &u64| {
         let height = usize::try_from(sum.saturating_mul(BARS.len() as u64).div_ceil(peak)).ok()?;
@@ -133,7 +133,7 @@ fn plot(minutes: &[u64]) -> String {
     sums.iter().map(|sum| bar(sum).unwrap_or('·')).collect()
 }
 
-fn of_hold(report: &StatusReport) -> Vec<(&'static str, String)> {
+fn hold_lines(report: &StatusReport) -> Vec<(&'static str, String)> {
     let chunks = &report.chunks;
     let mut parts = vec![format!("{} ready ({})", chunks.ready, show_bytes(chunks.ready_bytes))];
     let others = [
@@ -157,10 +157,12 @@ fn of_hold(report: &StatusReport) -> Vec<(&'static str, String)> {
         } else {
             String::new()
         };
-        ("disk", format!("{}: {chunks} of chunks,{staged} {free} free", dir.path.shown()))
+        ("disk", format!("{}: {chunks} of chunks,{staged} {free} free", dir.path.as_str()))
     }));
-    lines.extend(report.datasets.iter().map(|dataset| ("dataset", line_of(dataset))));
-    lines.extend(report.missing.iter().take(MISSING_SHOWN_MAX).map(|chunk| ("missing", why(chunk))));
+    lines.extend(report.datasets.iter().map(|dataset| ("dataset", dataset_line(dataset))));
+    lines.extend(
+        report.missing.iter().take(MISSING_SHOWN_MAX).map(|chunk| ("missing", missing_chunk_line(chunk))),
+    );
     let more = report.missing_chunks.saturating_sub(MISSING_SHOWN_MAX);
     if more > 0 {
         lines.push(("missing", format!("{} more: `loghold chunk ls`", counted(more, "chunk"))));
@@ -168,14 +170,14 @@ fn of_hold(report: &StatusReport) -> Vec<(&'static str, String)> {
     lines
 }
 
-fn line_of(dataset: &BlocksHere) -> String {
+fn dataset_line(dataset: &DatasetCoverage) -> String {
     let ranges: Vec<_> = dataset.blocks.iter().map(BlocksReport::range).collect();
     let name = dataset.dataset_name.as_ref().unwrap_or(&dataset.dataset_id);
-    format!("{name}: blocks {}", show_block_ranges(&ranges))
+    format!("{name}: blocks {}", format_block_ranges(&ranges))
 }
 
-fn why(chunk: &ChunkReport) -> String {
-    let blocks = show_block_range(&chunk.block_range.range());
+fn missing_chunk_line(chunk: &ChunkReport) -> String {
+    let blocks = format_block_range(&chunk.block_range.range());
     let name = chunk.dataset_name.as_ref().unwrap_or(&chunk.dataset_id);
     let mut text = format!("blocks {blocks} of {name}: {}", chunk.state);
     if let Some(total) = chunk.bytes_total
@@ -199,6 +201,6 @@ mod tests {
     #[test]
     fn a_single_record_shows_in_a_plot_beside_a_million() {
         let minutes = [vec![0; 5], vec![0, 1, 0, 0, 0], vec![100_000; 5], vec![200_000; 5]].concat();
-        assert_eq!(plot(&minutes), "·▁▄█");
+        assert_eq!(sparkline(&minutes), "·▁▄█");
     }
 }

@@ -10,16 +10,16 @@ use tokio::time::timeout;
 use crate::args::OutputFormat;
 use crate::args::settings::Settings;
 use crate::args::stream::WatchedArguments;
-use crate::commands::status::seen::Asked;
+use crate::commands::status::source::StatusSource;
 use crate::commands::status::text::print_status;
 use crate::operations::context::Context;
-use crate::operations::looking::Looking;
-use crate::process::exit::{Exit, Failure, Outcome};
-use crate::process::runtime::runtime;
+use crate::operations::inspect::StatusOperation;
+use crate::process::exit::{CommandError, CommandResult, Exit};
+use crate::process::runtime::current_thread_runtime;
 use crate::process::stop_signal::StopSignal;
 
 /// The ANSI sequence that clears the screen and moves the cursor to the top left.
-const CLEAR: &[u8] = b"\x1b[H\x1b[2J";
+const CLEAR_SCREEN: &[u8] = b"\x1b[H\x1b[2J";
 
 /// A reading of the download counter, from which the next refresh computes the download rate.
 #[derive(Clone, Copy)]
@@ -28,28 +28,28 @@ struct DownloadSample {
     fetched_bytes: u64,
 }
 
-pub(crate) fn run(interval: Duration, watched: &WatchedArguments, settings: Settings) -> Outcome<Exit> {
+pub(crate) fn run(interval: Duration, watched: &WatchedArguments, settings: Settings) -> CommandResult<Exit> {
     let context = Context::new(settings);
-    let runtime = runtime()?;
+    let runtime = current_thread_runtime()?;
     let clock = Clock::system();
     let mut stop = runtime.block_on(async { StopSignal::listen() })?;
     let is_screen = context.settings.format == OutputFormat::Table && stdout().is_terminal();
     let mut previous: Option<DownloadSample> = None;
-    let source = Asked::of(watched, &context)?;
+    let source = StatusSource::from_arguments(watched, &context)?;
     loop {
-        let snapshot = source.look(&context, &Looking::Quickly);
+        let snapshot = source.fetch_status(&context, &StatusOperation::Quickly);
         let now = clock.monotonic();
         if is_screen && (snapshot.is_ok() || previous.is_some()) {
             stdout()
-                .write_all(CLEAR)
+                .write_all(CLEAR_SCREEN)
                 .and_then(|()| stdout().flush())
-                .map_err(|error| Failure::io("printing", &error))?;
+                .map_err(|error| CommandError::io("printing", &error))?;
         }
         match (snapshot, previous) {
             (Ok(snapshot), _) => {
                 let fetched_bytes = snapshot.fetched_bytes;
                 let download_rate = previous.map(|previous| {
-                    rate(
+                    format_rate(
                         fetched_bytes.saturating_sub(previous.fetched_bytes),
                         now.saturating_sub(previous.at),
                     )
@@ -58,8 +58,8 @@ pub(crate) fn run(interval: Duration, watched: &WatchedArguments, settings: Sett
                 previous = Some(DownloadSample { at: now, fetched_bytes });
             }
             // The server may be restarting, so keep polling, and show the error instead of stale numbers.
-            (Err(failure), Some(_)) if matches!(source, Asked::Daemon { .. }) => {
-                context.notes.say(&failure.message);
+            (Err(failure), Some(_)) if matches!(source, StatusSource::Server { .. }) => {
+                context.notes.note(&failure.message);
             }
             (Err(failure), _) => return Err(failure),
         }
@@ -69,7 +69,7 @@ pub(crate) fn run(interval: Duration, watched: &WatchedArguments, settings: Sett
     }
 }
 
-fn rate(bytes: u64, elapsed: Duration) -> String {
+fn format_rate(bytes: u64, elapsed: Duration) -> String {
     let milliseconds = u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX).max(1);
     format!("{}/s", show_bytes(bytes.saturating_mul(1000) / milliseconds))
 }
@@ -80,7 +80,7 @@ mod tests {
 
     #[test]
     fn a_rate_is_of_a_second() {
-        assert_eq!(rate(4 << 20, Duration::from_secs(2)), "2.00 MiB/s");
-        assert_eq!(rate(0, Duration::ZERO), "0 B/s");
+        assert_eq!(format_rate(4 << 20, Duration::from_secs(2)), "2.00 MiB/s");
+        assert_eq!(format_rate(0, Duration::ZERO), "0 B/s");
     }
 }

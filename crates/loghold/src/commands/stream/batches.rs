@@ -7,16 +7,16 @@ use std::sync::{Arc, Condvar, Mutex, PoisonError};
 
 use host::locked;
 
-use crate::process::exit::Outcome;
+use crate::process::exit::CommandResult;
 
 /// The size limit of a batch. A single larger record is sent as a batch of its own.
-const BYTES_MAX: usize = 2 << 20;
+const BATCH_BYTES_MAX: usize = 2 << 20;
 
 /// The size of each record's length prefix.
-pub(super) const LENGTH_BYTES: usize = size_of::<u32>();
+pub(super) const LENGTH_PREFIX_BYTES: usize = size_of::<u32>();
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct Batches(Arc<(Mutex<State>, Condvar)>);
+pub(super) struct BatchQueue(Arc<(Mutex<QueueState>, Condvar)>);
 
 #[derive(Debug, Default)]
 pub(super) struct Batch {
@@ -28,18 +28,18 @@ pub(super) struct Batch {
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct QueueState {
     batch: Batch,
     /// The reader's result, once it has finished.
-    end: Option<Outcome<()>>,
+    result: Option<CommandResult<()>>,
 }
 
-impl Batches {
+impl BatchQueue {
     /// Adds a record. Blocks while the current batch is full.
     pub(super) fn push(&self, record: &[u8], input_bytes: u64) {
         let (state, changed) = &*self.0;
-        let is_full = |state: &mut State| {
-            state.batch.records > 0 && state.batch.frames.len() + record.len() > BYTES_MAX
+        let is_full = |state: &mut QueueState| {
+            state.batch.records > 0 && state.batch.frames.len() + record.len() > BATCH_BYTES_MAX
         };
         let mut state = changed.wait_while(locked(state), is_full).unwrap_or_else(PoisonError::into_inner);
         let length = u32::try_from(record.len()).expect("the reader limits the length of a record");
@@ -54,20 +54,20 @@ impl Batches {
         }
     }
 
-    pub(super) fn end(&self, end: Outcome<()>) {
+    pub(super) fn close(&self, end: CommandResult<()>) {
         let (state, changed) = &*self.0;
-        locked(state).end = Some(end);
+        locked(state).result = Some(end);
         changed.notify_all();
     }
 
     /// Blocks until there are records, or returns `None` at the end of the input. A read error is returned only after
     /// all records that precede it.
-    pub(super) fn take(&self) -> Outcome<Option<Batch>> {
+    pub(super) fn take(&self) -> CommandResult<Option<Batch>> {
         let (state, changed) = &*self.0;
-        let is_idle = |state: &mut State| state.batch.records == 0 && state.end.is_none();
+        let is_idle = |state: &mut QueueState| state.batch.records == 0 && state.result.is_none();
         let mut state = changed.wait_while(locked(state), is_idle).unwrap_or_else(PoisonError::into_inner);
         if state.batch.records == 0
-            && let Some(result) = state.end.clone()
+            && let Some(result) = state.result.clone()
         {
             result?;
             return Ok(None);

@@ -11,34 +11,35 @@ use streams::ERASED_MAX;
 
 use crate::args::settings::Settings;
 use crate::args::stream::EraseArguments;
-use crate::commands::log::meter::Meter;
-use crate::commands::stream::client::{Client, PAUSE};
+use crate::commands::log::meter::ProgressMeter;
+use crate::commands::stream::client::{ApiClient, RETRY_DELAY};
 use crate::commands::stream::erase_selection::{self, Preview};
-use crate::commands::stream::report::{Erasing, Whole};
-use crate::process::exit::{Exit, Failure, Outcome};
-use crate::process::runtime::runtime;
+use crate::commands::stream::report::{ErasureStatus, WithJson};
+use crate::process::exit::{CommandError, CommandResult, Exit};
+use crate::process::runtime::current_thread_runtime;
 use crate::terminal::confirm::{confirm, confirm_after_input};
 use crate::terminal::output::{print_message, print_object};
 
-pub(super) fn run(arguments: &EraseArguments, settings: &Settings) -> Outcome<Exit> {
+pub(super) fn run(arguments: &EraseArguments, settings: &Settings) -> CommandResult<Exit> {
     let EraseArguments { stream, condition, yes, dry_run, server } = arguments;
     let name = stream.name.as_str();
     // The user may take minutes between two steps, so each step uses a new client with new connections.
-    let connect = || Client::new(server, settings);
+    let connect = || ApiClient::new(server, settings);
     // A failover or rollback can reassign record ids. To detect that, requests carry a log position (a `Place`):
     // `before` protects the ids while they are selected, and `as_of` from then on.
-    let before =
-        runtime()?.block_on(try_out(&connect()?, name, &[], None))?.and_then(|response| response.place());
+    let before = current_thread_runtime()?
+        .block_on(dry_run_erasure(&connect()?, name, &[], None))?
+        .and_then(|response| response.as_of_position());
     let records = match condition {
         Some(condition) => {
-            runtime()?.block_on(erase_selection::by_condition(&connect()?, name, condition))?
+            current_thread_runtime()?.block_on(erase_selection::by_condition(&connect()?, name, condition))?
         }
         None => erase_selection::from_stdin()?,
     };
-    let as_of = runtime()?.block_on(check(&connect()?, name, &records, before))?;
+    let as_of = current_thread_runtime()?.block_on(validate_ids(&connect()?, name, &records, before))?;
     // With --yes no row is printed, because the output of a script may be logged.
     if *dry_run || !yes {
-        let preview = runtime()?.block_on(Preview::of(
+        let preview = current_thread_runtime()?.block_on(Preview::fetch(
             &connect()?,
             name,
             &records,
@@ -54,23 +55,23 @@ pub(super) fn run(arguments: &EraseArguments, settings: &Settings) -> Outcome<Ex
             format!("erase {} of the table {} for good", counted(records.len(), "record"), preview.table);
         if condition.is_some() { confirm(&action) } else { confirm_after_input(&action) }?;
     }
-    runtime()?.block_on(erase(&connect()?, name, &records, as_of, settings))
+    current_thread_runtime()?.block_on(erase(&connect()?, name, &records, as_of, settings))
 }
 
 /// Validates the ids with dry runs, and warns about side effects on the log. Returns the log position as of which the
 /// ids are valid.
-async fn check(
-    client: &Client,
+async fn validate_ids(
+    client: &ApiClient,
     name: &str,
     records: &[u64],
     before: Option<Place>,
-) -> Outcome<Option<Place>> {
+) -> CommandResult<Option<Place>> {
     let mut as_of = before;
     let mut others_leaving = 0;
     let mut keys_reverted = 0;
     for (index, batch) in records.chunks(ERASED_MAX).enumerate() {
-        let Some(response) = try_out(client, name, batch, before).await? else { break };
-        as_of = response.place().or(before);
+        let Some(response) = dry_run_erasure(client, name, batch, before).await? else { break };
+        as_of = response.as_of_position().or(before);
         others_leaving = response.others_leaving_log.unwrap_or(0).saturating_sub((index * ERASED_MAX) as u64);
         keys_reverted += response.keys_reverted;
     }
@@ -82,12 +83,12 @@ async fn check(
     {
         let message =
             format!("the newest records of {name} may have got other numbers meanwhile: choose them again");
-        return Err(Failure::new(Exit::Error, message));
+        return Err(CommandError::new(Exit::Error, message));
     }
     if let Some(last) = as_of.map(|place| place.id.get())
         && let Some(unknown_id) = records.iter().find(|record| !(1..=last).contains(record))
     {
-        return Err(Failure::usage(format!(
+        return Err(CommandError::usage(format!(
             "the stream {name} has no record {unknown_id}: its last one is {last}"
         )));
     }
@@ -100,19 +101,19 @@ async fn check(
     }
     if others_leaving > 0 {
         let others = counted(others_leaving, "other record");
-        client.notes.say(&format!("the log loses whole files, so new consumers will also miss {others}. The table keeps all other rows"));
+        client.notes.note(&format!("the log loses whole files, so new consumers will also miss {others}. The table keeps all other rows"));
     }
     Ok(as_of)
 }
 
 /// Posts record ids to the stream's `erasures` route.
-async fn post<T: DeserializeOwned>(
-    client: &Client,
+async fn post_erasure<T: DeserializeOwned>(
+    client: &ApiClient,
     name: &str,
     records: &[u64],
     as_of: Option<Place>,
     flags: &[(&str, &str)],
-) -> Outcome<T> {
+) -> CommandResult<T> {
     let body = serde_json::to_vec(records).unwrap_or_default();
     let as_of = as_of.map(|place| place.to_string());
     let mut query = Vec::new();
@@ -120,18 +121,18 @@ async fn post<T: DeserializeOwned>(
         query.push(("as-of", as_of.as_str()));
     }
     query.extend_from_slice(flags);
-    let request = || client.request(Method::POST, &[name, "erasures"], &query);
-    client.ask(|| request().header(CONTENT_TYPE, "application/json").body(body.clone())).await
+    let request = || client.stream_request(Method::POST, &[name, "erasures"], &query);
+    client.fetch_json(|| request().header(CONTENT_TYPE, "application/json").body(body.clone())).await
 }
 
 /// Asks what erasing `records` would do. Returns `None` if the server does not support dry runs.
-async fn try_out(
-    client: &Client,
+async fn dry_run_erasure(
+    client: &ApiClient,
     name: &str,
     records: &[u64],
     as_of: Option<Place>,
-) -> Outcome<Option<Erasing>> {
-    match post(client, name, records, as_of, &[("dry-run", "true")]).await {
+) -> CommandResult<Option<ErasureStatus>> {
+    match post_erasure(client, name, records, as_of, &[("dry-run", "true")]).await {
         // Older servers reject `dry-run`. Any other usage error will occur again in the real request.
         Err(failure) if failure.exit == Exit::Usage => Ok(None),
         response => response.map(Some),
@@ -140,20 +141,19 @@ async fn try_out(
 
 /// Erases the records batch by batch, and stops at the first batch that fails.
 async fn erase(
-    client: &Client,
+    client: &ApiClient,
     name: &str,
     records: &[u64],
     as_of: Option<Place>,
     settings: &Settings,
-) -> Outcome<Exit> {
+) -> CommandResult<Exit> {
     let mut batches = records.chunks(ERASED_MAX);
     let mut report = erase_batch(client, name, batches.next().unwrap_or_default(), as_of).await?;
     for batch in batches {
-        if let Some(reason) = &report.known.failure {
+        if let Some(reason) = &report.parsed.failure {
             let message = format!("only a part of the rows was erased: {reason}");
-            return Err(
-                Failure::new(Exit::Incomplete, message).hint("remove the cause, and run the command again")
-            );
+            return Err(CommandError::new(Exit::Incomplete, message)
+                .hint("remove the cause, and run the command again"));
         }
         report = erase_batch(client, name, batch, as_of).await?;
     }
@@ -161,52 +161,58 @@ async fn erase(
 }
 
 async fn erase_batch(
-    client: &Client,
+    client: &ApiClient,
     name: &str,
     records: &[u64],
     as_of: Option<Place>,
-) -> Outcome<Whole<Erasing>> {
-    let mut meter = Meter::new(&client.notes, "erasing");
+) -> CommandResult<WithJson<ErasureStatus>> {
+    let mut meter = ProgressMeter::new(&client.notes, "erasing");
     loop {
-        let mut report: Whole<Erasing> = post(client, name, records, as_of, &[]).await?;
-        let opened_ms = report.known.opened_ms;
+        let mut report: WithJson<ErasureStatus> = post_erasure(client, name, records, as_of, &[]).await?;
+        let opened_ms = report.parsed.opened_ms;
         // Also wait for the log, from which the records usually disappear right after the table.
-        while report.known.failure.is_none() && (report.known.in_table > 0 || report.known.is_leaving_log()) {
+        while report.parsed.failure.is_none()
+            && (report.parsed.in_table > 0 || report.parsed.is_leaving_log())
+        {
             meter.show(0, None, String::new);
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(RETRY_DELAY).await;
             report = client.get(&[name, "erasures"]).await?;
         }
         // After a restart or failover, the server may never have received this erasure, and would report no pending
         // rows either. In that case, submit it again.
-        if report.known.opened_ms == opened_ms || report.known.in_table > 0 {
+        if report.parsed.opened_ms == opened_ms || report.parsed.in_table > 0 {
             return Ok(report);
         }
     }
 }
 
-fn print_report(name: &str, records: &[u64], report: &Whole<Erasing>, settings: &Settings) -> Outcome<Exit> {
-    let status = &report.known;
+fn print_report(
+    name: &str,
+    records: &[u64],
+    report: &WithJson<ErasureStatus>,
+    settings: &Settings,
+) -> CommandResult<Exit> {
+    let status = &report.parsed;
     let exit = print_object(settings.format, report, || {
         let mut lines = Vec::new();
         if status.in_table == 0 {
             lines.push(("erased", format!("{} from the table", counted(records.len(), "record"))));
         }
-        lines.extend(status.sentences().into_iter().map(|pending| ("waiting", pending)));
+        lines.extend(status.pending_lines().into_iter().map(|pending| ("waiting", pending)));
         lines.extend(status.beyond_reach.iter().map(|location| ("not reached", location.clone())));
         lines
     })?;
     if let Some(reason) = &status.failure {
-        return Err(Failure::new(Exit::Incomplete, format!("the erasure is not finished: {reason}")).hint(
-            format!(
+        return Err(CommandError::new(Exit::Incomplete, format!("the erasure is not finished: {reason}"))
+            .hint(format!(
                 "the daemon has noted it, and tries again; `loghold stream show {name}` has the progress"
-            ),
-        ));
+            )));
     }
     Ok(exit)
 }
 
-impl Erasing {
-    fn place(&self) -> Option<Place> {
+impl ErasureStatus {
+    fn as_of_position(&self) -> Option<Place> {
         self.as_of.as_ref()?.parse().ok()
     }
 
@@ -215,7 +221,7 @@ impl Erasing {
     }
 
     /// Returns a line for each location (table, replaced files, log) that still has data of erased records.
-    pub(super) fn sentences(&self) -> Vec<String> {
+    pub(super) fn pending_lines(&self) -> Vec<String> {
         let describe = |count: u64, location: String| {
             (count > 0).then(|| format!("{} {location}", counted(count, "record")))
         };

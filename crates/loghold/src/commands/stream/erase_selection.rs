@@ -7,13 +7,13 @@ use query_wire::Format;
 use serde::Serialize;
 use streams::PENDING_ERASED_MAX;
 
-use crate::commands::stream::client::Client;
-use crate::commands::stream::query::{ask, cells};
-use crate::commands::stream::record_numbers;
-use crate::process::exit::{Exit, Failure, Outcome};
+use crate::commands::stream::client::ApiClient;
+use crate::commands::stream::query::{query_rows, stream_query};
+use crate::commands::stream::record_ids;
+use crate::process::exit::{CommandError, CommandResult, Exit};
 use crate::process::input::read_text;
 use crate::reports::table::StreamRow;
-use crate::terminal::output::plain;
+use crate::terminal::output::escape_control;
 
 const INPUT_BYTES_MAX: usize = 256 << 20;
 const SAMPLE_ROWS: usize = 5;
@@ -32,15 +32,15 @@ pub(super) struct Preview {
 }
 
 impl Preview {
-    pub(super) async fn of(
-        client: &Client,
+    pub(super) async fn fetch(
+        client: &ApiClient,
         name: &str,
         records: &[u64],
         condition: &str,
-    ) -> Outcome<Preview> {
+    ) -> CommandResult<Preview> {
         let StreamRow { table, rows, .. } = client.get(&[name]).await?;
         // Erasing by id also works on a server without SQL.
-        let sample = sample(client, name, records, condition).await.unwrap_or_default();
+        let sample = sample_rows(client, name, records, condition).await.unwrap_or_default();
         Ok(Preview { table, selected: records.len(), rows, sample })
     }
 
@@ -56,11 +56,16 @@ impl Preview {
 
 /// Returns sample rows, evenly spaced from the first to the last selected record, so that a condition that is too broad
 /// is noticed. Columns that the condition mentions are shown first.
-async fn sample(client: &Client, name: &str, records: &[u64], condition: &str) -> Outcome<Vec<String>> {
+async fn sample_rows(
+    client: &ApiClient,
+    name: &str,
+    records: &[u64],
+    condition: &str,
+) -> CommandResult<Vec<String>> {
     let positions = (0..SAMPLE_ROWS).map(|step| step * records.len().saturating_sub(1) / (SAMPLE_ROWS - 1));
     let ids: Vec<_> = positions.filter_map(|position| records.get(position)).map(u64::to_string).collect();
     let (headings, rows) =
-        cells(client, &format!("FROM \"{name}\" WHERE _record IN ({})", ids.join(", "))).await?;
+        query_rows(client, &format!("FROM \"{name}\" WHERE _record IN ({})", ids.join(", "))).await?;
     let words: Vec<_> = condition.split(|letter: char| !letter.is_alphanumeric() && letter != '_').collect();
     let is_named =
         |column: &str| column == "_record" || words.iter().any(|word| word.eq_ignore_ascii_case(column));
@@ -71,24 +76,24 @@ async fn sample(client: &Client, name: &str, records: &[u64], condition: &str) -
         let pairs = values
             .iter()
             .take(SAMPLE_COLUMNS)
-            .map(|(column, value)| format!("{column}={}", shortened(value.as_deref())));
-        plain(&pairs.collect::<Vec<_>>().join("  ")).into_owned()
+            .map(|(column, value)| format!("{column}={}", truncate_value(value.as_deref())));
+        escape_control(&pairs.collect::<Vec<_>>().join("  ")).into_owned()
     };
     Ok(rows.into_iter().map(describe).collect())
 }
 
-fn shortened(value: Option<&str>) -> String {
+fn truncate_value(value: Option<&str>) -> String {
     let value = value.unwrap_or("NULL");
     let ellipsis = if value.chars().count() > VALUE_CHARS_MAX { "…" } else { "" };
     format!("{value:.VALUE_CHARS_MAX$}{ellipsis}")
 }
 
 /// Returns the sorted ids of the rows that match. A single query selects them all, so they come from one snapshot.
-pub(super) async fn by_condition(client: &Client, name: &str, condition: &str) -> Outcome<Vec<u64>> {
+pub(super) async fn by_condition(client: &ApiClient, name: &str, condition: &str) -> CommandResult<Vec<u64>> {
     // Check that the stream exists under exactly this name, because SQL also resolves similar table names.
     let _exists: StreamRow = client.get(&[name]).await?;
     let reject = |reason: &str| {
-        Failure::usage(format!("nothing was erased: {reason}"))
+        CommandError::usage(format!("nothing was erased: {reason}"))
             .hint("compare a column, as in --where \"id = 7\"")
     };
     if condition.trim().is_empty() {
@@ -96,7 +101,7 @@ pub(super) async fn by_condition(client: &Client, name: &str, condition: &str) -
     }
     // SQL treats every nonzero number as true, so a forgotten comparison would erase nearly everything.
     let sql = format!("SELECT arrow_typeof(\n{condition}\n) FROM \"{name}\" LIMIT 1");
-    let (_, types) = cells(client, &sql).await.map_err(of_condition)?;
+    let (_, types) = query_rows(client, &sql).await.map_err(condition_error)?;
     if types.iter().flatten().flatten().any(|name| name != "Boolean") {
         return Err(reject("the condition gives a value, and not true or false"));
     }
@@ -109,34 +114,34 @@ pub(super) async fn by_condition(client: &Client, name: &str, condition: &str) -
         csv.extend_from_slice(bytes);
         Ok(())
     };
-    ask(client, &sql, Format::Csv, collect).await.map_err(of_condition)?;
-    let records =
-        record_numbers::parse(&String::from_utf8_lossy(&csv)).map_err(|reason| client.foreign(&reason))?;
+    stream_query(client, &sql, Format::Csv, collect).await.map_err(condition_error)?;
+    let records = record_ids::parse(&String::from_utf8_lossy(&csv))
+        .map_err(|reason| client.unexpected_response(&reason))?;
     if records.is_empty() {
-        return Err(Failure::new(Exit::NotFound, "no row fits the condition, so nothing was erased"));
+        return Err(CommandError::new(Exit::NotFound, "no row fits the condition, so nothing was erased"));
     }
-    within_limit(records)
+    ensure_within_limit(records)
 }
 
 /// Returns the sorted ids on stdin.
-pub(super) fn from_stdin() -> Outcome<Vec<u64>> {
+pub(super) fn from_stdin() -> CommandResult<Vec<u64>> {
     let text = read_text(Path::new("-"), INPUT_BYTES_MAX)?;
     let hint = "nothing was erased. Give --where CONDITION, or pipe `loghold query -o raw 'SELECT _record FROM … WHERE …'` into this command";
-    let records = record_numbers::parse(&String::from_utf8_lossy(&text))
-        .map_err(|reason| Failure::usage(reason).hint(hint))?;
+    let records = record_ids::parse(&String::from_utf8_lossy(&text))
+        .map_err(|reason| CommandError::usage(reason).hint(hint))?;
     // Empty input is an error, because the query that feeds the pipe may have failed.
     if records.is_empty() {
-        return Err(Failure::new(Exit::NotFound, "stdin names no record, so nothing was erased"));
+        return Err(CommandError::new(Exit::NotFound, "stdin names no record, so nothing was erased"));
     }
-    within_limit(records)
+    ensure_within_limit(records)
 }
 
-fn within_limit(records: Vec<u64>) -> Outcome<Vec<u64>> {
+fn ensure_within_limit(records: Vec<u64>) -> CommandResult<Vec<u64>> {
     match records.get(PENDING_ERASED_MAX) {
         None => Ok(records),
         Some(first_excess) => {
             let message = format!("nothing was erased: more than {PENDING_ERASED_MAX} rows are selected");
-            Err(Failure::usage(message).hint(format!(
+            Err(CommandError::usage(message).hint(format!(
                 "add `AND _record < {first_excess}`, and continue when `loghold stream show` lists no erasure"
             )))
         }
@@ -145,9 +150,9 @@ fn within_limit(records: Vec<u64>) -> Outcome<Vec<u64>> {
 
 /// Converts a query error, and removes its line and column, which refer to the generated SQL instead of the user's
 /// condition.
-fn of_condition(failure: Failure) -> Failure {
+fn condition_error(failure: CommandError) -> CommandError {
     let cause = failure.message.rsplit_once(" (line ").map_or(&*failure.message, |(cause, _)| cause);
     let cause =
         cause.replace("the query cannot go on with WHEN", "the condition is not one whole expression");
-    Failure { message: format!("nothing was erased: {cause}"), ..failure }
+    CommandError { message: format!("nothing was erased: {cause}"), ..failure }
 }

@@ -8,18 +8,18 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use host::Clock;
-use intake::{Each, Format, Records, Survey};
+use intake::{BatchPath, ColumnTypes, Format, RecordReader};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
-use crate::commands::stream::batches::LENGTH_BYTES;
-use crate::process::exit::{Exit, Failure, Outcome};
-use crate::process::input::{open, shown};
+use crate::commands::stream::batches::LENGTH_PREFIX_BYTES;
+use crate::process::exit::{CommandError, CommandResult, Exit};
+use crate::process::input::{display_name, open};
 use crate::terminal::notes::Notes;
 
 /// A pipe can be read only once, so only a prefix is validated up front: at most this many bytes, or what arrives
 /// within this time after the first read.
-const HEAD_BYTES_MAX: usize = 8 << 20;
-const HEAD_TIME_MAX: Duration = Duration::from_millis(300);
+const PREFIX_BYTES_MAX: usize = 8 << 20;
+const PREFIX_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// The size limit of a JSON object that wraps a batch (`--each`). The whole object is buffered, because its other keys
 /// may follow the batch.
@@ -29,77 +29,77 @@ const WRAPPER_BYTES_MAX: usize = 1 << 30;
 pub(super) struct Input {
     path: PathBuf,
     format: Format,
-    each: Option<Each>,
+    each: Option<BatchPath>,
     /// `None` for a pipe, which can be read only once.
-    checked: Option<Checked>,
+    validated: Option<ValidatedFile>,
 }
 
 /// The result of the validation pass over a file.
 #[derive(Debug)]
-struct Checked {
+struct ValidatedFile {
     /// The validated byte range. Redirected stdin may start in the middle of a file. Bytes that are appended to the
     /// file after validation are not read.
     start: u64,
     bytes: u64,
-    survey: Survey,
+    survey: ColumnTypes,
 }
 
 /// A reader that adds the number of bytes it reads to a counter.
-struct Counted<'a, R> {
+struct CountingReader<'a, R> {
     inner: R,
     bytes_read: &'a Cell<u64>,
 }
 
 /// A reader that always fails. It stands in for the rest of a pipe, so that a parser does not mistake the end of the
 /// prefix for the end of the input.
-struct Unfinished;
+struct PendingInput;
 
 impl Input {
     /// Validates a whole file, and prints notes on how it is interpreted. A pipe is not read.
-    pub(super) fn check(
+    pub(super) fn validate(
         path: &Path,
         format: Format,
-        each: Option<Each>,
+        each: Option<BatchPath>,
         notes: &Notes,
         mut on_progress: impl FnMut(u64, u64),
-    ) -> Outcome<Input> {
-        let mut input = Input { path: path.to_owned(), format, each, checked: None };
+    ) -> CommandResult<Input> {
+        let mut input = Input { path: path.to_owned(), format, each, validated: None };
         // Use `stat`: opening a named pipe would block until it has a writer, and closing it again would kill that
         // writer.
         let metadata = if input.is_stdin() { input.open()?.metadata() } else { path.metadata() };
-        let metadata = metadata.map_err(|error| input.unreadable(&error))?;
+        let metadata = metadata.map_err(|error| input.read_error(&error))?;
         if metadata.is_dir() {
-            return Err(
-                Failure::usage(format!("{} is a directory", shown(path))).hint("name the files in it")
-            );
+            return Err(CommandError::usage(format!("{} is a directory", display_name(path)))
+                .hint("name the files in it"));
         }
         if !metadata.is_file() {
             return Ok(input);
         }
         let mut file = input.open()?;
         let bytes_read = Cell::new(0);
-        let start = file.stream_position().map_err(|error| input.unreadable(&error))?;
-        let mut records = input.records(Counted { inner: file, bytes_read: &bytes_read })?;
+        let start = file.stream_position().map_err(|error| input.read_error(&error))?;
+        let mut records = input.records(CountingReader { inner: file, bytes_read: &bytes_read })?;
         let mut bytes_reported = 0;
         let mut is_empty = true;
-        while records.next_record().map_err(|error| input.faulty(&error))?.is_some() {
+        while records.next_record().map_err(|error| input.parse_error(&error))?.is_some() {
             is_empty = false;
             if bytes_read.get() != bytes_reported {
                 bytes_reported = bytes_read.get();
                 on_progress(bytes_reported, metadata.len());
             }
         }
-        input.tell(&records, notes);
+        input.print_remarks(&records, notes);
         if is_empty {
-            notes.say(&format!("{} has no records", shown(path)));
+            notes.note(&format!("{} has no records", display_name(path)));
         }
-        input.checked = Some(Checked { start, bytes: bytes_read.get(), survey: records.survey() });
+        input.validated =
+            Some(ValidatedFile { start, bytes: bytes_read.get(), survey: records.column_types() });
         Ok(input)
     }
 
     /// Returns the size of a file, or `None` for a pipe.
     pub(super) fn bytes(&self) -> Option<u64> {
-        self.checked.as_ref().map(|checked| checked.bytes)
+        self.validated.as_ref().map(|checked| checked.bytes)
     }
 
     pub(super) fn is_unwrapped(&self) -> bool {
@@ -112,27 +112,28 @@ impl Input {
         notes: &Notes,
         bytes_read: &Cell<u64>,
         mut on_record: impl FnMut(&[u8]),
-    ) -> Outcome<()> {
+    ) -> CommandResult<()> {
         let mut file = self.open()?;
-        let (bytes, survey): (Box<dyn Read>, _) = if let Some(checked) = &self.checked {
-            file.seek(SeekFrom::Start(checked.start)).map_err(|error| self.unreadable(&error))?;
+        let (bytes, survey): (Box<dyn Read>, _) = if let Some(checked) = &self.validated {
+            file.seek(SeekFrom::Start(checked.start)).map_err(|error| self.read_error(&error))?;
             (Box::new(file.take(checked.bytes)), checked.survey.clone())
         } else {
-            let (prefix, has_ended) = head_of(&mut file).map_err(|error| self.unreadable(&error))?;
-            let survey = self.check_head(&prefix, has_ended)?;
+            let (prefix, has_ended) = read_prefix(&mut file).map_err(|error| self.read_error(&error))?;
+            let survey = self.validate_prefix(&prefix, has_ended)?;
             // Do not read again after EOF: a terminal would wait for a second Ctrl-D.
             (Box::new(Cursor::new(prefix).chain(file.take(if has_ended { 0 } else { u64::MAX }))), survey)
         };
-        let mut records = self.records(Counted { inner: bytes, bytes_read })?.knowing(survey);
+        let mut records =
+            self.records(CountingReader { inner: bytes, bytes_read })?.with_column_types(survey);
         // A pipe may never end, so print its notes at the start, and any new ones at the end.
-        let printed = if self.checked.is_some() { None } else { Some(self.tell(&records, notes)) };
-        while let Some(record) = records.next_record().map_err(|error| self.faulty(&error))? {
+        let printed = if self.validated.is_some() { None } else { Some(self.print_remarks(&records, notes)) };
+        while let Some(record) = records.next_record().map_err(|error| self.parse_error(&error))? {
             on_record(record);
         }
         if let Some(printed) = printed {
             for remark in self.remarks(&records) {
                 if !printed.contains(&remark) {
-                    notes.say(&remark);
+                    notes.note(&remark);
                 }
             }
         }
@@ -140,9 +141,9 @@ impl Input {
     }
 
     /// Validates the prefix of a pipe. If the pipe has not ended, the last record of the prefix may be incomplete.
-    fn check_head(&self, prefix: &[u8], has_ended: bool) -> Outcome<Survey> {
-        let bytes = prefix.chain(Unfinished.take(u64::from(!has_ended)));
-        let mut survey = Survey::default();
+    fn validate_prefix(&self, prefix: &[u8], has_ended: bool) -> CommandResult<ColumnTypes> {
+        let bytes = prefix.chain(PendingInput.take(u64::from(!has_ended)));
+        let mut survey = ColumnTypes::default();
         let validate = || {
             let mut records = self.open_records(bytes)?;
             let result = loop {
@@ -152,36 +153,37 @@ impl Input {
                     Err(error) => break Err(error),
                 }
             };
-            survey = records.survey();
+            survey = records.column_types();
             result
         };
         match validate() {
             Err(intake::Error::Unreadable(_)) if !has_ended => Ok(survey),
-            Err(error) => Err(self.faulty(&error)),
+            Err(error) => Err(self.parse_error(&error)),
             Ok(()) => Ok(survey),
         }
     }
 
-    fn records<'a>(&self, bytes: impl Read + 'a) -> Outcome<Records<'a>> {
-        self.open_records(bytes).map_err(|error| self.faulty(&error))
+    fn records<'a>(&self, bytes: impl Read + 'a) -> CommandResult<RecordReader<'a>> {
+        self.open_records(bytes).map_err(|error| self.parse_error(&error))
     }
 
-    fn open_records<'a>(&self, bytes: impl Read + 'a) -> Result<Records<'a>, intake::Error> {
+    fn open_records<'a>(&self, bytes: impl Read + 'a) -> Result<RecordReader<'a>, intake::Error> {
         let Some(each) = self.each.clone() else {
-            return Records::open(bytes, self.format.into(), record_bytes_max());
+            return RecordReader::open(bytes, self.format.into(), record_bytes_max());
         };
-        Records::open(bytes, self.format.into(), WRAPPER_BYTES_MAX)?.unwrapping(each, record_bytes_max())
+        RecordReader::open(bytes, self.format.into(), WRAPPER_BYTES_MAX)?
+            .with_batch_path(each, record_bytes_max())
     }
 
-    fn tell(&self, records: &Records<'_>, notes: &Notes) -> Vec<String> {
+    fn print_remarks(&self, records: &RecordReader<'_>, notes: &Notes) -> Vec<String> {
         let remarks = self.remarks(records);
         for remark in &remarks {
-            notes.say(remark);
+            notes.note(remark);
         }
         remarks
     }
 
-    fn remarks(&self, records: &Records<'_>) -> Vec<String> {
+    fn remarks(&self, records: &RecordReader<'_>) -> Vec<String> {
         let guess = match records.format() {
             Format::Csv if self.format == Format::Unknown => {
                 Some("it is read as CSV; --format lines would keep each line as text")
@@ -195,29 +197,29 @@ impl Input {
         if let Some(guess) = guess {
             remarks.push(guess.to_owned());
         }
-        remarks.extend(records.notes());
-        remarks.iter().map(|remark| format!("{}: {remark}", shown(&self.path))).collect()
+        remarks.extend(records.warnings());
+        remarks.iter().map(|remark| format!("{}: {remark}", display_name(&self.path))).collect()
     }
 
     fn is_stdin(&self) -> bool {
         self.path.as_os_str() == "-"
     }
 
-    fn open(&self) -> Outcome<File> {
+    fn open(&self) -> CommandResult<File> {
         let file = if self.is_stdin() {
             io::stdin().as_fd().try_clone_to_owned().map(File::from)
         } else {
             open(&self.path)
         };
-        file.map_err(|error| self.unreadable(&error))
+        file.map_err(|error| self.read_error(&error))
     }
 
-    fn unreadable(&self, error: &io::Error) -> Failure {
-        Failure::io(format!("reading {}", shown(&self.path)), error)
+    fn read_error(&self, error: &io::Error) -> CommandError {
+        CommandError::io(format!("reading {}", display_name(&self.path)), error)
     }
 
-    fn faulty(&self, error: &intake::Error) -> Failure {
-        let failure = Failure::new(Exit::Usage, format!("{}: {error}", shown(&self.path)));
+    fn parse_error(&self, error: &intake::Error) -> CommandError {
+        let failure = CommandError::new(Exit::Usage, format!("{}: {error}", display_name(&self.path)));
         if self.is_stdin() && failure.message.contains("the JSON is broken") {
             return failure
                 .hint("if JSON and plain text are mixed, --format lines makes a record of each line");
@@ -226,7 +228,7 @@ impl Input {
     }
 }
 
-impl<R: Read> Read for Counted<'_, R> {
+impl<R: Read> Read for CountingReader<'_, R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let len = self.inner.read(buffer)?;
         self.bytes_read.set(self.bytes_read.get() + len as u64);
@@ -234,7 +236,7 @@ impl<R: Read> Read for Counted<'_, R> {
     }
 }
 
-impl Read for Unfinished {
+impl Read for PendingInput {
     fn read(&mut self, _: &mut [u8]) -> io::Result<usize> {
         Err(io::Error::other("the rest has not come yet"))
     }
@@ -242,16 +244,16 @@ impl Read for Unfinished {
 
 /// A record has to fit into a request together with its length.
 fn record_bytes_max() -> usize {
-    rtrans::Options::default().record_bytes_max as usize - LENGTH_BYTES
+    rtrans::Options::default().record_bytes_max as usize - LENGTH_PREFIX_BYTES
 }
 
 /// Reads the prefix of a pipe. Also returns whether the pipe has ended.
-fn head_of(pipe: &mut File) -> io::Result<(Vec<u8>, bool)> {
+fn read_prefix(pipe: &mut File) -> io::Result<(Vec<u8>, bool)> {
     let clock = Clock::system();
     let mut prefix = Vec::new();
     let mut buffer = vec![0; 64 << 10];
     let mut deadline = None;
-    while prefix.len() < HEAD_BYTES_MAX {
+    while prefix.len() < PREFIX_BYTES_MAX {
         let read = match pipe.read(&mut buffer) {
             Ok(0) => return Ok((prefix, true)),
             Err(error) if error.kind() == io::ErrorKind::Interrupted => 0,
@@ -259,7 +261,7 @@ fn head_of(pipe: &mut File) -> io::Result<(Vec<u8>, bool)> {
         };
         prefix.extend(buffer.iter().take(read));
         let remaining =
-            deadline.get_or_insert(clock.monotonic() + HEAD_TIME_MAX).saturating_sub(clock.monotonic());
+            deadline.get_or_insert(clock.monotonic() + PREFIX_TIMEOUT).saturating_sub(clock.monotonic());
         let wait = Timespec::try_from(remaining).map_err(io::Error::other)?;
         if remaining.is_zero() || poll(&mut [PollFd::new(pipe, PollFlags::IN)], Some(&wait)) != Ok(1) {
             break;

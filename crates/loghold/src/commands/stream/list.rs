@@ -6,20 +6,20 @@ use quantity::{counted, show_bytes, show_duration};
 
 use crate::args::settings::Settings;
 use crate::args::stream::ServerArguments;
-use crate::commands::stream::client::Client;
-use crate::process::exit::{Exit, Outcome};
-use crate::process::runtime::runtime;
+use crate::commands::stream::client::ApiClient;
+use crate::process::exit::{CommandResult, Exit};
+use crate::process::runtime::current_thread_runtime;
 use crate::reports::table::{StreamRow, StreamsReport};
 use crate::terminal::output::print_rows;
 
 pub(crate) const HEADINGS: [&str; 9] =
     ["STREAM", "TABLE", "ROWS", "RATE", "UNSEALED", "LAG", "SIZE", "MISFITS", "CONSUMERS"];
 
-pub(crate) fn run(server: &ServerArguments, settings: &Settings) -> Outcome<Exit> {
-    let client = Client::new(server, settings)?;
-    let StreamsReport { streams, .. } = runtime()?.block_on(client.get(&[]))?;
+pub(crate) fn run(server: &ServerArguments, settings: &Settings) -> CommandResult<Exit> {
+    let client = ApiClient::new(server, settings)?;
+    let StreamsReport { streams, .. } = current_thread_runtime()?.block_on(client.get(&[]))?;
     if streams.is_empty() {
-        client.notes.say("there is no stream yet: `loghold append NAME FILE` makes one");
+        client.notes.note("there is no stream yet: `loghold append NAME FILE` makes one");
     }
     print_rows(settings.format, &HEADINGS, &streams, |stream| cells(stream).into())
 }
@@ -36,11 +36,11 @@ pub(crate) fn cells(row: &StreamRow) -> [String; 9] {
         row.lag_ms.map_or_else(|| "none".to_owned(), |lag| show_duration(Duration::from_millis(lag))),
         show_bytes(row.bytes),
         row.misfits.to_string(),
-        consumers(row),
+        consumers_cell(row),
     ]
 }
 
-fn consumers(row: &StreamRow) -> String {
+fn consumers_cell(row: &StreamRow) -> String {
     let Some(slowest) = &row.slowest_consumer else { return "none".to_owned() };
     let behind = format!("{} is {} behind", slowest.name, counted(slowest.lag, "record"));
     match (row.consumer_count, slowest.lag) {

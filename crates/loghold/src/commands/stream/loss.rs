@@ -4,17 +4,21 @@ use reqwest::Method;
 
 use crate::args::settings::Settings;
 use crate::args::stream::ServerArguments;
-use crate::commands::stream::client::Client;
-use crate::process::exit::{Exit, Outcome};
-use crate::process::runtime::runtime;
+use crate::commands::stream::client::ApiClient;
+use crate::process::exit::{CommandResult, Exit};
+use crate::process::runtime::current_thread_runtime;
 use crate::reports::loss::LossReport;
 
-pub(super) fn run(name: &str, server: &ServerArguments, settings: &Settings) -> Outcome<Exit> {
-    ask(&Method::DELETE, name, server, settings)?.print(settings.format)
+pub(super) fn run(name: &str, server: &ServerArguments, settings: &Settings) -> CommandResult<Exit> {
+    request_loss(&Method::DELETE, name, server, settings)?.print(settings.format)
 }
 
-pub(super) fn run_if_confirmed(name: &str, server: &ServerArguments, settings: &Settings) -> Outcome<Exit> {
-    let find_loss = || ask(&Method::GET, name, server, settings);
+pub(super) fn run_if_confirmed(
+    name: &str,
+    server: &ServerArguments,
+    settings: &Settings,
+) -> CommandResult<Exit> {
+    let find_loss = || request_loss(&Method::GET, name, server, settings);
     let report = find_loss()?;
     if report.is_empty() {
         return report.print(settings.format);
@@ -23,7 +27,13 @@ pub(super) fn run_if_confirmed(name: &str, server: &ServerArguments, settings: &
     run(name, server, settings)
 }
 
-fn ask(method: &Method, name: &str, server: &ServerArguments, settings: &Settings) -> Outcome<LossReport> {
-    let client = Client::new(server, settings)?;
-    runtime()?.block_on(client.ask(|| client.request(method.clone(), &[name, "loss"], &[])))
+fn request_loss(
+    method: &Method,
+    name: &str,
+    server: &ServerArguments,
+    settings: &Settings,
+) -> CommandResult<LossReport> {
+    let client = ApiClient::new(server, settings)?;
+    current_thread_runtime()?
+        .block_on(client.fetch_json(|| client.stream_request(method.clone(), &[name, "loss"], &[])))
 }

@@ -3,6 +3,7 @@
 pub(crate) mod append;
 mod batches;
 pub(crate) mod client;
+mod confirm;
 mod erase;
 mod erase_selection;
 mod inputs;
@@ -10,8 +11,7 @@ pub(crate) mod list;
 mod loss;
 mod pin;
 pub(crate) mod query;
-mod question;
-mod record_numbers;
+mod record_ids;
 mod report;
 mod resume;
 mod rm;
@@ -22,9 +22,9 @@ pub(crate) mod tail;
 
 use crate::args::settings::Settings;
 use crate::args::stream::StreamCommand;
-use crate::process::exit::{Exit, Outcome};
+use crate::process::exit::{CommandResult, Exit};
 
-pub(crate) fn run(command: &StreamCommand, settings: &Settings) -> Outcome<Exit> {
+pub(crate) fn run(command: &StreamCommand, settings: &Settings) -> CommandResult<Exit> {
     match command {
         StreamCommand::Show { stream, server } => show::run(&stream.name, server, settings),
         StreamCommand::Pin { stream, column: Some(column), kind: Some(kind), server, .. } => {
@@ -41,7 +41,7 @@ pub(crate) fn run(command: &StreamCommand, settings: &Settings) -> Outcome<Exit>
         }
         StreamCommand::Resume { stream, server } => resume::run(&stream.name, server, settings),
         StreamCommand::RmConsumer { stream, consumer, server } => {
-            rm::consumer(&stream.name, consumer, server, settings)
+            rm::remove_consumer(&stream.name, consumer, server, settings)
         }
         StreamCommand::Rm { stream, yes: true, server } => rm::run(&stream.name, server, settings),
         StreamCommand::Rm { stream, yes: false, server } => {

@@ -8,16 +8,16 @@ use serde::Deserialize;
 
 use crate::args::settings::Settings;
 use crate::args::stream::ServerArguments;
-use crate::commands::log::meter::Meter;
-use crate::commands::stream::client::Client;
-use crate::commands::stream::report::{Stream, Whole};
+use crate::commands::log::meter::ProgressMeter;
+use crate::commands::stream::client::ApiClient;
+use crate::commands::stream::report::{StreamDetails, WithJson};
 use crate::commands::stream::show::print_report;
-use crate::process::exit::{Exit, Outcome};
-use crate::process::runtime::runtime;
+use crate::process::exit::{CommandResult, Exit};
+use crate::process::runtime::current_thread_runtime;
 use crate::terminal::output::print_object;
 
 /// How often the progress line is updated while the request is pending.
-const SHOW_EVERY: Duration = Duration::from_millis(500);
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
 
 pub(super) fn run(
     name: &str,
@@ -25,24 +25,25 @@ pub(super) fn run(
     kind: &str,
     server: &ServerArguments,
     settings: &Settings,
-) -> Outcome<Exit> {
-    let client = Client::new(server, settings)?;
-    let request = || client.request(Method::PUT, &[name, "pins"], &[("column", column), ("type", kind)]);
-    let report: Whole<Stream> = runtime()?.block_on(async {
-        let mut meter = Meter::new(&client.notes, "writing the rows again");
-        let mut response = Box::pin(client.ask(request));
+) -> CommandResult<Exit> {
+    let client = ApiClient::new(server, settings)?;
+    let request =
+        || client.stream_request(Method::PUT, &[name, "pins"], &[("column", column), ("type", kind)]);
+    let report: WithJson<StreamDetails> = current_thread_runtime()?.block_on(async {
+        let mut meter = ProgressMeter::new(&client.notes, "writing the rows again");
+        let mut response = Box::pin(client.fetch_json(request));
         loop {
-            match tokio::time::timeout(SHOW_EVERY, &mut response).await {
+            match tokio::time::timeout(PROGRESS_INTERVAL, &mut response).await {
                 Ok(report) => return report,
                 Err(_) => meter.show(0, None, String::new),
             }
         }
     })?;
     // A pin creates the stream if it does not exist, so a mistyped name would otherwise go unnoticed.
-    if report.known.next == 1 {
+    if report.parsed.next == 1 {
         client
             .notes
-            .say(&format!("the stream {name} has had no record yet, so the pin waits for the first one"));
+            .note(&format!("the stream {name} has had no record yet, so the pin waits for the first one"));
     }
     print_report(&report, server, settings.format)
 }
@@ -53,14 +54,14 @@ struct Cancelled {
     cancelled: Vec<String>,
 }
 
-pub(super) fn cancel(name: &str, server: &ServerArguments, settings: &Settings) -> Outcome<Exit> {
-    let client = Client::new(server, settings)?;
-    let report: Whole<Cancelled> =
-        runtime()?.block_on(client.ask(|| client.request(Method::DELETE, &[name, "pins"], &[])))?;
-    let paths = &report.known.cancelled;
+pub(super) fn cancel(name: &str, server: &ServerArguments, settings: &Settings) -> CommandResult<Exit> {
+    let client = ApiClient::new(server, settings)?;
+    let report: WithJson<Cancelled> = current_thread_runtime()?
+        .block_on(client.fetch_json(|| client.stream_request(Method::DELETE, &[name, "pins"], &[])))?;
+    let paths = &report.parsed.cancelled;
     if paths.is_empty() {
-        client.notes.say("no pin was under way; to undo one that is finished, pin the type from before");
-        client.doubt_nothing_done("cancelled one");
+        client.notes.note("no pin was under way; to undo one that is finished, pin the type from before");
+        client.warn_if_retried("cancelled one");
     }
     print_object(settings.format, &report, || {
         paths.iter().map(|path| ("cancelled", format!("the pin of {path}"))).collect()

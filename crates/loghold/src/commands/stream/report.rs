@@ -8,13 +8,13 @@ use crate::reports::table::{ConsumerReport, StreamRow};
 
 /// A parsed response together with its original JSON. It serializes as the original, so unknown fields are preserved.
 #[derive(Debug)]
-pub(super) struct Whole<T> {
-    pub(super) known: T,
-    all: Value,
+pub(super) struct WithJson<T> {
+    pub(super) parsed: T,
+    json: Value,
 }
 
 #[derive(Debug, Deserialize)]
-pub(super) struct Stream {
+pub(super) struct StreamDetails {
     #[serde(flatten)]
     pub(super) row: StreamRow,
     /// The directory of the stream's log.
@@ -31,13 +31,13 @@ pub(super) struct Stream {
     pub(super) id: Option<String>,
     #[serde(default)]
     pub(super) settings: Vec<SettingReport>,
-    pub(super) erasing: Option<Erasing>,
+    pub(super) erasing: Option<ErasureStatus>,
 }
 
 /// The progress of a stream's erasures. Each `in_*` field counts the erased records whose data may still be in that
 /// location.
 #[derive(Debug, Deserialize)]
-pub(super) struct Erasing {
+pub(super) struct ErasureStatus {
     pub(super) in_table: u64,
     pub(super) in_files: u64,
     pub(super) files_stay_ms: Option<u64>,
@@ -74,15 +74,15 @@ pub(super) struct Column {
     pub(super) mend: Option<String>,
 }
 
-impl<'de, T: serde::de::DeserializeOwned> Deserialize<'de> for Whole<T> {
-    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Whole<T>, D::Error> {
+impl<'de, T: serde::de::DeserializeOwned> Deserialize<'de> for WithJson<T> {
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<WithJson<T>, D::Error> {
         let all = Value::deserialize(deserializer)?;
-        Ok(Whole { known: T::deserialize(&all).map_err(serde::de::Error::custom)?, all })
+        Ok(WithJson { parsed: T::deserialize(&all).map_err(serde::de::Error::custom)?, json: all })
     }
 }
 
-impl<T> Serialize for Whole<T> {
+impl<T> Serialize for WithJson<T> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        self.all.serialize(serializer)
+        self.json.serialize(serializer)
     }
 }

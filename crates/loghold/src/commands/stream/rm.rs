@@ -9,53 +9,65 @@ use serde_json::{Value, json};
 
 use crate::args::settings::Settings;
 use crate::args::stream::ServerArguments;
-use crate::commands::stream::client::Client;
-use crate::commands::stream::question::confirm_for;
-use crate::commands::stream::report::Stream;
-use crate::process::exit::{Exit, Outcome};
-use crate::process::runtime::runtime;
+use crate::commands::stream::client::ApiClient;
+use crate::commands::stream::confirm::confirm_for_stream;
+use crate::commands::stream::report::StreamDetails;
+use crate::process::exit::{CommandResult, Exit};
+use crate::process::runtime::current_thread_runtime;
 use crate::reports::protocol::NO_ID;
 use crate::terminal::output::print_object;
 
-pub(super) fn run(name: &str, server: &ServerArguments, settings: &Settings) -> Outcome<Exit> {
+pub(super) fn run(name: &str, server: &ServerArguments, settings: &Settings) -> CommandResult<Exit> {
     remove(name, None, server, settings)
 }
 
 /// Asks for confirmation first. Without a terminal, fails and removes nothing.
-pub(super) fn run_if_confirmed(name: &str, server: &ServerArguments, settings: &Settings) -> Outcome<Exit> {
-    let action = |Stream { row, .. }: &Stream| {
+pub(super) fn run_if_confirmed(
+    name: &str,
+    server: &ServerArguments,
+    settings: &Settings,
+) -> CommandResult<Exit> {
+    let action = |StreamDetails { row, .. }: &StreamDetails| {
         let rows = row.rows.map_or_else(|| "all its rows".to_owned(), |rows| counted(rows, "row"));
         format!("remove the stream {name} and the table {} with {rows} for good", row.table)
     };
-    remove(name, confirm_for(name, action, server, settings)?.id, server, settings)
+    remove(name, confirm_for_stream(name, action, server, settings)?.id, server, settings)
 }
 
 /// Removes the stream with this id, or else the stream that currently has this name. The request carries the id, so a
 /// retry cannot remove a newer stream with the same name.
-fn remove(name: &str, id: Option<String>, server: &ServerArguments, settings: &Settings) -> Outcome<Exit> {
-    let client = Client::new(server, settings)?;
-    let runtime = runtime()?;
+fn remove(
+    name: &str,
+    id: Option<String>,
+    server: &ServerArguments,
+    settings: &Settings,
+) -> CommandResult<Exit> {
+    let client = ApiClient::new(server, settings)?;
+    let runtime = current_thread_runtime()?;
     let attempts = Cell::new(0);
-    let id = id.or(runtime.block_on(id_of(&client, name))?);
+    let id = id.or(runtime.block_on(fetch_stream_id(&client, name))?);
     let request = || {
         attempts.set(attempts.get() + 1);
-        client.request(Method::DELETE, &[name], id.as_deref().map(|id| ("id", id)).as_slice())
+        client.stream_request(Method::DELETE, &[name], id.as_deref().map(|id| ("id", id)).as_slice())
     };
     let existed = id.as_deref().is_some_and(|id| id != NO_ID);
-    let removed: Value = match runtime.block_on(client.ask(request)) {
+    let removed: Value = match runtime.block_on(client.fetch_json(request)) {
         // An earlier attempt removed the stream, and its response was lost.
         Err(error) if error.exit == Exit::NotFound && existed && attempts.get() > 1 => {
             json!({ "removed": name })
         }
         response => response?,
     };
-    client.notes.say("backups keep their copies, and so do machines that keep chunks of its store");
+    client.notes.note("backups keep their copies, and so do machines that keep chunks of its store");
     print_object(settings.format, &removed, || vec![("removed", name.to_owned())])
 }
 
 /// Looks up a stream's id with a dry run. Returns `None` for an older server without stream ids.
-async fn id_of(client: &Client, name: &str) -> Outcome<Option<String>> {
-    match client.ask::<Value>(|| client.request(Method::DELETE, &[name], &[("dry-run", "true")])).await {
+async fn fetch_stream_id(client: &ApiClient, name: &str) -> CommandResult<Option<String>> {
+    match client
+        .fetch_json::<Value>(|| client.stream_request(Method::DELETE, &[name], &[("dry-run", "true")]))
+        .await
+    {
         Ok(response) => Ok(response.get("id").and_then(Value::as_str).map(str::to_owned)),
         // The real request reports the missing stream, but only once an earlier removal is durable in the bucket.
         Err(failure) if failure.exit == Exit::NotFound => Ok(Some(NO_ID.to_owned())),
@@ -64,19 +76,19 @@ async fn id_of(client: &Client, name: &str) -> Outcome<Option<String>> {
     }
 }
 
-pub(super) fn consumer(
+pub(super) fn remove_consumer(
     stream: &str,
     name: &str,
     server: &ServerArguments,
     settings: &Settings,
-) -> Outcome<Exit> {
-    let client = Client::new(server, settings)?;
-    let request = || client.request(Method::DELETE, &[stream, "consumers", name], &[]);
-    let result: Outcome<Value> = runtime()?.block_on(client.ask(request));
+) -> CommandResult<Exit> {
+    let client = ApiClient::new(server, settings)?;
+    let request = || client.stream_request(Method::DELETE, &[stream, "consumers", name], &[]);
+    let result: CommandResult<Value> = current_thread_runtime()?.block_on(client.fetch_json(request));
     if let Err(failure) = &result
         && failure.exit == Exit::NotFound
     {
-        client.doubt_nothing_done("removed the consumer");
+        client.warn_if_retried("removed the consumer");
     }
     print_object(settings.format, &result?, || vec![("removed", format!("the consumer {name} of {stream}"))])
 }

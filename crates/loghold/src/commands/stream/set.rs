@@ -6,10 +6,10 @@ use streams::Setting;
 
 use crate::args::settings::Settings;
 use crate::args::stream::ServerArguments;
-use crate::commands::stream::client::Client;
-use crate::commands::stream::question::confirm_for;
-use crate::process::exit::{Exit, Outcome};
-use crate::process::runtime::runtime;
+use crate::commands::stream::client::ApiClient;
+use crate::commands::stream::confirm::confirm_for_stream;
+use crate::process::exit::{CommandResult, Exit};
+use crate::process::runtime::current_thread_runtime;
 use crate::reports::settings::{SetReport, SettingReport};
 use crate::terminal::output::print_object;
 
@@ -19,20 +19,20 @@ pub(super) fn run(
     yes: bool,
     server: &ServerArguments,
     settings: &Settings,
-) -> Outcome<Exit> {
-    let client = Client::new(server, settings)?;
-    let runtime = runtime()?;
-    let send = |flag: Option<&str>| -> Outcome<SetReport> {
+) -> CommandResult<Exit> {
+    let client = ApiClient::new(server, settings)?;
+    let runtime = current_thread_runtime()?;
+    let send = |flag: Option<&str>| -> CommandResult<SetReport> {
         let mut query: Vec<_> = changes.iter().map(|setting| (setting.name(), setting.value())).collect();
         if let Some(flag) = flag {
             query.push((flag, "true"));
         }
-        runtime.block_on(client.ask(|| client.request(Method::PATCH, &[name], &query)))
+        runtime.block_on(client.fetch_json(|| client.stream_request(Method::PATCH, &[name], &query)))
     };
     let rows = if yes { 0 } else { send(Some("dry-run"))?.rows_removed_max };
     if rows > 0 {
         let action = format!("remove up to {} of {name} for good", counted(rows, "row"));
-        confirm_for(name, |_| action, server, settings)?;
+        confirm_for_stream(name, |_| action, server, settings)?;
     }
     let report = send((yes || rows > 0).then_some("yes"))?;
     print_object(settings.format, &report, || {

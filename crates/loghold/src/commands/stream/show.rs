@@ -6,26 +6,26 @@ use streams::SEALER;
 
 use crate::args::OutputFormat;
 use crate::args::settings::Settings;
-use crate::args::stream::{SERVER, ServerArguments};
-use crate::commands::stream::client::Client;
+use crate::args::stream::{DEFAULT_SERVER, ServerArguments};
+use crate::commands::stream::client::ApiClient;
 use crate::commands::stream::list::cells;
-use crate::commands::stream::report::{Column, Stream, Whole};
-use crate::process::exit::{Exit, Outcome};
-use crate::process::runtime::runtime;
+use crate::commands::stream::report::{Column, StreamDetails, WithJson};
+use crate::process::exit::{CommandResult, Exit};
+use crate::process::runtime::current_thread_runtime;
 use crate::reports::settings::SettingReport;
-use crate::terminal::output::{plain, print, print_object, print_rows};
+use crate::terminal::output::{escape_control, print, print_object, print_rows};
 
-pub(super) fn run(name: &str, server: &ServerArguments, settings: &Settings) -> Outcome<Exit> {
-    let report = runtime()?.block_on(Client::new(server, settings)?.get(&[name]))?;
+pub(super) fn run(name: &str, server: &ServerArguments, settings: &Settings) -> CommandResult<Exit> {
+    let report = current_thread_runtime()?.block_on(ApiClient::new(server, settings)?.get(&[name]))?;
     print_report(&report, server, settings.format)
 }
 
 pub(super) fn print_report(
-    report: &Whole<Stream>,
+    report: &WithJson<StreamDetails>,
     server: &ServerArguments,
     format: OutputFormat,
-) -> Outcome<Exit> {
-    let stream = &report.known;
+) -> CommandResult<Exit> {
+    let stream = &report.parsed;
     print_object(format, report, || summary_lines(stream))?;
     if format != OutputFormat::Table {
         return Ok(Exit::Done);
@@ -34,18 +34,19 @@ pub(super) fn print_report(
     let columns: Vec<Vec<String>> = stream.columns.iter().map(column_cells).collect();
     print_rows(format, &["COLUMN", "TYPE", "SINCE", "MISFITS", "CONVERTED"], &columns, Clone::clone)?;
     let address = server.server.as_str().trim_end_matches('/');
-    let option = if address == SERVER { String::new() } else { format!(" --server {}", shell_word(address)) };
+    let option =
+        if address == DEFAULT_SERVER { String::new() } else { format!(" --server {}", shell_word(address)) };
     // Print the notes last, so that a long column list cannot push them off the screen.
-    let remarks = stream.columns.iter().flat_map(|column| remarks(&stream.row.name, column, &option));
+    let remarks = stream.columns.iter().flat_map(|column| column_remarks(&stream.row.name, column, &option));
     let remarks: Vec<String> =
         remarks.chain(stream.notes.iter().map(|note| format!("note: {note}"))).collect();
     print(|out| {
         out.write_all(if remarks.is_empty() { b"" } else { b"\n" })?;
-        remarks.iter().try_for_each(|remark| writeln!(out, "{}", plain(remark)))
+        remarks.iter().try_for_each(|remark| writeln!(out, "{}", escape_control(remark)))
     })
 }
 
-fn summary_lines(stream: &Stream) -> Vec<(&'static str, String)> {
+fn summary_lines(stream: &StreamDetails) -> Vec<(&'static str, String)> {
     let labels = ["stream", "table", "rows", "rate", "unsealed", "lag", "size"];
     let mut lines: Vec<_> = labels.into_iter().zip(cells(&stream.row)).collect();
     if let Some(path) = &stream.path {
@@ -60,7 +61,7 @@ fn summary_lines(stream: &Stream) -> Vec<(&'static str, String)> {
     }
     lines.extend(stream.settings.iter().map(SettingReport::line));
     if let Some(erasing) = &stream.erasing {
-        let mut progress = erasing.sentences();
+        let mut progress = erasing.pending_lines();
         if let Some(reason) = &erasing.failure {
             progress.push(format!("it fails: {reason}"));
         }
@@ -85,7 +86,7 @@ fn column_cells(column: &Column) -> Vec<String> {
     ]
 }
 
-fn remarks(stream: &str, column: &Column, option: &str) -> Vec<String> {
+fn column_remarks(stream: &str, column: &Column, option: &str) -> Vec<String> {
     let Column { path, name, kind, .. } = column;
     let mut lines = Vec::new();
     if column.is_renamed {

@@ -9,10 +9,10 @@ use url::Url;
 use crate::args::OutputFormat;
 use crate::args::settings::Settings;
 use crate::args::stream::SqlArguments;
-use crate::commands::sql_init::sql_text;
-use crate::commands::stream::client::Client;
-use crate::process::exit::{Exit, Failure, Outcome};
-use crate::process::runtime::runtime;
+use crate::commands::sql_init::sql_literal;
+use crate::commands::stream::client::ApiClient;
+use crate::process::exit::{CommandError, CommandResult, Exit};
+use crate::process::runtime::current_thread_runtime;
 use crate::reports::table::StreamsReport;
 
 const DUCKDB: &str = "duckdb";
@@ -24,29 +24,32 @@ const EXTENSIONS: [&str; 3] = ["httpfs", "avro", "iceberg"];
 /// itself, so the secret never appears on a command line.
 const KEY_VARIABLE: &str = "LOGHOLD_CATALOG_KEY";
 
-pub(crate) fn run(arguments: &SqlArguments, settings: &Settings) -> Outcome<Exit> {
-    let client = Client::new(&arguments.server, settings)?;
-    let StreamsReport { namespace, engines, needs_key, .. } = runtime()?.block_on(client.get(&[]))?;
+pub(crate) fn run(arguments: &SqlArguments, settings: &Settings) -> CommandResult<Exit> {
+    let client = ApiClient::new(&arguments.server, settings)?;
+    let StreamsReport { namespace, engines, needs_key, .. } =
+        current_thread_runtime()?.block_on(client.get(&[]))?;
     let catalog = engines
-        .and_then(|engines| reachable(&engines, &client.server))
-        .ok_or_else(|| client.foreign("it names no catalog"))?;
-    expect_extensions()?;
+        .and_then(|engines| catalog_url(&engines, &client.server))
+        .ok_or_else(|| client.unexpected_response("it names no catalog"))?;
+    ensure_extensions()?;
     let has_key = std::env::var_os(KEY_VARIABLE).is_some_and(|key| !key.is_empty());
     if needs_key && !has_key {
         let hint = format!("put one of the daemon's --keys into {KEY_VARIABLE}, as ACCESS_KEY:SECRET");
-        return Err(Failure::new(Exit::Error, format!("the catalog at {catalog} needs a key")).hint(hint));
+        return Err(
+            CommandError::new(Exit::Error, format!("the catalog at {catalog} needs a key")).hint(hint)
+        );
     }
-    let access = if has_key { with_key(&catalog) } else { "AUTHORIZATION_TYPE 'none'".to_owned() };
+    let access = if has_key { oauth_options(&catalog) } else { "AUTHORIZATION_TYPE 'none'".to_owned() };
     // DuckDB accepts only one CA file, which replaces the system's trust store.
-    let trust = match settings.given.ca_file.last() {
+    let trust = match settings.global.ca_file.last() {
         Some(file) if catalog.starts_with("https:") => {
-            format!("SET ca_cert_file = {}; ", sql_text(&file.to_string_lossy()))
+            format!("SET ca_cert_file = {}; ", sql_literal(&file.to_string_lossy()))
         }
         _ => String::new(),
     };
     let setup = format!(
         "LOAD httpfs; LOAD avro; LOAD iceberg; {trust}ATTACH 'loghold' AS lh (TYPE iceberg, ENDPOINT {}, {access}); USE lh.\"{}\";",
-        sql_text(&catalog),
+        sql_literal(&catalog),
         namespace.replace('"', "\"\"")
     );
     let mut duckdb = Command::new(DUCKDB);
@@ -60,11 +63,11 @@ pub(crate) fn run(arguments: &SqlArguments, settings: &Settings) -> Outcome<Exit
         duckdb.args(["-c", query]);
     }
     // `exec` replaces this process, so DuckDB owns the terminal, the signals and the exit code.
-    Err(not_started(&duckdb.exec()))
+    Err(spawn_error(&duckdb.exec()))
 }
 
 /// Returns the catalog's URL. A wildcard host (`0.0.0.0` or `[::]`) is replaced with the host of the HTTP API.
-fn reachable(s3_endpoint: &str, server: &Url) -> Option<String> {
+fn catalog_url(s3_endpoint: &str, server: &Url) -> Option<String> {
     let mut url = Url::parse(s3_endpoint).ok()?;
     if matches!(url.host_str(), Some("0.0.0.0" | "[::]")) {
         url.set_host(server.host_str()).ok()?;
@@ -72,18 +75,18 @@ fn reachable(s3_endpoint: &str, server: &Url) -> Option<String> {
     Some(url.as_str().trim_end_matches('/').to_owned())
 }
 
-fn with_key(catalog: &str) -> String {
+fn oauth_options(catalog: &str) -> String {
     let part = |number| format!("regexp_extract(getenv('{KEY_VARIABLE}'), '([^:]*):(.*)', {number})");
-    let tokens = sql_text(&format!("{catalog}/v1/oauth/tokens"));
+    let tokens = sql_literal(&format!("{catalog}/v1/oauth/tokens"));
     format!("CLIENT_ID {}, CLIENT_SECRET {}, OAUTH2_SERVER_URI {tokens}", part(1), part(2))
 }
 
 /// Fails if an extension is missing. `duckdb` would otherwise try to download it, and could report a confusing
 /// network error.
-fn expect_extensions() -> Outcome<()> {
+fn ensure_extensions() -> CommandResult<()> {
     let query = "SELECT 'lacks ' || extension_name AS answer FROM duckdb_extensions() WHERE NOT installed AND NOT loaded";
     let output = Command::new(DUCKDB).args(["-list", "-c", query]).stdin(Stdio::null()).output();
-    let stdout = output.map_err(|error| not_started(&error))?.stdout;
+    let stdout = output.map_err(|error| spawn_error(&error))?.stdout;
     let stdout = String::from_utf8_lossy(&stdout);
     let is_missing = |name: &&str| stdout.lines().any(|line| line.strip_prefix("lacks ") == Some(name));
     let missing: Vec<&str> = EXTENSIONS.into_iter().filter(is_missing).collect();
@@ -91,7 +94,7 @@ fn expect_extensions() -> Outcome<()> {
         return Ok(());
     }
     let message = format!("DuckDB lacks extensions that it needs to read the tables: {}", missing.join(", "));
-    Err(Failure::new(Exit::Error, message).hint(format!(
+    Err(CommandError::new(Exit::Error, message).hint(format!(
         "get them once with {}, or use `loghold query`, which needs no DuckDB",
         install_command(&missing)
     )))
@@ -101,11 +104,11 @@ fn install_command(extensions: &[&str]) -> String {
     format!("`duckdb -c 'INSTALL {}'`", extensions.join("; INSTALL "))
 }
 
-fn not_started(error: &io::Error) -> Failure {
+fn spawn_error(error: &io::Error) -> CommandError {
     if error.kind() != ErrorKind::NotFound {
-        return Failure::new(Exit::NotRunnable, format!("running {DUCKDB}: {error}"));
+        return CommandError::new(Exit::NotRunnable, format!("running {DUCKDB}: {error}"));
     }
-    Failure::new(Exit::NoCommand, "there is no duckdb on the PATH").hint(format!(
+    CommandError::new(Exit::NoCommand, "there is no duckdb on the PATH").hint(format!(
         "`loghold query` answers SQL without it. Or get DuckDB with `pip install duckdb-cli`, `brew install duckdb` or from https://duckdb.org/install, and its \
          extensions with {}",
         install_command(&EXTENSIONS)

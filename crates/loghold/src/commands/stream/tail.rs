@@ -10,50 +10,51 @@ use serde_json::value::RawValue;
 use crate::args::OutputFormat;
 use crate::args::settings::Settings;
 use crate::args::stream::TailArguments;
-use crate::commands::stream::client::{ANSWER_MAX, Client, PAUSE};
+use crate::commands::stream::client::{ApiClient, RESPONSE_TIMEOUT, RETRY_DELAY};
 use crate::commands::stream::report;
-use crate::process::exit::{Exit, Failure, Outcome};
-use crate::process::runtime::{run_until_stopped, runtime};
-use crate::process::stop_signal::Until;
-use crate::reports::protocol::Refusal;
-use crate::terminal::output::{Stream, plain};
+use crate::process::exit::{CommandError, CommandResult, Exit};
+use crate::process::runtime::{current_thread_runtime, run_until_stopped};
+use crate::process::stop_signal::Cancellation;
+use crate::reports::protocol::ProblemResponse;
+use crate::terminal::output::{OutputWriter, escape_control};
 
-const LINES: u64 = 10;
+const DEFAULT_LINES: u64 = 10;
 
 struct Tail<'a> {
     arguments: &'a TailArguments,
-    client: Client,
-    out: Stream,
+    client: ApiClient,
+    out: OutputWriter,
     /// Whether records go to a terminal, in which case their control characters are escaped.
     is_for_terminal: bool,
     /// The position of the last printed record. A reconnect resumes after it.
-    at: Option<String>,
+    position: Option<String>,
 }
 
 /// One line of the response: a record, or an error.
 #[derive(Deserialize)]
-struct Line {
+struct ResponseLine {
     at: Option<String>,
     text: Option<String>,
     hex: Option<String>,
-    problem: Option<Refusal>,
+    problem: Option<ProblemResponse>,
 }
 
-pub(crate) fn run(arguments: &TailArguments, settings: &Settings) -> Outcome<Exit> {
-    let client = Client::new(&arguments.server, settings)?;
+pub(crate) fn run(arguments: &TailArguments, settings: &Settings) -> CommandResult<Exit> {
+    let client = ApiClient::new(&arguments.server, settings)?;
     let is_for_terminal = settings.format == OutputFormat::Table && io::stdout().is_terminal();
-    let mut tail = Tail { arguments, client, out: Stream::new(settings.format), is_for_terminal, at: None };
-    let exit = run_until_stopped(runtime()?, Until::default(), tail.print_all())?;
-    tail.out.end()?;
+    let mut tail =
+        Tail { arguments, client, out: OutputWriter::new(settings.format), is_for_terminal, position: None };
+    let exit = run_until_stopped(current_thread_runtime()?, Cancellation::default(), tail.print_all())?;
+    tail.out.finish()?;
     Ok(exit)
 }
 
 impl Tail<'_> {
-    async fn print_all(&mut self) -> Outcome<Exit> {
+    async fn print_all(&mut self) -> CommandResult<Exit> {
         let TailArguments { stream, follow, lines, consumer, .. } = self.arguments;
-        let report::Stream { first, next, consumers, .. } = self.client.get(&[&stream.name]).await?;
+        let report::StreamDetails { first, next, consumers, .. } = self.client.get(&[&stream.name]).await?;
         let first = first.unwrap_or(next);
-        let lines = lines.unwrap_or(if consumer.is_some() { u64::MAX } else { LINES });
+        let lines = lines.unwrap_or(if consumer.is_some() { u64::MAX } else { DEFAULT_LINES });
         let from = next.saturating_sub(lines).max(first);
         // An existing consumer resumes at its committed position, which sending `from` would override.
         let consumer_exists = consumers.iter().any(|existing| Some(&existing.name) == consumer.as_ref());
@@ -68,19 +69,19 @@ impl Tail<'_> {
         }
         loop {
             let request = || {
-                let request = self.client.request(Method::GET, &[&stream.name, "records"], &query);
-                match &self.at {
+                let request = self.client.stream_request(Method::GET, &[&stream.name, "records"], &query);
+                match &self.position {
                     Some(position) => request.header("last-event-id", position),
                     None => request,
                 }
             };
-            let response = self.client.open(request).await?;
-            let is_complete = self.print_answer(response).await?;
+            let response = self.client.fetch_streaming(request).await?;
+            let is_complete = self.print_response(response).await?;
             match (follow, is_complete) {
-                (true, _) => tokio::time::sleep(PAUSE).await,
+                (true, _) => tokio::time::sleep(RETRY_DELAY).await,
                 (false, true) => return Ok(Exit::Done),
                 (false, false) => {
-                    return Err(Failure::new(
+                    return Err(CommandError::new(
                         Exit::Incomplete,
                         "the daemon's answer ended before its last record",
                     ));
@@ -91,67 +92,68 @@ impl Tail<'_> {
 
     /// Prints a streaming response, and returns whether it was complete. The server sends blank lines as keepalives, so
     /// a read timeout means that the connection is lost.
-    async fn print_answer(&mut self, mut response: Response) -> Outcome<bool> {
+    async fn print_response(&mut self, mut response: Response) -> CommandResult<bool> {
         let mut pending = Vec::new();
-        while let Ok(Ok(chunk)) = tokio::time::timeout(ANSWER_MAX, response.chunk()).await {
+        while let Ok(Ok(chunk)) = tokio::time::timeout(RESPONSE_TIMEOUT, response.chunk()).await {
             let Some(chunk) = chunk else { return Ok(pending.is_empty()) };
             let end = chunk.iter().rposition(|byte| *byte == b'\n').map(|end| pending.len() + end + 1);
             pending.extend_from_slice(&chunk);
             let Some(end) = end else { continue };
             let rest = pending.split_off(end);
-            let before = self.at.clone();
+            let before = self.position.clone();
             for line in pending.split(|byte| *byte == b'\n').filter(|line| !line.is_empty()) {
                 self.print_line(line)?;
             }
             pending = rest;
             self.out.flush()?;
-            if self.at != before {
+            if self.position != before {
                 self.commit().await?;
             }
         }
         Ok(false)
     }
 
-    fn print_line(&mut self, line: &[u8]) -> Outcome<()> {
-        let parse_error = |error: serde_json::Error| self.client.foreign(&error.to_string());
+    fn print_line(&mut self, line: &[u8]) -> CommandResult<()> {
+        let parse_error = |error: serde_json::Error| self.client.unexpected_response(&error.to_string());
         let json: &RawValue = serde_json::from_slice(line).map_err(parse_error)?;
-        let Line { at, text, hex, problem } = serde_json::from_slice(line).map_err(parse_error)?;
+        let ResponseLine { at, text, hex, problem } = serde_json::from_slice(line).map_err(parse_error)?;
         if let Some(problem) = problem {
             // Trimmed or rolled-back records are not fatal: the server continues after them, as `tail` does when a file
             // is truncated.
             let is_gap = ["trimmed", "rolled_back"].contains(&problem.code.as_str());
-            let failure = Failure::from(problem);
+            let failure = CommandError::from(problem);
             if !is_gap {
                 return Err(failure);
             }
-            self.client.notes.say(&failure.message);
+            self.client.notes.note(&failure.message);
             return Ok(());
         }
         let bytes = match text {
             Some(text) => text.into_bytes(),
             None => hex::decode(hex.unwrap_or_default())
-                .map_err(|error| self.client.foreign(&error.to_string()))?,
+                .map_err(|error| self.client.unexpected_response(&error.to_string()))?,
         };
         let text = |out: &mut dyn Write, _| {
             if self.is_for_terminal {
-                return writeln!(out, "{}", plain(&String::from_utf8_lossy(&bytes)));
+                return writeln!(out, "{}", escape_control(&String::from_utf8_lossy(&bytes)));
             }
             out.write_all(&bytes)?;
             out.write_all(b"\n")
         };
         self.out.write(|| json, text)?;
-        self.at = at;
+        self.position = at;
         Ok(())
     }
 
     /// Commits the consumer's position after the flushed records. Delivery is at least once: after a crash before the
     /// commit, those records are printed again.
-    async fn commit(&self) -> Outcome<()> {
+    async fn commit(&self) -> CommandResult<()> {
         let Some(consumer) = &self.arguments.consumer else { return Ok(()) };
-        let Some(at) = &self.at else { return Ok(()) };
+        let Some(at) = &self.position else { return Ok(()) };
         let path = [self.arguments.stream.name.as_str(), "consumers", consumer];
-        let request = || self.client.request(Method::PUT, &path, &[("position", at)]).timeout(ANSWER_MAX);
-        self.client.ask::<IgnoredAny>(request).await?;
+        let request =
+            || self.client.stream_request(Method::PUT, &path, &[("position", at)]).timeout(RESPONSE_TIMEOUT);
+        self.client.fetch_json::<IgnoredAny>(request).await?;
         Ok(())
     }
 }

@@ -12,24 +12,24 @@ use crate::import::peer_id::tests::peer_of;
 const SAMPLE: &[u8] = include_bytes!("../../../tests/fixtures/assignment-v1.fb");
 const FIRST: &str = "0002720101/0004031655-0004045270-8304ceb8";
 
-fn all(bytes: &[u8], selection: &Selection) -> Read<Vec<Descriptor>> {
+fn read_chunks(bytes: &[u8], selection: &ChunkFilter) -> ReadResult<Vec<Descriptor>> {
     let mut chunks = Vec::new();
-    Assignment::parse(bytes)?.each_chunk(selection, |chunk| {
+    Assignment::parse(bytes)?.for_each_chunk(selection, |chunk| {
         chunks.push(chunk);
         true
     })?;
     Ok(chunks)
 }
 
-fn of_worker(bytes: &[u8], byte: u8) -> Vec<String> {
-    let number = Assignment::parse(bytes).unwrap().worker_number(&peer_of(byte)).unwrap();
-    let selection = Selection { worker: Some(number.expect("the worker is in the sample")), dataset: None };
-    all(bytes, &selection).unwrap().iter().map(|chunk| chunk.block_range.start.to_string()).collect()
+fn first_blocks_of_worker(bytes: &[u8], byte: u8) -> Vec<String> {
+    let number = Assignment::parse(bytes).unwrap().worker_index(&peer_of(byte)).unwrap();
+    let selection = ChunkFilter { worker: Some(number.expect("the worker is in the sample")), dataset: None };
+    read_chunks(bytes, &selection).unwrap().iter().map(|chunk| chunk.block_range.start.to_string()).collect()
 }
 
 #[test]
 fn the_sample_of_another_encoder_is_read() {
-    let chunks = all(SAMPLE, &Selection::default()).unwrap();
+    let chunks = read_chunks(SAMPLE, &ChunkFilter::default()).unwrap();
     assert_eq!(chunks.len(), 4);
     let first = &chunks[0];
     assert_eq!(first.dataset.text(), "s3://moonbeam");
@@ -43,31 +43,31 @@ fn the_sample_of_another_encoder_is_read() {
 
 #[test]
 fn a_worker_gets_its_chunks_and_no_others() {
-    assert_eq!(of_worker(SAMPLE, 1), ["4031655", "4057098"]);
-    assert_eq!(of_worker(SAMPLE, 2), ["4045271", "4057098", "200000000"]);
-    assert_eq!(of_worker(SAMPLE, 3), [""; 0]);
-    assert_eq!(Assignment::parse(SAMPLE).unwrap().worker_number(&peer_of(9)), Ok(None));
-    assert_eq!(Assignment::parse(SAMPLE).unwrap().workers_len(), 3);
+    assert_eq!(first_blocks_of_worker(SAMPLE, 1), ["4031655", "4057098"]);
+    assert_eq!(first_blocks_of_worker(SAMPLE, 2), ["4045271", "4057098", "200000000"]);
+    assert_eq!(first_blocks_of_worker(SAMPLE, 3), [""; 0]);
+    assert_eq!(Assignment::parse(SAMPLE).unwrap().worker_index(&peer_of(9)), Ok(None));
+    assert_eq!(Assignment::parse(SAMPLE).unwrap().worker_count(), 3);
 }
 
 #[test]
 fn one_dataset_can_be_chosen() {
     let dataset = Some(Dataset::parse("s3://solana").unwrap());
-    let chunks = all(SAMPLE, &Selection { dataset, worker: None }).unwrap();
+    let chunks = read_chunks(SAMPLE, &ChunkFilter { dataset, worker: None }).unwrap();
     assert_eq!(chunks.len(), 1);
     assert_eq!(chunks[0].block_range, 200_000_000..200_000_900);
 }
 
 #[test]
-fn every_prefix_of_the_sample_is_an_error_or_an_answer() {
-    let whole = all(SAMPLE, &Selection::default()).unwrap();
+fn truncating_the_sample_never_panics() {
+    let whole = read_chunks(SAMPLE, &ChunkFilter::default()).unwrap();
     for len in 0..SAMPLE.len() {
-        let cut = all(&SAMPLE[..len], &Selection { worker: Some(0), dataset: None });
+        let cut = read_chunks(&SAMPLE[..len], &ChunkFilter { worker: Some(0), dataset: None });
         assert!(cut.map_or(true, |chunks| chunks.len() <= whole.len()), "cut at {len}");
         // The file ends with zero padding after its last string, so cutting only that changes nothing.
         if SAMPLE[len..].iter().any(|&byte| byte != 0) {
             assert_ne!(
-                all(&SAMPLE[..len], &Selection::default()).as_ref(),
+                read_chunks(&SAMPLE[..len], &ChunkFilter::default()).as_ref(),
                 Ok(&whole),
                 "cut at {len}, still whole"
             );
@@ -76,19 +76,19 @@ fn every_prefix_of_the_sample_is_an_error_or_an_answer() {
 }
 
 #[test]
-fn every_flipped_bit_of_the_sample_is_an_error_or_an_answer() {
+fn flipping_a_bit_of_the_sample_never_panics() {
     let mut bytes = SAMPLE.to_vec();
     let mut rejected = 0;
     for bit in 0..bytes.len() * 8 {
         bytes[bit / 8] ^= 1 << (bit % 8);
-        for selection in [Selection::default(), Selection { worker: Some(1), dataset: None }] {
-            match all(&bytes, &selection) {
+        for selection in [ChunkFilter::default(), ChunkFilter { worker: Some(1), dataset: None }] {
+            match read_chunks(&bytes, &selection) {
                 Ok(chunks) => assert!(chunks.iter().all(|chunk| !chunk.block_range.is_empty())),
                 Err(problem) => rejected += usize::from(!problem.is_empty()),
             }
         }
         if let Ok(assignment) = Assignment::parse(&bytes) {
-            let _found_or_not = assignment.worker_number(&peer_of(3));
+            let _found_or_not = assignment.worker_index(&peer_of(3));
         }
         bytes[bit / 8] ^= 1 << (bit % 8);
     }
@@ -96,22 +96,22 @@ fn every_flipped_bit_of_the_sample_is_an_error_or_an_answer() {
 }
 
 #[test]
-fn gzip_is_unpacked_and_plain_bytes_are_left_alone() {
+fn gzip_is_decompressed_and_plain_bytes_are_unchanged() {
     let mut compressed = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
     compressed.write_all(SAMPLE).unwrap();
     let compressed = compressed.finish().unwrap();
-    assert_eq!(unpack(compressed.clone()).unwrap(), SAMPLE);
-    assert_eq!(unpack(SAMPLE.to_vec()).unwrap(), SAMPLE);
-    assert!(unpack(compressed[..compressed.len() - 9].to_vec()).unwrap_err().contains("damaged"));
+    assert_eq!(decompress(compressed.clone()).unwrap(), SAMPLE);
+    assert_eq!(decompress(SAMPLE.to_vec()).unwrap(), SAMPLE);
+    assert!(decompress(compressed[..compressed.len() - 9].to_vec()).unwrap_err().contains("damaged"));
 }
 
 #[test]
 fn the_digest_in_the_name_is_checked() {
     let digest = data_manager::data_chunk::hex_id(&Sha256::digest(SAMPLE).into()).to_uppercase();
     let name = format!("20261101T000000Z_{}.fb.gz", &digest[2..]);
-    assert_eq!(check_name(&name, SAMPLE), Some(Ok(())));
-    assert!(check_name(&name, &SAMPLE[1..]).unwrap().is_err());
-    assert_eq!(check_name("assignment.fb.gz", SAMPLE), None);
+    assert_eq!(verify_digest_in_name(&name, SAMPLE), Some(Ok(())));
+    assert!(verify_digest_in_name(&name, &SAMPLE[1..]).unwrap().is_err());
+    assert_eq!(verify_digest_in_name("assignment.fb.gz", SAMPLE), None);
 }
 
 /// A minimal assignment of one chunk, encoded by the test itself, so that individual fields can be corrupted.
@@ -172,7 +172,7 @@ impl Sample {
     }
 
     fn error(&self) -> String {
-        all(&self.bytes(), &Selection::default()).unwrap_err()
+        read_chunks(&self.bytes(), &ChunkFilter::default()).unwrap_err()
     }
 }
 
@@ -194,7 +194,7 @@ fn write_table(out: &mut Vec<u8>, fields: Vec<(usize, Field)>) {
             out[field_at..field_at + 8].copy_from_slice(&number.to_le_bytes());
             continue;
         }
-        point(out, field_at);
+        patch_offset(out, field_at);
         match field {
             Field::Number(_) => {}
             Field::Text(text) => {
@@ -206,7 +206,7 @@ fn write_table(out: &mut Vec<u8>, fields: Vec<(usize, Field)>) {
                 let elements = out.len();
                 out.resize(elements + 4 * tables.len(), 0);
                 for (index, table) in tables.into_iter().enumerate() {
-                    point(out, elements + 4 * index);
+                    patch_offset(out, elements + 4 * index);
                     write_table(out, table);
                 }
             }
@@ -215,14 +215,14 @@ fn write_table(out: &mut Vec<u8>, fields: Vec<(usize, Field)>) {
 }
 
 /// Patches the offset at `from` to point to the current end of `out`.
-fn point(out: &mut [u8], from: usize) {
+fn patch_offset(out: &mut [u8], from: usize) {
     let offset = u32::try_from(out.len() - from).unwrap();
     out[from..from + 4].copy_from_slice(&offset.to_le_bytes());
 }
 
 #[test]
-fn chunks_that_contradict_themselves_are_refused() {
-    assert_eq!(all(&Sample::default().bytes(), &Selection::default()).unwrap().len(), 1);
+fn inconsistent_chunks_are_rejected() {
+    assert_eq!(read_chunks(&Sample::default().bytes(), &ChunkFilter::default()).unwrap().len(), 1);
     assert!(Sample { first_block: 5, ..Sample::default() }.error().contains("its first block"));
     assert!(Sample { dataset: "s3://solana", ..Sample::default() }.error().contains("another dataset"));
     assert!(Sample { repeat: 2, ..Sample::default() }.error().contains("listed twice"));
@@ -235,7 +235,7 @@ fn a_chunk_whose_id_is_not_understood_is_passed_over_and_counted() {
     let bytes = Sample { id: "0004031655-0004045270-8304ceb8", ..Sample::default() }.bytes();
     let mut visited = 0;
     let assignment = Assignment::parse(&bytes).unwrap();
-    let skipped = assignment.each_chunk(&Selection::default(), |_| {
+    let skipped = assignment.for_each_chunk(&ChunkFilter::default(), |_| {
         visited += 1;
         true
     });
@@ -255,6 +255,6 @@ proptest! {
         if near && bytes.len() > 8 {
             bytes[..8].copy_from_slice(&[8, 0, 0, 0, 8, 0, 8, 0]);
         }
-        let _either_way = all(&bytes, &Selection::default()).is_ok();
+        let _either_way = read_chunks(&bytes, &ChunkFilter::default()).is_ok();
     }
 }

@@ -18,15 +18,15 @@ fn with_vector(len: u32, body: &[u8]) -> Vec<u8> {
     bytes
 }
 
-fn text_of(bytes: &[u8]) -> Read<Option<&str>> {
-    root(bytes)?.text(0, 100)
+fn text_of(bytes: &[u8]) -> ReadResult<Option<&str>> {
+    root(bytes)?.string(0, 100)
 }
 
 #[test]
 fn a_text_is_read_and_an_absent_field_is_none() {
     let bytes = with_vector(3, b"abc");
     assert_eq!(text_of(&bytes), Ok(Some("abc")));
-    assert_eq!(root(&bytes).unwrap().text(1, 100), Ok(None));
+    assert_eq!(root(&bytes).unwrap().string(1, 100), Ok(None));
 }
 
 #[test]
@@ -37,13 +37,13 @@ fn a_length_beyond_the_end_is_an_error_and_no_shorter_text() {
     }
     // Two bytes hold one `u16`, but only half of a table offset.
     let bytes = with_vector(1, &[7, 0]);
-    assert_eq!(root(&bytes).unwrap().numbers(0).unwrap().unwrap().iter_numbers().collect::<Vec<_>>(), [7]);
-    assert!(root(&bytes).unwrap().tables(0).unwrap_err().contains("says 1 elements"));
+    assert_eq!(root(&bytes).unwrap().u16_vector(0).unwrap().unwrap().iter_u16().collect::<Vec<_>>(), [7]);
+    assert!(root(&bytes).unwrap().table_vector(0).unwrap_err().contains("says 1 elements"));
 }
 
 #[test]
 fn a_text_that_is_too_long_or_not_utf_8_is_an_error() {
-    assert!(root(&with_vector(3, b"abc")).unwrap().text(0, 2).unwrap_err().contains("longer than 2 bytes"));
+    assert!(root(&with_vector(3, b"abc")).unwrap().string(0, 2).unwrap_err().contains("longer than 2 bytes"));
     assert!(text_of(&with_vector(2, &[0xc3, 0x28])).unwrap_err().contains("not UTF-8"));
 }
 

@@ -23,7 +23,7 @@ fn manifest_of(names: &[&str]) -> String {
 
 /// Reads a real manifest from `LOGHOLD_TEST_DATA`, or from `shared/data` beside the checkout.
 #[expect(clippy::disallowed_methods, reason = "a test reads its data")]
-fn real(name: &str) -> Option<Vec<u8>> {
+fn read_real_manifest(name: &str) -> Option<Vec<u8>> {
     let data = std::env::var_os("LOGHOLD_TEST_DATA").map_or_else(
         || [env!("CARGO_MANIFEST_DIR"), "..", "..", "..", "shared", "data"].iter().collect(),
         PathBuf::from,
@@ -44,7 +44,7 @@ fn the_real_manifests_cut_by_blocks_are_read_whole() {
         ("ethereum_contracts.dataset_manifest.json", 17, 7_051_921_809),
         ("ethereum_native_transfers.dataset_manifest.json", 84, 65_501_766_122),
     ] {
-        let Some(text) = real(file) else { continue };
+        let Some(text) = read_real_manifest(file) else { continue };
         let manifest = read_manifest(&text, None, &base()).unwrap();
         assert_eq!(manifest.chunks.len(), files);
         assert_eq!(manifest.unchecked_digests, files);
@@ -57,15 +57,15 @@ fn the_real_manifests_cut_by_blocks_are_read_whole() {
 }
 
 #[test]
-fn the_real_manifest_cut_by_key_is_refused_with_the_reason() {
-    let Some(text) = real("ethereum_slots.dataset_manifest.json") else { return };
+fn the_real_manifest_partitioned_by_key_is_rejected() {
+    let Some(text) = read_real_manifest("ethereum_slots.dataset_manifest.json") else { return };
     let problem = read_manifest(&text, None, &base()).unwrap_err();
     assert!(problem.contains("cut by key (0x00 to 0x0f) and not by block range"), "{problem}");
 }
 
 #[test]
-fn the_real_global_manifest_is_refused_and_names_the_others() {
-    let Some(text) = real("global_manifest.json") else { return };
+fn the_real_global_manifest_is_rejected_and_names_the_others() {
+    let Some(text) = read_real_manifest("global_manifest.json") else { return };
     let problem = read_manifest(&text, None, &base()).unwrap_err();
     assert!(problem.contains("global manifest") && problem.contains("\"ethereum_contracts\""), "{problem}");
 }
@@ -85,7 +85,7 @@ fn each_file_becomes_a_chunk() {
 }
 
 #[test]
-fn what_is_no_manifest_of_block_ranges_is_refused() {
+fn invalid_manifests_are_rejected() {
     for (text, reason) in [
         ("[]".to_string(), "it is not a manifest"),
         ("{}".to_string(), "it lists no files"),

@@ -34,7 +34,7 @@ pub(super) struct Run {
 }
 
 /// A range of blocks that is wanted but not readable, with its state.
-type Missing = (Range<u64>, Part);
+type MissingRange = (Range<u64>, Part);
 
 /// One of the equal-length intervals into which the requested blocks are divided.
 struct Interval {
@@ -45,7 +45,7 @@ struct Interval {
 }
 
 /// Returns the block ranges of chunks that are wanted but not readable.
-pub(super) fn missing(unready: &[ChunkStatus]) -> Vec<Missing> {
+pub(super) fn missing(unready: &[ChunkStatus]) -> Vec<MissingRange> {
     let wanted = unready.iter().filter(|status| is_missing(status));
     let state_of = |state| match state {
         ChunkState::Failed | ChunkState::Away => Part::Failed,
@@ -55,7 +55,7 @@ pub(super) fn missing(unready: &[ChunkStatus]) -> Vec<Missing> {
 }
 
 /// Returns the smallest range that covers all readable and missing blocks.
-pub(super) fn whole(readable: &[Range<u64>], missing: &[Missing]) -> Range<u64> {
+pub(super) fn extent(readable: &[Range<u64>], missing: &[MissingRange]) -> Range<u64> {
     let all = || readable.iter().chain(missing.iter().map(|(blocks, _)| blocks));
     let start = all().map(|blocks| blocks.start).min().unwrap_or(0);
     start..all().map(|blocks| blocks.end).max().unwrap_or(start)
@@ -65,7 +65,7 @@ pub(super) fn whole(readable: &[Range<u64>], missing: &[Missing]) -> Range<u64> 
 /// intervals in the same state are merged. The ranges in `readable` must not overlap.
 pub(super) fn runs(
     readable: &[Range<u64>],
-    missing: &[Missing],
+    missing: &[MissingRange],
     blocks: &Range<u64>,
     parts: usize,
 ) -> Vec<Run> {
@@ -78,13 +78,13 @@ pub(super) fn runs(
     };
     let mut intervals: Vec<Interval> = starts.map(new_interval).collect();
     for range in readable {
-        for interval in touched(&mut intervals, range) {
+        for interval in overlapping(&mut intervals, range) {
             interval.readable_count +=
                 range.end.min(interval.blocks.end) - range.start.max(interval.blocks.start);
         }
     }
     for (range, state) in missing {
-        for interval in touched(&mut intervals, range) {
+        for interval in overlapping(&mut intervals, range) {
             interval.worst = interval.worst.max(*state);
         }
     }
@@ -104,7 +104,7 @@ pub(super) fn runs(
 }
 
 /// Returns the intervals that overlap `range`.
-fn touched<'a>(
+fn overlapping<'a>(
     intervals: &'a mut [Interval],
     range: &'a Range<u64>,
 ) -> impl Iterator<Item = &'a mut Interval> {
@@ -127,7 +127,7 @@ mod tests {
     fn each_part_shows_the_worst_of_its_blocks() {
         let readable = [0..40, 45..60];
         let missing = [(40..42, Part::Coming), (70..80, Part::Failed), (78..95, Part::Coming)];
-        let all = whole(&readable, &missing);
+        let all = extent(&readable, &missing);
         assert_eq!(all, 0..95);
         let runs = runs(&readable, &missing, &all, 10);
         assert_eq!(
@@ -152,7 +152,7 @@ mod tests {
     #[test]
     fn a_hundred_thousand_ranges_give_no_more_runs_than_requested() {
         let readable: Vec<Range<u64>> = (0..100_000).map(|at| at * 100..at * 100 + 90).collect();
-        let all = whole(&readable, &[]);
+        let all = extent(&readable, &[]);
         assert_eq!(shown(&runs(&readable, &[], &all, 1200)), format!("0..{} Partly", all.end));
         assert!(runs(&readable, &[], &(0..100_000), 4000).len() <= 4000);
     }

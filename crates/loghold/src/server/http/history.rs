@@ -7,7 +7,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 /// Sampling interval.
-pub(super) const EVERY: Duration = Duration::from_secs(10);
+pub(super) const SAMPLE_INTERVAL: Duration = Duration::from_secs(10);
 /// Number of samples kept: one hour.
 const SAMPLES_MAX: usize = 360;
 

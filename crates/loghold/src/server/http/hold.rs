@@ -13,29 +13,31 @@ use service::{chunks_of, look};
 
 use crate::args::lease::{LeaseBreakArguments, LeaseCommand, LeaseRenewArguments};
 use crate::args::{VerifyArguments, WhyArguments};
-use crate::operations::find::{Found, found};
-use crate::operations::get::expect_no_files;
+use crate::operations::find::{FoundChunk, find_chunk};
+use crate::operations::get::ensure_no_local_files;
 use crate::operations::lease::LeaseReport;
 use crate::operations::operation::Operation;
-use crate::operations::selection::{FileReport, Question, Selection, lease_named, made_up_name, owner_text};
-use crate::operations::status::BlocksHere;
-use crate::operations::statuses::is_in_states;
-use crate::operations::verify::Damage;
-use crate::operations::why::chunk_of;
-use crate::process::exit::{Failure, Outcome};
+use crate::operations::scan::is_in_states;
+use crate::operations::selection::{
+    FileQuery, FileReport, FileSelection, find_lease, generate_lease_name, sanitize_owner,
+};
+use crate::operations::status::DatasetCoverage;
+use crate::operations::verify::DamagedChunk;
+use crate::operations::why::find_by_prefix;
+use crate::process::exit::{CommandError, CommandResult};
 use crate::process::input::as_utf8;
-use crate::process::stop_signal::Until;
-use crate::reports::chunk::{BlocksReport, ChunkReport, order};
+use crate::process::stop_signal::Cancellation;
+use crate::reports::chunk::{BlocksReport, ChunkReport, sort_key};
 use crate::reports::fleet::{FleetReport, report};
 use crate::server::http::body;
-use crate::server::http::call::{Call, blocking};
+use crate::server::http::context::{RequestContext, blocking};
 use crate::server::http::coverage::{self, Run};
-use crate::server::http::headers::expect_plain_body;
+use crate::server::http::headers::ensure_plain_body;
 use crate::server::http::parameters::{
-    After, Block, Blocks, Chunk, Connections, DatasetName, Nothing, Parts, Rate, Rows, Size, State, Time,
-    show_place,
+    BlockParam, BlockRangeParam, ChunkIdParam, ChunkStateParam, ConnectionsParam, CursorParam, DatasetParam,
+    DurationParam, IntervalsParam, NoParams, PageSizeParam, RateParam, SizeParam, format_cursor,
 };
-use crate::server::http::reply::{Created, Json, Problem};
+use crate::server::http::response::{Created, Json, Problem};
 use crate::server::worker::Worker;
 use crate::terminal::notes::Notes;
 
@@ -43,15 +45,15 @@ use crate::terminal::notes::Notes;
 const FILES_MAX: usize = 100_000;
 
 /// Default page size of `/v1/chunks`.
-const ROWS: u32 = 1000;
+const DEFAULT_PAGE_SIZE: u32 = 1000;
 /// Default number of intervals of `/v1/coverage`.
-const PARTS: u32 = 1024;
+const DEFAULT_INTERVALS: u32 = 1024;
 /// Default duration of a lease.
-const LIFETIME: Duration = Duration::from_mins(10);
+const DEFAULT_LEASE_DURATION: Duration = Duration::from_mins(10);
 
 #[derive(Debug, Serialize, JsonSchema)]
 pub(super) struct Datasets {
-    datasets: Vec<BlocksHere>,
+    datasets: Vec<DatasetCoverage>,
 }
 
 #[derive(Debug, Serialize, JsonSchema)]
@@ -97,7 +99,7 @@ pub(super) struct Assigned {
 
 #[derive(Debug, Serialize, JsonSchema)]
 pub(super) struct Verified {
-    damaged: Vec<Damage>,
+    damaged: Vec<DamagedChunk>,
 }
 
 /// The limits of downloads. Its fields are stable.
@@ -112,67 +114,67 @@ pub(super) struct LimitsReport {
 }
 
 #[derive(Debug, Deserialize, JsonSchema)]
-pub(super) struct Covering {
+pub(super) struct CoverageParams {
     /// A dataset: its name, or its id
-    dataset: DatasetName,
+    dataset: DatasetParam,
     /// Blocks, as `0..100` without the last one, or `0..=99`
-    blocks: Option<Blocks>,
+    blocks: Option<BlockRangeParam>,
     /// The number of parts to divide the blocks into
-    parts: Option<Parts>,
+    parts: Option<IntervalsParam>,
 }
 
 #[derive(Debug, Deserialize, JsonSchema)]
-pub(super) struct Paging {
+pub(super) struct ListChunksParams {
     /// Only chunks of this dataset, given by its name or its id
-    dataset: Option<DatasetName>,
+    dataset: Option<DatasetParam>,
     /// Only chunks in this state; repeatable
     #[serde(default)]
-    state: Vec<State>,
+    state: Vec<ChunkStateParam>,
     /// The `next` of the previous page
-    after: Option<After>,
+    after: Option<CursorParam>,
     /// The most rows to return
-    limit: Option<Rows>,
+    limit: Option<PageSizeParam>,
 }
 
 #[derive(Debug, Deserialize, JsonSchema)]
-pub(super) struct OneChunk {
+pub(super) struct ChunkParams {
     /// The id of a chunk, or its first digits
-    id: Chunk,
+    id: ChunkIdParam,
 }
 
 #[derive(Debug, Deserialize, JsonSchema)]
-pub(super) struct Finding {
+pub(super) struct FindParams {
     /// A dataset: its name, or its id
-    dataset: DatasetName,
+    dataset: DatasetParam,
     /// A block number
-    block: Block,
+    block: BlockParam,
 }
 
 #[derive(Debug, Deserialize, JsonSchema)]
-pub(super) struct Asking {
+pub(super) struct WhyParams {
     /// A dataset: its name, or its id
     dataset: String,
     /// A block number
-    block: Block,
+    block: BlockParam,
 }
 
 #[derive(Debug, Deserialize, JsonSchema)]
-pub(super) struct Selecting {
+pub(super) struct FilesParams {
     /// A dataset: its name, or its id
-    dataset: DatasetName,
+    dataset: DatasetParam,
     /// Blocks, as `0..100` without the last one, or `0..=99`
-    blocks: Option<Blocks>,
+    blocks: Option<BlockRangeParam>,
     /// Only files of this table; repeatable
     #[serde(default)]
     table: Vec<String>,
 }
 
 #[derive(Debug, Deserialize, JsonSchema)]
-pub(super) struct Leasing {
+pub(super) struct CreateLeaseParams {
     /// A dataset: its name, or its id
-    dataset: DatasetName,
+    dataset: DatasetParam,
     /// Blocks, as `0..100` without the last one, or `0..=99`
-    blocks: Option<Blocks>,
+    blocks: Option<BlockRangeParam>,
     /// Only files of this table; repeatable
     #[serde(default)]
     table: Vec<String>,
@@ -182,105 +184,109 @@ pub(super) struct Leasing {
     owner: Option<String>,
     /// How long the lease lasts, such as 10m (the default)
     #[serde(rename = "for")]
-    lifetime: Option<Time>,
+    lifetime: Option<DurationParam>,
 }
 
 #[derive(Debug, Deserialize, JsonSchema)]
-pub(super) struct Renewing {
+pub(super) struct RenewLeaseParams {
     /// The name of the lease
     name: String,
     /// How long the lease lasts from now on, such as 10m (the default)
     #[serde(rename = "for")]
-    lifetime: Option<Time>,
+    lifetime: Option<DurationParam>,
 }
 
 #[derive(Debug, Deserialize, JsonSchema)]
-pub(super) struct OneLease {
+pub(super) struct EndLeaseParams {
     /// The name of the lease
     name: String,
 }
 
 #[derive(Debug, Deserialize, JsonSchema)]
-pub(super) struct Assigning {
+pub(super) struct AssignParams {
     /// A name for the assignment
     name: Option<String>,
 }
 
 #[derive(Debug, Deserialize, JsonSchema)]
-pub(super) struct Verifying {
+pub(super) struct VerifyParams {
     /// Only these chunks, given by their ids or first digits; repeatable. Without it, all chunks
     #[serde(default)]
-    only: Vec<Chunk>,
+    only: Vec<ChunkIdParam>,
 }
 
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
-pub(super) struct Limiting {
+pub(super) struct SetLimitsParams {
     /// The total download rate, such as 10MiB/s, or `none`
-    limit_rate: Option<Rate>,
+    limit_rate: Option<RateParam>,
     /// The most requests to sources at the same time
-    connections: Option<Connections>,
+    connections: Option<ConnectionsParam>,
     /// Space to keep free on each disk, such as 10GiB
-    keep_free: Option<Size>,
+    keep_free: Option<SizeParam>,
 }
 
 /// Runs the same operation as the corresponding CLI command, without progress output.
-fn ask<O: Operation>(call: &Call, operation: &O) -> Outcome<O::Report> {
-    operation.run(&call.api.daemon.work(Notes::none(), Until::default()), &mut |_| Ok(()))
+fn run_operation<O: Operation>(call: &RequestContext, operation: &O) -> CommandResult<O::Report> {
+    operation
+        .run(&call.api.server.operation_context(Notes::quiet(), Cancellation::default()), &mut |_| Ok(()))
 }
 
-pub(super) fn fleet(call: &Call, _: Nothing) -> Result<Json<FleetReport>, Problem> {
+pub(super) fn fleet(call: &RequestContext, _: NoParams) -> Result<Json<FleetReport>, Problem> {
     let detail = "this worker is in no fleet: `loghold serve --fleet URL` joins one";
-    let fleet = call.now.worker.fleet.as_ref().ok_or_else(|| Problem::new("no_fleet", detail))?;
+    let fleet = call.reloadable.worker.fleet.as_ref().ok_or_else(|| Problem::new("no_fleet", detail))?;
     Ok(Json(report(fleet)?))
 }
 
-pub(super) fn datasets(call: &Call, _: Nothing) -> Result<Json<Datasets>, Problem> {
-    let hold = &call.now.worker.hold;
-    Ok(Json(Datasets { datasets: hold.datasets().iter().map(|id| BlocksHere::of(hold, id)).collect() }))
+pub(super) fn datasets(call: &RequestContext, _: NoParams) -> Result<Json<Datasets>, Problem> {
+    let hold = &call.reloadable.worker.hold;
+    Ok(Json(Datasets { datasets: hold.datasets().iter().map(|id| DatasetCoverage::new(hold, id)).collect() }))
 }
 
 pub(super) fn coverage(
-    call: &Call,
-    Covering { dataset, blocks, parts }: Covering,
+    call: &RequestContext,
+    CoverageParams { dataset, blocks, parts }: CoverageParams,
 ) -> Result<Json<Coverage>, Problem> {
-    let hold = &call.now.worker.hold;
+    let hold = &call.reloadable.worker.hold;
     let readable = hold.coverage(dataset.0.id);
     let mut unready = hold.statuses_unready();
     unready.retain(|status| status.dataset_id == dataset.0.id);
     let missing = coverage::missing(&unready);
-    let extent = coverage::whole(&readable, &missing);
-    let parts = parts.map_or(PARTS, |parts| parts.0);
+    let extent = coverage::extent(&readable, &missing);
+    let parts = parts.map_or(DEFAULT_INTERVALS, |parts| parts.0);
     let requested = blocks.as_ref().map_or(&extent, |blocks| &blocks.0);
     let runs = coverage::runs(&readable, &missing, requested, parts as usize);
     Ok(Json(Coverage { blocks: BlocksReport::from(&extent), runs }))
 }
 
 pub(super) fn chunks(
-    call: &Call,
-    Paging { dataset, state, after, limit }: Paging,
+    call: &RequestContext,
+    ListChunksParams { dataset, state, after, limit }: ListChunksParams,
 ) -> Result<Json<Chunks>, Problem> {
-    let hold = &call.now.worker.hold;
-    let rows = limit.map_or(ROWS, |rows| rows.0) as usize;
+    let hold = &call.reloadable.worker.hold;
+    let rows = limit.map_or(DEFAULT_PAGE_SIZE, |rows| rows.0) as usize;
     let states: Vec<_> = state.into_iter().map(|state| state.0).collect();
     let mut statuses = hold.statuses();
     statuses.extend(hold.partial_chunks());
     statuses.retain(|status| {
         dataset.as_ref().is_none_or(|dataset| status.dataset_id == dataset.0.id)
             && (states.is_empty() || is_in_states(status, &states))
-            && after.as_ref().is_none_or(|after| order(status) > after.0)
+            && after.as_ref().is_none_or(|after| sort_key(status) > after.0)
     });
-    statuses.sort_by_key(order);
+    statuses.sort_by_key(sort_key);
     let next = if statuses.len() > rows {
-        statuses.get(rows.saturating_sub(1)).map(|last| show_place(&order(last)))
+        statuses.get(rows.saturating_sub(1)).map(|last| format_cursor(&sort_key(last)))
     } else {
         None
     };
     Ok(Json(Chunks { chunks: statuses.iter().take(rows).map(ChunkReport::new).collect(), next }))
 }
 
-pub(super) fn chunk(call: &Call, OneChunk { id }: OneChunk) -> Result<Json<ChunkReport>, Problem> {
-    Ok(Json(ChunkReport::new(&chunk_of(&call.now.worker.hold, &id.0)?)))
+pub(super) fn chunk(
+    call: &RequestContext,
+    ChunkParams { id }: ChunkParams,
+) -> Result<Json<ChunkReport>, Problem> {
+    Ok(Json(ChunkReport::new(&find_by_prefix(&call.reloadable.worker.hold, &id.0)?)))
 }
 
 /// Finds the chunk that contains a block. Tries the in-memory index first, and uses a blocking thread for disk access
@@ -290,33 +296,39 @@ pub(super) fn chunk(call: &Call, OneChunk { id }: OneChunk) -> Result<Json<Chunk
     reason = "an async fn would keep the headers alive, and hyper would need a new buffer"
 )]
 pub(super) fn find(
-    Call { now, .. }: Call,
-    Finding { dataset, block }: Finding,
-) -> impl Future<Output = Result<Json<Found>, Problem>> {
+    RequestContext { reloadable: now, .. }: RequestContext,
+    FindParams { dataset, block }: FindParams,
+) -> impl Future<Output = Result<Json<FoundChunk>, Problem>> {
     async move {
         match now.worker.hold.find_chunk(dataset.0.id, block.0) {
-            Some(chunk) => Ok(Json(Found::new(&chunk))),
-            None => blocking(move || Ok(Json(found(&now.worker.hold, &dataset.0, block.0)?))).await,
+            Some(chunk) => Ok(Json(FoundChunk::new(&chunk))),
+            None => blocking(move || Ok(Json(find_chunk(&now.worker.hold, &dataset.0, block.0)?))).await,
         }
     }
 }
 
-pub(super) fn why(call: &Call, Asking { dataset, block }: Asking) -> Result<Json<Chunks>, Problem> {
-    let chunks = ask(call, &WhyArguments { subject: dataset, block: Some(block.0) })?;
+pub(super) fn why(
+    call: &RequestContext,
+    WhyParams { dataset, block }: WhyParams,
+) -> Result<Json<Chunks>, Problem> {
+    let chunks = run_operation(call, &WhyArguments { subject: dataset, block: Some(block.0) })?;
     Ok(Json(Chunks { chunks, next: None }))
 }
 
-pub(super) fn files(call: &Call, params: Selecting) -> Result<Json<Files>, Problem> {
-    let selection = find_files(&call.now.worker.hold, &params)?;
+pub(super) fn files(call: &RequestContext, params: FilesParams) -> Result<Json<Files>, Problem> {
+    let selection = find_files(&call.reloadable.worker.hold, &params)?;
     Ok(Json(Files { gaps: selection.gaps.iter().map(BlocksReport::from).collect(), files: selection.files }))
 }
 
 /// Returns the files of the requested blocks, and pins their chunks against removal. Checks the chunks on disk first,
 /// as `loghold files` does.
-fn find_files(hold: &Hold, Selecting { dataset, blocks, table }: &Selecting) -> Result<Selection, Problem> {
+fn find_files(
+    hold: &Hold,
+    FilesParams { dataset, blocks, table }: &FilesParams,
+) -> Result<FileSelection, Problem> {
     let blocks = blocks.as_ref().map(|blocks| &blocks.0);
-    look(hold, chunks_of(hold, dataset.0.id, blocks)).map_err(Failure::from)?;
-    let selection = Selection::find(hold, Question { dataset: &dataset.0, blocks, tables: table })?;
+    look(hold, chunks_of(hold, dataset.0.id, blocks)).map_err(CommandError::from)?;
+    let selection = FileSelection::find(hold, FileQuery { dataset: &dataset.0, blocks, tables: table })?;
     let count = selection.files.len();
     if count > FILES_MAX {
         return Err(Problem::invalid(format!("these are {count} files: ask for {FILES_MAX} at the most")));
@@ -324,62 +336,68 @@ fn find_files(hold: &Hold, Selecting { dataset, blocks, table }: &Selecting) -> 
     Ok(selection)
 }
 
-pub(super) fn leases(call: &Call, _: Nothing) -> Result<Json<Leases>, Problem> {
-    Ok(Json(Leases { leases: ask(call, &LeaseCommand::Ls)? }))
+pub(super) fn leases(call: &RequestContext, _: NoParams) -> Result<Json<Leases>, Problem> {
+    Ok(Json(Leases { leases: run_operation(call, &LeaseCommand::Ls)? }))
 }
 
-pub(super) fn lease(
-    call: &Call,
-    Leasing { dataset, blocks, table, name, owner, lifetime }: Leasing,
+pub(super) fn create_lease(
+    call: &RequestContext,
+    CreateLeaseParams { dataset, blocks, table, name, owner, lifetime }: CreateLeaseParams,
 ) -> Result<Created<Leased>, Problem> {
-    let hold = &call.now.worker.hold;
-    let params = Selecting { dataset, blocks, table };
+    let hold = &call.reloadable.worker.hold;
+    let params = FilesParams { dataset, blocks, table };
     let mut selection = find_files(hold, &params)?;
-    selection.expect_no_gaps(&params.dataset.0)?;
-    let name = name.unwrap_or_else(|| made_up_name("http"));
-    let owner = owner_text(&owner.unwrap_or_default());
-    selection.lease(hold, (&name, &owner), lifetime.map_or(LIFETIME, |time| time.0))?;
-    Ok(Created(Leased { lease: LeaseReport::new(&lease_named(hold, &name)?), files: selection.files }))
+    selection.ensure_no_gaps(&params.dataset.0)?;
+    let name = name.unwrap_or_else(|| generate_lease_name("http"));
+    let owner = sanitize_owner(&owner.unwrap_or_default());
+    selection.lease(hold, (&name, &owner), lifetime.map_or(DEFAULT_LEASE_DURATION, |time| time.0))?;
+    Ok(Created(Leased { lease: LeaseReport::new(&find_lease(hold, &name)?), files: selection.files }))
 }
 
-pub(super) fn renew(
-    call: &Call,
-    Renewing { name, lifetime }: Renewing,
+pub(super) fn renew_lease(
+    call: &RequestContext,
+    RenewLeaseParams { name, lifetime }: RenewLeaseParams,
 ) -> Result<Json<LeaseReport>, Problem> {
-    let lifetime = lifetime.map_or(LIFETIME, |time| time.0);
-    only_lease(call, &LeaseCommand::Renew(LeaseRenewArguments { name, lifetime }))
+    let lifetime = lifetime.map_or(DEFAULT_LEASE_DURATION, |time| time.0);
+    run_lease_command(call, &LeaseCommand::Renew(LeaseRenewArguments { name, lifetime }))
 }
 
-pub(super) fn end_lease(call: &Call, OneLease { name }: OneLease) -> Result<Json<LeaseReport>, Problem> {
-    only_lease(call, &LeaseCommand::Break(LeaseBreakArguments { names: vec![name] }))
+pub(super) fn end_lease(
+    call: &RequestContext,
+    EndLeaseParams { name }: EndLeaseParams,
+) -> Result<Json<LeaseReport>, Problem> {
+    run_lease_command(call, &LeaseCommand::Break(LeaseBreakArguments { names: vec![name] }))
 }
 
-fn only_lease(call: &Call, command: &LeaseCommand) -> Result<Json<LeaseReport>, Problem> {
-    ask(call, command)?.pop().map(Json).ok_or_else(|| Problem::new("not_found", "there is no such lease"))
+fn run_lease_command(call: &RequestContext, command: &LeaseCommand) -> Result<Json<LeaseReport>, Problem> {
+    run_operation(call, command)?
+        .pop()
+        .map(Json)
+        .ok_or_else(|| Problem::new("not_found", "there is no such lease"))
 }
 
-pub(super) fn assignment(call: &Call, _: Nothing) -> Result<Json<Assigned>, Problem> {
-    Ok(Json(Assigned::of(&call.now.worker.hold)))
+pub(super) fn assignment(call: &RequestContext, _: NoParams) -> Result<Json<Assigned>, Problem> {
+    Ok(Json(Assigned::of(&call.reloadable.worker.hold)))
 }
 
 /// Replaces the set of wanted chunks with exactly those that the descriptors in the body name.
 pub(super) async fn assign(
-    Call { api, now, headers, body, .. }: Call,
-    Assigning { name }: Assigning,
+    RequestContext { api, reloadable: now, headers, body, .. }: RequestContext,
+    AssignParams { name }: AssignParams,
 ) -> Result<Json<Assigned>, Problem> {
-    expect_plain_body(&headers)?;
-    let (body, reservation) = body::read(&api.bodies, &headers, body, INPUT_BYTES_MAX).await?;
+    ensure_plain_body(&headers)?;
+    let (body, reservation) = body::read(&api.body_pool, &headers, body, INPUT_BYTES_MAX).await?;
     if body.trim_ascii().is_empty() {
         return Err(Problem::invalid(
             "the request has no descriptors: `[]` wants nothing, and removes all chunks",
         ));
     }
     blocking(move || {
-        let Worker { hold, wishes, .. } = &*now.worker;
+        let Worker { hold, pending_downloads: wishes, .. } = &*now.worker;
         let _reservation = reservation;
         let descriptors = parse_descriptors(&as_utf8(body.into())).map_err(Problem::invalid)?;
-        if !now.chosen.settings.allows_files() {
-            expect_no_files(&descriptors)?;
+        if !now.config.settings.allows_files() {
+            ensure_no_local_files(&descriptors)?;
         }
         for descriptor in &descriptors {
             hold.note_dataset(descriptor.dataset.text());
@@ -389,11 +407,11 @@ pub(super) async fn assign(
             .map(|descriptor| (descriptor.chunk(), Priority(descriptor.priority)))
             .collect();
         hold.apply(Assignment { id: name.unwrap_or_default(), chunks, ..Assignment::default() })
-            .map_err(Failure::from)?;
+            .map_err(CommandError::from)?;
         // Persist the descriptors of chunks that are still to be downloaded, and prune those of earlier assignments.
-        let io_error = |error| Failure::io("noting what is asked for", &error);
+        let io_error = |error| CommandError::io("noting what is asked for", &error);
         wishes.add(&descriptors).map_err(io_error)?;
-        wishes.settle(hold).map_err(io_error)?;
+        wishes.prune(hold).map_err(io_error)?;
         Ok(Json(Assigned::of(hold)))
     })
     .await
@@ -406,21 +424,25 @@ impl Assigned {
     }
 }
 
-pub(super) fn verify(call: &Call, Verifying { only }: Verifying) -> Result<Json<Verified>, Problem> {
+pub(super) fn verify(
+    call: &RequestContext,
+    VerifyParams { only }: VerifyParams,
+) -> Result<Json<Verified>, Problem> {
     let ids = only.into_iter().map(|id| id.0).collect();
-    Ok(Json(Verified { damaged: ask(call, &VerifyArguments { ids, rate: None })?.damaged }))
+    Ok(Json(Verified { damaged: run_operation(call, &VerifyArguments { ids, rate: None })?.damaged }))
 }
 
-pub(super) fn limits(call: &Call, _: Nothing) -> Result<Json<LimitsReport>, Problem> {
-    let Limits { bytes_per_second_max, connections_max, free_bytes_min, .. } = call.now.worker.hold.limits();
+pub(super) fn limits(call: &RequestContext, _: NoParams) -> Result<Json<LimitsReport>, Problem> {
+    let Limits { bytes_per_second_max, connections_max, free_bytes_min, .. } =
+        call.reloadable.worker.hold.limits();
     Ok(Json(LimitsReport { bytes_per_second_max, connections_max, free_bytes_min }))
 }
 
 pub(super) fn set_limits(
-    call: &Call,
-    Limiting { limit_rate, connections, keep_free }: Limiting,
+    call: &RequestContext,
+    SetLimitsParams { limit_rate, connections, keep_free }: SetLimitsParams,
 ) -> Result<Json<LimitsReport>, Problem> {
-    let hold = &call.now.worker.hold;
+    let hold = &call.reloadable.worker.hold;
     let connections = connections.map(|count| count.0);
     let before = hold.limits();
     let changed = Limits {
@@ -430,6 +452,6 @@ pub(super) fn set_limits(
         free_bytes_min: keep_free.map_or(before.free_bytes_min, |bytes| bytes.0),
         ..before
     };
-    hold.set_limits(changed).map_err(Failure::from)?;
-    limits(call, Nothing {})
+    hold.set_limits(changed).map_err(CommandError::from)?;
+    limits(call, NoParams {})
 }

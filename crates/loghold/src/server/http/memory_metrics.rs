@@ -2,37 +2,38 @@
 
 use std::fmt;
 
-use budget::{Budget, Room};
+use budget::{Budget, MemoryPool};
 
-use crate::server::http::metrics::{BYTES, Writer, gauge};
+use crate::server::http::metrics::{BYTES, MetricsWriter, gauge};
 
-pub(super) fn write(budget: &Budget, writer: &mut Writer<'_>) -> fmt::Result {
+pub(super) fn write(budget: &Budget, writer: &mut MetricsWriter<'_>) -> fmt::Result {
     writer.write(&[(
         "memory_budget",
         "The memory that the daemon may take, as `--memory` says",
         BYTES,
         &gauge(budget.bytes),
     )])?;
-    let per_pool = |value: fn(&Room) -> usize| budget.rooms().map(|(name, pool)| (name, value(pool) as u64));
+    let per_pool =
+        |value: fn(&MemoryPool) -> usize| budget.pools().map(|(name, pool)| (name, value(pool) as u64));
     writer.gauges(
         "memory_room",
         "The part of the budget for one use",
         BYTES,
         "use",
-        per_pool(Room::bytes),
+        per_pool(MemoryPool::capacity_bytes),
     )?;
     writer.gauges(
         "memory_reserved",
         "What is reserved of that part",
         BYTES,
         "use",
-        per_pool(Room::reserved_bytes),
+        per_pool(MemoryPool::reserved_bytes),
     )?;
     writer.gauges(
         "memory_waiting",
         "Requests and jobs that wait for memory",
         None,
         "use",
-        per_pool(Room::waiting),
+        per_pool(MemoryPool::waiters),
     )
 }

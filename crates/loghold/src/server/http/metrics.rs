@@ -10,7 +10,7 @@ use axum::body::Body;
 use budget::Budget;
 use data_manager::status::{DataDirStatus, SourceStatus, Totals};
 use fleet::Outlook;
-use http_server::{LatencySnapshot, Times};
+use http_server::{LatencyHistogram, LatencySnapshot};
 use hyper::Response;
 use object_cache::Counters;
 use prometheus_client::collector::Collector;
@@ -22,25 +22,25 @@ use prometheus_client::registry::{Registry, Unit};
 use s3_endpoint::Endpoint;
 use streams::{Backlog, Stream};
 
-use crate::health::trouble::CODES;
+use crate::health::condition::CONDITION_CODES;
 use crate::reports::table::ConsumerReport;
-use crate::server::http::api::Api;
-use crate::server::http::call::Call;
+use crate::server::http::context::RequestContext;
 use crate::server::http::headers::accepts;
 use crate::server::http::log::LogReport;
 use crate::server::http::memory_metrics;
-use crate::server::http::parameters::Nothing;
-use crate::server::http::process::Process;
-use crate::server::http::reply::{OPEN_METRICS, PLAIN_METRICS, Problem, text};
+use crate::server::http::parameters::NoParams;
+use crate::server::http::process_metrics::ProcessMetrics;
+use crate::server::http::response::{OPEN_METRICS, PROMETHEUS_TEXT, Problem, text};
+use crate::server::http::state::ApiState;
 use crate::server::http::stream_metrics::StreamMetrics;
 use crate::server::jobs::FollowerLag;
-use crate::server::refusals::Kind;
+use crate::server::rejections::RejectionKey;
 
 /// Cardinality limit of the per-consumer series.
 const CONSUMERS_MAX: usize = 100;
 
 /// Microseconds in a second.
-const MICROS: f64 = 1e6;
+const MICROS_PER_SECOND: f64 = 1e6;
 
 /// Cardinality limit of the per-source series.
 const SOURCES_MAX: usize = 64;
@@ -50,7 +50,7 @@ pub(super) const SECONDS: Option<&Unit> = Some(&Unit::Seconds);
 
 /// The values of all metrics for one scrape.
 #[derive(Debug, Default)]
-pub(super) struct Snapshot {
+pub(super) struct MetricsSnapshot {
     pub(super) totals: Totals,
     pub(super) dirs: Vec<DataDirStatus>,
     pub(super) sources: Vec<SourceStatus>,
@@ -58,48 +58,52 @@ pub(super) struct Snapshot {
     pub(super) cache: Option<Counters>,
     pub(super) log: Option<Box<rtrans::Metrics>>,
     /// The metrics of the logs of named streams.
-    pub(super) of_named: Vec<rtrans::Metrics>,
+    pub(super) named_logs: Vec<rtrans::Metrics>,
     pub(super) log_free_bytes: Option<u64>,
     pub(super) consumers: Vec<ConsumerReport>,
     /// The endpoint of the S3 port.
     pub(super) endpoint: Option<Endpoint>,
     /// Response latencies of the HTTP API port.
-    pub(super) http_times: Times,
+    pub(super) http_latencies: LatencyHistogram,
     /// The codes of all active health conditions.
     pub(super) conditions: Vec<Cow<'static, str>>,
-    pub(super) from_memory: u64,
+    pub(super) stale_responses: u64,
     pub(super) sealers: Vec<Backlog>,
     /// `None` if the server has no data directory for named streams.
     pub(super) streams: Option<StreamMetrics>,
-    pub(super) appends_refused: Option<u64>,
+    pub(super) appends_rejected: Option<u64>,
     /// Bytes of snapshot files (Iceberg metadata and unsealed parts) held in memory.
     pub(super) scratch_memory_bytes: u64,
     /// Bytes of snapshot files spilled to disk.
     pub(super) scratch_disk_bytes: u64,
     pub(super) budget: Budget,
     pub(super) queries: Vec<(&'static str, u64)>,
-    pub(super) refusals: Vec<(Kind, u64)>,
-    pub(super) catalog_answers: [u64; 3],
+    pub(super) rejections: Vec<(RejectionKey, u64)>,
+    pub(super) catalog_responses: [u64; 3],
     pub(super) followers: Vec<FollowerLag>,
     /// The fleet that this worker belongs to.
     pub(super) fleet: Option<Outlook>,
 }
 
-pub(super) fn metrics(call: &Call, _: Nothing) -> Result<Response<Body>, Problem> {
+pub(super) fn metrics(call: &RequestContext, _: NoParams) -> Result<Response<Body>, Problem> {
     let mut encoded = String::new();
-    prometheus_client::encoding::text::encode(&mut encoded, &Snapshot::of(&call.api).registry())
+    prometheus_client::encoding::text::encode(&mut encoded, &MetricsSnapshot::collect(&call.api).registry())
         .map_err(|error| Problem::new("error", error.to_string()))?;
     let accepts_open_metrics = accepts(&call.headers, "application/openmetrics-text");
-    Ok(if accepts_open_metrics { text(OPEN_METRICS, encoded) } else { text(PLAIN_METRICS, plain(&encoded)) })
+    Ok(if accepts_open_metrics {
+        text(OPEN_METRICS, encoded)
+    } else {
+        text(PROMETHEUS_TEXT, to_prometheus_text(&encoded))
+    })
 }
 
-impl Snapshot {
-    fn of(api: &Api) -> Snapshot {
-        let server = &api.daemon;
-        let current = server.now();
+impl MetricsSnapshot {
+    fn collect(api: &ApiState) -> MetricsSnapshot {
+        let server = &api.server;
+        let current = server.current();
         let hold = &current.worker.hold;
-        let log = current.logs.offered.as_ref();
-        let engines = &current.engines;
+        let log = current.logs.appendable.as_ref();
+        let engines = &current.s3;
         let consumers =
             log.and_then(|log| Some(LogReport::of(log, log.state(CONSUMERS_MAX).ok()?).consumers));
         let scratch = server.streams.objects().scratch();
@@ -107,33 +111,37 @@ impl Snapshot {
         // Two plans may use the same dataset name, but a series must be unique. Keep the larger backlog.
         sealers.sort_by(|a, b| a.dataset.cmp(&b.dataset).then(b.records.cmp(&a.records)));
         sealers.dedup_by(|a, b| a.dataset == b.dataset);
-        let conditions = server.health.troubles(hold);
-        Snapshot {
-            streams: server.streams.site().is_some().then(|| StreamMetrics::of(&server.streams, &conditions)),
-            of_named: server.streams.named().iter().filter_map(Stream::metrics).collect(),
+        let conditions = server.health.conditions(hold);
+        MetricsSnapshot {
+            streams: server
+                .streams
+                .node_config()
+                .is_some()
+                .then(|| StreamMetrics::collect(&server.streams, &conditions)),
+            named_logs: server.streams.named().iter().filter_map(Stream::metrics).collect(),
             totals: hold.totals(),
             dirs: hold.data_dirs(),
             sources: hold.sources(),
             leases: hold.leases().len(),
             cache: engines.cache().map(|(cache, _)| cache.counters()),
             log: log.and_then(Stream::metrics).map(Box::new),
-            log_free_bytes: [log.and_then(|log| log.home().free_bytes()), server.streams.free_bytes()]
+            log_free_bytes: [log.and_then(|log| log.location().free_bytes()), server.streams.free_bytes()]
                 .into_iter()
                 .flatten()
                 .min(),
             consumers: consumers.unwrap_or_default(),
             endpoint: engines.cache().is_some().then(|| Endpoint::clone(&engines.endpoint)),
-            http_times: api.server.times(),
+            http_latencies: api.http_server.latencies(),
             conditions: conditions.into_iter().map(|condition| condition.code).collect(),
-            from_memory: engines.answers_from_memory(),
+            stale_responses: engines.stale_responses(),
             sealers,
-            appends_refused: log.map(Stream::appends_refused),
+            appends_rejected: log.map(Stream::failed_appends),
             scratch_memory_bytes: scratch.memory_bytes(),
             scratch_disk_bytes: scratch.disk_bytes(),
             budget: server.budget.clone(),
             queries: server.queries.outcomes(),
-            refusals: server.refusals.counts(),
-            catalog_answers: api.rest.answers(),
+            rejections: server.rejections.counts(),
+            catalog_responses: api.rest_catalog.responses(),
             followers: server.jobs().iter().filter_map(|job| job.lag()).collect(),
             fleet: server.health.fleet.outlook(),
         }
@@ -142,14 +150,14 @@ impl Snapshot {
     pub(super) fn registry(self) -> Registry {
         let mut registry = Registry::default();
         registry.sub_registry_with_prefix("loghold").register_collector(Box::new(self));
-        registry.sub_registry_with_prefix("process").register_collector(Box::new(Process));
+        registry.sub_registry_with_prefix("process").register_collector(Box::new(ProcessMetrics));
         registry
     }
 }
 
 /// Converts `OpenMetrics` to the classic Prometheus text format, in which `HELP` and `TYPE` use the full name (with
 /// `_total` or `_info`), and `UNIT` and the `info` type do not exist.
-fn plain(open_metrics: &str) -> String {
+fn to_prometheus_text(open_metrics: &str) -> String {
     let lines = open_metrics.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split_once(' '));
     let types: HashMap<&str, &str> = lines.collect();
     let mut plain = String::new();
@@ -178,9 +186,9 @@ fn plain(open_metrics: &str) -> String {
 /// A metric without labels: name, help text, unit and value.
 pub(super) type Metric<'a> = (&'a str, &'a str, Option<&'a Unit>, &'a dyn EncodeMetric);
 
-pub(super) struct Writer<'a>(pub(super) DescriptorEncoder<'a>);
+pub(super) struct MetricsWriter<'a>(pub(super) DescriptorEncoder<'a>);
 
-pub(super) fn count(value: u64) -> ConstCounter<u64> {
+pub(super) fn counter(value: u64) -> ConstCounter<u64> {
     ConstCounter::new(value)
 }
 
@@ -188,7 +196,7 @@ pub(super) fn gauge(value: u64) -> ConstGauge<i64> {
     ConstGauge::new(i64::try_from(value).unwrap_or(i64::MAX))
 }
 
-impl Writer<'_> {
+impl MetricsWriter<'_> {
     pub(super) fn write(&mut self, metrics: &[Metric<'_>]) -> fmt::Result {
         metrics.iter().try_for_each(|(name, help, unit, value)| {
             value.encode(self.0.encode_descriptor(name, help, *unit, value.metric_type())?)
@@ -211,8 +219,8 @@ impl Writer<'_> {
     }
 
     /// Writes a latency histogram. The bucket bounds of `counts` are powers of two in microseconds.
-    fn times(&mut self, name: &str, help: &str, counts: &[u64], sum_micros: u64) -> fmt::Result {
-        let bounds = (0..31).map(|power| f64::from(1_u32 << power) / MICROS);
+    fn histogram(&mut self, name: &str, help: &str, counts: &[u64], sum_micros: u64) -> fmt::Result {
+        let bounds = (0..31).map(|power| f64::from(1_u32 << power) / MICROS_PER_SECOND);
         let bounds = bounds.take(counts.len().saturating_sub(1)).chain([f64::INFINITY]);
         let buckets: Vec<(f64, u64)> = bounds.zip(counts.iter().copied()).collect();
         let mut metric = self.0.encode_descriptor(name, help, Some(&Unit::Seconds), MetricType::Histogram)?;
@@ -221,11 +229,11 @@ impl Writer<'_> {
     }
 }
 
-impl Collector for Snapshot {
+impl Collector for MetricsSnapshot {
     fn encode(&self, encoder: DescriptorEncoder<'_>) -> fmt::Result {
-        let mut writer = Writer(encoder);
+        let mut writer = MetricsWriter(encoder);
         let active = |code: &str| self.conditions.iter().filter(|active| **active == code).count() as u64;
-        let conditions = CODES.iter().map(|(code, _)| (code, active(code)));
+        let conditions = CONDITION_CODES.iter().map(|(code, _)| (code, active(code)));
         writer.gauges("condition", "Current problems, by code", None, "code", conditions)?;
         if let Some(streams) = &self.streams {
             streams.write(&mut writer)?;
@@ -233,34 +241,34 @@ impl Collector for Snapshot {
         self.write_hold(&mut writer)?;
         self.write_disks(&mut writer)?;
         self.write_fleet(&mut writer)?;
-        self.write_served(&mut writer)?;
+        self.write_traffic(&mut writer)?;
         self.write_syncs(&mut writer)?;
-        self.write_refusals(&mut writer)?;
+        self.write_rejections(&mut writer)?;
         self.write_queries(&mut writer)?;
         memory_metrics::write(&self.budget, &mut writer)?;
         self.write_lags(&mut writer)
     }
 }
 
-impl Snapshot {
-    fn write_refusals(&self, writer: &mut Writer<'_>) -> fmt::Result {
+impl MetricsSnapshot {
+    fn write_rejections(&self, writer: &mut MetricsWriter<'_>) -> fmt::Result {
         let help = "Appends that were refused for any reason, by HTTP or Kafka's protocol, with the name of their token";
         let mut metric = writer.0.encode_descriptor("refused_appends", help, None, MetricType::Counter)?;
-        self.refusals.iter().try_for_each(|(Kind { stream, token, reason }, rejected)| {
+        self.rejections.iter().try_for_each(|(RejectionKey { stream, token, reason }, rejected)| {
             let labels = [("stream", stream.as_str()), ("token", token), ("reason", reason)];
-            count(*rejected).encode(metric.encode_family(&labels)?)
+            counter(*rejected).encode(metric.encode_family(&labels)?)
         })
     }
 
-    fn write_queries(&self, writer: &mut Writer<'_>) -> fmt::Result {
+    fn write_queries(&self, writer: &mut MetricsWriter<'_>) -> fmt::Result {
         let help = "SQL queries that were answered, wrong, beyond a limit, failed, or left by their clients";
         let mut metric = writer.0.encode_descriptor("queries", help, None, MetricType::Counter)?;
         self.queries.iter().try_for_each(|(outcome, total)| {
-            count(*total).encode(metric.encode_family(&[("outcome", *outcome)])?)
+            counter(*total).encode(metric.encode_family(&[("outcome", *outcome)])?)
         })
     }
 
-    fn write_hold(&self, writer: &mut Writer<'_>) -> fmt::Result {
+    fn write_hold(&self, writer: &mut MetricsWriter<'_>) -> fmt::Result {
         let totals = &self.totals;
         let mut build =
             writer.0.encode_descriptor("build", "The version of the program", None, MetricType::Info)?;
@@ -280,19 +288,24 @@ impl Snapshot {
         let resting_now = sum(|source| source.closed_for.is_some().into());
         writer.write(&[
             ("chunk", "Bytes of chunks that can be read", BYTES, &gauge(totals.ready_bytes)),
-            ("fetched", "Bytes received from sources", BYTES, &count(totals.fetched_bytes)),
-            ("chunks_published", "Chunks that arrived", None, &count(totals.published)),
-            ("chunks_removed", "Chunks that were removed", None, &count(totals.removed)),
-            ("chunks_damaged", "Chunks that were found damaged", None, &count(totals.damaged)),
-            ("download_failures", "Failed attempts to download", None, &count(totals.failures)),
-            ("panics", "Tasks that crashed because of a bug in the program", None, &count(totals.panics)),
+            ("fetched", "Bytes received from sources", BYTES, &counter(totals.fetched_bytes)),
+            ("chunks_published", "Chunks that arrived", None, &counter(totals.published)),
+            ("chunks_removed", "Chunks that were removed", None, &counter(totals.removed)),
+            ("chunks_damaged", "Chunks that were found damaged", None, &counter(totals.damaged)),
+            ("download_failures", "Failed attempts to download", None, &counter(totals.failures)),
+            ("panics", "Tasks that crashed because of a bug in the program", None, &counter(totals.panics)),
             ("requests_open", "Open requests to sources", None, &gauge(totals.connections)),
-            ("requests", "Requests to sources that succeeded", None, &count(sum(|source| source.successes))),
+            (
+                "requests",
+                "Requests to sources that succeeded",
+                None,
+                &counter(sum(|source| source.successes)),
+            ),
             (
                 "request_failures",
                 "Requests to sources that failed",
                 None,
-                &count(sum(|source| source.failures)),
+                &counter(sum(|source| source.failures)),
             ),
             ("sources_resting", resting, None, &gauge(resting_now)),
         ])?;
@@ -302,7 +315,7 @@ impl Snapshot {
         writer.write(&[("leases", "Active leases", None, &gauge(self.leases as u64))])
     }
 
-    fn write_disks(&self, writer: &mut Writer<'_>) -> fmt::Result {
+    fn write_disks(&self, writer: &mut MetricsWriter<'_>) -> fmt::Result {
         let dirs = |value: fn(&DataDirStatus) -> u64| {
             self.dirs.iter().map(move |dir| (dir.path.to_string_lossy(), value(dir)))
         };
@@ -317,7 +330,7 @@ impl Snapshot {
     }
 
     /// Writes the lag of each consumer, sealer and follower, in records and in seconds.
-    fn write_lags(&self, writer: &mut Writer<'_>) -> fmt::Result {
+    fn write_lags(&self, writer: &mut MetricsWriter<'_>) -> fmt::Result {
         let consumers = self.consumers.iter();
         let help =
             "Records that wait for a consumer; if there are many consumers, only for those with the most";
@@ -330,7 +343,7 @@ impl Snapshot {
         let lags = sealers.clone().map(|backlog| (&backlog.dataset, backlog.records));
         writer.gauges("sealer_lag", "Records that wait for a sealer", None, "dataset", lags)?;
         let help = "How long the oldest unsealed record has waited for a sealer";
-        let waits = sealers.clone().map(|backlog| (&backlog.dataset, backlog.waits.as_secs()));
+        let waits = sealers.clone().map(|backlog| (&backlog.dataset, backlog.age.as_secs()));
         writer.gauges("sealer_wait", help, SECONDS, "dataset", waits)?;
         let help = "Values of a table that shapes itself which are in no column, but in `_rest` or `_raw`";
         let misfits = sealers.clone().map(|backlog| (&backlog.dataset, backlog.misfits));
@@ -360,7 +373,7 @@ impl Snapshot {
 
     /// Writes the fleet metrics. Every worker reports the same values, so a dashboard must aggregate with `max`, not
     /// `sum`.
-    fn write_fleet(&self, writer: &mut Writer<'_>) -> fmt::Result {
+    fn write_fleet(&self, writer: &mut MetricsWriter<'_>) -> fmt::Result {
         let Some(Outlook { survey, quiet_for, .. }) = &self.fleet else { return Ok(()) };
         let alive = survey.workers.saturating_sub(survey.workers_silent + survey.workers_lost);
         let states = [("here", alive), ("silent", survey.workers_silent), ("lost", survey.workers_lost)];
@@ -377,7 +390,7 @@ impl Snapshot {
 
     /// Writes the metrics of served traffic: the bucket cache, S3 and catalog responses, latencies, and appends to the
     /// single log.
-    fn write_served(&self, writer: &mut Writer<'_>) -> fmt::Result {
+    fn write_traffic(&self, writer: &mut MetricsWriter<'_>) -> fmt::Result {
         if let Some(cache) = &self.cache {
             let local = "Bytes that engines were sent from local disks";
             let source = "Bytes that were downloaded from buckets";
@@ -391,18 +404,18 @@ impl Snapshot {
                     BYTES,
                     &gauge(cache.disk_bytes),
                 ),
-                ("cache_local", local, BYTES, &count(cache.local_bytes)),
-                ("cache_source", source, BYTES, &count(cache.source_bytes)),
-                ("answers_from_memory", from_memory, None, &count(self.from_memory)),
+                ("cache_local", local, BYTES, &counter(cache.local_bytes)),
+                ("cache_source", source, BYTES, &counter(cache.source_bytes)),
+                ("answers_from_memory", from_memory, None, &counter(self.stale_responses)),
             ])?;
         }
         if let Some(endpoint) = &self.endpoint {
             let help = "Answers to engines, by bucket and class of status";
             let mut metric = writer.0.encode_descriptor("s3_answers", help, None, MetricType::Counter)?;
-            for (bucket, counts) in endpoint.answers().read() {
+            for (bucket, counts) in endpoint.responses().read() {
                 for (class, responses) in ["2xx", "3xx", "4xx", "5xx"].into_iter().zip(counts) {
                     let labels = [("bucket", bucket), ("status", class)];
-                    count(responses).encode(metric.encode_family(&labels)?)?;
+                    counter(responses).encode(metric.encode_family(&labels)?)?;
                 }
             }
         }
@@ -410,26 +423,26 @@ impl Snapshot {
             let help = "Answers of the catalog, by class of status";
             let mut metric =
                 writer.0.encode_descriptor("catalog_answers", help, None, MetricType::Counter)?;
-            for (class, responses) in ["2xx", "4xx", "5xx"].into_iter().zip(self.catalog_answers) {
-                count(responses).encode(metric.encode_family(&[("status", class)])?)?;
+            for (class, responses) in ["2xx", "4xx", "5xx"].into_iter().zip(self.catalog_responses) {
+                counter(responses).encode(metric.encode_family(&[("status", class)])?)?;
             }
         }
-        if let Some(rejected) = self.appends_refused {
+        if let Some(rejected) = self.appends_rejected {
             writer.write(&[(
                 "log_appends_refused",
                 "Appends that the log has not taken",
                 None,
-                &count(rejected),
+                &counter(rejected),
             )])?;
         }
-        let mut write_latencies = |name: &str, histogram: &Times| {
-            let LatencySnapshot { buckets, sum_micros } = histogram.read();
-            writer.times(name, "Time until an answer begins", &buckets, sum_micros)
+        let mut write_latencies = |name: &str, histogram: &LatencyHistogram| {
+            let LatencySnapshot { buckets, sum_micros } = histogram.snapshot();
+            writer.histogram(name, "Time until an answer begins", &buckets, sum_micros)
         };
         if let Some(endpoint) = &self.endpoint {
-            write_latencies("s3_answer", &endpoint.times())?;
+            write_latencies("s3_answer", &endpoint.latencies())?;
         }
-        write_latencies("http_answer", &self.http_times)?;
+        write_latencies("http_answer", &self.http_latencies)?;
         if let Some(free) = self.log_free_bytes {
             writer.write(&[(
                 "log_disk_free",
@@ -440,8 +453,8 @@ impl Snapshot {
         }
         if let Some(log) = &self.log {
             writer.write(&[
-                ("log_records", "Records that were appended", None, &count(log.records)),
-                ("log", "Bytes of records that were appended", BYTES, &count(log.bytes)),
+                ("log_records", "Records that were appended", None, &counter(log.records)),
+                ("log", "Bytes of records that were appended", BYTES, &counter(log.bytes)),
             ])?;
         }
         Ok(())
@@ -449,12 +462,12 @@ impl Snapshot {
 
     /// Writes the fsync and wake-up latencies, summed over all logs, because one histogram per stream would be too many
     /// series.
-    fn write_syncs(&self, writer: &mut Writer<'_>) -> fmt::Result {
+    fn write_syncs(&self, writer: &mut MetricsWriter<'_>) -> fmt::Result {
         if self.log.is_none() && self.streams.is_none() {
             return Ok(());
         }
         let mut total = rtrans::Metrics::default();
-        for log in self.log.as_deref().into_iter().chain(&self.of_named) {
+        for log in self.log.as_deref().into_iter().chain(&self.named_logs) {
             total.sync_micros += log.sync_micros;
             total.wake_micros += log.wake_micros;
             for (sum, count) in total.syncs_by_time.iter_mut().zip(&log.syncs_by_time) {
@@ -464,13 +477,13 @@ impl Snapshot {
                 *sum += count;
             }
         }
-        writer.times(
+        writer.histogram(
             "log_sync",
             "Duration of a sync to the disk",
             &total.syncs_by_time,
             total.sync_micros,
         )?;
         let help = "Delay from the end of a sync until a waiting thread continues";
-        writer.times("log_wake", help, &total.wakes_by_time, total.wake_micros)
+        writer.histogram("log_wake", help, &total.wakes_by_time, total.wake_micros)
     }
 }

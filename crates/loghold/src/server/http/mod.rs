@@ -6,24 +6,23 @@
 //! - Backpressure is in `body` and `intake` (request memory), `log_stream` (response memory) and `state` (concurrency
 //!   limits).
 
-mod api;
 mod append;
+mod authentication;
+mod batch_hint;
 mod body;
-mod call;
+mod context;
 mod coverage;
 #[expect(clippy::unnecessary_wraps, reason = "all routes have one signature")]
-mod elastic;
-mod endless;
-mod envelope;
+mod elasticsearch;
+mod erasure;
+mod event_headers;
 mod events;
-mod given;
 mod headers;
 mod history;
 #[expect(clippy::unnecessary_wraps, clippy::needless_pass_by_value, reason = "all routes have one signature")]
 mod hold;
 mod intake;
 mod log;
-mod log_stream;
 mod memory_metrics;
 mod metrics;
 mod openapi;
@@ -32,25 +31,26 @@ mod otlp;
 mod overview;
 mod page;
 mod parameters;
-mod permission;
-mod process;
+#[expect(clippy::unnecessary_wraps, clippy::needless_pass_by_value, reason = "all routes have one signature")]
+mod probes;
+mod process_metrics;
 mod protocol;
 mod query;
-#[expect(clippy::unnecessary_wraps, clippy::needless_pass_by_value, reason = "all routes have one signature")]
-mod ready;
+mod raw_params;
+mod record_stream;
 #[cfg(test)]
 mod reference;
-mod reply;
+mod response;
 mod route;
 mod router;
 mod routes;
 mod settings;
 pub(super) mod standby;
+mod state;
 mod stream_metrics;
 #[expect(clippy::needless_pass_by_value, reason = "all routes have one signature")]
 mod streams;
-mod upkeep;
-mod wrapped;
+mod unbounded;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -62,71 +62,71 @@ use tokio::net::{TcpListener, UnixListener};
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 
-use crate::process::stop_signal::end_of;
-use crate::server::daemon::Daemon;
-use crate::server::http::api::Api;
-use crate::server::http::call::Client;
+use crate::process::stop_signal::wait_closed;
+use crate::server::http::context::ClientKind;
 use crate::server::http::router::Router;
-use crate::server::s3::Rest;
+use crate::server::http::state::ApiState;
+use crate::server::s3::IcebergRest;
+use crate::server::state::ServerState;
 
 /// How often the web UI gets a new overview.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const OVERVIEW_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The HTTP API: shared state and router. Cloning is cheap.
 #[derive(Clone, Debug)]
-pub(super) struct Http {
-    api: Arc<Api>,
+pub(super) struct HttpApi {
+    api: Arc<ApiState>,
     router: Arc<Router>,
 }
 
-impl Http {
-    pub(super) fn new(server: &Arc<Daemon>, rest: &Arc<Rest>) -> Http {
+impl HttpApi {
+    pub(super) fn new(server: &Arc<ServerState>, rest: &Arc<IcebergRest>) -> HttpApi {
         let routes = routes::all();
-        let api = Arc::new(Api::new(server, rest, openapi::of(&routes)));
-        Http { router: Arc::new(Router::new(routes, &api)), api }
+        let api = Arc::new(ApiState::new(server, rest, openapi::document(&routes)));
+        HttpApi { router: Arc::new(Router::new(routes, &api)), api }
     }
 
     /// Serves the HTTP API port until the server shuts down.
-    pub(super) async fn serve_operators(&self, listener: Option<TcpListener>) {
+    pub(super) async fn serve_tcp(&self, listener: Option<TcpListener>) {
         if let Some(listener) = listener {
-            self.serve(listener, &self.api.server, Client::Anybody, self.api.daemon.running()).await;
+            self.serve(listener, &self.api.http_server, ClientKind::Network, self.api.server.running()).await;
         }
     }
 
     /// Serves CLI commands on the Unix socket, until the sender of `running` is dropped or the server shuts down.
-    pub(super) async fn serve_shells(self, listener: UnixListener, running: watch::Receiver<()>) {
-        self.serve(listener, &Server::default(), Client::OwnUser, running).await;
+    pub(super) async fn serve_unix_socket(self, listener: UnixListener, running: watch::Receiver<()>) {
+        self.serve(listener, &Server::default(), ClientKind::LocalUser, running).await;
     }
 
     async fn serve(
         &self,
         listener: impl Listener,
         server: &Server,
-        client: Client,
+        client: ClientKind,
         running: watch::Receiver<()>,
     ) {
         let router = Arc::clone(&self.router);
-        let handler = move |request, address| router.answer(request, client, address);
+        let handler = move |request, address| router.handle(request, client, address);
         let shutdown = async {
             tokio::select! {
-                () = end_of(running) => {}
-                () = end_of(self.api.daemon.running()) => {}
+                () = wait_closed(running) => {}
+                () = wait_closed(self.api.server.running()) => {}
             }
         };
-        server.serve_peers(listener, handler, shutdown).await;
+        server.serve_with_peer_address(listener, handler, shutdown).await;
     }
 
     /// Returns a task that publishes the events of a hold on `/v1/events`, until the hold is closed.
-    pub(super) fn follow(&self, hold: &Hold) -> impl Future<Output = ()> + use<> {
-        self.api.events.follow(hold)
+    pub(super) fn publish_hold_events(&self, hold: &Hold) -> impl Future<Output = ()> + use<> {
+        self.api.events.publish_hold_events(hold)
     }
 
     /// Background task that samples `/v1/history`, and publishes the overview while there are subscribers. Never
     /// returns.
-    pub(super) async fn keep_watching(self) {
-        let mut ticker = tokio::time::interval(LOOK_EVERY);
+    pub(super) async fn run_sampler(self) {
+        let mut ticker = tokio::time::interval(OVERVIEW_INTERVAL);
         ticker.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        let ticks_per_sample = history::EVERY.as_secs() / LOOK_EVERY.as_secs();
+        let ticks_per_sample = history::SAMPLE_INTERVAL.as_secs() / OVERVIEW_INTERVAL.as_secs();
         for tick in (0..ticks_per_sample).cycle() {
             ticker.tick().await;
             let api = Arc::clone(&self.api);
@@ -134,9 +134,10 @@ impl Http {
                 let sample = overview::sample(&api);
                 locked(&api.history).add(sample);
             }
-            if api.events.is_watched() {
+            if api.events.has_overview_subscribers() {
                 // A failure is ignored, because the next tick retries.
-                let _failed = spawn_blocking(move || api.events.show(&overview::overview(&api))).await;
+                let _failed =
+                    spawn_blocking(move || api.events.publish_overview(&overview::overview(&api))).await;
             }
         }
     }

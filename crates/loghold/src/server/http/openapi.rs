@@ -6,17 +6,17 @@ use schemars::SchemaGenerator;
 use schemars::generate::SchemaSettings;
 use serde_json::{Map, Value, json};
 
-use crate::server::http::protocol::signal_at;
-use crate::server::http::reply::{JSON, Problem};
+use crate::server::http::protocol::otlp_signal;
+use crate::server::http::response::{JSON, Problem};
 use crate::server::http::route::Route;
 
 /// Returns the `OpenAPI` document for these routes. Routes that emulate another product's API are omitted.
-pub(super) fn of(routes: &[Route]) -> Value {
+pub(super) fn document(routes: &[Route]) -> Value {
     let settings = SchemaSettings::draft2020_12().for_serialize();
     let mut schemas =
         settings.with(|settings| settings.definitions_path = "/components/schemas".into()).into_generator();
     let mut paths: BTreeMap<&str, BTreeMap<String, Value>> = BTreeMap::new();
-    for route in routes.iter().filter(|route| !route.is_foreign) {
+    for route in routes.iter().filter(|route| !route.is_emulated) {
         let method = route.method.as_str().to_ascii_lowercase();
         paths.entry(route.path).or_default().insert(method, operation(route, &mut schemas));
     }
@@ -36,11 +36,11 @@ pub(super) fn of(routes: &[Route]) -> Value {
 }
 
 fn operation(route: &Route, schemas: &mut SchemaGenerator) -> Value {
-    let is_otlp = signal_at(route.path).is_some();
+    let is_otlp = otlp_signal(route.path).is_some();
     let contents: Map<String, Value> = match (route.schema)(schemas) {
         Some(schema) => Map::from_iter([(JSON.to_owned(), json!({ "schema": schema }))]),
         None => route
-            .texts
+            .response_types
             .iter()
             .map(|media_type| {
                 let json_type = if *media_type == JSON && is_otlp { "object" } else { "string" };
@@ -55,20 +55,20 @@ fn operation(route: &Route, schemas: &mut SchemaGenerator) -> Value {
         json!({ "application/problem+json": { "schema": schemas.subschema_for::<Problem>() } })
     };
     let responses = json!({
-        route.status.as_str(): { "description": route.what, "content": contents },
+        route.status.as_str(): { "description": route.summary, "content": contents },
         "default": { "description": "The reason for the failure", "content": problem },
     });
     let parameters: Vec<Value> =
         route.parameters.schemas.iter().map(|(name, schema)| parameter(route, name, schema)).collect();
     let mut operation = BTreeMap::from([
-        ("summary", json!(route.what)),
+        ("summary", json!(route.summary)),
         ("parameters", json!(parameters)),
         ("responses", responses),
     ]);
     if let Some(scope) = route.scope {
         operation.insert("security", json!([{}, { "token": [scope.name()] }]));
     }
-    if let Some(media_type) = route.body {
+    if let Some(media_type) = route.request_type {
         operation.insert("requestBody", json!({ "required": true, "content": { media_type: {} } }));
     }
     json!(operation)
@@ -85,7 +85,7 @@ fn parameter(route: &Route, name: &str, schema: &Value) -> Value {
             if let [only] = types.as_slice() { only.clone() } else { types.into() },
         );
     }
-    let location = if route.is_in_path(name) { "path" } else { "query" };
+    let location = if route.is_path_param(name) { "path" } else { "query" };
     let is_required = route.parameters.required.iter().any(|required| required == name);
     json!({ "name": name, "in": location, "required": is_required, "description": description, "schema": schema })
 }

@@ -16,27 +16,27 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use streams::Output;
 
-use crate::health::Parts;
-use crate::health::trouble::Trouble;
+use crate::health::ServerComponents;
+use crate::health::condition::HealthCondition;
 use crate::operations::bundle::Bundle;
 use crate::operations::lease::LeaseReport;
 use crate::operations::status::StatusReport;
-use crate::plans::why::{WhyReport, report_on};
-use crate::process::exit::{Failure, Outcome};
-use crate::process::stop_signal::end_of;
+use crate::plans::progress::{SealProgressReport, seal_progress};
+use crate::process::exit::{CommandError, CommandResult};
+use crate::process::stop_signal::wait_closed;
 use crate::reports::table::PlannedTable;
-use crate::server::http::LOOK_EVERY;
-use crate::server::http::api::{Api, unix_ms};
-use crate::server::http::call::{Call, blocking};
-use crate::server::http::endless::endless;
-use crate::server::http::events::{Place, written};
-use crate::server::http::headers::{LAST_EVENT_ID, parsed};
+use crate::server::http::OVERVIEW_INTERVAL;
+use crate::server::http::context::{RequestContext, blocking};
+use crate::server::http::events::{EventId, encode_event};
+use crate::server::http::headers::{LAST_EVENT_ID, parse_header};
 use crate::server::http::history::{History, Sample};
 use crate::server::http::log::LogReport;
-use crate::server::http::parameters::{Nothing, Switch, is_on};
-use crate::server::http::reply::{EVENTS, Json, Problem};
-use crate::server::jobs::{JobReport, shown_without_secrets};
-use crate::server::rights::{Rights, Scope};
+use crate::server::http::parameters::{BoolParam, NoParams, is_on};
+use crate::server::http::response::{EVENT_STREAM, Json, Problem};
+use crate::server::http::state::{ApiState, unix_ms};
+use crate::server::http::unbounded::unbounded_response;
+use crate::server::jobs::{JobReport, redact_command_line};
+use crate::server::permissions::{Permissions, Scope};
 
 #[derive(Debug, Serialize, JsonSchema)]
 pub(super) struct Sealing {
@@ -49,7 +49,7 @@ pub(super) struct SealingOf {
     /// The name of its stream. The sealer of a plan has none.
     #[serde(skip_serializing_if = "Option::is_none")]
     stream: Option<String>,
-    state: Option<WhyReport>,
+    state: Option<SealProgressReport>,
     /// Why the state is not known.
     problem: Option<String>,
 }
@@ -100,7 +100,7 @@ impl BucketReport {
             refused,
             failed,
         };
-        endpoint.answers().read().map(report).collect()
+        endpoint.responses().read().map(report).collect()
     }
 }
 
@@ -120,39 +120,43 @@ pub(super) struct CacheReport {
 }
 
 #[derive(Debug, Deserialize, JsonSchema)]
-pub(super) struct Following {
+pub(super) struct EventsParams {
     /// Send the whole state, as in `/v1/overview`, once a second
-    overview: Option<Switch>,
+    overview: Option<BoolParam>,
 }
 
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
-pub(super) struct Sealers {
+pub(super) struct SealingParams {
     /// Leave out the named streams, each of which takes some requests to the store
-    only_plans: Option<Switch>,
+    only_plans: Option<BoolParam>,
 }
 
-pub(super) fn description(call: &Call, _: Nothing) -> Result<Json<Value>, Problem> {
-    Ok(Json(call.api.description.clone()))
+pub(super) fn openapi(call: &RequestContext, _: NoParams) -> Result<Json<Value>, Problem> {
+    Ok(Json(call.api.openapi.clone()))
 }
 
-pub(super) fn status(call: &Call, _: Nothing) -> Result<Json<StatusReport>, Problem> {
-    let status = StatusReport::of(&call.now.worker.hold, &call.api.daemon.health);
-    let permissions = &call.sender.rights;
-    Ok(Json(if permissions.has(Scope::Monitor) { status } else { status_for(status, permissions) }))
+pub(super) fn status(call: &RequestContext, _: NoParams) -> Result<Json<StatusReport>, Problem> {
+    let status = StatusReport::collect(&call.reloadable.worker.hold, &call.api.server.health);
+    let permissions = &call.sender.permissions;
+    Ok(Json(if permissions.allows_all(Scope::Monitor) { status } else { redact_status(status, permissions) }))
 }
 
-pub(super) fn bundle(call: &Call, _: Nothing) -> Result<Json<Bundle>, Problem> {
-    Ok(Json(Bundle::of(&call.now.worker.hold, &call.api.daemon.health)))
+pub(super) fn bundle(call: &RequestContext, _: NoParams) -> Result<Json<Bundle>, Problem> {
+    Ok(Json(Bundle::collect(&call.reloadable.worker.hold, &call.api.server.health)))
 }
 
 /// Authorization filter for a token that can read only some streams. Removes the hold's data and the conditions of
 /// other streams, and reduces server-wide conditions to their code.
-fn status_for(mut status: StatusReport, permissions: &Rights) -> StatusReport {
+fn redact_status(mut status: StatusReport, permissions: &Permissions) -> StatusReport {
     status.troubles.retain(|condition| {
-        condition.stream.as_ref().is_none_or(|stream| permissions.has_for(Scope::Read, stream))
+        condition.stream.as_ref().is_none_or(|stream| permissions.allows(Scope::Read, stream))
     });
-    status.troubles.iter_mut().filter(|condition| condition.stream.is_none()).for_each(Trouble::hide_details);
+    status
+        .troubles
+        .iter_mut()
+        .filter(|condition| condition.stream.is_none())
+        .for_each(HealthCondition::redact);
     StatusReport {
         is_well: status.troubles.is_empty(),
         datasets: Vec::new(),
@@ -164,13 +168,13 @@ fn status_for(mut status: StatusReport, permissions: &Rights) -> StatusReport {
 }
 
 /// Returns the overview, without the parts that the caller is not authorized to read.
-fn overview_for(api: &Api, permissions: &Rights) -> Overview {
+fn authorized_overview(api: &ApiState, permissions: &Permissions) -> Overview {
     let full = overview(api);
-    if permissions.has(Scope::Read) {
+    if permissions.allows_all(Scope::Read) {
         return full;
     }
     Overview {
-        status: status_for(full.status, permissions),
+        status: redact_status(full.status, permissions),
         tables: Vec::new(),
         buckets: Vec::new(),
         leases: Vec::new(),
@@ -180,20 +184,23 @@ fn overview_for(api: &Api, permissions: &Rights) -> Overview {
     }
 }
 
-pub(super) fn whole(call: &Call, _: Nothing) -> Result<Json<Overview>, Problem> {
-    Ok(Json(overview_for(&call.api, &call.sender.rights)))
+pub(super) fn get_overview(call: &RequestContext, _: NoParams) -> Result<Json<Overview>, Problem> {
+    Ok(Json(authorized_overview(&call.api, &call.sender.permissions)))
 }
 
-pub(super) fn history(call: &Call, _: Nothing) -> Result<Json<History>, Problem> {
+pub(super) fn history(call: &RequestContext, _: NoParams) -> Result<Json<History>, Problem> {
     Ok(Json(locked(&call.api.history).clone()))
 }
 
-pub(super) fn sealing(call: &Call, Sealers { only_plans }: Sealers) -> Result<Json<Sealing>, Problem> {
-    let progress = |output: &Output| -> Outcome<WhyReport> {
-        let (plan, store, log) = output.parts()?;
-        report_on(&plan, &log, &store)
+pub(super) fn sealing(
+    call: &RequestContext,
+    SealingParams { only_plans }: SealingParams,
+) -> Result<Json<Sealing>, Problem> {
+    let progress = |output: &Output| -> CommandResult<SealProgressReport> {
+        let (plan, store, log) = output.plan_store_and_log()?;
+        seal_progress(&plan, &log, &store)
     };
-    let plan_outputs = call.now.logs.sealers.iter().map(|(_, output)| (None, Arc::clone(output)));
+    let plan_outputs = call.reloadable.logs.sealers.iter().map(|(_, output)| (None, Arc::clone(output)));
     let named = if is_on(only_plans.as_ref()) { Vec::new() } else { call.api.streams().named() };
     let stream_outputs =
         named.iter().filter_map(|stream| Some((Some(stream.name().to_owned()), stream.outputs().pop()?)));
@@ -204,38 +211,46 @@ pub(super) fn sealing(call: &Call, Sealers { only_plans }: Sealers) -> Result<Js
     Ok(Json(Sealing { sealing: entries.collect() }))
 }
 
-pub(super) fn events(call: &Call, params: Following) -> Result<Response<Body>, Problem> {
+pub(super) fn events(call: &RequestContext, params: EventsParams) -> Result<Response<Body>, Problem> {
     let api = &call.api;
     let with_overview = is_on(params.overview.as_ref());
-    let after = parsed(&call.headers, LAST_EVENT_ID, |id| Place::parse(id).ok_or("no event has such an id"))?;
-    let permit = api.event_streams.take()?;
-    if !call.sender.rights.has(Scope::Read) {
+    let after =
+        parse_header(&call.headers, LAST_EVENT_ID, |id| EventId::parse(id).ok_or("no event has such an id"))?;
+    let permit = api.event_streams.try_acquire()?;
+    if !call.sender.permissions.allows_all(Scope::Read) {
         // Hold events need read access to all streams. A token for only some streams gets just its filtered overview.
         if !with_overview {
-            call.expect(Scope::Read)?;
+            call.ensure_scope(Scope::Read)?;
         }
-        let initial = (Arc::clone(api), Arc::clone(&call.sender.rights), permit, Duration::ZERO);
+        let initial = (Arc::clone(api), Arc::clone(&call.sender.permissions), permit, Duration::ZERO);
         let overviews = unfold(initial, |(api, permissions, permit, delay)| async move {
             tokio::time::sleep(delay).await;
             let encode = {
                 let api = Arc::clone(&api);
                 let permissions = Arc::clone(&permissions);
-                move || Ok(written("", "overview", &overview_for(&api, &permissions)))
+                move || Ok(encode_event("", "overview", &authorized_overview(&api, &permissions)))
             };
             let text = blocking(encode).await.ok()?;
-            Some((Ok::<_, Infallible>(text), (api, permissions, permit, LOOK_EVERY)))
+            Some((Ok::<_, Infallible>(text), (api, permissions, permit, OVERVIEW_INTERVAL)))
         });
-        return Ok(endless(EVENTS, Body::from_stream(overviews.take_until(end_of(api.daemon.running())))));
+        return Ok(unbounded_response(
+            EVENT_STREAM,
+            Body::from_stream(overviews.take_until(wait_closed(api.server.running()))),
+        ));
     }
     let snapshot = |id_line: &str| {
         if with_overview {
-            written(id_line, "overview", &overview(api))
+            encode_event(id_line, "overview", &overview(api))
         } else {
-            written(id_line, "status", &StatusReport::of(&call.now.worker.hold, &api.daemon.health))
+            encode_event(
+                id_line,
+                "status",
+                &StatusReport::collect(&call.reloadable.worker.hold, &api.server.health),
+            )
         }
     };
     let overviews = with_overview.then(|| api.events.overview.subscribe());
-    let subscription = api.events.reader(after, snapshot);
+    let subscription = api.events.subscribe(after, snapshot);
     let events = unfold((subscription, permit), |(mut subscription, permit)| async {
         Some((subscription.next().await?, (subscription, permit)))
     });
@@ -245,16 +260,16 @@ pub(super) fn events(call: &Call, params: Following) -> Result<Response<Body>, P
         let text = overviews.borrow_and_update().clone();
         Some((text, Some(overviews)))
     });
-    let events = select(events, overviews).take_until(end_of(api.daemon.running()));
-    Ok(endless(EVENTS, Body::from_stream(events.map(Ok::<_, Infallible>))))
+    let events = select(events, overviews).take_until(wait_closed(api.server.running()));
+    Ok(unbounded_response(EVENT_STREAM, Body::from_stream(events.map(Ok::<_, Infallible>))))
 }
 
-pub(super) fn overview(api: &Api) -> Overview {
-    let current = api.daemon.now();
+pub(super) fn overview(api: &ApiState) -> Overview {
+    let current = api.server.current();
     let hold = &current.worker.hold;
-    let status = StatusReport::of(hold, &api.daemon.health);
+    let status = StatusReport::collect(hold, &api.server.health);
     let floor = hold.limits().free_bytes_min;
-    let cache = current.engines.cache().map(|(cache, held_bytes_max)| {
+    let cache = current.s3.cache().map(|(cache, held_bytes_max)| {
         let counters = cache.counters();
         CacheReport {
             held_bytes: counters.held_bytes,
@@ -269,38 +284,38 @@ pub(super) fn overview(api: &Api) -> Overview {
             "the sealer of {}",
             output.known_plan().map_or_else(|| output.settings().name, |plan| plan.dataset.clone())
         ),
-        command: shown_without_secrets(&job.shown),
-        failed_with: output.sealer_failure().map(|error| Failure::from(error).exit as u8),
+        command: redact_command_line(&job.command_line),
+        failed_with: output.sealer_failure().map(|error| CommandError::from(error).exit as u8),
     });
     let full_in_ms =
         (0..status.data_dirs.len()).map(|disk| locked(&api.history).full_in_ms(disk, floor)).collect();
     Overview {
         version: env!("CARGO_PKG_VERSION"),
-        began_unix_ms: api.events.run,
+        began_unix_ms: api.events.started_ms,
         unix_ms: unix_ms(),
-        buckets: BucketReport::of(&current.engines.endpoint),
+        buckets: BucketReport::of(&current.s3.endpoint),
         full_in_ms,
         status,
-        has_streams: api.streams().site().is_some(),
-        tables: api.daemon.tables(),
-        engines: current.engines_url(),
+        has_streams: api.streams().node_config().is_some(),
+        tables: api.server.tables(),
+        engines: current.s3_url(),
         fetched_bytes: hold.totals().fetched_bytes,
         cache,
         leases: hold.leases().iter().map(LeaseReport::new).collect(),
         // A log that cannot be read is omitted here. `/v1/log` reports the error.
         log: current
             .logs
-            .offered
+            .appendable
             .as_ref()
             .and_then(|stream| Some(LogReport::of(stream, stream.state(usize::MAX).ok()?))),
-        jobs: api.daemon.jobs().iter().map(|job| job.report()).chain(sealers).collect(),
+        jobs: api.server.jobs().iter().map(|job| job.report()).chain(sealers).collect(),
     }
 }
 
-pub(super) fn sample(api: &Api) -> Sample {
-    let current = api.daemon.now();
+pub(super) fn sample(api: &ApiState) -> Sample {
+    let current = api.server.current();
     let hold = &current.worker.hold;
-    let cache = current.engines.cache().map(|(cache, _)| cache.counters());
+    let cache = current.s3.cache().map(|(cache, _)| cache.counters());
     Sample {
         unix_ms: unix_ms(),
         fetched_bytes: hold.totals().fetched_bytes,

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use hyper::Response;
 use hyper::header::{CONTENT_SECURITY_POLICY, HeaderValue};
 
-use crate::server::http::reply::text;
+use crate::server::http::response::text;
 
 /// Content Security Policy: the UI loads only its own files, and no other site can frame it.
 const POLICY: &str =
@@ -38,12 +38,12 @@ const FILES: [(&str, &str, &[u8]); 21] = [
     ("/words.js", JAVASCRIPT, include_bytes!("page/words.js")),
 ];
 
-pub(super) fn has(path: &str) -> bool {
+pub(super) fn is_static_file(path: &str) -> bool {
     FILES.iter().any(|(file_path, ..)| *file_path == path)
 }
 
 /// Returns the static file at this path, if there is one.
-pub(super) fn file(path: &str) -> Option<Response<Body>> {
+pub(super) fn static_file(path: &str) -> Option<Response<Body>> {
     let (_, media_type, content) = *FILES.iter().find(|(file_path, ..)| *file_path == path)?;
     let mut response = text(media_type, Bytes::from_static(content));
     response.headers_mut().insert(CONTENT_SECURITY_POLICY, HeaderValue::from_static(POLICY));

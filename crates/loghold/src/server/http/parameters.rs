@@ -12,13 +12,13 @@ use quantity::{parse_age, parse_bytes, parse_duration, parse_rate};
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::de::Error;
 use serde::{Deserialize, Deserializer};
-use streams::{Keep, RecordRef, Start};
+use streams::{LogRetention, RecordRef, StartPosition};
 
 use crate::args::StateName;
 use crate::args::log::Durability;
 use crate::text::block_range::{parse_block, parse_block_range};
 use crate::text::id_prefix::IdPrefix;
-use crate::text::timestamp::parse_moment;
+use crate::text::timestamp::parse_time_spec;
 
 /// Defines a newtype parameter from a parse function and an optional JSON schema (default: a string).
 macro_rules! parameter {
@@ -48,47 +48,47 @@ macro_rules! parameter {
     };
 }
 
-parameter!(Switch(bool) = switch, { "type": "boolean", "default": false });
-parameter!(Count(u64) = number::<0, { u64::MAX }>, { "type": "integer", "minimum": 0 });
-parameter!(TypeNo(u32) = small::<0, { u32::MAX }>, { "type": "integer", "minimum": 0, "maximum": u32::MAX });
-parameter!(Rows(u32) = small::<1, 10_000>, { "type": "integer", "minimum": 1, "maximum": 10_000 });
-parameter!(Parts(u32) = small::<1, 4096>, { "type": "integer", "minimum": 1, "maximum": 4096 });
-parameter!(Connections(u32) = small::<1, 1024>, { "type": "integer", "minimum": 1, "maximum": 1024 });
-parameter!(Block(u64) = parse_block, { "type": "integer", "minimum": 0 });
-parameter!(Blocks(Range<u64>) = parse_block_range);
-parameter!(DatasetName(Dataset) = Dataset::parse);
-parameter!(Chunk(IdPrefix) = IdPrefix::parse);
-parameter!(State(StateName) = value_of::<StateName>);
-parameter!(After(Place) = parse_place);
-parameter!(Time(Duration) = parse_duration);
-parameter!(Age(Duration) = parse_age);
-parameter!(Size(u64) = parse_bytes);
-parameter!(Rate(Option<u64>) = rate);
-parameter!(Safety(Durability) = value_of::<Durability>);
-parameter!(Rule(Keep) = Keep::parse);
-parameter!(Batch(intake::Each) = str::parse::<intake::Each>);
-parameter!(Beginning(Start) = start);
+parameter!(BoolParam(bool) = parse_bool, { "type": "boolean", "default": false });
+parameter!(CountParam(u64) = parse_u64::<0, { u64::MAX }>, { "type": "integer", "minimum": 0 });
+parameter!(RecordTypeParam(u32) = parse_u32::<0, { u32::MAX }>, { "type": "integer", "minimum": 0, "maximum": u32::MAX });
+parameter!(PageSizeParam(u32) = parse_u32::<1, 10_000>, { "type": "integer", "minimum": 1, "maximum": 10_000 });
+parameter!(IntervalsParam(u32) = parse_u32::<1, 4096>, { "type": "integer", "minimum": 1, "maximum": 4096 });
+parameter!(ConnectionsParam(u32) = parse_u32::<1, 1024>, { "type": "integer", "minimum": 1, "maximum": 1024 });
+parameter!(BlockParam(u64) = parse_block, { "type": "integer", "minimum": 0 });
+parameter!(BlockRangeParam(Range<u64>) = parse_block_range);
+parameter!(DatasetParam(Dataset) = Dataset::parse);
+parameter!(ChunkIdParam(IdPrefix) = IdPrefix::parse);
+parameter!(ChunkStateParam(StateName) = parse_enum::<StateName>);
+parameter!(CursorParam(ChunkCursor) = parse_cursor);
+parameter!(DurationParam(Duration) = parse_duration);
+parameter!(AgeParam(Duration) = parse_age);
+parameter!(SizeParam(u64) = parse_bytes);
+parameter!(RateParam(Option<u64>) = parse_rate_limit);
+parameter!(DurabilityParam(Durability) = parse_enum::<Durability>);
+parameter!(LogRetentionParam(LogRetention) = LogRetention::parse);
+parameter!(EachParam(intake::BatchPath) = str::parse::<intake::BatchPath>);
+parameter!(StartParam(StartPosition) = parse_start);
 // A record id with its timeline, such as `10.1797897430123456`. `RecordParam` also accepts a bare id.
 parameter!(
-    At(rtrans::Place) =
+    PositionParam(rtrans::Place) =
         |text: &str| text.parse().map_err(|_| "it is not what `as_of` says in an answer".to_owned())
 );
-parameter!(Record(RecordRef) = RecordRef::parse, { "type": ["integer", "string"], "minimum": 0, "pattern": r"^[0-9]+(\.[0-9]+)?$" });
+parameter!(RecordParam(RecordRef) = RecordRef::parse, { "type": ["integer", "string"], "minimum": 0, "pattern": r"^[0-9]+(\.[0-9]+)?$" });
 
 /// The parameters of a route that has none.
 #[derive(Debug, Deserialize, JsonSchema)]
-pub(super) struct Nothing {}
+pub(super) struct NoParams {}
 
 /// Pagination cursor of `/v1/chunks`: dataset, first block, end block (exclusive), chunk id.
-pub(super) type Place = (ChunkId, u64, u64, ChunkId);
+pub(super) type ChunkCursor = (ChunkId, u64, u64, ChunkId);
 
 /// Returns the value of a boolean parameter. A missing parameter is false.
-pub(super) fn is_on(switch: Option<&Switch>) -> bool {
+pub(super) fn is_on(switch: Option<&BoolParam>) -> bool {
     switch.is_some_and(|switch| switch.0)
 }
 
 /// Parses a boolean parameter. A name without a value, as in `?follow`, is true.
-pub(super) fn switch(text: &str) -> Result<bool, &'static str> {
+pub(super) fn parse_bool(text: &str) -> Result<bool, &'static str> {
     match text.to_ascii_lowercase().as_str() {
         "" | "true" | "yes" | "on" | "1" => Ok(true),
         "false" | "no" | "off" | "0" => Ok(false),
@@ -96,18 +96,18 @@ pub(super) fn switch(text: &str) -> Result<bool, &'static str> {
     }
 }
 
-fn number<const MIN: u64, const MAX: u64>(text: &str) -> Result<u64, String> {
+fn parse_u64<const MIN: u64, const MAX: u64>(text: &str) -> Result<u64, String> {
     let number = text.trim().parse().ok().filter(|number| (MIN..=MAX).contains(number));
     number.ok_or_else(|| format!("it is a number from {MIN} to {MAX}"))
 }
 
-fn small<const MIN: u32, const MAX: u32>(text: &str) -> Result<u32, String> {
+fn parse_u32<const MIN: u32, const MAX: u32>(text: &str) -> Result<u32, String> {
     let number = text.trim().parse().ok().filter(|number| (MIN..=MAX).contains(number));
     number.ok_or_else(|| format!("it is a number from {MIN} to {MAX}"))
 }
 
 /// Parses a rate limit. Both `none` and 0 mean no limit.
-fn rate(text: &str) -> Result<Option<u64>, String> {
+fn parse_rate_limit(text: &str) -> Result<Option<u64>, String> {
     if text == "none" {
         return Ok(None);
     }
@@ -116,7 +116,7 @@ fn rate(text: &str) -> Result<Option<u64>, String> {
 }
 
 /// Parses an enum value by the names that the CLI accepts, ignoring case.
-fn value_of<T: ValueEnum>(text: &str) -> Result<T, String> {
+fn parse_enum<T: ValueEnum>(text: &str) -> Result<T, String> {
     T::from_str(text, true).map_err(|_| {
         let values = T::value_variants().iter().filter_map(T::to_possible_value);
         let names: Vec<String> = values.map(|value| value.get_name().to_owned()).collect();
@@ -124,19 +124,21 @@ fn value_of<T: ValueEnum>(text: &str) -> Result<T, String> {
     })
 }
 
-fn start(text: &str) -> Result<Start, String> {
+fn parse_start(text: &str) -> Result<StartPosition, String> {
     match text {
-        "first" => Ok(Start::First),
-        "end" => Ok(Start::End),
-        time => parse_moment(time).map(|moment| Start::Time(moment.at(Clock::system().wall()))),
+        "first" => Ok(StartPosition::First),
+        "end" => Ok(StartPosition::End),
+        time => {
+            parse_time_spec(time).map(|moment| StartPosition::Time(moment.resolve(Clock::system().wall())))
+        }
     }
 }
 
-pub(super) fn show_place((dataset, start, end, id): &Place) -> String {
+pub(super) fn format_cursor((dataset, start, end, id): &ChunkCursor) -> String {
     format!("{}.{start}.{end}.{}", hex_id(dataset), hex_id(id))
 }
 
-fn parse_place(text: &str) -> Result<Place, String> {
+fn parse_cursor(text: &str) -> Result<ChunkCursor, String> {
     let cursor = || {
         let [dataset, start, end, id] = text.split('.').collect::<Vec<_>>().try_into().ok()?;
         Some((parse_hex_id(dataset)?, start.parse().ok()?, end.parse().ok()?, parse_hex_id(id)?))
@@ -151,7 +153,11 @@ mod tests {
     #[test]
     fn the_next_of_a_page_is_read_back() {
         let cursor = ([1; 32], 5, 9, [2; 32]);
-        assert_eq!(parse_place(&show_place(&cursor)), Ok(cursor));
-        assert!(parse_place("x").is_err() && small::<1, 10>("0").is_err() && small::<1, 10>("11").is_err());
+        assert_eq!(parse_cursor(&format_cursor(&cursor)), Ok(cursor));
+        assert!(
+            parse_cursor("x").is_err()
+                && parse_u32::<1, 10>("0").is_err()
+                && parse_u32::<1, 10>("11").is_err()
+        );
     }
 }

@@ -13,7 +13,7 @@ use otlp::{Encoding, Signal};
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use serde_json::{Value, json};
 
-use crate::server::http::reply::{JSON, Problem};
+use crate::server::http::response::{JSON, Problem};
 
 pub(super) const GRPC: &str = "application/grpc";
 pub(super) const GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
@@ -24,11 +24,11 @@ const ESCAPED: &AsciiSet = &CONTROLS.add(b'%');
 
 /// `User-Agent` substrings of Elasticsearch clients and shippers. They request `/` for the version, and may not ask for
 /// JSON.
-const SHIPPERS: [&str; 6] = ["elastic", "opensearch", "logstash", "vector", "fluent", "rsyslog"];
+const ELASTIC_USER_AGENTS: [&str; 6] = ["elastic", "opensearch", "logstash", "vector", "fluent", "rsyslog"];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Protocol {
-    Own,
+    Native,
     Otlp(Encoding),
     Grpc,
     Elastic,
@@ -43,12 +43,12 @@ pub(super) enum AppendTarget<'p> {
 }
 
 impl Protocol {
-    pub(super) fn of<B>(request: &Request<B>) -> Protocol {
+    pub(super) fn detect<B>(request: &Request<B>) -> Protocol {
         let path = request.uri().path();
         let content_type = || header(request.headers(), CONTENT_TYPE).unwrap_or_default();
         if path.starts_with("/v1/") {
-            if signal_at(path).is_none() {
-                return Protocol::Own;
+            if otlp_signal(path).is_none() {
+                return Protocol::Native;
             }
             // An unknown media type falls back to JSON, so that someone who tries the path with curl can read the error.
             return Protocol::Otlp(Encoding::parse(content_type()).unwrap_or(Encoding::Json));
@@ -59,20 +59,20 @@ impl Protocol {
         let is_elastic = match path.split('/').nth(2) {
             _ if path == "/" => wants_version(request.headers()),
             None if matches!(*request.method(), Method::HEAD | Method::PUT) && !path.starts_with("/_") => {
-                is_of_client(request.headers())
+                is_elastic_client(request.headers())
             }
             second => {
                 path.starts_with("/_")
                     || second.is_some_and(|second| second.starts_with('_') || second == "events")
             }
         };
-        if is_elastic { Protocol::Elastic } else { Protocol::Own }
+        if is_elastic { Protocol::Elastic } else { Protocol::Native }
     }
 
     /// Returns the target stream if the request is an append, for counting rejected appends.
-    pub(super) fn appended_to<'p>(self, method: &Method, path: &'p str) -> Option<AppendTarget<'p>> {
+    pub(super) fn append_target<'p>(self, method: &Method, path: &'p str) -> Option<AppendTarget<'p>> {
         let is_append = match self {
-            Protocol::Own => method == Method::POST && path.ends_with("/records"),
+            Protocol::Native => method == Method::POST && path.ends_with("/records"),
             Protocol::Otlp(_) | Protocol::Grpc => method == Method::POST,
             Protocol::Elastic => {
                 matches!(*method, Method::POST | Method::PUT)
@@ -85,13 +85,13 @@ impl Protocol {
         let named = path.strip_prefix("/v1/streams/").and_then(|rest| rest.split('/').next());
         let signal =
             Signal::ALL.into_iter().find(|signal| [signal.path(), signal.grpc_path()].contains(&path));
-        Some(named.or(signal.map(Signal::stream)).map_or(AppendTarget::Unknown, AppendTarget::Stream))
+        Some(named.or(signal.map(Signal::default_stream)).map_or(AppendTarget::Unknown, AppendTarget::Stream))
     }
 
     /// Rejects HTTP/2 for everything but OTLP, whose responses are short. Over HTTP/2 the server cannot detect a client
     /// that has stopped reading, so a long response could hold its memory indefinitely.
-    pub(super) fn expect_spoken(self, version: Version) -> Result<(), Problem> {
-        if version == Version::HTTP_2 && matches!(self, Protocol::Own | Protocol::Elastic) {
+    pub(super) fn ensure_http_version(self, version: Version) -> Result<(), Problem> {
+        if version == Version::HTTP_2 && matches!(self, Protocol::Native | Protocol::Elastic) {
             return Err(Problem::invalid("only OTLP is served over HTTP/2: use HTTP/1.1"));
         }
         Ok(())
@@ -100,7 +100,7 @@ impl Protocol {
     /// Converts a response into the format that the protocol's clients expect. A proxied response that the owner has
     /// already translated is not translated again.
     pub(super) fn translate(self, mut response: Response<Body>, version: Version) -> Response<Body> {
-        if self == Protocol::Own {
+        if self == Protocol::Native {
             return response;
         }
         let problem = response.extensions_mut().remove::<Problem>();
@@ -113,7 +113,7 @@ impl Protocol {
         match (self, problem) {
             (Protocol::Otlp(encoding), Some(problem)) => {
                 set_header(CONTENT_TYPE, encoding.media_type());
-                body = otlp::failure(encoding, problem.status, &problem.message()).into();
+                body = otlp::encode_error(encoding, problem.status, &problem.message()).into();
             }
             (Protocol::Grpc, Some(problem)) => {
                 set_header(CONTENT_TYPE, GRPC);
@@ -127,7 +127,7 @@ impl Protocol {
                 if let Ok(message) = utf8_percent_encode(message, ESCAPED).to_string().parse() {
                     head.headers.append(HeaderName::from_static("grpc-message"), message);
                 }
-                head.headers.insert(GRPC_STATUS, u16::from(otlp::grpc::code_of(problem.status)).into());
+                head.headers.insert(GRPC_STATUS, u16::from(otlp::grpc::status_code(problem.status)).into());
                 head.status = StatusCode::OK;
                 body = Body::empty();
             }
@@ -177,16 +177,16 @@ pub(super) fn elastic_error(problem: &Problem) -> Value {
 }
 
 /// Returns the OTLP signal of an OTLP/HTTP path, which may be nested under `/v1/streams/{stream}`.
-pub(super) fn signal_at(path: &str) -> Option<Signal> {
+pub(super) fn otlp_signal(path: &str) -> Option<Signal> {
     let below = path.strip_prefix("/v1/streams/").and_then(|rest| rest.get(rest.find('/')?..));
     Signal::ALL.into_iter().find(|signal| signal.path() == below.unwrap_or(path))
 }
 
 /// Returns whether `User-Agent` identifies an Elasticsearch client. Only for such a client is a single-segment path an
 /// index name.
-pub(super) fn is_of_client(headers: &HeaderMap) -> bool {
+pub(super) fn is_elastic_client(headers: &HeaderMap) -> bool {
     let agent = header(headers, USER_AGENT).unwrap_or_default().to_ascii_lowercase();
-    SHIPPERS.iter().any(|name| agent.contains(name))
+    ELASTIC_USER_AGENTS.iter().any(|name| agent.contains(name))
 }
 
 /// Returns whether a request for `/` wants the Elasticsearch version document. Browsers and curl get the web UI at the
@@ -196,5 +196,5 @@ fn wants_version(headers: &HeaderMap) -> bool {
     let accept = lowercase(ACCEPT);
     let content_type = lowercase(CONTENT_TYPE);
     !accept.contains("html")
-        && (accept.contains("json") || content_type.contains("json") || is_of_client(headers))
+        && (accept.contains("json") || content_type.contains("json") || is_elastic_client(headers))
 }

@@ -5,46 +5,46 @@ use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use hyper::Response;
 use hyper::header::HeaderMap;
-use query_wire::{Cause, Fault, Format, Query};
+use query_wire::{Format, Query, QueryError, QueryErrorKind};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use tokio::sync::mpsc::Receiver;
 
-use crate::reports::query::{BROKEN_OFF, FORMATS, media_type};
-use crate::server::held::{holding, within};
-use crate::server::http::call::Call;
-use crate::server::http::headers::accepted;
-use crate::server::http::intake::unpacked;
-use crate::server::http::parameters::Nothing;
-use crate::server::http::reply::{Problem, break_off, streamed, text};
-use crate::server::query::{Piece, Tables};
+use crate::reports::query::{ABORT_MARKER, FORMATS, media_type};
+use crate::server::http::context::RequestContext;
+use crate::server::http::headers::accepted_media_types;
+use crate::server::http::intake::read_decompressed;
+use crate::server::http::parameters::NoParams;
+use crate::server::http::response::{Problem, abort_error, streaming_response, text};
+use crate::server::query::{QueryTables, ResultPiece};
+use crate::server::reserved_bytes::{reserve_for, with_reservation};
 
 const BODY_BYTES_MAX: usize = 1 << 20;
 
 /// How much of a result is buffered before the response starts, so that most failures can still set the HTTP status.
-const HELD_BYTES: usize = 512 << 10;
+const BUFFERED_BYTES: usize = 512 << 10;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Asked {
+struct QueryBody {
     #[serde(alias = "query")]
     sql: String,
     #[serde(alias = "params")]
     parameters: Option<Box<RawValue>>,
 }
 
-pub(super) async fn answer(
-    Call { api, now, headers, body, sender, .. }: Call,
-    _: Nothing,
+pub(super) async fn run_query(
+    RequestContext { api, reloadable: now, headers, body, sender, .. }: RequestContext,
+    _: NoParams,
 ) -> Result<Response<Body>, Problem> {
-    let format = format_of(&headers)?;
-    let (body, _reservation) = unpacked(&api, &headers, body, BODY_BYTES_MAX).await?;
-    let server = &api.daemon;
-    let tables = Tables::new((&server.streams, &server.catalog), now.engines.files(), sender.rights);
+    let format = negotiate_format(&headers)?;
+    let (body, _reservation) = read_decompressed(&api, &headers, body, BODY_BYTES_MAX).await?;
+    let server = &api.server;
+    let tables = QueryTables::new((&server.streams, &server.catalog), now.s3.files(), sender.permissions);
     // The parsed query replaces the body within the same memory reservation.
-    let query = query_in(&body, format)?;
+    let query = parse_query(&body, format)?;
     drop(body);
-    let mut frames = server.queries.begin(query, tables, server.running());
+    let mut frames = server.queries.start(query, tables, server.running());
     let content_type = if matches!(format, Format::Csv | Format::Sheet) {
         "text/csv; charset=utf-8"
     } else {
@@ -52,48 +52,51 @@ pub(super) async fn answer(
     };
     let mut first = Vec::new();
     let first = loop {
-        let Some(frame) = next(&mut frames).await? else {
-            return Ok(text(content_type, within(&server.budget.answers, first.into())?));
+        let Some(frame) = next_frame(&mut frames).await? else {
+            return Ok(text(content_type, reserve_for(&server.budget.responses, first.into())?));
         };
         first.extend_from_slice(&frame);
-        if first.len() >= HELD_BYTES {
-            break holding(first.into(), frame);
+        if first.len() >= BUFFERED_BYTES {
+            break with_reservation(first.into(), frame);
         }
     };
     let rest = stream::unfold(Some(frames), move |frames| async move {
-        let Some(mut frames) = frames else { return Some((Err(break_off().await), None)) };
-        match next(&mut frames).await {
+        let Some(mut frames) = frames else { return Some((Err(abort_error().await), None)) };
+        match next_frame(&mut frames).await {
             Ok(frame) => Some((Ok(frame?), Some(frames))),
-            Err(error) => Some((Ok(last_words(format, &error)), None)),
+            Err(error) => Some((Ok(error_trailer(format, &error)), None)),
         }
     });
-    Ok(streamed(content_type, Body::from_stream(stream::iter([Ok(first)]).chain(rest))))
+    Ok(streaming_response(content_type, Body::from_stream(stream::iter([Ok(first)]).chain(rest))))
 }
 
-async fn next(frames: &mut Receiver<Piece>) -> Piece {
-    frames.recv().await.unwrap_or_else(|| Err(Fault::new(Cause::Busy, "the daemon is stopping")))
+async fn next_frame(frames: &mut Receiver<ResultPiece>) -> ResultPiece {
+    frames
+        .recv()
+        .await
+        .unwrap_or_else(|| Err(QueryError::new(QueryErrorKind::Busy, "the daemon is stopping")))
 }
 
 /// Returns the final bytes of a response whose query failed after the status was sent. They carry the reason, and make
 /// the body unparseable, so that no client mistakes a partial result for a complete one.
-fn last_words(format: Format, error: &Fault) -> Bytes {
+fn error_trailer(format: Format, error: &QueryError) -> Bytes {
     let reason = match &error.hint {
         Some(hint) => [error.what.as_str(), hint].join("; "),
         None => error.what.clone(),
     };
     // For Arrow IPC, announce a message that is longer than the bytes that follow.
     let prefix: &[u8] = if format == Format::Arrow { b"\xff\xff\xff\xff\0\0\x01\0" } else { b"" };
-    [prefix, BROKEN_OFF.as_bytes(), reason.replace(['"', '\n'], "'").as_bytes()].concat().into()
+    [prefix, ABORT_MARKER.as_bytes(), reason.replace(['"', '\n'], "'").as_bytes()].concat().into()
 }
 
 /// Content negotiation: chooses the result format from `Accept`. The default is NDJSON.
-fn format_of(headers: &HeaderMap) -> Result<Format, Problem> {
+fn negotiate_format(headers: &HeaderMap) -> Result<Format, Problem> {
     let format_for = |name: &String| match name.as_str() {
         "*/*" | "application/*" => Some(Format::Lines),
         "text/*" => Some(Format::Csv),
         name => FORMATS.iter().find(|(candidate, _)| *candidate == name).map(|(_, format)| *format),
     };
-    let accepted = accepted(headers);
+    let accepted = accepted_media_types(headers);
     if accepted.is_empty() {
         return Ok(Format::Lines);
     }
@@ -105,7 +108,7 @@ fn format_of(headers: &HeaderMap) -> Result<Format, Problem> {
 
 /// Parses a body of plain SQL or JSON. No SQL starts with a brace, so the first character decides. `Content-Type` is
 /// ignored, because `curl -d` labels both as a form.
-fn query_in(body: &[u8], format: Format) -> Result<Query, Problem> {
+fn parse_query(body: &[u8], format: Format) -> Result<Query, Problem> {
     let body = str::from_utf8(body)
         .map_err(|_| Problem::invalid("the query is not UTF-8"))?
         .trim_start_matches('\u{feff}');
@@ -116,7 +119,7 @@ fn query_in(body: &[u8], format: Format) -> Result<Query, Problem> {
         Problem::invalid(format!("the body is no query: {error}"))
             .hint(r#"send SQL, or {"sql": "… $1 …", "parameters": [7]}"#)
     };
-    let Asked { sql, parameters } = serde_json::from_str(body).map_err(invalid_body)?;
+    let QueryBody { sql, parameters } = serde_json::from_str(body).map_err(invalid_body)?;
     if parameters.as_ref().is_some_and(|json| !json.get().starts_with(['[', '{'])) {
         return Err(invalid_body(serde::de::Error::custom("the parameters must be an array or an object")));
     }

@@ -7,10 +7,10 @@ use clap::Arg;
 use object_cache::Counters;
 use prometheus_client::encoding::text::encode;
 
-use super::metrics::Snapshot;
+use super::metrics::MetricsSnapshot;
 use super::stream_metrics::StreamMetrics;
 use crate::args::serve::STREAM_DEFAULTS;
-use crate::reports::protocol::CODES;
+use crate::reports::protocol::ERROR_CODES;
 
 const SETTINGS: &str = "\
 # Settings of `loghold serve`
@@ -32,7 +32,7 @@ named stream, the label `dataset` has the stream's name. This page is made from 
 |---|---|---|
 ";
 
-const REFUSALS: &str = "\
+const ERROR_CODES_PAGE: &str = "\
 # Codes of refusals over HTTP
 
 Each error of [the HTTP API](http.md) has one of these in its field `code`. This page is made from the code.
@@ -73,7 +73,7 @@ fn settings() -> String {
 
 fn metrics() -> String {
     let mut text = String::new();
-    encode(&mut text, &Snapshot::of_everything().registry()).unwrap();
+    encode(&mut text, &MetricsSnapshot::with_all_metrics().registry()).unwrap();
     let mut rows = String::new();
     for line in text.lines().filter_map(|line| line.strip_prefix("# HELP ")) {
         let (name, help) = line.split_once(' ').unwrap();
@@ -84,25 +84,25 @@ fn metrics() -> String {
 }
 
 fn codes() -> String {
-    let rows = CODES
+    let rows = ERROR_CODES
         .iter()
         .map(|(name, status, _, title)| row(&[code(name), status.to_string(), (*title).to_owned()]));
     rows.collect()
 }
 
-impl Snapshot {
+impl MetricsSnapshot {
     /// Returns a snapshot with all optional parts, so that every metric appears.
-    fn of_everything() -> Snapshot {
-        Snapshot {
+    fn with_all_metrics() -> MetricsSnapshot {
+        MetricsSnapshot {
             cache: Some(Counters::default()),
             log: Some(Box::default()),
             streams: Some(StreamMetrics::default()),
             endpoint: Some(s3_endpoint::Endpoint::new([])),
             log_free_bytes: Some(1),
-            appends_refused: Some(0),
+            appends_rejected: Some(0),
             fleet: Some(fleet::Outlook::default()),
             queries: vec![("answered", 0)],
-            ..Snapshot::default()
+            ..MetricsSnapshot::default()
         }
     }
 }
@@ -110,9 +110,11 @@ impl Snapshot {
 #[test]
 #[expect(clippy::disallowed_methods, reason = "the page is no part of a data directory")]
 fn the_reference_says_what_the_code_does() {
-    for (name, head, rows) in
-        [("settings", SETTINGS, settings()), ("metrics", METRICS, metrics()), ("refusals", REFUSALS, codes())]
-    {
+    for (name, head, rows) in [
+        ("settings", SETTINGS, settings()),
+        ("metrics", METRICS, metrics()),
+        ("refusals", ERROR_CODES_PAGE, codes()),
+    ] {
         let page = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../../docs/reference/{name}.md"));
         let text = format!("{head}{rows}");
         if std::env::var_os("LOGHOLD_WRITE").is_some() {

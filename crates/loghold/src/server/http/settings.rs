@@ -3,19 +3,19 @@
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Map, Value};
-use streams::{Consent, Set, Setting, To};
+use streams::{Confirmation, Setting, Target, UpdateSettings};
 
 use crate::reports::settings::{SetReport, SettingReport};
 use crate::server::http::body;
-use crate::server::http::call::Call;
-use crate::server::http::parameters::{Switch, is_on};
-use crate::server::http::reply::{Json, Problem};
+use crate::server::http::context::RequestContext;
+use crate::server::http::parameters::{BoolParam, is_on};
+use crate::server::http::response::{Json, Problem};
 
 const BODY_BYTES_MAX: usize = 1 << 20;
 
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
-pub(super) struct Wanted {
+pub(super) struct SettingsParams {
     /// When rows expire: an age such as 30d, a size such as 1TiB, both with a comma between them, `never`, or `default`
     expire: Option<String>,
     /// Which sealed records the log keeps: an age, a size, both, `unseen`, `all`, or `default`
@@ -29,18 +29,18 @@ pub(super) struct Wanted {
     /// The largest batch that a Kafka producer may send, or `default`
     batch_bytes: Option<String>,
     /// Also take settings that remove rows
-    yes: Option<Switch>,
+    yes: Option<BoolParam>,
     /// Count the rows that would be removed, and change nothing
-    dry_run: Option<Switch>,
+    dry_run: Option<BoolParam>,
 }
 
-pub(super) async fn set(call: Call, params: Wanted) -> Result<Json<SetReport>, Problem> {
-    let Call { api, headers, body, stream, .. } = call;
-    let (body, _reservation) = body::read(&api.bodies, &headers, body, BODY_BYTES_MAX).await?;
+pub(super) async fn update(call: RequestContext, params: SettingsParams) -> Result<Json<SetReport>, Problem> {
+    let RequestContext { api, headers, body, stream, .. } = call;
+    let (body, _reservation) = body::read(&api.body_pool, &headers, body, BODY_BYTES_MAX).await?;
     let consent = match (is_on(params.dry_run.as_ref()), is_on(params.yes.as_ref())) {
-        (true, _) => Consent::DryRun,
-        (false, true) => Consent::Given,
-        (false, false) => Consent::Missing,
+        (true, _) => Confirmation::DryRun,
+        (false, true) => Confirmation::Given,
+        (false, false) => Confirmation::Missing,
     };
     let in_query = [
         ("expire", params.expire),
@@ -51,15 +51,16 @@ pub(super) async fn set(call: Call, params: Wanted) -> Result<Json<SetReport>, P
         ("batch-bytes", params.batch_bytes),
     ];
     let in_query = in_query.into_iter().filter_map(|(name, text)| Some(Setting::parse(name, &text?)));
-    let settings = in_query.chain(in_body(&body)?).collect::<Result<_, _>>().map_err(Problem::invalid)?;
+    let settings = in_query.chain(parse_body(&body)?).collect::<Result<_, _>>().map_err(Problem::invalid)?;
     let name = stream.unwrap_or_default();
-    let rows_removed_max = api.streams().change(To::Name(&name), Set(settings, consent)).await?;
-    let settings = SettingReport::all_of(&api.streams().find(&name)?.about()?.settings);
+    let rows_removed_max =
+        api.streams().change(Target::Name(&name), UpdateSettings(settings, consent)).await?;
+    let settings = SettingReport::list(&api.streams().find(&name)?.info()?.settings);
     Ok(Json(SetReport { rows_removed_max, settings }))
 }
 
 /// Parses settings from a JSON object of strings. As in JSON Merge Patch, null resets a setting to its default.
-fn in_body(body: &[u8]) -> Result<Vec<Result<Setting, String>>, Problem> {
+fn parse_body(body: &[u8]) -> Result<Vec<Result<Setting, String>>, Problem> {
     if body.trim_ascii().is_empty() {
         return Ok(Vec::new());
     }

@@ -10,48 +10,48 @@ use hyper::body::Incoming;
 use hyper::{Request, Response, StatusCode, Version};
 use tokio::sync::watch;
 
-use crate::server::access::Credentials;
-use crate::server::forward::Peer;
-use crate::server::http::endless::until_stop;
-use crate::server::http::permission::expect_permitted;
+use crate::server::http::authentication::authenticate;
 use crate::server::http::protocol::Protocol;
-use crate::server::http::reply::{PLAIN_METRICS, Problem, text};
+use crate::server::http::response::{PROMETHEUS_TEXT, Problem, text};
 use crate::server::http::stream_metrics::STANDBY_HELP;
-use crate::server::rights::Scope;
-use crate::server::to_owner::{Port, Route, connect};
+use crate::server::http::unbounded::end_on_shutdown;
+use crate::server::listeners::Credentials;
+use crate::server::permissions::Scope;
+use crate::server::proxy::{Port, ProxyRoute, connect_to_owner};
+use crate::server::proxy_client::Peer;
 
 const FORWARDED_FOR: &str = "x-forwarded-for";
 
-pub(in crate::server) async fn answer(
-    (credentials, route, running): (Arc<Credentials>, watch::Receiver<Route>, watch::Receiver<()>),
+pub(in crate::server) async fn handle_request(
+    (credentials, route, running): (Arc<Credentials>, watch::Receiver<ProxyRoute>, watch::Receiver<()>),
     request: Request<Incoming>,
     client: Option<IpAddr>,
 ) -> Response<Body> {
-    let protocol = Protocol::of(&request);
+    let protocol = Protocol::detect(&request);
     let version = request.version();
     let result = match request.uri().path() {
         path @ ("/livez" | "/readyz" | "/metrics") => {
-            own_answer(path, &request, &credentials, &route.borrow())
+            handle_locally(path, &request, &credentials, &route.borrow())
         }
-        _ if let Err(problem) = protocol.expect_spoken(version) => Err(problem),
+        _ if let Err(problem) = protocol.ensure_http_version(version) => Err(problem),
         // Never proxy a request twice, which could create a forwarding loop.
         _ if request.headers().contains_key(FORWARDED) => {
             Err(Problem::new("busy", "another daemon has taken this one for the owner"))
         }
-        _ => pass_on(request, client, route, running).await,
+        _ => proxy_to_owner(request, client, route, running).await,
     };
-    protocol.translate(result.unwrap_or_else(|problem| problem.response()), version)
+    protocol.translate(result.unwrap_or_else(|problem| problem.to_response()), version)
 }
 
-fn own_answer(
+fn handle_locally(
     path: &str,
     request: &Request<Incoming>,
     credentials: &Credentials,
-    route: &Route,
+    route: &ProxyRoute,
 ) -> Result<Response<Body>, Problem> {
-    let permissions = expect_permitted(request.headers(), credentials.token.as_ref(), path != "/metrics")?;
-    let may_monitor = permissions.has(Scope::Monitor);
-    Ok(match (path, route.why_not_ready()) {
+    let permissions = authenticate(request.headers(), credentials.tokens.as_ref(), path != "/metrics")?;
+    let may_monitor = permissions.allows_all(Scope::Monitor);
+    Ok(match (path, route.not_ready_reason()) {
         ("/livez", _) => text("text/plain", "ok\n"),
         ("/readyz", None) => text("text/plain", "[+] standing by\nready\n"),
         ("/readyz", Some(reason)) => {
@@ -64,7 +64,7 @@ fn own_answer(
             return Err(Problem::new("no_scope", "this needs a token with the scope monitor"));
         }
         _ => text(
-            PLAIN_METRICS,
+            PROMETHEUS_TEXT,
             format!(
                 "# HELP loghold_standby {STANDBY_HELP}\n# TYPE loghold_standby gauge\nloghold_standby 1\n"
             ),
@@ -72,16 +72,16 @@ fn own_answer(
     })
 }
 
-async fn pass_on(
+async fn proxy_to_owner(
     request: Request<Incoming>,
     client: Option<IpAddr>,
-    route: watch::Receiver<Route>,
+    route: watch::Receiver<ProxyRoute>,
     running: watch::Receiver<()>,
 ) -> Result<Response<Body>, Problem> {
     // The client is not authenticated yet, so the error must not reveal host names.
     let owner_unreachable =
         |_| Problem::new("busy", "this daemon stands by, and reaches no owner: its /readyz says why");
-    let (connection, _) = connect((route, running.clone()), Port::Operators, Peer::accepted_line)
+    let (connection, _) = connect_to_owner((route, running.clone()), Port::Http, Peer::accepted_connection)
         .await
         .map_err(owner_unreachable)?;
     let mut request = request.map(Body::new);
@@ -97,5 +97,5 @@ async fn pass_on(
     let effect = if is_read_only { "" } else { ", and a change may still appear" };
     let owner_lost = |_| Problem::new("busy", format!("the owner has gone away before it answered{effect}"));
     let response = connection.send(request).await.map_err(owner_lost)?;
-    Ok(until_stop(response.map(Body::new), running))
+    Ok(end_on_shutdown(response.map(Body::new), running))
 }

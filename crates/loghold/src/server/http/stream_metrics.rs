@@ -7,10 +7,10 @@ use std::time::Duration;
 use prometheus_client::encoding::EncodeMetric;
 use prometheus_client::metrics::MetricType;
 use prometheus_client::registry::Unit;
-use streams::{ConsumerState, Figures, Streams};
+use streams::{ConsumerState, StreamStats, Streams};
 
-use crate::health::trouble::Trouble;
-use crate::server::http::metrics::{BYTES, SECONDS, Writer, count, gauge};
+use crate::health::condition::HealthCondition;
+use crate::server::http::metrics::{BYTES, MetricsWriter, SECONDS, counter, gauge};
 
 pub(super) const STANDBY_HELP: &str = "1 while the daemon stands by; it has no other metric then";
 
@@ -19,29 +19,29 @@ pub(super) struct StreamMetrics {
     streams: Vec<StreamSample>,
     /// The number of active health conditions, by stream and code.
     conditions: BTreeMap<(String, String), u64>,
-    journal_behind: Duration,
+    journal_lag: Duration,
 }
 
 /// The values of one stream for one scrape.
 #[derive(Debug)]
 struct StreamSample {
     name: String,
-    stats: Figures,
+    stats: StreamStats,
     /// Appends that the stream's log has rejected.
     rejected_appends: u64,
 }
 
 impl StreamMetrics {
-    pub(super) fn of(streams: &Streams, conditions: &[Trouble]) -> StreamMetrics {
+    pub(super) fn collect(streams: &Streams, conditions: &[HealthCondition]) -> StreamMetrics {
         let mut metrics = StreamMetrics {
-            journal_behind: streams.journal_behind().unwrap_or_default(),
+            journal_lag: streams.replication_lag().unwrap_or_default(),
             ..StreamMetrics::default()
         };
         for stream in streams.named() {
             metrics.streams.push(StreamSample {
                 name: stream.name().to_owned(),
-                stats: stream.figures(),
-                rejected_appends: stream.appends_refused(),
+                stats: stream.stats(),
+                rejected_appends: stream.failed_appends(),
             });
         }
         for condition in conditions {
@@ -52,10 +52,10 @@ impl StreamMetrics {
         metrics
     }
 
-    pub(super) fn write(&self, writer: &mut Writer<'_>) -> fmt::Result {
+    pub(super) fn write(&self, writer: &mut MetricsWriter<'_>) -> fmt::Result {
         let help = "How long the oldest change has waited that is not in the bucket";
         writer.write(&[
-            ("journal_behind", help, SECONDS, &gauge(self.journal_behind.as_secs())),
+            ("journal_behind", help, SECONDS, &gauge(self.journal_lag.as_secs())),
             ("standby", STANDBY_HELP, None, &gauge(0)),
         ])?;
         let help = "Current problems of a named stream, by code; `loghold_condition` counts them too";
@@ -70,34 +70,34 @@ impl StreamMetrics {
         let help = "Bytes of the files of a named stream's table";
         writer.gauges("stream", help, BYTES, "stream", bytes)?;
         let help = "Records that were appended to a named stream";
-        self.write_counts(writer, "stream_records", help, |stream| stream.stats.appended)?;
+        self.write_counters(writer, "stream_records", help, |stream| stream.stats.appended)?;
         let help = "Appends that the log of a named stream has not taken";
-        self.write_counts(writer, "stream_appends_refused", help, |stream| stream.rejected_appends)?;
+        self.write_counters(writer, "stream_appends_refused", help, |stream| stream.rejected_appends)?;
         let help = "Records that wait for a consumer of a named stream; only for its ten slowest";
         self.write_consumers(writer, "stream_consumer_lag", help, None, |consumer| consumer.status.lag)?;
         let help = "How long the oldest unread record has waited for a consumer of a named stream";
         self.write_consumers(writer, "stream_consumer_wait", help, SECONDS, |consumer| {
-            consumer.waits.unwrap_or_default().as_secs()
+            consumer.lag_time.unwrap_or_default().as_secs()
         })
     }
 
-    fn write_counts(
+    fn write_counters(
         &self,
-        writer: &mut Writer<'_>,
+        writer: &mut MetricsWriter<'_>,
         name: &str,
         help: &str,
         value: fn(&StreamSample) -> u64,
     ) -> fmt::Result {
         let mut metric = writer.0.encode_descriptor(name, help, None, MetricType::Counter)?;
         for stream in &self.streams {
-            count(value(stream)).encode(metric.encode_family(&[("stream", stream.name.as_str())])?)?;
+            counter(value(stream)).encode(metric.encode_family(&[("stream", stream.name.as_str())])?)?;
         }
         Ok(())
     }
 
     fn write_consumers(
         &self,
-        writer: &mut Writer<'_>,
+        writer: &mut MetricsWriter<'_>,
         name: &str,
         help: &str,
         unit: Option<&Unit>,

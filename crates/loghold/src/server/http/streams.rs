@@ -4,36 +4,36 @@
 use schemars::JsonSchema;
 use sealer::{Dataset, NewestRows, Pin, Shape, ShapedColumn};
 use serde::{Deserialize, Serialize};
-use streams::{CancelPins, Erasing, Remove, RemoveOnly, Resume, Stream, To};
+use streams::{CancelPins, ErasureProgress, Remove, RemoveById, Resume, Stream, Target};
 
-use crate::process::secrets::without_secrets;
+use crate::process::secrets::redact_urls;
 use crate::reports::protocol::NO_ID;
 use crate::reports::settings::SettingReport;
 use crate::reports::table::{StreamRow, StreamsReport};
-use crate::server::http::api::Api;
-use crate::server::http::call::{Call, blocking};
+use crate::server::http::batch_hint;
+use crate::server::http::context::{RequestContext, blocking};
+use crate::server::http::erasure::ErasingReport;
 use crate::server::http::log::LogReport;
-use crate::server::http::parameters::{Count, Nothing, Switch, is_on};
-use crate::server::http::reply::{Json, Problem};
-use crate::server::http::upkeep::ErasingReport;
-use crate::server::http::wrapped;
-use crate::server::rights::Scope;
+use crate::server::http::parameters::{BoolParam, CountParam, NoParams, is_on};
+use crate::server::http::response::{Json, Problem};
+use crate::server::http::state::ApiState;
+use crate::server::permissions::Scope;
 
 /// Default and maximum number of rows in a preview.
-const ROWS: u64 = 10;
+const DEFAULT_ROWS: u64 = 10;
 const ROWS_MAX: u64 = 100;
 
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
-pub(super) struct Showing {
+pub(super) struct ShowParams {
     /// Also send the records of each minute of the last hour
-    last_hour: Option<Switch>,
+    last_hour: Option<BoolParam>,
 }
 
 #[derive(Debug, Deserialize, JsonSchema)]
-pub(super) struct Peeking {
+pub(super) struct PreviewParams {
     /// How many rows to send, at most 100 [default: 10]
-    limit: Option<Count>,
+    limit: Option<CountParam>,
 }
 
 #[derive(Debug, Serialize, JsonSchema)]
@@ -98,9 +98,9 @@ pub(super) struct Removed {
 
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
-pub(super) struct Removing {
+pub(super) struct RemoveParams {
     /// Give the id of the stream, and remove nothing
-    dry_run: Option<Switch>,
+    dry_run: Option<BoolParam>,
     /// Remove only the stream with this id, so that a repeated request cannot reach the next one of the same name
     id: Option<String>,
 }
@@ -117,7 +117,7 @@ pub(super) struct Cancelled {
 }
 
 #[derive(Debug, Deserialize, JsonSchema)]
-pub(super) struct Pinning {
+pub(super) struct PinParams {
     /// The keys that lead to the column, such as price, user.id or items[].price
     column: String,
     /// One of text, json, bool, long, double, decimal(P,S), date, time and `local_time`
@@ -125,7 +125,7 @@ pub(super) struct Pinning {
     kind: String,
 }
 
-impl Showing {
+impl ShowParams {
     fn apply(&self, row: &mut StreamRow) {
         if !is_on(self.last_hour.as_ref()) {
             row.last_hour.clear();
@@ -165,9 +165,9 @@ impl From<ShapedColumn> for ColumnReport {
     }
 }
 
-pub(super) fn list(call: &Call, params: Showing) -> Result<Json<StreamsReport>, Problem> {
-    let mut report = call.api.daemon.report_on_streams().ok_or_else(Problem::no_streams)?;
-    report.streams.retain(|row| call.sender.rights.has_for(Scope::Read, &row.name));
+pub(super) fn list(call: &RequestContext, params: ShowParams) -> Result<Json<StreamsReport>, Problem> {
+    let mut report = call.api.server.streams_report().ok_or_else(Problem::no_streams)?;
+    report.streams.retain(|row| call.sender.permissions.allows(Scope::Read, &row.name));
     for row in &mut report.streams {
         params.apply(row);
     }
@@ -175,13 +175,13 @@ pub(super) fn list(call: &Call, params: Showing) -> Result<Json<StreamsReport>, 
 }
 
 pub(super) async fn show(
-    Call { api, stream, sender, .. }: Call,
-    params: Showing,
+    RequestContext { api, stream, sender, .. }: RequestContext,
+    params: ShowParams,
 ) -> Result<Json<StreamReport>, Problem> {
     let name = stream.unwrap_or_default();
     if let Some(similar) = api.streams().name_of_table(&streams::table_of(&name))
         && similar != name
-        && sender.rights.sees(&similar)
+        && sender.permissions.can_see(&similar)
     {
         return Err(
             streams::Error::NoStream(format!("there is no stream {name}, but there is {similar}")).into()
@@ -191,29 +191,30 @@ pub(super) async fn show(
 }
 
 pub(super) async fn rows(
-    Call { api, stream, .. }: Call,
-    Peeking { limit }: Peeking,
+    RequestContext { api, stream, .. }: RequestContext,
+    PreviewParams { limit }: PreviewParams,
 ) -> Result<Json<RowsReport>, Problem> {
-    let count = match usize::try_from(limit.map_or(ROWS, |limit| limit.0)) {
+    let count = match usize::try_from(limit.map_or(DEFAULT_ROWS, |limit| limit.0)) {
         Ok(count) if count as u64 <= ROWS_MAX => count,
         _ => return Err(Problem::invalid(format!("limit is at most {ROWS_MAX}: use SQL for more rows"))),
     };
     // Previews are limited, because each occupies a thread and holds a Parquet row group in memory.
-    let _permit = api.peekers.take()?;
+    let _permit = api.previews.try_acquire()?;
     let NewestRows { columns, rows, .. } =
         api.streams().get(&stream.unwrap_or_default())?.newest_rows(count).await?;
     Ok(Json(RowsReport { columns, rows }))
 }
 
-async fn report(api: &Api, name: &str, params: Showing) -> Result<Json<StreamReport>, Problem> {
+async fn report(api: &ApiState, name: &str, params: ShowParams) -> Result<Json<StreamReport>, Problem> {
     let streams = api.streams();
     let stream = streams.get(name)?;
-    let namespace = streams.site().ok_or_else(Problem::no_streams)?.namespace.clone();
+    let namespace = streams.node_config().ok_or_else(Problem::no_streams)?.namespace.clone();
     let table = stream.snapshot().await;
-    let erasing = Some(stream.erasing().await?).filter(|erasing| erasing.in_files + erasing.in_log > 0);
+    let erasing =
+        Some(stream.erasure_progress().await?).filter(|erasing| erasing.in_files + erasing.in_log > 0);
     let Json(mut report) = blocking(move || describe(&stream, &namespace, &table, erasing)).await?;
     params.apply(&mut report.row);
-    report.notes.extend(api.daemon.refusals.notes(name));
+    report.notes.extend(api.server.rejections.messages(name));
     Ok(Json(report))
 }
 
@@ -223,9 +224,9 @@ fn describe(
     stream: &Stream,
     namespace: &str,
     table: &Result<Dataset, streams::Error>,
-    erasing: Option<Erasing>,
+    erasing: Option<ErasureProgress>,
 ) -> Result<Json<StreamReport>, Problem> {
-    let about = stream.about()?;
+    let about = stream.info()?;
     let schema = table.as_ref().ok().and_then(|table| table.shape());
     let columns = schema.map(Shape::columns).unwrap_or_default();
     let mut notes = Vec::new();
@@ -242,54 +243,59 @@ fn describe(
         }
         notes.extend(schema.notes_on(stream.name()));
     }
-    notes.extend(wrapped::note(&columns));
+    notes.extend(batch_hint::hint(&columns));
     Ok(Json(StreamReport {
-        row: StreamRow::of(stream, namespace),
+        row: StreamRow::new(stream, namespace),
         log: LogReport::of(stream, stream.state(usize::MAX)?),
         id: about.id,
-        store: without_secrets(&about.store),
+        store: redact_urls(&about.store),
         columns: columns.into_iter().map(ColumnReport::from).collect(),
         notes,
-        expire: about.settings.upkeep.expire.iter().map(ToString::to_string).collect(),
-        settings: SettingReport::all_of(&about.settings),
+        expire: about.settings.maintenance.expire.iter().map(ToString::to_string).collect(),
+        settings: SettingReport::list(&about.settings),
         erasing: erasing.map(ErasingReport::from),
     }))
 }
 
 pub(super) async fn pin(
-    call: Call,
-    Pinning { column, kind }: Pinning,
+    call: RequestContext,
+    PinParams { column, kind }: PinParams,
 ) -> Result<Json<StreamReport>, Problem> {
-    let name = name_in(&call);
+    let name = stream_name(&call);
     let pin = Pin::new(&column, &kind).map_err(Problem::invalid)?;
-    call.api.streams().change(To::Name(name), pin).await?;
-    report(&call.api, name, Showing { last_hour: None }).await
+    call.api.streams().change(Target::Name(name), pin).await?;
+    report(&call.api, name, ShowParams { last_hour: None }).await
 }
 
-pub(super) async fn cancel_pins(call: Call, _: Nothing) -> Result<Json<Cancelled>, Problem> {
-    let pins = call.api.streams().change(To::Name(name_in(&call)), CancelPins).await?;
+pub(super) async fn cancel_pins(call: RequestContext, _: NoParams) -> Result<Json<Cancelled>, Problem> {
+    let pins = call.api.streams().change(Target::Name(stream_name(&call)), CancelPins).await?;
     Ok(Json(Cancelled { cancelled: pins.iter().map(Pin::path).collect() }))
 }
 
-pub(super) async fn resume(call: Call, _: Nothing) -> Result<Json<Resumed>, Problem> {
-    Ok(Json(Resumed { was_paused: call.api.streams().change(To::Name(name_in(&call)), Resume).await? }))
+pub(super) async fn resume(call: RequestContext, _: NoParams) -> Result<Json<Resumed>, Problem> {
+    Ok(Json(Resumed {
+        was_paused: call.api.streams().change(Target::Name(stream_name(&call)), Resume).await?,
+    }))
 }
 
-pub(super) async fn remove(call: Call, Removing { dry_run, id }: Removing) -> Result<Json<Removed>, Problem> {
+pub(super) async fn remove(
+    call: RequestContext,
+    RemoveParams { dry_run, id }: RemoveParams,
+) -> Result<Json<Removed>, Problem> {
     let streams = call.api.streams();
-    let name = name_in(&call);
+    let name = stream_name(&call);
     if is_on(dry_run.as_ref()) {
-        let id = streams.get(name)?.about()?.id.unwrap_or_else(|| NO_ID.to_owned());
+        let id = streams.get(name)?.info()?.id.unwrap_or_else(|| NO_ID.to_owned());
         return Ok(Json(Removed { removed: name.to_owned(), id: Some(id) }));
     }
     match id {
-        Some(id) => streams.change(To::Name(name), RemoveOnly((id != NO_ID).then_some(id))).await?,
-        None => streams.change(To::Name(name), Remove).await?,
+        Some(id) => streams.change(Target::Name(name), RemoveById((id != NO_ID).then_some(id))).await?,
+        None => streams.change(Target::Name(name), Remove).await?,
     }
-    call.api.daemon.refusals.forget(name);
+    call.api.server.rejections.remove_stream(name);
     Ok(Json(Removed { removed: name.to_owned(), id: None }))
 }
 
-fn name_in(call: &Call) -> &str {
+fn stream_name(call: &RequestContext) -> &str {
     call.stream.as_deref().unwrap_or_default()
 }

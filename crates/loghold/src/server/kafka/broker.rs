@@ -8,35 +8,35 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use host::{Clock, locked};
-use kafka_wire::{Code, Node, Outcome, Refusal, Topics};
+use kafka_wire::{BrokerAddress, ErrorCode, KafkaError, KafkaResult, PerPartition};
 use quantity::counted;
 use rtrans::Error as Log;
-use streams::{Change, Error, Stream, Streams, To};
+use streams::{Change, Error, Stream, Streams, Target};
 use tokio::sync::Semaphore;
 
-use crate::server::daemon::Daemon;
-use crate::server::kafka::meetings::Meetings;
-use crate::server::refusals::Sender;
-use crate::server::rights::Scope;
+use crate::server::kafka::coordinator::GroupCoordinator;
+use crate::server::permissions::Scope;
+use crate::server::rejections::ClientInfo;
+use crate::server::state::ServerState;
 
 /// Log rate limiting. Clients retry rejected requests many times a second, so each message is logged once per window,
 /// and the number of distinct messages per window is limited.
-const SAID_FOR: Duration = Duration::from_mins(10);
-const SAID_MAX: usize = 100;
+const LOG_WINDOW: Duration = Duration::from_mins(10);
+const LOG_MESSAGES_MAX: usize = 100;
 
 /// Log messages are truncated to this length, because they may quote client input.
 const MESSAGE_CHARACTERS_MAX: usize = 600;
 
 /// The maximum number of requests that use a blocking thread concurrently.
-const THREADS_MAX: usize = 64;
+const BLOCKING_THREADS_MAX: usize = 64;
 
 #[derive(Debug)]
 pub(super) struct Broker {
-    pub(super) daemon: Arc<Daemon>,
+    pub(super) server: Arc<ServerState>,
     pub(super) streams: Streams,
-    pub(super) meetings: Meetings,
-    said: Mutex<HashMap<String, Duration>>,
-    threads: Semaphore,
+    pub(super) coordinator: GroupCoordinator,
+    recent_messages: Mutex<HashMap<String, Duration>>,
+    blocking_permits: Semaphore,
 }
 
 /// The client that sent a request: its identity, its permissions and its connection.
@@ -44,37 +44,37 @@ pub(super) struct Broker {
 pub(super) struct Caller {
     pub(super) broker: Arc<Broker>,
     /// The client id from the request header.
-    pub(super) client: String,
+    pub(super) client_id: String,
     pub(super) peer: IpAddr,
     /// The broker address to return to this client, unless an advertised address is configured.
-    pub(super) node: Node,
-    pub(super) sender: Sender,
+    pub(super) broker_address: BrokerAddress,
+    pub(super) sender: ClientInfo,
     /// A liveness token that is dropped with the connection. Streams hold weak references to it to track active
     /// readers.
     pub(super) alive: Arc<()>,
 }
 
 impl Broker {
-    pub(super) fn new(server: &Arc<Daemon>) -> Broker {
+    pub(super) fn new(server: &Arc<ServerState>) -> Broker {
         Broker {
-            daemon: Arc::clone(server),
+            server: Arc::clone(server),
             streams: server.streams.clone(),
-            meetings: Meetings::default(),
-            said: Mutex::default(),
-            threads: Semaphore::new(THREADS_MAX),
+            coordinator: GroupCoordinator::default(),
+            recent_messages: Mutex::default(),
+            blocking_permits: Semaphore::new(BLOCKING_THREADS_MAX),
         }
     }
 
     /// Logs a message, unless it was logged recently or too many others were.
-    pub(super) fn say(&self, mut message: String) {
+    pub(super) fn log_rate_limited(&self, mut message: String) {
         message.truncate(message.floor_char_boundary(MESSAGE_CHARACTERS_MAX));
         let now = Clock::system().monotonic();
-        let mut recent = locked(&self.said);
-        recent.retain(|_, logged_at| now.saturating_sub(*logged_at) < SAID_FOR);
-        if recent.len() < SAID_MAX && !recent.contains_key(&message) {
+        let mut recent = locked(&self.recent_messages);
+        recent.retain(|_, logged_at| now.saturating_sub(*logged_at) < LOG_WINDOW);
+        if recent.len() < LOG_MESSAGES_MAX && !recent.contains_key(&message) {
             recent.insert(message.clone(), now);
             drop(recent);
-            self.daemon.notes().say(&message);
+            self.server.notes().note(&message);
         }
     }
 }
@@ -82,76 +82,84 @@ impl Broker {
 impl Caller {
     /// Logs an error and returns it. Most clients show only the error code, so the server log is the only place for the
     /// message.
-    pub(super) fn told(&self, error: Refusal) -> Refusal {
-        self.broker.say(format!("{self} was refused: {error}"));
+    pub(super) fn log_error(&self, error: KafkaError) -> KafkaError {
+        self.broker.log_rate_limited(format!("{self} was refused: {error}"));
         error
     }
 
     /// Counts a rejected produce request. Causes that also occur over HTTP use the same reason label.
-    pub(super) fn count_refused(&self, topic: &str, error: &Refusal) {
+    pub(super) fn count_rejection(&self, topic: &str, error: &KafkaError) {
         let reason = match error.code {
-            Code::TopicAuthorizationFailed => "no_scope".to_owned(),
-            Code::MessageTooLarge => "too_large".to_owned(),
-            Code::KafkaStorageError => "busy".to_owned(),
-            Code::UnknownTopicOrPartition => "no_stream".to_owned(),
+            ErrorCode::TopicAuthorizationFailed => "no_scope".to_owned(),
+            ErrorCode::MessageTooLarge => "too_large".to_owned(),
+            ErrorCode::KafkaStorageError => "busy".to_owned(),
+            ErrorCode::UnknownTopicOrPartition => "no_stream".to_owned(),
             code => format!("{code:?}"),
         };
-        let _logged_separately = self.broker.daemon.note_refused(topic, &self.sender, (&reason, &error.why));
+        let _logged_separately =
+            self.broker.server.record_rejection(topic, &self.sender, (&reason, &error.message));
     }
 
     /// Writes an audit line for something that the client deleted, even with `--quiet`.
-    pub(super) fn tell_removed(&self, description: &str) {
+    pub(super) fn log_deletion(&self, description: &str) {
         let line = format!("{self} has removed {description}");
-        self.broker.daemon.notes().tell(&line);
+        self.broker.server.notes().print_line(&line);
     }
 
     /// Fails unless the client's token has `scope` for the topic.
-    pub(super) fn expect_for(&self, scope: Scope, topic: &str) -> Outcome<()> {
-        self.expect(scope, Code::TopicAuthorizationFailed)?;
-        if !self.sender.rights.has_for(scope, topic) {
+    pub(super) fn authorize_topic(&self, scope: Scope, topic: &str) -> KafkaResult<()> {
+        self.authorize(scope, ErrorCode::TopicAuthorizationFailed)?;
+        if !self.sender.permissions.allows(scope, topic) {
             let message = format!("its token lacks the scope {} for the stream {topic}", scope.name());
-            return Err(self.told(Code::TopicAuthorizationFailed.because(message)));
+            return Err(self.log_error(ErrorCode::TopicAuthorizationFailed.with_message(message)));
         }
         Ok(())
     }
 
     /// Fails with `code` unless the client's token has `scope` for at least some streams.
-    pub(super) fn expect(&self, scope: Scope, code: Code) -> Outcome<()> {
-        if self.sender.rights.has_for_some(scope) {
+    pub(super) fn authorize(&self, scope: Scope, code: ErrorCode) -> KafkaResult<()> {
+        if self.sender.permissions.allows_any(scope) {
             Ok(())
         } else {
-            Err(self.told(code.because(format!("its token lacks the scope {}", scope.name()))))
+            Err(self.log_error(code.with_message(format!("its token lacks the scope {}", scope.name()))))
         }
     }
 
-    pub(super) fn stream_to_read(&self, topic: &str) -> Outcome<Stream> {
-        self.expect_for(Scope::Read, topic)?;
-        self.broker.streams.find(topic).map_err(refusal)
+    pub(super) fn readable_stream(&self, topic: &str) -> KafkaResult<Stream> {
+        self.authorize_topic(Scope::Read, topic)?;
+        self.broker.streams.find(topic).map_err(to_kafka_error)
     }
 
     /// Validates a partition index from a request against the partition count.
-    pub(super) fn partition_among(&self, stream: &Stream, count: u32, index: i32) -> Outcome<u32> {
+    pub(super) fn validate_partition(&self, stream: &Stream, count: u32, index: i32) -> KafkaResult<u32> {
         u32::try_from(index).ok().filter(|index| *index < count).ok_or_else(|| {
             let message = format!(
                 "it asks for partition {index} of {}, which has {}",
                 stream.name(),
                 counted(count, "partition")
             );
-            self.told(Code::UnknownTopicOrPartition.because(message))
+            self.log_error(ErrorCode::UnknownTopicOrPartition.with_message(message))
         })
     }
 
     /// Applies a change through the write path, while holding a permit for a blocking thread.
-    pub(super) async fn change<C: Change>(&self, target: To<'_>, change: C) -> Result<C::Done, Error> {
-        self.broker.streams.change_holding(target, change, self.broker.threads.acquire().await).await
+    pub(super) async fn change<C: Change>(
+        &self,
+        target: Target<'_>,
+        change: C,
+    ) -> Result<C::Response, Error> {
+        self.broker
+            .streams
+            .change_with_guard(target, change, self.broker.blocking_permits.acquire().await)
+            .await
     }
 
     /// Runs disk I/O or CPU-heavy work on a blocking thread.
-    pub(super) async fn in_thread<T: Send + 'static>(
+    pub(super) async fn run_blocking<T: Send + 'static>(
         &self,
         work: impl FnOnce(&Caller) -> T + Send + 'static,
     ) -> T {
-        let _permit = self.broker.threads.acquire().await;
+        let _permit = self.broker.blocking_permits.acquire().await;
         let caller = self.clone();
         match tokio::task::spawn_blocking(move || work(&caller)).await {
             Ok(output) => output,
@@ -163,8 +171,8 @@ impl Caller {
 
 impl std::fmt::Display for Caller {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "the Kafka client {:?} ", self.client)?;
-        if let Some(name) = &self.sender.rights.name {
+        write!(f, "the Kafka client {:?} ", self.client_id)?;
+        if let Some(name) = &self.sender.permissions.name {
             write!(f, "of {name} ")?;
         }
         write!(f, "at {}", self.peer)
@@ -172,32 +180,35 @@ impl std::fmt::Display for Caller {
 }
 
 /// Maps an exhausted memory budget to a retriable Kafka error.
-pub(super) fn busy(busy: budget::Busy) -> Refusal {
-    Code::KafkaStorageError.because(busy.to_string())
+pub(super) fn busy_error(busy: budget::PoolExhaustedError) -> KafkaError {
+    ErrorCode::KafkaStorageError.with_message(busy.to_string())
 }
 
 /// Maps a stream error to a Kafka error. The fallback, `KafkaStorageError`, is retriable.
 #[expect(clippy::needless_pass_by_value, reason = "it is given to map_err")]
-pub(super) fn refusal(error: Error) -> Refusal {
+pub(super) fn to_kafka_error(error: Error) -> KafkaError {
     let code = match &error {
-        Error::NoStream(_) => Code::UnknownTopicOrPartition,
-        Error::Invalid(_) | Error::NameTaken(_) => Code::InvalidTopic,
-        Error::TooManyStreams(_) => Code::PolicyViolation,
-        Error::TooLarge(_) | Error::Log(Log::TooLarge { .. }) => Code::MessageTooLarge,
-        Error::OutOfSequence { .. } => Code::OutOfOrderSequenceNumber,
-        Error::OldEpoch(_) => Code::InvalidProducerEpoch,
-        Error::OldId(_)
+        Error::NoStream(_) => ErrorCode::UnknownTopicOrPartition,
+        Error::Invalid(_) | Error::NameTaken(_) => ErrorCode::InvalidTopic,
+        Error::TooManyStreams(_) => ErrorCode::PolicyViolation,
+        Error::TooLarge(_) | Error::Log(Log::TooLarge { .. }) => ErrorCode::MessageTooLarge,
+        Error::OutOfSequence { .. } => ErrorCode::OutOfOrderSequenceNumber,
+        Error::StaleEpoch(_) => ErrorCode::InvalidProducerEpoch,
+        Error::AmbiguousId(_)
         | Error::Log(Log::Trimmed { .. } | Log::BeyondEnd { .. } | Log::RolledBack { .. }) => {
-            Code::OffsetOutOfRange
+            ErrorCode::OffsetOutOfRange
         }
-        Error::Log(Log::Corrupt(_)) => Code::CorruptMessage,
-        _ => Code::KafkaStorageError,
+        Error::Log(Log::Corrupt(_)) => ErrorCode::CorruptMessage,
+        _ => ErrorCode::KafkaStorageError,
     };
-    code.because(error.to_string())
+    code.with_message(error.to_string())
 }
 
 /// Maps each partition of a request to its result, and keeps the grouping by topic.
-pub(super) fn each<T, U>(topics: &Topics<T>, mut handle: impl FnMut(&str, i32, &T) -> U) -> Topics<U> {
+pub(super) fn map_partitions<T, U>(
+    topics: &PerPartition<T>,
+    mut handle: impl FnMut(&str, i32, &T) -> U,
+) -> PerPartition<U> {
     let map_topic = |(name, partitions): &(String, Vec<(i32, T)>)| {
         (
             name.clone(),

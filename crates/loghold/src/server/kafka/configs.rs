@@ -2,25 +2,25 @@
 
 use std::time::Duration;
 
-use kafka_wire::{Code, Config, Operation, Outcome, Refusal};
+use kafka_wire::{ConfigEntry, ConfigOperation, ErrorCode, KafkaError, KafkaResult};
 use quantity::milliseconds;
 use sealer::Expiry;
-use streams::{Cleanup, InForce, Keep, Setting, Source};
+use streams::{CleanupPolicy, EffectiveSettings, LogRetention, Setting, SettingSource};
 
 use crate::server::kafka::produce::BATCH_BYTES_MAX;
 
-const POLICY: &str = "cleanup.policy";
-const AGE: &str = "retention.ms";
-const SIZE: &str = "retention.bytes";
-const BATCH: &str = "max.message.bytes";
-const IN_STEP: &str = "min.insync.replicas";
-const TIME_TYPE: &str = "message.timestamp.type";
+const CLEANUP_POLICY: &str = "cleanup.policy";
+const RETENTION_MS: &str = "retention.ms";
+const RETENTION_BYTES: &str = "retention.bytes";
+const MAX_MESSAGE_BYTES: &str = "max.message.bytes";
+const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
+const TIMESTAMP_TYPE: &str = "message.timestamp.type";
 
 /// Configs that are accepted and ignored. They only tune a broker's storage or set minimum delays, so a stream
 /// satisfies any value.
-const HARMLESS_WORDS: [&str; 4] =
+const IGNORED_STRING_CONFIGS: [&str; 4] =
     ["compression.type", "message.downconversion.enable", "message.format.version", "preallocate"];
-const HARMLESS_NUMBERS: [&str; 11] = [
+const IGNORED_NUMERIC_CONFIGS: [&str; 11] = [
     "delete.retention.ms",
     "file.delete.delay.ms",
     "flush.messages",
@@ -35,173 +35,181 @@ const HARMLESS_NUMBERS: [&str; 11] = [
 ];
 
 /// Retention above 100 years or 1 PiB counts as unlimited, because clients send the maximum integer for "no limit".
-const AGE_MS_MAX: u64 = 100 * 365 * 86_400_000;
-const SIZE_MAX: u64 = 1 << 50;
+const RETENTION_MS_MAX: u64 = 100 * 365 * 86_400_000;
+const RETENTION_BYTES_MAX: u64 = 1 << 50;
 
-pub(super) const NO_REPLICAS: &str =
+pub(super) const REPLICATION_UNSUPPORTED: &str =
     "a daemon has one disk, so more than one replica needs --ack bucket, or else --kafka-accept-replicas";
 
 /// The requested value of a config that sets a limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Bound {
+enum Limit {
     Default,
-    None,
-    At(u64),
+    Unlimited,
+    Value(u64),
 }
 
 /// Collects the config changes of one request for a topic, and converts them to stream settings.
 #[derive(Debug)]
-pub(super) struct Wishes<'w> {
-    now: &'w InForce,
-    general: &'w [Keep],
+pub(super) struct ConfigUpdate<'w> {
+    current: &'w EffectiveSettings,
+    default_retention: &'w [LogRetention],
     pub(super) partitions: u32,
     accepts_replicas: bool,
     /// The requested values. `None` means that the request does not change the config.
-    policy: Option<String>,
-    age_ms: Option<Bound>,
-    size: Option<Bound>,
-    batch: Option<Bound>,
+    cleanup_policy: Option<String>,
+    retention_ms: Option<Limit>,
+    retention_bytes: Option<Limit>,
+    max_message_bytes: Option<Limit>,
 }
 
-fn is_own(settings: &InForce, name: &str) -> bool {
-    settings.shown.iter().any(|setting| setting.name == name && setting.source == Source::Stream)
+fn is_overridden(settings: &EffectiveSettings, name: &str) -> bool {
+    settings.views.iter().any(|setting| setting.name == name && setting.source == SettingSource::Stream)
 }
 
 /// Returns the table's retention period, which also limits the log. Compacted topics are exempt, because applications
 /// keep their state in them.
-fn expiry_ms(settings: &InForce, cleanup: Cleanup) -> Option<u64> {
-    if cleanup != Cleanup::Delete {
+fn table_retention_ms(settings: &EffectiveSettings, cleanup: CleanupPolicy) -> Option<u64> {
+    if cleanup != CleanupPolicy::Delete {
         return None;
     }
-    let rules = settings.upkeep.expire.iter();
+    let rules = settings.maintenance.expire.iter();
     rules.filter_map(|rule| if let Expiry::Age(age) = rule { Some(milliseconds(*age)) } else { None }).min()
 }
 
 /// Returns the table's retention size, which also limits the log unless the topic is compacted.
-fn table_retention_bytes(settings: &InForce) -> Option<u64> {
-    if settings.cleanup != Cleanup::Delete {
+fn table_retention_bytes(settings: &EffectiveSettings) -> Option<u64> {
+    if settings.cleanup != CleanupPolicy::Delete {
         return None;
     }
-    let rules = settings.upkeep.expire.iter();
+    let rules = settings.maintenance.expire.iter();
     rules.filter_map(|rule| if let Expiry::Bytes(bytes) = rule { Some(*bytes) } else { None }).min()
 }
 
 /// Returns the effective configs of a topic.
-pub(super) fn of_topic(settings: &InForce) -> Vec<Config> {
-    let (log_age, log_size) = Keep::bounds(&settings.keep);
-    let has_retention_override = is_own(settings, "keep");
-    let age = [log_age.map(milliseconds), expiry_ms(settings, settings.cleanup)].into_iter().flatten().min();
+pub(super) fn topic_configs(settings: &EffectiveSettings) -> Vec<ConfigEntry> {
+    let (log_age, log_size) = LogRetention::limits(&settings.log_retention);
+    let has_retention_override = is_overridden(settings, "keep");
+    let age = [log_age.map(milliseconds), table_retention_ms(settings, settings.cleanup)]
+        .into_iter()
+        .flatten()
+        .min();
     let size = [log_size, table_retention_bytes(settings)].into_iter().flatten().min();
     let format_limit = |limit: Option<u64>| limit.map_or_else(|| "-1".to_owned(), |limit| limit.to_string());
     let configs = [
-        (POLICY, settings.cleanup.name().to_owned(), is_own(settings, "cleanup-policy")),
-        (AGE, format_limit(age), has_retention_override),
+        (CLEANUP_POLICY, settings.cleanup.name().to_owned(), is_overridden(settings, "cleanup-policy")),
+        (RETENTION_MS, format_limit(age), has_retention_override),
         (
-            SIZE,
+            RETENTION_BYTES,
             format_limit(size.map(|size| size / u64::from(settings.partitions))),
             has_retention_override && size.is_some(),
         ),
         (
-            BATCH,
+            MAX_MESSAGE_BYTES,
             settings.batch_bytes_max.unwrap_or(u64::MAX).min(BATCH_BYTES_MAX as u64).to_string(),
             settings.batch_bytes_max.is_some(),
         ),
-        (TIME_TYPE, "CreateTime".to_owned(), false),
-        (IN_STEP, "1".to_owned(), false),
+        (TIMESTAMP_TYPE, "CreateTime".to_owned(), false),
+        (MIN_INSYNC_REPLICAS, "1".to_owned(), false),
     ];
-    configs.map(|(name, value, is_own)| Config { name, value, is_own }).into()
+    configs.map(|(name, value, is_own)| ConfigEntry { name, value, is_override: is_own }).into()
 }
 
 /// Returns the broker's configs. `partitions` is the default partition count for new topics.
-pub(super) fn of_broker(partitions: u32) -> Vec<Config> {
+pub(super) fn broker_configs(partitions: u32) -> Vec<ConfigEntry> {
     let configs = [
         ("num.partitions", partitions.to_string()),
         ("default.replication.factor", "1".to_owned()),
         ("auto.create.topics.enable", "true".to_owned()),
         ("message.max.bytes", BATCH_BYTES_MAX.to_string()),
     ];
-    configs.map(|(name, value)| Config { name, value, is_own: false }).into()
+    configs.map(|(name, value)| ConfigEntry { name, value, is_override: false }).into()
 }
 
-fn invalid(message: impl Into<String>) -> Refusal {
-    Code::InvalidConfig.because(message.into())
+fn invalid_config(message: impl Into<String>) -> KafkaError {
+    ErrorCode::InvalidConfig.with_message(message.into())
 }
 
-impl<'w> Wishes<'w> {
+impl<'w> ConfigUpdate<'w> {
     /// `default_retention` is the log retention of streams without their own.
     pub(super) fn new(
-        current: &'w InForce,
-        default_retention: &'w [Keep],
+        current: &'w EffectiveSettings,
+        default_retention: &'w [LogRetention],
         accepts_replicas: bool,
-    ) -> Wishes<'w> {
-        Wishes {
-            now: current,
-            general: default_retention,
+    ) -> ConfigUpdate<'w> {
+        ConfigUpdate {
+            current,
+            default_retention,
             partitions: current.partitions,
             accepts_replicas,
-            policy: None,
-            age_ms: None,
-            size: None,
-            batch: None,
+            cleanup_policy: None,
+            retention_ms: None,
+            retention_bytes: None,
+            max_message_bytes: None,
         }
     }
 
     /// Resets all configs to their defaults, as a non-incremental `AlterConfigs` does before it applies its values.
-    pub(super) fn begin_anew(&mut self) {
-        self.policy = Some("default".to_owned());
-        self.age_ms = Some(Bound::Default);
-        self.size = Some(Bound::Default);
-        self.batch = Some(Bound::Default);
+    pub(super) fn reset_to_defaults(&mut self) {
+        self.cleanup_policy = Some("default".to_owned());
+        self.retention_ms = Some(Limit::Default);
+        self.retention_bytes = Some(Limit::Default);
+        self.max_message_bytes = Some(Limit::Default);
     }
 
     /// Applies one config change. Unsupported configs are rejected rather than ignored, because the client may rely on
     /// them.
-    pub(super) fn take(&mut self, name: &str, operation: Operation, value: Option<&str>) -> Outcome<()> {
-        let value = if operation == Operation::Delete { None } else { value.map(str::trim) };
+    pub(super) fn apply(
+        &mut self,
+        name: &str,
+        operation: ConfigOperation,
+        value: Option<&str>,
+    ) -> KafkaResult<()> {
+        let value = if operation == ConfigOperation::Delete { None } else { value.map(str::trim) };
         let invalid_value =
-            || invalid(format!("the setting {name:?} cannot be {:?}", value.unwrap_or_default()));
+            || invalid_config(format!("the setting {name:?} cannot be {:?}", value.unwrap_or_default()));
         let parse_limit = |max: u64| match value.map(str::parse::<i64>) {
-            None => Ok(Some(Bound::Default)),
+            None => Ok(Some(Limit::Default)),
             Some(Ok(number @ -1..)) => match u64::try_from(number) {
-                Ok(limit) if limit <= max => Ok(Some(Bound::At(limit))),
-                _ => Ok(Some(Bound::None)),
+                Ok(limit) if limit <= max => Ok(Some(Limit::Value(limit))),
+                _ => Ok(Some(Limit::Unlimited)),
             },
             Some(_) => Err(invalid_value()),
         };
         match (name, value) {
-            (POLICY, Some(value)) if operation != Operation::Set => {
-                let current = self.policy.as_deref().unwrap_or(self.now.cleanup.name());
+            (CLEANUP_POLICY, Some(value)) if operation != ConfigOperation::Set => {
+                let current = self.cleanup_policy.as_deref().unwrap_or(self.current.cleanup.name());
                 let contains = |text: &str, word: &str| text.split(',').any(|item| item.trim() == word);
                 let is_included = |word: &&str| {
                     if contains(value, word) {
-                        operation == Operation::Append
+                        operation == ConfigOperation::Append
                     } else {
                         contains(current, word)
                     }
                 };
-                self.policy =
+                self.cleanup_policy =
                     Some(["compact", "delete"].into_iter().filter(is_included).collect::<Vec<_>>().join(","));
             }
-            _ if matches!(operation, Operation::Append | Operation::Subtract) => {
-                return Err(invalid(format!("the setting {name:?} is no list")));
+            _ if matches!(operation, ConfigOperation::Append | ConfigOperation::Subtract) => {
+                return Err(invalid_config(format!("the setting {name:?} is no list")));
             }
-            (POLICY, _) => self.policy = Some(value.unwrap_or("default").to_owned()),
-            (AGE, _) => self.age_ms = parse_limit(AGE_MS_MAX)?,
-            (SIZE, _) => self.size = parse_limit(SIZE_MAX)?,
-            (BATCH, _) if parse_limit(BATCH_BYTES_MAX as u64)? == Some(Bound::None) => {
-                return Err(invalid(format!("{BATCH} is at most {BATCH_BYTES_MAX}")));
+            (CLEANUP_POLICY, _) => self.cleanup_policy = Some(value.unwrap_or("default").to_owned()),
+            (RETENTION_MS, _) => self.retention_ms = parse_limit(RETENTION_MS_MAX)?,
+            (RETENTION_BYTES, _) => self.retention_bytes = parse_limit(RETENTION_BYTES_MAX)?,
+            (MAX_MESSAGE_BYTES, _) if parse_limit(BATCH_BYTES_MAX as u64)? == Some(Limit::Unlimited) => {
+                return Err(invalid_config(format!("{MAX_MESSAGE_BYTES} is at most {BATCH_BYTES_MAX}")));
             }
-            (BATCH, _) => self.batch = parse_limit(u64::MAX)?,
-            (IN_STEP, Some(count)) if count.parse().is_ok_and(|count: u16| count > 1) => {
+            (MAX_MESSAGE_BYTES, _) => self.max_message_bytes = parse_limit(u64::MAX)?,
+            (MIN_INSYNC_REPLICAS, Some(count)) if count.parse().is_ok_and(|count: u16| count > 1) => {
                 if !self.accepts_replicas {
-                    return Err(invalid(NO_REPLICAS));
+                    return Err(invalid_config(REPLICATION_UNSUPPORTED));
                 }
             }
-            (IN_STEP, None | Some("1"))
-            | (TIME_TYPE, None | Some("CreateTime"))
+            (MIN_INSYNC_REPLICAS, None | Some("1"))
+            | (TIMESTAMP_TYPE, None | Some("CreateTime"))
             | ("unclean.leader.election.enable", None | Some("false" | "true")) => {}
-            _ if HARMLESS_WORDS.contains(&name) => {}
-            _ if HARMLESS_NUMBERS.contains(&name)
+            _ if IGNORED_STRING_CONFIGS.contains(&name) => {}
+            _ if IGNORED_NUMERIC_CONFIGS.contains(&name)
                 && value.is_none_or(|text| text.trim().parse().is_ok_and(|number: f64| number >= 0.0)) => {}
             _ => return Err(invalid_value()),
         }
@@ -209,77 +217,80 @@ impl<'w> Wishes<'w> {
     }
 
     /// Returns the stream settings to store for the collected changes.
-    pub(super) fn settings(&self) -> Outcome<Vec<Setting>> {
-        let format_size = |limit: Bound| {
-            if let Bound::At(bytes) = limit { format!("{bytes}B") } else { "default".to_owned() }
+    pub(super) fn to_settings(&self) -> KafkaResult<Vec<Setting>> {
+        let format_size = |limit: Limit| {
+            if let Limit::Value(bytes) = limit { format!("{bytes}B") } else { "default".to_owned() }
         };
-        let partitions = (self.partitions != self.now.partitions).then(|| self.partitions.to_string());
+        let partitions = (self.partitions != self.current.partitions).then(|| self.partitions.to_string());
         let values = [
             ("partitions", partitions),
-            ("cleanup-policy", self.policy.clone()),
-            ("batch-bytes", self.batch.map(format_size)),
-            ("keep", self.keep()?),
+            ("cleanup-policy", self.cleanup_policy.clone()),
+            ("batch-bytes", self.max_message_bytes.map(format_size)),
+            ("keep", self.log_retention()?),
         ];
         values
             .into_iter()
-            .filter_map(|(name, text)| Some(Setting::parse(name, &text?).map_err(invalid)))
+            .filter_map(|(name, text)| Some(Setting::parse(name, &text?).map_err(invalid_config)))
             .collect()
     }
 
     /// Returns the new value of the stream's `keep` setting (its log retention), or `None` if it does not change.
-    fn keep(&self) -> Outcome<Option<String>> {
-        let is_delete_policy = match &self.policy {
+    fn log_retention(&self) -> KafkaResult<Option<String>> {
+        let is_delete_policy = match &self.cleanup_policy {
             Some(policy) => !policy.contains("compact"),
-            None => self.now.cleanup == Cleanup::Delete,
+            None => self.current.cleanup == CleanupPolicy::Delete,
         };
-        let expiry = if is_delete_policy { expiry_ms(self.now, Cleanup::Delete) } else { None };
-        match (self.age_ms, expiry) {
-            (Some(Bound::At(age)), Some(expiry)) if age <= expiry => {}
-            (Some(Bound::At(_) | Bound::None), Some(expiry)) => {
-                return Err(invalid(format!(
-                    "{AGE} is at most {expiry} here, because rows expire then, and their records with them"
+        let expiry =
+            if is_delete_policy { table_retention_ms(self.current, CleanupPolicy::Delete) } else { None };
+        match (self.retention_ms, expiry) {
+            (Some(Limit::Value(age)), Some(expiry)) if age <= expiry => {}
+            (Some(Limit::Value(_) | Limit::Unlimited), Some(expiry)) => {
+                return Err(invalid_config(format!(
+                    "{RETENTION_MS} is at most {expiry} here, because rows expire then, and their records with them"
                 )));
             }
             _ => {}
         }
         let stored = self
-            .now
-            .shown
+            .current
+            .views
             .iter()
             .find(|setting| setting.name == "keep")
             .and_then(|setting| setting.stored.as_deref());
-        let stored =
-            stored.map(|text| Keep::bounds(&text.split(',').flat_map(Keep::parse).collect::<Vec<_>>()));
+        let stored = stored.map(|text| {
+            LogRetention::limits(&text.split(',').flat_map(LogRetention::parse).collect::<Vec<_>>())
+        });
         // `retention.bytes` is per partition, so the stream's limit scales with the partition count.
         let stored_size = stored.and_then(|(_, size)| size);
         let scaled_size = match stored_size {
-            Some(size) if self.partitions != self.now.partitions => {
-                Some((size / u64::from(self.now.partitions)).saturating_mul(self.partitions.into()))
+            Some(size) if self.partitions != self.current.partitions => {
+                Some((size / u64::from(self.current.partitions)).saturating_mul(self.partitions.into()))
             }
             _ => None,
         };
-        if self.age_ms.is_none() && self.size.is_none() && scaled_size.is_none() {
+        if self.retention_ms.is_none() && self.retention_bytes.is_none() && scaled_size.is_none() {
             return Ok(None);
         }
-        let stored_age = stored.map(|(age, _)| age.map_or(Bound::None, |age| Bound::At(milliseconds(age))));
-        let age = self.age_ms.or(stored_age);
-        let size = match self.size {
-            Some(Bound::At(bytes)) => Bound::At(bytes * u64::from(self.partitions)),
+        let stored_age =
+            stored.map(|(age, _)| age.map_or(Limit::Unlimited, |age| Limit::Value(milliseconds(age))));
+        let age = self.retention_ms.or(stored_age);
+        let size = match self.retention_bytes {
+            Some(Limit::Value(bytes)) => Limit::Value(bytes * u64::from(self.partitions)),
             Some(requested) => requested,
-            None => scaled_size.or(stored_size).map_or(Bound::Default, Bound::At),
+            None => scaled_size.or(stored_size).map_or(Limit::Default, Limit::Value),
         };
-        let age = match (age.unwrap_or(Bound::Default), size) {
-            (Bound::Default, Bound::Default) => return Ok(Some("default".to_owned())),
-            (Bound::Default, _) => Keep::bounds(self.general).0,
-            (Bound::None, _) => None,
-            (Bound::At(age), _) => Some(Duration::from_millis(age)),
+        let age = match (age.unwrap_or(Limit::Default), size) {
+            (Limit::Default, Limit::Default) => return Ok(Some("default".to_owned())),
+            (Limit::Default, _) => LogRetention::limits(self.default_retention).0,
+            (Limit::Unlimited, _) => None,
+            (Limit::Value(age), _) => Some(Duration::from_millis(age)),
         };
         let mut limits = Vec::new();
         if let Some(age) = age {
-            limits.push(exact(age));
+            limits.push(format_retention(age));
         }
         // As in Kafka, a topic that sets only `retention.ms` has no size limit.
-        if let Bound::At(bytes) = size {
+        if let Limit::Value(bytes) = size {
             limits.push(format!("{}B", bytes.max(1)));
         }
         Ok(Some(if limits.is_empty() { "all".to_owned() } else { limits.join(",") }))
@@ -287,7 +298,7 @@ impl<'w> Wishes<'w> {
 }
 
 /// Formats a retention period for the `keep` setting, in the largest unit that represents it exactly.
-fn exact(age: Duration) -> String {
+fn format_retention(age: Duration) -> String {
     let ms = milliseconds(age);
     let unit = [(86_400_000, "d"), (3_600_000, "h"), (1000, "s")]
         .into_iter()

@@ -7,71 +7,71 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use budget::Share;
+use budget::Reservation;
 use bytes::{BufMut, Bytes};
-use http_server::{Impatient, Seat};
-use kafka_wire::{Code, Node, Outcome};
+use http_server::{Slot, TimeoutSocket};
+use kafka_wire::{BrokerAddress, ErrorCode, KafkaResult};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-use crate::process::stop_signal::end_of;
-use crate::server::kafka::broker::{Broker, Caller, busy};
-use crate::server::kafka::produce::{BATCH_BYTES_MAX, COPIES};
-use crate::server::kafka::session::{EncodedResponse, Reply, Session};
-use crate::server::patience::{FIRST_BYTES, Upload, while_nobody_waits};
-use crate::server::refusals::Sender;
+use crate::process::stop_signal::wait_closed;
+use crate::server::kafka::broker::{Broker, Caller, busy_error};
+use crate::server::kafka::produce::{BATCH_BYTES_MAX, MEMORY_COPIES};
+use crate::server::kafka::session::{EncodedResponse, PendingResponse, Session};
+use crate::server::rejections::ClientInfo;
+use crate::server::timeouts::{UNRESERVED_PREFIX_BYTES, UploadTimer, response_timeouts};
 
 /// The request size limit exceeds the batch size limit, so that a slightly oversized batch gets an error response
 /// instead of a closed connection.
 const REQUEST_BYTES_MAX: usize = BATCH_BYTES_MAX + (4 << 20);
 
 /// The stricter request size limit and timeout for clients that have not authenticated yet.
-const STRANGER_BYTES_MAX: usize = 16 << 10;
-const STRANGER_TIME_MAX: Duration = Duration::from_secs(10);
+const UNAUTHENTICATED_BYTES_MAX: usize = 16 << 10;
+const UNAUTHENTICATED_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The idle timeout of a connection. Clients close idle connections a minute earlier by default.
-const IDLE_MAX: Duration = Duration::from_mins(10);
+const IDLE_TIMEOUT: Duration = Duration::from_mins(10);
 
 /// The timeout for writing one response.
-const TRANSFER_MAX: Duration = Duration::from_mins(1);
+const WRITE_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// The maximum number of responses per connection that wait for the disk or for the client to read them.
-const REPLIES_MAX: usize = 64;
+const PENDING_RESPONSES_MAX: usize = 64;
 
 /// The first bytes of a TLS handshake.
 const TLS_HELLO: [u8; 2] = [0x16, 0x03];
 
-pub(super) async fn serve(broker: Arc<Broker>, socket: TcpStream, slot: Seat) {
+pub(super) async fn serve(broker: Arc<Broker>, socket: TcpStream, slot: Slot) {
     let Ok(local) = socket.local_addr() else { return };
     let Ok(peer) = socket.peer_addr() else { return };
     let _best_effort = socket.set_nodelay(true);
-    let node = Node { host: local.ip().to_canonical().to_string(), port: local.port() };
-    let budget = &broker.daemon.budget;
-    let socket = Impatient::new(socket, slot, while_nobody_waits([&budget.answers, &budget.bodies]));
-    let sender = Sender { address: Some(peer.ip().to_canonical()), ..Sender::default() };
+    let node = BrokerAddress { host: local.ip().to_canonical().to_string(), port: local.port() };
+    let budget = &broker.server.budget;
+    let socket = TimeoutSocket::new(socket, slot, response_timeouts([&budget.responses, &budget.bodies]));
+    let sender = ClientInfo { address: Some(peer.ip().to_canonical()), ..ClientInfo::default() };
     let mut caller = Caller {
         broker,
-        client: String::new(),
+        client_id: String::new(),
         peer: peer.ip().to_canonical(),
-        node,
+        broker_address: node,
         sender,
         alive: Arc::new(()),
     };
-    let Some(tls) = caller.broker.daemon.credentials.tls.as_ref().map(http_server::Tls::acceptor) else {
-        return converse(Session::new(caller), socket).await;
+    let Some(tls) = caller.broker.server.credentials.tls.as_ref().map(http_server::Tls::acceptor) else {
+        return run_session(Session::new(caller), socket).await;
     };
-    match timeout(STRANGER_TIME_MAX, tls.accept(socket)).await {
+    match timeout(UNAUTHENTICATED_TIMEOUT, tls.accept(socket)).await {
         Ok(Ok(socket)) => {
             // Advertise the SNI host name, because the certificate is valid for that name and not for the IP address.
             if let Some(name) = socket.get_ref().1.server_name() {
-                name.clone_into(&mut caller.node.host);
+                name.clone_into(&mut caller.broker_address.host);
             }
-            Box::pin(converse(Session::new(caller), socket)).await;
+            Box::pin(run_session(Session::new(caller), socket)).await;
         }
         Ok(Err(error)) if error.kind() == io::ErrorKind::InvalidData => {
-            caller.broker.say(format!(
+            caller.broker.log_rate_limited(format!(
                 "a Kafka client at {} was refused, because this daemon needs TLS: {error}",
                 caller.peer
             ));
@@ -80,17 +80,17 @@ pub(super) async fn serve(broker: Arc<Broker>, socket: TcpStream, slot: Seat) {
     }
 }
 
-async fn converse(mut session: Session, socket: impl AsyncRead + AsyncWrite) {
+async fn run_session(mut session: Session, socket: impl AsyncRead + AsyncWrite) {
     let (reader, mut writer) = tokio::io::split(socket);
-    let (replies, mut pending) = mpsc::channel::<Reply>(REPLIES_MAX);
+    let (replies, mut pending) = mpsc::channel::<PendingResponse>(PENDING_RESPONSES_MAX);
     let mut reader = BufReader::new(reader);
     let read = async {
-        let running = session.caller.broker.daemon.running();
+        let running = session.caller.broker.server.running();
         tokio::select! {
-            () = end_of(running) => {}
-            result = read_all(&mut session, &mut reader, &replies) => {
+            () = wait_closed(running) => {}
+            result = read_requests(&mut session, &mut reader, &replies) => {
                 if let Err(error) = result {
-                    session.caller.told(error);
+                    session.caller.log_error(error);
                 }
             }
         }
@@ -102,13 +102,13 @@ async fn converse(mut session: Session, socket: impl AsyncRead + AsyncWrite) {
         while let Some(reply) = pending.recv().await {
             let EncodedResponse { bytes, is_last, reservation: _reservation } = reply.await;
             let send = async { writer.write_all(&bytes).await.and(writer.flush().await) };
-            let is_sent = is_open && matches!(timeout(TRANSFER_MAX, send).await, Ok(Ok(())));
+            let is_sent = is_open && matches!(timeout(WRITE_TIMEOUT, send).await, Ok(Ok(())));
             if is_open && (is_last || !is_sent) {
                 is_open = false;
                 pending.close();
             }
         }
-        let _best_effort = timeout(STRANGER_TIME_MAX, writer.shutdown()).await;
+        let _best_effort = timeout(UNAUTHENTICATED_TIMEOUT, writer.shutdown()).await;
     };
     tokio::join!(read, write);
     // Drain unread requests. Closing a socket with unread data sends a TCP reset, and the client could lose its last
@@ -118,11 +118,11 @@ async fn converse(mut session: Session, socket: impl AsyncRead + AsyncWrite) {
 }
 
 /// Reads and handles requests until the connection should close.
-async fn read_all(
+async fn read_requests(
     session: &mut Session,
     reader: &mut (impl AsyncRead + Unpin),
-    replies: &mpsc::Sender<Reply>,
-) -> Outcome<()> {
+    replies: &mpsc::Sender<PendingResponse>,
+) -> KafkaResult<()> {
     // Reserve the queue slot first, so that every append that starts has a response that will be awaited.
     while let Ok(permit) = replies.reserve().await {
         let next = tokio::select! {
@@ -137,8 +137,8 @@ async fn read_all(
         }
         // Backpressure: after a large response, wait for the queue to drain, so that a client that does not read cannot
         // pile up responses.
-        if session.has_long_reply {
-            drop(replies.reserve_many(REPLIES_MAX).await);
+        if session.last_response_was_large {
+            drop(replies.reserve_many(PENDING_RESPONSES_MAX).await);
         }
     }
     Ok(())
@@ -148,38 +148,39 @@ async fn read_all(
 async fn read_request(
     session: &Session,
     reader: &mut (impl AsyncRead + Unpin),
-) -> Outcome<Option<(Bytes, Share)>> {
-    let (bytes_max, idle_max) = if session.is_stranger() {
-        (STRANGER_BYTES_MAX, STRANGER_TIME_MAX)
+) -> KafkaResult<Option<(Bytes, Reservation)>> {
+    let (bytes_max, idle_max) = if session.is_unauthenticated() {
+        (UNAUTHENTICATED_BYTES_MAX, UNAUTHENTICATED_TIMEOUT)
     } else {
-        (REQUEST_BYTES_MAX, IDLE_MAX)
+        (REQUEST_BYTES_MAX, IDLE_TIMEOUT)
     };
     let Ok(Ok(len)) = timeout(idle_max, reader.read_u32()).await else { return Ok(None) };
     if len.to_be_bytes().starts_with(&TLS_HELLO) {
-        return Err(Code::InvalidRequest.because("it uses TLS, and this daemon has no --tls-cert"));
+        return Err(ErrorCode::InvalidRequest.with_message("it uses TLS, and this daemon has no --tls-cert"));
     }
     let len = len as usize;
     if len > bytes_max {
-        return Err(Code::MessageTooLarge
-            .because(format!("a request has at most {bytes_max} bytes, or this is not Kafka's protocol")));
+        return Err(ErrorCode::MessageTooLarge.with_message(format!(
+            "a request has at most {bytes_max} bytes, or this is not Kafka's protocol"
+        )));
     }
-    let pool = &session.caller.broker.daemon.budget.bodies;
-    let mut reservation = Share::default();
-    let mut upload = Upload::default();
-    let mut request = Vec::with_capacity(len.min(FIRST_BYTES));
+    let pool = &session.caller.broker.server.budget.bodies;
+    let mut reservation = Reservation::default();
+    let mut upload = UploadTimer::default();
+    let mut request = Vec::with_capacity(len.min(UNRESERVED_PREFIX_BYTES));
     while request.len() < len {
-        let is_large = request.len() >= FIRST_BYTES;
+        let is_large = request.len() >= UNRESERVED_PREFIX_BYTES;
         if is_large && reservation.bytes() == 0 {
-            pool.grow(&mut reservation, COPIES * len).await.map_err(busy)?;
+            pool.grow(&mut reservation, MEMORY_COPIES * len).await.map_err(busy_error)?;
             request.reserve_exact(len - request.len());
         }
-        let target_len = if is_large { len } else { len.min(FIRST_BYTES) };
+        let target_len = if is_large { len } else { len.min(UNRESERVED_PREFIX_BYTES) };
         let remaining = target_len - request.len();
         match upload
-            .next(is_large.then_some(pool), reader.read_buf(&mut (&mut request).limit(remaining)))
+            .read(is_large.then_some(pool), reader.read_buf(&mut (&mut request).limit(remaining)))
             .await
         {
-            Some(Ok(read @ 1..)) => upload.note(read),
+            Some(Ok(read @ 1..)) => upload.record_bytes(read),
             _ => return Ok(None),
         }
     }

@@ -4,14 +4,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use budget::Share;
-use kafka_wire::{Code, Fetched, FetchedTopic, Fetching, Outcome, Question, Refusal, Wanted};
-use streams::{Mark, Stream, Topic};
+use budget::Reservation;
+use kafka_wire::{
+    ErrorCode, FetchPartition, FetchRequest, FetchTopic, FetchedPartition, FetchedTopic, KafkaError,
+    KafkaResult,
+};
+use streams::{IndexEntry, Stream, Topic};
 use tokio::time::{Instant, sleep_until};
 
-use crate::server::kafka::broker::{Caller, refusal};
-use crate::server::kafka::scan::{Filling, Part, scan};
-use crate::server::kafka::watch::Watch;
+use crate::server::kafka::broker::{Caller, to_kafka_error};
+use crate::server::kafka::fetch_cache::FetchCache;
+use crate::server::kafka::scan::{FetchProgress, PartitionCursor, scan};
 
 /// The size limit of a Fetch response. Only its first record may exceed it.
 const RESPONSE_BYTES_MAX: usize = 2 << 20;
@@ -20,19 +23,19 @@ const RESPONSE_BYTES_MAX: usize = 2 << 20;
 const WAIT_MAX: Duration = Duration::from_secs(30);
 
 /// The minimum interval between rereads while a fetch has some records, but fewer than `min_bytes`.
-const READ_AGAIN_AFTER: Duration = Duration::from_millis(20);
+const REREAD_INTERVAL: Duration = Duration::from_millis(20);
 
 /// One topic of a Fetch request, resolved to its stream.
-struct Asked {
-    stream: Outcome<Stream>,
-    partitions: Vec<(i32, Wanted)>,
+struct TopicFetch {
+    stream: KafkaResult<Stream>,
+    partitions: Vec<(i32, FetchPartition)>,
 }
 
 /// The results for the partitions of one topic, and for all topics of a request.
-type Answers = Vec<(i32, Outcome<Fetched>)>;
-type Found = Vec<Arc<FetchedTopic>>;
+type PartitionResults = Vec<(i32, KafkaResult<FetchedPartition>)>;
+type TopicResponses = Vec<Arc<FetchedTopic>>;
 
-fn bytes(count: i32) -> usize {
+fn to_usize(count: i32) -> usize {
     count.try_into().unwrap_or(0)
 }
 
@@ -40,22 +43,25 @@ fn bytes(count: i32) -> usize {
 /// the memory of the records.
 pub(super) async fn fetch(
     caller: &Caller,
-    cache: &mut Watch,
-    request: Fetching,
-    reservation: &mut Share,
-) -> Found {
-    let Fetching { wait_ms, bytes_min, bytes_max, topics } = request;
+    cache: &mut FetchCache,
+    request: FetchRequest,
+    reservation: &mut Reservation,
+) -> TopicResponses {
+    let FetchRequest { max_wait_ms: wait_ms, min_bytes: bytes_min, max_bytes: bytes_max, topics } = request;
     let deadline = Instant::now() + Duration::from_millis(wait_ms.try_into().unwrap_or(0)).min(WAIT_MAX);
-    let pool = &caller.broker.daemon.budget.answers;
-    cache.tidy(&caller.sender.rights);
+    let pool = &caller.broker.server.budget.responses;
+    cache.clear_if_stale(&caller.sender.permissions);
     let responses = loop {
-        let progress =
-            Filling::new(pool, std::mem::take(reservation), bytes(bytes_max).min(RESPONSE_BYTES_MAX));
-        let (responses, progress) = read_all(caller, cache, &topics, progress).await;
+        let progress = FetchProgress::new(
+            pool,
+            std::mem::take(reservation),
+            to_usize(bytes_max).min(RESPONSE_BYTES_MAX),
+        );
+        let (responses, progress) = read_topics(caller, cache, &topics, progress).await;
         let written = progress.written;
         let has_failed = responses.iter().flat_map(|topic| &topic.1).any(|(_, result)| result.is_err());
         if written == 0
-            && let Some(needed) = progress.lacks
+            && let Some(needed) = progress.memory_needed
         {
             drop(progress);
             // Wait for memory. If none becomes available, respond without records, and the consumer fetches again.
@@ -64,47 +70,48 @@ pub(super) async fn fetch(
                 Err(_) => break responses,
             }
         }
-        if written >= bytes(bytes_min) || progress.is_cut || has_failed || Instant::now() >= deadline {
-            *reservation = progress.share;
+        if written >= to_usize(bytes_min) || progress.is_truncated || has_failed || Instant::now() >= deadline
+        {
+            *reservation = progress.reservation;
             break responses;
         }
         drop(responses);
         drop(progress);
         if written > 0 {
-            sleep_until(deadline.min(Instant::now() + READ_AGAIN_AFTER)).await;
+            sleep_until(deadline.min(Instant::now() + REREAD_INTERVAL)).await;
         }
         tokio::select! {
-            () = cache.any_change() => {}
+            () = cache.wait_for_change() => {}
             () = sleep_until(deadline) => {}
         }
     };
-    cache.tidy(&caller.sender.rights);
+    cache.clear_if_stale(&caller.sender.permissions);
     responses
 }
 
 /// Reads all topics of a fetch once. Only topics that need the log to be read use a blocking thread.
-async fn read_all(
+async fn read_topics(
     caller: &Caller,
-    cache: &mut Watch,
-    topics: &[Question],
-    mut progress: Filling,
-) -> (Found, Filling) {
-    let mut responses: Found = Vec::with_capacity(topics.len());
+    cache: &mut FetchCache,
+    topics: &[FetchTopic],
+    mut progress: FetchProgress,
+) -> (TopicResponses, FetchProgress) {
+    let mut responses: TopicResponses = Vec::with_capacity(topics.len());
     let mut unread = Vec::new();
     for (index, request) in topics.iter().enumerate() {
-        if let Some(cached) = cache.quiet(request) {
+        if let Some(cached) = cache.get(request) {
             responses.push(cached);
             continue;
         }
         let name = request.topic();
-        let stream = caller.stream_to_read(name);
+        let stream = caller.readable_stream(name);
         if let Ok(stream) = &stream {
-            cache.begin(name, stream);
+            cache.subscribe(name, stream);
         }
-        let fetch = Asked { stream, partitions: request.partitions() };
-        if let Some(results) = fetch.at_once(caller) {
+        let fetch = TopicFetch { stream, partitions: request.partitions() };
+        if let Some(results) = fetch.try_without_reading(caller) {
             let response = Arc::new((name.to_owned(), results));
-            cache.keep(request, &response);
+            cache.insert(request, &response);
             responses.push(response);
         } else {
             unread.push((index, name.to_owned(), fetch));
@@ -123,82 +130,96 @@ async fn read_all(
         }
         (responses, progress)
     };
-    caller.in_thread(read).await
+    caller.run_blocking(read).await
 }
 
-impl Asked {
+impl TopicFetch {
     /// The non-blocking fast path. Returns `None` if the log has to be read.
-    fn at_once(&self, caller: &Caller) -> Option<Answers> {
+    fn try_without_reading(&self, caller: &Caller) -> Option<PartitionResults> {
         let stream = match &self.stream {
             Ok(stream) => stream,
             Err(error) => return Some(self.fail_all(error)),
         };
-        let topic = stream.topic_at_once()?;
-        let cursors = self.parts(caller, stream, &topic);
-        cursors.iter().flatten().all(|cursor| !cursor.is_open).then(|| self.answers(caller, &topic, cursors))
+        let topic = stream.cached_topic()?;
+        let cursors = self.open_cursors(caller, stream, &topic);
+        cursors.iter().flatten().all(|cursor| !cursor.is_open).then(|| self.finish(caller, &topic, cursors))
     }
 
-    fn fail_all(&self, error: &Refusal) -> Answers {
+    fn fail_all(&self, error: &KafkaError) -> PartitionResults {
         self.partitions.iter().map(|(index, _)| (*index, Err(error.clone()))).collect()
     }
 
     /// Reads the requested partitions from the log. Blocks the thread.
-    fn read(&self, caller: &Caller, progress: &mut Filling) -> Answers {
+    fn read(&self, caller: &Caller, progress: &mut FetchProgress) -> PartitionResults {
         let stream = match &self.stream {
             Ok(stream) => stream,
             Err(error) => return self.fail_all(error),
         };
         let topic = match stream.topic() {
             Ok(topic) => topic,
-            Err(error) => return self.fail_all(&caller.told(refusal(error))),
+            Err(error) => return self.fail_all(&caller.log_error(to_kafka_error(error))),
         };
         let erased = match stream.erased_records() {
             Ok(erased) => erased,
-            Err(error) => return self.fail_all(&caller.told(refusal(error))),
+            Err(error) => return self.fail_all(&caller.log_error(to_kafka_error(error))),
         };
-        let mut cursors = self.parts(caller, stream, &topic);
+        let mut cursors = self.open_cursors(caller, stream, &topic);
         let mut open: Vec<_> = cursors.iter_mut().flatten().filter(|cursor| cursor.is_open).collect();
         scan(&topic, &erased, &mut open, progress);
-        if let Some(furthest) = open.iter().map(|cursor| cursor.from.id()).max() {
-            stream.note_got(&topic, furthest);
+        if let Some(furthest) = open.iter().map(|cursor| cursor.position.id()).max() {
+            stream.record_delivered(&topic, furthest);
         }
         if topic.partitions > 1 {
-            open.dedup_by_key(|cursor| cursor.from.id());
-            stream.remember(&topic, open.iter().map(|cursor| Mark::clone(&cursor.from)).collect());
+            open.dedup_by_key(|cursor| cursor.position.id());
+            stream.cache_cursors(
+                &topic,
+                open.iter().map(|cursor| IndexEntry::clone(&cursor.position)).collect(),
+            );
         }
-        self.answers(caller, &topic, cursors)
+        self.finish(caller, &topic, cursors)
     }
 
-    fn parts(&self, caller: &Caller, stream: &Stream, topic: &Topic) -> Vec<Outcome<Part>> {
-        let open_cursor = |(index, request): &(i32, Wanted)| {
-            let partition = caller.partition_among(stream, topic.partitions, *index)?;
+    fn open_cursors(
+        &self,
+        caller: &Caller,
+        stream: &Stream,
+        topic: &Topic,
+    ) -> Vec<KafkaResult<PartitionCursor>> {
+        let open_cursor = |(index, request): &(i32, FetchPartition)| {
+            let partition = caller.validate_partition(stream, topic.partitions, *index)?;
             // On this error, the client sends `OffsetForLeaderEpoch`, and so detects whether records that it has read
             // were truncated.
-            if request.epoch.is_some_and(|epoch| epoch < topic.first_epoch) {
-                return Err(Code::FencedLeaderEpoch.because("the topic has a later epoch"));
+            if request.current_leader_epoch.is_some_and(|epoch| epoch < topic.first_epoch) {
+                return Err(ErrorCode::FencedLeaderEpoch.with_message("the topic has a later epoch"));
             }
             let offsets = topic.offsets(partition);
-            let offset = u64::try_from(request.offset)
+            let offset = u64::try_from(request.fetch_offset)
                 .ok()
                 .filter(|offset| (offsets.start..=offsets.end).contains(offset));
-            let offset =
-                offset.ok_or_else(|| Code::OffsetOutOfRange.because("the partition has no such offset"))?;
-            let cursor = Part::new(topic, partition, offset, bytes(request.bytes_max));
-            stream.note_reading(&caller.alive, partition, cursor.from.id());
+            let offset = offset.ok_or_else(|| {
+                ErrorCode::OffsetOutOfRange.with_message("the partition has no such offset")
+            })?;
+            let cursor = PartitionCursor::new(topic, partition, offset, to_usize(request.max_bytes));
+            stream.record_fetch_position(&caller.alive, partition, cursor.position.id());
             Ok(cursor)
         };
         self.partitions.iter().map(open_cursor).collect()
     }
 
-    fn answers(&self, caller: &Caller, topic: &Topic, cursors: Vec<Outcome<Part>>) -> Answers {
-        let finish = |cursor: Part| {
-            if let Some(error) = cursor.failure {
-                return Err(caller.told(error));
+    fn finish(
+        &self,
+        caller: &Caller,
+        topic: &Topic,
+        cursors: Vec<KafkaResult<PartitionCursor>>,
+    ) -> PartitionResults {
+        let finish = |cursor: PartitionCursor| {
+            if let Some(error) = cursor.error {
+                return Err(caller.log_error(error));
             }
             let offsets = topic.offsets(cursor.partition);
-            Ok(Fetched {
-                start: offsets.start.cast_signed(),
-                end: offsets.end.cast_signed(),
+            Ok(FetchedPartition {
+                log_start_offset: offsets.start.cast_signed(),
+                high_watermark: offsets.end.cast_signed(),
                 records: cursor.writer.finish(),
             })
         };

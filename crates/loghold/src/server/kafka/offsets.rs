@@ -1,77 +1,89 @@
 //! Handles `OffsetCommit`, `OffsetFetch` and `OffsetDelete`.
 
 use futures_util::future::join_all;
-use kafka_wire::{Code, CommittedOffset, Committing, Member, Outcome, Refusal, Response, Topics};
-use streams::{CommitGroup, Error, GroupCommitted, GroupPosition, Offset, Offsets, To};
+use kafka_wire::{
+    CommittedOffset, ErrorCode, KafkaError, KafkaResult, MemberIdentity, OffsetCommitPartition, PerPartition,
+    Response,
+};
+use streams::{CommitGroup, Error, GroupCommitted, GroupOffsets, GroupPosition, OffsetCommit, Target};
 
-use crate::server::kafka::broker::{Caller, refusal};
-use crate::server::kafka::meetings::{expect_welcome, with_group};
-use crate::server::kafka::positions::EARLIEST;
-use crate::server::rights::Scope;
+use crate::server::kafka::broker::{Caller, to_kafka_error};
+use crate::server::kafka::coordinator::{ensure_group_access, with_group};
+use crate::server::kafka::list_offsets::EARLIEST;
+use crate::server::permissions::Scope;
 
 /// The maximum number of topics of one request that are committed concurrently.
-const COMMITS_MAX: usize = 256;
+const CONCURRENT_COMMITS_MAX: usize = 256;
 
 /// The size limit for the metadata string of a commit, the same as Kafka's default.
-const TEXT_BYTES_MAX: usize = 4096;
+const METADATA_BYTES_MAX: usize = 4096;
 
 /// Means "no committed offset". Clients commit this value, or [`EARLIEST`], to reset a group.
 const NO_OFFSET: i64 = -1;
 
 /// Maps a stream error to an error of the group APIs, and logs it. Storage errors become `CoordinatorNotAvailable`,
 /// which clients retry.
-pub(super) fn of_storage(caller: &Caller, error: Error) -> Refusal {
-    let error = refusal(error);
-    caller.told(match error.code {
-        Code::KafkaStorageError => Code::CoordinatorNotAvailable.because(error.why),
-        Code::MessageTooLarge => Code::PolicyViolation.because(error.why),
+pub(super) fn to_coordinator_error(caller: &Caller, error: Error) -> KafkaError {
+    let error = to_kafka_error(error);
+    caller.log_error(match error.code {
+        ErrorCode::KafkaStorageError => ErrorCode::CoordinatorNotAvailable.with_message(error.message),
+        ErrorCode::MessageTooLarge => ErrorCode::PolicyViolation.with_message(error.message),
         _ => error,
     })
 }
 
 /// Fails if the group has committed offsets only in topics that the client may not read, and so belongs to another tenant.
-pub(super) async fn ensure_not_of_others(caller: &Caller, group: &str) -> Outcome<()> {
-    if caller.sender.rights.has(Scope::Read) {
+pub(super) async fn ensure_not_foreign_group(caller: &Caller, group: &str) -> KafkaResult<()> {
+    if caller.sender.permissions.allows_all(Scope::Read) {
         return Ok(());
     }
-    let consumer = streams::consumer_of(group);
+    let consumer = streams::consumer_for_group(group);
     let is_foreign = caller
-        .in_thread(move |caller| caller.sender.rights.is_group_of_others(&caller.broker.streams, &consumer))
+        .run_blocking(move |caller| {
+            caller.sender.permissions.is_foreign_group(&caller.broker.streams, &consumer)
+        })
         .await;
     if is_foreign {
         let message = format!(
             "the group {group:?} has offsets only in streams that this token may not read: choose another name"
         );
-        return Err(caller.told(Code::GroupAuthorizationFailed.because(message)));
+        return Err(caller.log_error(ErrorCode::GroupAuthorizationFailed.with_message(message)));
     }
     Ok(())
 }
 
 pub(super) async fn commit(
     caller: &Caller,
-    member: &Member,
-    offsets: Topics<Committing>,
-) -> Topics<Outcome<()>> {
-    let allowed = with_group(caller, &member.group, |group, now| group.expect_may_commit(member, now));
-    let allowed = ensure_not_of_others(caller, &member.group).await.and(allowed);
-    commit_all(caller, &member.group, offsets, |_| allowed.clone()).await
+    member: &MemberIdentity,
+    offsets: PerPartition<OffsetCommitPartition>,
+) -> PerPartition<KafkaResult<()>> {
+    let allowed = with_group(caller, &member.group_id, |group, now| group.validate_commit(member, now));
+    let allowed = ensure_not_foreign_group(caller, &member.group_id).await.and(allowed);
+    commit_all(caller, &member.group_id, offsets, |_| allowed.clone()).await
 }
 
-pub(super) async fn delete(caller: &Caller, group: &str, topics: Topics<()>) -> Outcome<Topics<Outcome<()>>> {
+pub(super) async fn delete(
+    caller: &Caller,
+    group: &str,
+    topics: PerPartition<()>,
+) -> KafkaResult<PerPartition<KafkaResult<()>>> {
     let (has_members, subscribed) =
-        with_group(caller, group, |group, _| Ok((!group.is_empty(), group.topics())))?;
-    let subscribed = subscribed.ok_or_else(|| Code::NonEmptyGroup.because("the group has members"))?;
+        with_group(caller, group, |group, _| Ok((!group.is_empty(), group.subscribed_topics())))?;
+    let subscribed =
+        subscribed.ok_or_else(|| ErrorCode::NonEmptyGroup.with_message("the group has members"))?;
     if !has_members && !caller.broker.streams.groups().iter().any(|known| known == group) {
-        return Err(Code::GroupIdNotFound.because("there is no such group"));
+        return Err(ErrorCode::GroupIdNotFound.with_message("there is no such group"));
     }
-    let to_reset = |(index, ())| (index, Committing { offset: NO_OFFSET, epoch: None, text: String::new() });
+    let to_reset = |(index, ())| {
+        (index, OffsetCommitPartition { offset: NO_OFFSET, leader_epoch: None, metadata: String::new() })
+    };
     let offsets = topics
         .into_iter()
         .map(|(topic, partitions)| (topic, partitions.into_iter().map(to_reset).collect()))
         .collect();
     let allowed = |topic: &str| {
         if subscribed.contains(topic) {
-            Err(Code::GroupSubscribedToTopic.because("a member of the group reads this topic"))
+            Err(ErrorCode::GroupSubscribedToTopic.with_message("a member of the group reads this topic"))
         } else {
             Ok(())
         }
@@ -83,15 +95,15 @@ pub(super) async fn delete(caller: &Caller, group: &str, topics: Topics<()>) -> 
 async fn commit_all(
     caller: &Caller,
     group: &str,
-    offsets: Topics<Committing>,
-    allowed: impl Fn(&str) -> Outcome<()>,
-) -> Topics<Outcome<()>> {
+    offsets: PerPartition<OffsetCommitPartition>,
+    allowed: impl Fn(&str) -> KafkaResult<()>,
+) -> PerPartition<KafkaResult<()>> {
     let mut results = Vec::new();
     let mut remaining = offsets.into_iter().peekable();
     while remaining.peek().is_some() {
         let commits = remaining
             .by_ref()
-            .take(COMMITS_MAX)
+            .take(CONCURRENT_COMMITS_MAX)
             .map(|(topic, partitions)| commit_topic(caller, group, allowed(&topic), topic, partitions));
         results.extend(join_all(commits.collect::<Vec<_>>()).await);
     }
@@ -101,15 +113,15 @@ async fn commit_all(
 async fn commit_topic(
     caller: &Caller,
     group: &str,
-    allowed: Outcome<()>,
+    allowed: KafkaResult<()>,
     topic: String,
-    partitions: Vec<(i32, Committing)>,
-) -> (String, Vec<(i32, Outcome<()>)>) {
-    let stream = allowed.and_then(|()| caller.stream_to_read(&topic));
+    partitions: Vec<(i32, OffsetCommitPartition)>,
+) -> (String, Vec<(i32, KafkaResult<()>)>) {
+    let stream = allowed.and_then(|()| caller.readable_stream(&topic));
     let validate = |index, commit| {
-        let stream = stream.as_ref().map_err(Refusal::clone)?;
-        let partition = caller.partition_among(stream, stream.partitions(), index)?;
-        offset_of(partition, commit).map_err(|error| caller.told(error))
+        let stream = stream.as_ref().map_err(KafkaError::clone)?;
+        let partition = caller.validate_partition(stream, stream.partitions(), index)?;
+        parse_commit(partition, commit).map_err(|error| caller.log_error(error))
     };
     let mut offsets = Vec::new();
     let mut results = Vec::new();
@@ -126,16 +138,16 @@ async fn commit_topic(
         return (topic, results);
     }
     let submitted = results.iter_mut().map(|(_, result)| result).filter(|result| result.is_ok());
-    match caller.change(To::Name(&topic), CommitGroup { group: group.to_owned(), offsets }).await {
+    match caller.change(Target::Name(&topic), CommitGroup { group: group.to_owned(), offsets }).await {
         Ok(GroupCommitted { outcomes: stored, has_position }) => {
             for (result, stored) in submitted.zip(stored) {
-                *result = stored.map_err(|error| of_storage(caller, error));
+                *result = stored.map_err(|error| to_coordinator_error(caller, error));
             }
             match has_position {
                 [true, false] => {
-                    caller.tell_removed(&format!("the offset of the group {group:?} in the stream {topic}"));
+                    caller.log_deletion(&format!("the offset of the group {group:?} in the stream {topic}"));
                 }
-                [false, true] => caller.broker.daemon.notes().say(&format!(
+                [false, true] => caller.broker.server.notes().note(&format!(
                     "the stream {topic} keeps its records for the new group {group:?}, asked by {}",
                     caller.sender
                 )),
@@ -143,7 +155,7 @@ async fn commit_topic(
             }
         }
         Err(error) => {
-            let error = of_storage(caller, error);
+            let error = to_coordinator_error(caller, error);
             for result in submitted {
                 *result = Err(error.clone());
             }
@@ -152,34 +164,37 @@ async fn commit_topic(
     (topic, results)
 }
 
-fn offset_of(partition: u32, Committing { offset, epoch, text }: Committing) -> Outcome<Offset> {
-    if text.len() > TEXT_BYTES_MAX {
-        return Err(Code::OffsetMetadataTooLarge
-            .because(format!("the text of a commit has at most {TEXT_BYTES_MAX} bytes")));
+fn parse_commit(
+    partition: u32,
+    OffsetCommitPartition { offset, leader_epoch: epoch, metadata: text }: OffsetCommitPartition,
+) -> KafkaResult<OffsetCommit> {
+    if text.len() > METADATA_BYTES_MAX {
+        return Err(ErrorCode::OffsetMetadataTooLarge
+            .with_message(format!("the text of a commit has at most {METADATA_BYTES_MAX} bytes")));
     }
     let position = match offset {
-        NO_OFFSET => GroupPosition::Nowhere,
-        EARLIEST => GroupPosition::First,
-        ..EARLIEST => return Err(Code::OffsetOutOfRange.because(format!("{offset} is no offset"))),
-        offset => GroupPosition::Before(offset.unsigned_abs()),
+        NO_OFFSET => GroupPosition::Unset,
+        EARLIEST => GroupPosition::Earliest,
+        ..EARLIEST => return Err(ErrorCode::OffsetOutOfRange.with_message(format!("{offset} is no offset"))),
+        offset => GroupPosition::Offset(offset.unsigned_abs()),
     };
     // No record has leader epoch 0, and some clients send 0 for "unknown".
-    Ok(Offset { partition, position, epoch: epoch.filter(|epoch| *epoch > 0), text })
+    Ok(OffsetCommit { partition, position, leader_epoch: epoch.filter(|epoch| *epoch > 0), metadata: text })
 }
 
 /// Handles `OffsetFetch` for the given topics, or for all topics in which the group has offsets. Blocks the thread.
-pub(super) fn committed(caller: &Caller, group: &str, topics: Option<Topics<()>>) -> Response {
+pub(super) fn fetch_committed(caller: &Caller, group: &str, topics: Option<PerPartition<()>>) -> Response {
     let streams = &caller.broker.streams;
-    let mut status = expect_welcome(caller, group);
-    let mut read_offsets = |topic: &str| -> Outcome<Offsets> {
+    let mut status = ensure_group_access(caller, group);
+    let mut read_offsets = |topic: &str| -> KafkaResult<GroupOffsets> {
         status.clone()?;
-        caller.expect_for(Scope::Read, topic)?;
-        match streams.find(topic).and_then(|stream| stream.offsets_of(group)) {
+        caller.authorize_topic(Scope::Read, topic)?;
+        match streams.find(topic).and_then(|stream| stream.committed_offsets(group)) {
             Ok(offsets) => Ok(offsets),
-            Err(Error::NoStream(_) | Error::Invalid(_)) => Ok(Offsets::new()),
+            Err(Error::NoStream(_) | Error::Invalid(_)) => Ok(GroupOffsets::new()),
             // Fail the whole request. A client that mistook this for "no offset" would skip or reprocess records.
             Err(error) => {
-                let error = of_storage(caller, error);
+                let error = to_coordinator_error(caller, error);
                 status = Err(error.clone());
                 Err(error)
             }
@@ -192,8 +207,8 @@ pub(super) fn committed(caller: &Caller, group: &str, topics: Option<Topics<()>>
             // Deduplicate the partitions, so that a small request cannot amplify into many copies of long metadata.
             partitions.retain(|(index, ())| seen.insert((topic.clone(), *index)));
             let offsets = read_offsets(&topic);
-            let lookup = |index: i32| -> Outcome<CommittedOffset> {
-                let offsets = offsets.as_ref().map_err(Refusal::clone)?;
+            let lookup = |index: i32| -> KafkaResult<CommittedOffset> {
+                let offsets = offsets.as_ref().map_err(KafkaError::clone)?;
                 Ok(match u32::try_from(index).ok().and_then(|partition| offsets.get(&partition)) {
                     Some((offset, metadata)) => {
                         CommittedOffset { offset: offset.cast_signed(), metadata: metadata.clone() }
@@ -206,7 +221,7 @@ pub(super) fn committed(caller: &Caller, group: &str, topics: Option<Topics<()>>
         }
     } else {
         for stream in streams.named() {
-            if caller.sender.rights.has_for(Scope::Read, stream.name())
+            if caller.sender.permissions.allows(Scope::Read, stream.name())
                 && let Ok(offsets) = read_offsets(stream.name())
                 && !offsets.is_empty()
             {
@@ -217,5 +232,5 @@ pub(super) fn committed(caller: &Caller, group: &str, topics: Option<Topics<()>>
             }
         }
     }
-    Response::OffsetFetch { all: status, offsets: results }
+    Response::OffsetFetch { status, offsets: results }
 }

@@ -4,128 +4,153 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
-use budget::{Room, Share};
+use budget::{MemoryPool, Reservation};
 use chunk_store::is_given_up;
-use kafka_wire::{BatchWriter, Record, Refusal};
+use kafka_wire::{BatchWriter, KafkaError, Record};
 use rtrans::{Error, Reader, RecordBatch, RecordRef, TransId};
 use sealer::Envelope;
-use streams::{Epochs, ErasedRecords, Mark, Topic};
+use streams::{ErasedRecords, IndexEntry, LeaderEpochs, Topic};
 
-use crate::server::kafka::broker::refusal;
+use crate::server::kafka::broker::to_kafka_error;
 
 /// The approximate size of one read from the log. A larger record is read whole.
-const RUN_BYTES: usize = 256 << 10;
+const READ_BYTES: usize = 256 << 10;
 
 /// Once a response has records, the scan stops after skipping this many bytes of unrequested or erased records.
-const PASSED_BYTES_MAX: usize = 32 << 20;
+const SKIPPED_BYTES_MAX: usize = 32 << 20;
 
 /// Tracks the size and the memory of a Fetch response while it is being built.
-pub(super) struct Filling {
-    room: Room,
-    pub(super) share: Share,
+pub(super) struct FetchProgress {
+    pool: MemoryPool,
+    pub(super) reservation: Reservation,
     bytes_max: usize,
     pub(super) written: usize,
-    passed: usize,
+    skipped: usize,
     /// The size of a memory reservation that failed and thereby ended the scan.
-    pub(super) lacks: Option<usize>,
+    pub(super) memory_needed: Option<usize>,
     /// Whether available records were left out, in which case the fetch should not wait for more.
-    pub(super) is_cut: bool,
+    pub(super) is_truncated: bool,
     is_full: bool,
 }
 
 /// The read position and the output of one partition in a Fetch response.
-pub(super) struct Part {
+pub(super) struct PartitionCursor {
     pub(super) partition: u32,
     /// The offsets that remain to be read.
-    pub(super) left: Range<u64>,
+    pub(super) remaining: Range<u64>,
     /// The log position to read from. All remaining records of the partition are at or after it.
-    pub(super) from: Arc<Mark>,
+    pub(super) position: Arc<IndexEntry>,
     bytes_max: usize,
     pub(super) writer: BatchWriter,
-    pub(super) failure: Option<Refusal>,
+    pub(super) error: Option<KafkaError>,
     pub(super) is_open: bool,
 }
 
-impl Filling {
-    pub(super) fn new(pool: &Room, reservation: Share, bytes_max: usize) -> Filling {
-        Filling {
-            room: pool.clone(),
-            share: reservation,
+impl FetchProgress {
+    pub(super) fn new(pool: &MemoryPool, reservation: Reservation, bytes_max: usize) -> FetchProgress {
+        FetchProgress {
+            pool: pool.clone(),
+            reservation,
             bytes_max,
             written: 0,
-            passed: 0,
-            lacks: None,
-            is_cut: false,
+            skipped: 0,
+            memory_needed: None,
+            is_truncated: false,
             is_full: false,
         }
     }
 
     /// Reserves the memory to read a record of `len` bytes. Returns false if the response is full or the memory is not
     /// available. The record is in memory three times, and the response twice.
-    fn may_read(&mut self, len: usize) -> bool {
-        let bytes = 2 * self.written + 3 * len.max(RUN_BYTES);
+    fn try_reserve(&mut self, len: usize) -> bool {
+        let bytes = 2 * self.written + 3 * len.max(READ_BYTES);
         self.is_full |= self.written > 0
-            && (self.written + len > self.bytes_max + RUN_BYTES || self.passed > PASSED_BYTES_MAX);
-        if !self.is_full && !self.room.try_grow(&mut self.share, bytes) {
-            self.lacks = Some(bytes);
+            && (self.written + len > self.bytes_max + READ_BYTES || self.skipped > SKIPPED_BYTES_MAX);
+        if !self.is_full && !self.pool.try_grow(&mut self.reservation, bytes) {
+            self.memory_needed = Some(bytes);
             self.is_full = true;
         }
-        self.is_cut |= self.is_full;
+        self.is_truncated |= self.is_full;
         !self.is_full
     }
 
     /// Adds a record to a partition's batch. Returns false if it does not fit or has another leader epoch. The first
     /// record of a response ignores the size limits, because the consumer could otherwise never get past it.
-    fn add(&mut self, cursor: &mut Part, offset: u64, epoch: i32, record: RecordRef<'_>) -> bool {
+    fn add_record(
+        &mut self,
+        cursor: &mut PartitionCursor,
+        offset: u64,
+        epoch: i32,
+        record: RecordRef<'_>,
+    ) -> bool {
         let previous_len = cursor.writer.len();
         let response_limit = previous_len + self.bytes_max.saturating_sub(self.written);
         let bytes_max = if self.written == 0 { usize::MAX } else { response_limit.min(cursor.bytes_max) };
-        let is_same_epoch = cursor.writer.is_empty() || cursor.writer.epoch == epoch;
-        if !(is_same_epoch && cursor.writer.push(offset.cast_signed(), &as_sent(record), bytes_max)) {
-            self.is_cut = true;
+        let is_same_epoch = cursor.writer.is_empty() || cursor.writer.leader_epoch == epoch;
+        if !(is_same_epoch && cursor.writer.push(offset.cast_signed(), &to_kafka_record(record), bytes_max)) {
+            self.is_truncated = true;
             self.is_full |= is_same_epoch && response_limit <= cursor.bytes_max;
             return false;
         }
-        cursor.writer.epoch = epoch;
-        cursor.left.start = offset + 1;
+        cursor.writer.leader_epoch = epoch;
+        cursor.remaining.start = offset + 1;
         self.written += cursor.writer.len() - previous_len;
         true
     }
 
     /// Leaves an offset gap for an erased record, as Kafka's log compaction does, so that the consumer advances past
     /// it.
-    fn skip(&mut self, cursor: &mut Part, offset: u64, epoch: i32, record: RecordRef<'_>) -> bool {
-        let is_same_epoch = cursor.writer.is_empty() || cursor.writer.epoch == epoch;
+    fn skip_erased(
+        &mut self,
+        cursor: &mut PartitionCursor,
+        offset: u64,
+        epoch: i32,
+        record: RecordRef<'_>,
+    ) -> bool {
+        let is_same_epoch = cursor.writer.is_empty() || cursor.writer.leader_epoch == epoch;
         // Start a batch with a gap only if no offsets follow, because some clients fail on empty batches.
-        let is_covered = !cursor.writer.is_empty() || offset + 1 == cursor.left.end;
+        let is_covered = !cursor.writer.is_empty() || offset + 1 == cursor.remaining.end;
         if is_covered && !(is_same_epoch && cursor.writer.skip(offset.cast_signed())) {
-            self.is_cut = true;
+            self.is_truncated = true;
             return false;
         }
-        cursor.writer.epoch = epoch;
-        cursor.left.start = offset + 1;
+        cursor.writer.leader_epoch = epoch;
+        cursor.remaining.start = offset + 1;
         // Gaps do not count as written bytes, so they do not end a long poll. KafkaJS ignores empty batches, and would
         // fetch again in a busy loop.
-        self.passed += record.bytes.len();
+        self.skipped += record.bytes.len();
         true
     }
 }
 
-impl Part {
-    pub(super) fn new(topic: &Topic, partition: u32, offset: u64, bytes_max: usize) -> Part {
+impl PartitionCursor {
+    pub(super) fn new(topic: &Topic, partition: u32, offset: u64, bytes_max: usize) -> PartitionCursor {
         let left = offset..topic.offsets(partition).end;
-        let from = topic.before(partition, offset);
+        let from = topic.floor_entry(partition, offset);
         let is_open = !left.is_empty();
-        Part { partition, left, from, bytes_max, writer: BatchWriter::default(), failure: None, is_open }
+        PartitionCursor {
+            partition,
+            remaining: left,
+            position: from,
+            bytes_max,
+            writer: BatchWriter::default(),
+            error: None,
+            is_open,
+        }
     }
 
-    fn waits_at(&self, id: TransId) -> bool {
-        self.is_open && self.from.id() <= id
+    fn needs_record(&self, id: TransId) -> bool {
+        self.is_open && self.position.id() <= id
     }
 }
 
 /// Reads records into the cursors, and leaves each cursor at the position where it stopped. Blocks the thread.
-pub(super) fn scan(topic: &Topic, erased: &ErasedRecords, cursors: &mut [&mut Part], progress: &mut Filling) {
+pub(super) fn scan(
+    topic: &Topic,
+    erased: &ErasedRecords,
+    cursors: &mut [&mut PartitionCursor],
+    progress: &mut FetchProgress,
+) {
     let epochs = topic.epochs();
     let mut cursor_by_partition = vec![None; topic.partitions as usize];
     for (index, cursor) in cursors.iter_mut().enumerate() {
@@ -134,23 +159,27 @@ pub(super) fn scan(topic: &Topic, erased: &ErasedRecords, cursors: &mut [&mut Pa
             .get_mut(cursor.partition as usize)
             .is_some_and(|first| *first.get_or_insert(index) == index);
     }
-    while let Some(from) =
-        cursors.iter().filter(|cursor| cursor.is_open).map(|cursor| &cursor.from).min_by_key(|from| from.id())
+    while let Some(from) = cursors
+        .iter()
+        .filter(|cursor| cursor.is_open)
+        .map(|cursor| &cursor.position)
+        .min_by_key(|from| from.id())
     {
-        let mut position = Mark::clone(from);
-        let result = read_on(topic, erased, &mut position, cursors, &cursor_by_partition, &epochs, progress);
+        let mut position = IndexEntry::clone(from);
+        let result =
+            read_from(topic, erased, &mut position, cursors, &cursor_by_partition, &epochs, progress);
         let position = Arc::new(position);
-        let is_transient = result.as_ref().is_err_and(is_passing);
-        let result = result.map_err(|error| refusal(error.into()));
-        for cursor in cursors.iter_mut().filter(|cursor| cursor.waits_at(position.id())) {
-            cursor.from = Arc::clone(&position);
+        let is_transient = result.as_ref().is_err_and(is_concurrent_change);
+        let result = result.map_err(|error| to_kafka_error(error.into()));
+        for cursor in cursors.iter_mut().filter(|cursor| cursor.needs_record(position.id())) {
+            cursor.position = Arc::clone(&position);
             cursor.is_open = false;
             match &result {
                 Err(error) if !is_transient && cursor.writer.is_empty() => {
-                    cursor.failure = Some(error.clone());
+                    cursor.error = Some(error.clone());
                 }
                 // Return the records so far. The next fetch hits the error again, or checks whether its offset still exists.
-                Err(_) => progress.is_cut = true,
+                Err(_) => progress.is_truncated = true,
                 Ok(()) => {}
             }
         }
@@ -158,54 +187,54 @@ pub(super) fn scan(topic: &Topic, erased: &ErasedRecords, cursors: &mut [&mut Pa
 }
 
 /// Returns whether a read failed only because the log was trimmed or rolled back concurrently.
-fn is_passing(error: &Error) -> bool {
+fn is_concurrent_change(error: &Error) -> bool {
     matches!(error, Error::Trimmed { .. } | Error::RolledBack { .. } | Error::BeyondEnd { .. })
 }
 
 /// Reads the log sequentially from `position`, for as long as an open cursor needs the next record.
-fn read_on(
+fn read_from(
     topic: &Topic,
     erased: &ErasedRecords,
-    position: &mut Mark,
-    cursors: &mut [&mut Part],
+    position: &mut IndexEntry,
+    cursors: &mut [&mut PartitionCursor],
     cursor_by_partition: &[Option<usize>],
-    epochs: &Epochs,
-    progress: &mut Filling,
+    epochs: &LeaderEpochs,
+    progress: &mut FetchProgress,
 ) -> Result<(), Error> {
-    let mut batches = without_given_up(&topic.log, position.id()..topic.ids().end);
-    while position.id() < topic.ids().end && cursors.iter().any(|cursor| cursor.waits_at(position.id())) {
+    let mut batches = batches_skipping_lost(&topic.log, position.id()..topic.ids().end);
+    while position.id() < topic.ids().end && cursors.iter().any(|cursor| cursor.needs_record(position.id())) {
         let len = topic.log.peek(position.id()).map_or(0, |record| record.len);
-        if !progress.may_read(len) {
+        if !progress.try_reserve(len) {
             break;
         }
         let Some(batch) = batches.next() else { break };
         for record in batch?.records() {
-            let (partition, offset) = position.place_of(record);
+            let (partition, offset) = position.partition_and_offset(record);
             if let Some(&Some(index)) = cursor_by_partition.get(partition as usize)
                 && let Some(cursor) = cursors.get_mut(index)
                 && cursor.is_open
-                && cursor.left.contains(&offset)
+                && cursor.remaining.contains(&offset)
             {
-                let epoch = epochs.of_record(record.id);
+                let epoch = epochs.epoch_of(record.id);
                 let is_added = if erased.contains(record.id) {
-                    progress.skip(cursor, offset, epoch, record)
+                    progress.skip_erased(cursor, offset, epoch, record)
                 } else {
-                    progress.add(cursor, offset, epoch, record)
+                    progress.add_record(cursor, offset, epoch, record)
                 };
                 if !is_added {
                     if progress.is_full {
                         return Ok(());
                     }
-                    cursor.from = Arc::new(position.clone());
+                    cursor.position = Arc::new(position.clone());
                     cursor.is_open = false;
-                } else if cursor.left.is_empty() {
-                    cursor.from = topic.before(partition, cursor.left.end);
+                } else if cursor.remaining.is_empty() {
+                    cursor.position = topic.floor_entry(partition, cursor.remaining.end);
                     cursor.is_open = false;
                 }
             } else {
-                progress.passed += record.bytes.len();
+                progress.skipped += record.bytes.len();
             }
-            position.pass(record.id, (partition, offset));
+            position.advance_past(record.id, (partition, offset));
         }
     }
     Ok(())
@@ -213,7 +242,7 @@ fn read_on(
 
 /// Iterates over the log, and skips corrupt records that an operator has marked as lost. Clients treat the offset gaps
 /// like those of a compacted topic.
-pub(super) fn without_given_up(
+pub(super) fn batches_skipping_lost(
     log: &Reader,
     ids: Range<TransId>,
 ) -> impl Iterator<Item = Result<RecordBatch, Error>> {
@@ -233,13 +262,13 @@ pub(super) fn without_given_up(
 
 /// Converts a log record to a Kafka record. A record without an envelope, such as one appended over HTTP, has only a
 /// value, and its append time as its timestamp.
-pub(super) fn as_sent(record: RecordRef<'_>) -> Record<'_> {
+pub(super) fn to_kafka_record(record: RecordRef<'_>) -> Record<'_> {
     if let Some(Envelope { value, key, headers, sent_at_ms, .. }) =
         Envelope::read(record.type_no, record.bytes)
     {
-        return Record { time: sent_at_ms.unwrap_or(-1), key, value, headers };
+        return Record { timestamp: sent_at_ms.unwrap_or(-1), key, value, headers };
     }
     let since_epoch = record.appended_at.and_then(|time| time.duration_since(UNIX_EPOCH).ok());
     let time = since_epoch.map_or(-1, |since_epoch| quantity::milliseconds(since_epoch).cast_signed());
-    Record { time, value: Some(record.bytes), ..Record::default() }
+    Record { timestamp: time, value: Some(record.bytes), ..Record::default() }
 }

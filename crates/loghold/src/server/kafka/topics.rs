@@ -1,37 +1,42 @@
 //! Handles the topic APIs: `Metadata`, creating and deleting topics, adding partitions, and describing and altering
 //! configs.
 
-use kafka_wire::{Alteration, Code, Config, Listed, NewTopic, Operation, Outcome, Refusal, Resource};
+use kafka_wire::{
+    AlterConfigsResource, ConfigEntry, ConfigOperation, ConfigResource, ErrorCode, KafkaError, KafkaResult,
+    NewTopic, TopicMetadata,
+};
 use streams::{
-    Consent, Error, InForce, Make, Remove, Set, Setting, Stream, To, expect_stream_name, parse_partitions,
+    Confirmation, Create, EffectiveSettings, Error, Remove, Setting, Stream, Target, UpdateSettings,
+    ensure_stream_name, parse_partitions,
 };
 
-use crate::server::kafka::broker::{Caller, refusal};
-use crate::server::kafka::configs::{NO_REPLICAS, Wishes, of_broker, of_topic};
-use crate::server::rights::Scope;
+use crate::server::kafka::broker::{Caller, to_kafka_error};
+use crate::server::kafka::configs::{ConfigUpdate, REPLICATION_UNSUPPORTED, broker_configs, topic_configs};
+use crate::server::permissions::Scope;
 
 /// The partition count or replication factor with which a client requests the broker's default.
-const DEFAULT: i32 = -1;
+const BROKER_DEFAULT: i32 = -1;
 
 /// A result for each topic name.
-type Outcomes<T = ()> = Vec<(String, Outcome<T>)>;
+type TopicResults<T = ()> = Vec<(String, KafkaResult<T>)>;
 
-fn listed(stream: &Stream) -> Listed {
-    Listed { partitions: stream.partitions().cast_signed(), epoch: stream.epoch() }
+fn topic_metadata(stream: &Stream) -> TopicMetadata {
+    TopicMetadata { partitions: stream.partitions().cast_signed(), leader_epoch: stream.leader_epoch() }
 }
 
 fn default_partitions(caller: &Caller) -> u32 {
-    caller.broker.daemon.now().chosen.arguments.kafka_partitions.unwrap_or(1)
+    caller.broker.server.current().config.arguments.kafka_partitions.unwrap_or(1)
 }
 
 /// Returns whether a replication factor above 1 is accepted. It promises that records survive the loss of a disk, so it
 /// needs `--ack bucket` or an explicit opt-in.
 fn accepts_replicas(caller: &Caller) -> bool {
-    caller.broker.streams.holds_answers() || caller.broker.daemon.now().chosen.arguments.kafka_accept_replicas
+    caller.broker.streams.acks_from_bucket()
+        || caller.broker.server.current().config.arguments.kafka_accept_replicas
 }
 
-fn partitions_of(count: i32) -> Outcome<u32> {
-    parse_partitions(&count.to_string()).map_err(|message| Code::InvalidPartitions.because(message))
+fn validate_partition_count(count: i32) -> KafkaResult<u32> {
+    parse_partitions(&count.to_string()).map_err(|message| ErrorCode::InvalidPartitions.with_message(message))
 }
 
 /// Handles `Metadata`. Auto-creates missing topics if the client allows it and has the append scope. Without `names`,
@@ -40,26 +45,29 @@ pub(super) async fn metadata(
     caller: &Caller,
     names: Option<Vec<String>>,
     may_create: bool,
-) -> Outcomes<Listed> {
+) -> TopicResults<TopicMetadata> {
     let streams = &caller.broker.streams;
     let mut results = Vec::new();
     let Some(names) = names else {
-        let visible = streams.named().into_iter().filter(|stream| caller.sender.rights.sees(stream.name()));
-        return visible.map(|stream| (stream.name().to_owned(), Ok(listed(&stream)))).collect();
+        let visible =
+            streams.named().into_iter().filter(|stream| caller.sender.permissions.can_see(stream.name()));
+        return visible.map(|stream| (stream.name().to_owned(), Ok(topic_metadata(&stream)))).collect();
     };
     // Deduplicate the names, so that a small request cannot amplify into many copies of a large topic.
     let mut seen = std::collections::HashSet::new();
     for name in names.into_iter().filter(|name| seen.insert(name.clone())) {
-        if let Err(error) = expect_visible(caller, &name) {
+        if let Err(error) = ensure_visible(caller, &name) {
             // Count this as a rejected produce, because the producer gives up here without sending any records.
-            if may_create && caller.sender.rights.has_for_some(Scope::Append) {
-                caller.count_refused(&name, &error);
+            if may_create && caller.sender.permissions.allows_any(Scope::Append) {
+                caller.count_rejection(&name, &error);
             }
             results.push((name, Err(error)));
             continue;
         }
         let found = match streams.find(&name) {
-            Err(Error::NoStream(_)) if may_create && caller.sender.rights.has_for(Scope::Append, &name) => {
+            Err(Error::NoStream(_))
+                if may_create && caller.sender.permissions.allows(Scope::Append, &name) =>
+            {
                 let count = default_partitions(caller);
                 let mut settings = Vec::new();
                 if count > 1
@@ -67,31 +75,36 @@ pub(super) async fn metadata(
                 {
                     settings.push(setting);
                 }
-                streams.change(To::Name(&name), Make(settings)).await.and_then(|()| streams.find(&name))
+                streams.change(Target::Name(&name), Create(settings)).await.and_then(|()| streams.find(&name))
             }
             found => found,
         };
-        let result = found.map(|stream| listed(&stream)).map_err(refusal).map_err(|error| match error.code {
-            Code::UnknownTopicOrPartition => error,
-            // Clients retry on `LeaderNotAvailable`, but give up on other errors.
-            Code::KafkaStorageError => caller.told(Code::LeaderNotAvailable.because(error.why)),
-            _ => caller.told(error),
-        });
+        let result =
+            found.map(|stream| topic_metadata(&stream)).map_err(to_kafka_error).map_err(|error| match error
+                .code
+            {
+                ErrorCode::UnknownTopicOrPartition => error,
+                // Clients retry on `LeaderNotAvailable`, but give up on other errors.
+                ErrorCode::KafkaStorageError => {
+                    caller.log_error(ErrorCode::LeaderNotAvailable.with_message(error.message))
+                }
+                _ => caller.log_error(error),
+            });
         results.push((name, result));
     }
     results
 }
 
 /// Fails unless the client's token has some scope for the topic. The error does not reveal whether the topic exists.
-fn expect_visible(caller: &Caller, topic: &str) -> Outcome<()> {
-    if !caller.sender.rights.sees(topic) {
+fn ensure_visible(caller: &Caller, topic: &str) -> KafkaResult<()> {
+    if !caller.sender.permissions.can_see(topic) {
         let message = format!("its token has no scope for the stream {topic}");
-        return Err(caller.told(Code::TopicAuthorizationFailed.because(message)));
+        return Err(caller.log_error(ErrorCode::TopicAuthorizationFailed.with_message(message)));
     }
     Ok(())
 }
 
-pub(super) async fn create(caller: &Caller, topics: Vec<NewTopic>, is_dry_run: bool) -> Outcomes {
+pub(super) async fn create(caller: &Caller, topics: Vec<NewTopic>, is_dry_run: bool) -> TopicResults {
     let mut results = Vec::new();
     for topic in topics {
         let result = create_topic(caller, &topic, is_dry_run).await;
@@ -100,36 +113,36 @@ pub(super) async fn create(caller: &Caller, topics: Vec<NewTopic>, is_dry_run: b
     results
 }
 
-async fn create_topic(caller: &Caller, topic: &NewTopic, is_dry_run: bool) -> Outcome<()> {
+async fn create_topic(caller: &Caller, topic: &NewTopic, is_dry_run: bool) -> KafkaResult<()> {
     let streams = &caller.broker.streams;
-    caller.expect_for(Scope::Append, &topic.name)?;
+    caller.authorize_topic(Scope::Append, &topic.name)?;
     let already_exists =
-        || Code::TopicAlreadyExists.because(format!("the topic {} exists already", topic.name));
+        || ErrorCode::TopicAlreadyExists.with_message(format!("the topic {} exists already", topic.name));
     if streams.find(&topic.name).is_ok() {
         // A retrying client treats `TopicAlreadyExists` as success, so first wait until the stream is in the bucket.
-        if streams.holds_answers() {
-            streams.change(To::Name(&topic.name), Make::default()).await.map_err(refusal)?;
+        if streams.acks_from_bucket() {
+            streams.change(Target::Name(&topic.name), Create::default()).await.map_err(to_kafka_error)?;
         }
         return Err(already_exists());
     }
-    let log_error = |error: Refusal| {
-        caller.told(error.code.because(format!("the topic {:?} was not made: {error}", topic.name)))
+    let log_error = |error: KafkaError| {
+        caller.log_error(error.code.with_message(format!("the topic {:?} was not made: {error}", topic.name)))
     };
-    expect_stream_name(&topic.name).map_err(refusal).map_err(log_error)?;
-    let settings = first_settings(caller, topic).map_err(log_error)?;
+    ensure_stream_name(&topic.name).map_err(to_kafka_error).map_err(log_error)?;
+    let settings = initial_settings(caller, topic).map_err(log_error)?;
     if is_dry_run {
         return Ok(());
     }
     streams
-        .change(To::Name(&topic.name), Make(settings.clone()))
+        .change(Target::Name(&topic.name), Create(settings.clone()))
         .await
-        .map_err(refusal)
+        .map_err(to_kafka_error)
         .map_err(log_error)?;
     // Another client may have created the topic concurrently, with different settings.
-    let created = in_force(caller, &topic.name)?;
+    let created = effective_settings(caller, &topic.name)?;
     let is_stored = |setting: &Setting| {
         let stored = created
-            .shown
+            .views
             .iter()
             .find(|actual| actual.name == setting.name())
             .and_then(|actual| actual.stored.as_deref());
@@ -138,49 +151,53 @@ async fn create_topic(caller: &Caller, topic: &NewTopic, is_dry_run: bool) -> Ou
     if settings.iter().all(is_stored) { Ok(()) } else { Err(already_exists()) }
 }
 
-fn first_settings(caller: &Caller, topic: &NewTopic) -> Outcome<Vec<Setting>> {
+fn initial_settings(caller: &Caller, topic: &NewTopic) -> KafkaResult<Vec<Setting>> {
     let streams = &caller.broker.streams;
-    let current = streams.in_force_for_new(&topic.name).map_err(refusal)?;
-    let default_retention = streams.keep();
-    let mut update = Wishes::new(&current, &default_retention, accepts_replicas(caller));
-    update.partitions = if topic.partitions == DEFAULT {
+    let current = streams.effective_settings_for_new(&topic.name).map_err(to_kafka_error)?;
+    let default_retention = streams.default_log_retention();
+    let mut update = ConfigUpdate::new(&current, &default_retention, accepts_replicas(caller));
+    update.partitions = if topic.partitions == BROKER_DEFAULT {
         default_partitions(caller)
     } else {
-        partitions_of(topic.partitions)?
+        validate_partition_count(topic.partitions)?
     };
-    match i32::from(topic.replicas) {
-        DEFAULT | 1 => {}
+    match i32::from(topic.replication_factor) {
+        BROKER_DEFAULT | 1 => {}
         2.. if accepts_replicas(caller) => {}
-        2.. => return Err(Code::InvalidReplicationFactor.because(NO_REPLICAS)),
-        _ => return Err(Code::InvalidReplicationFactor.because("the replication factor is at least 1")),
+        2.. => return Err(ErrorCode::InvalidReplicationFactor.with_message(REPLICATION_UNSUPPORTED)),
+        _ => {
+            return Err(
+                ErrorCode::InvalidReplicationFactor.with_message("the replication factor is at least 1")
+            );
+        }
     }
     for (name, value) in &topic.configs {
-        update.take(name, Operation::Set, value.as_deref())?;
+        update.apply(name, ConfigOperation::Set, value.as_deref())?;
     }
-    update.settings()
+    update.to_settings()
 }
 
-fn in_force(caller: &Caller, topic: &str) -> Outcome<std::sync::Arc<InForce>> {
-    let stream = caller.broker.streams.find(topic).map_err(refusal)?;
-    stream.in_force().ok_or_else(|| Code::UnknownTopicOrPartition.because("there is no such topic"))
+fn effective_settings(caller: &Caller, topic: &str) -> KafkaResult<std::sync::Arc<EffectiveSettings>> {
+    let stream = caller.broker.streams.find(topic).map_err(to_kafka_error)?;
+    stream.settings().ok_or_else(|| ErrorCode::UnknownTopicOrPartition.with_message("there is no such topic"))
 }
 
 /// Applies `change` to a topic's current configs, and stores the resulting stream settings.
-async fn set(
+async fn update_settings(
     caller: &Caller,
     topic: &str,
     is_dry_run: bool,
-    change: impl FnOnce(&mut Wishes<'_>) -> Outcome<()>,
-) -> Outcome<()> {
-    caller.expect_for(Scope::Administer, topic)?;
-    let current = in_force(caller, topic)?;
-    let default_retention = caller.broker.streams.keep();
-    let log_error = |error: Refusal| {
-        caller.told(error.code.because(format!("the topic {topic} was not changed: {error}")))
+    change: impl FnOnce(&mut ConfigUpdate<'_>) -> KafkaResult<()>,
+) -> KafkaResult<()> {
+    caller.authorize_topic(Scope::Administer, topic)?;
+    let current = effective_settings(caller, topic)?;
+    let default_retention = caller.broker.streams.default_log_retention();
+    let log_error = |error: KafkaError| {
+        caller.log_error(error.code.with_message(format!("the topic {topic} was not changed: {error}")))
     };
-    let mut update = Wishes::new(&current, &default_retention, accepts_replicas(caller));
+    let mut update = ConfigUpdate::new(&current, &default_retention, accepts_replicas(caller));
     change(&mut update).map_err(log_error)?;
-    let settings = update.settings().map_err(log_error)?;
+    let settings = update.to_settings().map_err(log_error)?;
     if is_dry_run || settings.is_empty() {
         return Ok(());
     }
@@ -189,11 +206,13 @@ async fn set(
         .map(|setting| format!("{}={}", setting.name(), setting.value()))
         .collect::<Vec<_>>()
         .join(" ");
-    caller.change(To::Name(topic), Set(settings, Consent::Missing)).await.map_err(|error| match error {
-        Error::Invalid(message) => log_error(Code::InvalidPartitions.because(message)),
-        error => log_error(refusal(error)),
-    })?;
-    caller.broker.daemon.notes().tell(&format!("{caller} has set {summary} for the stream {topic}"));
+    caller.change(Target::Name(topic), UpdateSettings(settings, Confirmation::Missing)).await.map_err(
+        |error| match error {
+            Error::Invalid(message) => log_error(ErrorCode::InvalidPartitions.with_message(message)),
+            error => log_error(to_kafka_error(error)),
+        },
+    )?;
+    caller.broker.server.notes().print_line(&format!("{caller} has set {summary} for the stream {topic}"));
     Ok(())
 }
 
@@ -201,52 +220,54 @@ pub(super) async fn add_partitions(
     caller: &Caller,
     topics: Vec<(String, i32)>,
     is_dry_run: bool,
-) -> Outcomes {
+) -> TopicResults {
     let mut results = Vec::new();
     for (name, count) in topics {
-        let grow = |update: &mut Wishes<'_>| {
-            let before = std::mem::replace(&mut update.partitions, partitions_of(count)?);
+        let grow = |update: &mut ConfigUpdate<'_>| {
+            let before = std::mem::replace(&mut update.partitions, validate_partition_count(count)?);
             if update.partitions <= before {
-                return Err(Code::InvalidPartitions
-                    .because(format!("it has {before} partitions already, and that number can only grow")));
+                return Err(ErrorCode::InvalidPartitions.with_message(format!(
+                    "it has {before} partitions already, and that number can only grow"
+                )));
             }
             Ok(())
         };
-        let result = set(caller, &name, is_dry_run, grow).await;
+        let result = update_settings(caller, &name, is_dry_run, grow).await;
         results.push((name, result));
     }
     results
 }
 
-pub(super) async fn alter(
+pub(super) async fn alter_configs(
     caller: &Caller,
-    resources: Vec<Alteration>,
+    resources: Vec<AlterConfigsResource>,
     is_incremental: bool,
     is_dry_run: bool,
-) -> Vec<(i8, String, Outcome<()>)> {
+) -> Vec<(i8, String, KafkaResult<()>)> {
     let mut results = Vec::new();
-    for Alteration { kind, name, configs } in resources {
-        let change = |update: &mut Wishes<'_>| {
+    for AlterConfigsResource { resource_type: kind, name, configs } in resources {
+        let change = |update: &mut ConfigUpdate<'_>| {
             if !is_incremental {
-                update.begin_anew();
+                update.reset_to_defaults();
             }
             for (name, operation, value) in &configs {
-                update.take(name, *operation, value.as_deref())?;
+                update.apply(name, *operation, value.as_deref())?;
             }
             Ok(())
         };
-        let result = if kind == Resource::TOPIC {
-            set(caller, &name, is_dry_run, change).await
+        let result = if kind == ConfigResource::TOPIC {
+            update_settings(caller, &name, is_dry_run, change).await
         } else {
-            Err(caller
-                .told(Code::InvalidRequest.because("only topics have settings that a client can change")))
+            Err(caller.log_error(
+                ErrorCode::InvalidRequest.with_message("only topics have settings that a client can change"),
+            ))
         };
         results.push((kind, name, result));
     }
     results
 }
 
-pub(super) async fn delete(caller: &Caller, names: Vec<String>) -> Outcomes {
+pub(super) async fn delete(caller: &Caller, names: Vec<String>) -> TopicResults {
     let mut results = Vec::new();
     for name in names {
         let result = delete_topic(caller, &name).await;
@@ -255,39 +276,46 @@ pub(super) async fn delete(caller: &Caller, names: Vec<String>) -> Outcomes {
     results
 }
 
-async fn delete_topic(caller: &Caller, name: &str) -> Outcome<()> {
-    caller.expect_for(Scope::Administer, name)?;
+async fn delete_topic(caller: &Caller, name: &str) -> KafkaResult<()> {
+    caller.authorize_topic(Scope::Administer, name)?;
     caller
         .broker
         .streams
-        .change(To::Name(name), Remove)
+        .change(Target::Name(name), Remove)
         .await
-        .map_err(|error| caller.told(refusal(error)))?;
-    caller.broker.daemon.refusals.forget(name);
-    caller.tell_removed(&format!("the stream {name} with its table"));
+        .map_err(|error| caller.log_error(to_kafka_error(error)))?;
+    caller.broker.server.rejections.remove_stream(name);
+    caller.log_deletion(&format!("the stream {name} with its table"));
     Ok(())
 }
 
 /// Handles `DescribeConfigs` for topics and the broker.
-pub(super) fn configs(caller: &Caller, resources: Vec<Resource>) -> Vec<(i8, String, Outcome<Vec<Config>>)> {
-    let all_configs = |resource: &Resource| {
-        match resource.kind {
-            Resource::TOPIC => {}
-            Resource::BROKER => return Ok(of_broker(default_partitions(caller))),
-            _ => return Err(Code::InvalidRequest.because("only topics and the broker have settings")),
+pub(super) fn describe_configs(
+    caller: &Caller,
+    resources: Vec<ConfigResource>,
+) -> Vec<(i8, String, KafkaResult<Vec<ConfigEntry>>)> {
+    let all_configs = |resource: &ConfigResource| {
+        match resource.resource_type {
+            ConfigResource::TOPIC => {}
+            ConfigResource::BROKER => return Ok(broker_configs(default_partitions(caller))),
+            _ => {
+                return Err(
+                    ErrorCode::InvalidRequest.with_message("only topics and the broker have settings")
+                );
+            }
         }
-        expect_visible(caller, &resource.name)?;
-        Ok(of_topic(&*in_force(caller, &resource.name)?))
+        ensure_visible(caller, &resource.name)?;
+        Ok(topic_configs(&*effective_settings(caller, &resource.name)?))
     };
-    let describe = |resource: Resource| {
-        let is_requested = |config: &Config| {
+    let describe = |resource: ConfigResource| {
+        let is_requested = |config: &ConfigEntry| {
             resource
                 .keys
                 .as_ref()
                 .is_none_or(|keys| keys.is_empty() || keys.iter().any(|key| key == config.name))
         };
         let result = all_configs(&resource).map(|all| all.into_iter().filter(is_requested).collect());
-        (resource.kind, resource.name, result)
+        (resource.resource_type, resource.name, result)
     };
     resources.into_iter().map(describe).collect()
 }

@@ -1,49 +1,49 @@
 //! `QueryPool`: runs SQL queries in child processes, with admission control, a memory limit and a timeout. The server
 //! only supplies table metadata and file contents.
 
-mod child;
-mod cores;
+mod affinity;
+mod engine_process;
 mod tables;
 
 use std::ops::Range;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use budget::{Room, Share};
+use budget::{MemoryPool, Reservation};
 use host::locked;
 use quantity::{show_bytes, show_duration};
-use query_wire::{Cause, Fault, PIECE_BYTES_MAX, Query};
+use query_wire::{PAYLOAD_BYTES_MAX, Query, QueryError, QueryErrorKind};
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::time::{Instant, timeout};
 
-use crate::server::chosen::QueryLimits;
-pub(super) use crate::server::query::child::Piece;
-use crate::server::query::child::{ASKS_MAX, Child, Pieces};
-use crate::server::query::cores::Cores;
-pub(super) use crate::server::query::tables::Tables;
+use crate::server::config::QueryLimits;
+use crate::server::query::affinity::CpuAffinity;
+pub(super) use crate::server::query::engine_process::ResultPiece;
+use crate::server::query::engine_process::{ENGINE_REQUESTS_MAX, EngineProcess, ResultSink};
+pub(super) use crate::server::query::tables::QueryTables;
 
 /// The length limit and the timeout of the admission queue.
-const WAITING_MAX: usize = 32;
-const WAIT_MAX: Duration = Duration::from_secs(10);
+const QUEUE_LENGTH_MAX: usize = 32;
+const QUEUE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The idle timeout of an engine process. Stopping the process frees its memory, including any rows left in it.
-const IDLE_MAX: Duration = Duration::from_secs(30);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The memory that the server reserves per query, for file reads in progress and for results on their way to the
 /// client.
-const SHARE_BYTES: usize = (ASKS_MAX + 6) * PIECE_BYTES_MAX;
+const RESERVATION_BYTES: usize = (ENGINE_REQUESTS_MAX + 6) * PAYLOAD_BYTES_MAX;
 
 #[derive(Debug)]
-pub(super) struct Queries {
+pub(super) struct QueryPool {
     limits: QueryLimits,
-    memory: Room,
+    memory: MemoryPool,
     /// The range of cores that the engines share while streams are being written.
-    fewer_cores: Option<Range<usize>>,
+    restricted_cores: Option<Range<usize>>,
     /// One permit for each running query.
-    turns: Semaphore,
+    run_permits: Semaphore,
     /// One permit for each running or queued query.
-    places: Semaphore,
-    idle: Mutex<Vec<(Child, Instant)>>,
+    queue_permits: Semaphore,
+    idle: Mutex<Vec<(EngineProcess, Instant)>>,
     outcomes: Mutex<OutcomeCounts>,
 }
 
@@ -60,14 +60,14 @@ struct OutcomeCounts {
     cancelled: u64,
 }
 
-impl Queries {
-    pub(super) fn new(limits: QueryLimits, memory: &Room) -> Arc<Queries> {
-        Arc::new(Queries {
+impl QueryPool {
+    pub(super) fn new(limits: QueryLimits, memory: &MemoryPool) -> Arc<QueryPool> {
+        Arc::new(QueryPool {
             limits,
             memory: memory.clone(),
-            fewer_cores: cores::fewer(),
-            turns: Semaphore::new(limits.at_once),
-            places: Semaphore::new(limits.at_once + WAITING_MAX),
+            restricted_cores: affinity::restricted_cores(),
+            run_permits: Semaphore::new(limits.concurrency),
+            queue_permits: Semaphore::new(limits.concurrency + QUEUE_LENGTH_MAX),
             idle: Mutex::default(),
             outcomes: Mutex::default(),
         })
@@ -75,12 +75,12 @@ impl Queries {
 
     /// Starts a query. Dropping the receiver cancels it. So does the shutdown signal `running`, because a successor may
     /// be waiting for this server to stop.
-    pub(super) fn begin(
-        self: &Arc<Queries>,
+    pub(super) fn start(
+        self: &Arc<QueryPool>,
         query: Query,
-        tables: Tables,
+        tables: QueryTables,
         mut running: watch::Receiver<()>,
-    ) -> mpsc::Receiver<Piece> {
+    ) -> mpsc::Receiver<ResultPiece> {
         let pool = Arc::clone(self);
         let (pieces, receiver) = mpsc::channel(1);
         tokio::spawn(async move {
@@ -89,7 +89,7 @@ impl Queries {
                 () = pieces.closed() => None,
                 _ = running.changed() => None,
             };
-            pool.count(result.as_ref());
+            pool.record_outcome(result.as_ref());
             if let Some(result) = result {
                 let _has_left = pieces.send(result.map(|()| None)).await;
             }
@@ -97,51 +97,62 @@ impl Queries {
         receiver
     }
 
-    async fn run(&self, query: Query, tables: &Tables, sender: &mpsc::Sender<Piece>) -> Result<(), Fault> {
-        let QueryLimits { at_once: concurrency, memory, time } = self.limits;
+    async fn run(
+        &self,
+        query: Query,
+        tables: &QueryTables,
+        sender: &mpsc::Sender<ResultPiece>,
+    ) -> Result<(), QueryError> {
+        let QueryLimits { concurrency, memory, timeout: time } = self.limits;
         if concurrency == 0 || !cfg!(feature = "engine") {
             let reason = if concurrency == 0 {
                 "runs with --queries 0"
             } else {
                 "was built without the feature engine"
             };
-            return Err(Fault::new(Cause::Query, format!("this daemon answers no SQL, because it {reason}")));
+            return Err(QueryError::new(
+                QueryErrorKind::Query,
+                format!("this daemon answers no SQL, because it {reason}"),
+            ));
         }
         let busy = || {
-            Fault::new(
-                Cause::Busy,
+            QueryError::new(
+                QueryErrorKind::Busy,
                 format!("{concurrency} other queries are running, which is what --queries allows"),
             )
         };
-        let _queue_permit = self.places.try_acquire().map_err(|_| busy())?;
-        let _run_permit = timeout(WAIT_MAX, self.turns.acquire()).await.map_err(|_| busy())?;
-        let mut reservation = Share::default();
+        let _queue_permit = self.queue_permits.try_acquire().map_err(|_| busy())?;
+        let _run_permit = timeout(QUEUE_TIMEOUT, self.run_permits.acquire()).await.map_err(|_| busy())?;
+        let mut reservation = Reservation::default();
         self.memory
-            .grow(&mut reservation, SHARE_BYTES)
+            .grow(&mut reservation, RESERVATION_BYTES)
             .await
-            .map_err(|busy| Fault::new(Cause::Busy, busy.to_string()))?;
-        let sink = Pieces { sender, memory: Arc::new(reservation) };
-        let mut child = match self.idle_child() {
+            .map_err(|busy| QueryError::new(QueryErrorKind::Busy, busy.to_string()))?;
+        let sink = ResultSink { sender, memory: Arc::new(reservation) };
+        let mut child = match self.take_idle_engine() {
             Some(child) => child,
-            None => Child::start(memory)?,
+            None => EngineProcess::start(memory)?,
         };
         let timed_out = |_| {
-            Fault::new(
-                Cause::Time,
+            QueryError::new(
+                QueryErrorKind::Time,
                 format!("the query has taken {}, with the sending of its answer", show_duration(time)),
             )
             .hint("ask for fewer rows, or give the daemon a longer --query-time")
         };
-        let cores = Cores::new(self.fewer_cores.clone(), &tables.streams);
-        let result = timeout(time, child.answer(query, tables, cores, &sink)).await.map_err(timed_out)?;
-        if child.is_ready()
-            && result.as_ref().err().is_none_or(|error| matches!(error.cause, Cause::Query | Cause::NoTable))
+        let cores = CpuAffinity::new(self.restricted_cores.clone(), &tables.streams);
+        let result = timeout(time, child.run_query(query, tables, cores, &sink)).await.map_err(timed_out)?;
+        if child.is_reusable()
+            && result
+                .as_ref()
+                .err()
+                .is_none_or(|error| matches!(error.cause, QueryErrorKind::Query | QueryErrorKind::NoTable))
         {
             locked(&self.idle).push((child, Instant::now()));
         }
         result.map_err(|error| match error.cause {
-            Cause::Memory => Fault::new(
-                Cause::Memory,
+            QueryErrorKind::Memory => QueryError::new(
+                QueryErrorKind::Memory,
                 format!("the query needs more than {} of memory", show_bytes(memory)),
             )
             .hint("sort, group or join fewer rows, or give the daemon more --query-memory"),
@@ -149,24 +160,24 @@ impl Queries {
         })
     }
 
-    fn idle_child(&self) -> Option<Child> {
+    fn take_idle_engine(&self) -> Option<EngineProcess> {
         let mut idle = locked(&self.idle);
-        idle.retain_mut(|(child, _)| child.is_ready());
+        idle.retain_mut(|(child, _)| child.is_reusable());
         idle.pop().map(|(child, _)| child)
     }
 
-    pub(super) fn end_idle_engines(&self) {
-        locked(&self.idle).retain(|(_, since)| since.elapsed() < IDLE_MAX);
+    pub(super) fn stop_idle_engines(&self) {
+        locked(&self.idle).retain(|(_, since)| since.elapsed() < IDLE_TIMEOUT);
     }
 
-    fn count(&self, result: Option<&Result<(), Fault>>) {
+    fn record_outcome(&self, result: Option<&Result<(), QueryError>>) {
         let mut counts = locked(&self.outcomes);
         match result {
             Some(Ok(())) => counts.succeeded += 1,
             Some(Err(error)) => match error.cause {
-                Cause::Query | Cause::NoTable => counts.invalid += 1,
-                Cause::Memory | Cause::Time | Cause::Busy => counts.limited += 1,
-                Cause::Table | Cause::Engine => counts.failed += 1,
+                QueryErrorKind::Query | QueryErrorKind::NoTable => counts.invalid += 1,
+                QueryErrorKind::Memory | QueryErrorKind::Time | QueryErrorKind::Busy => counts.limited += 1,
+                QueryErrorKind::Table | QueryErrorKind::Engine => counts.failed += 1,
             },
             None => counts.cancelled += 1,
         }

@@ -3,11 +3,11 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use buckets::{Outage, plain_path};
+use buckets::{Outage, key_to_path};
 use host::Disk;
 use object_cache::{Cache, CachedStore, Copies};
 use object_store::{GetOptions, GetResult, ObjectStore};
-use s3_endpoint::{Bucket, Lister, Walked, WholeFolder};
+use s3_endpoint::{Bucket, Lister, Paginator, WholeFolder};
 use sealer::{LiveStore, Objects};
 use sha2::{Digest, Sha256};
 use streams::{CatalogBucket, Output, Task, path_in};
@@ -15,48 +15,50 @@ use tokio::runtime::Handle;
 use url::Url;
 
 use crate::args::serve::BucketArgument;
-use crate::process::exit::{Failure, Outcome};
-use crate::server::chosen::Chosen;
+use crate::process::exit::{CommandError, CommandResult};
+use crate::server::config::ServerConfig;
+use crate::server::peers::fleet_peers::{FleetPeers, base_url, peer_bucket_name};
 use crate::server::peers::layered_store::{AnyStore, Layer, LayeredStore};
-use crate::server::peers::neighbours::{Neighbours, address_of, name_among_workers};
-use crate::server::peers::workers::{StoreFirst, WorkersFirst};
-use crate::server::s3::bucket_state::BucketState;
-use crate::server::s3::dead_copies::keep_comparing;
-use crate::server::s3::directory::location_of;
-use crate::server::s3::lists::{AsCached, ListRoom, LiveLists, RemoteLists, room_for_lists};
-use crate::server::s3::source::{Kind, Source};
+use crate::server::peers::sources::{PeersFirst, StoreFirst};
+use crate::server::s3::bucket_health::BucketHealth;
+use crate::server::s3::cache_eviction::eviction_loop;
+use crate::server::s3::directory::key_to_file_path;
+use crate::server::s3::listers::{
+    CacheConsistentLister, ListingQuota, LiveLister, RemoteLister, listing_cache_bytes,
+};
+use crate::server::s3::source::{BucketSource, SourceKind};
 use crate::server::worker::Worker;
 use crate::terminal::notes::Notes;
 
 /// The subdirectory of the bucket cache for each bucket's cached listings.
-const PAGES_DIR: &str = "lists";
+const LISTINGS_DIR: &str = "lists";
 
 /// A served bucket. A reload reuses it unless its settings have changed.
 #[derive(Debug)]
 pub(super) struct OpenBucket {
     pub(super) argument: BucketArgument,
-    pub(super) catalogued: Arc<CatalogBucket>,
-    pub(super) state: Arc<BucketState>,
+    pub(super) catalog_bucket: Arc<CatalogBucket>,
+    pub(super) health: Arc<BucketHealth>,
     /// The bucket's name in Iceberg table locations.
     pub(super) alias: String,
     /// Serves the bucket's objects, and the files of snapshots.
     pub(super) store: AnyStore,
     /// `store` together with its listings, as the S3 endpoint serves it.
-    plain: Bucket,
+    s3_bucket: Bucket,
     lister: Arc<dyn Lister>,
     /// The disk quota for cached listings. `None` for a directory.
-    pub(super) list_room: Option<ListRoom>,
+    pub(super) listing_quota: Option<ListingQuota>,
     /// The name and the local-only view under which fleet peers read the bucket.
-    for_others: Option<(String, Bucket)>,
+    for_peers: Option<(String, Bucket)>,
     /// The bucket's name in the bucket cache. `None` for a directory.
-    pub(super) cached_as: Option<String>,
+    pub(super) cache_name: Option<String>,
     pub(super) cached: CachedStore,
-    _watching: Option<[Task; 2]>,
+    _tasks: Option<[Task; 2]>,
 }
 
 /// A layer that serves the files of snapshots (Iceberg metadata and unsealed parts), which exist only on this server.
 #[derive(Debug)]
-struct OfSnapshots {
+struct SnapshotLayer {
     objects: Objects,
     url: String,
 }
@@ -73,54 +75,54 @@ pub(super) struct SharedStorage<'a> {
 impl OpenBucket {
     pub(super) fn new(
         argument: &BucketArgument,
-        source: Source,
-        config: &Chosen,
+        source: BucketSource,
+        config: &ServerConfig,
         worker: &Worker,
         shared: SharedStorage<'_>,
         runtime: &Handle,
-    ) -> Outcome<OpenBucket> {
+    ) -> CommandResult<OpenBucket> {
         let SharedStorage { cache, cache_dir, objects } = shared;
         let BucketArgument { name, url } = argument;
-        let is_remote = matches!(source.kind, Kind::Remote(_));
-        let peers = if is_remote { worker.neighbours.as_ref() } else { None };
-        let held = worker.held.as_ref().map(|held| Arc::new(held.below(url)) as Arc<dyn Copies>);
-        let (cached, store, for_peers) = cached(url, &source, cache, held, peers);
+        let is_remote = matches!(source.kind, SourceKind::Remote(_));
+        let peers = if is_remote { worker.peers.as_ref() } else { None };
+        let held = worker.local_files.as_ref().map(|held| Arc::new(held.for_bucket(url)) as Arc<dyn Copies>);
+        let (cached, store, for_peers) = build_read_path(url, &source, cache, held, peers);
         let alias = alias_of(name);
-        let layer = OfSnapshots { objects: objects.clone(), url: format!("s3://{alias}") };
+        let layer = SnapshotLayer { objects: objects.clone(), url: format!("s3://{alias}") };
         let store: AnyStore = Arc::new(LayeredStore { layer, store });
         let (lister, plain, listing_quota): (Arc<dyn Lister>, _, _) = match &source.kind {
-            Kind::Directory(directory) => {
-                let lister = AsCached {
-                    lister: Walked::new(directory.clone()),
+            SourceKind::Directory(directory) => {
+                let lister = CacheConsistentLister {
+                    lister: Paginator::new(directory.clone()),
                     cache: cached.clone(),
-                    locate: location_of,
+                    locate: key_to_file_path,
                 };
-                (Arc::new(lister), Bucket::new(Arc::clone(&store)).located_by(location_of), None)
+                (Arc::new(lister), Bucket::new(Arc::clone(&store)).with_key_mapping(key_to_file_path), None)
             }
-            Kind::Remote(lists) => {
-                let lister = RemoteLists::new(url, lists.clone(), &source.store);
-                let peer_listings = peers.map(|peers| Arc::clone(peers).lists(url));
-                let quota = ListRoom::new(cache, room_for_lists(config.arguments.cache_size));
+            SourceKind::Remote(lists) => {
+                let lister = RemoteLister::new(url, lists.clone(), &source.store);
+                let peer_listings = peers.map(|peers| Arc::clone(peers).listing_fetcher(url));
+                let quota = ListingQuota::new(cache, listing_cache_bytes(config.arguments.cache_size));
                 let bucket = Bucket::new(Arc::clone(&store)).with_null_version(url.scheme() == "s3").remote(
                     Arc::clone(&source.store),
                     Arc::clone(&source.outage),
-                    pages_dir(cache_dir, &source.name)?,
+                    open_listings_dir(cache_dir, &source.name)?,
                     quota.clone(),
                     peer_listings,
                 );
                 (
-                    Arc::new(AsCached { lister, cache: cached.clone(), locate: plain_path }),
+                    Arc::new(CacheConsistentLister { lister, cache: cached.clone(), locate: key_to_path }),
                     bucket,
                     Some(quota),
                 )
             }
         };
-        let plain = plain.listed_by(Arc::clone(&lister));
-        let state = Arc::new(BucketState::new(name, url, source.outage));
+        let plain = plain.with_lister(Arc::clone(&lister));
+        let state = Arc::new(BucketHealth::new(name, url, source.outage));
         let watch = || {
-            let watch = Arc::clone(&state).watch(Arc::clone(&source.store), Notes::new(&config.settings));
-            let compare = keep_comparing(cache.clone(), source.name.clone(), Arc::clone(&source.store));
-            [Task::start(runtime, watch), Task::start(runtime, compare)]
+            let watch = Arc::clone(&state).monitor(Arc::clone(&source.store), Notes::new(&config.settings));
+            let compare = eviction_loop(cache.clone(), source.name.clone(), Arc::clone(&source.store));
+            [Task::spawn(runtime, watch), Task::spawn(runtime, compare)]
         };
         let tasks = is_remote.then(watch);
         let catalogued = CatalogBucket::new(
@@ -129,26 +131,30 @@ impl OpenBucket {
             source.store,
             config.arguments.stale_max,
         );
-        let for_peers = for_peers.map(|(name, bucket)| (name, bucket.for_others(&plain)));
+        let for_peers = for_peers.map(|(name, bucket)| (name, bucket.for_peers(&plain)));
         Ok(OpenBucket {
             argument: argument.clone(),
-            catalogued: Arc::new(catalogued),
-            state,
+            catalog_bucket: Arc::new(catalogued),
+            health: state,
             alias,
             store,
-            plain,
+            s3_bucket: plain,
             lister,
-            list_room: listing_quota,
-            for_others: for_peers,
-            cached_as: is_remote.then_some(source.name),
+            listing_quota,
+            for_peers,
+            cache_name: is_remote.then_some(source.name),
             cached,
-            _watching: tasks,
+            _tasks: tasks,
         })
     }
 
     /// Returns the S3 buckets to serve, by name. If the dataset of `--plan` is inside this bucket, the listings also
     /// include its unsealed records.
-    pub(super) fn served(&self, dataset: Option<&Arc<Output>>, objects: &Objects) -> Vec<(String, Bucket)> {
+    pub(super) fn s3_buckets(
+        &self,
+        dataset: Option<&Arc<Output>>,
+        objects: &Objects,
+    ) -> Vec<(String, Bucket)> {
         let live = dataset.and_then(|output| {
             let plan = output.known_plan()?;
             let output = Arc::clone(output);
@@ -161,20 +167,20 @@ impl OpenBucket {
                 objects.clone(),
                 Arc::new(move || output.snapshot()),
             );
-            let lists = LiveLists {
-                live: Walked::new(WholeFolder(Arc::new(live))),
+            let lists = LiveLister {
+                live: Paginator::new(WholeFolder(Arc::new(live))),
                 folder,
-                others: Arc::clone(&self.lister),
+                fallback: Arc::clone(&self.lister),
             };
-            Some(self.plain.clone().with_fresh_lists(Arc::new(lists)))
+            Some(self.s3_bucket.clone().with_uncached_lister(Arc::new(lists)))
         });
-        let bucket = live.unwrap_or_else(|| self.plain.clone());
+        let bucket = live.unwrap_or_else(|| self.s3_bucket.clone());
         let names = [self.argument.name.clone(), self.alias.clone()];
-        names.into_iter().map(|name| (name, bucket.clone())).chain(self.for_others.clone()).collect()
+        names.into_iter().map(|name| (name, bucket.clone())).chain(self.for_peers.clone()).collect()
     }
 }
 
-impl Layer for OfSnapshots {
+impl Layer for SnapshotLayer {
     async fn get(
         &self,
         store: &AnyStore,
@@ -190,21 +196,21 @@ impl Layer for OfSnapshots {
 
 /// Builds a bucket's read path. Returns the cached store, the store that S3 clients read, and, in a fleet, the name and
 /// bucket that peers read.
-fn cached(
+fn build_read_path(
     url: &Url,
-    source: &Source,
+    source: &BucketSource,
     cache: &Cache,
     held: Option<Arc<dyn Copies>>,
-    peers: Option<&Arc<Neighbours>>,
+    peers: Option<&Arc<FleetPeers>>,
 ) -> (CachedStore, AnyStore, Option<(String, Bucket)>) {
     let store = Arc::clone(&source.store);
     let outage: &Arc<Outage> = &source.outage;
     let (store, copies): (AnyStore, _) = match &source.kind {
-        Kind::Directory(files) => (
+        SourceKind::Directory(files) => (
             Arc::new(LayeredStore { layer: files.clone(), store }),
             Some(Arc::new(files.clone()) as Arc<dyn Copies>),
         ),
-        Kind::Remote(_) => (store, held),
+        SourceKind::Remote(_) => (store, held),
     };
     let with_copies = |store: CachedStore| match &copies {
         Some(copies) => store.with_copies(Arc::clone(copies)),
@@ -216,13 +222,13 @@ fn cached(
         let cached = cached(store);
         return (cached.clone(), Arc::new(cached), None);
     };
-    let name = name_among_workers(url);
+    let name = peer_bucket_name(url);
     let local: AnyStore =
         Arc::new(with_copies(CachedStore::new(cache, &name, Arc::clone(&store))).copies_only());
     let for_peers = (name, Bucket::new(Arc::clone(&local)));
-    let peers_first = WorkersFirst { neighbours: Arc::clone(peers), address: address_of(url).to_owned() };
+    let peers_first = PeersFirst { peers: Arc::clone(peers), address: base_url(url).to_owned() };
     let cached = cached(Arc::new(LayeredStore { layer: peers_first.clone(), store }));
-    let layer = StoreFirst { outage: Arc::clone(outage), here: local, others: peers_first };
+    let layer = StoreFirst { outage: Arc::clone(outage), local, peers: peers_first };
     (cached.clone(), Arc::new(LayeredStore { layer, store: Arc::new(cached) }), Some(for_peers))
 }
 
@@ -236,7 +242,7 @@ fn short_digest(text: &str) -> String {
 }
 
 /// Opens the directory in which a bucket's listings are cached for use during an outage.
-fn pages_dir(cache_dir: &Path, bucket: &str) -> Outcome<Disk> {
-    let dir: PathBuf = cache_dir.join(PAGES_DIR).join(short_digest(bucket));
-    Disk::open(&dir).map_err(|error| Failure::io("opening the directory of lists", &error))
+fn open_listings_dir(cache_dir: &Path, bucket: &str) -> CommandResult<Disk> {
+    let dir: PathBuf = cache_dir.join(LISTINGS_DIR).join(short_digest(bucket));
+    Disk::open(&dir).map_err(|error| CommandError::io("opening the directory of lists", &error))
 }

@@ -8,7 +8,7 @@ use std::path::{Path as FilePath, PathBuf};
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
-use buckets::{Away, Listed, plain_path};
+use buckets::{ListedObject, UnreachableError, key_to_path};
 use chunk_store::chunk_folder;
 use futures_util::{StreamExt, stream};
 use host::{Disk, File};
@@ -31,37 +31,37 @@ pub(super) struct Directory {
 }
 
 /// Returns whether an object key is a valid relative path that stays inside the directory.
-pub(super) fn is_below(key: &str) -> bool {
+pub(super) fn is_safe_key(key: &str) -> bool {
     key.split('/')
         .all(|name| !matches!(name, "" | "." | "..") && !name.contains('\0') && name.len() <= NAME_BYTES_MAX)
 }
 
 /// Returns the object store path for a key. Such paths cannot contain control characters, so a key that has one is
 /// hex-encoded, under a folder name that is too long for any real file.
-pub(super) fn location_of(key: &str) -> Option<Path> {
-    if !is_below(key) {
+pub(super) fn key_to_file_path(key: &str) -> Option<Path> {
+    if !is_safe_key(key) {
         return None;
     }
-    plain_path(key)
-        .or_else(|| plain_path(&format!("{}/{}", "_".repeat(NAME_BYTES_MAX + 1), hex::encode(key))))
+    key_to_path(key)
+        .or_else(|| key_to_path(&format!("{}/{}", "_".repeat(NAME_BYTES_MAX + 1), hex::encode(key))))
 }
 
-fn key_of(location: &Path) -> Option<String> {
+fn path_to_key(location: &Path) -> Option<String> {
     let key = match location.as_ref().split_once('/') {
         Some((first, digits)) if first.len() > NAME_BYTES_MAX => {
             String::from_utf8(hex::decode(digits).ok()?).ok()?
         }
         _ => location.to_string(),
     };
-    is_below(&key).then_some(key)
+    is_safe_key(&key).then_some(key)
 }
 
 /// Returns a file's listing entry. The `ETag` matches the one that `LocalFileSystem` computes.
-pub(super) fn described(file: &Metadata) -> Listed {
+pub(super) fn listing_metadata(file: &Metadata) -> ListedObject {
     let modified = file.modified().unwrap_or(UNIX_EPOCH);
     let micros = modified.duration_since(UNIX_EPOCH).unwrap_or_default().as_micros();
     let etag = Some(format!("\"{:x}-{micros:x}-{:x}\"", file.ino(), file.len()));
-    Listed { size: file.len(), modified: modified.into(), etag, class: None }
+    ListedObject { size: file.len(), modified: modified.into(), etag, storage_class: None }
 }
 
 /// Returns whether an error means that the path does not exist.
@@ -87,8 +87,8 @@ impl Directory {
     }
 
     /// Fails if the directory itself is missing, so that clients do not mistake it for an empty bucket.
-    pub(super) fn expect_there(&self) -> Result<()> {
-        let missing = || Away(format!("the directory {} is missing", self.root.display()));
+    pub(super) fn ensure_exists(&self) -> Result<()> {
+        let missing = || UnreachableError(format!("the directory {} is missing", self.root.display()));
         if self.root.is_dir() {
             Ok(())
         } else {
@@ -97,9 +97,9 @@ impl Directory {
     }
 
     /// Opens an object's file, and returns it with its metadata.
-    fn file(&self, location: &Path) -> io::Result<(File, ObjectMeta)> {
+    fn open_object(&self, location: &Path) -> io::Result<(File, ObjectMeta)> {
         let path: PathBuf =
-            self.root.join(key_of(location).ok_or(io::ErrorKind::NotFound)?).canonicalize()?;
+            self.root.join(path_to_key(location).ok_or(io::ErrorKind::NotFound)?).canonicalize()?;
         loop {
             let metadata = path.metadata()?;
             if !metadata.is_file() {
@@ -109,7 +109,7 @@ impl Directory {
             let file = Disk::open_existing(folder)?.open_file(name.as_ref())?;
             // A different inode means that the file was replaced in between, so retry.
             if path.metadata()?.ino() == metadata.ino() {
-                return Ok((file, described(&metadata).at(location.clone())));
+                return Ok((file, listing_metadata(&metadata).to_object_meta(location.clone())));
             }
         }
     }
@@ -119,7 +119,8 @@ impl Copies for Directory {
     /// Opens the file if its `ETag` still matches. An open file is unaffected by a rename over it, but not by an
     /// in-place write, so only chunk files count as immutable.
     fn find(&self, meta: &ObjectMeta) -> Option<LocalCopy> {
-        let (file, found) = self.file(&meta.location).ok().filter(|(_, found)| found.e_tag == meta.e_tag)?;
+        let (file, found) =
+            self.open_object(&meta.location).ok().filter(|(_, found)| found.e_tag == meta.e_tag)?;
         let is_chunk_file = chunk_folder(meta.location.as_ref()).is_some();
         Some(if is_chunk_file { LocalCopy::new(file, ()) } else { LocalCopy::changeable(file, &found) })
     }
@@ -133,8 +134,8 @@ impl Layer for Directory {
         let path = location.clone();
         let describe = move || {
             let failed =
-                |error| directory.expect_there().err().unwrap_or_else(|| store_error(path.as_ref(), error));
-            directory.file(&path).map(|(_, meta)| meta).map_err(failed)
+                |error| directory.ensure_exists().err().unwrap_or_else(|| store_error(path.as_ref(), error));
+            directory.open_object(&path).map(|(_, meta)| meta).map_err(failed)
         };
         let meta = spawn_blocking(describe).await??;
         let range = options.range.and_then(|range| range.as_range(meta.size).ok()).unwrap_or(0..meta.size);

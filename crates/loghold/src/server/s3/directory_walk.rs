@@ -6,50 +6,54 @@ use std::os::unix::fs::MetadataExt;
 use std::sync::Once;
 use std::time::Duration;
 
-use buckets::{Line, Listed, Query};
+use buckets::{ListEntry, ListQuery, ListedObject};
 use futures_util::future::BoxFuture;
 use object_cache::FRESH;
 use s3_endpoint::Walk;
 use tokio::task::spawn_blocking;
 
-use crate::server::s3::directory::{Directory, described, is_below, is_missing, store_error};
+use crate::server::s3::directory::{Directory, is_missing, is_safe_key, listing_metadata, store_error};
 
 /// How many entries are read ahead for a paginated listing, because each scan reads all names in a folder.
-const AHEAD: usize = 32_000;
+const READ_AHEAD_ENTRIES: usize = 32_000;
 
 /// The minimum number of names that one scan of a folder keeps.
 const NAMES_MIN: usize = 1_000;
 
 impl Walk for Directory {
-    fn lines<'a>(&'a self, query: &'a Query, count: usize) -> BoxFuture<'a, object_store::Result<Vec<Line>>> {
+    fn entries<'a>(
+        &'a self,
+        query: &'a ListQuery,
+        count: usize,
+    ) -> BoxFuture<'a, object_store::Result<Vec<ListEntry>>> {
         let directory = self.clone();
         let query = query.clone();
         let walk = move || {
-            let walker = Walking {
+            let walker = DirectoryWalker {
                 directory: directory.clone(),
                 query: query.clone(),
                 count,
-                lines: Vec::new(),
-                above: Vec::new(),
+                entries: Vec::new(),
+                ancestors: Vec::new(),
             };
-            let entries = walker.all().map_err(|error| store_error(&query.prefix, error));
-            directory.expect_there().and(entries)
+            let entries = walker.run().map_err(|error| store_error(&query.prefix, error));
+            directory.ensure_exists().and(entries)
         };
         Box::pin(async { spawn_blocking(walk).await? })
     }
 
-    fn ahead(&self, query: &Query) -> (usize, Duration) {
-        (if query.token.is_some() { AHEAD } else { 0 }, FRESH)
+    fn read_ahead(&self, query: &ListQuery) -> (usize, Duration) {
+        (if query.token.is_some() { READ_AHEAD_ENTRIES } else { 0 }, FRESH)
     }
 }
 
-struct Walking {
+struct DirectoryWalker {
     directory: Directory,
-    query: Query,
+    query: ListQuery,
     count: usize,
-    lines: Vec<Line>,
+    entries: Vec<ListEntry>,
     /// The folders on the path to the current one, for detecting symlink cycles.
-    above: Vec<FolderId>,
+    ancestors: Vec<FolderId>,
 }
 
 #[derive(PartialEq, Eq)]
@@ -58,13 +62,13 @@ struct FolderId {
     inode: u64,
 }
 
-impl Walking {
-    fn all(mut self) -> io::Result<Vec<Line>> {
+impl DirectoryWalker {
+    fn run(mut self) -> io::Result<Vec<ListEntry>> {
         let prefix = self.query.prefix.clone();
         let mut folders = prefix.match_indices('/').filter_map(|(at, _)| prefix.get(..=at));
         let last = folders.next_back().unwrap_or_default();
         if !last.is_empty() {
-            if !last.strip_suffix('/').is_some_and(is_below) {
+            if !last.strip_suffix('/').is_some_and(is_safe_key) {
                 return Ok(Vec::new());
             }
             for folder in [""].into_iter().chain(folders) {
@@ -77,32 +81,35 @@ impl Walking {
             self.visit(last)?;
             self.mark_if_empty(last)?;
         }
-        Ok(self.lines)
+        Ok(self.entries)
     }
 
     /// Pushes `folder` onto the ancestor stack. Returns false if it does not exist, or if it would form a symlink
     /// cycle.
     fn enter(&mut self, folder: &str) -> io::Result<bool> {
-        let Some(metadata) = if_there(self.directory.root.join(folder).metadata())? else { return Ok(false) };
+        let Some(metadata) = ignore_missing(self.directory.root.join(folder).metadata())? else {
+            return Ok(false);
+        };
         let id = FolderId { device: metadata.dev(), inode: metadata.ino() };
-        if !metadata.is_dir() || self.above.contains(&id) {
+        if !metadata.is_dir() || self.ancestors.contains(&id) {
             return Ok(false);
         }
-        self.above.push(id);
+        self.ancestors.push(id);
         Ok(true)
     }
 
     /// Adds a folder marker to the listing of an empty folder. The parent's listing shows that folder, so clients
     /// expect it to exist.
     fn mark_if_empty(&mut self, folder: &str) -> io::Result<()> {
-        if self.lines.is_empty()
-            && self.query.after.is_empty()
+        if self.entries.is_empty()
+            && self.query.start_after.is_empty()
             && self.query.prefix == folder
             && !folder.is_empty()
             && self.query.delimiter == "/"
         {
-            let object = Listed { size: 0, ..described(&self.directory.root.join(folder).metadata()?) };
-            self.lines.push(Line { key: folder.to_owned(), object: Some(object) });
+            let object =
+                ListedObject { size: 0, ..listing_metadata(&self.directory.root.join(folder).metadata()?) };
+            self.entries.push(ListEntry { key: folder.to_owned(), object: Some(object) });
         }
         Ok(())
     }
@@ -110,17 +117,17 @@ impl Walking {
     fn visit(&mut self, folder: &str) -> io::Result<()> {
         let mut from = String::new();
         loop {
-            let limit = (self.count - self.lines.len()).max(NAMES_MIN);
+            let limit = (self.count - self.entries.len()).max(NAMES_MIN);
             let keys = self.next_keys(folder, &from, limit)?;
             let is_complete = keys.len() < limit;
             for key in keys {
-                if self.lines.len() >= self.count {
+                if self.entries.len() >= self.count {
                     return Ok(());
                 }
                 self.add(&key)?;
                 from = key;
             }
-            if is_complete || self.lines.len() >= self.count {
+            if is_complete || self.entries.len() >= self.count {
                 return Ok(());
             }
         }
@@ -128,21 +135,21 @@ impl Walking {
 
     fn add(&mut self, key: &str) -> io::Result<()> {
         let object = if !key.ends_with('/') {
-            let Some(file) = if_there(self.directory.root.join(key).metadata())? else { return Ok(()) };
-            Some(described(&file))
+            let Some(file) = ignore_missing(self.directory.root.join(key).metadata())? else { return Ok(()) };
+            Some(listing_metadata(&file))
         } else if self.query.delimiter == "/" {
             None
         } else {
             if self.enter(key)? {
                 self.visit(key)?;
-                self.above.pop();
+                self.ancestors.pop();
             }
             return Ok(());
         };
-        if let Some(entry) = self.query.line_for(Line { key: key.to_owned(), object })
-            && self.lines.last().is_none_or(|last| last.key != entry.key)
+        if let Some(entry) = self.query.entry_for(ListEntry { key: key.to_owned(), object })
+            && self.entries.last().is_none_or(|last| last.key != entry.key)
         {
-            self.lines.push(entry);
+            self.entries.push(entry);
         }
         Ok(())
     }
@@ -155,9 +162,9 @@ impl Walking {
     )]
     fn next_keys(&self, folder: &str, from: &str, limit: usize) -> io::Result<BTreeSet<String>> {
         static HAS_WARNED: Once = Once::new();
-        let Query { prefix, after, .. } = &self.query;
+        let ListQuery { prefix, start_after: after, .. } = &self.query;
         let mut keys = BTreeSet::<String>::new();
-        let Some(entries) = if_there(std::fs::read_dir(self.directory.root.join(folder)))? else {
+        let Some(entries) = ignore_missing(std::fs::read_dir(self.directory.root.join(folder)))? else {
             return Ok(keys);
         };
         for entry in entries {
@@ -172,9 +179,9 @@ impl Walking {
             {
                 continue;
             }
-            let kind = match if_there(entry.file_type())? {
+            let kind = match ignore_missing(entry.file_type())? {
                 Some(kind) if kind.is_symlink() => {
-                    if_there(entry.path().metadata())?.map(|found| found.file_type())
+                    ignore_missing(entry.path().metadata())?.map(|found| found.file_type())
                 }
                 kind => kind,
             };
@@ -194,7 +201,7 @@ impl Walking {
 }
 
 /// Turns "not found" into `None`: files can disappear during a listing, and symlinks can dangle.
-fn if_there<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+fn ignore_missing<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     match result {
         Ok(value) => Ok(Some(value)),
         Err(error) if is_missing(&error) => Ok(None),

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use budget::Room;
+use budget::MemoryPool;
 use http_body_util::{BodyExt, Collected, Limited};
 use http_server::header;
 use hyper::body::Incoming;
@@ -17,50 +17,50 @@ use hyper::header::{
 };
 use hyper::{Method, Request, Response, StatusCode};
 use percent_encoding::percent_decode_str;
-use s3_endpoint::{Body, Route, whole};
+use s3_endpoint::{Body, Route, full_body};
 use serde_json::{Value, json};
 use streams::{Catalog, Streams};
 use tokio::time::timeout;
 
-use crate::server::chosen::Chosen;
-use crate::server::held::within;
-use crate::server::keys::EngineKeys;
-use crate::server::rights::{Rights, Scope};
+use crate::server::access_keys::AccessKeys;
+use crate::server::config::ServerConfig;
+use crate::server::permissions::{Permissions, Scope};
+use crate::server::reserved_bytes::reserve_for;
 
 /// The first path segment of all catalog routes. A bucket with this name disables the catalog.
-pub(super) const FIRST: &str = "v1";
+pub(super) const CATALOG_PREFIX: &str = "v1";
 
 /// The size limit for the form of an OAuth token request.
 const FORM_BYTES_MAX: usize = 16 << 10;
 /// The timeout for receiving that form.
-const FORM_TIME_MAX: Duration = Duration::from_secs(10);
+const FORM_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The request handler of the Iceberg REST catalog.
 #[derive(Debug)]
-pub(in crate::server) struct Rest {
+pub(in crate::server) struct IcebergRest {
     catalog: Catalog,
     streams: Streams,
-    keys: Option<EngineKeys>,
+    keys: Option<AccessKeys>,
     scheme: &'static str,
     /// The S3 endpoint URL given by `--s3-advertised`.
     advertised: Option<String>,
-    memory: Room,
+    memory: MemoryPool,
     /// Response counters: successes, client errors and server errors.
-    answers: [AtomicU64; 3],
+    responses: [AtomicU64; 3],
 }
 
 /// An error response: the HTTP status, the Iceberg exception type, and a message.
-struct Problem(StatusCode, &'static str, String);
+struct IcebergError(StatusCode, &'static str, String);
 
-impl Rest {
+impl IcebergRest {
     pub(super) fn new(
         streams: &Streams,
         catalog: &Catalog,
-        keys: Option<EngineKeys>,
-        config: &Chosen,
-        memory: &Room,
-    ) -> Rest {
-        Rest {
+        keys: Option<AccessKeys>,
+        config: &ServerConfig,
+        memory: &MemoryPool,
+    ) -> IcebergRest {
+        IcebergRest {
             catalog: catalog.clone(),
             streams: streams.clone(),
             keys,
@@ -71,51 +71,51 @@ impl Rest {
                 .as_ref()
                 .map(|url| url.as_str().trim_end_matches('/').to_owned()),
             memory: memory.clone(),
-            answers: Default::default(),
+            responses: Default::default(),
         }
     }
 
     /// Returns the handler that the S3 endpoint calls for catalog paths.
-    pub(super) fn route(self: &Arc<Rest>) -> Route {
+    pub(super) fn route(self: &Arc<IcebergRest>) -> Route {
         let rest = Arc::clone(self);
-        Arc::new(move |request| Box::pin(Arc::clone(&rest).answer(request)))
+        Arc::new(move |request| Box::pin(Arc::clone(&rest).handle(request)))
     }
 
     /// Returns the number of responses with a status below 400, with 4xx, and with 5xx.
-    pub(in crate::server) fn answers(&self) -> [u64; 3] {
-        self.answers.each_ref().map(|count| count.load(Ordering::Relaxed))
+    pub(in crate::server) fn responses(&self) -> [u64; 3] {
+        self.responses.each_ref().map(|count| count.load(Ordering::Relaxed))
     }
 
     /// Returns whether the request's key is authorized to read everything, including other namespaces.
     pub(super) fn may_read_all(&self, headers: &HeaderMap) -> bool {
-        self.access(headers).is_ok_and(|(_, permissions)| permissions.has(Scope::Read))
+        self.authenticate(headers).is_ok_and(|(_, permissions)| permissions.allows_all(Scope::Read))
     }
 
-    async fn answer(self: Arc<Rest>, request: Request<Incoming>) -> Response<Body> {
+    async fn handle(self: Arc<IcebergRest>, request: Request<Incoming>) -> Response<Body> {
         let is_head = request.method() == Method::HEAD;
         let is_login = request.method() == Method::POST
             && request.uri().path().trim_end_matches('/').ends_with("/oauth/tokens");
         let if_none_match: Vec<HeaderValue> =
             request.headers().get_all(IF_NONE_MATCH).iter().cloned().collect();
-        let (status, body, etag) = match self.answered(request).await {
-            Ok((_, Some(etag))) if is_among(&etag, &if_none_match) => {
+        let (status, body, etag) = match self.dispatch(request).await {
+            Ok((_, Some(etag))) if etag_matches(&etag, &if_none_match) => {
                 (StatusCode::NOT_MODIFIED, None, Some(etag))
             }
             Ok((_, etag)) if is_head => (StatusCode::NO_CONTENT, None, etag),
             Ok((body, etag)) => (StatusCode::OK, Some(body), etag),
             // RFC 6749, section 5.2.
-            Err(Problem(status, _, message)) if is_login => {
+            Err(IcebergError(status, _, message)) if is_login => {
                 let code =
                     if status == StatusCode::UNAUTHORIZED { "invalid_client" } else { "invalid_request" };
                 (status, Some(json!({"error": code, "error_description": message})), None)
             }
-            Err(Problem(status, kind, message)) => {
+            Err(IcebergError(status, kind, message)) => {
                 let error = json!({"error": {"message": message, "type": kind, "code": status.as_u16()}});
                 (status, if is_head { None } else { Some(error) }, None)
             }
         };
         let text = body.map(|body| body.to_string()).unwrap_or_default();
-        let (status, text) = match within(&self.memory, text.into()) {
+        let (status, text) = match reserve_for(&self.memory, text.into()) {
             Ok(text) => (status, text),
             Err(busy) => {
                 let error = json!({"error": {"message": busy.to_string(), "type": "ServiceUnavailableException", "code": 503}});
@@ -123,10 +123,10 @@ impl Rest {
             }
         };
         let class = usize::from(status.as_u16() / 100).saturating_sub(3);
-        if let Some(count) = self.answers.get(class) {
+        if let Some(count) = self.responses.get(class) {
             count.fetch_add(1, Ordering::Relaxed);
         }
-        let mut response = Response::new(whole(text));
+        let mut response = Response::new(full_body(text));
         if status == StatusCode::SERVICE_UNAVAILABLE {
             response.headers_mut().insert(RETRY_AFTER, HeaderValue::from_static("1"));
         }
@@ -144,26 +144,29 @@ impl Rest {
     }
 
     /// Routes a request. Returns the response body, and its `ETag` if it has one.
-    async fn answered(&self, request: Request<Incoming>) -> Result<(Value, Option<HeaderValue>), Problem> {
+    async fn dispatch(
+        &self,
+        request: Request<Incoming>,
+    ) -> Result<(Value, Option<HeaderValue>), IcebergError> {
         let (head, body) = request.into_parts();
         let path = head.uri.path().trim_end_matches('/').to_owned();
         let parts = path.split('/').skip(2).map(|part| percent_decode_str(part).decode_utf8_lossy());
         let parts: Vec<_> = parts.collect();
         let parts: Vec<&str> = parts.iter().map(AsRef::as_ref).collect();
         if head.method == Method::POST && parts == ["oauth", "tokens"] {
-            let Ok(form) = timeout(FORM_TIME_MAX, Limited::new(body, FORM_BYTES_MAX).collect()).await else {
+            let Ok(form) = timeout(FORM_TIMEOUT, Limited::new(body, FORM_BYTES_MAX).collect()).await else {
                 let message = "the form did not come to its end in ten seconds".to_owned();
-                return Err(Problem(StatusCode::BAD_REQUEST, "BadRequestException", message));
+                return Err(IcebergError(StatusCode::BAD_REQUEST, "BadRequestException", message));
             };
             let form = form.map(Collected::to_bytes).unwrap_or_default();
-            return Ok((self.token(&head.headers, &form)?, None));
+            return Ok((self.issue_token(&head.headers, &form)?, None));
         }
         if !matches!(head.method, Method::GET | Method::HEAD) {
             let message = "this catalog only reads: tables come from the logs that are sealed".to_owned();
-            return Err(Problem(StatusCode::NOT_ACCEPTABLE, "UnsupportedOperationException", message));
+            return Err(IcebergError(StatusCode::NOT_ACCEPTABLE, "UnsupportedOperationException", message));
         }
-        let (access, permissions) = self.access(&head.headers)?;
-        self.expect_visible(&permissions, &parts)?;
+        let (access, permissions) = self.authenticate(&head.headers)?;
+        self.ensure_visible(&permissions, &parts)?;
         let mut query = url::form_urlencoded::parse(head.uri.query().unwrap_or_default().as_bytes());
         // The specification allows a server to ignore the other parameters, such as those for pagination.
         let parent = query.find(|(name, value)| name == "parent" && !value.is_empty());
@@ -173,46 +176,46 @@ impl Rest {
             ["config"] => plain(json!({"defaults": access, "overrides": {}, "endpoints": ENDPOINTS})),
             ["namespaces"] => {
                 if let Some(parent) = parent {
-                    self.expect_visible(&permissions, &["namespaces", &parent])?;
-                    self.catalog.expect_namespace(&dotted(&parent)).await?;
+                    self.ensure_visible(&permissions, &["namespaces", &parent])?;
+                    self.catalog.ensure_namespace(&dotted(&parent)).await?;
                     // Namespaces are not nested.
                     return plain(json!({"namespaces": []}));
                 }
                 let mut names = self.catalog.names().await;
-                names.retain(|name| permissions.reads_table(&self.streams, name, None));
+                names.retain(|name| permissions.can_read_table(&self.streams, name, None));
                 plain(json!({"namespaces": names.iter().map(|name| [name]).collect::<Vec<_>>()}))
             }
             ["namespaces", namespace] => {
-                self.catalog.expect_namespace(&dotted(namespace)).await?;
+                self.catalog.ensure_namespace(&dotted(namespace)).await?;
                 plain(json!({"namespace": levels(namespace), "properties": {}}))
             }
             ["namespaces", namespace, "tables"] => {
                 let mut tables = self.catalog.tables(&dotted(namespace)).await?;
-                tables.retain(|table| permissions.reads_table(&self.streams, namespace, Some(table)));
+                tables.retain(|table| permissions.can_read_table(&self.streams, namespace, Some(table)));
                 let names = tables.iter().map(|name| json!({"namespace": levels(namespace), "name": name}));
                 plain(json!({"identifiers": names.collect::<Vec<_>>()}))
             }
             ["namespaces", namespace, "tables", table] => {
-                self.table(namespace, table, head.method == Method::HEAD, &access).await
+                self.load_table(namespace, table, head.method == Method::HEAD, &access).await
             }
             _ => {
                 let message = format!("there is no {path} here");
-                Err(Problem(StatusCode::NOT_FOUND, "NoSuchEndpointException", message))
+                Err(IcebergError(StatusCode::NOT_FOUND, "NoSuchEndpointException", message))
             }
         }
     }
 
-    async fn table(
+    async fn load_table(
         &self,
         namespace: &str,
         table: &str,
         is_head: bool,
         access: &Value,
-    ) -> Result<(Value, Option<HeaderValue>), Problem> {
+    ) -> Result<(Value, Option<HeaderValue>), IcebergError> {
         // The specification has only one 404 type for this path, and the Java client relies on that.
-        let as_table_error = |error| match Problem::from(error) {
-            Problem(StatusCode::NOT_FOUND, _, message) => {
-                Problem(StatusCode::NOT_FOUND, "NoSuchTableException", message)
+        let as_table_error = |error| match IcebergError::from(error) {
+            IcebergError(StatusCode::NOT_FOUND, _, message) => {
+                IcebergError(StatusCode::NOT_FOUND, "NoSuchTableException", message)
             }
             other => other,
         };
@@ -232,15 +235,15 @@ impl Rest {
     }
 
     /// Authorization check: a namespace or table that the key may not read is reported as missing.
-    fn expect_visible(&self, permissions: &Rights, path: &[&str]) -> Result<(), Problem> {
+    fn ensure_visible(&self, permissions: &Permissions, path: &[&str]) -> Result<(), IcebergError> {
         match path {
             ["namespaces", namespace, "tables", table]
-                if !permissions.reads_table(&self.streams, namespace, Some(table)) =>
+                if !permissions.can_read_table(&self.streams, namespace, Some(table)) =>
             {
                 let message = format!("{namespace} has no table {table} that this key may read");
-                Err(Problem(StatusCode::NOT_FOUND, "NoSuchTableException", message))
+                Err(IcebergError(StatusCode::NOT_FOUND, "NoSuchTableException", message))
             }
-            ["namespaces", namespace, ..] if !permissions.reads_table(&self.streams, namespace, None) => {
+            ["namespaces", namespace, ..] if !permissions.can_read_table(&self.streams, namespace, None) => {
                 Err(streams::Error::NoDataset(format!(
                     "there is no namespace {namespace} that this key may read"
                 ))
@@ -252,12 +255,12 @@ impl Rest {
 
     /// Authenticates the bearer token. Returns the S3 properties with which the client reads table files (credential
     /// vending), and the client's permissions.
-    fn access(&self, headers: &HeaderMap) -> Result<(Value, Arc<Rights>), Problem> {
+    fn authenticate(&self, headers: &HeaderMap) -> Result<(Value, Arc<Permissions>), IcebergError> {
         let (key, secret) = match &self.keys {
             None => ("local".to_owned(), "local".to_owned()),
             Some(keys) => {
                 let token = header(headers, AUTHORIZATION).and_then(|text| text.strip_prefix("Bearer "));
-                token.and_then(|token| keys.secrets.of_token(token)).ok_or_else(not_authorized)?
+                token.and_then(|token| keys.secrets.verify_token(token)).ok_or_else(not_authorized)?
             }
         };
         // The client reached the catalog under this host name, so it can reach the files there too.
@@ -273,12 +276,12 @@ impl Rest {
             "client.region": "us-east-1",
             "s3.path-style-access": "true"
         });
-        Ok((access, self.keys.as_ref().map_or_else(Rights::all, |keys| keys.rights_of(&key))))
+        Ok((access, self.keys.as_ref().map_or_else(Permissions::all, |keys| keys.permissions_of(&key))))
     }
 
     /// OAuth client credentials flow: exchanges an access key and its secret for a bearer token. Clients send them by
     /// Basic authentication or in the form.
-    fn token(&self, headers: &HeaderMap, form: &[u8]) -> Result<Value, Problem> {
+    fn issue_token(&self, headers: &HeaderMap, form: &[u8]) -> Result<Value, IcebergError> {
         let basic = header(headers, AUTHORIZATION).and_then(|value| value.strip_prefix("Basic "));
         let pair = basic.and_then(|text| String::from_utf8(BASE64.decode(text).ok()?).ok());
         let pair = pair.as_deref().and_then(|pair| pair.split_once(':'));
@@ -287,7 +290,7 @@ impl Rest {
         let field = |name: &str| fields.get(name).map(String::as_str).unwrap_or_default();
         let (key, secret) = pair.unwrap_or((field("client_id"), field("client_secret")));
         let token = match &self.keys {
-            Some(keys) => keys.secrets.token(key, secret).ok_or_else(not_authorized)?,
+            Some(keys) => keys.secrets.issue_token(key, secret).ok_or_else(not_authorized)?,
             // Authentication is off, so any local process may read.
             None => "local".to_owned(),
         };
@@ -300,7 +303,7 @@ pub(super) fn unavailable(namespace: &str, reason: &str) -> Response<Body> {
     let message =
         format!("the daemon of the namespace {namespace} has the newest rows of this table, and it {reason}");
     let error = json!({"error": {"message": message, "type": "ServiceUnavailableException", "code": 503}});
-    let mut response = Response::new(whole(error.to_string().into()));
+    let mut response = Response::new(full_body(error.to_string().into()));
     *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
     response.headers_mut().insert(RETRY_AFTER, HeaderValue::from_static("1"));
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
@@ -310,18 +313,18 @@ pub(super) fn unavailable(namespace: &str, reason: &str) -> Response<Body> {
 /// Restores the dots in a namespace. Some engines treat a dot as the end of a level, and send the level separator
 /// instead.
 fn dotted(namespace: &str) -> String {
-    namespace.replace(LEVEL, ".")
+    namespace.replace(LEVEL_SEPARATOR, ".")
 }
 
 /// The separator between namespace levels in a URL path.
-const LEVEL: char = '\x1f';
+const LEVEL_SEPARATOR: char = '\x1f';
 
 fn levels(namespace: &str) -> Vec<&str> {
-    namespace.split(LEVEL).collect()
+    namespace.split(LEVEL_SEPARATOR).collect()
 }
 
 /// Returns whether `If-None-Match` matches `tag`. The header may be a list, and is compared weakly.
-fn is_among(tag: &HeaderValue, if_none_match: &[HeaderValue]) -> bool {
+fn etag_matches(tag: &HeaderValue, if_none_match: &[HeaderValue]) -> bool {
     let candidates =
         if_none_match.iter().filter_map(|line| line.to_str().ok()).flat_map(|line| line.split(','));
     candidates.map(str::trim).any(|candidate| candidate == "*" || candidate.trim_start_matches("W/") == tag)
@@ -336,26 +339,28 @@ const ENDPOINTS: [&str; 6] = [
     "HEAD /v1/{prefix}/namespaces/{namespace}/tables/{table}",
 ];
 
-fn no_table(namespace: &str, table: &str) -> Problem {
+fn no_table(namespace: &str, table: &str) -> IcebergError {
     let message = format!("the dataset {namespace} has no table {table}");
-    Problem(StatusCode::NOT_FOUND, "NoSuchTableException", message)
+    IcebergError(StatusCode::NOT_FOUND, "NoSuchTableException", message)
 }
 
-fn not_authorized() -> Problem {
+fn not_authorized() -> IcebergError {
     let message =
         "a key of --keys and its secret are needed, as the id and the secret of a client".to_owned();
-    Problem(StatusCode::UNAUTHORIZED, "NotAuthorizedException", message)
+    IcebergError(StatusCode::UNAUTHORIZED, "NotAuthorizedException", message)
 }
 
-impl From<streams::Error> for Problem {
-    fn from(error: streams::Error) -> Problem {
+impl From<streams::Error> for IcebergError {
+    fn from(error: streams::Error) -> IcebergError {
         match error {
             streams::Error::NoDataset(message) => {
-                Problem(StatusCode::NOT_FOUND, "NoSuchNamespaceException", message)
+                IcebergError(StatusCode::NOT_FOUND, "NoSuchNamespaceException", message)
             }
-            error => {
-                Problem(StatusCode::SERVICE_UNAVAILABLE, "ServiceUnavailableException", error.to_string())
-            }
+            error => IcebergError(
+                StatusCode::SERVICE_UNAVAILABLE,
+                "ServiceUnavailableException",
+                error.to_string(),
+            ),
         }
     }
 }

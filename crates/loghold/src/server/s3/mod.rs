@@ -1,20 +1,20 @@
 //! The S3 port: serves buckets over the S3 protocol, and tables through an Iceberg REST catalog.
 
 mod bucket;
-mod bucket_state;
-mod dead_copies;
+mod bucket_health;
+mod cache_eviction;
 mod directory;
 mod directory_walk;
 mod iceberg_rest;
-mod lists;
-mod others;
+mod listers;
+mod namespace_proxy;
 mod source;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 
-use budget::Room;
+use budget::MemoryPool;
 use chunk_store::missing_dir;
 use http_server::Server;
 use object_cache::{Cache, CacheOptions};
@@ -22,21 +22,21 @@ use object_store::ObjectStore;
 use object_store::path::Path;
 use s3_endpoint::{Endpoint, Proxy};
 use sealer::Objects;
-use streams::{Catalog, Output, Streams, TableCopies};
+use streams::{Catalog, Output, Streams, TableCache};
 use tokio::runtime::Handle;
 use url::Position;
 
-use crate::health::trouble::Trouble;
-use crate::process::exit::{Failure, Outcome};
-use crate::server::access::Credentials;
-use crate::server::chosen::Chosen;
-use crate::server::keys::EngineKeys;
-use crate::server::named;
+use crate::health::condition::HealthCondition;
+use crate::process::exit::{CommandError, CommandResult};
+use crate::server::access_keys::AccessKeys;
+use crate::server::config::ServerConfig;
+use crate::server::listeners::Credentials;
+use crate::server::location;
 use crate::server::s3::bucket::{OpenBucket, SharedStorage};
-use crate::server::s3::dead_copies::OwnCopies;
-pub(super) use crate::server::s3::iceberg_rest::Rest;
-use crate::server::s3::lists::room_for_lists;
-pub(super) use crate::server::s3::others::Others;
+use crate::server::s3::cache_eviction::CachedTableFiles;
+pub(super) use crate::server::s3::iceberg_rest::IcebergRest;
+use crate::server::s3::listers::listing_cache_bytes;
+pub(super) use crate::server::s3::namespace_proxy::NamespaceProxy;
 use crate::server::s3::source::open_store;
 use crate::server::worker::Worker;
 use crate::terminal::notes::Notes;
@@ -46,11 +46,11 @@ pub(super) const CACHE_DIR: &str = ".objects";
 
 /// The parts of the S3 port that a reload never changes. Builds the reloadable parts.
 #[derive(Debug)]
-pub(super) struct Front {
-    pub(super) rest: Arc<Rest>,
+pub(super) struct S3Service {
+    pub(super) rest: Arc<IcebergRest>,
     objects: Objects,
     catalog: Catalog,
-    keys: Option<EngineKeys>,
+    keys: Option<AccessKeys>,
     streams: Streams,
     proxy: Option<Proxy>,
     server: Server,
@@ -60,12 +60,12 @@ pub(super) struct Front {
 
 /// The buckets of one configuration, opened but not yet served.
 #[derive(Debug, Default)]
-pub(super) struct Buckets {
+pub(super) struct OpenBuckets {
     open: Vec<Arc<OpenBucket>>,
     /// Whether one bucket is the streams' store, which the catalog does not search for datasets.
     has_streams: bool,
     /// An error message for each configured bucket that could not be opened.
-    left_out: Vec<String>,
+    skipped: Vec<String>,
     /// `None` if the S3 port is not open.
     cache: Option<BucketCache>,
     /// The worker that the buckets were opened with. A reload reuses them only if it keeps this worker.
@@ -85,35 +85,35 @@ struct BucketCache {
 
 /// The S3 endpoint and its buckets under the current configuration.
 #[derive(Debug)]
-pub(super) struct Engines {
+pub(super) struct S3State {
     pub(super) endpoint: Arc<Endpoint>,
     /// `None` without buckets.
     pub(super) address: Option<SocketAddr>,
-    buckets: Buckets,
+    buckets: OpenBuckets,
 }
 
 /// Gives the built-in SQL engine access to table files, through the same bucket cache that external engines use.
 #[derive(Debug)]
-pub(super) struct Files(Vec<Arc<OpenBucket>>);
+pub(super) struct TableFiles(Vec<Arc<OpenBucket>>);
 
-impl Front {
+impl S3Service {
     pub(super) fn new(
         streams: &Streams,
         catalog: &Catalog,
         credentials: &Credentials,
         server: &Server,
         address: Option<SocketAddr>,
-        config: &Chosen,
-        response_memory: &Room,
-    ) -> Front {
+        config: &ServerConfig,
+        response_memory: &MemoryPool,
+    ) -> S3Service {
         let objects = streams.objects().clone();
         let keys = credentials.keys.clone();
-        let rest = Arc::new(Rest::new(streams, catalog, keys.clone(), config, response_memory));
+        let rest = Arc::new(IcebergRest::new(streams, catalog, keys.clone(), config, response_memory));
         let proxy = config.arguments.s3_advertised.as_ref().map(|url| Proxy {
             host: url[Position::BeforeHost..Position::AfterPort].to_owned(),
             prefix: url.path().trim_end_matches('/').to_owned(),
         });
-        Front {
+        S3Service {
             rest,
             objects,
             catalog: catalog.clone(),
@@ -126,16 +126,16 @@ impl Front {
     }
 
     /// Opens the configured buckets, and reuses those of `previous` whose settings are unchanged.
-    pub(super) fn open(
+    pub(super) fn open_buckets(
         &self,
-        config: &Chosen,
+        config: &ServerConfig,
         worker: &Arc<Worker>,
-        previous: Option<&Engines>,
+        previous: Option<&S3State>,
         runtime: &Handle,
-    ) -> Outcome<Buckets> {
+    ) -> CommandResult<OpenBuckets> {
         let arguments = &config.arguments;
         let notes = Notes::new(&config.settings);
-        let Some(address) = self.address else { return Ok(Buckets::default()) };
+        let Some(address) = self.address else { return Ok(OpenBuckets::default()) };
         let _inside = runtime.enter();
         let previous = previous.map(|previous| &previous.buckets);
         let dir = worker.first_dir.join(CACHE_DIR);
@@ -169,18 +169,18 @@ impl Front {
             }
         }
         for message in &skipped {
-            notes.say(message);
+            notes.note(message);
         }
-        if arguments.bucket.iter().any(|bucket| bucket.name == iceberg_rest::FIRST) {
-            notes.say(&format!(
+        if arguments.bucket.iter().any(|bucket| bucket.name == iceberg_rest::CATALOG_PREFIX) {
+            notes.note(&format!(
                 "a bucket is called {}, so there are no tables for SQL here",
-                iceberg_rest::FIRST
+                iceberg_rest::CATALOG_PREFIX
             ));
         }
-        Ok(Buckets {
+        Ok(OpenBuckets {
             open,
             has_streams: config.location.is_some(),
-            left_out: skipped,
+            skipped,
             cache: Some(BucketCache { cache, dir, bytes_max: arguments.cache_size }),
             worker: weak_worker,
             shared_settings,
@@ -188,28 +188,29 @@ impl Front {
     }
 
     /// Returns the handle through which the streams evict cached copies of their table files.
-    pub(super) fn copies(&self, buckets: &Buckets) -> Arc<dyn TableCopies> {
-        let streams_bucket = buckets.open.iter().find(|bucket| bucket.argument.name == named::BUCKET);
+    pub(super) fn table_copies(&self, buckets: &OpenBuckets) -> Arc<dyn TableCache> {
+        let streams_bucket =
+            buckets.open.iter().find(|bucket| bucket.argument.name == location::STREAMS_BUCKET);
         let cache = buckets.cache.as_ref().map(|bucket_cache| bucket_cache.cache.clone());
-        Arc::new(OwnCopies {
+        Arc::new(CachedTableFiles {
             objects: self.objects.clone(),
-            cache: cache.zip(streams_bucket.and_then(|bucket| bucket.cached_as.clone())),
+            cache: cache.zip(streams_bucket.and_then(|bucket| bucket.cache_name.clone())),
             store: streams_bucket.map(|bucket| bucket.cached.clone()),
         })
     }
 
     /// Builds the S3 endpoint for the opened buckets, and registers them in the catalog. `served` is the dataset of
     /// `--plan`.
-    pub(super) fn serve(
+    pub(super) fn build_state(
         &self,
-        buckets: Buckets,
+        buckets: OpenBuckets,
         served: Option<&Arc<Output>>,
-        previous: Option<&Engines>,
-    ) -> Engines {
+        previous: Option<&S3State>,
+    ) -> S3State {
         if let Some(BucketCache { cache, bytes_max, .. }) = &buckets.cache {
-            let listing_bytes = room_for_lists(*bytes_max);
+            let listing_bytes = listing_cache_bytes(*bytes_max);
             cache.set_bytes_max(bytes_max - listing_bytes);
-            let quotas: Vec<_> = buckets.open.iter().filter_map(|open| open.list_room.as_ref()).collect();
+            let quotas: Vec<_> = buckets.open.iter().filter_map(|open| open.listing_quota.as_ref()).collect();
             for quota in &quotas {
                 quota.set(listing_bytes / quotas.len() as u64);
             }
@@ -217,66 +218,69 @@ impl Front {
         let searched = buckets
             .open
             .iter()
-            .filter(|bucket| !(buckets.has_streams && bucket.argument.name == named::BUCKET));
-        self.catalog.set_buckets(searched.map(|bucket| Arc::clone(&bucket.catalogued)).collect());
-        let all = buckets.open.iter().flat_map(|bucket| bucket.served(served, &self.objects));
-        let mut endpoint = Endpoint::new(all).with_server(self.server.clone()).refusing_own_requests();
+            .filter(|bucket| !(buckets.has_streams && bucket.argument.name == location::STREAMS_BUCKET));
+        self.catalog.set_buckets(searched.map(|bucket| Arc::clone(&bucket.catalog_bucket)).collect());
+        let all = buckets.open.iter().flat_map(|bucket| bucket.s3_buckets(served, &self.objects));
+        let mut endpoint = Endpoint::new(all).with_server(self.server.clone()).rejecting_own_requests();
         if let Some(keys) = &self.keys {
-            endpoint = endpoint.with_keys(keys.secrets.clone()).with_gate(keys.gate(&self.streams));
+            endpoint =
+                endpoint.with_keys(keys.secrets.clone()).with_authorizer(keys.authorizer(&self.streams));
         }
         if let Some(proxy) = &self.proxy {
-            endpoint = endpoint.behind(proxy.clone());
+            endpoint = endpoint.behind_proxy(proxy.clone());
         }
         if let Some(previous) = previous {
-            endpoint = endpoint.counting_on(&previous.endpoint);
+            endpoint = endpoint.with_counters_from(&previous.endpoint);
         }
-        if buckets.open.iter().all(|bucket| bucket.argument.name != iceberg_rest::FIRST) {
-            endpoint = endpoint.with_route(iceberg_rest::FIRST, self.rest.route());
+        if buckets.open.iter().all(|bucket| bucket.argument.name != iceberg_rest::CATALOG_PREFIX) {
+            endpoint = endpoint.with_route(iceberg_rest::CATALOG_PREFIX, self.rest.route());
         }
         // Under socket activation, the S3 socket exists even if no bucket is configured.
-        let has_buckets = !buckets.open.is_empty() || !buckets.left_out.is_empty();
+        let has_buckets = !buckets.open.is_empty() || !buckets.skipped.is_empty();
         let address = if has_buckets { self.address } else { None };
-        Engines { endpoint: Arc::new(endpoint), address, buckets }
+        S3State { endpoint: Arc::new(endpoint), address, buckets }
     }
 }
 
-impl Files {
+impl TableFiles {
     /// Resolves an `s3://` URL from the catalog to a store and a path.
-    pub(super) fn object_at(&self, url: &str) -> Option<(&dyn ObjectStore, Path)> {
+    pub(super) fn resolve(&self, url: &str) -> Option<(&dyn ObjectStore, Path)> {
         let (alias, path) = url.strip_prefix("s3://")?.split_once('/')?;
         let bucket = self.0.iter().find(|bucket| bucket.alias == alias)?;
         Some((&*bucket.store, Path::parse(path).ok()?))
     }
 }
 
-impl Engines {
+impl S3State {
     /// Returns the bucket cache and its size limit in bytes.
     pub(super) fn cache(&self) -> Option<(&Cache, u64)> {
         self.buckets.cache.as_ref().map(|bucket_cache| (&bucket_cache.cache, bucket_cache.bytes_max))
     }
 
-    pub(super) fn files(&self) -> Files {
-        Files(self.buckets.open.clone())
+    pub(super) fn files(&self) -> TableFiles {
+        TableFiles(self.buckets.open.clone())
     }
 
-    pub(super) fn answers_from_memory(&self) -> u64 {
-        self.buckets.open.iter().map(|bucket| bucket.state.outage.answers_from_memory()).sum()
+    pub(super) fn stale_responses(&self) -> u64 {
+        self.buckets.open.iter().map(|bucket| bucket.health.outage.answers_from_memory()).sum()
     }
 
-    pub(super) fn troubles(&self) -> Vec<Trouble> {
+    pub(super) fn health_conditions(&self) -> Vec<HealthCondition> {
         let advice = "Mount its disk or make the directory, and reload the service.";
         let skipped = self
             .buckets
-            .left_out
+            .skipped
             .iter()
-            .map(|message| Trouble::new("bucket_refuses", message.clone(), advice));
-        skipped.chain(self.buckets.open.iter().filter_map(|bucket| bucket.state.trouble())).collect()
+            .map(|message| HealthCondition::new("bucket_refuses", message.clone(), advice));
+        skipped
+            .chain(self.buckets.open.iter().filter_map(|bucket| bucket.health.health_condition()))
+            .collect()
     }
 }
 
-fn open_cache(config: &Chosen, dir: &std::path::Path) -> Outcome<Cache> {
+fn open_cache(config: &ServerConfig, dir: &std::path::Path) -> CommandResult<Cache> {
     let mut options = CacheOptions::default();
-    options.bytes_max = config.arguments.cache_size - room_for_lists(config.arguments.cache_size);
+    options.bytes_max = config.arguments.cache_size - listing_cache_bytes(config.arguments.cache_size);
     options.free_bytes_min = config.settings.hold_options()?.limits.free_bytes_min;
-    Cache::open(dir, options).map_err(|error| Failure::io("opening the cache", &error))
+    Cache::open(dir, options).map_err(|error| CommandError::io("opening the cache", &error))
 }

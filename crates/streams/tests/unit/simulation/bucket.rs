@@ -15,7 +15,7 @@ type Objects = BTreeMap<String, Bytes>;
 pub(super) struct Bucket {
     pub(super) objects: Mutex<Objects>,
     /// Writes that have timed out for their senders, but are still in flight.
-    late: Mutex<Vec<Write>>,
+    delayed: Mutex<Vec<Write>>,
 }
 
 #[derive(Debug)]
@@ -30,23 +30,23 @@ pub(super) enum Fault {
     /// The request never arrives.
     Dropped,
     /// The request arrives, but the response is lost.
-    Unanswered,
+    ResponseLost,
     /// The request arrives only with [`Bucket::deliver_delayed`].
-    Late,
+    Delayed,
     /// The caller signals that it has stalled, and blocks before the request until it is told to resume.
     Stall(SyncSender<bool>, Receiver<()>),
 }
 
 #[derive(Debug)]
-pub(super) struct Way {
+pub(super) struct BucketClient {
     pub(super) bucket: Arc<Bucket>,
     /// The fault to inject, and the number of requests that succeed before it.
     pub(super) fault: Mutex<Option<(u64, Fault)>>,
 }
 
 impl Bucket {
-    pub(super) fn deliver(&self) {
-        for write in std::mem::take(&mut *locked(&self.late)) {
+    pub(super) fn deliver_delayed(&self) {
+        for write in std::mem::take(&mut *locked(&self.delayed)) {
             self.apply(write);
         }
     }
@@ -72,7 +72,7 @@ impl Bucket {
     }
 }
 
-impl Way {
+impl BucketClient {
     fn next_fault(&self) -> Option<Fault> {
         let mut planned = locked(&self.fault);
         let (requests_left, _) = planned.as_mut()?;
@@ -95,26 +95,26 @@ impl Way {
     fn write(&self, write: Write) -> Result<Created, Error> {
         match self.next_fault() {
             None => return Ok(self.bucket.apply(write)),
-            Some(Fault::Unanswered) => _ = self.bucket.apply(write),
-            Some(Fault::Late) => locked(&self.bucket.late).push(write),
+            Some(Fault::ResponseLost) => _ = self.bucket.apply(write),
+            Some(Fault::Delayed) => locked(&self.bucket.delayed).push(write),
             Some(_) => {}
         }
-        Err(silence())
+        Err(timeout_error())
     }
 
     fn read<T>(&self, read: impl FnOnce(&Bucket) -> T) -> Result<T, Error> {
         match self.next_fault() {
-            Some(_) => Err(silence()),
+            Some(_) => Err(timeout_error()),
             None => Ok(read(&self.bucket)),
         }
     }
 }
 
-fn silence() -> Error {
+fn timeout_error() -> Error {
     Error::Store { what: "no answer has come".to_owned(), is_transient: true }
 }
 
-impl Place for Way {
+impl Place for BucketClient {
     fn put(&self, name: &str, bytes: Bytes) -> Result<(), Error> {
         self.write(Write::Put(name.to_owned(), bytes)).map(drop)
     }

@@ -10,13 +10,13 @@ use host::locked;
 use host::sim::{Random, SimDisk};
 use sealer::{Scratch, Store};
 
-use super::bucket::{Bucket, Fault, Way};
-use super::machine::{GRACE, Machine, NoCopies, SEAL_AFTER, TASKS, World, record, take_turn};
-use crate::site::dir::StreamsDir;
-use crate::site::rules::tests::rules;
+use super::bucket::{Bucket, BucketClient, Fault};
+use super::machine::{GRACE, Machine, NoCache, SEAL_AFTER, TASKS, World, record, run_task_step};
+use crate::node::defaults::tests::test_defaults;
+use crate::node::dir::StreamsDir;
 use crate::{
-    Ack, Append, Beginning, Erase, Error, ForgetGroup, IfClaimed, JournalSettings, Remove, Rules, Sight,
-    Site, Standby, Streams, To,
+    Ack, Append, Erase, Error, IfClaimed, JournalSettings, NodeConfig, OwnerStatus, Remove, RemoveGroup,
+    Standby, StartRole, StreamDefaults, Streams, Target,
 };
 
 const NAMES: [&str; 2] = ["orders", "clicks"];
@@ -26,23 +26,23 @@ pub(super) struct Run {
     random: Random,
     world: World,
     bucket: Arc<Bucket>,
-    owner: Arc<Daemon>,
+    owner: Arc<SimServer>,
     /// The disks of earlier owners, and old copies of disks.
     old_disks: Vec<SimDisk>,
-    streams: [Promised; 2],
+    streams: [ExpectedStream; 2],
     /// The uids of erased and removed records.
-    gone: BTreeSet<u64>,
+    deleted_uids: BTreeSet<u64>,
     uids: u64,
 }
 
-struct Daemon {
+struct SimServer {
     machine: Machine,
-    way: Arc<Way>,
+    client: Arc<BucketClient>,
 }
 
 /// The state of one stream that the acknowledged responses guarantee.
 #[derive(Default)]
-struct Promised {
+struct ExpectedStream {
     /// The record id of each row, by uid.
     rows: BTreeMap<u64, u64>,
     position: Option<u64>,
@@ -51,7 +51,7 @@ struct Promised {
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Wish {
+enum Operation {
     Append { uid: u64 },
     Erase { uid: u64, number: u64 },
     Commit { number: u64 },
@@ -63,27 +63,27 @@ enum Wish {
 struct ClientRequest {
     /// An index into [`NAMES`].
     stream: usize,
-    operation: Wish,
+    operation: Operation,
 }
 
 impl ClientRequest {
     fn append(stream: usize, uid: u64) -> ClientRequest {
-        ClientRequest { stream, operation: Wish::Append { uid } }
+        ClientRequest { stream, operation: Operation::Append { uid } }
     }
 }
 
 /// Sends a request. The response is the record id for an append, and otherwise 0.
-fn ask(world: &World, server: &Daemon, request: ClientRequest) -> Result<u64, Error> {
+fn send(world: &World, server: &SimServer, request: ClientRequest) -> Result<u64, Error> {
     let machine = &server.machine;
     let name = NAMES[request.stream];
     match request.operation {
-        Wish::Append { uid } => {
-            let append = Append { key: Some(uid.to_string()), ..Append::of(record(uid)) };
+        Operation::Append { uid } => {
+            let append = Append { key: Some(uid.to_string()), ..Append::new(record(uid)) };
             world.change(machine, name, append).map(|appended| appended.first.unwrap().get())
         }
-        Wish::Erase { number, .. } => world.change(machine, name, Erase(vec![number], None)).map(|_| 0),
-        Wish::Commit { number } => world.commit(machine, name, GROUP, number).map(|()| 0),
-        Wish::Remove => match world.change(machine, name, Remove) {
+        Operation::Erase { number, .. } => world.change(machine, name, Erase(vec![number], None)).map(|_| 0),
+        Operation::Commit { number } => world.commit(machine, name, GROUP, number).map(|()| 0),
+        Operation::Remove => match world.change(machine, name, Remove) {
             Err(Error::NoStream(_)) => Ok(0),
             removed => removed.map(|()| 0),
         },
@@ -91,48 +91,49 @@ fn ask(world: &World, server: &Daemon, request: ClientRequest) -> Result<u64, Er
 }
 
 /// Starts a server as the real program does: it stands by until it can claim the namespace.
-fn start(world: &World, client: Arc<Way>, disk: &SimDisk) -> Result<Daemon, Error> {
-    let config = Site {
+fn start(world: &World, client: Arc<BucketClient>, disk: &SimDisk) -> Result<SimServer, Error> {
+    let config = NodeConfig {
         dir: disk.disk().root().to_owned(),
-        store: Store::of("file:///no/such/bucket", Arc::<Way>::clone(&client)),
+        store: Store::of("file:///no/such/bucket", Arc::<BucketClient>::clone(&client)),
         is_store_in_dir: false,
         namespace: "shop".to_owned(),
-        if_claimed: IfClaimed::Refuse,
+        if_claimed: IfClaimed::Fail,
         machine: "simulated".to_owned(),
-        door: None,
-        journal: Some(JournalSettings { ack: Ack::Bucket, put_every: Duration::ZERO, transfers: 0 }),
+        endpoints: None,
+        journal: Some(JournalSettings { ack: Ack::Bucket, round_interval: Duration::ZERO, transfers: 0 }),
     };
     let open = || StreamsDir::open_on(disk.disk(), Some(Arc::new(disk.folders())));
     let clock = world.time.clock();
-    if let Beginning::Standby(mut standby) = Standby::begin_in(open()?, &config, &clock)? {
+    if let StartRole::Standby(mut standby) = Standby::choose_role_in(open()?, &config, &clock)? {
         for second in 0.. {
             assert!(second < 12, "a standby does not take over");
-            if standby.look_for_farewell()? == Sight::Claimed || standby.look()? == Sight::Claimed {
+            if standby.poll_for_handover()? == OwnerStatus::Claimed || standby.poll()? == OwnerStatus::Claimed
+            {
                 break;
             }
             world.time.advance(Duration::from_secs(1));
         }
     }
     world.time.advance(Duration::from_millis(1));
-    let streams = Streams::by_hand(&Scratch::in_memory(64 << 20), &clock);
-    let defaults = Rules { seal_after: SEAL_AFTER, grace: GRACE, ..rules(&[]) };
-    streams.enter_dir(config, open()?, defaults.clone())?;
-    streams.configure(defaults, Arc::new(NoCopies));
-    Ok(Daemon { machine: Machine { disk: disk.clone(), streams }, way: client })
+    let streams = Streams::without_tasks(&Scratch::in_memory(64 << 20), &clock);
+    let defaults = StreamDefaults { seal_after: SEAL_AFTER, grace: GRACE, ..test_defaults(&[]) };
+    streams.open_node_in(config, open()?, defaults.clone())?;
+    streams.configure(defaults, Arc::new(NoCache));
+    Ok(SimServer { machine: Machine { disk: disk.clone(), streams }, client })
 }
 
-fn way_to(bucket: &Arc<Bucket>) -> Arc<Way> {
-    Arc::new(Way { bucket: Arc::clone(bucket), fault: Mutex::default() })
+fn client_of(bucket: &Arc<Bucket>) -> Arc<BucketClient> {
+    Arc::new(BucketClient { bucket: Arc::clone(bucket), fault: Mutex::default() })
 }
 
 /// Runs a replication round, a poll of the store, and one step of each of the given background tasks.
-fn work(world: &World, server: &Daemon, tasks: std::ops::Range<u64>) {
+fn run_background_tasks(world: &World, server: &SimServer, tasks: std::ops::Range<u64>) {
     let streams = &server.machine.streams;
-    drop(streams.open_site().unwrap().journal.as_ref().unwrap().take_round());
-    drop(world.wait(streams.look_at_store(true)));
+    drop(streams.node().unwrap().journal.as_ref().unwrap().run_round());
+    drop(world.block_on(streams.poll_store(true)));
     for stream in streams.named() {
         for task in tasks.clone() {
-            take_turn(&stream, task);
+            run_task_step(&stream, task);
         }
     }
 }
@@ -141,7 +142,7 @@ impl Run {
     pub(super) fn new(seed: u64) -> Run {
         let world = World::new();
         let bucket = Arc::default();
-        let owner = Arc::new(start(&world, way_to(&bucket), &SimDisk::new(seed)).unwrap());
+        let owner = Arc::new(start(&world, client_of(&bucket), &SimDisk::new(seed)).unwrap());
         Run {
             random: Random::new(seed),
             world,
@@ -149,12 +150,12 @@ impl Run {
             owner,
             old_disks: Vec::new(),
             streams: Default::default(),
-            gone: BTreeSet::new(),
+            deleted_uids: BTreeSet::new(),
             uids: 0,
         }
     }
 
-    pub(super) fn take(mut self, operations: u64) {
+    pub(super) fn run(mut self, operations: u64) {
         for _ in 0..operations {
             match self.random.below(20) {
                 0..=3 => self.stall(),
@@ -162,75 +163,75 @@ impl Run {
                 8 => self.with_power_cut(),
                 9 => {
                     println!("a clean stop");
-                    self.owner.machine.streams.say_farewell().unwrap();
-                    self.replace();
+                    self.owner.machine.streams.hand_over().unwrap();
+                    self.fail_over();
                 }
                 10 => self.old_disks.push(self.owner.machine.disk.fork()),
-                11 => self.bucket.deliver(),
+                11 => self.bucket.deliver_delayed(),
                 12..=14 => {
                     self.world.time.advance(Duration::from_secs(self.random.below(15)));
-                    work(&self.world, &self.owner, 0..TASKS);
+                    run_background_tasks(&self.world, &self.owner, 0..TASKS);
                 }
                 _ => {
-                    let request = self.wish();
-                    self.insist(request);
+                    let request = self.random_request();
+                    self.send_until_acked(request);
                 }
             }
         }
         self.finish();
     }
 
-    fn wish(&mut self) -> ClientRequest {
+    fn random_request(&mut self) -> ClientRequest {
         let stream = usize::from(self.random.once_in(3));
         let last = self.streams[stream].rows.iter().next_back().map(|(uid, number)| (*uid, *number));
         self.uids += 1;
         let operation = match (self.random.below(10), last) {
-            (0, Some(_)) => Wish::Remove,
-            (1 | 2, Some((uid, number))) => Wish::Erase { uid, number },
-            (3, Some((_, number))) => Wish::Commit { number },
-            _ => Wish::Append { uid: self.uids },
+            (0, Some(_)) => Operation::Remove,
+            (1 | 2, Some((uid, number))) => Operation::Erase { uid, number },
+            (3, Some((_, number))) => Operation::Commit { number },
+            _ => Operation::Append { uid: self.uids },
         };
         println!("{operation:?} for {}", NAMES[stream]);
         ClientRequest { stream, operation }
     }
 
     /// Updates the expected state with an acknowledged request.
-    fn note(&mut self, request: ClientRequest, response: u64) {
+    fn record_ack(&mut self, request: ClientRequest, response: u64) {
         let expected = &mut self.streams[request.stream];
         match request.operation {
-            Wish::Append { uid } => {
+            Operation::Append { uid } => {
                 assert_eq!(*expected.rows.entry(uid).or_insert(response), response, "{uid} has two numbers");
             }
-            Wish::Erase { uid, .. } => {
+            Operation::Erase { uid, .. } => {
                 expected.rows.remove(&uid);
-                self.gone.insert(uid);
+                self.deleted_uids.insert(uid);
             }
-            Wish::Commit { number } => expected.position = Some(number),
-            Wish::Remove => self.gone.extend(std::mem::take(expected).rows.into_keys()),
+            Operation::Commit { number } => expected.position = Some(number),
+            Operation::Remove => self.deleted_uids.extend(std::mem::take(expected).rows.into_keys()),
         }
     }
 
     /// Sends a request to the current owner without faults. It must succeed after at most one retry.
-    fn insist(&mut self, request: ClientRequest) {
-        *locked(&self.owner.way.fault) = None;
-        let response = ask(&self.world, &self.owner, request).or_else(|_| {
-            work(&self.world, &self.owner, 0..0);
-            ask(&self.world, &self.owner, request)
+    fn send_until_acked(&mut self, request: ClientRequest) {
+        *locked(&self.owner.client.fault) = None;
+        let response = send(&self.world, &self.owner, request).or_else(|_| {
+            run_background_tasks(&self.world, &self.owner, 0..0);
+            send(&self.world, &self.owner, request)
         });
-        self.note(request, response.unwrap());
+        self.record_ack(request, response.unwrap());
     }
 
     /// Records a successful response, or retries the request after a failed one.
-    fn conclude(&mut self, request: ClientRequest, response: &Result<u64, Error>) {
+    fn record_or_retry(&mut self, request: ClientRequest, response: &Result<u64, Error>) {
         println!("the answer is {response:?}");
         match response {
-            Ok(response) => self.note(request, *response),
-            Err(_) => self.insist(request),
+            Ok(response) => self.record_ack(request, *response),
+            Err(_) => self.send_until_acked(request),
         }
     }
 
     /// Reads all records that a server exposes. None may differ from what any reader has seen before.
-    fn read(&mut self, server: &Daemon) {
+    fn read(&mut self, server: &SimServer) {
         for (name, expected) in NAMES.into_iter().zip(&mut self.streams) {
             let log = server.machine.streams.find(name).and_then(|stream| stream.reader());
             for record in log.iter().flat_map(|log| log.scan(..)).flatten() {
@@ -242,45 +243,45 @@ impl Run {
 
     /// A bucket request fails during a change or a background task, and the machine may crash right afterwards.
     fn with_fault(&mut self) {
-        let fault = [Fault::Dropped, Fault::Unanswered, Fault::Late]
+        let fault = [Fault::Dropped, Fault::ResponseLost, Fault::Delayed]
             .into_iter()
             .nth(usize::try_from(self.random.below(3)).unwrap());
-        let request = self.wish();
+        let request = self.random_request();
         let owner = Arc::clone(&self.owner);
         let after = if self.random.once_in(2) { self.random.below(2) } else { self.random.below(30) };
         println!("{fault:?} after {after} requests");
-        *locked(&owner.way.fault) = fault.map(|fault| (after, fault));
-        let response = ask(&self.world, &owner, request);
+        *locked(&owner.client.fault) = fault.map(|fault| (after, fault));
+        let response = send(&self.world, &owner, request);
         self.read(&owner);
         if self.random.once_in(2) {
-            work(&self.world, &owner, 0..TASKS);
+            run_background_tasks(&self.world, &owner, 0..TASKS);
         }
-        *locked(&owner.way.fault) = None;
+        *locked(&owner.client.fault) = None;
         if self.random.once_in(2) {
             owner.machine.disk.crash();
-            self.replace();
-            self.append_beside(request);
+            self.fail_over();
+            self.append_competing(request);
         }
-        self.conclude(request, &response);
+        self.record_or_retry(request, &response);
         self.check();
     }
 
     fn with_power_cut(&mut self) {
-        let request = self.wish();
+        let request = self.random_request();
         let disk = self.owner.machine.disk.clone();
         println!("the power will be cut");
         disk.crash_at(disk.calls() + 1 + self.random.below(60));
-        let response = ask(&self.world, &self.owner, request);
+        let response = send(&self.world, &self.owner, request);
         disk.crash();
-        self.owner = Arc::new(start(&self.world, way_to(&self.bucket), &disk).unwrap());
-        self.conclude(request, &response);
+        self.owner = Arc::new(start(&self.world, client_of(&self.bucket), &disk).unwrap());
+        self.record_or_retry(request, &response);
         self.check();
     }
 
     /// Tests fencing: the owner stalls before a bucket request, a failover happens, and the old owner resumes unaware
     /// of it.
     fn stall(&mut self) {
-        let request = self.wish();
+        let request = self.random_request();
         let after = if self.random.once_in(2) { self.random.below(3) } else { self.random.below(40) };
         self.stall_at(request, after);
     }
@@ -291,35 +292,35 @@ impl Run {
         let (stalled, is_stalled) = sync_channel(2);
         let (resume, resumed) = sync_channel(1);
         println!("a stall after {after} requests");
-        *locked(&old.way.fault) = Some((after, Fault::Stall(stalled.clone(), resumed)));
-        let thread_world = World::sharing(&self.world);
-        let is_retried = matches!(request.operation, Wish::Remove) || self.random.once_in(3);
+        *locked(&old.client.fault) = Some((after, Fault::Stall(stalled.clone(), resumed)));
+        let thread_world = World::for_thread(&self.world);
+        let is_retried = matches!(request.operation, Operation::Remove) || self.random.once_in(3);
         let (response, has_stalled) = std::thread::scope(|scope| {
             let resume = resume;
             let old_owner_thread = scope.spawn(|| {
-                let response = ask(&thread_world, &old, request);
-                work(&thread_world, &old, 0..TASKS);
+                let response = send(&thread_world, &old, request);
+                run_background_tasks(&thread_world, &old, 0..TASKS);
                 stalled.send(false).unwrap();
                 response
             });
             let is_stalled = is_stalled.recv().unwrap();
-            self.replace();
+            self.fail_over();
             if is_retried {
-                self.insist(request);
+                self.send_until_acked(request);
             }
             self.uids += 1;
-            self.insist(ClientRequest::append(request.stream, self.uids));
+            self.send_until_acked(ClientRequest::append(request.stream, self.uids));
             if is_stalled {
                 resume.send(()).unwrap();
             }
             (old_owner_thread.join().unwrap(), is_stalled)
         });
-        if !is_retried || (response.is_ok() && matches!(request.operation, Wish::Append { .. })) {
-            self.conclude(request, &response);
+        if !is_retried || (response.is_ok() && matches!(request.operation, Operation::Append { .. })) {
+            self.record_or_retry(request, &response);
         }
-        *locked(&old.way.fault) = None;
+        *locked(&old.client.fault) = None;
         assert!(
-            ask(&self.world, &old, ClientRequest::append(0, 0)).is_err(),
+            send(&self.world, &old, ClientRequest::append(0, 0)).is_err(),
             "an overtaken daemon acknowledges"
         );
         old.machine.disk.crash();
@@ -329,30 +330,30 @@ impl Run {
     }
 
     /// Appends another record, which takes the id that an unacknowledged record may have had.
-    fn append_beside(&mut self, request: ClientRequest) {
-        if !matches!(request.operation, Wish::Remove) {
+    fn append_competing(&mut self, request: ClientRequest) {
+        if !matches!(request.operation, Operation::Remove) {
             self.uids += 1;
-            self.insist(ClientRequest::append(request.stream, self.uids));
+            self.send_until_acked(ClientRequest::append(request.stream, self.uids));
         }
     }
 
     /// Fails over to another machine, with an empty disk or an old one. Its first attempt may be interrupted.
-    fn replace(&mut self) {
+    fn fail_over(&mut self) {
         let old = self.old_disks.pop().filter(|_| self.random.once_in(2));
         println!("another machine takes over, with an old disk: {}", old.is_some());
         let disk = old.unwrap_or_else(|| SimDisk::new(self.random.next()));
         disk.crash();
         if self.random.once_in(3) {
-            let client = way_to(&self.bucket);
+            let client = client_of(&self.bucket);
             if self.random.once_in(2) {
-                *locked(&client.fault) = Some((self.random.below(30), Fault::Late));
+                *locked(&client.fault) = Some((self.random.below(30), Fault::Delayed));
             } else {
                 disk.crash_at(disk.calls() + 1 + self.random.below(300));
             }
             drop(start(&self.world, client, &disk));
             disk.crash();
         }
-        self.owner = Arc::new(start(&self.world, way_to(&self.bucket), &disk).unwrap());
+        self.owner = Arc::new(start(&self.world, client_of(&self.bucket), &disk).unwrap());
     }
 
     /// Compares the owner's tables and offsets with the expected state. Erased rows may remain until `finish`.
@@ -365,7 +366,7 @@ impl Run {
                 continue;
             };
             let mut rows = self.world.rows(&stream);
-            rows.retain(|uid, _| !self.gone.contains(uid));
+            rows.retain(|uid, _| !self.deleted_uids.contains(uid));
             assert_eq!(rows, expected.rows, "{name}");
             assert_eq!(owner.machine.position_of(GROUP, name), expected.position, "{name}");
         }
@@ -374,7 +375,7 @@ impl Run {
     fn append_some(&mut self, count: u64) {
         for _ in 0..count {
             self.uids += 1;
-            self.insist(ClientRequest::append(0, self.uids));
+            self.send_until_acked(ClientRequest::append(0, self.uids));
         }
     }
 
@@ -382,7 +383,7 @@ impl Run {
     fn lose_all_disks(&mut self) {
         self.owner.machine.disk.crash();
         self.old_disks.clear();
-        self.replace();
+        self.fail_over();
     }
 
     /// Returns how many appends precede the append that triggers the first full checkpoint.
@@ -412,16 +413,16 @@ impl Run {
         self.uids += 1;
         let request = ClientRequest::append(0, self.uids);
         let owner = Arc::clone(&self.owner);
-        *locked(&owner.way.fault) = Some((0, fault));
-        let response = ask(&self.world, &owner, request);
+        *locked(&owner.client.fault) = Some((0, fault));
+        let response = send(&self.world, &owner, request);
         self.read(&owner);
         if dies_at_once {
             self.lose_all_disks();
         }
-        self.bucket.deliver();
+        self.bucket.deliver_delayed();
         self.append_some(1);
         self.lose_all_disks();
-        self.conclude(request, &response);
+        self.record_or_retry(request, &response);
         self.check();
     }
 
@@ -431,14 +432,14 @@ impl Run {
         self.append_some(2);
         self.world.settle(&self.owner.machine);
         self.append_some(1);
-        let request = ClientRequest { stream: 0, operation: Wish::Remove };
+        let request = ClientRequest { stream: 0, operation: Operation::Remove };
         let owner = Arc::clone(&self.owner);
-        *locked(&owner.way.fault) = Some((after, Fault::Dropped));
-        let response = ask(&self.world, &owner, request);
-        let was_injected = locked(&owner.way.fault).is_none();
+        *locked(&owner.client.fault) = Some((after, Fault::Dropped));
+        let response = send(&self.world, &owner, request);
+        let was_injected = locked(&owner.client.fault).is_none();
         self.lose_all_disks();
         if response.is_ok() || self.owner.machine.streams.find(NAMES[0]).is_err() {
-            self.note(request, 0);
+            self.record_ack(request, 0);
         } else {
             assert!(self.owner.machine.streams.health().is_empty(), "a part of the stream is gone");
         }
@@ -457,25 +458,28 @@ impl Run {
     }
 
     fn finish(mut self) {
-        self.bucket.deliver();
+        self.bucket.deliver_delayed();
         self.owner.machine.disk.crash();
-        self.replace();
+        self.fail_over();
         self.check();
-        self.world.wait(self.owner.machine.streams.change(To::All, ForgetGroup(GROUP.to_owned()))).unwrap();
+        self.world
+            .block_on(self.owner.machine.streams.change(Target::All, RemoveGroup(GROUP.to_owned())))
+            .unwrap();
         self.streams.iter_mut().for_each(|expected| expected.position = None);
-        self.bucket.deliver();
+        self.bucket.deliver_delayed();
         // An owner's first full checkpoint comes after twenty entries.
         for _ in 0..24 {
             self.world.time.advance(GRACE);
-            work(&self.world, &self.owner, 0..TASKS);
+            run_background_tasks(&self.world, &self.owner, 0..TASKS);
         }
-        let gone = std::mem::take(&mut self.gone);
+        let gone = std::mem::take(&mut self.deleted_uids);
         self.check();
         assert_eq!(self.owner.machine.streams.health(), []);
         let objects = locked(&self.bucket.objects).clone();
         let journal_objects =
             objects.iter().filter(|(name, _)| name.starts_with("_journal") || name.starts_with("_logs"));
-        let text: String = journal_objects.clone().map(|(_, bytes)| unpacked(bytes)).collect();
+        let text: String =
+            journal_objects.clone().map(|(_, bytes)| with_decompressed_extents(bytes)).collect();
         assert!(
             gone.iter().all(|uid| !text.contains(&format!("<{uid}>"))),
             "an erased value is in the journal"
@@ -485,7 +489,7 @@ impl Run {
 }
 
 /// Returns the bytes of a journal object, followed by its decompressed extents.
-fn unpacked(object: &[u8]) -> String {
+fn with_decompressed_extents(object: &[u8]) -> String {
     let mut bytes = object.to_vec();
     for offset in memchr::memmem::find_iter(object, &zstd::zstd_safe::MAGICNUMBER.to_le_bytes()) {
         let mut frame = zstd::Decoder::with_buffer(&object[offset..]).unwrap().single_frame();

@@ -8,9 +8,9 @@ use host::sim::{ManualClock, SimDisk};
 use sealer::{Scratch, Store};
 use tokio::runtime::{Builder, Runtime};
 
-use crate::site::dir::StreamsDir;
-use crate::site::rules::tests::rules;
-use crate::{Change, Error, IfClaimed, Rules, Site, Stream, Streams, TableCopies, To};
+use crate::node::defaults::tests::test_defaults;
+use crate::node::dir::StreamsDir;
+use crate::{Change, Error, IfClaimed, NodeConfig, Stream, StreamDefaults, Streams, TableCache, Target};
 
 pub(super) const SEAL_AFTER: Duration = Duration::from_secs(10);
 pub(super) const GRACE: Duration = Duration::from_secs(20);
@@ -28,10 +28,10 @@ pub(super) struct Machine {
 }
 
 #[derive(Debug)]
-pub(super) struct NoCopies;
+pub(super) struct NoCache;
 
-impl TableCopies for NoCopies {
-    fn forget(&self, _: &str, _: Duration) -> std::io::Result<()> {
+impl TableCache for NoCache {
+    fn evict(&self, _: &str, _: Duration) -> std::io::Result<()> {
         Ok(())
     }
 }
@@ -47,32 +47,32 @@ impl World {
     }
 
     /// Returns a handle to the same clock and bucket, with its own runtime for another thread.
-    pub(super) fn sharing(&self) -> World {
+    pub(super) fn for_thread(&self) -> World {
         World { time: self.time.clone(), bucket: self.bucket.clone(), ..World::new() }
     }
 
     pub(super) fn start(&self, disk: &SimDisk, if_claimed: IfClaimed) -> Result<Machine, Error> {
         // Two logs that are created in the same microsecond would be indistinguishable.
         self.time.advance(Duration::from_millis(1));
-        let streams = Streams::by_hand(&Scratch::in_memory(64 << 20), &self.time.clock());
-        let config = Site {
+        let streams = Streams::without_tasks(&Scratch::in_memory(64 << 20), &self.time.clock());
+        let config = NodeConfig {
             dir: disk.disk().root().to_owned(),
             store: Store::on_disk("file:///no/such/bucket", &self.bucket.disk())?,
             is_store_in_dir: false,
             namespace: "shop".to_owned(),
             if_claimed,
             machine: "simulated".to_owned(),
-            door: None,
+            endpoints: None,
             journal: None,
         };
-        let defaults = Rules { seal_after: SEAL_AFTER, grace: GRACE, ..rules(&[]) };
+        let defaults = StreamDefaults { seal_after: SEAL_AFTER, grace: GRACE, ..test_defaults(&[]) };
         let dir = StreamsDir::open_on(disk.disk(), Some(Arc::new(disk.folders())))?;
-        streams.enter_dir(config, dir, defaults.clone())?;
-        streams.configure(defaults, Arc::new(NoCopies));
+        streams.open_node_in(config, dir, defaults.clone())?;
+        streams.configure(defaults, Arc::new(NoCache));
         Ok(Machine { disk: disk.clone(), streams })
     }
 
-    pub(super) fn wait<T>(&self, work: impl Future<Output = T>) -> T {
+    pub(super) fn block_on<T>(&self, work: impl Future<Output = T>) -> T {
         self.runtime.block_on(work)
     }
 
@@ -81,17 +81,17 @@ impl World {
         machine: &Machine,
         name: &str,
         change: C,
-    ) -> Result<C::Done, Error> {
+    ) -> Result<C::Response, Error> {
         self.time.advance(Duration::from_millis(1));
-        self.wait(machine.streams.change(To::Name(name), change))
+        self.block_on(machine.streams.change(Target::Name(name), change))
     }
 
     /// Runs all background tasks until all records are sealed and all dead files are deleted.
     pub(super) fn settle(&self, machine: &Machine) {
         for _ in 0..4 {
-            drop(self.wait(machine.streams.look_at_store(false)));
+            drop(self.block_on(machine.streams.poll_store(false)));
             for stream in machine.streams.named() {
-                (0..TASKS).for_each(|task| take_turn(&stream, task));
+                (0..TASKS).for_each(|task| run_task_step(&stream, task));
             }
             self.time.advance(GRACE);
         }
@@ -99,7 +99,7 @@ impl World {
 
     /// Returns the record id of each row by `uid`, and checks that the log has the same record under that id.
     pub(super) fn rows(&self, stream: &Stream) -> BTreeMap<u64, u64> {
-        let table = self.wait(stream.newest_rows(usize::MAX)).unwrap();
+        let table = self.block_on(stream.newest_rows(usize::MAX)).unwrap();
         let log = stream.reader().unwrap();
         let mut rows = BTreeMap::new();
         for row in &table.rows {
@@ -128,25 +128,25 @@ pub(super) fn record(uid: u64) -> String {
 
 pub(super) const TASKS: u64 = 5;
 
-pub(super) fn take_turn(stream: &Stream, task: u64) {
+pub(super) fn run_task_step(stream: &Stream, task: u64) {
     let output = stream.outputs().pop().unwrap();
-    stream.step(|stream| match task {
-        0 => _ = stream.take_sealing_turn(&output),
-        1 => _ = stream.take_upkeep_turn(&output),
-        2 => stream.retain(),
-        3 => output.take_look(),
-        _ => stream.take_look(),
+    stream.run_step(|stream| match task {
+        0 => _ = stream.run_sealer_step(&output),
+        1 => _ = stream.run_maintenance_step(&output),
+        2 => stream.apply_log_retention(),
+        3 => output.poll_catching_panic(),
+        _ => stream.check_log_catching_panic(),
     });
 }
 
 impl World {
     /// Commits a group's offset, so that `last` is the last record that the group has read.
     pub(super) fn commit(&self, machine: &Machine, name: &str, group: &str, last: u64) -> Result<(), Error> {
-        let offset = crate::Offset {
+        let offset = crate::OffsetCommit {
             partition: 0,
-            position: crate::GroupPosition::Before(last),
-            epoch: None,
-            text: String::new(),
+            position: crate::GroupPosition::Offset(last),
+            leader_epoch: None,
+            metadata: String::new(),
         };
         let commit = crate::CommitGroup { group: group.to_owned(), offsets: vec![offset] };
         self.change(machine, name, commit)?.outcomes.into_iter().collect()
@@ -155,6 +155,6 @@ impl World {
 
 impl Machine {
     pub(super) fn position_of(&self, group: &str, name: &str) -> Option<u64> {
-        self.streams.find(name).unwrap().offsets_of(group).unwrap().get(&0).map(|(offset, _)| *offset)
+        self.streams.find(name).unwrap().committed_offsets(group).unwrap().get(&0).map(|(offset, _)| *offset)
     }
 }

@@ -2,10 +2,10 @@
 //! and the power cuts. Machines take the namespace from each other, sometimes with old copies of a directory.
 
 mod bucket;
-mod cuts;
 mod failover;
 mod machine;
 mod model;
+mod power_cuts;
 mod run;
 
 use host::sim::repetitions;
@@ -23,7 +23,7 @@ fn seeds(count: u64) -> std::ops::Range<u64> {
 fn whichever_machine_dies_or_stalls_and_whatever_the_bucket_does_each_acknowledged_change_counts_once() {
     for seed in seeds(repetitions(10, 500)) {
         println!("LOGHOLD_SEED={seed}");
-        failover::Run::new(seed).take(60);
+        failover::Run::new(seed).run(60);
     }
 }
 
@@ -37,7 +37,7 @@ fn an_owner_that_is_fenced_during_a_checkpoint_removes_nothing_that_its_successo
 #[test]
 fn an_entry_without_a_response_is_shown_to_no_reader_and_hides_no_later_change() {
     for dies_at_once in [false, true] {
-        for fault in [bucket::Fault::Dropped, bucket::Fault::Unanswered, bucket::Fault::Late] {
+        for fault in [bucket::Fault::Dropped, bucket::Fault::ResponseLost, bucket::Fault::Delayed] {
             failover::Run::new(1).fail_entry(fault, dies_at_once);
         }
     }
@@ -57,6 +57,6 @@ fn an_owner_writes_its_journal_anew_if_somebody_has_removed_it() {
 fn whatever_people_and_machines_do_each_row_is_there_once_under_its_id_and_no_erased_or_removed_one_is() {
     for seed in seeds(repetitions(12, 150)) {
         println!("LOGHOLD_SEED={seed}");
-        run::Run::new(seed).take(150);
+        run::Run::new(seed).run(150);
     }
 }

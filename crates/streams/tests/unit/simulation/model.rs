@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct Life {
+pub(super) struct StreamModel {
     /// The stream's id, once it has been observed.
     pub(super) id: Option<String>,
     /// Every record that was sent, by `uid`.
@@ -17,41 +17,41 @@ pub(super) struct Life {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Row {
-    pub(super) fate: Fate,
+    pub(super) state: RowState,
     /// The record id. `None` until a response or a query has revealed it.
-    pub(super) number: Option<u64>,
+    pub(super) id: Option<u64>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Fate {
-    There,
+pub(super) enum RowState {
+    Present,
     /// The row may or may not exist: its append or erasure was not acknowledged, or the erasure was lost with its
     /// machine.
     InDoubt,
     /// The row's erasure was accepted, but may not have finished.
-    Leaving,
+    Erasing,
     Erased,
     /// The record existed only on a machine that is lost.
     Lost,
 }
 
-impl Life {
+impl StreamModel {
     /// Checks a table against the model, and updates the model with what it had left undetermined.
-    pub(super) fn expect(&mut self, table: &BTreeMap<u64, u64>) {
+    pub(super) fn check_table(&mut self, table: &BTreeMap<u64, u64>) {
         assert_eq!(
             table.keys().find(|uid| !self.rows.contains_key(uid)),
             None,
             "a row of another stream is there"
         );
         for (uid, row) in &mut self.rows {
-            match (table.get(uid), row.fate) {
-                (Some(_), Fate::Erased | Fate::Lost) | (None, Fate::There) => {
+            match (table.get(uid), row.state) {
+                (Some(_), RowState::Erased | RowState::Lost) | (None, RowState::Present) => {
                     panic!("{uid} is {row:?}, and the table has {table:?}")
                 }
                 (Some(number), _) => {
-                    assert_eq!(row.number.get_or_insert(*number), number, "{uid} has another number");
+                    assert_eq!(row.id.get_or_insert(*number), number, "{uid} has another number");
                 }
-                (None, Fate::Leaving) => row.fate = Fate::Erased,
+                (None, RowState::Erasing) => row.state = RowState::Erased,
                 (None, _) => {}
             }
         }
@@ -59,23 +59,25 @@ impl Life {
 
     /// Updates the model for a failover, where `sealed` is the last sealed record id. `copy` is the model of the old
     /// directory that the new machine starts with, if any.
-    pub(super) fn move_to(&mut self, sealed: u64, copy: Option<&Life>) {
+    pub(super) fn fail_over(&mut self, sealed: u64, copy: Option<&StreamModel>) {
         let copy = copy.filter(|copy| copy.id == self.id);
         for (uid, row) in &mut self.rows {
             let in_copy = copy
                 .and_then(|copy| copy.rows.get(uid))
-                .map(|row| row.fate)
-                .filter(|fate| *fate != Fate::Lost);
-            let is_sealed = row.fate != Fate::Lost && row.number.is_some_and(|number| number <= sealed);
-            row.fate = match (row.fate, in_copy) {
-                (Fate::Erased, _) => Fate::Erased,
-                (_, Some(Fate::Leaving | Fate::Erased)) => Fate::Leaving,
-                (Fate::Leaving | Fate::InDoubt, _) | (_, Some(Fate::InDoubt)) => Fate::InDoubt,
-                (_, None) if !is_sealed => Fate::Lost,
-                _ => Fate::There,
+                .map(|row| row.state)
+                .filter(|fate| *fate != RowState::Lost);
+            let is_sealed = row.state != RowState::Lost && row.id.is_some_and(|number| number <= sealed);
+            row.state = match (row.state, in_copy) {
+                (RowState::Erased, _) => RowState::Erased,
+                (_, Some(RowState::Erasing | RowState::Erased)) => RowState::Erasing,
+                (RowState::Erasing | RowState::InDoubt, _) | (_, Some(RowState::InDoubt)) => {
+                    RowState::InDoubt
+                }
+                (_, None) if !is_sealed => RowState::Lost,
+                _ => RowState::Present,
             };
             if !is_sealed {
-                row.number = None;
+                row.id = None;
             }
         }
         self.position = None;

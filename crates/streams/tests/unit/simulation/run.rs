@@ -6,9 +6,12 @@ use std::time::Duration;
 use host::sim::{Fault, Random, SimDisk, Times};
 use sealer::{Pin, SealedTables};
 
-use super::machine::{Machine, TASKS, World, record, take_turn};
-use super::model::{Fate, Life, Row};
-use crate::{Append, Consent, Erase, Error, ForgetGroup, Form, IfClaimed, Remove, Set, Setting, To};
+use super::machine::{Machine, TASKS, World, record, run_task_step};
+use super::model::{Row, RowState, StreamModel};
+use crate::{
+    Append, BodyFormat, Confirmation, Erase, Error, IfClaimed, Remove, RemoveGroup, Setting, Target,
+    UpdateSettings,
+};
 
 const NAMES: [&str; 2] = ["orders", "Web-Logs"];
 const GROUP: &str = "mailer";
@@ -17,9 +20,9 @@ pub(super) struct Run {
     random: Random,
     world: World,
     machine: Machine,
-    lives: [Life; 2],
+    models: [StreamModel; 2],
     /// A copy of the directory, with the models as they were when it was taken.
-    copy: Option<(SimDisk, [Life; 2])>,
+    copy: Option<(SimDisk, [StreamModel; 2])>,
     /// The ids of the streams that were removed.
     removed: BTreeSet<String>,
     uids: u64,
@@ -28,19 +31,19 @@ pub(super) struct Run {
 impl Run {
     pub(super) fn new(seed: u64) -> Run {
         let world = World::new();
-        let machine = world.start(&SimDisk::new(seed), IfClaimed::Refuse).unwrap();
+        let machine = world.start(&SimDisk::new(seed), IfClaimed::Fail).unwrap();
         Run {
             random: Random::new(seed),
             world,
             machine,
-            lives: Default::default(),
+            models: Default::default(),
             copy: None,
             removed: BTreeSet::new(),
             uids: 0,
         }
     }
 
-    pub(super) fn take(mut self, operations: u64) {
+    pub(super) fn run(mut self, operations: u64) {
         for _ in 0..operations {
             let stream_index = usize::from(self.random.once_in(3));
             match self.random.below(40) {
@@ -50,13 +53,13 @@ impl Run {
                 6..=9 => self.with_power_cut(stream_index),
                 10..=12 => self.with_failing_bucket(stream_index),
                 13..=16 => self.check(),
-                _ => self.ordinary(stream_index),
+                _ => self.random_operation(stream_index),
             }
         }
         self.finish();
     }
 
-    fn ordinary(&mut self, stream_index: usize) {
+    fn random_operation(&mut self, stream_index: usize) {
         match self.random.below(20) {
             0..=6 => self.append(stream_index),
             7 | 8 => self.erase(stream_index),
@@ -67,7 +70,7 @@ impl Run {
             _ => {
                 let task = self.random.below(TASKS + 3) % TASKS;
                 if let Ok(stream) = self.machine.streams.find(NAMES[stream_index]) {
-                    take_turn(&stream, task);
+                    run_task_step(&stream, task);
                 }
             }
         }
@@ -85,41 +88,40 @@ impl Run {
         let appended = self.world.change(
             &self.machine,
             NAMES[stream_index],
-            Append { form: Form::Lines, key, ..Append::of(body) },
+            Append { format: BodyFormat::Lines, key, ..Append::new(body) },
         );
         let first = appended.ok().map(|appended| appended.first.unwrap().get());
         println!("{uids:?} to {}: {first:?}", NAMES[stream_index]);
         for (uid, offset) in uids.zip(0..) {
-            let fate = if first.is_some() { Fate::There } else { Fate::InDoubt };
-            self.lives[stream_index]
+            let fate = if first.is_some() { RowState::Present } else { RowState::InDoubt };
+            self.models[stream_index]
                 .rows
-                .insert(uid, Row { fate, number: first.map(|first| first + offset) });
+                .insert(uid, Row { state: fate, id: first.map(|first| first + offset) });
         }
     }
 
     fn erase(&mut self, stream_index: usize) {
         let candidates =
-            self.lives[stream_index].rows.iter().rev().filter(|(_, row)| row.fate == Fate::There);
-        let candidates: Vec<_> =
-            candidates.filter_map(|(uid, row)| Some((*uid, row.number?))).take(6).collect();
+            self.models[stream_index].rows.iter().rev().filter(|(_, row)| row.state == RowState::Present);
+        let candidates: Vec<_> = candidates.filter_map(|(uid, row)| Some((*uid, row.id?))).take(6).collect();
         let Some((uid, number)) = self.pick(&candidates) else { return };
         let erased = self.world.change(&self.machine, NAMES[stream_index], Erase(vec![number], None));
         println!("erase {uid} as {number}: {erased:?}");
-        self.lives[stream_index].rows.get_mut(&uid).unwrap().fate =
-            if erased.is_ok() { Fate::Leaving } else { Fate::InDoubt };
+        self.models[stream_index].rows.get_mut(&uid).unwrap().state =
+            if erased.is_ok() { RowState::Erasing } else { RowState::InDoubt };
     }
 
     fn pin(&mut self, stream_index: usize) {
         let kind = self.pick(&["text", "long", "double"]).unwrap();
         let pinned = self.world.change(&self.machine, NAMES[stream_index], Pin::new("zip", kind).unwrap());
         println!("pin {kind} in {}: {pinned:?}", NAMES[stream_index]);
-        self.lives[stream_index].pin = pinned.ok().map(|()| kind);
+        self.models[stream_index].pin = pinned.ok().map(|()| kind);
     }
 
     fn set(&mut self, stream_index: usize) {
         let keep = self.pick(&["unseen", "30s", "all"]).unwrap();
-        let set = Set(vec![Setting::parse("keep", keep).unwrap()], Consent::Missing);
-        self.lives[stream_index].keep =
+        let set = UpdateSettings(vec![Setting::parse("keep", keep).unwrap()], Confirmation::Missing);
+        self.models[stream_index].keep =
             self.world.change(&self.machine, NAMES[stream_index], set).ok().map(|_| keep);
     }
 
@@ -130,7 +132,7 @@ impl Run {
         };
         let last =
             (log.next_id().get() - 1).saturating_sub(self.random.below(3)).max(log.first_id().get() - 1);
-        self.lives[stream_index].position =
+        self.models[stream_index].position =
             self.world.commit(&self.machine, NAMES[stream_index], GROUP, last).ok().map(|()| last);
     }
 
@@ -145,20 +147,20 @@ impl Run {
         }
         let removed = self.world.change(&self.machine, NAMES[stream_index], Remove);
         assert!(matches!(removed, Ok(()) | Err(Error::NoStream(_))), "{removed:?}");
-        self.world.wait(self.machine.streams.look_at_store(false)).unwrap();
-        self.removed.extend(std::mem::take(&mut self.lives[stream_index]).id);
+        self.world.block_on(self.machine.streams.poll_store(false)).unwrap();
+        self.removed.extend(std::mem::take(&mut self.models[stream_index]).id);
     }
 
     fn with_power_cut(&mut self, stream_index: usize) {
         println!("the power will be cut");
         self.machine.disk.crash_at(self.machine.disk.calls() + 1 + self.random.below(60));
-        (0..3).for_each(|_| self.ordinary(stream_index));
+        (0..3).for_each(|_| self.random_operation(stream_index));
         self.restart();
     }
 
     fn restart(&mut self) {
         self.machine.disk.crash();
-        self.machine = self.world.start(&self.machine.disk, IfClaimed::Refuse).unwrap();
+        self.machine = self.world.start(&self.machine.disk, IfClaimed::Fail).unwrap();
     }
 
     fn with_failing_bucket(&mut self, stream_index: usize) {
@@ -166,7 +168,7 @@ impl Run {
         let bucket = self.world.bucket.clone();
         let call = bucket.calls() + 1 + self.random.below(80);
         bucket.fail_call(call, Fault::Emfile, Times::Once);
-        (0..3).for_each(|_| self.ordinary(stream_index));
+        (0..3).for_each(|_| self.random_operation(stream_index));
         while bucket.calls() < call {
             drop(bucket.disk().space());
         }
@@ -176,8 +178,12 @@ impl Run {
         println!("copy the directory");
         self.check();
         // Until a stream's metadata is in the store, nobody could detect that a later stream has replaced it.
-        self.machine.streams.named().iter().for_each(|stream| stream.own().unwrap().named.publish().unwrap());
-        self.copy = Some((self.machine.disk.fork(), self.lives.clone()));
+        self.machine
+            .streams
+            .named()
+            .iter()
+            .for_each(|stream| stream.own().unwrap().named.publish_metadata().unwrap());
+        self.copy = Some((self.machine.disk.fork(), self.models.clone()));
     }
 
     fn take_over(&mut self) {
@@ -186,12 +192,12 @@ impl Run {
         println!("take over, with a copy: {}", copy.is_some());
         let disk = copy.as_ref().map_or_else(|| SimDisk::new(self.random.next()), |(disk, _)| disk.fork());
         disk.crash();
-        for (stream_index, model) in self.lives.iter_mut().enumerate() {
+        for (stream_index, model) in self.models.iter_mut().enumerate() {
             let Ok(stream) = self.machine.streams.find(NAMES[stream_index]) else { continue };
             let named = &stream.own().unwrap().named;
-            named.publish().unwrap();
+            named.publish_metadata().unwrap();
             let sealed = SealedTables::of(&named.table_store()).look().unwrap().last_sealed();
-            model.move_to(sealed, copy.as_ref().map(|(_, lives)| &lives[stream_index]));
+            model.fail_over(sealed, copy.as_ref().map(|(_, lives)| &lives[stream_index]));
         }
         if self.random.once_in(2) {
             disk.crash_at(disk.calls() + 1 + self.random.below(600));
@@ -199,41 +205,41 @@ impl Run {
             disk.crash();
         }
         let old = std::mem::replace(&mut self.machine, self.world.start(&disk, IfClaimed::TakeOver).unwrap());
-        self.expect_powerless(&old);
+        self.assert_fenced(&old);
         self.check();
     }
 
     /// Checks fencing: the old owner writes nothing, even if its background tasks run before it notices the failover.
-    fn expect_powerless(&self, old: &Machine) {
+    fn assert_fenced(&self, old: &Machine) {
         let before = self.world.bucket.files().unwrap();
         for stream in old.streams.named() {
             for task in 0..TASKS {
-                take_turn(&stream, task);
+                run_task_step(&stream, task);
             }
         }
-        assert!(matches!(self.world.wait(old.streams.look_at_store(true)), Err(Error::Claimed(_))));
-        assert!(matches!(self.world.change(old, NAMES[0], Append::of("{}")), Err(Error::Claimed(_))));
+        assert!(matches!(self.world.block_on(old.streams.poll_store(true)), Err(Error::NotOwner(_))));
+        assert!(matches!(self.world.change(old, NAMES[0], Append::new("{}")), Err(Error::NotOwner(_))));
         assert!(before == self.world.bucket.files().unwrap(), "an overtaken daemon has written to the store");
     }
 
     fn check(&mut self) {
-        for (name, model) in NAMES.into_iter().zip(&mut self.lives) {
+        for (name, model) in NAMES.into_iter().zip(&mut self.models) {
             let stream = match self.machine.streams.find(name) {
                 Err(Error::NoStream(_)) => {
-                    model.expect(&std::collections::BTreeMap::new());
+                    model.check_table(&std::collections::BTreeMap::new());
                     continue;
                 }
                 found => found.unwrap(),
             };
-            model.expect(&self.world.rows(&stream));
-            let about = stream.about().unwrap();
+            model.check_table(&self.world.rows(&stream));
+            let about = stream.info().unwrap();
             let id = about.id.unwrap();
             assert!(
                 *model.id.get_or_insert(id.clone()) == id && !self.removed.contains(&id),
                 "{name} is another stream"
             );
             assert!(
-                model.keep.is_none_or(|keep| about.settings.shown[1].value == keep),
+                model.keep.is_none_or(|keep| about.settings.views[1].value == keep),
                 "{:?}",
                 about.settings
             );
@@ -245,7 +251,7 @@ impl Run {
             );
             let columns = self
                 .world
-                .wait(stream.snapshot())
+                .block_on(stream.snapshot())
                 .unwrap()
                 .shape()
                 .map(sealer::Shape::columns)
@@ -262,22 +268,22 @@ impl Run {
 
     fn finish(mut self) {
         self.world.settle(&self.machine);
-        self.world.wait(self.machine.streams.change(To::All, ForgetGroup(GROUP.to_owned()))).unwrap();
-        self.lives.iter_mut().for_each(|model| model.position = None);
+        self.world.block_on(self.machine.streams.change(Target::All, RemoveGroup(GROUP.to_owned()))).unwrap();
+        self.models.iter_mut().for_each(|model| model.position = None);
         self.world.settle(&self.machine);
         self.check();
         assert_eq!(self.machine.streams.health(), []);
         let files = self.machine.disk.files().unwrap();
         let in_use = files.iter().filter(|(path, _)| path.starts_with("streams"));
         let text: String = in_use.map(|(_, bytes)| String::from_utf8_lossy(bytes)).collect();
-        for (uid, row) in self.lives.iter().flat_map(|model| &model.rows) {
-            assert_ne!(row.fate, Fate::Leaving, "{uid} is still in its table");
+        for (uid, row) in self.models.iter().flat_map(|model| &model.rows) {
+            assert_ne!(row.state, RowState::Erasing, "{uid} is still in its table");
             assert!(
-                row.fate != Fate::Erased || !text.contains(&format!("<{uid}>")),
+                row.state != RowState::Erased || !text.contains(&format!("<{uid}>")),
                 "{uid} is still in a log"
             );
         }
-        let folders = self.machine.streams.site().unwrap().store.place().folders("shop").unwrap();
+        let folders = self.machine.streams.node_config().unwrap().store.place().folders("shop").unwrap();
         assert!(
             folders.len() <= self.machine.streams.named().len(),
             "a removed stream has left files: {folders:?}"

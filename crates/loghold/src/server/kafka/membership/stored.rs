@@ -5,13 +5,13 @@ use std::time::Duration;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::Bytes;
-use kafka_wire::{Joining, Member};
+use kafka_wire::{JoinGroupRequest, MemberIdentity};
 use serde::{Deserialize, Serialize};
 
-use crate::server::kafka::membership::{ClientInfo, Group, Phase, Seat};
+use crate::server::kafka::membership::{ClientInfo, Group, GroupState, MemberState};
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(in crate::server::kafka) struct Stored {
+pub(in crate::server::kafka) struct StoredGroup {
     generation: i32,
     /// If false, the restored group starts with a rebalance.
     is_stable: bool,
@@ -35,61 +35,68 @@ struct StoredMember {
 
 impl Group {
     /// Returns the state to persist, or `None` if the group is empty.
-    pub(in crate::server::kafka) fn stored(&self) -> Option<Stored> {
-        let member = |Seat { asked: request, from: client, assignment, .. }: &Seat| StoredMember {
-            id: request.member.id.clone(),
-            instance: request.member.instance.clone(),
-            client: client.id.clone(),
-            host: client.host.clone(),
-            session_ms: request.session_ms,
-            rebalance_ms: request.rebalance_ms,
-            protocols: request
-                .protocols
-                .iter()
-                .map(|(name, metadata)| (name.clone(), BASE64.encode(metadata)))
-                .collect(),
-            assignment: BASE64.encode(assignment),
-        };
-        (!self.is_empty()).then(|| Stored {
+    pub(in crate::server::kafka) fn to_stored(&self) -> Option<StoredGroup> {
+        let member =
+            |MemberState { join_request: request, client, assignment, .. }: &MemberState| StoredMember {
+                id: request.member.id.clone(),
+                instance: request.member.instance_id.clone(),
+                client: client.id.clone(),
+                host: client.host.clone(),
+                session_ms: request.session_timeout_ms,
+                rebalance_ms: request.rebalance_timeout_ms,
+                protocols: request
+                    .protocols
+                    .iter()
+                    .map(|(name, metadata)| (name.clone(), BASE64.encode(metadata)))
+                    .collect(),
+                assignment: BASE64.encode(assignment),
+            };
+        (!self.is_empty()).then(|| StoredGroup {
             generation: self.generation,
-            is_stable: self.phase == Phase::Stable,
-            kind: self.kind.clone(),
+            is_stable: self.state == GroupState::Stable,
+            kind: self.protocol_type.clone(),
             protocol: self.protocol.clone(),
             members: self.members.iter().map(member).collect(),
         })
     }
 
-    pub(in crate::server::kafka) fn restored(name: &str, stored: Stored, now: Duration) -> Group {
-        let Stored { generation, is_stable, kind, protocol, members } = stored;
+    pub(in crate::server::kafka) fn from_stored(name: &str, stored: StoredGroup, now: Duration) -> Group {
+        let StoredGroup { generation, is_stable, kind, protocol, members } = stored;
         let decode = |text: String| Bytes::from(BASE64.decode(text).unwrap_or_default());
-        let restore_member = |member: StoredMember| Seat {
-            asked: Joining {
-                member: Member {
-                    group: name.to_owned(),
+        let restore_member = |member: StoredMember| MemberState {
+            join_request: JoinGroupRequest {
+                member: MemberIdentity {
+                    group_id: name.to_owned(),
                     generation,
                     id: member.id,
-                    instance: member.instance,
+                    instance_id: member.instance,
                 },
-                session_ms: member.session_ms,
-                rebalance_ms: member.rebalance_ms,
-                kind: kind.clone(),
+                session_timeout_ms: member.session_ms,
+                rebalance_timeout_ms: member.rebalance_ms,
+                protocol_type: kind.clone(),
                 protocols: member
                     .protocols
                     .into_iter()
                     .map(|(name, metadata)| (name, decode(metadata)))
                     .collect(),
             },
-            from: ClientInfo { id: member.client, host: member.host },
-            heard_at: now,
+            client: ClientInfo { id: member.client, host: member.host },
+            last_heartbeat: now,
             assignment: decode(member.assignment),
-            joining: None,
-            syncing: None,
+            pending_join: None,
+            pending_sync: None,
         };
         let members = members.into_iter().map(restore_member).collect();
-        let mut group =
-            Group { phase: Phase::Stable, generation, kind, protocol, members, has_changed: false };
+        let mut group = Group {
+            state: GroupState::Stable,
+            generation,
+            protocol_type: kind,
+            protocol,
+            members,
+            is_dirty: false,
+        };
         if !is_stable {
-            group.rebalance(now);
+            group.prepare_rebalance(now);
         }
         group
     }

@@ -1,0 +1,224 @@
+//! Classifies `object_store` errors: HTTP status, error code, whether to retry, and an actionable message.
+
+use std::error::Error;
+use std::fmt;
+
+use crate::extensions::UnreachableError;
+
+/// A classified object store error. It omits `object_store`'s message, which quotes URLs and responses that may contain
+/// credentials.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ClassifiedError {
+    message: String,
+    status: Option<u16>,
+    code: Option<String>,
+    is_transient: bool,
+}
+
+/// Messages for the error codes of S3, Google and Azure where the HTTP status alone is too vague.
+const CODE_MESSAGES: [(&[&str], &str); 8] = [
+    (&["InvalidObjectState"], "the object is archived: restore it first"),
+    (
+        &[REQUEST_LOOP_CODE],
+        "the endpoint of the buckets leads to this daemon itself: name their real one with --source",
+    ),
+    (&["NoSuchBucket", "ContainerNotFound"], "there is no such bucket"),
+    (
+        &["PermanentRedirect", "AuthorizationHeaderMalformed", "IllegalLocationConstraintException"],
+        WRONG_REGION,
+    ),
+    (
+        &["ExpiredToken", "TokenRefreshRequired", "RequestExpired"],
+        "the credentials have expired: get new ones",
+    ),
+    (&["RequestTimeTooSkewed"], "the clock of this machine is wrong"),
+    (
+        &["InvalidAccessKeyId", "SignatureDoesNotMatch", "InvalidToken", "AuthenticationFailed"],
+        "the credentials are not accepted",
+    ),
+    (&["AccessDenied", "AuthorizationFailure"], FORBIDDEN),
+];
+/// The error code with which the server rejects a request that it sent to itself.
+pub const REQUEST_LOOP_CODE: &str = "RequestLoop";
+/// Fragments of `object_store`'s messages for malformed responses. Retrying these would not help.
+const MALFORMED_RESPONSE_FRAGMENTS: [&str; 4] =
+    ["non UTF-8", "non-ASCII", "Invalid last modified", "Header missing from response"];
+const MALFORMED_RESPONSE: &str = "the headers of the store's answer are not understood";
+const RANGE_IGNORED: &str =
+    "the store, or a proxy before it, ignores the header Range and sends all of an object for a part of it";
+const WRONG_REGION: &str = "the bucket is in another region: set AWS_REGION";
+const CREDENTIALS_HINT: &str =
+    "S3 takes AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_SKIP_SIGNATURE=true for a public bucket";
+const PLAIN_HTTP: &str =
+    "the endpoint is not https; allow it with AWS_ALLOW_HTTP=true (or its like for Google and Azure)";
+const FORBIDDEN: &str = "the credentials do not permit it";
+
+impl ClassifiedError {
+    /// Classifies an `object_store` error.
+    pub fn classify(error: &object_store::Error) -> ClassifiedError {
+        use object_store::Error as Store;
+        let text = error.to_string();
+        // `object_store` exposes the HTTP status and the error code only in its message.
+        let status = between(&text, "status code: ", " ").and_then(|status| status.parse().ok());
+        let is_code = |code: &&str| code.len() <= 64 && code.bytes().all(|byte| byte.is_ascii_alphanumeric());
+        let code = between(&text, "<Code>", "</Code>").filter(is_code);
+        let known_code = code.and_then(|code| CODE_MESSAGES.iter().find(|(codes, _)| codes.contains(&code)));
+        let message = match (known_code, status, error) {
+            (Some((_, message)), ..) => (*message).to_owned(),
+            (None, Some(301 | 307 | 308), _) => WRONG_REGION.to_owned(),
+            _ if let Some(message) = outage_message(error) => message,
+            _ if text.contains("redirect without LOCATION") => WRONG_REGION.to_owned(),
+            (None, Some(401), _) | (.., Store::Unauthenticated { .. }) => {
+                "the credentials are not accepted".to_owned()
+            }
+            (None, Some(403), _) | (.., Store::PermissionDenied { .. }) => FORBIDDEN.to_owned(),
+            (None, Some(404), _) | (.., Store::NotFound { .. }) => {
+                "there is no such bucket or object".to_owned()
+            }
+            (.., Store::NotImplemented { .. } | Store::NotSupported { .. }) => {
+                "the store cannot do this".to_owned()
+            }
+            (.., Store::InvalidPath { .. }) => "the store names a key that is no plain path".to_owned(),
+            (None, None, _) if text.contains("non-partial response") => RANGE_IGNORED.to_owned(),
+            (None, None, _)
+                if MALFORMED_RESPONSE_FRAGMENTS.iter().any(|fragment| text.contains(fragment)) =>
+            {
+                MALFORMED_RESPONSE.to_owned()
+            }
+            (None, Some(_), _) => "the store fails".to_owned(),
+            (None, None, _) => match root_cause(error) {
+                // The message contains the URL, and the URL of every credential provider contains one of these strings.
+                Some(cause)
+                    if ["token", "credential", "sts.", "169.254."]
+                        .iter()
+                        .any(|word| text.to_lowercase().contains(word)) =>
+                {
+                    format!(
+                        "the store, or what gives credentials for it, is not reached: {cause}; {CREDENTIALS_HINT}"
+                    )
+                }
+                Some(cause) => format!("the store is not reached: {cause}"),
+                None if is_plain_http(error) => PLAIN_HTTP.to_owned(),
+                None => format!("no answer that is understood, or no usable credentials: {CREDENTIALS_HINT}"),
+            },
+        };
+        let is_transient = match status {
+            // S3 returns 400 for an upload that was too slow, and 409 for one of two concurrent conditional writes.
+            Some(_) if matches!(code, Some("RequestTimeout" | "ConditionalRequestConflict")) => true,
+            Some(status) => matches!(status, 408 | 425 | 429 | 500 | 502..=504 | 506..),
+            // An error code without a status comes from a 200 response whose body reports a failure.
+            None => {
+                matches!(error, Store::Generic { .. })
+                    && ![WRONG_REGION, PLAIN_HTTP, MALFORMED_RESPONSE, RANGE_IGNORED]
+                        .contains(&message.as_str())
+            }
+        };
+        ClassifiedError { message, status, code: code.map(str::to_owned), is_transient }
+    }
+
+    /// Returns the HTTP status, if there was a response.
+    pub fn status(&self) -> Option<u16> {
+        self.status
+    }
+
+    /// Returns the store's error code, such as `NoSuchBucket`, if it sent one.
+    pub fn code(&self) -> Option<&str> {
+        self.code.as_deref()
+    }
+
+    /// Returns whether a retry may succeed without operator intervention.
+    pub fn is_transient(&self) -> bool {
+        self.is_transient
+    }
+}
+
+impl fmt::Display for ClassifiedError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.message)?;
+        match (self.status, &self.code) {
+            (Some(status), Some(code)) => write!(f, " (status {status}, {code})"),
+            (Some(status), None) => write!(f, " (status {status})"),
+            (None, Some(code)) => write!(f, " ({code})"),
+            (None, None) => Ok(()),
+        }
+    }
+}
+
+fn outage_message(error: &object_store::Error) -> Option<String> {
+    error.source()?.downcast_ref::<UnreachableError>().map(ToString::to_string)
+}
+
+/// Returns whether the HTTP client rejected a URL without TLS. That error has no type of its own, so its message is
+/// compared.
+fn is_plain_http(error: &object_store::Error) -> bool {
+    std::iter::successors(error.source(), |cause| (*cause).source())
+        .any(|cause| cause.to_string() == "URL scheme is not allowed")
+}
+
+fn between<'a>(text: &'a str, before: &str, after: &str) -> Option<&'a str> {
+    let (_, rest) = text.split_once(before)?;
+    rest.split_once(after).map(|(found, _)| found)
+}
+
+/// Returns the root cause if it is an OS or TLS error. Those are safe to show, because they contain no URLs.
+fn root_cause(error: &object_store::Error) -> Option<String> {
+    let mut last: &(dyn Error + 'static) = error;
+    let mut root_cause = None;
+    while let Some(next) = last.source() {
+        if next.downcast_ref::<rustls::Error>().is_some() {
+            root_cause = Some(next.to_string());
+        } else if let Some(error) = next.downcast_ref::<std::io::Error>() {
+            let tls = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>());
+            root_cause =
+                tls.map(ToString::to_string).or_else(|| error.raw_os_error().map(|_| error.to_string()));
+        }
+        last = next;
+    }
+    root_cause
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn reason(text: &str) -> ClassifiedError {
+        ClassifiedError::classify(&object_store::Error::Generic {
+            store: "S3",
+            source: text.to_owned().into(),
+        })
+    }
+
+    #[test]
+    fn each_slip_of_the_settings_is_named_and_not_tried_for_ever() {
+        for (status, code, what) in [
+            ("404 Not Found", "NoSuchBucket", "there is no such bucket (status 404, NoSuchBucket)"),
+            ("301 Moved Permanently", "PermanentRedirect", "the bucket is in another region: set AWS_REGION"),
+            ("400 Bad Request", "ExpiredToken", "the credentials have expired"),
+            ("403 Forbidden", "RequestTimeTooSkewed", "the clock of this machine is wrong"),
+            ("403 Forbidden", "Odd", "the credentials do not permit it (status 403, Odd)"),
+        ] {
+            let found = reason(&format!(
+                "Error performing GET https://b/?secret in 1ms - Server returned non-2xx status code: {status}: \
+                 <Error><Code>{code}</Code><Message>secret</Message></Error>"
+            ));
+            assert!(found.to_string().starts_with(what), "{found}");
+            assert!(!found.is_transient() && !found.to_string().contains("secret"), "{found}");
+        }
+    }
+
+    #[test]
+    fn a_store_that_ignores_ranges_is_named() {
+        let found = reason("Received non-partial response when range requested");
+        assert!(found.to_string().contains("ignores the header Range") && !found.is_transient(), "{found}");
+    }
+
+    #[test]
+    fn what_may_pass_is_tried_again() {
+        let busy = reason("Server returned non-2xx status code: 503 Slow Down: <Code>SlowDown</Code>");
+        assert!(busy.is_transient() && busy.status() == Some(503), "{busy}");
+        assert_eq!(busy.to_string(), "the store fails (status 503, SlowDown)");
+        assert!(reason("Server returned error response: <Code>InternalError</Code>").is_transient());
+        assert!(reason("status code: 400 Bad Request: <Code>RequestTimeout</Code>").is_transient());
+        assert!(reason("who knows").is_transient());
+    }
+}

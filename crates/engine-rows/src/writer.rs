@@ -1,0 +1,198 @@
+//! Serializes query results as JSON, CSV, Arrow IPC or Parquet.
+
+use std::sync::Arc;
+use std::{io, mem};
+
+use datafusion::arrow::array::{RecordBatch, RecordBatchOptions};
+use datafusion::arrow::compute::cast;
+use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
+use datafusion::arrow::ipc::writer::StreamWriter;
+use datafusion::error::Result;
+use datafusion::parquet::arrow::ArrowWriter;
+use datafusion::parquet::basic::{Compression, ZstdLevel};
+use datafusion::parquet::file::properties::WriterProperties;
+use query_wire::{Format, PAYLOAD_BYTES_MAX, ResultColumn};
+
+use crate::json::{self, ColumnEncoder};
+use crate::types::{sql_type_name, without_views};
+
+/// The size at which a Parquet row group is flushed. Until then it is buffered in memory.
+const ROW_GROUP_BYTES: usize = 16 << 20;
+
+/// Serializes the result of one query, batch by batch.
+pub struct ResultWriter {
+    schema: SchemaRef,
+    output: Output,
+}
+
+impl std::fmt::Debug for ResultWriter {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Writer").field("schema", &self.schema).finish_non_exhaustive()
+    }
+}
+
+enum Output {
+    Text { format: Format, bytes: Vec<u8>, has_rows: bool },
+    Arrow(Box<StreamWriter<Vec<u8>>>),
+    Parquet(Box<ArrowWriter<Vec<u8>>>),
+}
+
+impl ResultWriter {
+    /// Creates a writer for a result with this schema.
+    pub fn new(format: Format, schema: &Schema) -> Result<ResultWriter> {
+        // A batch may differ from its plan in nullability, so every column is declared nullable.
+        let nullable = |field: &Arc<Field>| Field::new(field.name(), without_views(field.data_type()), true);
+        let schema = Arc::new(Schema::new(schema.fields().iter().map(nullable).collect::<Vec<_>>()));
+        let output = match format {
+            Format::Arrow => Output::Arrow(Box::new(StreamWriter::try_new(Vec::new(), &schema)?)),
+            Format::Parquet => {
+                let properties =
+                    WriterProperties::builder().set_compression(Compression::ZSTD(ZstdLevel::default()));
+                Output::Parquet(Box::new(ArrowWriter::try_new(
+                    Vec::new(),
+                    Arc::clone(&schema),
+                    Some(properties.build()),
+                )?))
+            }
+            _ => Output::Text { format, bytes: header(format, &schema), has_rows: false },
+        };
+        Ok(ResultWriter { schema, output })
+    }
+
+    /// Serializes a batch, and passes the bytes that are ready to `send`.
+    pub fn write(&mut self, batch: &RecordBatch, send: &dyn Fn(&[u8]) -> io::Result<()>) -> Result<()> {
+        let options =
+            RecordBatchOptions::new().with_row_count(Some(batch.num_rows())).with_match_field_names(false);
+        let columns = batch
+            .columns()
+            .iter()
+            .map(|column| cast(column, &without_views(column.data_type())))
+            .collect::<Result<_, _>>()?;
+        let batch = RecordBatch::try_new_with_options(Arc::clone(&self.schema), columns, &options)?;
+        let bytes = match &mut self.output {
+            Output::Arrow(writer) => {
+                writer.write(&batch)?;
+                writer.get_mut()
+            }
+            Output::Parquet(writer) => {
+                writer.write(&batch)?;
+                if writer.memory_size() > ROW_GROUP_BYTES {
+                    writer.flush()?;
+                }
+                writer.inner_mut()
+            }
+            Output::Text { format, bytes, has_rows } => {
+                let columns = self.schema.fields().iter().zip(batch.columns());
+                let values = columns.map(|(field, array)| Ok((&**field, ColumnEncoder::new(field, array)?)));
+                let mut values = values.collect::<Result<Vec<_>>>()?;
+                for row in 0..batch.num_rows() {
+                    if *format == Format::Json {
+                        bytes.extend(if mem::replace(has_rows, true) { &b",\n"[..] } else { b"\n" });
+                    }
+                    write_row(*format, &mut values, row, bytes);
+                    if bytes.len() >= PAYLOAD_BYTES_MAX {
+                        send(&mem::take(bytes))?;
+                    }
+                }
+                bytes
+            }
+        };
+        Ok(send(&mem::take(bytes))?)
+    }
+
+    /// Returns the remaining bytes, including the format's footer.
+    pub fn finish(self) -> Result<Vec<u8>> {
+        Ok(match self.output {
+            Output::Text { format: Format::Json, bytes, .. } => [&bytes[..], b"\n]\n"].concat(),
+            Output::Text { bytes, .. } => bytes,
+            Output::Arrow(writer) => writer.into_inner()?,
+            Output::Parquet(writer) => writer.into_inner()?,
+        })
+    }
+}
+
+fn header(format: Format, schema: &Schema) -> Vec<u8> {
+    let mut out = Vec::new();
+    let fields = schema.fields().iter();
+    match format {
+        Format::Json => out.push(b'['),
+        Format::Cells => {
+            let headers = fields.map(|field| ResultColumn {
+                name: field.name().clone(),
+                kind: sql_type_name(field.data_type()),
+            });
+            json::write(&headers.collect::<Vec<_>>(), &mut out);
+            out.push(b'\n');
+        }
+        Format::Csv | Format::Sheet => {
+            // Without a byte order mark, Excel reads UTF-8 as the locale's code page.
+            if format == Format::Sheet {
+                out.extend("\u{feff}".bytes());
+            }
+            write_csv(fields.map(|field| (Some(field.name().clone()), format == Format::Sheet)), &mut out);
+        }
+        _ => {}
+    }
+    out
+}
+
+fn write_row(format: Format, columns: &mut [(&Field, ColumnEncoder<'_>)], row: usize, out: &mut Vec<u8>) {
+    match format {
+        Format::Csv | Format::Sheet => {
+            let needs_escape = |data_type: &DataType| format == Format::Sheet && !data_type.is_numeric();
+            write_csv(
+                columns
+                    .iter_mut()
+                    .map(|(field, values)| (values.display_string(row), needs_escape(field.data_type()))),
+                out,
+            );
+        }
+        Format::Cells => {
+            json::write(
+                &columns.iter_mut().map(|(_, values)| values.display_string(row)).collect::<Vec<_>>(),
+                out,
+            );
+            out.push(b'\n');
+        }
+        _ => {
+            out.push(b'{');
+            for (index, (field, values)) in columns.iter_mut().enumerate() {
+                if index > 0 {
+                    out.push(b',');
+                }
+                json::write(field.name(), out);
+                out.push(b':');
+                values.write(row, out);
+            }
+            out.push(b'}');
+            if format == Format::Lines {
+                out.push(b'\n');
+            }
+        }
+    }
+}
+
+/// Writes a CSV row. NULL is an empty field, and an empty string is quoted. Each cell comes with a flag that says
+/// whether to escape spreadsheet formulas in it.
+fn write_csv(cells: impl Iterator<Item = (Option<String>, bool)>, out: &mut Vec<u8>) {
+    for (index, (cell, needs_escape)) in cells.enumerate() {
+        if index > 0 {
+            out.push(b',');
+        }
+        let Some(mut text) = cell else { continue };
+        if needs_escape {
+            text = escape_formula(&text);
+        }
+        if text.is_empty() || text.contains([',', '"', '\n', '\r', ';', '\t']) {
+            text = format!("\"{}\"", text.replace('"', "\"\""));
+        }
+        out.extend(text.bytes());
+    }
+    out.push(b'\n');
+}
+
+/// Prevents CSV injection: prefixes an apostrophe to a string that a spreadsheet would evaluate as a formula.
+fn escape_formula(text: &str) -> String {
+    let is_formula = text.starts_with(['\t', '\r']) || text.trim_start().starts_with(['=', '+', '-', '@']);
+    format!("{}{text}", if is_formula { "'" } else { "" })
+}

@@ -1,0 +1,106 @@
+//! Parses SQL text into a syntax tree.
+
+use std::any::TypeId;
+
+use datafusion::error::Result;
+use datafusion::sql::sqlparser::ast::{Expr, SelectItem, Statement, Value};
+use datafusion::sql::sqlparser::dialect::{Dialect, DuckDbDialect, Precedence};
+use datafusion::sql::sqlparser::parser::{Parser, ParserError};
+use datafusion::sql::sqlparser::tokenizer::{Token, Tokenizer};
+
+use crate::dialect::shorthands::expand_shorthands;
+use crate::dialect::walk::rewrite_exprs;
+use crate::error::invalid_query;
+
+/// `DuckDB`'s grammar, except that `->` and `->>` are always JSON operators and bind tighter than arithmetic. Otherwise
+/// `f(_rest->'a')` would parse as a lambda, and `_rest->>'a' || 'b'` would look up the key `ab`.
+#[derive(Debug)]
+struct LogholdDialect;
+
+macro_rules! with_syntax {
+    ($($name:ident)*) => {
+        $(fn $name(&self) -> bool { true })*
+    };
+}
+
+impl Dialect for LogholdDialect {
+    fn dialect(&self) -> TypeId {
+        TypeId::of::<DuckDbDialect>()
+    }
+
+    fn is_identifier_start(&self, ch: char) -> bool {
+        ch.is_alphabetic() || ch == '_'
+    }
+
+    fn is_identifier_part(&self, ch: char) -> bool {
+        ch.is_alphanumeric() || ch == '_' || ch == '$'
+    }
+
+    fn get_next_precedence(&self, parser: &Parser<'_>) -> Option<Result<u8, ParserError>> {
+        match parser.peek_token_ref().token {
+            Token::Arrow | Token::LongArrow => Some(Ok(self.prec_value(Precedence::DoubleColon))),
+            // In `DuckDB`, `^` is exponentiation and not XOR.
+            Token::Caret => Some(Ok(self.prec_value(Precedence::AtTz))),
+            _ => None,
+        }
+    }
+
+    with_syntax! {
+        supports_trailing_commas
+        supports_filter_during_aggregation
+        supports_group_by_expr
+        supports_bitwise_shift_operators
+        supports_named_fn_args_with_assignment_operator
+        supports_dictionary_syntax
+        allow_extract_single_quotes
+        supports_array_typedef_with_brackets
+        supports_from_first_select
+        supports_order_by_all
+        supports_select_wildcard_exclude
+        supports_select_wildcard_replace
+        supports_notnull_operator
+        supports_comma_separated_trim
+        supports_numeric_literal_underscores
+        supports_window_function_null_treatment_arg
+    }
+}
+
+pub(crate) fn parse(sql: &str) -> Result<Statement> {
+    let tokens = Tokenizer::new(&LogholdDialect, sql).tokenize_with_location().map_err(ParserError::from)?;
+    let tokens = expand_shorthands(tokens);
+    let mut statements =
+        Parser::new(&LogholdDialect).with_tokens_with_locations(tokens).parse_statements()?;
+    match (statements.pop(), statements.len()) {
+        (Some(statement), 0) => Ok(statement),
+        (Some(_), others) => {
+            Err(invalid_query(format!("a query is one statement, and this text has {}", others + 1)))
+        }
+        (None, _) => Err(invalid_query("the query is empty")),
+    }
+}
+
+/// Parses an expression that the engine generated.
+pub(super) fn parse_expr(sql: &str) -> Result<Expr> {
+    Ok(Parser::new(&LogholdDialect).try_with_sql(sql)?.parse_expr()?)
+}
+
+/// Parses a select list that the engine generated.
+pub(super) fn parse_select_list(sql: &str) -> Result<Vec<SelectItem>> {
+    Ok(Parser::new(&LogholdDialect).try_with_sql(sql)?.parse_projection()?)
+}
+
+/// Parses an expression template, and substitutes `arguments` for `$1`, `$2` and so on.
+pub(super) fn fill_template(sql: &str, arguments: &[&Expr]) -> Result<Expr> {
+    let mut expr = parse_expr(sql)?;
+    rewrite_exprs(&mut expr, |node| {
+        if let Expr::Value(value) = node
+            && let Value::Placeholder(placeholder) = &value.value
+            && let Some((_, argument)) =
+                (1..).zip(arguments).find(|(number, _)| *placeholder == format!("${number}"))
+        {
+            *node = (*argument).clone();
+        }
+        Ok(())
+    })?;
+    Ok(expr)
+}

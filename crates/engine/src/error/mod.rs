@@ -1,0 +1,226 @@
+//! Converts `DataFusion` errors into messages for users, with a position in the query and a "did you mean" hint.
+
+mod syntax;
+
+use datafusion::common::{Column, SchemaError};
+use datafusion::error::DataFusionError;
+use query_wire::{QueryError, QueryErrorKind};
+
+use crate::error::syntax::{invalid_limit_error, position_of, quoted_interval_error, syntax_error};
+
+/// Messages are truncated to this length, because they may quote a whole query or value.
+const MESSAGE_CHARS_MAX: usize = 600;
+const LISTED_NAMES_MAX: usize = 20;
+
+/// An error about an unknown name. The name's position in the query is looked up when the error is reported.
+#[derive(Debug)]
+struct UnknownNameError {
+    error: QueryError,
+    name: String,
+}
+
+impl std::fmt::Display for UnknownNameError {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.error.fmt(f)
+    }
+}
+
+impl std::error::Error for UnknownNameError {}
+
+pub(crate) fn external_error(error: QueryError) -> DataFusionError {
+    DataFusionError::External(Box::new(error))
+}
+
+pub(crate) fn invalid_query(message: impl Into<String>) -> DataFusionError {
+    external_error(QueryError::new(QueryErrorKind::Query, message))
+}
+
+/// Returns the error for an unknown name, with a hint that suggests the closest of `candidates`.
+pub(crate) fn unknown_name<'k>(
+    error: QueryError,
+    name: &str,
+    candidates: impl Iterator<Item = &'k str>,
+) -> DataFusionError {
+    let error = QueryError { hint: suggestion(name, candidates), ..error };
+    DataFusionError::External(Box::new(UnknownNameError { error, name: name.to_owned() }))
+}
+
+fn suggestion<'k>(name: &str, candidates: impl Iterator<Item = &'k str>) -> Option<String> {
+    let name = name.to_lowercase();
+    let candidates: Vec<&str> = candidates.collect();
+    let similarity = |other: &&str| strsim::jaro_winkler(&name, &other.to_lowercase());
+    let nearest =
+        candidates.iter().copied().max_by(|left, right| similarity(left).total_cmp(&similarity(right)))?;
+    Some(if similarity(&nearest) >= 0.75 {
+        format!("did you mean {nearest}?")
+    } else {
+        let more = if candidates.len() > LISTED_NAMES_MAX { " and more" } else { "" };
+        format!(
+            "there are {}{more}",
+            candidates.into_iter().take(LISTED_NAMES_MAX).collect::<Vec<_>>().join(", ")
+        )
+    })
+}
+
+pub(crate) fn from_datafusion(error: &DataFusionError, sql: &str, functions: &[&str]) -> QueryError {
+    let error = error.iter().next().unwrap_or(error);
+    let span = error.diagnostic().and_then(|diagnostic| diagnostic.span);
+    let position = span.map(|span| (span.start.line, span.start.column)).filter(|(line, _)| *line > 0);
+    let mut converted = match error.find_root() {
+        DataFusionError::External(inner)
+            if let Some(UnknownNameError { error, name }) = inner.downcast_ref() =>
+        {
+            QueryError { place: position_of(name, sql), ..error.clone() }
+        }
+        DataFusionError::External(inner) if let Some(converted) = inner.downcast_ref::<QueryError>() => {
+            converted.clone()
+        }
+        DataFusionError::SQL(error, _) => syntax_error(error, sql),
+        DataFusionError::SchemaError(error, _)
+            if let SchemaError::FieldNotFound { field, valid_fields } = &**error =>
+        {
+            unknown_column_error(field, valid_fields, position, sql)
+        }
+        DataFusionError::ResourcesExhausted(_) => QueryError::new(QueryErrorKind::Memory, ""),
+        DataFusionError::ParquetError(error) => {
+            QueryError::new(QueryErrorKind::Table, format!("a file of the table cannot be read: {error}"))
+        }
+        DataFusionError::ExecutionJoin(error) => from_panic(&error.to_string()),
+        DataFusionError::Plan(message)
+            if let Some((name, _)) =
+                message.strip_prefix("Invalid function '").and_then(|rest| rest.split_once('\'')) =>
+        {
+            if functions.contains(&name) {
+                return QueryError {
+                    place: position_of(name, sql),
+                    ..QueryError::new(QueryErrorKind::Query, format!("{name} takes other arguments"))
+                };
+            }
+            let hint = suggestion(name, functions.iter().copied()).filter(|hint| hint.ends_with('?'));
+            QueryError {
+                hint,
+                place: position_of(name, sql),
+                ..QueryError::new(QueryErrorKind::Query, format!("there is no function {name}"))
+            }
+        }
+        other if let Some(converted) = ungrouped_column_error(&other.message(), sql) => converted,
+        other if let Some(converted) = argument_type_error(&other.message(), sql) => converted,
+        other if let Some(converted) = quoted_interval_error(&other.message(), sql) => converted,
+        other if let Some(converted) = invalid_limit_error(&other.message(), sql) => converted,
+        DataFusionError::NotImplemented(message)
+            if message.contains("ubquery") || message.contains("Exists") =>
+        {
+            QueryError::new(QueryErrorKind::Query, "the engine cannot answer a subquery of this form")
+                .hint("write it as a join")
+        }
+        DataFusionError::NotImplemented(message) => {
+            // The rest of the message is a debug dump of the syntax tree.
+            let message = message.split(['{', '(']).next().unwrap_or_default().trim();
+            QueryError {
+                place: position,
+                ..QueryError::new(
+                    QueryErrorKind::Query,
+                    format!("the engine lacks something that this query needs: {message}"),
+                )
+            }
+        }
+        other => {
+            // The lines after the first list function signatures, or ask for a bug report to `DataFusion`.
+            let message = other.message();
+            QueryError {
+                place: position,
+                ..QueryError::new(
+                    QueryErrorKind::Query,
+                    message.lines().next().unwrap_or_default().trim_end_matches('.'),
+                )
+            }
+        }
+    };
+    converted.what = converted.what.replace("Utf8View", "VARCHAR").chars().take(MESSAGE_CHARS_MAX).collect();
+    converted
+}
+
+fn unknown_column_error(
+    field: &Column,
+    valid_fields: &[Column],
+    position: Option<(u64, u64)>,
+    sql: &str,
+) -> QueryError {
+    // In `custmer.city`, the qualifier is the misspelled name, unless it is a known table.
+    let is_table = valid_fields.iter().any(|column| column.relation == field.relation);
+    let name = match &field.relation {
+        Some(qualifier) if !is_table => qualifier.table(),
+        _ => &field.name,
+    };
+    let hint = suggestion(name, valid_fields.iter().map(|column| column.name.as_str()));
+    let is_quoted_path = name.split_once('.').is_some_and(|(first, _)| {
+        valid_fields.iter().any(|column| {
+            let table = column.relation.as_ref().map_or("", |table| table.table());
+            column.name.eq_ignore_ascii_case(first) || table.eq_ignore_ascii_case(first)
+        })
+    });
+    let hint = if is_quoted_path { Some(quoted_path_hint(name)) } else { add_quoting_hint(hint, name, sql) };
+    let position = position.or_else(|| position_of(name, sql));
+    QueryError {
+        hint,
+        place: position,
+        ..QueryError::new(QueryErrorKind::Query, format!("there is no column {name}"))
+    }
+}
+
+/// Extends the hint for an unknown column in double quotes: the user may have meant a string literal.
+fn add_quoting_hint(hint: Option<String>, name: &str, sql: &str) -> Option<String> {
+    let Some((before, _)) = sql.split_once(&format!("\"{name}\"")) else { return hint };
+    let quotes = format!("a text has single quotes: '{}'", name.replace('\'', "''"));
+    Some(match hint.filter(|hint| hint.ends_with('?')) {
+        Some(nearest) if before.trim_end().ends_with('=') => format!("{quotes}; or {nearest}"),
+        Some(nearest) => nearest,
+        None => quotes,
+    })
+}
+
+fn quoted_path_hint(path: &str) -> String {
+    format!("each name has its own quotes: \"{}\"", path.replace('.', "\".\""))
+}
+
+/// Shortens the error for an argument of the wrong type, which lists every signature of the function.
+fn argument_type_error(message: &str, sql: &str) -> Option<QueryError> {
+    let (name, rest) = message.strip_prefix("Function '")?.split_once("' failed to match any signature")?;
+    let type_name = rest.split_once("but received ")?.1.split(|ch: char| !ch.is_alphanumeric()).next()?;
+    let value =
+        if type_name == "String" { "a text".to_owned() } else { format!("a value of the type {type_name}") };
+    let error = QueryError::new(QueryErrorKind::Query, format!("{name} does not take {value}"));
+    Some(QueryError {
+        place: position_of(name, sql),
+        ..error.hint("convert the value first, as in TRY_CAST(x AS DOUBLE)")
+    })
+}
+
+/// Shortens the error for a column that is neither grouped nor aggregated. The original mentions wildcards even if the
+/// query has none.
+fn ungrouped_column_error(message: &str, sql: &str) -> Option<QueryError> {
+    let column = message.split_once("must appear in the GROUP BY clause")?.0.rsplit('"').nth(1)?;
+    let name = column.rsplit('.').next()?;
+    let fault = QueryError::new(
+        QueryErrorKind::Query,
+        format!("{name} is neither in GROUP BY nor within an aggregate"),
+    );
+    Some(QueryError { place: position_of(name, sql), ..fault.hint("add GROUP BY ALL") })
+}
+
+/// Converts a panic message into a query error. Arrow panics when an allocation fails, so such a panic counts as out of
+/// memory.
+pub(crate) fn from_panic(message: &str) -> QueryError {
+    let cause = if message.to_lowercase().contains("alloc") {
+        QueryErrorKind::Memory
+    } else {
+        QueryErrorKind::Engine
+    };
+    QueryError::new(
+        cause,
+        format!(
+            "the engine has failed at this query: {}",
+            message.chars().take(MESSAGE_CHARS_MAX).collect::<String>()
+        ),
+    )
+}

@@ -1,0 +1,157 @@
+//! Unwraps batches: finds an array within a wrapper object, and turns each of its elements into a record.
+
+use std::fmt::{self, Display, Formatter};
+use std::str::FromStr;
+
+use crate::error::{Error, format_limit};
+use crate::raw_json::{self, entries};
+
+/// The key under which each record gets the wrapper's remaining fields.
+const WRAPPER_KEY: &[u8] = br#""_wrapper":"#;
+
+/// The maximum number of keys in a path, and of keys listed in an error message.
+const KEYS_MAX: usize = 8;
+
+/// The path to the array within a wrapper object, such as `RecordReader` or `data.items`. A key that contains a dot needs
+/// double quotes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BatchPath(Vec<String>);
+
+/// Produces the records of successive wrapper objects.
+#[derive(Debug)]
+pub(crate) struct Unwrapper {
+    path: BatchPath,
+    record_bytes_max: usize,
+    /// The current wrapper's array, and the number of its bytes that are still unread.
+    array: Vec<u8>,
+    unread_bytes: usize,
+    /// The current wrapper without its array. Empty if the wrapper has no other fields.
+    other_fields: Vec<u8>,
+    record: Vec<u8>,
+}
+
+impl FromStr for BatchPath {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<BatchPath, String> {
+        let invalid =
+            || format!("it is no path of up to {KEYS_MAX} keys, such as Records, data.items or \"a.b\"");
+        // Accept jq syntax too, as in `.items[]`.
+        let text = text.strip_prefix('.').unwrap_or(text);
+        let mut keys = Vec::new();
+        let mut rest = text.strip_suffix("[]").unwrap_or(text);
+        while keys.len() < KEYS_MAX {
+            let (key, after) = match rest.strip_prefix('"') {
+                Some(quoted) => quoted.split_once('"').ok_or_else(invalid)?,
+                None => rest.split_at(rest.find(['.', '[']).unwrap_or(rest.len())),
+            };
+            if key.is_empty() {
+                return Err(invalid());
+            }
+            keys.push(key.to_owned());
+            if after.is_empty() {
+                return Ok(BatchPath(keys));
+            }
+            rest = after.strip_prefix('.').ok_or_else(invalid)?;
+        }
+        Err(invalid())
+    }
+}
+
+impl Display for BatchPath {
+    fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
+        out.write_str(&self.0.join("."))
+    }
+}
+
+impl Unwrapper {
+    pub(crate) fn new(path: BatchPath, record_bytes_max: usize) -> Unwrapper {
+        Unwrapper {
+            path,
+            record_bytes_max,
+            array: Vec::new(),
+            unread_bytes: 0,
+            other_fields: Vec::new(),
+            record: Vec::new(),
+        }
+    }
+
+    /// Starts on the next wrapper object.
+    pub(crate) fn begin(&mut self, wrapper: &[u8]) -> Result<(), Error> {
+        self.other_fields.clear();
+        let array = extract_array(wrapper, &self.path.0, &mut self.other_fields)
+            .map_err(|reason| Error::Malformed(format!("there is no array at {}: {reason}", self.path)))?;
+        array.clone_into(&mut self.array);
+        self.unread_bytes = array.strip_prefix(b"[").map_or(0, <[u8]>::len);
+        Ok(())
+    }
+
+    /// Builds the next record of the current wrapper. Returns `false` when its array is exhausted.
+    pub(crate) fn advance(&mut self) -> Result<bool, Error> {
+        let mut rest = self.array.get(self.array.len() - self.unread_bytes..).unwrap_or_default();
+        let Some(element) = raw_json::next_item(&mut rest) else { return Ok(false) };
+        self.unread_bytes = rest.len();
+        self.record.clear();
+        match element {
+            [open @ .., b'}'] => self.record.extend_from_slice(open.trim_ascii_end()),
+            _ => self.record.extend([br#"{"value":"#, element].concat()),
+        }
+        if !self.other_fields.is_empty() {
+            if self.record.len() > 1 {
+                self.record.push(b',');
+            }
+            self.record.extend_from_slice(WRAPPER_KEY);
+            self.record.extend_from_slice(&self.other_fields);
+        }
+        self.record.push(b'}');
+        if self.record.len() > self.record_bytes_max {
+            let limit = format_limit(self.record_bytes_max);
+            return Err(Error::TooLarge(format!("an element of {} has more than {limit}", self.path)));
+        }
+        Ok(true)
+    }
+
+    pub(crate) fn record(&self) -> &[u8] {
+        &self.record
+    }
+}
+
+/// Returns the array (or null) at `path`, and appends the rest of the object to `others`.
+fn extract_array<'a>(value: &'a [u8], path: &[String], others: &mut Vec<u8>) -> Result<&'a [u8], String> {
+    let Some((key, below)) = path.split_first() else {
+        // Go serializes a nil slice as null, so null counts as an empty batch.
+        if value.starts_with(b"[") || value == b"null" {
+            return Ok(value);
+        }
+        return Err("its value is something else".to_owned());
+    };
+    let mut found = None;
+    let start = others.len();
+    for entry in entries(value) {
+        let before = others.len();
+        others.push(if before == start { b'{' } else { b',' });
+        others.extend_from_slice(entry.key);
+        others.push(b':');
+        if found.is_some() || !entry.has_key(key) {
+            others.extend_from_slice(entry.value);
+            continue;
+        }
+        let opened = others.len();
+        found = Some(extract_array(entry.value, below, others)?);
+        if others.len() == opened {
+            others.truncate(before);
+        }
+    }
+    if others.len() > start {
+        others.push(b'}');
+    }
+    found.ok_or_else(|| {
+        let short = entries(value).filter(|entry| entry.key.len() <= 64).take(KEYS_MAX);
+        let keys: Vec<_> = short.map(|entry| String::from_utf8_lossy(entry.key)).collect();
+        if keys.is_empty() {
+            format!("no object has the key {key:?}")
+        } else {
+            format!("the object has the keys {}", keys.join(", "))
+        }
+    })
+}

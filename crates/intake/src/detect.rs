@@ -1,0 +1,77 @@
+//! Detects the encoding and the format of input from its first bytes.
+
+use encoding_rs::{Encoding, UTF_16BE, UTF_16LE};
+
+use crate::error::Error;
+use crate::json::JsonReader;
+use crate::window::{TARGET_BUFFER_BYTES, Window};
+
+/// The magic bytes of unsupported formats that people commonly send, each with advice for the error message.
+const UNSUPPORTED_FORMATS: [(&[u8], &str); 9] = [
+    (b"PK\x03\x04", "a ZIP archive or an Excel workbook: unpack it, or save the sheet as CSV"),
+    (b"\xd0\xcf\x11\xe0", "an Excel workbook: save the sheet as CSV"),
+    (b"PAR1\x15", "a Parquet file: export its rows as JSON"),
+    (b"\xfd7zXZ", "compressed with xz: unpack it, or use gzip or zstd"),
+    (b"BZh91AY", "compressed with bzip2: unpack it, or use gzip or zstd"),
+    (b"\x04\x22\x4d\x18", "compressed with LZ4: unpack it, or use gzip or zstd"),
+    (b"\x1f\x8b", "compressed twice: compress it only once"),
+    (b"```", "within a fence of Markdown: remove the lines with ```"),
+    (b"<?xml", "XML: convert it to JSON"),
+];
+
+/// How many bytes are checked for binary content. Input counts as binary if its first line has a NUL, or if these bytes
+/// have more than two. Text may have a stray NUL.
+const BINARY_CHECK_BYTES: usize = 512;
+
+/// Returns the encoding that a byte order mark names, or UTF-16 if every second byte is zero.
+pub(crate) fn encoding(head: &[u8]) -> Option<&'static Encoding> {
+    match head {
+        [1..=0x7f, 0, 1..=0x7f, 0, ..] => Some(UTF_16LE),
+        [0, 1..=0x7f, 0, 1..=0x7f, ..] => Some(UTF_16BE),
+        _ => Encoding::for_bom(head).map(|(encoding, _)| encoding),
+    }
+}
+
+/// Fails if the decoded input is binary, or in a known unsupported format.
+pub(crate) fn ensure_text(head: &[u8]) -> Result<(), Error> {
+    let head = head.get(..BINARY_CHECK_BYTES).unwrap_or(head);
+    let is_binary = memchr::memchr2(0, b'\n', head).is_some_and(|first| head.get(first) == Some(&0))
+        || memchr::memchr_iter(0, head).count() > 2;
+    let recognized = UNSUPPORTED_FORMATS
+        .iter()
+        .find(|(magic, _)| head.starts_with(magic))
+        .map(|(_, description)| *description);
+    match recognized.or(is_binary.then_some("binary, or text in UTF-32: send JSON, CSV or text in UTF-8")) {
+        Some(description) => Err(Error::Unsupported(format!("the input is {description}"))),
+        None => Ok(()),
+    }
+}
+
+/// Returns whether `head` has a complete line that is not blank.
+pub(crate) fn has_line(head: &[u8]) -> bool {
+    head.trim_ascii_start().contains(&b'\n')
+}
+
+/// Returns whether the input is meant to be JSON. A leading bracket is not enough, because log lines such as `[INFO]
+/// ready` have one too.
+pub(crate) fn is_json(head: &[u8]) -> bool {
+    let head = head.trim_ascii_start();
+    let second = head.get(1..).unwrap_or_default().trim_ascii_start().first();
+    match (head.first(), second) {
+        (Some(b'{'), Some(b'"' | b'}') | None) | (Some(b'['), Some(b'{') | None) | (Some(0x1e), _) => true,
+        (Some(b'['), _) => {
+            let line = head.split(|byte| *byte == b'\n').next().unwrap_or_default();
+            let mut window = Window::new(Box::new(line), 2 * TARGET_BUFFER_BYTES);
+            let mut json = JsonReader::default();
+            loop {
+                match json.next(&mut window) {
+                    Ok(Some(_)) => {}
+                    Ok(None) => return true,
+                    // An error at the very end of the line means that the array continues on the next line.
+                    Err(_) => return window.peek().is_none(),
+                }
+            }
+        }
+        _ => false,
+    }
+}

@@ -1,0 +1,31 @@
+//! The confirmation prompt before a stream loses rows. The user may take long to reply, so the confirmation is void if
+//! the stream was replaced by another one with the same name in the meantime.
+
+use crate::args::settings::Settings;
+use crate::args::stream::ServerArguments;
+use crate::commands::stream::client::ApiClient;
+use crate::commands::stream::report::StreamDetails;
+use crate::process::exit::{CommandError, CommandResult, Exit};
+use crate::process::runtime::current_thread_runtime;
+use crate::terminal::confirm::confirm;
+
+/// Asks the user to confirm the operation that `action` describes. Returns the stream that was confirmed.
+pub(super) fn confirm_for_stream(
+    name: &str,
+    action: impl FnOnce(&StreamDetails) -> String,
+    server: &ServerArguments,
+    settings: &Settings,
+) -> CommandResult<StreamDetails> {
+    let fetch_stream = || {
+        current_thread_runtime()?.block_on(ApiClient::new(server, settings)?.get::<StreamDetails>(&[name]))
+    };
+    let before = fetch_stream()?;
+    confirm(&action(&before))?;
+    if before.id.is_some() && fetch_stream()?.id != before.id {
+        return Err(CommandError::new(
+            Exit::Error,
+            format!("nothing was removed: {name} is another stream by now"),
+        ));
+    }
+    Ok(before)
+}

@@ -1,0 +1,209 @@
+//! Health conditions: their codes and severities, and the conditions of the hold (chunk cache). No I/O.
+
+use std::borrow::Cow;
+use std::fmt;
+
+use data_manager::status::{DataDirStatus, SourceStatus, Totals};
+use quantity::counted;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// The alert severity of a condition that needs immediate attention.
+const PAGE: &str = "page";
+/// The alert severity of a condition that can wait until the next day.
+const TICKET: &str = "ticket";
+
+/// Every condition code with its severity. Each code has a metric, even while the condition is inactive.
+pub(crate) const CONDITION_CODES: [(&str, &str); 39] = [
+    ("disk_full", PAGE),
+    ("disk_failed", PAGE),
+    ("fetch_failed", TICKET),
+    ("chunks_away", PAGE),
+    ("chunks_damaged", TICKET),
+    ("source_failing", TICKET),
+    ("disk_away", PAGE),
+    ("bucket_refuses", PAGE),
+    ("bucket_away", PAGE),
+    ("log_full", PAGE),
+    ("log_failed", PAGE),
+    ("log_away", PAGE),
+    ("log_not_trimmed", TICKET),
+    ("job_failing", PAGE),
+    ("sealer_stuck", PAGE),
+    ("sealing_halted", PAGE),
+    ("records_unsealed", TICKET),
+    ("records_rejected", TICKET),
+    ("table_failing", PAGE),
+    ("table_paused", PAGE),
+    ("files_missing", PAGE),
+    ("upkeep_failing", TICKET),
+    ("expiry_late", TICKET),
+    ("expiry_held", TICKET),
+    ("relay_stuck", PAGE),
+    ("consumer_stuck", TICKET),
+    ("namespace_lost", PAGE),
+    ("journal_behind", PAGE),
+    ("journal_grows", TICKET),
+    ("journal_damaged", PAGE),
+    ("follower_stuck", PAGE),
+    ("settings_refused", TICKET),
+    ("certificate_ends", TICKET),
+    ("certificate_ended", PAGE),
+    ("planner_stopped", PAGE),
+    ("planner_frozen", PAGE),
+    ("fleet_store_gone", PAGE),
+    ("workers_lost", TICKET),
+    ("copies_missing", PAGE),
+];
+
+/// A problem that needs attention.
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "Trouble")]
+pub(crate) struct HealthCondition {
+    /// A word for programs. `docs/reference/conditions.md` has a line for each.
+    pub(crate) code: Cow<'static, str>,
+    /// `page` if it cannot wait, otherwise `ticket`.
+    pub(crate) severity: Cow<'static, str>,
+    /// Says what is wrong. It begins in lower case, and has no full stop.
+    pub(crate) what: String,
+    /// Sentences with the next step. Commands stand between backticks.
+    pub(crate) advice: String,
+    /// The named stream that it is about.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) stream: Option<String>,
+    /// How long the daemon has known about it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) for_ms: Option<u64>,
+}
+
+impl HealthCondition {
+    pub(crate) fn new(code: &'static str, message: String, advice: &str) -> HealthCondition {
+        let severity =
+            CONDITION_CODES.iter().find(|(other, _)| *other == code).map_or(PAGE, |(_, severity)| severity);
+        HealthCondition {
+            code: code.into(),
+            severity: severity.into(),
+            what: message,
+            advice: advice.into(),
+            stream: None,
+            for_ms: None,
+        }
+    }
+
+    /// Redacts the message and the advice, for a caller whose token lacks the `monitor` scope.
+    pub(crate) fn redact(&mut self) {
+        self.what = format!("the daemon has the condition {}", self.code);
+        "A token with the scope monitor shows more.".clone_into(&mut self.advice);
+    }
+}
+
+impl fmt::Display for HealthCondition {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}. {}", self.what, self.advice)
+    }
+}
+
+pub(crate) fn hold_conditions(
+    totals: &Totals,
+    dirs: &[DataDirStatus],
+    sources: &[SourceStatus],
+) -> Vec<HealthCondition> {
+    let mut conditions = Vec::new();
+    let mut add = |code, message, advice| conditions.push(HealthCondition::new(code, message, advice));
+    for dir in dirs {
+        let Some(reason) = &dir.paused else { continue };
+        let path = dir.path.display();
+        if dir.until_restart {
+            let message = format!("downloads into {path} wait: {reason}");
+            add("disk_failed", message, "Restart the program. If this happens again, replace the disk.");
+        } else {
+            // The byte counts are in the data directory's own report.
+            let message = format!("the disk of {path} is full for downloads");
+            add("disk_full", message, "Make room on it. The downloads continue by themselves.");
+        }
+    }
+    if totals.failed > 0 {
+        let message = format!("{} could not be fetched", counted(totals.failed, "chunk"));
+        add(
+            "fetch_failed",
+            message,
+            "Each is tried again. `loghold chunk ls --state failed` has the reasons.",
+        );
+    }
+    if totals.away > 0 {
+        let message = format!("{} cannot be found or read on the disk", counted(totals.away, "chunk"));
+        add(
+            "chunks_away",
+            message,
+            "Mount the disk, or move the files back. If they are gone for good, `loghold chunk rm` forgets them.",
+        );
+    }
+    if totals.unhealed > 0 {
+        let message = format!("{} damaged, and not whole again yet", counted(totals.unhealed, "chunk"));
+        add("chunks_damaged", message, "`loghold chunk verify` says why. Check the disk too.");
+    }
+    for source in sources.iter().filter(|source| source.closed_for.is_some()) {
+        let reason = source.last_error.as_deref().unwrap_or("it fails");
+        let message = format!("{} is paused for a while: {reason}", source.source);
+        add("source_failing", message, "Check the source, or name another one with `--mirror`.");
+    }
+    conditions
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    fn codes(totals: &Totals, dirs: &[DataDirStatus], sources: &[SourceStatus]) -> Vec<Cow<'static, str>> {
+        hold_conditions(totals, dirs, sources).into_iter().map(|condition| condition.code).collect()
+    }
+
+    fn dir(paused: Option<&str>, until_restart: bool) -> DataDirStatus {
+        let paused = paused.map(str::to_owned);
+        DataDirStatus {
+            path: "/srv".into(),
+            ready_bytes: 0,
+            staged_bytes: 0,
+            free_bytes: 0,
+            kept_free_bytes: 0,
+            paused,
+            until_restart,
+        }
+    }
+
+    #[test]
+    fn a_busy_hold_has_no_conditions() {
+        let mut totals = Totals::default();
+        totals.ready = 9;
+        totals.queued = 1;
+        totals.staging = 2;
+        totals.retired = 3;
+        // A damaged chunk that has been repaired is not a condition.
+        totals.damaged = 1;
+        assert_eq!(hold_conditions(&totals, &[dir(None, false)], &[]), []);
+    }
+
+    #[test]
+    fn each_condition_has_its_own_code() {
+        let mut totals = Totals::default();
+        totals.failed = 1;
+        totals.away = 2;
+        totals.unhealed = 3;
+        let source = SourceStatus {
+            source: "https://data.example".to_owned(),
+            successes: 0,
+            failures: 1,
+            last_error: Some("503".to_owned()),
+            closed_for: Some(Duration::from_secs(5)),
+            connections: 0,
+            answered_ago: None,
+        };
+        let dirs = [dir(Some("no room"), false), dir(Some("a sync failed"), true)];
+        let expected =
+            ["disk_full", "disk_failed", "fetch_failed", "chunks_away", "chunks_damaged", "source_failing"];
+        assert_eq!(codes(&totals, &dirs, &[source]), expected);
+        assert_eq!(CONDITION_CODES.map(|(code, _)| code)[..expected.len()], expected);
+    }
+}

@@ -1,0 +1,113 @@
+//! The fleet state as last seen by this process's worker, for the status and the metrics.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use fleet::{Outlook, Plan};
+use host::locked;
+use quantity::show_duration;
+
+use crate::health::condition::HealthCondition;
+
+/// The codes of fleet-wide conditions. Every worker reports them, but they are not specific to any worker.
+pub(crate) const FLEET_WIDE_CODES: [&str; 4] =
+    ["planner_stopped", "planner_frozen", "workers_lost", "copies_missing"];
+
+/// What the worker saw of its fleet in its last step.
+#[derive(Debug, Default)]
+pub(crate) struct FleetObservation {
+    /// The planner's last survey of the fleet, and its age.
+    pub(crate) outlook: Option<Outlook>,
+    pub(crate) newest_plan: Option<Arc<Plan>>,
+    /// A store that has lost the manifests of this worker's chunks.
+    pub(crate) lost_store: Option<String>,
+}
+
+/// The worker's latest [`FleetObservation`], which is empty unless a worker is running. Cloning is cheap.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct FleetView(Arc<Mutex<FleetObservation>>);
+
+/// A guard that clears the published fleet state when the worker exits.
+pub(crate) struct FleetViewGuard(pub(crate) FleetView);
+
+impl FleetView {
+    pub(crate) fn publish(&self, observation: FleetObservation) {
+        *locked(&self.0) = observation;
+    }
+
+    pub(crate) fn outlook(&self) -> Option<Outlook> {
+        locked(&self.0).outlook.clone()
+    }
+
+    pub(crate) fn lost_store_condition(&self) -> Option<HealthCondition> {
+        let message = format!(
+            "the store {} has lost the manifests of this worker's chunks",
+            locked(&self.0).lost_store.as_ref()?
+        );
+        let advice = "If its stream was removed, stop this worker and remove its data directory. Otherwise put the store back.";
+        Some(HealthCondition::new("fleet_store_gone", message, advice))
+    }
+
+    /// Returns the newest plan that the worker has read.
+    pub(crate) fn newest_plan(&self) -> Option<Arc<Plan>> {
+        locked(&self.0).newest_plan.clone()
+    }
+}
+
+impl Drop for FleetViewGuard {
+    fn drop(&mut self) {
+        self.0.publish(FleetObservation::default());
+    }
+}
+
+pub(crate) fn fleet_conditions(outlook: &Outlook) -> Vec<HealthCondition> {
+    let mut conditions = Vec::new();
+    let mut add = |code, message, advice| conditions.push(HealthCondition::new(code, message, advice));
+    let survey = &outlook.survey;
+    if outlook.is_stopped() {
+        // Truncated to whole seconds, so that the message changes less often.
+        let quiet = show_duration(Duration::from_secs(outlook.quiet_for.as_secs()));
+        let message = format!("no planner has looked at the fleet for {quiet}");
+        add(
+            "planner_stopped",
+            message,
+            "Start `loghold fleet run` on any machine. Until then, no worker gets new chunks.",
+        );
+    } else if survey.is_frozen {
+        let message = format!("no chunk is moved, because {} workers are silent", survey.workers_silent);
+        let advice = "Start them again. Give up those that will not come back with `loghold fleet drain`.";
+        add("planner_frozen", message, advice);
+    }
+    if survey.workers_lost > 0 {
+        let message = format!("workers of the fleet are lost: {}", survey.workers_lost);
+        add("workers_lost", message, "Start them again, or give them up with `loghold fleet drain`.");
+    }
+    if survey.copies_overdue > 0 {
+        let message = format!("copies of chunks are missing in the fleet: {}", survey.copies_overdue);
+        add("copies_missing", message, "`loghold fleet status` shows which workers lack them, and why.");
+    }
+    conditions
+}
+
+#[cfg(test)]
+mod tests {
+    use fleet::Survey;
+
+    use super::*;
+
+    #[test]
+    fn each_fleet_condition_has_its_code() {
+        let codes = |outlook: &Outlook| {
+            fleet_conditions(outlook).into_iter().map(|condition| condition.code).collect::<Vec<_>>()
+        };
+        let survey = Survey { look: 1, silent_after_ms: 9, ..Survey::default() };
+        let mut outlook = Outlook::of(survey, Duration::ZERO);
+        assert!(codes(&outlook).is_empty());
+        outlook.survey.is_frozen = true;
+        outlook.survey.workers_lost = 1;
+        outlook.survey.copies_overdue = 2;
+        assert_eq!(codes(&outlook), FLEET_WIDE_CODES[1..]);
+        outlook.quiet_for = Duration::from_millis(10);
+        assert_eq!(codes(&outlook), [FLEET_WIDE_CODES[0], FLEET_WIDE_CODES[2], FLEET_WIDE_CODES[3]]);
+    }
+}

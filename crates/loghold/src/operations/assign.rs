@@ -1,0 +1,45 @@
+//! The operation of `loghold fleet follow`: sets the desired chunks of the hold (chunk cache) to a published list.
+
+use crate::operations::operation::{Operation, OperationContext, RowSink};
+use crate::process::exit::CommandResult;
+use data_manager::assignment::{Assignment, Dropping, Priority};
+use data_manager::descriptor::Descriptor;
+use quantity::counted;
+use serde::{Deserialize, Serialize};
+use std::time::Duration;
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum AssignOperation {
+    /// Keeps exactly these chunks. Other chunks are dropped `drain` after these have arrived.
+    All { descriptors: Vec<Descriptor>, drain: Duration },
+    /// Changes nothing, and only counts the missing chunks.
+    Missing,
+}
+
+impl Operation for AssignOperation {
+    const NAME: &'static str = "assign";
+    type Row = ();
+    /// The number of desired chunks that are not ready yet.
+    type Report = usize;
+
+    fn describe_removal(&self) -> Option<String> {
+        let AssignOperation::All { descriptors, .. } = self else { return None };
+        Some(format!("an assignment of {} and no others", counted(descriptors.len(), "chunk")))
+    }
+
+    fn run(
+        &self,
+        OperationContext { hold, .. }: &OperationContext,
+        _: &mut RowSink<'_, ()>,
+    ) -> CommandResult<usize> {
+        if let AssignOperation::All { descriptors, drain } = self {
+            let chunks = descriptors.iter().map(|descriptor| {
+                hold.note_dataset(descriptor.dataset.text());
+                (descriptor.chunk(), Priority(descriptor.priority))
+            });
+            let drop = Dropping::AfterApplied(*drain);
+            hold.apply(Assignment { id: String::new(), chunks: chunks.collect(), drop })?;
+        }
+        Ok(hold.statuses_unready().iter().filter(|status| status.is_wanted).count())
+    }
+}

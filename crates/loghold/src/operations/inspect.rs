@@ -1,0 +1,74 @@
+//! The operation behind `loghold status` and `loghold top`.
+
+use crate::operations::operation::{Operation, OperationContext, RowSink};
+use crate::operations::scan::{RESCAN_CHUNKS_MAX, SCAN_TIMEOUT, wait_for_scan_within};
+use crate::operations::status::StatusReport;
+use crate::process::exit::CommandResult;
+use crate::reports::table::{PlannedTable, StreamRow, StreamsReport};
+use serde::{Deserialize, Serialize};
+use std::time::Duration;
+
+/// How long `status` waits for the startup scan of a large hold (chunk cache). This suffices if the start had no index,
+/// and so has just read the directories anyway.
+const LARGE_SCAN_TIMEOUT: Duration = Duration::from_millis(100);
+
+/// Everything that `status` and `top` show. `/v1/overview` has the same fields, except for the streams.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct StatusSnapshot {
+    pub(crate) status: StatusReport,
+    pub(crate) fetched_bytes: u64,
+    #[serde(default)]
+    pub(crate) streams: Option<StreamsReport>,
+    #[serde(default)]
+    pub(crate) tables: Vec<PlannedTable>,
+}
+
+/// The output of `status -o json`. The field names are a stable interface.
+#[derive(Debug, Serialize)]
+pub(crate) struct StatusJson<'a> {
+    #[serde(flatten)]
+    status: &'a StatusReport,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    streams: Option<&'a [StreamRow]>,
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    tables: &'a [PlannedTable],
+}
+
+/// The status operation, and how thoroughly it examines the hold.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum StatusOperation {
+    /// First waits for the scan of the data directories, but only briefly if there are many chunks.
+    Through,
+    /// Reports only the state in memory.
+    Quickly,
+}
+
+impl StatusSnapshot {
+    pub(crate) fn as_json(&self) -> StatusJson<'_> {
+        StatusJson {
+            status: &self.status,
+            streams: self.streams.as_ref().map(|report| &*report.streams),
+            tables: &self.tables,
+        }
+    }
+}
+
+impl Operation for StatusOperation {
+    const NAME: &'static str = "status";
+    type Row = ();
+    type Report = StatusSnapshot;
+
+    fn run(&self, work: &OperationContext, _: &mut RowSink<'_, ()>) -> CommandResult<StatusSnapshot> {
+        if matches!(self, StatusOperation::Through) {
+            let has_many = work.hold.totals().ready > RESCAN_CHUNKS_MAX as u64;
+            wait_for_scan_within(work, if has_many { LARGE_SCAN_TIMEOUT } else { SCAN_TIMEOUT });
+        }
+        let components = work.health.components();
+        Ok(StatusSnapshot {
+            status: StatusReport::collect(&work.hold, &work.health),
+            fetched_bytes: work.hold.totals().fetched_bytes,
+            streams: components.as_ref().and_then(|components| components.streams()),
+            tables: components.map(|components| components.tables()).unwrap_or_default(),
+        })
+    }
+}

@@ -1,0 +1,65 @@
+//! Helpers for operations that inspect the chunks of the hold (chunk cache).
+
+use crate::args::StateName;
+use crate::operations::operation::OperationContext;
+use crate::reports::chunk::{is_reachable, state_name};
+use crate::terminal::notes::Notes;
+use clap::ValueEnum;
+use data_manager::Hold;
+use data_manager::status::ChunkStatus;
+use quantity::counted;
+use std::time::Duration;
+
+/// How long a command waits for the hold's startup scan of its data directories.
+pub(crate) const SCAN_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The number of chunks whose files can be checked within a second. With more chunks, a command shows the result of the
+/// last scan.
+pub(crate) const RESCAN_CHUNKS_MAX: usize = 10_000;
+
+/// Waits for the hold's startup scan, which finds files that were added or removed manually since the last run. Inside
+/// `serve` that scan may be old, so the chunks are also checked again.
+pub(crate) fn wait_for_scan(work: &OperationContext) {
+    wait_for_scan_within(work, SCAN_TIMEOUT);
+}
+
+/// Like [`wait_for_scan`], with a custom timeout.
+pub(crate) fn wait_for_scan_within(
+    OperationContext { hold, notes, pending_downloads: wishes, .. }: &OperationContext,
+    timeout: Duration,
+) {
+    let is_scanned = hold.wait_looked(timeout);
+    let chunks = if wishes.is_some() { hold.list_chunks() } else { Vec::new() };
+    if chunks.len() <= RESCAN_CHUNKS_MAX {
+        // The error is ignored: a closed hold has nothing to check.
+        drop(service::look(hold, chunks));
+    }
+    if !is_scanned {
+        notes.note("the data directory is large, and not looked through yet: what was put there by hand may be missing here");
+    }
+}
+
+/// Returns the status of every local or desired chunk, including the partial chunks of interrupted downloads.
+pub(crate) fn all_statuses(hold: &Hold) -> Vec<ChunkStatus> {
+    let mut statuses = hold.statuses();
+    statuses.extend(hold.partial_chunks());
+    statuses
+}
+
+pub(crate) fn is_in_states(status: &ChunkStatus, names: &[StateName]) -> bool {
+    let word = state_name(status.state);
+    names.iter().filter_map(ValueEnum::to_possible_value).any(|name| name.get_name() == word)
+}
+
+/// Prints a message if the files of any of these chunks are missing or unreadable.
+pub(crate) fn warn_unreachable_chunks(statuses: &[ChunkStatus], notes: &Notes) {
+    let unreachable = statuses.iter().filter(|status| !is_reachable(status)).count();
+    if unreachable > 0 {
+        let are = if unreachable == 1 { "is" } else { "are" };
+        notes.note(&format!(
+            "{} {are} away: files that were fetched are not there or cannot be read; what comes back is shown again, and \
+             `loghold chunk rm` forgets it (`loghold chunk ls --state away`)",
+            counted(unreachable, "chunk")
+        ));
+    }
+}

@@ -1,0 +1,41 @@
+//! Restarts the program in place with `exec`, so that no thread, lock or request of the old instance survives.
+
+use std::os::unix::process::CommandExt;
+use std::process::Command;
+
+use crate::process::exit::CommandError;
+
+/// The environment variable by which a fenced server informs its own next instance.
+const FENCED_VARIABLE: &str = "LOGHOLD_OVERTAKEN";
+
+/// Returns whether this process has restarted because it was fenced, or because its failover did not succeed.
+pub(crate) fn was_fenced() -> bool {
+    std::env::var_os(FENCED_VARIABLE).is_some()
+}
+
+/// Restarts the program with the same arguments. Returns only on failure.
+pub(crate) fn restart() -> CommandError {
+    restart_with_env(&[])
+}
+
+/// Restarts the program, and marks the new instance as fenced. Returns only on failure.
+pub(crate) fn restart_as_fenced() -> CommandError {
+    restart_with_env(&[(FENCED_VARIABLE, "1")])
+}
+
+fn restart_with_env(variables: &[(&str, &str)]) -> CommandError {
+    let exec = |program| {
+        let mut args = std::env::args_os();
+        Command::new(program)
+            .arg0(args.next().unwrap_or_default())
+            .args(args)
+            .envs(variables.iter().copied())
+            .exec()
+    };
+    // The real path preserves the process name. `/proc/self/exe` is the fallback, which also works after an upgrade has
+    // replaced the file.
+    if let Ok(program) = std::env::current_exe() {
+        drop(exec(program));
+    }
+    CommandError::io("starting the program anew", &exec("/proc/self/exe".into()))
+}

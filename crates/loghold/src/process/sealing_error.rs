@@ -1,0 +1,76 @@
+//! Maps each error of the sealer to an exit code and a hint.
+
+use crate::process::exit::{CommandError, Exit};
+use sealer::{Error, FIRST_CHUNK, Halt};
+
+/// Formats a sealer error. An invalid store is reported as "the store" and not as a key of the plan, because some
+/// commands have a store but no plan.
+pub(crate) fn sealing_error_message(error: &Error) -> String {
+    match error {
+        Error::Plan { key, what } if key == "store" => format!("the store: {what}"),
+        other => other.to_string(),
+    }
+}
+
+/// Returns the hint for a first chunk that was not sealed because its records do not match the plan.
+pub(crate) fn first_chunk_hint(doubt: &str) -> &'static str {
+    if doubt.contains("no JSON") {
+        "nothing was sealed. Columns are made from JSON records: for CSV, append what this prints: duckdb -c \"COPY (FROM 'x.csv') TO \
+         '/dev/stdout' (FORMAT json)\". A table with columns = \"raw\" takes any record"
+    } else {
+        "nothing was sealed. Mend the plan, and try it with `loghold seal --why` until the records fit; --force seals them as they are"
+    }
+}
+
+impl From<Error> for CommandError {
+    fn from(error: Error) -> CommandError {
+        let (exit, hint) = match &error {
+            Error::Plan { key, what } if key == FIRST_CHUNK => (Exit::Usage, Some(first_chunk_hint(what))),
+            Error::Plan { .. } => (Exit::Usage, None),
+            Error::Store { .. } => (Exit::SourceFails, None),
+            Error::StoreRefused { .. } => {
+                (Exit::SourceFails, Some("try another with `loghold store check URL`"))
+            }
+            Error::Damaged { .. } => {
+                (Exit::Corrupt, Some("`loghold store check URL` names all that is wrong with a store"))
+            }
+            Error::Log(rtrans::Error::Corrupt(_)) => (Exit::Corrupt, None),
+            Error::Log(rtrans::Error::Locked { .. }) => (
+                Exit::Locked,
+                Some("a plan with finality \"mark\" or retain \"unsealed\" needs the log for itself"),
+            ),
+            Error::Log(rtrans::Error::NotALog { .. }) => (Exit::NotFound, None),
+            Error::Log(rtrans::Error::DiskFull(_)) => (Exit::DiskFull, None),
+            Error::Halted(Halt::StoreBehind { sealed: None, .. }) => (
+                Exit::Error,
+                Some(
+                    "if the store had chunks, put it back from a backup. To seal this log into a second dataset, give the plan another `consumer`, such as consumer = \"sealer-2\"",
+                ),
+            ),
+            Error::Halted(Halt::StoreBehind { .. }) => (
+                Exit::Error,
+                Some(
+                    "put the missing manifests back, or let `loghold store continue --force` seal their records again",
+                ),
+            ),
+            Error::Halted(Halt::LogDiffers { .. }) => (
+                Exit::Error,
+                Some(
+                    "sealed chunks stay. Name the log that was sealed, or let this one go on: loghold store continue --plan PLAN --log DIR",
+                ),
+            ),
+            Error::Halted(Halt::NumberFell { .. }) => (
+                Exit::Error,
+                Some("late = \"reject\" in the plan sets such records aside, and sealing continues"),
+            ),
+            Error::Halted(_) => (
+                Exit::Error,
+                Some(
+                    "sealed chunks stay; the same command continues when the log is repaired (`--why` shows the state)",
+                ),
+            ),
+            _ => (Exit::Error, None),
+        };
+        CommandError { exit, message: sealing_error_message(&error), hint: hint.map(str::to_owned) }
+    }
+}

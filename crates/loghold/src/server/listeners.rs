@@ -1,0 +1,273 @@
+//! The listening sockets, and the credentials for authentication and TLS. A port without authentication may only listen
+//! on a loopback address.
+
+use std::net::{SocketAddr, TcpListener as Socket};
+use std::path::Path;
+use std::time::SystemTime;
+
+use budget::Budget;
+use http_server::rustls::ServerConfig;
+use http_server::{Server, Tls};
+use listenfd::ListenFd;
+use tokio::net::{TcpListener, UnixListener};
+use tokio::sync::watch;
+
+use crate::args::serve::{KafkaAddress, ServeArguments};
+use crate::process::exit::{CommandError, CommandResult};
+use crate::process::input::{display_name, read_secrets};
+use crate::reports::served_log::socket_address;
+use crate::server::access_keys::{AccessKeys, FILE_BYTES_MAX};
+use crate::server::certificate;
+use crate::server::token::Tokens;
+use crate::terminal::notes::Notes;
+
+const KAFKA_PORT: u16 = 9092;
+
+/// The access keys, tokens and TLS certificate. A reload replaces them while the ports stay open.
+#[derive(Debug)]
+pub(super) struct Credentials {
+    /// Authentication on the S3 port. Without keys, any local process may read the buckets.
+    pub(super) keys: Option<AccessKeys>,
+    /// Authentication on the HTTP API port and the Kafka port.
+    pub(super) tokens: Option<Tokens>,
+    /// The TLS configuration of all ports.
+    pub(super) tls: Option<Tls>,
+    /// When the certificate expires.
+    pub(super) certificate_expiry: watch::Sender<Option<SystemTime>>,
+}
+
+impl Credentials {
+    pub(super) fn read(arguments: &ServeArguments) -> CommandResult<Credentials> {
+        Ok(Credentials {
+            keys: arguments.keys.as_deref().map(AccessKeys::read).transpose()?,
+            tokens: arguments.http_token.as_deref().map(read_tokens).transpose()?,
+            tls: read_tls_config(arguments)?.map(Tls::new),
+            certificate_expiry: watch::Sender::new(
+                arguments.tls_cert.as_deref().and_then(certificate::read_expiry),
+            ),
+        })
+    }
+
+    /// Swaps in the credentials that a reload has read.
+    pub(super) fn replace(&self, newer: Credentials) {
+        if let Some((keys, newer)) = self.keys.as_ref().zip(newer.keys) {
+            keys.replace(&newer);
+        }
+        if let Some((token, newer)) = self.tokens.as_ref().zip(newer.tokens) {
+            token.replace(&newer);
+        }
+        self.certificate_expiry.send_replace(*newer.certificate_expiry.borrow());
+        if let Some((tls, newer)) = self.tls.as_ref().zip(newer.tls) {
+            tls.replace(&newer);
+        }
+    }
+
+    /// Returns an HTTP server, which uses TLS if a certificate is configured.
+    pub(super) fn http_server(&self, budget: &Budget) -> Server {
+        Server::new(self.tls.clone()).with_connections_max(budget.connections)
+    }
+}
+
+fn read_tls_config(arguments: &ServeArguments) -> CommandResult<Option<ServerConfig>> {
+    let (Some(certificates), Some(key)) = (&arguments.tls_cert, &arguments.tls_key) else {
+        return Ok(None);
+    };
+    let config = connections::server_config(certificates, key)
+        .map_err(|error| CommandError::usage(error.to_string()))?;
+    Ok(Some(config))
+}
+
+fn read_tokens(file: &Path) -> CommandResult<Tokens> {
+    let text = String::from_utf8(read_secrets(file, FILE_BYTES_MAX)?).unwrap_or_default();
+    Tokens::parse(&text).map_err(|reason| {
+        CommandError::usage(format!("{} {reason}", display_name(file)))
+            .hint("a line is TOKEN, or TOKEN name=NAME and scopes; `openssl rand -hex 32` makes a token")
+    })
+}
+
+/// A value for each of the server's ports, such as its address. A port that is not open has `None`.
+#[derive(Debug)]
+pub(super) struct PerPort<T> {
+    pub(super) s3: Option<T>,
+    pub(super) http: Option<T>,
+    pub(super) kafka: Option<T>,
+}
+
+/// The error text for a port that would be exposed to the network without authentication.
+#[derive(Clone, Copy)]
+struct Exposure {
+    /// What an unauthenticated client could do.
+    danger: &'static str,
+    hint: &'static str,
+}
+
+/// The listening sockets. A socket stays open until this struct and all listeners cloned from it are dropped.
+#[derive(Debug)]
+pub(super) struct Sockets {
+    s3: Option<Socket>,
+    http: Option<Socket>,
+    kafka: Option<Socket>,
+    /// Whether systemd passed in a socket (socket activation).
+    pub(super) is_socket_activated: bool,
+}
+
+impl Sockets {
+    pub(super) fn open(
+        arguments: &ServeArguments,
+        credentials: &Credentials,
+        notes: &Notes,
+    ) -> CommandResult<Sockets> {
+        let serves_s3 = !arguments.bucket.is_empty();
+        let inherited = inherited_sockets(serves_s3)?;
+        let is_inherited = inherited.s3.is_some() || inherited.http.is_some();
+        let s3 = (serves_s3 || inherited.s3.is_some()).then(|| {
+            let exposure = Exposure {
+                danger: "read the buckets with your credentials",
+                hint: "use an address at 127.0.0.1, or limit access with --keys",
+            };
+            listen(arguments.s3, "--s3", inherited.s3, credentials.keys.is_some(), exposure)
+        });
+        let http = arguments.http.map(|address| {
+            let exposure = Exposure {
+                danger: "see what is here",
+                hint: "let it listen at 127.0.0.1, or name a file with a token with --http-token",
+            };
+            listen(address, "--http", inherited.http, credentials.tokens.is_some(), exposure)
+        });
+        Ok(Sockets {
+            s3: s3.transpose()?,
+            http: http.transpose()?,
+            kafka: listen_kafka(arguments, credentials, notes)?,
+            is_socket_activated: is_inherited,
+        })
+    }
+
+    /// Returns the address of the S3 port.
+    pub(super) fn s3_address(&self) -> Option<SocketAddr> {
+        self.s3.as_ref()?.local_addr().ok()
+    }
+
+    /// Shuts the sockets down, so that the kernel rejects new connections before the process exits. Does nothing under
+    /// socket activation, where new connections queue for the next process.
+    pub(super) fn stop_listening(&self) {
+        if self.is_socket_activated {
+            return;
+        }
+        for socket in [&self.s3, &self.http, &self.kafka].into_iter().flatten() {
+            let _ends_with_the_process = rustix::net::shutdown(socket, rustix::net::Shutdown::Read);
+        }
+    }
+
+    pub(super) fn addresses(&self) -> PerPort<SocketAddr> {
+        let address = |socket: &Option<Socket>| socket.as_ref()?.local_addr().ok();
+        PerPort { s3: address(&self.s3), http: address(&self.http), kafka: address(&self.kafka) }
+    }
+
+    /// Clones the sockets as async listeners. Must be called within a tokio runtime.
+    pub(super) fn listeners(&self) -> CommandResult<PerPort<TcpListener>> {
+        let listener = |socket: &Option<Socket>| socket.as_ref().map(async_listener).transpose();
+        Ok(PerPort { s3: listener(&self.s3)?, http: listener(&self.http)?, kafka: listener(&self.kafka)? })
+    }
+}
+
+/// Opens the Kafka port. Failing to bind the default port is only a warning: the user did not request it, and a Kafka
+/// broker or another server may be using it.
+fn listen_kafka(
+    arguments: &ServeArguments,
+    credentials: &Credentials,
+    notes: &Notes,
+) -> CommandResult<Option<Socket>> {
+    let exposure = Exposure {
+        danger: "read and write all streams",
+        hint: "let it listen at 127.0.0.1, or name a file with a token with --http-token",
+    };
+    let open = |address| listen(address, "--kafka", None, credentials.tokens.is_some(), exposure);
+    match arguments.kafka {
+        Some(KafkaAddress::At(address)) => open(address).map(Some),
+        None if arguments.dir.is_some() => match open(SocketAddr::from(([127, 0, 0, 1], KAFKA_PORT))) {
+            Ok(socket) => Ok(Some(socket)),
+            Err(error) => {
+                notes.note(&format!(
+                    "Kafka's clients cannot connect, until --kafka names a free address: {}",
+                    error.message
+                ));
+                Ok(None)
+            }
+        },
+        Some(KafkaAddress::Off) | None => Ok(None),
+    }
+}
+
+/// Returns the sockets passed by systemd (socket activation): first the S3 port, then the HTTP API port. A single
+/// socket is the S3 port if buckets are served, and the HTTP API port otherwise.
+fn inherited_sockets(serves_s3: bool) -> CommandResult<PerPort<Socket>> {
+    let mut inherited = ListenFd::from_env();
+    let mut take = |index| {
+        let taken = if index < inherited.len() { inherited.take_tcp_listener(index) } else { Ok(None) };
+        taken.map_err(|error| CommandError::io("taking over a socket of LISTEN_FDS", &error))
+    };
+    match take(1)? {
+        None if !serves_s3 => Ok(PerPort { s3: None, http: take(0)?, kafka: None }),
+        second => Ok(PerPort { s3: take(0)?, http: second, kafka: None }),
+    }
+}
+
+/// Returns the socket inherited from systemd, or binds a new one. Systemd keeps its socket open across restarts, so no
+/// connection is rejected. Without authentication, the address must be a loopback address.
+fn listen(
+    address: SocketAddr,
+    option: &str,
+    inherited: Option<Socket>,
+    has_authentication: bool,
+    exposure: Exposure,
+) -> CommandResult<Socket> {
+    // An inherited socket may be bound to a different address than the option names.
+    let bound = match &inherited {
+        Some(socket) => {
+            socket.local_addr().map_err(|error| CommandError::io("looking at the socket", &error))?
+        }
+        None => address,
+    };
+    if !has_authentication && !bound.ip().is_loopback() {
+        let Exposure { danger, hint } = exposure;
+        return Err(CommandError::usage(format!("whoever reaches {bound} would {danger}")).hint(hint));
+    }
+    match inherited {
+        Some(socket) => Ok(socket),
+        None => bind(address, option),
+    }
+}
+
+fn bind(address: SocketAddr, option: &str) -> CommandResult<Socket> {
+    Socket::bind(address).map_err(|error| {
+        let failure = CommandError::io(format_args!("listening at {address}"), &error);
+        if error.kind() == std::io::ErrorKind::AddrInUse {
+            failure.hint(format!("another program has this port: end it, or give another one with {option}"))
+        } else {
+            failure
+        }
+    })
+}
+
+fn async_listener(socket: &Socket) -> CommandResult<TcpListener> {
+    let failed = |error: std::io::Error| CommandError::io("listening", &error);
+    socket.set_nonblocking(true).map_err(failed)?;
+    TcpListener::from_std(socket.try_clone().map_err(failed)?).map_err(failed)
+}
+
+/// Opens the Unix socket through which this user's `loghold log append`, `trim` and `truncate` commands reach the log.
+/// Without the socket, they cannot write while the server has the log open. Must be called within a tokio runtime.
+pub(super) fn listen_log_socket(log_dir: &Path, notes: &Notes) -> Option<UnixListener> {
+    let listener = socket_address(log_dir).and_then(|address| {
+        let listener = std::os::unix::net::UnixListener::bind_addr(&address)?;
+        listener.set_nonblocking(true)?;
+        UnixListener::from_std(listener)
+    });
+    match listener {
+        Ok(listener) => Some(listener),
+        Err(error) => {
+            notes.note(&format!("`loghold log append` cannot write while this process runs: {error}"));
+            None
+        }
+    }
+}

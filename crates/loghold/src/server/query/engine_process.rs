@@ -1,0 +1,201 @@
+//! `EngineProcess`: one child process of the SQL engine. Dropping it kills the process.
+
+use std::io;
+use std::os::unix::process::ExitStatusExt;
+use std::process::Stdio;
+use std::sync::Arc;
+
+use budget::Reservation;
+use bytes::Bytes;
+use futures_util::{TryStreamExt, stream};
+use query_wire::{
+    ENGINE_FLAG, EngineRequest, FrameHeader, FromEngine, PAYLOAD_BYTES_MAX, Query, QueryError,
+    QueryErrorKind, ToEngine, encode_frame,
+};
+use rustix::process::Signal;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::process::{ChildStderr, ChildStdin, ChildStdout, Command};
+use tokio::sync::{Mutex, mpsc};
+
+use crate::server::query::affinity::CpuAffinity;
+use crate::server::query::tables::QueryTables;
+use crate::server::reserved_bytes::with_reservation;
+
+/// How many of an engine's requests are handled concurrently.
+pub(super) const ENGINE_REQUESTS_MAX: usize = 6;
+
+/// How much of the engine's stderr is kept to diagnose a crash.
+const STDERR_BYTES_MAX: u64 = 4096;
+
+/// One item of a streamed query result. The last item is `Ok(None)` or an error.
+pub(in crate::server) type ResultPiece = Result<Option<Bytes>, QueryError>;
+
+/// The destination of a query result. Each piece shares the query's memory reservation, so the results buffered for a
+/// slow client stay within the memory budget.
+pub(super) struct ResultSink<'s> {
+    pub(super) sender: &'s mpsc::Sender<ResultPiece>,
+    pub(super) memory: Arc<Reservation>,
+}
+
+#[derive(Debug)]
+pub(super) struct EngineProcess {
+    process: tokio::process::Child,
+    input: Mutex<ChildStdin>,
+    output: ChildStdout,
+    /// The engine's stderr. `None` after end of file or too much output, both of which mean that the engine has failed.
+    errors: Option<ChildStderr>,
+}
+
+impl EngineProcess {
+    pub(super) fn start(memory: u64) -> Result<EngineProcess, QueryError> {
+        // This path refers to the running binary even after an upgrade has replaced its file.
+        let mut command = Command::new("/proc/self/exe");
+        command.arg0("loghold").args([ENGINE_FLAG, &memory.to_string()]).env_clear().current_dir("/");
+        command
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .process_group(0)
+            .kill_on_drop(true);
+        let failed = |reason: &dyn std::fmt::Display| {
+            QueryError::new(QueryErrorKind::Busy, format!("the engine cannot be started: {reason}"))
+        };
+        let mut process = command.spawn().map_err(|error| failed(&error))?;
+        let (input, output) =
+            process.stdin.take().zip(process.stdout.take()).ok_or_else(|| failed(&"it has no pipes"))?;
+        Ok(EngineProcess { errors: process.stderr.take(), process, input: Mutex::new(input), output })
+    }
+
+    pub(super) fn is_reusable(&mut self) -> bool {
+        self.errors.is_some() && matches!(self.process.try_wait(), Ok(None))
+    }
+
+    /// Runs a query and streams its result to `sink`. If this future is dropped, the process must not be reused.
+    pub(super) async fn run_query(
+        &mut self,
+        query: Query,
+        tables: &QueryTables,
+        cores: CpuAffinity<'_>,
+        sink: &ResultSink<'_>,
+    ) -> Result<(), QueryError> {
+        let EngineProcess { input, output, errors, process } = self;
+        let mut stderr_text = Vec::new();
+        let outcome = tokio::select! {
+        outcome = drive_query(input, output, query, tables, sink) => outcome,
+                    never = drain_stderr(errors, &mut stderr_text) => never,
+                    never = send_affinity_updates(input, cores) => never,
+                };
+        if let Ok(query_result) = outcome {
+            return query_result;
+        }
+        let _has_ended = process.start_kill();
+        let signal = process.wait().await.ok().and_then(|status| status.signal());
+        if let Some(pipe) = errors.take() {
+            let _has_no_more = pipe.take(STDERR_BYTES_MAX).read_to_end(&mut stderr_text).await;
+        }
+        Err(crash_error(&String::from_utf8_lossy(&stderr_text), signal))
+    }
+}
+
+/// Drains the engine's stderr, so that the engine never blocks on a full pipe. Never returns.
+async fn drain_stderr<T>(errors: &mut Option<ChildStderr>, stderr_text: &mut Vec<u8>) -> T {
+    if let Some(pipe) = errors {
+        while (stderr_text.len() as u64) < STDERR_BYTES_MAX
+            && pipe.read_buf(stderr_text).await.is_ok_and(|len| len > 0)
+        {}
+    }
+    *errors = None;
+    std::future::pending().await
+}
+
+/// Sends the engine each change of its CPU affinity. Never returns. Cancel-safe, because such a short frame is written
+/// to a pipe atomically.
+async fn send_affinity_updates<T>(input: &Mutex<ChildStdin>, mut cores: CpuAffinity<'_>) -> T {
+    loop {
+        let _noticed_by_reader = send(input, &ToEngine::Cores(cores.next_change().await), &[]).await;
+    }
+}
+
+fn crash_error(stderr_text: &str, signal: Option<i32>) -> QueryError {
+    if stderr_text.contains("memory allocation of") || stderr_text.contains("Cannot allocate memory") {
+        QueryError::new(QueryErrorKind::Memory, "")
+    } else if stderr_text.contains("overflowed its stack") {
+        QueryError::new(QueryErrorKind::Query, "the query is nested too deeply")
+            .hint("write a long chain of OR as IN (…)")
+    } else if signal == Some(Signal::KILL.as_raw()) && stderr_text.is_empty() {
+        QueryError::new(
+            QueryErrorKind::Engine,
+            "the engine was killed, which the system does when it lacks memory",
+        )
+    } else {
+        QueryError::new(
+            QueryErrorKind::Engine,
+            format!(
+                "the engine has died at this query: {}",
+                stderr_text.trim().lines().next().unwrap_or("it said nothing")
+            ),
+        )
+    }
+}
+
+/// Sends the query, and serves the engine's requests until the query ends. The outer error is a broken pipe or a
+/// protocol violation; the inner one is the query's own error.
+async fn drive_query(
+    input: &Mutex<ChildStdin>,
+    output: &mut ChildStdout,
+    query: Query,
+    tables: &QueryTables,
+    sink: &ResultSink<'_>,
+) -> io::Result<Result<(), QueryError>> {
+    send(input, &ToEngine::Query(query), &[]).await?;
+    let mut query_error = None;
+    let requests = stream::try_unfold((output, &mut query_error), |(output, query_error)| async move {
+        Ok(next_request(output, sink, query_error).await?.map(|request| (request, (output, query_error))))
+    });
+    let reply = |(id, request)| async move {
+        match tables.handle(request).await {
+            Ok(bytes) => send(input, &ToEngine::Reply(id, None), &bytes).await,
+            Err(error) => send(input, &ToEngine::Reply(id, Some(error)), &[]).await,
+        }
+    };
+    requests.try_for_each_concurrent(ENGINE_REQUESTS_MAX, reply).await?;
+    match query_error {
+        Some(error) => Ok(Err(error)),
+        None => Ok(Ok(())),
+    }
+}
+
+/// Forwards result pieces to `sink` until the engine sends a request. Returns `None` when the query has ended.
+async fn next_request(
+    output: &mut ChildStdout,
+    sink: &ResultSink<'_>,
+    query_error: &mut Option<QueryError>,
+) -> io::Result<Option<(u64, EngineRequest)>> {
+    loop {
+        let FrameHeader(message, bytes) = output.read_u64_le().await?.to_le_bytes().into();
+        if message.max(bytes) > PAYLOAD_BYTES_MAX {
+            return Err(io::ErrorKind::InvalidData.into());
+        }
+        let mut buffer = vec![0; message + bytes];
+        output.read_exact(&mut buffer).await?;
+        let mut bytes = Bytes::from(buffer);
+        match serde_json::from_slice(&bytes.split_to(message))? {
+            FromEngine::Ask(id, request) => return Ok(Some((id, request))),
+            FromEngine::Piece => sink
+                .sender
+                .send(Ok(Some(with_reservation(bytes, Arc::clone(&sink.memory)))))
+                .await
+                .map_err(|_| io::ErrorKind::BrokenPipe)?,
+            FromEngine::End(error) => {
+                *query_error = error;
+                return Ok(None);
+            }
+        }
+    }
+}
+
+async fn send(input: &Mutex<ChildStdin>, message: &ToEngine, bytes: &[u8]) -> io::Result<()> {
+    let mut input = input.lock().await;
+    input.write_all(&encode_frame(message, bytes.len())).await?;
+    input.write_all(bytes).await
+}

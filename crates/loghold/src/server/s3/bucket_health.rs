@@ -1,0 +1,100 @@
+//! `BucketHealth`: probes a bucket periodically, so that health checks report a problem before a query hits it.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use buckets::{ClassifiedError, Outage, probe};
+use futures_util::TryStreamExt;
+use host::{Clock, locked};
+use object_store::ObjectStore;
+use object_store::path::Path;
+use url::Url;
+
+use crate::health::condition::HealthCondition;
+use crate::process::secrets::redact_urls;
+use crate::server::location;
+use crate::server::peers::layered_store::AnyStore;
+use crate::terminal::notes::{Notes, WarningDeduplicator};
+
+/// The probe interval, and the timeout after which a second request checks whether the bucket responds at all.
+const PROBE_INTERVAL: Duration = Duration::from_secs(8);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// While the streams' store is healthy, only one in this many probes is a LIST, which costs as much as twelve GETs. The
+/// constant writes to that store reveal rejected requests too.
+const PROBES_PER_LIST: usize = 8;
+
+/// A prefix that no bucket uses. Listing it is fast, and needs the same permission as any other listing.
+const UNUSED_PREFIX: &str = ".loghold-none";
+
+#[derive(Debug)]
+pub(super) struct BucketHealth {
+    /// How messages refer to the bucket.
+    label: String,
+    pub(super) outage: Arc<Outage>,
+    last_error: Mutex<Option<String>>,
+    probes_per_list: usize,
+}
+
+impl BucketHealth {
+    pub(super) fn new(name: &str, url: &Url, outage: Arc<Outage>) -> BucketHealth {
+        // Show the URL for the streams' store, because the user did not choose its bucket name.
+        let label = if name == location::STREAMS_BUCKET {
+            format!("the store {}", redact_urls(url.as_str()))
+        } else {
+            format!("the bucket {name}")
+        };
+        let probes_per_list = if name == location::STREAMS_BUCKET { PROBES_PER_LIST } else { 1 };
+        BucketHealth { label, outage, last_error: Mutex::default(), probes_per_list }
+    }
+
+    pub(super) fn health_condition(&self) -> Option<HealthCondition> {
+        let label = &self.label;
+        if let Some(reason) = &*locked(&self.last_error) {
+            let advice =
+                "Check the bucket's name, and the credentials and the endpoint in the daemon's environment.";
+            return Some(HealthCondition::new(
+                "bucket_refuses",
+                format!("{label} cannot be read: {reason}"),
+                advice,
+            ));
+        }
+        let message = format!("{label} does not answer: {}", self.outage.reason()?);
+        Some(HealthCondition::new(
+            "bucket_away",
+            message,
+            "Check the bucket and the network. Until then, engines can only read what the daemon has a copy of.",
+        ))
+    }
+
+    /// Probes the bucket, and logs each new error to stderr. Never returns.
+    pub(super) async fn monitor(self: Arc<Self>, store: AnyStore, notes: Notes) {
+        let empty_list = async || store.list(Some(&Path::from(UNUSED_PREFIX))).try_next().await;
+        let probe = || probe(&*store);
+        let poll = async {
+            let mut last_logged = WarningDeduplicator::default();
+            for step in (0..self.probes_per_list).cycle() {
+                let request = async {
+                    let may_skip_list = step > 0 && self.health_condition().is_none();
+                    if may_skip_list && matches!(probe().await, Err(object_store::Error::NotFound { .. })) {
+                        return Ok(None);
+                    }
+                    empty_list().await
+                };
+                if let Some(response) =
+                    self.outage.ask(|| Clock::system().monotonic(), PROBE_TIMEOUT, request, &probe).await
+                {
+                    let reason =
+                        response.as_ref().err().map(|error| ClassifiedError::classify(error).to_string());
+                    last_logged.report(
+                        &notes,
+                        reason.as_ref().map(|reason| format!("{} cannot be read: {reason}", self.label)),
+                    );
+                    *locked(&self.last_error) = reason;
+                }
+                tokio::time::sleep(PROBE_INTERVAL).await;
+            }
+        };
+        tokio::join!(poll, self.outage.watch(&probe));
+    }
+}

@@ -1,0 +1,162 @@
+//! `NamespaceProxy`: proxies requests for another namespace's tables to its owner, which has the unsealed records.
+//!
+//! A redirect would not work: query engines may have no route to the owner, and some do not follow redirects.
+
+use std::collections::HashMap;
+use std::io;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use host::locked;
+use http_body_util::BodyExt;
+use http_server::FORWARDED;
+use hyper::body::Incoming;
+use hyper::{Method, Request, Response, StatusCode};
+use s3_endpoint::Body;
+use streams::{Catalog, Endpoints, Streams};
+use tokio::time::timeout;
+
+use crate::server::config::ServerConfig;
+use crate::server::location::STREAMS_BUCKET;
+use crate::server::proxy_client::Peer;
+use crate::server::s3::iceberg_rest::{CATALOG_PREFIX, IcebergRest, unavailable};
+
+/// The timeout for the owner's response headers. It is longer than the owner's own timeout for its store.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
+
+#[derive(Debug)]
+pub(in crate::server) struct NamespaceProxy {
+    catalog: Catalog,
+    rest: Arc<IcebergRest>,
+    /// This node's namespace. `None` without named streams.
+    local_namespace: Option<String>,
+    has_keys: bool,
+    certificate: Option<PathBuf>,
+    /// For each namespace, the claim id of its owner and a proxy client for the owner's S3 port.
+    peers: Mutex<HashMap<String, (String, Arc<Peer>)>>,
+}
+
+/// The kind of resource that a proxied request reads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum ResourceKind {
+    /// Loading a table. There is no fallback, because only the owner has the newest rows.
+    Table,
+    /// Listing tables or checking that one exists. Falls back to the store, as `File` does, so that one unreachable
+    /// owner does not fail a listing of all tables.
+    Names,
+    File,
+}
+
+impl NamespaceProxy {
+    pub(in crate::server) fn new(
+        streams: &Streams,
+        catalog: &Catalog,
+        rest: &Arc<IcebergRest>,
+        config: &ServerConfig,
+    ) -> NamespaceProxy {
+        NamespaceProxy {
+            catalog: catalog.clone(),
+            rest: Arc::clone(rest),
+            local_namespace: streams.node_config().map(|node| node.namespace.clone()),
+            has_keys: config.arguments.keys.is_some(),
+            certificate: config.arguments.tls_cert.clone(),
+            peers: Mutex::default(),
+        }
+    }
+
+    /// Returns whether a request may concern another namespace. Does not block.
+    pub(in crate::server) fn may_proxy(&self, request: &Request<Incoming>) -> bool {
+        self.foreign_resource(request).is_some()
+    }
+
+    fn foreign_resource<'r>(&self, request: &'r Request<Incoming>) -> Option<(&'r str, ResourceKind)> {
+        let mut parts = request.uri().path().split('/').skip(1);
+        let (namespace, resource) = match (parts.next()?, parts.next()?, parts.next()?) {
+            (STREAMS_BUCKET, namespace, _) => (namespace, ResourceKind::File),
+            (CATALOG_PREFIX, "namespaces", namespace) if parts.next() == Some("tables") => {
+                let is_load =
+                    parts.next().is_some_and(|table| !table.is_empty()) && request.method() == Method::GET;
+                (namespace, if is_load { ResourceKind::Table } else { ResourceKind::Names })
+            }
+            _ => return None,
+        };
+        (namespace != self.local_namespace.as_ref()?
+            && matches!(*request.method(), Method::GET | Method::HEAD))
+        .then_some((namespace, resource))
+    }
+
+    /// Proxies a request, and returns the owner's response or a 503. Returns `None` if this server should handle the
+    /// request itself.
+    pub(in crate::server) fn proxy(
+        self: Arc<Self>,
+        request: &Request<Incoming>,
+    ) -> impl Future<Output = Option<Response<Body>>> + use<> {
+        let resource =
+            self.foreign_resource(request).map(|(namespace, resource)| (namespace.to_owned(), resource));
+        let mut copy = Request::new(axum::body::Body::empty());
+        *copy.method_mut() = request.method().clone();
+        *copy.uri_mut() = request.uri().clone();
+        copy.headers_mut().clone_from(request.headers());
+        async move {
+            let (namespace, resource) = resource?;
+            // Catalog requests need authorization here. For a file, the owner verifies the signature.
+            if resource != ResourceKind::File && !self.rest.may_read_all(copy.headers()) {
+                return None;
+            }
+            match self.send_to_owner(&namespace, copy).await {
+                Ok(Some(response))
+                    if ![StatusCode::UNAUTHORIZED, StatusCode::FORBIDDEN].contains(&response.status()) =>
+                {
+                    let broken =
+                        |error| object_store::Error::Generic { store: "owner", source: Box::new(error) };
+                    Some(response.map(|body| body.map_err(broken).boxed_unsync()))
+                }
+                _ if resource != ResourceKind::Table => None,
+                Ok(None) => None,
+                Ok(Some(_)) => {
+                    Some(unavailable(&namespace, "does not take this key: give both daemons the same --keys"))
+                }
+                Err(reason) => Some(unavailable(&namespace, &reason)),
+            }
+        }
+    }
+
+    /// Sends the request to the namespace's owner. Returns `None` if there is no owner, or if it advertises no
+    /// endpoints.
+    async fn send_to_owner(
+        &self,
+        namespace: &str,
+        request: Request<axum::body::Body>,
+    ) -> Result<Option<Response<Incoming>>, String> {
+        let owner =
+            self.catalog.owner_of(namespace).await.map_err(|error| format!("is not known: {error}"))?;
+        let Some((id, location, endpoints)) =
+            owner.and_then(|owner| Some((owner.id, owner.location, owner.endpoints?)))
+        else {
+            return Ok(None);
+        };
+        if request.headers().contains_key(FORWARDED) {
+            return Err("is not at its address any more".to_owned());
+        }
+        if self.has_keys && !endpoints.has_keys {
+            return Err("asks for no key: give both daemons the same --keys".to_owned());
+        }
+        let peer = self.peer_of(namespace, id, &endpoints).ok_or("has no address for engines")?;
+        let response =
+            timeout(RESPONSE_TIMEOUT, async { peer.connection().await?.send(request).await }).await;
+        let response = response.unwrap_or_else(|elapsed| Err(io::Error::from(elapsed)));
+        response
+            .map(Some)
+            .map_err(|error| format!("does not answer at {} ({location}): {error}", peer.address))
+    }
+
+    fn peer_of(&self, namespace: &str, id: String, endpoints: &Endpoints) -> Option<Arc<Peer>> {
+        let mut peers = locked(&self.peers);
+        if peers.get(namespace).is_none_or(|(owner_id, _)| *owner_id != id) {
+            let peer = Peer::new(endpoints.engines.as_ref()?, endpoints, self.certificate.clone());
+            peers.insert(namespace.to_owned(), (id, Arc::new(peer)));
+        }
+        peers.get(namespace).map(|(_, peer)| Arc::clone(peer))
+    }
+}

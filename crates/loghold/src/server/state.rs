@@ -1,0 +1,225 @@
+//! `ServerState`: the state that all request handlers share.
+
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, OnceLock, Weak};
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+use budget::Budget;
+use host::locked;
+use http_server::Server;
+use streams::{Catalog, Streams, ensure_stream_name};
+use tokio::sync::watch;
+
+use crate::health::condition::HealthCondition;
+use crate::health::{Health, ServerComponents};
+use crate::operations::operation::OperationContext;
+use crate::process::secrets::redact_urls;
+use crate::process::stop_signal::Cancellation;
+use crate::reports::table::{PlannedTable, StreamRow, StreamsReport};
+use crate::server::certificate;
+use crate::server::config::ServerConfig;
+use crate::server::jobs::JobState;
+use crate::server::listeners::Credentials;
+use crate::server::permissions::Scope;
+use crate::server::query::QueryPool;
+use crate::server::rejections::{ClientInfo, RejectionStats};
+use crate::server::s3::S3State;
+use crate::server::single_logs::SingleLogs;
+use crate::server::worker::Worker;
+use crate::terminal::notes::Notes;
+
+/// The interval of the periodic checks of followers, idle query engines and the catalog.
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+
+/// The shared state that lives as long as the process.
+#[derive(Debug)]
+pub(super) struct ServerState {
+    pub(super) streams: Streams,
+    pub(super) catalog: Catalog,
+    pub(super) credentials: Credentials,
+    pub(super) health: Health,
+    pub(super) budget: Budget,
+    pub(super) rejections: RejectionStats,
+    pub(super) queries: Arc<QueryPool>,
+    /// The address of the Kafka port. Set before the listener starts.
+    pub(super) kafka_address: OnceLock<SocketAddr>,
+    /// The HTTP server of the S3 port.
+    pub(super) s3_server: Server,
+    /// Why the last reload was rejected. `None` if it succeeded.
+    pub(super) reload_error: Mutex<Option<String>>,
+    current: ArcSwap<Reloadable>,
+    jobs: Mutex<Vec<Arc<JobState>>>,
+    /// Dropping this sender is the shutdown signal for all listeners.
+    shutdown_sender: Mutex<Option<watch::Sender<()>>>,
+    running: watch::Receiver<()>,
+}
+
+/// The state that a reload replaces atomically. Unchanged parts are shared with the previous value.
+#[derive(Debug)]
+pub(super) struct Reloadable {
+    pub(super) config: Arc<ServerConfig>,
+    pub(super) worker: Arc<Worker>,
+    pub(super) s3: S3State,
+    pub(super) logs: SingleLogs,
+}
+
+impl Reloadable {
+    pub(super) fn s3_url(&self) -> Option<String> {
+        let address = self.s3.address?;
+        Some(match &self.config.arguments.s3_advertised {
+            Some(url) => url.as_str().trim_end_matches('/').to_owned(),
+            None => format!("{}://{address}", self.config.scheme()),
+        })
+    }
+}
+
+impl ServerState {
+    pub(super) fn new(
+        streams: Streams,
+        catalog: Catalog,
+        credentials: Credentials,
+        s3_server: Server,
+        budget: Budget,
+        current: Reloadable,
+    ) -> Arc<ServerState> {
+        let (sender, running) = watch::channel(());
+        Arc::new_cyclic(|weak: &Weak<ServerState>| ServerState {
+            streams,
+            catalog,
+            credentials,
+            health: Health::for_server(Weak::clone(weak) as _),
+            rejections: RejectionStats::default(),
+            queries: QueryPool::new(current.config.query_limits(), &budget.responses),
+            budget,
+            kafka_address: OnceLock::new(),
+            s3_server,
+            reload_error: Mutex::default(),
+            jobs: Mutex::default(),
+            current: ArcSwap::from_pointee(current),
+            shutdown_sender: Mutex::new(Some(sender)),
+            running,
+        })
+    }
+
+    pub(super) fn current(&self) -> Arc<Reloadable> {
+        self.current.load_full()
+    }
+
+    pub(super) fn set_current(&self, current: Reloadable) {
+        self.current.store(Arc::new(current));
+    }
+
+    pub(super) fn jobs(&self) -> Vec<Arc<JobState>> {
+        locked(&self.jobs).clone()
+    }
+
+    pub(super) fn set_jobs(&self, jobs: Vec<Arc<JobState>>) {
+        *locked(&self.jobs) = jobs;
+    }
+
+    pub(super) fn notes(&self) -> Notes {
+        Notes::new(&self.current().config.settings)
+    }
+
+    /// Counts a rejected append, and returns a rate-limited log message. `reason` is the error code and its message.
+    ///
+    /// The stream name is recorded only if the stream exists or the client may create it, because clients can invent
+    /// any number of names.
+    pub(super) fn record_rejection(
+        &self,
+        stream: &str,
+        client: &ClientInfo,
+        reason: (&str, &str),
+    ) -> Option<String> {
+        let may_create =
+            || client.permissions.allows(Scope::Append, stream) && ensure_stream_name(stream).is_ok();
+        let stream = if self.streams.find(stream).is_ok() || may_create() { stream } else { "" };
+        self.rejections.record(stream, client, reason)
+    }
+
+    /// Returns the shutdown signal: a receiver whose sender is dropped when the server stops.
+    pub(super) fn running(&self) -> watch::Receiver<()> {
+        self.running.clone()
+    }
+
+    pub(super) fn stop(&self) {
+        locked(&self.shutdown_sender).take();
+    }
+
+    /// Runs the periodic checks of the components that have no background task of their own. Never returns.
+    pub(super) async fn run_periodic_checks(self: Arc<ServerState>) {
+        loop {
+            let fetched_bytes = self.current().worker.hold.totals().fetched_bytes;
+            self.jobs().iter().for_each(|job| job.sample_progress(fetched_bytes));
+            self.queries.stop_idle_engines();
+            self.catalog.recheck().await;
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Periodically registers the stores of the fleet's placement plan in the catalog, so that a worker can serve their
+    /// tables. Never returns.
+    pub(super) async fn discover_fleet_tables(self: Arc<ServerState>) {
+        loop {
+            for store in self.health.fleet.newest_plan().iter().flat_map(|plan| &plan.stores) {
+                self.catalog.preload(&store.url).await;
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Returns the statistics of the named streams, or `None` without DIR. May block on disk I/O.
+    pub(super) fn streams_report(&self) -> Option<StreamsReport> {
+        let current = self.current();
+        let streams = &self.streams;
+        streams.node_config().map(|node| StreamsReport {
+            namespace: node.namespace.clone(),
+            store: redact_urls(node.store.url()),
+            dir: std::path::absolute(&node.dir).unwrap_or_else(|_| node.dir.clone()).display().to_string(),
+            free_bytes: streams.free_bytes(),
+            engines: current.s3_url(),
+            kafka: self.kafka_address.get().map(|address| match &current.config.arguments.kafka_advertised {
+                Some(advertised) => advertised.to_string(),
+                None => address.to_string(),
+            }),
+            needs_key: current.config.arguments.keys.is_some(),
+            warnings: current.config.warnings(),
+            waits_for_bucket: streams.acks_from_bucket(),
+            journal_behind_ms: streams.replication_lag().map(quantity::milliseconds),
+            streams: streams.named().iter().map(|stream| StreamRow::new(stream, &node.namespace)).collect(),
+        })
+    }
+
+    /// Returns the context for running an operation on the hold (chunk cache).
+    pub(super) fn operation_context(&self, notes: Notes, until: Cancellation) -> OperationContext {
+        let current = self.current();
+        current.worker.operation_context(&current.config.settings, &self.health, notes, until)
+    }
+}
+
+impl ServerComponents for ServerState {
+    fn conditions(&self) -> Vec<HealthCondition> {
+        let current = self.current();
+        let mut conditions = current.worker.health_conditions();
+        conditions.extend(certificate::health_condition(*self.credentials.certificate_expiry.borrow()));
+        conditions.extend(current.s3.health_conditions());
+        conditions.extend(
+            self.streams.health().into_iter().chain(self.catalog.health()).map(HealthCondition::from),
+        );
+        conditions.extend(self.jobs().iter().filter_map(|job| job.health_condition()));
+        conditions.extend(locked(&self.reload_error).as_ref().map(|reason| {
+            let message = format!("the daemon runs with its earlier settings: {reason}");
+            HealthCondition::new("settings_refused", message, "Correct the file, and reload the service.")
+        }));
+        conditions
+    }
+
+    fn streams(&self) -> Option<StreamsReport> {
+        self.streams_report()
+    }
+
+    fn tables(&self) -> Vec<PlannedTable> {
+        self.streams.logs().iter().flat_map(PlannedTable::list).collect()
+    }
+}

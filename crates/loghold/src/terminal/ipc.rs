@@ -1,0 +1,56 @@
+//! The messages between a CLI command and the server that runs an operation on its behalf: JSON lines over a Unix
+//! socket.
+
+use crate::process::exit::CommandError;
+use host::locked;
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+use std::collections::BTreeMap;
+use std::io::{self, Write};
+use std::os::unix::net::UnixStream;
+use std::sync::{Arc, Mutex};
+
+/// A request to run an operation, with the client's settings.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct OperationRequest<O> {
+    pub(crate) operation: O,
+    pub(crate) is_quiet: bool,
+    pub(crate) is_verbose: bool,
+    /// The download options that the client was given.
+    pub(crate) download_options: Vec<String>,
+    /// The client's environment variables that locate the object store.
+    pub(crate) store_variables: BTreeMap<String, String>,
+}
+
+/// One line of the server's response.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum OperationMessage {
+    Note(String),
+    /// A line for stderr that is not a note, such as progress.
+    Line(String),
+    Row(Box<RawValue>),
+    /// The last line of a successful operation.
+    Report(Box<RawValue>),
+    /// The last line of a failed operation.
+    Failure(CommandError),
+}
+
+/// Writes response lines to the client. A write blocks while the socket's buffer is full. Cloning is cheap.
+#[derive(Debug, Clone)]
+pub(crate) struct ResponseWriter(Arc<Mutex<UnixStream>>);
+
+impl ResponseWriter {
+    pub(crate) fn new(out: UnixStream) -> ResponseWriter {
+        ResponseWriter(Arc::new(Mutex::new(out)))
+    }
+
+    /// Sends one line.
+    ///
+    /// # Errors
+    /// Fails if the client has disconnected.
+    pub(crate) fn send(&self, message: &OperationMessage) -> io::Result<()> {
+        let mut line = serde_json::to_vec(message)?;
+        line.push(b'\n');
+        locked(&self.0).write_all(&line)
+    }
+}

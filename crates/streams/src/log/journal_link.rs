@@ -1,0 +1,123 @@
+//! `JournalLink`: connects a log to the journal that replicates it to the bucket.
+//!
+//! With `--ack bucket`, records stay hidden from readers until they are replicated, like records above Kafka's high
+//! watermark.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use rtrans::{AbsentFiles, Log, TransId};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::timeout;
+
+use crate::error::Error;
+use crate::log::stream_log::StreamLog;
+
+/// The limit on appends with an idempotency key that may await replication. A log persists twice as many keys, so after
+/// a failover the new owner can deduplicate every retry.
+const KEYED_IN_FLIGHT_MAX: usize = 512;
+
+/// How long a keyed append waits for a permit when that limit is reached.
+const KEYED_PERMIT_TIMEOUT: Duration = Duration::from_secs(5);
+
+#[derive(Debug)]
+pub(super) struct JournalLink {
+    old_files: Arc<dyn AbsentFiles>,
+    /// `None` unless acknowledgements and readers wait for replication to the bucket.
+    gate: Option<ReplicationGate>,
+}
+
+#[derive(Debug)]
+struct ReplicationGate {
+    /// The high watermark: the first record id that is hidden from readers. It is 0 until the log is opened. All
+    /// records that exist at that point are replicated before any client is served.
+    high_watermark: AtomicU64,
+    keyed_permits: Arc<Semaphore>,
+}
+
+/// Identifies a state of a log's files, so that the replicator can detect changes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct LogVersion {
+    /// How many times the log at this location has been replaced.
+    pub(crate) generation: u64,
+    pub(crate) batches: u64,
+}
+
+impl JournalLink {
+    /// Prepares a newly opened writer: hides unreplicated records, and lets it fetch old data files from the bucket.
+    pub(super) fn prepare_writer(&self, log: &Log) -> Result<(), rtrans::Error> {
+        if let Some(ReplicationGate { high_watermark: hidden, .. }) = &self.gate {
+            let first = TransId::new(hidden.load(Ordering::Acquire)).unwrap_or_else(|| log.next_id());
+            hidden.fetch_max(first.get(), Ordering::AcqRel);
+            log.hide_from(Some(first));
+        }
+        match log.fetch_from(Arc::clone(&self.old_files)) {
+            // The journal itself reports a log that does not support fetching.
+            Err(rtrans::Error::Unsupported { .. }) => Ok(()),
+            result => result,
+        }
+    }
+
+    /// Resets the high watermark, because the next writer belongs to a different log.
+    pub(super) fn reset_watermark(&self) {
+        if let Some(gate) = &self.gate {
+            gate.high_watermark.store(0, Ordering::Release);
+        }
+    }
+}
+
+impl StreamLog {
+    /// Attaches the log to the journal, from which it can fetch old data files. If `waits_for_bucket`, readers see only
+    /// the records that [`StreamLog::advance_watermark`] has released.
+    pub(crate) fn attach_journal(&self, old_files: Arc<dyn AbsentFiles>, waits_for_bucket: bool) {
+        let held = waits_for_bucket.then(|| ReplicationGate {
+            high_watermark: 0.into(),
+            keyed_permits: Arc::new(Semaphore::new(KEYED_IN_FLIGHT_MAX)),
+        });
+        self.journal.get_or_init(|| JournalLink { old_files, gate: held });
+    }
+
+    fn replication_gate(&self) -> Option<&ReplicationGate> {
+        self.journal.get()?.gate.as_ref()
+    }
+
+    /// Returns the version of the log's files, or `None` if the log is not open for writing. Does not block.
+    pub(crate) fn version(&self) -> Option<LogVersion> {
+        let opened = self.last_opened()?;
+        Some(LogVersion { generation: opened.generation, batches: opened.writer.as_ref()?.batches_written() })
+    }
+
+    /// Advances the high watermark: the bucket has all records before `next`. Ignored if the log was replaced after
+    /// `version`.
+    pub(crate) fn advance_watermark(&self, next: TransId, version: LogVersion) {
+        if let Some(opened) = self.last_opened()
+            && opened.generation == version.generation
+            && let Some(gate) = self.replication_gate()
+            && let Some(log) = &opened.writer
+            && gate.high_watermark.load(Ordering::Acquire) < next.get()
+        {
+            // Readers must see the records first, because an append may be acknowledged as soon as the watermark moves.
+            log.hide_from(Some(next));
+            self.changes.send_replace(());
+            gate.high_watermark.store(next.get(), Ordering::Release);
+        }
+    }
+
+    /// Returns whether the record `id` is known to be replicated to the bucket. Does not block.
+    pub(crate) fn is_replicated(&self, id: u64) -> bool {
+        self.replication_gate().is_some_and(|gate| id < gate.high_watermark.load(Ordering::Acquire))
+    }
+
+    /// Acquires a permit for one more keyed append to await replication. Returns `None` if appends do not wait for the
+    /// bucket.
+    pub(crate) async fn acquire_keyed_permit(&self) -> Result<Option<OwnedSemaphorePermit>, Error> {
+        let Some(gate) = self.replication_gate() else { return Ok(None) };
+        match Box::pin(timeout(KEYED_PERMIT_TIMEOUT, Arc::clone(&gate.keyed_permits).acquire_owned())).await {
+            Ok(Ok(permit)) => Ok(Some(permit)),
+            _ => Err(Error::Unavailable(format!(
+                "{KEYED_IN_FLIGHT_MAX} appends with a key wait for the bucket already"
+            ))),
+        }
+    }
+}

@@ -1,0 +1,233 @@
+//! `OffsetIndex`: a sparse index from the partition offsets of a topic to the record ids of its log.
+//!
+//! The stamps in the records (partition and offset) are the source of truth. Index entries only avoid a scan from the
+//! start of the log, so any of them may be lost.
+
+use std::collections::VecDeque;
+use std::ops::Range;
+use std::sync::Arc;
+
+use rtrans::{Error, Likeness, Place, Reader, RecordBatch, TransId};
+use serde::{Deserialize, Serialize};
+
+use crate::log::index_entry::IndexEntry;
+
+/// The bytes of records between two index entries.
+const SPACING_BYTES: usize = 256 << 10;
+
+/// The approximate limit on the offsets in all entries of an index together, in memory.
+const OFFSETS_MAX: usize = 16 << 10;
+/// The approximate limit on the offsets in the index file.
+const STORED_OFFSETS_MAX: usize = 2 << 10;
+/// The number of entries that those limits allow is clamped to this range.
+const ENTRIES_MIN: usize = 32;
+const ENTRIES_MAX: usize = 1024;
+
+/// How many positions at which readers stopped are cached.
+const CURSORS_MAX: usize = 64;
+
+#[derive(Clone, Debug)]
+pub(crate) struct OffsetIndex {
+    /// The entry before the first record of the log.
+    pub(crate) start: Arc<IndexEntry>,
+    /// The entry after the last record of the log.
+    pub(crate) end: Arc<IndexEntry>,
+    /// The entries between `start` and `end`, ordered by record id.
+    entries: Vec<Arc<IndexEntry>>,
+    /// The bytes of records since the last of those entries was added.
+    unindexed_bytes: usize,
+    cursors: VecDeque<Arc<IndexEntry>>,
+}
+
+/// The file format of the offset index.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct StoredIndex {
+    marks: Vec<StoredEntry>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct StoredEntry {
+    id: u64,
+    /// The timeline of the preceding record, which shows whether the log is unchanged up to this entry.
+    timeline: u64,
+    others: Vec<u64>,
+}
+
+impl OffsetIndex {
+    /// Creates an index that covers only the start of a log.
+    pub(crate) fn starting_at(start: IndexEntry) -> OffsetIndex {
+        let start = Arc::new(start);
+        OffsetIndex {
+            end: Arc::clone(&start),
+            start,
+            entries: Vec::new(),
+            unindexed_bytes: 0,
+            cursors: VecDeque::new(),
+        }
+    }
+
+    /// Creates the index of a log whose records are all in partition 0.
+    pub(crate) fn single_partition(ids: Range<TransId>) -> OffsetIndex {
+        OffsetIndex {
+            end: Arc::new(IndexEntry::new(ids.end, Vec::new())),
+            ..OffsetIndex::starting_at(IndexEntry::new(ids.start, Vec::new()))
+        }
+    }
+
+    /// Restores an index from the stored entries that still match `log`. Returns `None` if no entry matches.
+    pub(crate) fn from_stored(stored: StoredIndex, log: &Reader) -> Option<OffsetIndex> {
+        let is_valid = |id: TransId, timeline| {
+            id <= log.next_id()
+                && id.previous().is_none_or(|last| {
+                    log.look(Place::new(last, timeline)).is_ok_and(|likeness| likeness == Likeness::Same)
+                })
+        };
+        let mut entries = Vec::new();
+        for entry in stored.marks {
+            match TransId::new(entry.id) {
+                Some(id) if is_valid(id, entry.timeline) => {
+                    entries.push(Arc::new(IndexEntry::new(id, entry.others)));
+                }
+                _ => break,
+            }
+        }
+        let start = Arc::clone(entries.first()?);
+        let end = entries.pop()?;
+        Some(OffsetIndex { start, end, entries, unindexed_bytes: 0, cursors: VecDeque::new() })
+    }
+
+    pub(crate) fn to_stored(&self, log: &Reader) -> StoredIndex {
+        let step = self.entries.len().div_ceil(self.entry_limit(STORED_OFFSETS_MAX)).max(1);
+        let chosen = [&self.start].into_iter().chain(self.entries.iter().step_by(step)).chain([&self.end]);
+        let stored = |entry: &Arc<IndexEntry>| StoredEntry {
+            id: entry.id().get(),
+            timeline: entry.id().previous().map_or(0, |last| log.place(last).timeline()),
+            others: entry.other_offsets().to_vec(),
+        };
+        StoredIndex { marks: chosen.map(stored).collect() }
+    }
+
+    pub(crate) fn ids(&self) -> Range<TransId> {
+        self.start.id()..self.end.id()
+    }
+
+    /// Updates the index to cover exactly `ids`. The records after the index's current end must not have been trimmed.
+    pub(crate) fn catch_up(&mut self, log: &Reader, ids: Range<TransId>) -> Result<(), Error> {
+        let mut end = IndexEntry::clone(&self.end);
+        for batch in intact_batches(log, end.id()..ids.end) {
+            for record in batch?.records() {
+                end.advance_past(record.id, end.partition_and_offset(record));
+                self.unindexed_bytes += record.bytes.len();
+            }
+            if self.unindexed_bytes >= SPACING_BYTES {
+                self.add_entry(end.clone());
+            }
+        }
+        end.move_to(ids.end.max(end.id()));
+        self.end = Arc::new(end);
+        if ids.start > self.start.id() {
+            self.start = Arc::new(self.entry_at(log, ids.start)?);
+            self.entries.retain(|entry| entry.id() > ids.start);
+            self.cursors.retain(|entry| entry.id() > ids.start);
+        }
+        Ok(())
+    }
+
+    fn add_entry(&mut self, entry: IndexEntry) {
+        self.unindexed_bytes = 0;
+        self.entries.push(Arc::new(entry));
+        // The newest quarter of the entries stays, because most readers are near the end. Among the rest, evicts the
+        // entry whose removal leaves the smallest gap.
+        if self.entries.len() > self.entry_limit(OFFSETS_MAX) {
+            let gaps =
+                self.entries.array_windows().map(|[before, _, after]| after.id().get() - before.id().get());
+            let smallest = (1..).zip(gaps.take(self.entries.len() / 4 * 3)).min_by_key(|(_, gap)| *gap);
+            self.entries.remove(smallest.map_or(0, |(index, _)| index));
+        }
+    }
+
+    fn entry_limit(&self, offsets: usize) -> usize {
+        (offsets / (1 + self.end.other_offsets().len())).clamp(ENTRIES_MIN, ENTRIES_MAX)
+    }
+
+    pub(crate) fn add_cursor(&mut self, cursor: IndexEntry) {
+        if self.ids().contains(&cursor.id()) && self.cursors.iter().all(|cached| cached.id() != cursor.id()) {
+            if self.cursors.len() == CURSORS_MAX {
+                self.cursors.pop_front();
+            }
+            self.cursors.push_back(Arc::new(cursor));
+        }
+    }
+
+    /// Returns the last entry that satisfies `passes` and the first that does not. `passes` must hold for a prefix of
+    /// the log only.
+    fn bracket(&self, passes: impl Fn(&IndexEntry) -> bool) -> (&Arc<IndexEntry>, &Arc<IndexEntry>) {
+        let at = self.entries.partition_point(|entry| passes(entry));
+        let near = || {
+            self.entries
+                .iter()
+                .skip(at.saturating_sub(1))
+                .take(2)
+                .chain(&self.cursors)
+                .chain([&self.start, &self.end])
+        };
+        let before = near().filter(|entry| passes(entry)).max_by_key(|entry| entry.id());
+        let after = near().filter(|entry| !passes(entry)).min_by_key(|entry| entry.id());
+        (before.unwrap_or(&self.start), after.unwrap_or(&self.end))
+    }
+
+    /// Returns an entry from which a forward scan reaches the record at `offset` of `partition`, or the next later one.
+    pub(crate) fn floor_entry(&self, partition: u32, offset: u64) -> Arc<IndexEntry> {
+        let (before, after) = self.bracket(|entry| entry.offset(partition) <= offset);
+        let ahead = offset.saturating_sub(before.offset(partition));
+        if partition > 0 || ahead == 0 || before.other_records() != after.other_records() {
+            return Arc::clone(before);
+        }
+        let id =
+            TransId::new(before.id().get().saturating_add(ahead)).map_or(after.id(), |id| id.min(after.id()));
+        Arc::new(IndexEntry::new(id, before.other_offsets().to_vec()))
+    }
+
+    /// Returns the exact entry before the record `id`. May read the log.
+    pub(crate) fn entry_at(&self, log: &Reader, id: TransId) -> Result<IndexEntry, Error> {
+        let (before, after) = self.bracket(|entry| entry.id() <= id);
+        let after = if before.id() == id { before } else { after };
+        derive_entry_before(log, id..after.id(), after, Some(before))
+    }
+}
+
+/// Computes the entry before the records `ids` from the entry `after` them, by scanning for each partition's first
+/// record. An `earlier` entry shows which partitions have no record in the range, which shortens the scan.
+pub(crate) fn derive_entry_before(
+    log: &Reader,
+    ids: Range<TransId>,
+    after: &IndexEntry,
+    earlier: Option<&IndexEntry>,
+) -> Result<IndexEntry, Error> {
+    let mut entry = IndexEntry::new(ids.start, after.other_offsets().to_vec());
+    let may_have_records =
+        |(partition, next): (u32, &u64)| *next > earlier.map_or(0, |earlier| earlier.offset(partition));
+    let mut pending: Vec<bool> = (1..).zip(after.other_offsets()).map(may_have_records).collect();
+    let mut batches = intact_batches(log, ids);
+    while pending.contains(&true)
+        && let Some(batch) = batches.next()
+    {
+        for (partition, offset) in batch?.records().map(|record| after.partition_and_offset(record)) {
+            if let Some(index) = (partition as usize).checked_sub(1)
+                && let Some(is_pending) = pending.get_mut(index)
+                && *is_pending
+            {
+                *is_pending = false;
+                entry.set_offset(partition, offset);
+            }
+        }
+    }
+    Ok(entry)
+}
+
+/// Returns the batches in `ids`, and skips corrupt ones. Corruption is reported to the clients that fetch those
+/// records, and must not break offset lookups for everyone else.
+fn intact_batches(log: &Reader, ids: Range<TransId>) -> impl Iterator<Item = Result<RecordBatch, Error>> {
+    let batches = (!ids.is_empty()).then(|| log.batches(ids).in_passing());
+    batches.into_iter().flatten().filter(|batch| !matches!(batch, Err(Error::Corrupt(_))))
+}

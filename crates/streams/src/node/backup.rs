@@ -1,0 +1,332 @@
+//! `back_up`: online backup of a data directory.
+//!
+//! Each stream is copied consistently: first its table, and then its log, which contains every record that the copied
+//! table lacks. Writing the backup's identity file is the commit point.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use chunk_store::{Join, ManifestChain, Origin, Role, Store, open_consumer};
+use host::Clock;
+use rtrans::{Reader, TransId};
+use sealer::copy_table;
+use serde_json::Value;
+
+use crate::error::Error;
+use crate::log::location::LogLocation;
+use crate::node::dir::{STREAMS, StreamsDir};
+use crate::node::identity::{BackupState, ClaimedNamespace, Identity, STORE};
+use crate::node::journal::is_reconciled;
+use crate::node::journal::remote_files::RemoteFiles;
+use crate::node::metadata::StreamMetadata;
+use crate::node::metadata_store::MetadataStore;
+use crate::node::name::SEALER;
+
+/// How often the copy of a stream is attempted. A retry is needed if the log is trimmed beyond the copied table.
+const ATTEMPTS_MAX: usize = 16;
+
+/// The result of backing up one stream.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct BackupReport {
+    /// The name of the stream.
+    pub name: String,
+    /// The id of the last record, or 0.
+    pub last_record: u64,
+    /// The total size of the log and the table.
+    pub bytes: u64,
+    /// Damage found in the stream. The backup contains whatever could be read.
+    pub damage: Option<String>,
+}
+
+struct BackupJob {
+    from: StreamsDir,
+    to: StreamsDir,
+    /// `None` if the backup includes no tables.
+    tables: Option<TableStores>,
+}
+
+struct TableStores {
+    source: MetadataStore,
+    /// The store inside the backup.
+    target: MetadataStore,
+}
+
+/// Copies a data directory into an empty or missing one, which a server can then open. If `store` is given, the tables
+/// are copied too, into a store inside the backup. `report` is called for each stream.
+///
+/// # Errors
+/// [`Error::Invalid`] for an unsuitable source or target; disk, log and store errors. After an error, the backup cannot
+/// be opened.
+pub fn back_up(
+    dir: &Path,
+    to: &Path,
+    store: Option<&Store>,
+    report: &mut dyn FnMut(BackupReport),
+) -> Result<(), Error> {
+    let Some(claim) = Identity::read(dir)?.and_then(|identity| identity.claim) else {
+        return Err(Error::Invalid(format!("no daemon has served {} yet", dir.display())));
+    };
+    if store.is_none() && claim.store.is_none() {
+        return Err(Error::Invalid(format!(
+            "the tables are in {}, so no copy can do without them",
+            dir.display()
+        )));
+    }
+    let from = StreamsDir::open_read_only(dir)?;
+    ensure_not_standby(&from, &claim)?;
+    let _retry_guard = store.map(Store::insist);
+    let source =
+        store.map(|store| MetadataStore { store: store.clone(), namespace: claim.namespace.clone() });
+    let stored_tables = match &source {
+        Some(source) => source.tables()?,
+        None => BTreeSet::new(),
+    };
+    let to = open_empty(to, from.root(), store.is_some())?;
+    to.save_identity(&Identity { backup: Some(BackupState::Unfinished), ..Identity::default() })?;
+    let target = MetadataStore {
+        store: Store::on_disk("", to.disk())?.below(STORE),
+        namespace: claim.namespace.clone(),
+    };
+    let tables = source.map(|source| TableStores { source, target });
+    let job = BackupJob { from, to, tables };
+    let local_streams = job.from.streams()?;
+    for table in stored_tables.iter().filter(|table| !local_streams.contains_key(*table)) {
+        if job.is_only_in_store(table)? {
+            report(skipped_report(table, "the store has it, and the directory does not"));
+        }
+    }
+    for (table, metadata) in local_streams {
+        // One damaged stream must not prevent the backup of the others.
+        if let Err(error) = metadata {
+            report(skipped_report(&table, &error.reason));
+            continue;
+        }
+        match job.copy_stream(&table) {
+            Ok(Some(copied)) => report(copied),
+            Ok(None) => {}
+            Err(Error::Superseded(reason)) => report(skipped_report(&table, &reason)),
+            Err(error) => return Err(error),
+        }
+    }
+    if let Some(groups) = job.from.groups() {
+        job.to.save_groups(&groups)?;
+    }
+    let claim = if store.is_some() { ClaimedNamespace { store: None, number: 0, ..claim } } else { claim };
+    job.to.save_identity(&Identity {
+        claim: Some(claim),
+        backup: Some(BackupState::Finished),
+        ..Identity::default()
+    })
+}
+
+/// Rejects the directory of a standby, whose backup would look like that of a server without streams.
+fn ensure_not_standby(dir: &StreamsDir, claim: &ClaimedNamespace) -> Result<(), Error> {
+    let has_journal = claim.store.as_ref().is_some_and(|url| !url.starts_with("file:"));
+    if has_journal && dir.tables()?.is_empty() && !is_reconciled(dir, claim.number)? {
+        return Err(Error::Invalid(format!(
+            "{} lacks the streams, because its daemon stands by or has not finished a take-over: copy the owner's directory",
+            dir.root().display()
+        )));
+    }
+    Ok(())
+}
+
+fn skipped_report(table: &str, reason: &str) -> BackupReport {
+    BackupReport {
+        name: table.to_owned(),
+        last_record: 0,
+        bytes: 0,
+        damage: Some(format!("it was left out: {reason}")),
+    }
+}
+
+fn open_empty(to: &Path, original: &Path, has_tables: bool) -> Result<StreamsDir, Error> {
+    let absolute = std::path::absolute(to)?;
+    if let Some(existing) = absolute.ancestors().find_map(|ancestor| ancestor.canonicalize().ok())
+        && let Ok(original) = original.canonicalize()
+        && existing.starts_with(original)
+    {
+        return Err(Error::Invalid(format!("{} is within the directory that is to be copied", to.display())));
+    }
+    let disk = host::Disk::open(to)?;
+    // The root of a new file system has this folder.
+    if disk.list(Path::new(""))?.iter().any(|entry| entry.name != "lost+found") {
+        return Err(Error::Invalid(format!("{} is not empty, and a backup replaces nothing", to.display())));
+    }
+    if has_tables {
+        disk.create_dir_all(Path::new(STORE))?;
+    }
+    let backup = StreamsDir::open_on(disk, None)?;
+    // The target may be a mount point of another user, so the folders with records are restricted too.
+    for (folder, template) in [("", ""), (STREAMS, STREAMS), (STORE, STREAMS)] {
+        let path = to.join(folder);
+        if let Err(error) = host::if_there(host::restrict_like(&path, &original.join(template))) {
+            tracing::warn!(path = %path.display(), %error, "it cannot get the permissions of the original");
+        }
+    }
+    Ok(backup)
+}
+
+impl BackupJob {
+    /// A stream is created in the directory first, and its removal finishes in the store first. So the directory is
+    /// checked both before and after the store, which rules out a concurrent creation or removal.
+    fn is_only_in_store(&self, table: &str) -> Result<bool, Error> {
+        let Some(stores) = &self.tables else { return Ok(false) };
+        if self.is_in_directory(table)? {
+            return Ok(false);
+        }
+        let is_in_store = match stores.source.read(table) {
+            Ok(latest) => latest.metadata.is_some_and(|metadata| !metadata.is_removed),
+            Err(Error::Tables(sealer::Error::Damaged { .. })) => true,
+            Err(error) => return Err(error),
+        };
+        Ok(is_in_store && !self.is_in_directory(table)?)
+    }
+
+    fn is_in_directory(&self, table: &str) -> Result<bool, Error> {
+        let live = self.from.tables()?;
+        let removed = self.from.pending_removals()?;
+        Ok(live.iter().chain(&removed).any(|name| name == table))
+    }
+
+    /// Copies one stream, with retries. Returns `None` if the stream has been removed meanwhile.
+    fn copy_stream(&self, table: &str) -> Result<Option<BackupReport>, Error> {
+        let mut last_error =
+            Error::Unavailable(format!("the log of {table} is trimmed faster than its table can be copied"));
+        for _ in 0..ATTEMPTS_MAX {
+            let Some(before) = self.merged_metadata(table)? else { return Ok(None) };
+            let attempt = self.try_copy_stream(table, &before);
+            // Read the metadata last, so that it includes every pin (type override) that the copied table has.
+            let Some(metadata) =
+                self.merged_metadata(table)?.filter(|after| after.folder() == before.folder())
+            else {
+                // The stream was removed or recreated during the copy.
+                self.to.clear(table)?;
+                if let Some(stores) = &self.tables {
+                    stores.target.store_in(&before.folder()).place().remove_folder("")?;
+                }
+                continue;
+            };
+            match attempt {
+                Ok(Some(copied)) => {
+                    if let Some(stores) = &self.tables {
+                        stores.target.write(&metadata, &stores.target.read(table)?)?;
+                    }
+                    self.to.save_metadata(table, &metadata)?;
+                    return Ok(Some(copied));
+                }
+                Ok(None) => {}
+                Err(transient @ Error::Unavailable(_)) => last_error = transient,
+                Err(error) => return Err(error),
+            }
+        }
+        Err(last_error)
+    }
+
+    /// Returns a stream's local metadata, merged with the store's if the backup includes tables.
+    fn merged_metadata(&self, table: &str) -> Result<Option<StreamMetadata>, Error> {
+        let Some(local) = self.from.metadata(table).map_err(|error| Error::Io(error.reason))? else {
+            return Ok(None);
+        };
+        let Some(stores) = &self.tables else { return Ok(Some(local)) };
+        match local.merge(stores.source.read(table)?.metadata.as_ref()) {
+            Some(merged) => Ok(Some(merged)),
+            None => Err(Error::Superseded(format!(
+                "the stream {} of this directory was removed from its store",
+                local.name
+            ))),
+        }
+    }
+
+    /// Copies a stream's table and then its log. Returns `None` if the log was trimmed beyond the copied table.
+    fn try_copy_stream(&self, table: &str, metadata: &StreamMetadata) -> Result<Option<BackupReport>, Error> {
+        let folder = metadata.folder();
+        let mut chain = None;
+        let mut damage = None;
+        if let Some(stores) = &self.tables {
+            match copy_table(&stores.source.store_in(&folder), &stores.target.store_in(&folder)) {
+                Ok((copied_chain, lost)) => {
+                    chain = Some(copied_chain);
+                    damage = lost.map(|lost| lost.to_string());
+                }
+                Err(error @ sealer::Error::Damaged { .. }) => {
+                    damage = Some(format!("its table was left out: {error}"));
+                }
+                Err(error) => return Err(error.into()),
+            }
+        }
+
+        self.to.clear(table)?;
+        if self.from.replacement_erasures::<Value>(table)?.is_some() {
+            return Err(Error::Unavailable(format!("the log of {table} has not joined its table yet")));
+        }
+        self.to.save_erasures(table, &self.from.erasures::<Value>(table)?)?;
+        let location = self.to.log_location(table, table);
+        let copied = match self.from.log_location(table, table).open_reader() {
+            Ok(log) => log.backup(location.path())?,
+            Err(error) => {
+                let damage = Some(format!("its log was left out: {error}"));
+                return Ok(Some(BackupReport {
+                    name: metadata.name.clone(),
+                    last_record: 0,
+                    bytes: 0,
+                    damage,
+                }));
+            }
+        };
+        if let Some(stores) = &self.tables {
+            fetch_remote_files(&location, &stores.source, table)?;
+        }
+
+        let log = location.open_reader()?;
+        let mut bytes = copied.bytes;
+        if let Some(stores) = &self.tables
+            && let Some(chain) = &chain
+        {
+            bytes += chain.live().into_iter().map(chunk_store::Manifest::bytes).sum::<u64>();
+            if !align_sealer_with_table(&log, &stores.target.store_in(&folder))? {
+                return Ok(None);
+            }
+        }
+        if damage.is_none()
+            && !copied.findings.is_sound()
+            && let Some(finding) = copied.findings.list.first()
+        {
+            damage = Some(format!("its log is damaged: {}", finding.at));
+        }
+        let last_record = log.next_id().get() - 1;
+        Ok(Some(BackupReport { name: metadata.name.clone(), last_record, bytes, damage }))
+    }
+}
+
+/// After a failover, a log's old files may exist only in the journal. A backup with tables must be self-contained, so
+/// they are downloaded.
+fn fetch_remote_files(location: &LogLocation, source: &MetadataStore, table: &str) -> Result<(), Error> {
+    if !location.open_reader()?.has_absent_files() {
+        return Ok(());
+    }
+    let log = location.open_writer(&Clock::system())?;
+    log.fetch_from(RemoteFiles::load(&source.store, &source.namespace)?.fetcher_for(table))?;
+    // A concurrent checkpoint may have moved the files, so a failure is worth a retry.
+    log.fetch_all().map_err(|error| Error::Unavailable(error.to_string()))?;
+    Ok(log.close()?)
+}
+
+/// Rewinds the sealer's position in the copied log to the end of the copied table. Returns false if there is a gap
+/// between the table and the log.
+fn align_sealer_with_table(log: &Reader, store: &Store) -> Result<bool, Error> {
+    let mut chain = ManifestChain::of(store);
+    chain.refresh()?;
+    let next = match Origin::default().join(&mut chain, log) {
+        Ok(Join::At(_)) if chain.head().is_none() => TransId::FIRST,
+        Ok(Join::At(next)) => next,
+        // The original has the same mismatch, and needs `--take-over` too.
+        Ok(Join::Behind) | Err(sealer::Error::Halted(_)) => return Ok(true),
+        Err(error) => return Err(error.into()),
+    };
+    if log.consumer_status(SEALER)?.is_some_and(|sealer| sealer.position >= Some(next)) {
+        open_consumer(log, SEALER, Role::Sealer)?.reset(next.previous())?;
+    }
+    Ok(next >= log.first_id())
+}

@@ -1,0 +1,268 @@
+//! The node: what all named streams of a server share. That is one data directory for their logs, and one namespace in
+//! a store for their tables.
+
+pub(crate) mod backup;
+pub(crate) mod defaults;
+pub(crate) mod dir;
+pub(crate) mod disk_space;
+pub(crate) mod identity;
+pub(crate) mod journal;
+mod kafka_files;
+pub(crate) mod metadata;
+pub(crate) mod metadata_store;
+pub(crate) mod name;
+pub(crate) mod own_files;
+pub(crate) mod ownership;
+pub(crate) mod settings;
+pub(crate) mod table_cache;
+
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex};
+use std::time::UNIX_EPOCH;
+
+use chunk_store::Store;
+use host::{Clock, Disk, locked};
+use url::Url;
+
+use crate::error::Error;
+use crate::node::defaults::StreamDefaults;
+use crate::node::dir::StreamsDir;
+use crate::node::disk_space::{DiskSpace, store_space};
+use crate::node::identity::{ClaimedNamespace, Identity, STORE};
+use crate::node::journal::{Journal, JournalSettings};
+use crate::node::metadata_store::MetadataStore;
+use crate::node::ownership::{Claim, Endpoints, IfClaimed, JournalGuarantee, Ownership, last_claim_number};
+use crate::node::table_cache::TableCacheHandle;
+use crate::output::StoreSpace;
+
+/// Where a server keeps its named streams and their tables.
+#[derive(Clone, Debug)]
+pub struct NodeConfig {
+    /// The data directory, which contains the logs.
+    pub dir: PathBuf,
+    /// The store that all namespaces share.
+    pub store: Store,
+    /// Whether the store is inside the data directory, and so can be moved along with it.
+    pub is_store_in_dir: bool,
+    /// The namespace of the tables.
+    pub namespace: String,
+    /// What to do if another server owns the namespace.
+    pub if_claimed: IfClaimed,
+    /// The name of this machine, which other servers use in messages.
+    pub machine: String,
+    /// How other servers reach this one.
+    pub endpoints: Option<Endpoints>,
+    /// `None` for a store on a local disk, where a journal would be lost together with the machine.
+    pub journal: Option<JournalSettings>,
+}
+
+/// A data directory that this process has locked, with its namespace.
+#[derive(Debug)]
+pub(crate) struct Node {
+    pub(crate) config: NodeConfig,
+    pub(crate) dir: Arc<StreamsDir>,
+    pub(crate) ownership: Arc<Ownership>,
+    pub(crate) journal: Option<Journal>,
+    pub(crate) metadata_store: MetadataStore,
+    pub(crate) disk_space: DiskSpace,
+    pub(crate) cache: TableCacheHandle,
+    pub(crate) clock: Clock,
+    pub(crate) defaults: Mutex<Arc<StreamDefaults>>,
+    /// Whether the store may have tables that the local logs do not continue. Startup then requires the store.
+    pub(crate) is_taking_over: bool,
+    /// Whether the namespace has a later claim than this directory's, by another directory or a newer copy of this one.
+    pub(crate) has_later_claim: bool,
+}
+
+impl NodeConfig {
+    /// The folder of the default store, inside the data directory.
+    pub const STORE: &str = STORE;
+
+    pub(crate) fn metadata_store(&self, namespace: &str) -> MetadataStore {
+        MetadataStore { store: self.store.clone(), namespace: namespace.to_owned() }
+    }
+
+    /// Opens the node, and determines which claim this process succeeds. Does not write the new claim yet.
+    pub(crate) fn open(
+        self,
+        dir: StreamsDir,
+        defaults: StreamDefaults,
+        clock: &Clock,
+    ) -> Result<Node, Error> {
+        let store_url = (!self.is_store_in_dir).then(|| self.store.url().to_owned());
+        let takes_over = self.if_claimed == IfClaimed::TakeOver;
+        let identity = match Identity::read_from_disk(dir.disk()) {
+            Ok(identity) => identity.unwrap_or_default(),
+            // The file is damaged, but the options provide everything that it contained.
+            Err(Error::Invalid(_)) if takes_over && store_url.is_some() => Identity::default(),
+            Err(error) => return Err(error),
+        };
+        let own_claim = self.own_claim_number(&identity, store_url.as_deref(), &dir)?;
+        if own_claim.is_none() {
+            if last_claim_number(&self.store, &self.namespace)? == 0 {
+                own_files::ensure_unused_namespace(&self.store, &self.namespace)?;
+            }
+            if !self.store.url().starts_with("file:") {
+                self.store.check()?;
+            }
+        }
+        // A normal start follows the directory's own claim, so that it is fenced if a later one exists.
+        let number = if takes_over {
+            last_claim_number(&self.store, &self.namespace)?
+        } else {
+            own_claim.unwrap_or(0)
+        };
+        if takes_over && own_claim != Some(number) {
+            if number == 0 {
+                tracing::warn!(
+                    namespace = self.namespace,
+                    "no daemon has had it, so there is nothing to take over"
+                );
+            }
+            // Abandon unfinished removals: another server has owned these tables since, and may have added rows.
+            for table in dir.pending_removals()? {
+                dir.end_removal(&table)?;
+            }
+        }
+
+        let dir = Arc::new(dir);
+        let previous = ClaimedNamespace { store: store_url, namespace: self.namespace.clone(), number };
+        let guarantee = match self.journal {
+            Some(settings) => Some(settings.guarantee(&dir)?),
+            None => None,
+        };
+        let claim = self.new_claim(&dir, guarantee);
+        let ownership = Arc::new(Ownership::new(previous, Arc::clone(&dir), identity, &self.store, claim));
+        let journal = match self.journal {
+            Some(settings) => Some(Journal::open(settings, &dir, &ownership, clock)?),
+            None => None,
+        };
+        Ok(Node {
+            journal,
+            ownership,
+            metadata_store: self.metadata_store(&self.namespace),
+            cache: TableCacheHandle::new(&self.namespace),
+            disk_space: DiskSpace::default(),
+            clock: clock.clone(),
+            defaults: Mutex::new(Arc::new(defaults)),
+            has_later_claim: own_claim.is_some_and(|own_claim| own_claim < number),
+            is_taking_over: takes_over || own_claim.is_none(),
+            dir,
+            config: self,
+        })
+    }
+
+    /// Returns the contents of this server's claim. The id is filled in when the claim is written.
+    fn new_claim(&self, dir: &StreamsDir, guarantee: Option<JournalGuarantee>) -> Claim {
+        let location = format!("{} on {}", dir.root().display(), self.machine);
+        Claim { owner: String::new(), place: location, journal: guarantee, door: self.endpoints.clone() }
+    }
+
+    /// Returns the number of the directory's last claim on this namespace, if any. Fails if the directory belongs to
+    /// another store or namespace. The exception is a backup whose own store has been copied to the configured one.
+    fn own_claim_number(
+        &self,
+        identity: &Identity,
+        store_url: Option<&str>,
+        dir: &StreamsDir,
+    ) -> Result<Option<u64>, Error> {
+        let Some(claimed) = &identity.claim else { return Ok(None) };
+        let path = self.dir.display();
+        let is_backup = identity.backup.is_some();
+        if is_backup && claimed.store.is_some() && self.if_claimed == IfClaimed::Fail {
+            let message = format!(
+                "{path} is a backup, and its daemon may still have the namespace {}",
+                claimed.namespace
+            );
+            return Err(Error::NotOwner(message));
+        }
+        if claimed.store.as_deref() == store_url && claimed.namespace == self.namespace {
+            return Ok(Some(claimed.number));
+        }
+        let is_backup_with_tables = is_backup && claimed.store.is_none();
+        if !is_backup_with_tables || claimed.namespace != self.namespace {
+            return Err(Error::Invalid(format!(
+                "the tables of {path} are in the namespace {} of {}, and cannot move",
+                claimed.namespace,
+                claimed.store.as_deref().unwrap_or("its own store")
+            )));
+        }
+        if !dir.streams()?.is_empty() && self.metadata_store(&self.namespace).tables()?.is_empty() {
+            let message = format!(
+                "{} has no table of this backup: copy all of {path}/{STORE} there first",
+                self.store.url()
+            );
+            return Err(Error::Invalid(message));
+        }
+        tracing::warn!(
+            "remove {path}/{STORE} once this start has succeeded: nothing reads it then, and no erasure reaches it"
+        );
+        Ok(None)
+    }
+}
+
+impl Node {
+    pub(crate) fn defaults(&self) -> Arc<StreamDefaults> {
+        Arc::clone(&locked(&self.defaults))
+    }
+
+    /// Blocks until all changes to a table are committed in the journal. Does nothing without a journal.
+    pub(crate) fn flush_journal(&self, table: &str) -> Result<(), Error> {
+        match &self.journal {
+            Some(journal) => journal.flush(table),
+            None => Ok(()),
+        }
+    }
+
+    /// Blocks until a checkpoint has deleted the files that the table's log no longer has. See [`Journal::purge`].
+    pub(crate) fn purge_journal(&self, table: &str, purge_id: u64) -> Result<(), Error> {
+        match &self.journal {
+            Some(journal) => journal.purge(table, purge_id),
+            None => Ok(()),
+        }
+    }
+
+    /// Fencing for reads. See [`Journal::ensure_current`].
+    pub(crate) async fn ensure_current(&self) -> Result<(), Error> {
+        match &self.journal {
+            Some(journal) => Box::pin(journal.ensure_current()).await,
+            None => Ok(()),
+        }
+    }
+
+    pub(crate) fn now_ms(&self) -> u64 {
+        self.clock.wall().duration_since(UNIX_EPOCH).map_or(0, quantity::milliseconds)
+    }
+
+    /// Reserves disk space for an append. On a nearly full disk, this applies backpressure with a retryable error.
+    pub(crate) fn reserve_disk_space(&self, bytes: usize) -> Result<(), Error> {
+        if !self.disk_space.try_reserve(bytes) {
+            return Err(Error::Unavailable(self.disk_full_message()));
+        }
+        Ok(())
+    }
+
+    pub(crate) fn disk_full_message(&self) -> String {
+        let needed = match self.defaults().keep_free {
+            0 => "needed for sealing".to_owned(),
+            bytes => format!("needed for sealing, or for --keep-free {}", quantity::show_bytes(bytes)),
+        };
+        format!("the disk of {} is nearly full, and what is left is {needed}", self.dir.root().display())
+    }
+
+    /// Returns how many bytes can be written to the store before appends are rejected. `None` unless the store is on a
+    /// local disk.
+    pub(crate) fn spare_store_bytes(&self) -> Option<u64> {
+        Some(self.store_space()?.spare)
+    }
+
+    /// Returns `None` unless the store is on a local disk.
+    pub(crate) fn store_space(&self) -> Option<StoreSpace> {
+        Some(store_space(self.store_disk()?.space().ok()?, self.defaults().keep_free))
+    }
+
+    pub(crate) fn store_disk(&self) -> Option<Disk> {
+        let url = Url::parse(self.config.store.url()).ok().filter(|url| url.scheme() == "file")?;
+        Disk::open_existing(&url.to_file_path().ok()?).ok()
+    }
+}

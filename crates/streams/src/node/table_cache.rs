@@ -1,0 +1,53 @@
+//! `TableCache`: lets erasures and removals evict table files from the server's caches.
+
+use std::fmt;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use host::locked;
+
+use crate::error::Error;
+
+/// The server's cached copies of table files.
+pub trait TableCache: fmt::Debug + Send + Sync {
+    /// Evicts the objects below a folder of the store. Files that are not in the store may stay if a query has obtained
+    /// them within `age_max`. May block.
+    ///
+    /// # Errors
+    /// Disk errors.
+    fn evict(&self, folder: &str, age_max: Duration) -> std::io::Result<()>;
+
+    /// Closes the store files that are kept open between queries. A deleted file uses disk space while it is open.
+    fn close_files(&self) {}
+}
+
+#[derive(Debug)]
+pub(crate) struct TableCacheHandle {
+    namespace: String,
+    /// `None` during startup, until the cache is open.
+    cache: Mutex<Option<Arc<dyn TableCache>>>,
+}
+
+impl TableCacheHandle {
+    pub(crate) fn new(namespace: &str) -> TableCacheHandle {
+        TableCacheHandle { namespace: namespace.to_owned(), cache: Mutex::default() }
+    }
+
+    pub(crate) fn set(&self, cache: Arc<dyn TableCache>) {
+        *locked(&self.cache) = Some(cache);
+    }
+
+    pub(crate) fn close_files(&self) {
+        if let Some(cache) = &*locked(&self.cache) {
+            cache.close_files();
+        }
+    }
+
+    pub(crate) fn evict(&self, folder: &str, age_max: Duration) -> Result<(), Error> {
+        let cache = locked(&self.cache).clone();
+        let Some(cache) = cache else {
+            return Err(Error::Unavailable("the cache is not open yet".to_owned()));
+        };
+        Ok(cache.evict(&format!("{}/{folder}", self.namespace), age_max)?)
+    }
+}

@@ -1,0 +1,173 @@
+//! Table maintenance for an output: compaction, retention, erasure and the deletion of dead files.
+//!
+//! The work is done by the keeper (the compactor of the `sealer` crate). It runs in the process that seals the dataset,
+//! if the plan enables maintenance.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use host::locked;
+use sealer::{Erased, Error, Keeper, Kept};
+
+use crate::output::{NextStep, Output, OutputEvent, SealingMode, Tables};
+use crate::panic_guard::catch_panic;
+
+/// The limits of the backoff after a failed maintenance step. The backoff equals the time since the first failure.
+const BACKOFF_MIN: Duration = Duration::from_secs(2);
+const BACKOFF_MAX: Duration = Duration::from_mins(5);
+
+/// The grace period for dead files while the store's disk is nearly full.
+const LOW_DISK_GRACE: Duration = Duration::from_secs(2);
+
+/// The number of writers that share the spare disk space: appends and two concurrent keepers.
+const WRITERS: u64 = 3;
+
+/// A keeper, and the tables that it was started with.
+#[derive(Debug)]
+pub(super) struct RunningKeeper {
+    keeper: Keeper,
+    tables: Arc<Tables>,
+}
+
+impl Output {
+    /// Runs one maintenance step: compaction, retention and the deletion of dead files, as far as they are due. Returns
+    /// `None` if this process does not maintain the store.
+    ///
+    /// # Errors
+    /// Those of [`Keeper::step`]. The call can be retried after any error.
+    pub fn maintain(&self) -> Result<Option<Kept>, Error> {
+        let kept = self.with_keeper(Keeper::step)?;
+        let source = &self.settings().source;
+        if kept.as_ref().is_some_and(|kept| kept.has_swept)
+            && source.store_space().is_some_and(|space| space.is_low)
+        {
+            source.close_files();
+        }
+        Ok(kept)
+    }
+
+    /// Frees the space of replaced files without a grace period. A query that reads one of them may fail.
+    pub(crate) fn delete_dead_files(&self) -> Result<(), Error> {
+        self.with_keeper(Keeper::delete_dead_files)?;
+        self.settings().source.close_files();
+        Ok(())
+    }
+
+    /// Runs `work` with the keeper, and then refreshes the tables so that snapshots see the changes. Returns `None` if
+    /// this process does not maintain the store.
+    pub(crate) fn with_keeper<T>(
+        &self,
+        work: impl FnOnce(&mut Keeper) -> Result<T, Error>,
+    ) -> Result<Option<T>, Error> {
+        let settings = self.settings();
+        let mut running = locked(&self.keeper);
+        let is_enabled = settings.sealing != SealingMode::External && locked(&self.maintenance).is_some();
+        let maintenance = if is_enabled {
+            // This check may give the source new retention limits, which reloading the plan then picks up.
+            settings.source.ensure_writable()?;
+            self.plan()?;
+            locked(&self.maintenance).clone()
+        } else {
+            None
+        };
+        let Some(mut maintenance) = maintenance else {
+            *running = None;
+            locked(&self.status).expires_late_by = None;
+            return Ok(None);
+        };
+        let (tables, log) = self.tables()?;
+        running.take_if(|old| !Arc::ptr_eq(&old.tables, &tables));
+        let RunningKeeper { keeper, tables } = running.get_or_insert_with(|| {
+            let keeper =
+                Keeper::new((*tables.plan).clone(), maintenance.clone(), &tables.store, &self.log.clock);
+            RunningKeeper { keeper: keeper.with_scratch(&self.scratch), tables }
+        });
+        let space = settings.source.store_space();
+        if space.is_some_and(|space| space.is_low) {
+            maintenance.grace = maintenance.grace.min(LOW_DISK_GRACE);
+        }
+        keeper.limit_writes(space.map_or(u64::MAX, |space| space.spare / WRITERS));
+        keeper.configure(&maintenance);
+        let result = work(keeper);
+        locked(&self.status).expires_late_by = keeper.expires_late_by();
+        // Snapshots must stop referencing a replaced chunk before its grace period ends.
+        let is_up_to_date =
+            tables.live.outlook(&log).is_some_and(|outlook| outlook.dataset.version() >= keeper.version());
+        let refreshed = if is_up_to_date { Ok(()) } else { tables.live.refresh(&log) };
+        // The error of `work` takes precedence.
+        let value = result?;
+        refreshed?;
+        Ok(Some(value))
+    }
+
+    /// Erases the rows of `records`. If the disk has no space for a second copy of the affected chunks, works in
+    /// several passes, and deletes the replaced files after each.
+    pub(crate) fn erase(&self, records: &[u64]) -> Result<Option<Erased>, Error> {
+        let mut next_chunk_bytes = None;
+        loop {
+            let erased = self.with_keeper(|keeper| {
+                if let Some(bytes) = next_chunk_bytes {
+                    let spare = self.settings().source.store_space().map_or(0, |space| space.spare / WRITERS);
+                    keeper.limit_writes(spare.max(bytes));
+                }
+                let erased = keeper.erase(records);
+                Ok((erased, keeper.deferred_bytes()))
+            })?;
+            let (error, bytes) = match erased {
+                None => return Ok(None),
+                Some((Ok(erased), _)) => return Ok(Some(erased)),
+                Some((Err(error), None)) => return Err(error),
+                Some((Err(error), Some(deferred_bytes))) => (error, deferred_bytes),
+            };
+            self.delete_dead_files()?;
+            if self.settings().source.store_space().is_some_and(|space| space.usable < bytes) {
+                return Err(error);
+            }
+            next_chunk_bytes = Some(bytes);
+        }
+    }
+
+    /// Returns the remaining grace period of the files that were dead when the manifest epoch `epoch` began. Returns
+    /// `None` once they are deleted.
+    pub(crate) fn remaining_grace(&self, epoch: u64) -> Option<Duration> {
+        let grace = locked(&self.maintenance).as_ref().map_or(Duration::MAX, |maintenance| maintenance.grace);
+        locked(&self.keeper).as_ref().map_or(Some(grace), |running| running.keeper.files_stay_for(epoch))
+    }
+
+    /// Runs one maintenance step, records a failure, and returns when to run the next step. [`NextStep::WhenWoken`] means that
+    /// nothing is due until the keeper is woken.
+    pub(crate) fn run_maintenance_step(&self) -> NextStep {
+        let result = catch_panic(|| self.maintain());
+        let now = self.now();
+        let error = match result {
+            Ok(kept) => {
+                locked(&self.status).maintenance_failure = None;
+                return kept.and_then(|kept| kept.next_in).map_or(NextStep::WhenWoken, NextStep::After);
+            }
+            Err(error) => error,
+        };
+        let previous = locked(&self.status).maintenance_failure.clone();
+        let since = previous.as_ref().map_or(now, |(_, since)| *since);
+        let is_new = previous.is_none_or(|(previous, _)| previous.to_string() != error.to_string());
+        locked(&self.status).maintenance_failure = Some((error.clone(), since));
+        if is_new {
+            self.settings().source.report(OutputEvent::MaintenanceFailed(&error));
+        }
+        NextStep::After(now.saturating_sub(since).clamp(BACKOFF_MIN, BACKOFF_MAX))
+    }
+
+    pub(crate) fn wake_keeper(&self) {
+        self.maintenance_due.notify_one();
+    }
+
+    /// Waits until the next maintenance step is due, or the keeper is woken.
+    pub(crate) async fn wait_for_maintenance(&self, next_step: NextStep) {
+        match next_step {
+            NextStep::Now => {}
+            NextStep::WhenWoken => self.maintenance_due.notified().await,
+            NextStep::After(delay) => {
+                drop(tokio::time::timeout(delay, self.maintenance_due.notified()).await);
+            }
+        }
+    }
+}

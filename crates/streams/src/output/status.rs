@@ -1,0 +1,269 @@
+//! `OutputStatus`: the observations from an output's polls, sealer steps and maintenance steps, and the health
+//! conditions derived from them. Pure.
+
+use std::time::Duration;
+
+use quantity::{counted, show_duration};
+use rtrans::TransId;
+use sealer::{Error, Halt, Misfits, Outlook, Shape, Step};
+
+use crate::condition::{Condition, ConditionKind};
+use crate::file_check;
+use crate::output::SealingMode;
+
+/// How long a chunk may be overdue, or a store unresponsive, before a condition is raised.
+const STALL_TIMEOUT: Duration = Duration::from_secs(8);
+/// The slowest sealing throughput that counts as healthy. A large chunk gets correspondingly more time.
+const BYTES_PER_SECOND_MIN: u64 = 4 << 20;
+
+/// How long maintenance may fail with transient errors before a condition is raised. No data is lost meanwhile.
+const MAINTENANCE_FAILURE_TIMEOUT: Duration = Duration::from_mins(10);
+
+/// How long the condition for rejected records lasts after the last rejection.
+const REJECTION_CONDITION_TTL: Duration = Duration::from_mins(10);
+
+/// A chunk that is due but not sealed yet.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct PendingChunk {
+    pub(super) since: Duration,
+    /// The estimated size of the work.
+    pub(super) bytes: u64,
+}
+
+/// The next chunk of a dataset that another process seals.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct NextChunk {
+    pub(super) is_due: bool,
+    /// The estimated size of the chunk.
+    pub(super) bytes: u64,
+}
+
+/// The observed state of an output. All timestamps are from the monotonic clock.
+#[derive(Debug, Default)]
+pub(super) struct OutputStatus {
+    /// The error of the last poll.
+    pub(super) poll_failure: Option<Error>,
+    /// The error of the last snapshot.
+    pub(super) snapshot_failure: Option<Error>,
+    /// Set while a poll or a query is waiting for the store.
+    pub(super) waiting_since: Option<Duration>,
+    pub(super) refreshed_at: Option<Duration>,
+    /// Whether a snapshot was taken since the last refresh.
+    pub(super) is_queried: bool,
+    /// The version of the store at the last poll.
+    pub(super) version: Option<u64>,
+    pub(super) missing_files: Vec<String>,
+    pub(super) rejected: Option<u64>,
+    pub(super) misfits: u64,
+    pub(super) sealed_bytes: u64,
+    /// When a rejected record was last observed.
+    rejected_at: Option<Duration>,
+    /// Why one of the recent records was rejected.
+    rejection_reason: Option<String>,
+    halt: Option<Halt>,
+    pub(super) pending_chunk: Option<PendingChunk>,
+    first_unsealed: Option<TransId>,
+    sealed_at: Option<Duration>,
+    /// The transient error of the sealer's last step, which is being retried.
+    pub(super) retrying: Option<Error>,
+    /// The permanent error that stopped the sealer.
+    pub(super) sealer_failure: Option<Error>,
+    /// The error of the last maintenance step, and since when maintenance has been failing.
+    pub(super) maintenance_failure: Option<(Error, Duration)>,
+    pub(super) expires_late_by: Option<Duration>,
+}
+
+impl OutputStatus {
+    /// Records the result of a poll. `next_chunk` is set only for a dataset that another process seals.
+    pub(super) fn record_poll(
+        &mut self,
+        outlook: Option<&Outlook>,
+        next_chunk: Option<NextChunk>,
+        now: Duration,
+    ) {
+        self.halt = outlook.and_then(|outlook| outlook.halt.clone());
+        let first_unsealed = outlook.and_then(|outlook| outlook.first_unsealed);
+        if let Some(NextChunk { is_due, bytes }) = next_chunk {
+            if !is_due {
+                self.pending_chunk = None;
+            } else if self.pending_chunk.is_none() || first_unsealed != self.first_unsealed {
+                self.pending_chunk = Some(PendingChunk { since: now, bytes });
+            }
+            self.retrying = None;
+            self.sealer_failure = None;
+        }
+        self.first_unsealed = first_unsealed;
+        let Some(outlook) = outlook else { return };
+        self.misfits = outlook.dataset.shape().map_or(0, Shape::misfits);
+        self.sealed_bytes = outlook.dataset.sealed_bytes();
+        let rejected = outlook.dataset.rejected();
+        let has_new_rejections = match self.rejected.replace(rejected) {
+            Some(previous) => rejected > previous,
+            // Rejected records that were sealed before this process started are not reported.
+            None => outlook.misfits.is_some(),
+        };
+        if has_new_rejections {
+            self.record_rejection(outlook.misfits.as_ref(), now);
+        }
+        if rejected == 0 {
+            self.rejected_at = None;
+        }
+    }
+
+    /// Records a successful sealer step. `step` is `None` if no step was due.
+    pub(super) fn record_step(&mut self, step: Option<&Step>, rejected: Option<&Misfits>, now: Duration) {
+        self.pending_chunk = None;
+        self.retrying = None;
+        self.sealer_failure = None;
+        if let Some(Step::Sealed(_)) = step {
+            self.sealed_at = Some(now);
+            if let Some(misfits) = rejected {
+                self.rejection_reason = Some(describe_rejection(misfits));
+            }
+        }
+    }
+
+    fn record_rejection(&mut self, misfits: Option<&Misfits>, now: Duration) {
+        self.rejected_at = Some(now);
+        if let Some(misfits) = misfits {
+            self.rejection_reason = Some(describe_rejection(misfits));
+        }
+    }
+
+    /// Returns whether the sealer in this process has just sealed a chunk.
+    pub(super) fn is_sealing(&self, now: Duration) -> bool {
+        self.sealed_at.is_some_and(|at| now.saturating_sub(at) < STALL_TIMEOUT)
+    }
+
+    /// Derives the health conditions. `needs_store` says whether the next snapshot has to contact the store.
+    pub(super) fn conditions(
+        &self,
+        dataset: &str,
+        sealing: SealingMode,
+        needs_store: bool,
+        now: Duration,
+    ) -> Vec<Condition> {
+        let mut conditions = Vec::from_iter(self.sealer_condition(dataset, sealing, now));
+        let is_unresponsive =
+            self.waiting_since.is_some_and(|since| now.saturating_sub(since) > STALL_TIMEOUT);
+        let failure = match (&self.poll_failure, &self.snapshot_failure) {
+            // A store outage is harmless as long as the log has all records that the known chunks lack.
+            (Some(error), _) if needs_store || !error.is_transient() => Some(error.to_string()),
+            (_, Some(error)) => Some(error.to_string()),
+            _ if is_unresponsive && needs_store => Some("the store does not answer".to_owned()),
+            _ => None,
+        };
+        let is_reported_by_sealer =
+            |cause: &String| self.sealer_failure.as_ref().is_some_and(|error| error.to_string() == *cause);
+        if let Some(cause) = failure
+            && (!is_reported_by_sealer(&cause) || self.refreshed_at.is_some())
+        {
+            // Snapshots keep working from the cached chunks for as long as they need no new ones.
+            let is_still_queryable = matches!(self.poll_failure, Some(Error::Damaged { .. }))
+                && !needs_store
+                && self.snapshot_failure.is_none();
+            let when = if is_still_queryable { " after a restart" } else { "" };
+            conditions.push(
+                ConditionKind::TableFailing
+                    .with_message(format!("the rows of {dataset} cannot be queried{when}: {cause}")),
+            );
+        }
+        conditions.extend(file_check::missing_files_condition(dataset, &self.missing_files));
+        // Maintenance fails whenever the tables do, and their conditions are more informative.
+        if conditions.is_empty() {
+            conditions.extend(self.maintenance_condition(dataset, now));
+        }
+        if self.rejected_at.is_some_and(|at| now.saturating_sub(at) < REJECTION_CONDITION_TTL) {
+            let records = counted(self.rejected.unwrap_or(0), "record");
+            let example = self
+                .rejection_reason
+                .as_ref()
+                .map(|reason| format!(", such as {reason}"))
+                .unwrap_or_default();
+            conditions.push(
+                ConditionKind::RecordsRejected
+                    .with_message(format!("{records} of {dataset} fitted no table{example}")),
+            );
+        }
+        conditions
+    }
+
+    fn maintenance_condition(&self, dataset: &str, now: Duration) -> Option<Condition> {
+        if let Some((error, since)) = &self.maintenance_failure
+            && (!error.is_transient() || now.saturating_sub(*since) > MAINTENANCE_FAILURE_TIMEOUT)
+        {
+            // Compaction verifies every byte of its input files, but engines do not. So queries on a damaged chunk may
+            // return wrong values.
+            if let Error::Damaged { name, .. } = error
+                && name.starts_with("chunks/")
+            {
+                return file_check::missing_files_condition(dataset, std::slice::from_ref(name));
+            }
+            return Some(
+                ConditionKind::MaintenanceFailing
+                    .with_message(format!("the files of {dataset} cannot be merged or removed: {error}")),
+            );
+        }
+        self.expires_late_by.map(|late_by| {
+            let late_by = show_duration(Duration::from_hours(late_by.as_secs() / 3600));
+            ConditionKind::RetentionDelayed.with_message(format!("old rows of {dataset} expire {late_by} late, because this machine's clock has jumped ahead, or the daemon was off for long"))
+        })
+    }
+
+    fn sealer_condition(&self, dataset: &str, sealing: SealingMode, now: Duration) -> Option<Condition> {
+        if let Some(error) = &self.sealer_failure {
+            return Some(ConditionKind::SealerFailing.with_message(format!(
+                "new records of {dataset} do not reach its store, because sealing has failed: {error}"
+            )));
+        }
+        if let Some(halt) = &self.halt {
+            return Some(
+                ConditionKind::SealingHalted
+                    .with_message(format!("{dataset} cannot be sealed beyond a record: {halt}")),
+            );
+        }
+        let PendingChunk { since, bytes } = self.pending_chunk?;
+        let sealing_time = if self.retrying.is_some() {
+            Duration::ZERO
+        } else {
+            Duration::from_secs(bytes / BYTES_PER_SECOND_MIN)
+        };
+        if now.saturating_sub(since) < STALL_TIMEOUT + sealing_time {
+            return None;
+        }
+        Some(if sealing == SealingMode::External {
+            ConditionKind::RecordsUnsealed.with_message(format!(
+                "records of {dataset} pile up in the log, because no sealer writes them to its store"
+            ))
+        } else {
+            let cause = self
+                .retrying
+                .as_ref()
+                .map_or_else(|| "it is slow, or does not answer".to_owned(), Error::to_string);
+            ConditionKind::SealerStuck
+                .with_message(format!("new records of {dataset} do not reach its store: {cause}"))
+        })
+    }
+}
+
+fn describe_rejection(misfits: &Misfits) -> String {
+    format!("record {} ({})", misfits.first, misfits.reason)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_table_that_is_still_queryable_is_not_reported_as_failing_now() {
+        let status = OutputStatus {
+            poll_failure: Some(Error::damaged("a manifest", "it is cut")),
+            ..OutputStatus::default()
+        };
+        let message = |needs_store| {
+            status.conditions("a", SealingMode::External, needs_store, Duration::ZERO).remove(0).message
+        };
+        assert!(message(false).starts_with("the rows of a cannot be queried after a restart: "));
+        assert!(message(true).starts_with("the rows of a cannot be queried: "));
+    }
+}

@@ -1,0 +1,184 @@
+//! Creates and removes named streams.
+
+use std::hash::BuildHasher;
+use std::sync::Arc;
+use std::time::Duration;
+
+use host::locked;
+use tokio::sync::OwnedMutexGuard;
+
+use crate::error::{Error, blocking};
+use crate::node::Node;
+use crate::node::metadata::StreamMetadata;
+use crate::node::metadata_store::StoredMetadata;
+use crate::node::name::table_of;
+use crate::node::settings::Setting;
+use crate::registry::{StreamKey, Streams, TABLE_LOCK_STRIPES, UnreadableStream};
+use crate::stream::Stream;
+use crate::stream::named::NamedState;
+
+impl Streams {
+    /// Constructs a named stream and adds it to the journal. The stream is not registered yet.
+    pub(super) fn new_named_stream(&self, metadata: StreamMetadata, node: &Arc<Node>) -> Stream {
+        let table = table_of(&metadata.name);
+        let location = node.dir.log_location(&table, &metadata.name);
+        let stream = self.new_stream(location, Some(NamedState::new(metadata, node)));
+        if let Some(journal) = &node.journal {
+            journal.add_log(&table, stream.log());
+        }
+        stream
+    }
+
+    /// Registers a named stream, and starts its background tasks.
+    pub(super) fn register_named(&self, stream: &Stream) {
+        let table = table_of(stream.name());
+        self.register(StreamKey::Table(table.clone()), stream);
+        let mut state = locked(&self.0.state);
+        state.named_count += 1;
+        state.unreadable.remove(&table);
+    }
+
+    /// Returns the stream with this name, and creates it if necessary.
+    pub(crate) async fn get_or_create(&self, name: &str, settings: Vec<Setting>) -> Result<Stream, Error> {
+        let streams = self.clone();
+        let name = name.to_owned();
+        let table_lock = self.lock_table(&table_of(&name)).await;
+        blocking(move || {
+            let _table_lock = table_lock;
+            streams.create_locked(&name, &settings)?;
+            streams.get(&name)
+        })
+        .await
+    }
+
+    /// The caller must hold the table's lock.
+    fn create_locked(&self, name: &str, settings: &[Setting]) -> Result<(), Error> {
+        let node = self.node()?;
+        let table = table_of(name);
+        if let Some(existing) = self.by_table(&table)? {
+            if existing.name() == name {
+                return Ok(());
+            }
+            // The message omits the other stream's name, which the caller may not be authorized to see.
+            let message = format!("the stream {name} would have the table {table}, which another stream has");
+            return Err(Error::NameTaken(message));
+        }
+        {
+            let mut state = locked(&self.0.state);
+            let streams_max = node.defaults().streams_max;
+            if state.pending_removals.contains(&table) {
+                return Err(Error::Unavailable(format!(
+                    "the stream {name} was removed, and its store still has files of it"
+                )));
+            }
+            if state.named_count >= streams_max {
+                return Err(Error::TooManyStreams(streams_max));
+            }
+            // Reserve a slot, so that concurrent creations cannot exceed the limit.
+            state.named_count += 1;
+        }
+        let mut metadata = StreamMetadata::new(name, node.now_ms());
+        for setting in settings {
+            setting.apply(&mut metadata, node.now_ms());
+        }
+        let result = node.dir.create_stream(&table, &metadata, &self.0.clock);
+        if result.is_ok() {
+            self.register_named(&self.new_named_stream(metadata, node));
+        }
+        // Release the reservation. A registered stream has been counted separately.
+        locked(&self.0.state).named_count -= 1;
+        result
+    }
+
+    /// Takes the striped lock that serializes the creation and the removal of a table's stream.
+    pub(super) async fn lock_table(&self, table: &str) -> OwnedMutexGuard<()> {
+        let stripe = usize::from(self.0.hasher.hash_one(table).to_le_bytes()[0]) % TABLE_LOCK_STRIPES;
+        Arc::clone(self.0.table_locks.get(stripe).expect("the index is a remainder")).lock_owned().await
+    }
+
+    /// Removes a stream with its log and its table. If the store fails midway, the stream is gone, and the deletion of
+    /// its files is retried in the background.
+    pub(crate) async fn remove(&self, stream: Stream) -> Result<(), Error> {
+        let streams = self.clone();
+        let table = stream.own()?.named.table.clone();
+        let table_lock = self.lock_table(&table).await;
+        blocking(move || {
+            let node = streams.node()?;
+            let _table_lock = table_lock;
+            // While this call waited for the lock, the stream may have been removed and its name reused.
+            stream.unless_removed(|_| node.dir.ensure_in_place())?;
+            {
+                let mut state = locked(&streams.0.state);
+                state.entries.remove(&StreamKey::Table(table.clone()));
+                state.named_count -= 1;
+            }
+            stream.end();
+            if let Err(error) = node.dir.begin_removal(&table) {
+                // Whether the removal was committed is unknown until the next start.
+                locked(&streams.0.state)
+                    .unreadable
+                    .insert(table, UnreadableStream { reason: error.to_string(), lacks_metadata: false });
+                return Err(error);
+            }
+            locked(&streams.0.state).pending_removals.insert(table.clone());
+            streams.finish_removal(&table).map_err(|error| {
+                let message =
+                    format!("the stream is gone, and its files go when the store lets them: {error}");
+                sealer::Error::Store { what: message, is_transient: true }.into()
+            })
+        })
+        .await
+    }
+
+    /// Deletes a removed stream from the disk, the store, the cache and the journal. Idempotent. The caller must hold
+    /// the table's lock.
+    pub(super) fn finish_removal(&self, table: &str) -> Result<(), Error> {
+        let node = self.node()?;
+        if !locked(&self.0.state).pending_removals.contains(table) {
+            return Ok(());
+        }
+        let local = node.dir.delete_removed_log(table)?;
+        node.ownership.ensure_owner()?;
+        // A successor must know of the removal before the table loses any file.
+        node.flush_journal(table)?;
+        let stored = node.metadata_store.read(table)?;
+        // Only the local metadata proves which stream was removed. The store may have a newer stream, or the tombstone.
+        let tombstone = match local.and_then(|local| local.merge(stored.metadata.as_ref())) {
+            Some(merged) => {
+                let tombstone = merged.into_tombstone();
+                write_tombstone(node, table, &tombstone, &stored)?;
+                Some(tombstone)
+            }
+            None => stored.metadata.filter(|metadata| metadata.is_removed),
+        };
+        if let Some(tombstone) = tombstone {
+            let folder = tombstone.folder();
+            node.metadata_store.delete_table_files(&folder)?;
+            node.cache.evict(&folder, Duration::ZERO)?;
+        }
+        node.purge_journal(table, u64::MAX)?;
+        node.dir.end_removal(table)?;
+        locked(&self.0.state).pending_removals.remove(table);
+        Ok(())
+    }
+}
+
+/// Records a removal in the store. On a full disk, deletes the table's files to make space, and tries again.
+fn write_tombstone(
+    node: &Node,
+    table: &str,
+    tombstone: &StreamMetadata,
+    previous: &StoredMetadata,
+) -> Result<(), Error> {
+    let write = || match node.metadata_store.write(tombstone, previous)? {
+        Some(_) => Ok(()),
+        None => Err(Error::Unavailable(format!("the card of {table} has changed"))),
+    };
+    match write() {
+        Err(_) if node.disk_space.is_full() => {
+            node.metadata_store.delete_table_files(&tombstone.folder())?;
+            write()
+        }
+        result => result,
+    }
+}

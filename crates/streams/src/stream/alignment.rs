@@ -1,0 +1,377 @@
+//! Aligns the record ids of a stream's log with those of its table, so that a record has the same id everywhere.
+//!
+//! The ids differ when a log continues a table that has records from another log, for example after a restore. Stored
+//! rows are immutable, so a renumbered copy replaces the log. The copy is marked as joining until the store knows it,
+//! and nothing is sealed or erased meanwhile.
+
+use std::ops::Range;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::time::Duration;
+
+use chunk_store::{ManifestChain, Origin, is_sealer};
+use host::locked;
+use rtrans::{Log, Reader, TransId};
+use sealer::{Continuation, SealedTables, continue_store, first_in_step};
+
+use crate::error::Error;
+use crate::log::renumbering::{IdShift, RenumberedLog};
+use crate::node::name::SEALER;
+use crate::node::settings::CleanupPolicy;
+use crate::stream::erasure_requests::{ErasureRequest, JoinPoint};
+use crate::stream::loss::corrupt_ranges;
+use crate::stream::{NamedParts, Stream, refill};
+
+/// How often the sealer retries a failed alignment.
+const RETRY_INTERVAL: Duration = Duration::from_secs(5);
+
+#[derive(Debug)]
+pub(super) struct IdAlignment {
+    /// The generation of the log whose ids are known to match the table's. Work that relies on the match holds the read
+    /// lock.
+    aligned: RwLock<Option<u64>>,
+    tried_at: Mutex<Option<Duration>>,
+    /// The error of the last attempt to renumber the log.
+    failure: Mutex<Option<String>>,
+    /// Whether record ids may be about to change: the log was written by an earlier version and has not been compared
+    /// with the table yet, or a compacted topic is being rebuilt from the table.
+    may_renumber: AtomicBool,
+}
+
+impl IdAlignment {
+    pub(super) fn new(is_legacy: bool) -> IdAlignment {
+        IdAlignment {
+            aligned: RwLock::default(),
+            tried_at: Mutex::default(),
+            failure: Mutex::default(),
+            may_renumber: AtomicBool::new(is_legacy),
+        }
+    }
+
+    /// Invalidates the alignment, so that the ids are compared again. Waits for work that relies on the alignment, and
+    /// blocks such work until the guard is dropped.
+    pub(super) fn invalidate(&self) -> RwLockWriteGuard<'_, Option<u64>> {
+        let mut aligned = self.aligned.write().unwrap_or_else(PoisonError::into_inner);
+        *aligned = None;
+        *locked(&self.tried_at) = None;
+        aligned
+    }
+
+    /// Returns a read guard if the log of `generation` is aligned.
+    fn guard_if_aligned(&self, generation: u64) -> Option<RwLockReadGuard<'_, Option<u64>>> {
+        let aligned = self.aligned.read().unwrap_or_else(PoisonError::into_inner);
+        if *aligned == Some(generation) { Some(aligned) } else { None }
+    }
+
+    /// Returns the error of the last attempt to renumber the log. Does not block.
+    pub(super) fn failure(&self) -> Option<String> {
+        locked(&self.failure).clone()
+    }
+}
+
+impl Stream {
+    /// Fails while the stream's records may still be renumbered, so that no client sees the old ids. Does not block.
+    ///
+    /// # Errors
+    /// [`Error::Unavailable`].
+    pub fn ensure_ids_final(&self) -> Result<(), Error> {
+        if self.named().is_some_and(|named| named.alignment.may_renumber.load(Ordering::Relaxed)) {
+            let reason =
+                "after an upgrade or a restore, its store has to say once which numbers its records have";
+            return Err(Error::Unavailable(format!(
+                "the stream {} waits for its store: {reason}",
+                self.name()
+            )));
+        }
+        Ok(())
+    }
+
+    /// Aligns the log's ids with the table's if necessary. They stay aligned while the returned guard is held.
+    pub(super) fn lock_aligned(&self) -> Result<impl Sized + '_, Error> {
+        let parts = self.own()?;
+        loop {
+            if let Some(guard) = parts.named.alignment.guard_if_aligned(self.log().opened()?.generation) {
+                return Ok(guard);
+            }
+            let mut aligned = parts.named.alignment.aligned.write().unwrap_or_else(PoisonError::into_inner);
+            if *aligned != Some(self.log().opened()?.generation) {
+                let generation = self.align(parts, None);
+                // After a permanent error, such as a damaged table, making clients wait does not help.
+                if let Err(error) = &generation
+                    && parts.named.is_current()
+                    && !error.clone().into_sealer_error().is_transient()
+                {
+                    parts.named.alignment.may_renumber.store(false, Ordering::Relaxed);
+                }
+                *aligned = Some(generation?);
+            }
+        }
+    }
+
+    /// Aligns the ids before a sealer step. Errors are ignored unless a renumbered log is joining, because the sealer
+    /// works without alignment and reports a table's problems more precisely.
+    pub(crate) fn align_if_due(&self) -> Result<(), Error> {
+        let NamedParts { named, output } = self.own()?;
+        let now = self.log().clock.monotonic();
+        if output.sealer_failure().is_some() {
+            drop(named.alignment.invalidate());
+        } else if self
+            .log()
+            .last_opened()
+            .is_some_and(|opened| named.alignment.guard_if_aligned(opened.generation).is_some())
+        {
+            return Ok(());
+        }
+        let is_joining = || named.erasures.joining_requests().is_ok_and(|erasures| erasures.is_some());
+        let is_recent =
+            locked(&named.alignment.tried_at).is_some_and(|at| now.saturating_sub(at) < RETRY_INTERVAL);
+        if is_recent && !is_joining() {
+            return Ok(());
+        }
+        *locked(&named.alignment.tried_at) = Some(now);
+        output.mark_pending();
+        match self.lock_aligned() {
+            Err(error) if is_joining() => Err(error),
+            _ => Ok(()),
+        }
+    }
+
+    /// Makes the log continue the table, even if the table has records from other logs.
+    pub(crate) fn continue_table(&self) -> Result<(), Error> {
+        let parts @ NamedParts { named, output } = self.own()?;
+        let mut aligned = named.alignment.invalidate();
+        named.node.ownership.ensure_owner()?;
+        named.merge_with_store()?;
+        self.withdraw_undated_pins()?;
+        parts.join_table()?;
+        let continued = output.without_sealer(|| {
+            let (plan, store, log) = output.plan_store_and_log()?;
+            continue_store(&plan, &log, &store, Continuation::default())
+        });
+        let joint = match continued {
+            Ok(continued) => {
+                continued.is_changed.then(|| JoinPoint::new(continued.first_in_log, continued.first_in_store))
+            }
+            Err(error @ sealer::Error::Plan { .. }) => {
+                let Some(joint) = self.join_point_after_corruption(parts)? else { return Err(error.into()) };
+                self.replace_log(parts, joint)?;
+                None
+            }
+            Err(error) => return Err(error.into()),
+        };
+        *aligned = Some(self.align(parts, joint)?);
+        Ok(())
+    }
+
+    /// Finds the join point for a log whose only data file was damaged. The timelines by which the store recognizes the
+    /// log were lost with that file, and all records appended since then are unsealed.
+    fn join_point_after_corruption(&self, parts: &NamedParts) -> Result<Option<JoinPoint>, Error> {
+        let log = self.reader()?;
+        let sealed = SealedTables::of(&parts.named.table_store()).look()?.last_sealed();
+        let position = log.consumer_status(SEALER)?.and_then(|sealer| sealer.position);
+        Ok(match corrupt_ranges(&log)?.as_slice() {
+            [ids]
+                if *ids.start() == log.first_id()
+                    && position <= Some(*ids.end())
+                    && log.gaps()?.is_empty() =>
+            {
+                Some(JoinPoint::new(ids.end().next(), TransId::after(TransId::new(sealed))))
+            }
+            _ => None,
+        })
+    }
+
+    /// Aligns the ids, by renumbering the log if necessary, and returns the generation of the aligned log. The caller
+    /// must hold the write lock of the alignment.
+    fn align(&self, parts: &NamedParts, joint: Option<JoinPoint>) -> Result<u64, Error> {
+        let named = &parts.named;
+        parts.join_table()?;
+        let joint = match joint {
+            Some(joint) => joint,
+            None => self.find_join_point(parts)?,
+        };
+        if joint.shift.is_zero() {
+            let log = self.reader()?;
+            named.erasures.update(|requests| renumber_erasures(requests, joint, &log, &log))?;
+        } else {
+            let renumber_log = || -> Result<(), Error> {
+                // All records are sealed first, so that the new log may omit some of them.
+                parts.output.seal_now()?;
+                self.replace_log(parts, joint)?;
+                parts.join_table()
+            };
+            let replaced = renumber_log();
+            *locked(&named.alignment.failure) = replaced.as_ref().err().map(ToString::to_string);
+            replaced?;
+        }
+        *locked(&named.alignment.failure) = None;
+        named.alignment.may_renumber.store(false, Ordering::Relaxed);
+        // A crash may have left an unfinished renumbered log behind.
+        named.node.dir.remove_next_log(&named.table)?;
+        Ok(self.log().opened()?.generation)
+    }
+
+    fn find_join_point(&self, NamedParts { named, output }: &NamedParts) -> Result<JoinPoint, Error> {
+        output.refresh()?;
+        let unjoined = || Error::Invalid(format!("the log of {} does not continue its table", named.name));
+        let outlook = output.outlook().ok_or_else(unjoined)?;
+        let in_log = outlook.first_unsealed.ok_or_else(unjoined)?;
+        let sealed = outlook.dataset.last_sealed();
+        // A table without chunks adopts the ids of its log.
+        let shift = IdShift { old: in_log, new: TransId::new(sealed).map_or(in_log, TransId::next) };
+        let start = if shift.is_zero() {
+            in_log
+        } else {
+            first_in_step(&self.reader()?, &named.table_store(), [shift.old, shift.new])?
+        };
+        Ok(JoinPoint { start, shift, sealed: shift.new.get() - 1, is_new: false })
+    }
+
+    /// Replaces the log with a renumbered copy. Most records are copied while appends continue, and the rest while they
+    /// wait.
+    fn replace_log(&self, parts: &NamedParts, joint: JoinPoint) -> Result<(), Error> {
+        let NamedParts { named, output } = parts;
+        let old = self.log().writer()?;
+        let dir = &named.node.dir;
+        let after_gaps =
+            old.reader().gaps()?.into_iter().map(|(_, last)| last.next()).fold(old.first_id(), TransId::max);
+        let first = joint.start.max(after_gaps);
+        let unread = old
+            .consumers()?
+            .iter()
+            .map(|consumer| TransId::after(consumer.position))
+            .min()
+            .unwrap_or(first)
+            .max(first);
+        let reserve_space = |bytes| named.node.reserve_disk_space(bytes);
+        let copy = |first: TransId| -> Result<RenumberedLog, Error> {
+            let location = dir.create_next_log_dir(&named.table)?;
+            let clock = &named.node.clock;
+            let refilled = parts.ids_to_restore(joint.shift.apply(first.get()))?;
+            let mut new = if refilled.is_empty() {
+                RenumberedLog::create(&location, clock, joint.shift, first)?
+            } else {
+                // An application that read the old log now would restore only part of its state, so reads are rejected
+                // meanwhile.
+                named.alignment.may_renumber.store(true, Ordering::Relaxed);
+                let earlier = refill::records(&named.table_store(), refilled);
+                RenumberedLog::create_with_prefix(
+                    earlier,
+                    &reserve_space,
+                    &location,
+                    clock,
+                    joint.shift,
+                    first,
+                )?
+            };
+            new.catch_up(&old, &reserve_space)?;
+            Ok(new)
+        };
+        let mut new = match copy(first) {
+            // The full copy may not fit on the disk. Falls back to the records that some consumer has not read yet.
+            Err(_) if unread > first => copy(unread)?,
+            result => result?,
+        };
+        drop(old);
+        output.without_sealer(|| {
+            self.log().replace(|old| {
+                // These few records were acknowledged during the copy, so they bypass the disk space check.
+                new.catch_up(&old, &|_| Ok(()))?;
+                let mut erasures = named.erasures.all()?;
+                renumber_erasures(&mut erasures, joint, old.reader(), new.log().reader())?;
+                warn_about_skipped_records(&named.name, &old, &new)?;
+                if self.is_compacted() && new.log().first_id() > old.first_id() {
+                    let message = "its compacted topic lacks records that are only in the table: applications would restore less than their state";
+                    tracing::warn!(stream = named.name, "{message}");
+                }
+                if new.has_restored_prefix() {
+                    let message = "its log is made again from its table: a Kafka group whose commits were lost begins where its auto.offset.reset says";
+                    tracing::warn!(stream = named.name, "{message}");
+                }
+                new.finish(&old)?;
+                old.close()?;
+                let joined = dir.commit_log_replacement(&named.table, &erasures);
+                named.erasures.invalidate_erased_cache();
+                joined
+            })
+        })
+    }
+}
+
+impl NamedParts {
+    /// Returns the range of record ids that a new log restores from the table, if the old log's records follow from the
+    /// id `end` on. The range is empty unless the cleanup policy is `compact`.
+    fn ids_to_restore(&self, end: u64) -> Result<Range<u64>, Error> {
+        let named = &self.named;
+        let Some(before) = TransId::new(end) else { return Ok(end..end) };
+        if named.settings().cleanup != CleanupPolicy::Compact {
+            return Ok(end..end);
+        }
+        // A record that is being erased must not be restored.
+        let erased =
+            named.erasures.all()?.iter().flat_map(ErasureRequest::record_ids).filter(|id| *id < end).max();
+        let first = refill::first_without_hole(&named.table_store(), before)?.get();
+        Ok(first.max(erased.map_or(0, |id| id + 1))..end)
+    }
+
+    /// Registers a renumbered log with the store, if one is marked as joining, and adopts its renumbered erasure
+    /// requests.
+    fn join_table(&self) -> Result<(), Error> {
+        let NamedParts { named, output } = self;
+        let Some(erasures) = named.erasures.joining_requests()? else { return Ok(()) };
+        named.node.ownership.ensure_owner()?;
+        named.merge_with_store()?;
+        output.without_sealer(|| {
+            let (plan, store, log) = output.plan_store_and_log()?;
+            let mut chain = ManifestChain::of(&store);
+            chain.refresh()?;
+            Origin::of(&mut chain)?.expect_whole()?;
+            // The ids before the new log's first record look like trimmed unsealed records, although the store has
+            // them. So the apparent loss is accepted.
+            let sealed = log.consumer_status(SEALER)?.and_then(|sealer| sealer.position);
+            let mut continuation = Continuation::default();
+            continuation.from = Some(TransId::after(sealed).max(log.first_id()));
+            continuation.accepts_loss = true;
+            continue_store(&plan, &log, &store, continuation)
+        })?;
+        named.erasures.update(|requests| {
+            *requests = erasures;
+            Ok(())
+        })?;
+        named.node.dir.finish_log_replacement(&named.table)?;
+        output.wake();
+        Ok(output.refresh()?)
+    }
+}
+
+/// Translates the record ids of erasure requests from the `old` log to the `new` one.
+fn renumber_erasures(
+    requests: &mut [ErasureRequest],
+    joint: JoinPoint,
+    old: &Reader,
+    new: &Reader,
+) -> Result<(), Error> {
+    for request in requests {
+        request.renumber(old, joint)?;
+        request.bind_to_log(new);
+    }
+    Ok(())
+}
+
+fn warn_about_skipped_records(stream: &str, old: &Log, new: &RenumberedLog) -> Result<(), Error> {
+    for consumer in old.consumers()?.iter().filter(|consumer| !is_sealer(old.reader(), &consumer.name)) {
+        let next = TransId::after(consumer.position).max(old.first_id());
+        let first = if new.has_restored_prefix() { new.log().first_id() } else { new.first };
+        if next < first && next <= new.first {
+            let consumer = &consumer.name;
+            let records = first.get() - next.get();
+            tracing::warn!(
+                stream,
+                consumer,
+                records,
+                "records that it has not read are only in the table from now on"
+            );
+        }
+    }
+    Ok(())
+}

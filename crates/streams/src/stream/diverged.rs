@@ -1,0 +1,133 @@
+//! Recovers the records of a diverged log: the local log that was set aside when its stream was restored from the
+//! journal.
+//!
+//! A server that acknowledges from its disk may have records that never reached the bucket, while its successor has
+//! written other records under the same ids. Both sets are kept: the local records are appended again, with new ids.
+
+use std::borrow::Cow;
+
+use chunk_store::{ManifestChain, Origin};
+use quantity::counted;
+use rtrans::{AppendKey, Batch, Likeness, Reader, RecordRef, TransId, TypeNo};
+use sealer::Stamp;
+use sha2::{Digest, Sha256};
+
+use crate::error::Error;
+use crate::log::index_entry::IndexEntry;
+use crate::node::name::SEALER;
+use crate::stream::Stream;
+use crate::stream::erasure_requests::ErasureRequest;
+
+impl Stream {
+    /// Appends the records that only the diverged log has, and carries over its metadata and erasures. Safe to retry
+    /// after a crash, because each append has an idempotency key.
+    pub(crate) fn recover_diverged_log(&self) -> Result<(), Error> {
+        let named = &self.own()?.named;
+        let (metadata, erasures, location) = named.node.dir.open_diverged::<ErasureRequest>(&named.table)?;
+        named.merge_with_store()?;
+        let removed = || Error::Superseded("it was removed after this directory was copied".to_owned());
+        let merged = metadata
+            .merge(Some(&named.metadata()))
+            .filter(|merged| merged.id == named.metadata().id)
+            .ok_or_else(removed)?;
+        named.update_metadata(|current, _| *current = merged)?;
+        let old = location.open_reader()?;
+        let log = self.log().writer()?;
+        let diverged_at = first_diverged(&old, log.reader())?;
+        let mut erased: Vec<u64> = erasures.iter().flat_map(ErasureRequest::record_ids).collect();
+        erased.sort_unstable();
+        let mut chain = ManifestChain::of(&named.table_store());
+        chain.refresh()?;
+        let sealer = TransId::after(old.consumer_status(SEALER)?.and_then(|sealer| sealer.position));
+        let unsealed = Origin::of(&mut chain)?.first_unsealed(&old).unwrap_or(sealer);
+        let keyed_appends = log.keyed_appends()?;
+        let mut count = 0;
+        let mut end = None;
+        for batch in old.batches(diverged_at.max(unsealed).max(old.first_id())..old.next_id()) {
+            let batch = batch?;
+            let key = recovery_key(&old, batch.first());
+            if keyed_appends.iter().any(|append| append.key == key) {
+                continue;
+            }
+            let records = batch
+                .records()
+                .filter(|record| erased.binary_search(&record.id.get()).is_err())
+                .map(|record| self.reassign_offset(record, &mut end))
+                .collect::<Result<Vec<_>, _>>()?;
+            let mut copy = Batch::new().key(key);
+            for (type_no, bytes) in &records {
+                copy = copy.push(*type_no, bytes);
+            }
+            count += log.append_batch(&copy)?.count;
+        }
+        if count > 0 {
+            let records = counted(count, "record");
+            tracing::warn!(
+                stream = named.name,
+                "the journal lacked {records} of this directory, which follow under new numbers"
+            );
+        }
+        // The journal may have missed an erasure too. Records before the divergence have the same ids in both logs.
+        erased.retain(|record| *record < diverged_at.get());
+        named.erasures.add(erased, log.reader())
+    }
+
+    /// Reassigns a record the next offset of its partition, because its original offset may be taken by now. `end`
+    /// caches the next offsets between calls.
+    fn reassign_offset<'r>(
+        &self,
+        record: RecordRef<'r>,
+        end: &mut Option<IndexEntry>,
+    ) -> Result<(TypeNo, Cow<'r, [u8]>), Error> {
+        let Some(Stamp { partition, .. }) = Stamp::of(record.type_no, record.bytes) else {
+            return Ok((record.type_no, record.bytes.into()));
+        };
+        let end = match end {
+            Some(end) => end,
+            none => {
+                let topic = self.topic()?;
+                none.insert(topic.entry_at(topic.ids().end)?)
+            }
+        };
+        let stamp = end.next_stamp(partition);
+        let mut bytes = record.bytes.to_vec();
+        stamp.put_on(&mut bytes);
+        end.set_offset(partition, stamp.count + 1);
+        Ok((record.type_no, bytes.into()))
+    }
+}
+
+/// Finds by binary search the first record of `old` that `new` does not have under the same id. Returns the very first
+/// id if the logs share no record.
+fn first_diverged(old: &Reader, new: &Reader) -> Result<TransId, Error> {
+    let mut low = old.first_id().get();
+    let mut high = old.next_id().min(new.next_id()).get();
+    if low >= high {
+        // The id ranges do not overlap, so the last record of the lower range decides whether the logs share a history.
+        if let Some(last) = TransId::new(high - 1)
+            && new.look(old.place(last))? == Likeness::Same
+        {
+            return Ok(last.next());
+        }
+        return Ok(TransId::FIRST);
+    }
+    let first = low;
+    while low < high
+        && let Some(middle) = TransId::new(low.midpoint(high))
+    {
+        if new.look(old.place(middle))? == Likeness::Same {
+            low = middle.get() + 1;
+        } else {
+            high = middle.get();
+        }
+    }
+    match TransId::new(low) {
+        Some(id) if low > first => Ok(id),
+        _ => Ok(TransId::FIRST),
+    }
+}
+
+fn recovery_key(old: &Reader, first: TransId) -> AppendKey {
+    let digest = Sha256::digest(format!("stray {}", old.place(first)));
+    AppendKey { key: digest.first_chunk().copied().unwrap_or_default(), digest: 0 }
+}

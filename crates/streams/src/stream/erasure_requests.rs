@@ -1,0 +1,299 @@
+//! `Erasures`: the unfinished erasure requests of one stream, persisted in its data directory.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, OnceLock};
+use std::time::Duration;
+
+use host::locked;
+use rtrans::{Likeness, Place, Reader, TransId};
+use serde::{Deserialize, Serialize};
+
+use crate::error::Error;
+use crate::log::renumbering::IdShift;
+use crate::node::dir::StreamsDir;
+
+/// One erasure request and its progress.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct ErasureRequest {
+    /// The number of records in the original request.
+    pub(super) count: u64,
+    /// The sorted ids of the records whose rows may still be in the table.
+    pub(super) records: Vec<u64>,
+    /// The ids of the records that have been removed from the table. They are kept because a store that was restored or
+    /// lost manifests may seal them from the log again.
+    #[serde(default)]
+    pub(super) taken_out: Vec<u64>,
+    /// The timeline of the request's last record in the log. It distinguishes these records from later ones that reuse
+    /// their ids.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) timeline: Option<u64>,
+    /// Whether this process has verified that the table does not contain the records.
+    #[serde(skip)]
+    pub(super) is_checked: bool,
+    /// The manifest epoch that began after the rows were removed. Cleared once the replaced files and their cached
+    /// copies are deleted.
+    pub(super) epoch: Option<u64>,
+    /// An upper limit on the ids of the request's records in the log. `None` once they have been trimmed from the log.
+    pub(super) last_in_log: Option<u64>,
+    /// Whether a Kafka connection is reading the records that the trim would remove. Persisted, so that they are kept
+    /// after a restart too.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_read: bool,
+    /// The monotonic time since which no new snapshot contains the rows.
+    #[serde(skip)]
+    pub(super) unseen_since: Duration,
+}
+
+#[derive(Debug)]
+pub(super) struct Erasures {
+    dir: Arc<StreamsDir>,
+    table: String,
+    /// `None` until the requests are loaded. Locked while they are written.
+    requests: Mutex<Option<Vec<ErasureRequest>>>,
+    pub(super) obstacles: Mutex<ErasureObstacles>,
+    /// Whether erased rows may have reappeared in the table. Snapshots fail while this is set.
+    rows_may_have_reappeared: AtomicBool,
+    erased_cache: Mutex<ErasedCache>,
+}
+
+/// The ids that readers skip. Each change installs a new cell, so a reader that fills an old one caches nothing stale.
+type ErasedCache = Arc<OnceLock<Arc<[u64]>>>;
+
+/// What kept the erasures from finishing at the last step.
+#[derive(Clone, Debug, Default)]
+pub(super) struct ErasureObstacles {
+    pub(super) failure: Option<String>,
+    pub(super) log_blocked_by: Option<String>,
+    /// The monotonic time at which the last replaced file will be deleted.
+    pub(super) files_deleted_at: Option<Duration>,
+}
+
+/// The records that must be neither served nor sealed again.
+#[derive(Debug)]
+pub(super) struct ErasedIds {
+    /// The ids in the unfinished requests, sorted.
+    pub(super) ids: Vec<u64>,
+    /// Any record up to this id may have been erased too, by a request that this directory does not have. 0 if there is
+    /// none.
+    pub(super) unknown_upto: u64,
+}
+
+/// The point at which a log continues a table, and the mapping between their record ids.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct JoinPoint {
+    /// From this record on, the table has the log's records under shifted ids. Earlier records have the same ids in
+    /// both.
+    pub(super) start: TransId,
+    pub(super) shift: IdShift,
+    /// The last record id in the table when the log joined it.
+    pub(super) sealed: u64,
+    /// Whether the log has only just been allowed to continue the table.
+    pub(super) is_new: bool,
+}
+
+impl JoinPoint {
+    /// Creates the join point for a log that continues a table from now on. The record `in_log` gets the id `in_table`.
+    pub(super) fn new(in_log: TransId, in_table: TransId) -> JoinPoint {
+        let shift = IdShift { old: in_log, new: in_table };
+        JoinPoint { start: in_log, shift, sealed: in_table.get() - 1, is_new: true }
+    }
+}
+
+impl Erasures {
+    pub(super) fn new(dir: &Arc<StreamsDir>, table: &str) -> Erasures {
+        Erasures {
+            dir: Arc::clone(dir),
+            table: table.to_owned(),
+            requests: Mutex::default(),
+            obstacles: Mutex::default(),
+            rows_may_have_reappeared: AtomicBool::new(false),
+            erased_cache: Mutex::default(),
+        }
+    }
+
+    pub(super) fn all(&self) -> Result<Vec<ErasureRequest>, Error> {
+        let mut cached = locked(&self.requests);
+        let requests = match cached.take() {
+            Some(requests) => requests,
+            None => self.dir.erasures(&self.table)?,
+        };
+        Ok(cached.insert(requests).clone())
+    }
+
+    /// Updates the requests durably, and drops the finished ones. After an error, the requests are reloaded from disk
+    /// at their next use.
+    pub(super) fn update(
+        &self,
+        change: impl FnOnce(&mut Vec<ErasureRequest>) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        let mut cached = locked(&self.requests);
+        let before = match cached.take() {
+            Some(requests) => requests,
+            None => self.dir.erasures(&self.table)?,
+        };
+        let mut requests = before.clone();
+        change(&mut requests)?;
+        requests.retain(|request| request.is_in_files() || request.is_in_log() || request.is_unchecked());
+        if requests != before {
+            self.invalidate_erased_cache();
+            self.dir.save_erasures(&self.table, &requests)?;
+        }
+        *cached = Some(requests);
+        Ok(())
+    }
+
+    /// Adds a request to erase `records`, which are sorted ids in `log`.
+    pub(super) fn add(&self, records: Vec<u64>, log: &Reader) -> Result<(), Error> {
+        let mut request = ErasureRequest::new(records);
+        request.bind_to_log(log);
+        self.update(|requests| {
+            requests.push(request);
+            Ok(())
+        })
+    }
+
+    /// Adds a request to trim all records up to `last` from the log, because it is unknown which of them were erased.
+    pub(super) fn purge_log_upto(&self, last: u64) -> Result<(), Error> {
+        self.update(|requests| {
+            requests.push(ErasureRequest { last_in_log: Some(last), ..ErasureRequest::default() });
+            Ok(())
+        })
+    }
+
+    /// Makes the erasures recheck the table, because records are about to be sealed a second time. If erased rows could
+    /// reappear, snapshots fail until the check is done.
+    pub(super) fn require_table_check(&self) -> Result<(), Error> {
+        self.update(|requests| {
+            for request in requests {
+                request.is_checked = false;
+                self.rows_may_have_reappeared.fetch_or(request.is_unchecked(), Ordering::SeqCst);
+            }
+            Ok(())
+        })
+    }
+
+    pub(super) fn mark_table_checked(&self) {
+        self.rows_may_have_reappeared.store(false, Ordering::SeqCst);
+    }
+
+    /// Fails while erased rows may have reappeared in the table. Does not block.
+    pub(super) fn ensure_table_checked(&self) -> Result<(), Error> {
+        if self.rows_may_have_reappeared.load(Ordering::SeqCst) {
+            return Err(Error::Unavailable(
+                "records were sealed again, and the erased ones are being taken out".to_owned(),
+            ));
+        }
+        Ok(())
+    }
+
+    /// Returns the records that must never get a row again.
+    pub(super) fn erased_ids(&self) -> Result<ErasedIds, Error> {
+        Ok(collect_erased_ids(&self.all()?))
+    }
+
+    /// Like [`Erasures::erased_ids`], but with the ids of the log that readers currently see, which may be a
+    /// renumbered one.
+    pub(super) fn erased_ids_in_current_log(&self) -> Result<ErasedIds, Error> {
+        let requests = match self.joining_requests()? {
+            Some(requests) => requests,
+            None => self.all()?,
+        };
+        Ok(collect_erased_ids(&requests))
+    }
+
+    pub(super) fn erased_cache(&self) -> ErasedCache {
+        Arc::clone(&locked(&self.erased_cache))
+    }
+
+    pub(super) fn invalidate_erased_cache(&self) {
+        *locked(&self.erased_cache) = ErasedCache::default();
+    }
+
+    /// Returns the renumbered requests if the stream's log is joining, which means that the store may not know that log
+    /// yet.
+    pub(super) fn joining_requests(&self) -> Result<Option<Vec<ErasureRequest>>, Error> {
+        self.dir.replacement_erasures(&self.table)
+    }
+
+    /// Returns the error of the last erasure step. Does not block.
+    pub(super) fn failure(&self) -> Option<String> {
+        locked(&self.obstacles).failure.clone()
+    }
+}
+
+fn collect_erased_ids(requests: &[ErasureRequest]) -> ErasedIds {
+    let mut ids: Vec<u64> = requests.iter().flat_map(ErasureRequest::record_ids).collect();
+    ids.sort_unstable();
+    let without_ids = requests.iter().filter(|request| request.record_ids().next().is_none());
+    let unknown_upto = without_ids.filter_map(|request| request.last_in_log).max().unwrap_or(0);
+    ErasedIds { ids, unknown_upto }
+}
+
+impl ErasureRequest {
+    /// Creates a request to erase `records`, which must be sorted.
+    pub(super) fn new(records: Vec<u64>) -> ErasureRequest {
+        ErasureRequest {
+            count: records.len() as u64,
+            last_in_log: records.last().copied(),
+            records,
+            ..ErasureRequest::default()
+        }
+    }
+
+    pub(super) fn record_ids(&self) -> impl Iterator<Item = u64> {
+        self.records.iter().chain(&self.taken_out).copied()
+    }
+
+    /// Records the timeline in `log` that the request's ids refer to.
+    pub(super) fn bind_to_log(&mut self, log: &Reader) {
+        self.timeline = self.record_ids().max().and_then(TransId::new).map(|last| log.place(last).timeline());
+    }
+
+    /// Translates the request's ids from the `old` log to the table's numbering. A record that is in neither the log
+    /// nor the table is dropped, because its id will be reused for another record.
+    pub(super) fn renumber(&mut self, old: &Reader, joint: JoinPoint) -> Result<(), Error> {
+        let last = self.record_ids().max().and_then(TransId::new);
+        let end = old.next_id().get() - 1;
+        let (in_log, in_table) = match last.zip(self.timeline) {
+            Some((last, timeline)) => match old.look(Place::new(last, timeline))? {
+                Likeness::Same => (last.get().min(end), joint.sealed),
+                Likeness::Until(shared) => (shared.map_or(0, TransId::get), joint.sealed),
+                Likeness::Other => (0, joint.sealed),
+            },
+            None if joint.is_new => (end, joint.sealed),
+            // An earlier version wrote the request, and already used the table's ids.
+            None => (0, u64::MAX),
+        };
+        let is_shifted = |id| (joint.start.get()..=in_log).contains(&id);
+        let translate = |id: &u64| {
+            if is_shifted(*id) { Some(joint.shift.apply(*id)) } else { (*id <= in_table).then_some(*id) }
+        };
+        for ids in [&mut self.records, &mut self.taken_out] {
+            *ids = ids.iter().filter_map(translate).collect();
+            ids.sort_unstable();
+        }
+        self.last_in_log = self
+            .last_in_log
+            .map(|last| last.min(end))
+            .filter(|last| joint.shift.is_zero() || *last >= joint.start.get())
+            .map(|last| joint.shift.apply(last));
+        Ok(())
+    }
+
+    pub(super) fn is_in_table(&self) -> bool {
+        !self.records.is_empty()
+    }
+
+    pub(super) fn is_unchecked(&self) -> bool {
+        !self.is_checked && !self.taken_out.is_empty()
+    }
+
+    pub(super) fn is_in_files(&self) -> bool {
+        self.is_in_table() || self.epoch.is_some()
+    }
+
+    pub(super) fn is_in_log(&self) -> bool {
+        self.last_in_log.is_some()
+    }
+}

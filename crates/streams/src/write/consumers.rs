@@ -1,0 +1,157 @@
+//! Changes to consumers and consumer groups.
+
+use std::future::ready;
+
+use futures_util::FutureExt;
+
+use crate::error::{Completion, Error, blocking};
+use crate::log::group_name::consumer_for_group;
+use crate::log::read::StartPosition;
+use crate::log::record_ref::RecordRef;
+use crate::log::state::LogState;
+use crate::stream::Stream;
+use crate::stream::offsets::{GroupCommitted, GroupPosition, OffsetCommit};
+use crate::write::{Change, WritePermit};
+
+/// Creates a consumer with this name and start position, unless it exists. The response says whether it is new.
+#[derive(Clone, Debug)]
+pub struct CreateConsumer(pub String, pub StartPosition);
+
+/// Moves the position of a consumer, forwards or backwards.
+#[derive(Clone, Debug)]
+pub struct Commit {
+    /// The name of the consumer.
+    pub consumer: String,
+    /// If this record was rolled back since it was read, the position becomes the last record that was kept.
+    pub position: RecordRef,
+    /// Whether the caller may move a sealer or a relay. A trim would delete the records that they skip.
+    pub may_administer: bool,
+}
+
+/// The response to a [`Commit`].
+#[derive(Clone, Debug)]
+pub struct Committed {
+    /// Whether the commit created the consumer.
+    pub is_new: bool,
+    /// The state of the log, including this consumer.
+    pub state: LogState,
+}
+
+/// Removes a consumer.
+#[derive(Clone, Debug)]
+pub struct RemoveConsumer(pub String);
+
+/// Commits the offsets of a consumer group for some partitions of a stream.
+#[derive(Clone, Debug)]
+pub struct CommitGroup {
+    /// The name of the group.
+    pub group: String,
+    /// The new offsets.
+    pub offsets: Vec<OffsetCommit>,
+}
+
+/// Stores the membership state of a consumer group, or deletes it with `None`. The bytes are opaque to this crate.
+#[derive(Clone, Debug)]
+pub struct StoreMembers(pub String, pub Option<Vec<u8>>);
+
+/// Deletes a consumer group and its offsets in all streams. The response says whether the group existed.
+#[derive(Clone, Debug)]
+pub struct RemoveGroup(pub String);
+
+impl Change for CreateConsumer {
+    type Response = bool;
+
+    fn begin(
+        self,
+        permit: WritePermit,
+    ) -> impl Future<Output = Result<Completion<Self::Response>, Error>> + Send {
+        permit.run_blocking(move |stream| {
+            let CreateConsumer(name, start) = self;
+            let opened = stream.log().opened()?;
+            opened.consumers.create(&opened.reader, &name, start)
+        })
+    }
+}
+
+impl Change for Commit {
+    type Response = Committed;
+
+    fn begin(
+        self,
+        permit: WritePermit,
+    ) -> impl Future<Output = Result<Completion<Self::Response>, Error>> + Send {
+        // All steps run on one thread, because every thread switch adds to the latency of a commit.
+        permit.run_blocking(move |stream| {
+            if !self.may_administer && stream.is_internal_consumer(&self.consumer) {
+                return Err(Error::InternalConsumer(self.consumer));
+            }
+            let is_new = commit(stream, &self.consumer, self.position)?;
+            Ok(Committed { is_new, state: stream.state_for_consumer(&self.consumer)? })
+        })
+    }
+}
+
+impl Change for RemoveConsumer {
+    type Response = ();
+
+    fn begin(
+        self,
+        permit: WritePermit,
+    ) -> impl Future<Output = Result<Completion<Self::Response>, Error>> + Send {
+        permit.run_blocking(move |stream| stream.remove_consumer(&self.0))
+    }
+}
+
+impl Change for CommitGroup {
+    type Response = GroupCommitted;
+
+    fn begin(
+        self,
+        permit: WritePermit,
+    ) -> impl Future<Output = Result<Completion<Self::Response>, Error>> + Send {
+        let streams = permit.streams.clone();
+        permit.run_blocking(move |stream| {
+            if self.offsets.iter().any(|offset| offset.position != GroupPosition::Unset) {
+                streams.register_group(&self.group)?;
+            }
+            stream.commit_offsets(&self.group, self.offsets)
+        })
+    }
+}
+
+impl Change for StoreMembers {
+    type Response = ();
+
+    fn begin(
+        self,
+        permit: WritePermit,
+    ) -> impl Future<Output = Result<Completion<Self::Response>, Error>> + Send {
+        let StoreMembers(group, members) = self;
+        let save =
+            move || permit.streams.node()?.dir.save_members(&consumer_for_group(&group), members.as_deref());
+        ready(Ok(blocking(save).boxed()))
+    }
+}
+
+impl Change for RemoveGroup {
+    type Response = bool;
+
+    fn begin(
+        self,
+        permit: WritePermit,
+    ) -> impl Future<Output = Result<Completion<Self::Response>, Error>> + Send {
+        ready(Ok(blocking(move || permit.streams.remove_group(&self.0)).boxed()))
+    }
+}
+
+fn commit(stream: &Stream, consumer: &str, position: RecordRef) -> Result<bool, Error> {
+    let opened = stream.log().opened()?;
+    let is_new = opened.consumers.commit(
+        (&opened.reader, opened.was_replaced_externally),
+        consumer,
+        position,
+        &stream.log().clock,
+    )?;
+    stream.delete_offsets_file(consumer)?;
+    Ok(is_new)
+}

@@ -1,0 +1,74 @@
+//! Changes that delete records from a log: trims, rollbacks and log retention.
+
+use crate::error::{Completion, Error};
+use crate::log::group_name::ensure_not_used_by_kafka;
+use crate::log::retention::LogRetention;
+use crate::log::trim::{Trim, Trimmed, Truncate, trim, truncate};
+use crate::stream::Stream;
+use crate::write::{Change, Preconditions, WritePermit};
+
+/// Overrides a log's retention, and applies it. The override lasts until the process ends or the settings change.
+#[derive(Clone, Debug)]
+pub struct OverrideLogRetention(pub Vec<LogRetention>);
+
+impl Change for Trim {
+    type Response = Trimmed;
+
+    fn begin(
+        self,
+        permit: WritePermit,
+    ) -> impl Future<Output = Result<Completion<Self::Response>, Error>> + Send {
+        permit.run_blocking(move |stream| {
+            if !self.force {
+                stream.ensure_not_compacted()?;
+            }
+            trim(&stream.writer_for_trim()?, &self)
+        })
+    }
+}
+
+impl Change for Truncate {
+    type Response = Trimmed;
+
+    fn preconditions(&self) -> Preconditions {
+        Preconditions { rolls_back: true, ..Preconditions::default() }
+    }
+
+    async fn begin(self, permit: WritePermit) -> Result<Completion<Self::Response>, Error> {
+        let offset_assignment_lock = permit.stream()?.lock_offset_assigner().await;
+        let roll_back = move |stream: &Stream| {
+            let writer = stream.log().writer()?;
+            let _offset_assignment_lock = offset_assignment_lock;
+            if stream.named().is_some() && !self.force {
+                ensure_not_used_by_kafka(writer.reader())?;
+            }
+            let old_next_id = writer.next_id();
+            let consumers = writer.consumers()?;
+            let trimmed = stream.with_index_locked(|| -> Result<Trimmed, Error> {
+                let before = writer.reader().moment();
+                let trimmed = truncate(&writer, self)?;
+                stream.log().handle_rollback(&writer, before)?;
+                Ok(trimmed)
+            })?;
+            // A group's partition offsets may now be beyond the end of the log, even if its consumer position is not.
+            for consumer in &consumers {
+                if writer.next_id() < old_next_id {
+                    stream.delete_offsets_file(&consumer.name)?;
+                }
+            }
+            Ok(trimmed)
+        };
+        permit.run_blocking(roll_back).await
+    }
+}
+
+impl Change for OverrideLogRetention {
+    type Response = ();
+
+    fn begin(
+        self,
+        permit: WritePermit,
+    ) -> impl Future<Output = Result<Completion<Self::Response>, Error>> + Send {
+        permit.run_blocking(|stream| stream.override_log_retention(self.0))
+    }
+}

@@ -1,0 +1,123 @@
+//! Changes to the table of a named stream: pins (type overrides), erasures and recovery.
+
+use rtrans::Place;
+use sealer::Pin;
+
+use crate::error::{Completion, Error};
+use crate::stream::Stream;
+use crate::stream::erasure::ErasureProgress;
+use crate::stream::loss::Losses;
+use crate::write::{Change, Preconditions, WritePermit};
+
+/// Cancels the pins that have not been applied to the table yet, and deletes their files. The response lists them.
+#[derive(Clone, Copy, Debug)]
+pub struct CancelPins;
+
+/// Creates the stream if necessary, and sets these pins unless the stream has ever had a record. Existing pins stay. No
+/// rows are ever rewritten, so the change works without the store.
+#[derive(Clone, Debug)]
+pub struct EnsureSchema(pub Vec<Pin>);
+
+/// Starts to erase the records with these ids. The request is durable once acknowledged, even if the store is
+/// unreachable.
+///
+/// With a place (a record id and its timeline) from `Stream::last_place`, the request is rejected if the ids up to that
+/// place may have been reassigned since.
+#[derive(Clone, Debug)]
+pub struct Erase(pub Vec<u64>, pub Option<Place>);
+
+/// Makes a table queryable again after the store has lost files: seals their records again, and gives up the records
+/// that the log no longer has.
+#[derive(Clone, Copy, Debug)]
+pub struct AcceptLoss;
+
+/// Resumes the work on a paused table. The response says whether the table was paused.
+#[derive(Clone, Copy, Debug)]
+pub struct Resume;
+
+impl Change for Resume {
+    type Response = bool;
+
+    fn begin(
+        self,
+        permit: WritePermit,
+    ) -> impl Future<Output = Result<Completion<Self::Response>, Error>> + Send {
+        permit.run_blocking(Stream::resume)
+    }
+}
+
+/// A pin completes when the table has the new type.
+impl Change for Pin {
+    type Response = ();
+
+    fn preconditions(&self) -> Preconditions {
+        Preconditions { creates_stream: true, writes_to_store: true, ..Preconditions::default() }
+    }
+
+    fn begin(
+        self,
+        permit: WritePermit,
+    ) -> impl Future<Output = Result<Completion<Self::Response>, Error>> + Send {
+        permit.run_blocking(|stream| stream.pin(self))
+    }
+}
+
+impl Change for EnsureSchema {
+    type Response = ();
+
+    fn preconditions(&self) -> Preconditions {
+        Preconditions { creates_stream: true, ..Preconditions::default() }
+    }
+
+    fn begin(
+        self,
+        permit: WritePermit,
+    ) -> impl Future<Output = Result<Completion<Self::Response>, Error>> + Send {
+        permit.run_blocking(|stream| stream.ensure_schema(self.0))
+    }
+}
+
+impl Change for CancelPins {
+    type Response = Vec<Pin>;
+
+    fn preconditions(&self) -> Preconditions {
+        Preconditions { writes_to_store: true, ..Preconditions::default() }
+    }
+
+    fn begin(
+        self,
+        permit: WritePermit,
+    ) -> impl Future<Output = Result<Completion<Self::Response>, Error>> + Send {
+        permit.run_blocking(Stream::cancel_pins)
+    }
+}
+
+impl Change for Erase {
+    type Response = ErasureProgress;
+
+    fn begin(
+        self,
+        permit: WritePermit,
+    ) -> impl Future<Output = Result<Completion<Self::Response>, Error>> + Send {
+        let Erase(ids, last_place) = self;
+        permit.run_blocking(move |stream| {
+            stream.begin_erasure(ids, last_place)?;
+            stream.erasure_progress_blocking()
+        })
+    }
+}
+
+impl Change for AcceptLoss {
+    type Response = Losses;
+
+    fn preconditions(&self) -> Preconditions {
+        Preconditions { writes_to_store: true, ..Preconditions::default() }
+    }
+
+    fn begin(
+        self,
+        permit: WritePermit,
+    ) -> impl Future<Output = Result<Completion<Self::Response>, Error>> + Send {
+        permit.run_blocking(Stream::accept_loss)
+    }
+}
