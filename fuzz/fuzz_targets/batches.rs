@@ -2,18 +2,18 @@
 
 #![no_main]
 
-use intake::{Bulk, Format};
+use intake::{BulkRequest, Format};
 
 const BYTES_MAX: usize = 1 << 20;
 
 libfuzzer_sys::fuzz_target!(|input: &[u8]| {
-    if let Ok(bulk) = Bulk::read(input, Some("a-2026.03.01"), BYTES_MAX) {
+    if let Ok(bulk) = BulkRequest::parse(input, Some("a-2026.03.01"), BYTES_MAX) {
         let records: usize = bulk.batches.iter().map(|batch| count(&batch.lines)).sum();
         assert_eq!(records, bulk.items.iter().filter(|item| item.record.is_ok()).count());
     }
     let each = "a.b".parse().expect("it is a path");
     let lines = intake::lines(input, Format::Json.into(), BYTES_MAX);
-    if let Ok(elements) = lines.and_then(|lines| intake::elements(&lines, &each, BYTES_MAX)) {
+    if let Ok(elements) = lines.and_then(|lines| intake::unwrap_batches(&lines, &each, BYTES_MAX)) {
         count(&elements);
     }
 });

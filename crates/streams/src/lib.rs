@@ -16,7 +16,9 @@ mod catalog;
 mod condition;
 mod error;
 mod file_check;
+pub(crate) mod journal;
 mod log;
+pub(crate) mod metadata;
 mod node;
 mod output;
 mod panic_guard;
@@ -27,8 +29,18 @@ mod task;
 mod threads;
 mod write;
 
+pub use crate::journal::JournalSettings;
 pub use crate::log::group_name::{consumer_for_group, is_group_consumer};
-pub use crate::node::own_files::ensure_no_foreign_entries;
+pub use crate::metadata::defaults::{RetentionRule, StreamDefaults};
+pub use crate::metadata::identity::{ClaimedNamespace, Identity};
+pub use crate::metadata::name::{SEALER, ensure_stream_name, parse_namespace, table_of};
+pub use crate::metadata::own_files::ensure_no_foreign_entries;
+pub use crate::metadata::ownership::{Ack, Endpoints, IfClaimed, Owner};
+pub use crate::metadata::settings::{
+    CleanupPolicy, EffectiveSettings, Setting, SettingSource, SettingView, parse_partitions,
+};
+pub use crate::metadata::store::folders_of_tables;
+pub use crate::node::standby::{OwnerStatus, Standby, StartRole};
 pub use crate::stream::erased::ErasedRecords;
 pub use catalog::{Catalog, CatalogBucket, Namespace, OpenTable, path_in};
 pub use condition::{Condition, ConditionKind};
@@ -45,16 +57,6 @@ pub use log::state::{ConsumerState, LogState};
 pub use log::trim::{Trim, Trimmed, Truncate, trim, truncate};
 pub use node::NodeConfig;
 pub use node::backup::{BackupReport, back_up};
-pub use node::defaults::{RetentionRule, StreamDefaults};
-pub use node::identity::{ClaimedNamespace, Identity};
-pub use node::journal::JournalSettings;
-pub use node::journal::standby::{OwnerStatus, Standby, StartRole};
-pub use node::metadata_store::folders_of_tables;
-pub use node::name::{SEALER, ensure_stream_name, parse_namespace, table_of};
-pub use node::ownership::{Ack, Endpoints, IfClaimed, Owner};
-pub use node::settings::{
-    CleanupPolicy, EffectiveSettings, Setting, SettingSource, SettingView, parse_partitions,
-};
 pub use node::table_cache::TableCache;
 pub use output::{Backlog, Output, OutputEvent, OutputSettings, PlanSource, SealingMode, StoreSpace};
 pub use panic_guard::catch_panic;

@@ -16,9 +16,9 @@ use crate::args::serve::{KafkaAddress, ServeArguments};
 use crate::process::exit::{CommandError, CommandResult};
 use crate::process::input::{display_name, read_secrets};
 use crate::reports::served_log::socket_address;
-use crate::server::access_keys::{AccessKeys, FILE_BYTES_MAX};
-use crate::server::certificate;
-use crate::server::token::Tokens;
+use crate::server::auth::access_keys::{AccessKeys, FILE_BYTES_MAX};
+use crate::server::auth::certificate;
+use crate::server::auth::token::Tokens;
 use crate::terminal::notes::Notes;
 
 const KAFKA_PORT: u16 = 9092;

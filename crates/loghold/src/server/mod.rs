@@ -1,32 +1,21 @@
 //! `loghold serve`: the server's startup, main loop and shutdown. The server owns the streams and a hold (chunk cache),
 //! and translates HTTP, S3, Kafka and command-line requests into calls on them.
 
-mod access_keys;
-mod certificate;
+pub(crate) mod auth;
+pub(crate) mod chunks;
 mod config;
 mod control_socket;
-mod endpoints;
+pub(crate) mod failover;
 mod http;
-mod jobs;
 mod kafka;
+pub(crate) mod limits;
 mod listeners;
-mod location;
 mod mounts;
-mod peers;
-mod permissions;
 mod proxy;
-mod proxy_client;
 mod query;
-mod rejections;
-mod reserved_bytes;
 mod s3;
-mod single_logs;
-mod standby;
 mod state;
 mod supervisor;
-mod timeouts;
-mod token;
-mod worker;
 
 use std::io::{IsTerminal, stderr};
 use std::net::SocketAddr;
@@ -53,8 +42,10 @@ use crate::process::runtime::{server_runtime, spawn_detached};
 use crate::process::secrets::redact_urls;
 use crate::process::stop_signal::{Signals, StopSignal, wait_closed};
 use crate::server::config::ServerConfig;
+use crate::server::config::location;
+use crate::server::failover::StartupAction;
+use crate::server::limits::timeouts;
 use crate::server::listeners::{PerPort, Sockets};
-use crate::server::standby::StartupAction;
 use crate::server::state::ServerState;
 use crate::server::supervisor::Supervisor;
 use crate::terminal::notes::Notes;
@@ -117,8 +108,8 @@ fn start(runtime: &Runtime) -> CommandResult<Exit> {
         tracing::warn!("{warning}");
     }
     let (may_stand_by, mut promoted) =
-        match standby::wait_for_ownership(&config, runtime, |sockets| report_startup(&config, sockets)) {
-            Err(error) => return standby::handle_startup_error(error, None, &config, runtime),
+        match failover::wait_for_ownership(&config, runtime, |sockets| report_startup(&config, sockets)) {
+            Err(error) => return failover::handle_startup_error(error, None, &config, runtime),
             Ok(StartupAction::Start { may_stand_by }) => (may_stand_by, None),
             Ok(StartupAction::Failover(promoted)) => (true, Some(promoted)),
             Ok(StartupAction::Exit(exit)) => return Ok(exit),
@@ -126,7 +117,7 @@ fn start(runtime: &Runtime) -> CommandResult<Exit> {
     let sockets = promoted.as_mut().and_then(|promoted| promoted.sockets.take());
     let (supervisor, sockets) = match Supervisor::start(Arc::clone(&config), sockets, runtime.handle()) {
         Err(error) if may_stand_by && location::is_namespace_conflict(&error) => return Err(restart()),
-        Err(error) => return standby::handle_startup_error(error, promoted, &config, runtime),
+        Err(error) => return failover::handle_startup_error(error, promoted, &config, runtime),
         Ok(started) => started,
     };
     let is_socket_activated = sockets.is_socket_activated;

@@ -17,16 +17,16 @@ use crate::operations::operation::OperationContext;
 use crate::process::secrets::redact_urls;
 use crate::process::stop_signal::Cancellation;
 use crate::reports::table::{PlannedTable, StreamRow, StreamsReport};
-use crate::server::certificate;
+use crate::server::auth::certificate;
+use crate::server::auth::permissions::Scope;
+use crate::server::chunks::jobs::JobState;
+use crate::server::chunks::worker::Worker;
 use crate::server::config::ServerConfig;
-use crate::server::jobs::JobState;
+use crate::server::config::single_logs::SingleLogs;
+use crate::server::limits::rejections::{ClientInfo, RejectionStats};
 use crate::server::listeners::Credentials;
-use crate::server::permissions::Scope;
 use crate::server::query::QueryPool;
-use crate::server::rejections::{ClientInfo, RejectionStats};
 use crate::server::s3::S3State;
-use crate::server::single_logs::SingleLogs;
-use crate::server::worker::Worker;
 use crate::terminal::notes::Notes;
 
 /// The interval of the periodic checks of followers, idle query engines and the catalog.

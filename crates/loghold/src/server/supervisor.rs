@@ -13,17 +13,17 @@ use tokio::runtime::Handle;
 use tokio::sync::watch;
 
 use crate::process::exit::CommandResult;
+use crate::server::chunks::jobs::{Job, JobState};
+use crate::server::chunks::worker::Worker;
 use crate::server::config::ServerConfig;
+use crate::server::config::location;
+use crate::server::config::single_logs::SingleLogs;
 use crate::server::control_socket::ControlSocket;
-use crate::server::endpoints::advertised_endpoints;
 use crate::server::http::HttpApi;
-use crate::server::jobs::{Job, JobState};
 use crate::server::listeners::{Credentials, Sockets, listen_log_socket};
-use crate::server::location;
+use crate::server::proxy::endpoints::advertised_endpoints;
 use crate::server::s3::{NamespaceProxy, S3Service};
-use crate::server::single_logs::SingleLogs;
 use crate::server::state::{Reloadable, ServerState};
-use crate::server::worker::Worker;
 use crate::terminal::notes::Notes;
 
 /// The catalog's directory, inside the first data directory. It has the dataset names and the files of snapshots.

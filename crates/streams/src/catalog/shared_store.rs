@@ -14,9 +14,9 @@ use tokio::time::timeout;
 use crate::catalog::namespace::{Contents, Namespace};
 use crate::catalog::sealed::SealedDataset;
 use crate::error::{Error, blocking};
+use crate::metadata::name::table_of;
+use crate::metadata::ownership::{Owner, namespaces};
 use crate::node::Node;
-use crate::node::name::table_of;
-use crate::node::ownership::{Owner, namespaces};
 use crate::registry::Streams;
 
 /// How long a cached listing or owner stays fresh.

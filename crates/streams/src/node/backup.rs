@@ -13,14 +13,14 @@ use sealer::copy_table;
 use serde_json::Value;
 
 use crate::error::Error;
+use crate::journal::is_reconciled;
+use crate::journal::remote_files::RemoteFiles;
 use crate::log::location::LogLocation;
-use crate::node::dir::{STREAMS, StreamsDir};
-use crate::node::identity::{BackupState, ClaimedNamespace, Identity, STORE};
-use crate::node::journal::is_reconciled;
-use crate::node::journal::remote_files::RemoteFiles;
-use crate::node::metadata::StreamMetadata;
-use crate::node::metadata_store::MetadataStore;
-use crate::node::name::SEALER;
+use crate::metadata::StreamMetadata;
+use crate::metadata::dir::{STREAMS, StreamsDir};
+use crate::metadata::identity::{BackupState, ClaimedNamespace, Identity, STORE};
+use crate::metadata::name::SEALER;
+use crate::metadata::store::MetadataStore;
 
 /// How often the copy of a stream is attempted. A retry is needed if the log is trimmed beyond the copied table.
 const ATTEMPTS_MAX: usize = 16;

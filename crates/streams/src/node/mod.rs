@@ -2,18 +2,8 @@
 //! a store for their tables.
 
 pub(crate) mod backup;
-pub(crate) mod defaults;
-pub(crate) mod dir;
 pub(crate) mod disk_space;
-pub(crate) mod identity;
-pub(crate) mod journal;
-mod kafka_files;
-pub(crate) mod metadata;
-pub(crate) mod metadata_store;
-pub(crate) mod name;
-pub(crate) mod own_files;
-pub(crate) mod ownership;
-pub(crate) mod settings;
+pub(crate) mod standby;
 pub(crate) mod table_cache;
 
 use std::path::PathBuf;
@@ -25,13 +15,16 @@ use host::{Clock, Disk, locked};
 use url::Url;
 
 use crate::error::Error;
-use crate::node::defaults::StreamDefaults;
-use crate::node::dir::StreamsDir;
+use crate::journal::{Journal, JournalSettings};
+use crate::metadata::defaults::StreamDefaults;
+use crate::metadata::dir::StreamsDir;
+use crate::metadata::identity::{ClaimedNamespace, Identity, STORE};
+use crate::metadata::own_files;
+use crate::metadata::ownership::{
+    Claim, Endpoints, IfClaimed, JournalGuarantee, Ownership, last_claim_number,
+};
+use crate::metadata::store::MetadataStore;
 use crate::node::disk_space::{DiskSpace, store_space};
-use crate::node::identity::{ClaimedNamespace, Identity, STORE};
-use crate::node::journal::{Journal, JournalSettings};
-use crate::node::metadata_store::MetadataStore;
-use crate::node::ownership::{Claim, Endpoints, IfClaimed, JournalGuarantee, Ownership, last_claim_number};
 use crate::node::table_cache::TableCacheHandle;
 use crate::output::StoreSpace;
 

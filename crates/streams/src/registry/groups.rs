@@ -12,7 +12,7 @@ use host::locked;
 
 use crate::error::Error;
 use crate::log::group_name::{consumer_for_group, group_for_consumer};
-use crate::node::dir::{ChangeScope, StreamsDir};
+use crate::metadata::dir::{ChangeScope, StreamsDir};
 use crate::registry::Streams;
 use crate::stream::Stream;
 

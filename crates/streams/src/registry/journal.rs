@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::error::Error;
-use crate::node::journal::Journal;
+use crate::journal::Journal;
 use crate::registry::Streams;
 
 impl Streams {

@@ -8,11 +8,11 @@ use host::locked;
 use tokio::sync::OwnedMutexGuard;
 
 use crate::error::{Error, blocking};
+use crate::metadata::StreamMetadata;
+use crate::metadata::name::table_of;
+use crate::metadata::settings::Setting;
+use crate::metadata::store::StoredMetadata;
 use crate::node::Node;
-use crate::node::metadata::StreamMetadata;
-use crate::node::metadata_store::StoredMetadata;
-use crate::node::name::table_of;
-use crate::node::settings::Setting;
 use crate::registry::{StreamKey, Streams, TABLE_LOCK_STRIPES, UnreadableStream};
 use crate::stream::Stream;
 use crate::stream::named::NamedState;

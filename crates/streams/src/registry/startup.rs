@@ -10,12 +10,12 @@ use host::locked;
 use rtrans::TransId;
 
 use crate::error::Error;
-use crate::node::defaults::StreamDefaults;
-use crate::node::dir::{MetadataLoadError, StreamsDir};
-use crate::node::journal::Journal;
-use crate::node::metadata::StreamMetadata;
-use crate::node::name::{SEALER, table_of};
-use crate::node::settings::suspend_retention;
+use crate::journal::Journal;
+use crate::metadata::StreamMetadata;
+use crate::metadata::defaults::StreamDefaults;
+use crate::metadata::dir::{MetadataLoadError, StreamsDir};
+use crate::metadata::name::{SEALER, table_of};
+use crate::metadata::settings::suspend_retention;
 use crate::node::{Node, NodeConfig};
 use crate::registry::monitors::monitor_node;
 use crate::registry::{Streams, UnreadableStream};

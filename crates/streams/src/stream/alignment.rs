@@ -16,8 +16,8 @@ use sealer::{Continuation, SealedTables, continue_store, first_in_step};
 
 use crate::error::Error;
 use crate::log::renumbering::{IdShift, RenumberedLog};
-use crate::node::name::SEALER;
-use crate::node::settings::CleanupPolicy;
+use crate::metadata::name::SEALER;
+use crate::metadata::settings::CleanupPolicy;
 use crate::stream::erasure_requests::{ErasureRequest, JoinPoint};
 use crate::stream::loss::corrupt_ranges;
 use crate::stream::{NamedParts, Stream, refill};

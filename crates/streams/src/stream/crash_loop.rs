@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex};
 use host::locked;
 use sealer::WorkGuard;
 
-use crate::node::dir::StreamsDir;
+use crate::metadata::dir::StreamsDir;
 
 /// The number of crashes in the same job after which the table is paused.
 const CRASHES_MAX: u32 = 2;

@@ -7,7 +7,7 @@ use std::sync::Mutex;
 
 use host::locked;
 
-use crate::node::own_files::TABLE_FILES;
+use crate::metadata::own_files::TABLE_FILES;
 use crate::stream::NamedParts;
 
 /// The size of each dead chunk directory. Chunks are immutable, so each is measured once.

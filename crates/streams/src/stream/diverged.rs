@@ -14,7 +14,7 @@ use sha2::{Digest, Sha256};
 
 use crate::error::Error;
 use crate::log::index_entry::IndexEntry;
-use crate::node::name::SEALER;
+use crate::metadata::name::SEALER;
 use crate::stream::Stream;
 use crate::stream::erasure_requests::ErasureRequest;
 

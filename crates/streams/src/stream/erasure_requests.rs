@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::Error;
 use crate::log::renumbering::IdShift;
-use crate::node::dir::StreamsDir;
+use crate::metadata::dir::StreamsDir;
 
 /// One erasure request and its progress.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

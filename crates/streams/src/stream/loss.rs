@@ -10,7 +10,7 @@ use sealer::Error::{Damaged, Halted};
 use sealer::{Continuation, Halt, Loss, Mender, abandon_pin, accept_loss, continue_store, skip_lost_numbers};
 
 use crate::error::{Error, blocking};
-use crate::node::name::SEALER;
+use crate::metadata::name::SEALER;
 use crate::stream::{NamedParts, Stream};
 
 /// The data that a stream has lost.

@@ -13,11 +13,11 @@ use sealer::{
 };
 
 use crate::error::Error;
+use crate::metadata::StreamMetadata;
+use crate::metadata::name::{RECORDS, SEALER, table_of};
+use crate::metadata::settings::{EffectiveSettings, remember_if_looser, remember_option};
+use crate::metadata::store::StoredMetadata;
 use crate::node::Node;
-use crate::node::metadata::StreamMetadata;
-use crate::node::metadata_store::StoredMetadata;
-use crate::node::name::{RECORDS, SEALER, table_of};
-use crate::node::settings::{EffectiveSettings, remember_if_looser, remember_option};
 use crate::output::{OutputEvent, PlanSource, StoreSpace};
 use crate::stream::alignment::IdAlignment;
 use crate::stream::crash_loop::CrashLoopGuard;

@@ -5,8 +5,8 @@ use rtrans::TransId;
 use sealer::{Expiry, Upkeep};
 
 use crate::error::Error;
-use crate::node::metadata::StreamMetadata;
-use crate::node::settings::{EXPIRE, EffectiveSettings, KEEP, PARTITIONS, Setting};
+use crate::metadata::StreamMetadata;
+use crate::metadata::settings::{EXPIRE, EffectiveSettings, KEEP, PARTITIONS, Setting};
 use crate::stream::{NamedParts, Stream};
 
 /// Whether the user has confirmed settings that would delete rows.

@@ -6,7 +6,7 @@ use host::locked;
 use rtrans::{Reader, TransId};
 
 use crate::log::state::ConsumerState;
-use crate::node::name::SEALER;
+use crate::metadata::name::SEALER;
 use crate::stream::Stream;
 
 /// The maximum number of consumers listed in the statistics.

@@ -8,8 +8,8 @@ use sealer::{Dataset, Manifest, NewestRows};
 
 use crate::error::{Error, blocking};
 use crate::log::trim::Trim;
-use crate::node::ownership::IfClaimed;
-use crate::node::settings::EffectiveSettings;
+use crate::metadata::ownership::IfClaimed;
+use crate::metadata::settings::EffectiveSettings;
 use crate::output::{NextStep, Output};
 use crate::stream::{NamedParts, Stream};
 

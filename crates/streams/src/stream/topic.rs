@@ -14,7 +14,7 @@ use crate::log::leader_epochs::LeaderEpochs;
 use crate::log::offset_assigner::OffsetAssigner;
 use crate::log::offset_index::{OffsetIndex, derive_entry_before};
 use crate::log::stream_log::OpenLog;
-use crate::node::settings::EffectiveSettings;
+use crate::metadata::settings::EffectiveSettings;
 use crate::stream::named::NamedState;
 use crate::stream::{NamedParts, Stream};
 

@@ -18,9 +18,9 @@ use std::sync::Arc;
 use futures_util::FutureExt;
 
 use crate::error::{Completion, Error, blocking};
-use crate::node::dir::ChangeScope;
-use crate::node::name::table_of;
-use crate::node::settings::Setting;
+use crate::metadata::dir::ChangeScope;
+use crate::metadata::name::table_of;
+use crate::metadata::settings::Setting;
 use crate::registry::Streams;
 use crate::stream::Stream;
 

@@ -5,7 +5,7 @@ use std::future::ready;
 use futures_util::FutureExt;
 
 use crate::error::{Completion, Error};
-use crate::node::settings::Setting;
+use crate::metadata::settings::Setting;
 use crate::stream::Stream;
 use crate::stream::settings::Confirmation;
 use crate::write::{Change, Preconditions, WritePermit};

@@ -6,51 +6,18 @@
 //! - Backpressure is in `body` and `intake` (request memory), `log_stream` (response memory) and `state` (concurrency
 //!   limits).
 
-mod append;
-mod authentication;
-mod batch_hint;
-mod body;
-mod context;
-mod coverage;
-#[expect(clippy::unnecessary_wraps, reason = "all routes have one signature")]
-mod elasticsearch;
-mod erasure;
-mod event_headers;
-mod events;
-mod headers;
-mod history;
-#[expect(clippy::unnecessary_wraps, clippy::needless_pass_by_value, reason = "all routes have one signature")]
-mod hold;
-mod intake;
-mod log;
-mod memory_metrics;
-mod metrics;
-mod openapi;
-mod otlp;
-#[expect(clippy::unnecessary_wraps, clippy::needless_pass_by_value, reason = "all routes have one signature")]
-mod overview;
+pub(crate) mod chunks;
+pub(crate) mod ingest;
+pub(crate) mod monitor;
 mod page;
-mod parameters;
-#[expect(clippy::unnecessary_wraps, clippy::needless_pass_by_value, reason = "all routes have one signature")]
-mod probes;
-mod process_metrics;
-mod protocol;
 mod query;
-mod raw_params;
-mod record_stream;
-#[cfg(test)]
-mod reference;
 mod response;
-mod route;
-mod router;
 mod routes;
-mod settings;
+pub(crate) mod routing;
 pub(super) mod standby;
 mod state;
-mod stream_metrics;
 #[expect(clippy::needless_pass_by_value, reason = "all routes have one signature")]
 mod streams;
-mod unbounded;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -63,9 +30,12 @@ use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 
 use crate::process::stop_signal::wait_closed;
-use crate::server::http::context::ClientKind;
-use crate::server::http::router::Router;
+use crate::server::http::monitor::overview;
+use crate::server::http::routing::context::ClientKind;
+use crate::server::http::routing::openapi;
+use crate::server::http::routing::router::Router;
 use crate::server::http::state::ApiState;
+use crate::server::http::state::history;
 use crate::server::s3::IcebergRest;
 use crate::server::state::ServerState;
 

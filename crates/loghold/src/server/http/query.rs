@@ -11,13 +11,13 @@ use serde_json::value::RawValue;
 use tokio::sync::mpsc::Receiver;
 
 use crate::reports::query::{ABORT_MARKER, FORMATS, media_type};
-use crate::server::http::context::RequestContext;
-use crate::server::http::headers::accepted_media_types;
-use crate::server::http::intake::read_decompressed;
-use crate::server::http::parameters::NoParams;
 use crate::server::http::response::{Problem, abort_error, streaming_response, text};
+use crate::server::http::routing::context::RequestContext;
+use crate::server::http::routing::headers::accepted_media_types;
+use crate::server::http::routing::intake::read_decompressed;
+use crate::server::http::routing::parameters::NoParams;
+use crate::server::limits::reserved_bytes::{reserve_for, with_reservation};
 use crate::server::query::{QueryTables, ResultPiece};
-use crate::server::reserved_bytes::{reserve_for, with_reservation};
 
 const BODY_BYTES_MAX: usize = 1 << 20;
 

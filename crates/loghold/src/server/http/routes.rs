@@ -4,14 +4,16 @@ use ::otlp::Signal::{Logs, Metrics, Traces};
 use hyper::Method;
 
 use crate::reports::query::{ARROW, CSV, PARQUET};
-use crate::server::http::parameters::NoParams;
-use crate::server::http::protocol::GRPC;
+use crate::server::auth::permissions::Scope::{Administer, Append, Monitor, Read};
+use crate::server::http::chunks::hold;
+use crate::server::http::ingest::{append, elasticsearch, otlp};
+use crate::server::http::monitor::{metrics, overview, probes};
+use crate::server::http::response::protocol::GRPC;
 use crate::server::http::response::{EVENT_STREAM, JSON, NDJSON, OPEN_METRICS, PROMETHEUS_TEXT};
-use crate::server::http::route::{Route, RouteSpec};
-use crate::server::http::{
-    append, elasticsearch, erasure, hold, log, metrics, otlp, overview, probes, query, settings, streams,
-};
-use crate::server::permissions::Scope::{Administer, Append, Monitor, Read};
+use crate::server::http::routing::parameters::NoParams;
+use crate::server::http::routing::route::{Route, RouteSpec};
+use crate::server::http::streams::{erasure, log, settings};
+use crate::server::http::{query, streams};
 
 const LOG_APPEND_SUMMARY: &str = "Append the body as one record. With `application/x-ndjson`, each line is a record; with `application/x-loghold-records`, each record follows its length (4 bytes, little-endian). Either all records are appended or none";
 

@@ -10,15 +10,15 @@ use hyper::body::Incoming;
 use hyper::{Request, Response, StatusCode, Version};
 use tokio::sync::watch;
 
-use crate::server::http::authentication::authenticate;
-use crate::server::http::protocol::Protocol;
+use crate::server::auth::permissions::Scope;
+use crate::server::http::monitor::stream_metrics::STANDBY_HELP;
+use crate::server::http::response::protocol::Protocol;
+use crate::server::http::response::unbounded::end_on_shutdown;
 use crate::server::http::response::{PROMETHEUS_TEXT, Problem, text};
-use crate::server::http::stream_metrics::STANDBY_HELP;
-use crate::server::http::unbounded::end_on_shutdown;
+use crate::server::http::routing::authentication::authenticate;
 use crate::server::listeners::Credentials;
-use crate::server::permissions::Scope;
+use crate::server::proxy::client::Peer;
 use crate::server::proxy::{Port, ProxyRoute, connect_to_owner};
-use crate::server::proxy_client::Peer;
 
 const FORWARDED_FOR: &str = "x-forwarded-for";
 

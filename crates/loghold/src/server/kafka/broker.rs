@@ -14,9 +14,9 @@ use rtrans::Error as Log;
 use streams::{Change, Error, Stream, Streams, Target};
 use tokio::sync::Semaphore;
 
+use crate::server::auth::permissions::Scope;
 use crate::server::kafka::coordinator::GroupCoordinator;
-use crate::server::permissions::Scope;
-use crate::server::rejections::ClientInfo;
+use crate::server::limits::rejections::ClientInfo;
 use crate::server::state::ServerState;
 
 /// Log rate limiting. Clients retry rejected requests many times a second, so each message is logged once per window,

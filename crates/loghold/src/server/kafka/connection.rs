@@ -20,8 +20,8 @@ use crate::process::stop_signal::wait_closed;
 use crate::server::kafka::broker::{Broker, Caller, busy_error};
 use crate::server::kafka::produce::{BATCH_BYTES_MAX, MEMORY_COPIES};
 use crate::server::kafka::session::{EncodedResponse, PendingResponse, Session};
-use crate::server::rejections::ClientInfo;
-use crate::server::timeouts::{UNRESERVED_PREFIX_BYTES, UploadTimer, response_timeouts};
+use crate::server::limits::rejections::ClientInfo;
+use crate::server::limits::timeouts::{UNRESERVED_PREFIX_BYTES, UploadTimer, response_timeouts};
 
 /// The request size limit exceeds the batch size limit, so that a slightly oversized batch gets an error response
 /// instead of a closed connection.

@@ -12,9 +12,9 @@ use kafka_wire::{ErrorCode, KafkaResult};
 use serde::{Deserialize, Serialize};
 use streams::{StoreMembers, Target};
 
+use crate::server::auth::permissions::{Permissions, Scope};
 use crate::server::kafka::broker::{Broker, Caller};
 use crate::server::kafka::membership::{Group, StoredGroup};
-use crate::server::permissions::{Permissions, Scope};
 
 /// The maximum number of groups with members.
 const GROUPS_MAX: usize = 10_000;

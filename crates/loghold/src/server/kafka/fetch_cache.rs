@@ -16,7 +16,7 @@ use streams::Stream;
 use tokio::sync::watch::Receiver;
 use tokio::time::Instant;
 
-use crate::server::permissions::Permissions;
+use crate::server::auth::permissions::Permissions;
 
 /// Trims and stream deletions send no change notification, so a request never starts with cache entries older than
 /// this.

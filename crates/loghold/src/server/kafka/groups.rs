@@ -13,13 +13,13 @@ use streams::{RemoveGroup, Target};
 use tokio::sync::oneshot::Receiver;
 use tokio::time::timeout;
 
+use crate::server::auth::permissions::Scope;
 use crate::server::kafka::broker::{Caller, random};
 use crate::server::kafka::coordinator::{
     self, ensure_group_capacity, persist_group, with_group, with_group_reserving,
 };
 use crate::server::kafka::membership::{ClientInfo, member_memory_usage, rebalance_in_progress};
 use crate::server::kafka::offsets::{ensure_not_foreign_group, to_coordinator_error};
-use crate::server::permissions::Scope;
 
 /// How often a pending `JoinGroup` or `SyncGroup` request checks the group's session and rebalance timeouts.
 const TIMEOUT_CHECK_INTERVAL: Duration = Duration::from_millis(250);

@@ -7,10 +7,10 @@ use kafka_wire::{
 };
 use streams::{CommitGroup, Error, GroupCommitted, GroupOffsets, GroupPosition, OffsetCommit, Target};
 
+use crate::server::auth::permissions::Scope;
 use crate::server::kafka::broker::{Caller, to_kafka_error};
 use crate::server::kafka::coordinator::{ensure_group_access, with_group};
 use crate::server::kafka::list_offsets::EARLIEST;
-use crate::server::permissions::Scope;
 
 /// The maximum number of topics of one request that are committed concurrently.
 const CONCURRENT_COMMITS_MAX: usize = 256;

@@ -10,9 +10,9 @@ use kafka_wire::{
 use sealer::{Envelope, Stamp};
 use streams::{Append, Appended, BatchSequence, BodyFormat, Error, Stream, Target};
 
+use crate::server::auth::permissions::Scope;
 use crate::server::kafka::broker::{Caller, busy_error, to_kafka_error};
 use crate::server::kafka::session::{EncodedResponse, PendingResponse};
-use crate::server::permissions::Scope;
 
 /// The maximum uncompressed size of a record batch.
 pub(super) const BATCH_BYTES_MAX: usize = 16 << 20;

@@ -8,11 +8,11 @@ use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, ready};
 use kafka_wire::{ApiKey, BrokerAddress, ErrorCode, KafkaResult, Request, RequestHeader, Response};
 
+use crate::server::auth::permissions::{Permissions, Scope};
 use crate::server::kafka::broker::{Caller, busy_error, random};
 use crate::server::kafka::fetch_cache::FetchCache;
 use crate::server::kafka::{fetch, groups, list_offsets, offsets, produce, topics};
-use crate::server::permissions::{Permissions, Scope};
-use crate::server::reserved_bytes::UNRESERVED_BYTES_MAX;
+use crate::server::limits::reserved_bytes::UNRESERVED_BYTES_MAX;
 
 /// Larger Fetch requests do not long-poll, because they would hold their memory while they wait.
 const LONG_POLL_REQUEST_BYTES_MAX: usize = 512 << 10;

@@ -10,9 +10,9 @@ use streams::{
     ensure_stream_name, parse_partitions,
 };
 
+use crate::server::auth::permissions::Scope;
 use crate::server::kafka::broker::{Caller, to_kafka_error};
 use crate::server::kafka::configs::{ConfigUpdate, REPLICATION_UNSUPPORTED, broker_configs, topic_configs};
-use crate::server::permissions::Scope;
 
 /// The partition count or replication factor with which a client requests the broker's default.
 const BROKER_DEFAULT: i32 = -1;

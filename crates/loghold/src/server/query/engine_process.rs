@@ -17,9 +17,9 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::process::{ChildStderr, ChildStdin, ChildStdout, Command};
 use tokio::sync::{Mutex, mpsc};
 
+use crate::server::limits::reserved_bytes::with_reservation;
 use crate::server::query::affinity::CpuAffinity;
 use crate::server::query::tables::QueryTables;
-use crate::server::reserved_bytes::with_reservation;
 
 /// How many of an engine's requests are handled concurrently.
 pub(super) const ENGINE_REQUESTS_MAX: usize = 6;

@@ -16,7 +16,7 @@ use serde::Serialize;
 use sha2::{Digest, Sha256};
 use streams::{Catalog, OpenTable, Streams, table_of};
 
-use crate::server::permissions::{Permissions, Scope};
+use crate::server::auth::permissions::{Permissions, Scope};
 use crate::server::s3::TableFiles;
 
 /// The limit on tables per query.

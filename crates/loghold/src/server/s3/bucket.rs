@@ -16,10 +16,11 @@ use url::Url;
 
 use crate::args::serve::BucketArgument;
 use crate::process::exit::{CommandError, CommandResult};
+use crate::server::chunks::peers::fleet_peers::{FleetPeers, base_url, peer_bucket_name};
+use crate::server::chunks::peers::layered_store::{AnyStore, Layer, LayeredStore};
+use crate::server::chunks::peers::sources::{PeersFirst, StoreFirst};
+use crate::server::chunks::worker::Worker;
 use crate::server::config::ServerConfig;
-use crate::server::peers::fleet_peers::{FleetPeers, base_url, peer_bucket_name};
-use crate::server::peers::layered_store::{AnyStore, Layer, LayeredStore};
-use crate::server::peers::sources::{PeersFirst, StoreFirst};
 use crate::server::s3::bucket_health::BucketHealth;
 use crate::server::s3::cache_eviction::eviction_loop;
 use crate::server::s3::directory::key_to_file_path;
@@ -27,7 +28,6 @@ use crate::server::s3::listers::{
     CacheConsistentLister, ListingQuota, LiveLister, RemoteLister, listing_cache_bytes,
 };
 use crate::server::s3::source::{BucketSource, SourceKind};
-use crate::server::worker::Worker;
 use crate::terminal::notes::Notes;
 
 /// The subdirectory of the bucket cache for each bucket's cached listings.

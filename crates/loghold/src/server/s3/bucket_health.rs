@@ -12,8 +12,8 @@ use url::Url;
 
 use crate::health::condition::HealthCondition;
 use crate::process::secrets::redact_urls;
-use crate::server::location;
-use crate::server::peers::layered_store::AnyStore;
+use crate::server::chunks::peers::layered_store::AnyStore;
+use crate::server::config::location;
 use crate::terminal::notes::{Notes, WarningDeduplicator};
 
 /// The probe interval, and the timeout after which a second request checks whether the bucket responds at all.

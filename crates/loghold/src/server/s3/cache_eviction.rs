@@ -11,7 +11,7 @@ use sealer::Objects;
 use streams::TableCache;
 use tokio::task::spawn_blocking;
 
-use crate::server::peers::layered_store::AnyStore;
+use crate::server::chunks::peers::layered_store::AnyStore;
 
 /// How often the cache is compared with a bucket. Each comparison costs one LIST per dataset that has cached files.
 const EVICTION_INTERVAL: Duration = Duration::from_hours(1);

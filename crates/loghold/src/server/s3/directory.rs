@@ -19,7 +19,7 @@ use object_store::{
 };
 use tokio::task::spawn_blocking;
 
-use crate::server::peers::layered_store::{AnyStore, Layer};
+use crate::server::chunks::peers::layered_store::{AnyStore, Layer};
 
 /// The maximum length of a file name.
 const NAME_BYTES_MAX: usize = 255;

@@ -22,10 +22,10 @@ use serde_json::{Value, json};
 use streams::{Catalog, Streams};
 use tokio::time::timeout;
 
-use crate::server::access_keys::AccessKeys;
+use crate::server::auth::access_keys::AccessKeys;
+use crate::server::auth::permissions::{Permissions, Scope};
 use crate::server::config::ServerConfig;
-use crate::server::permissions::{Permissions, Scope};
-use crate::server::reserved_bytes::reserve_for;
+use crate::server::limits::reserved_bytes::reserve_for;
 
 /// The first path segment of all catalog routes. A bucket with this name disables the catalog.
 pub(super) const CATALOG_PREFIX: &str = "v1";

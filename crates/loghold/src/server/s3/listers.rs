@@ -14,7 +14,7 @@ use object_store::path::Path;
 use s3_endpoint::{DiskQuota, Lister, Paginator, WholeFolder, is_paginator_token};
 use url::Url;
 
-use crate::server::peers::layered_store::AnyStore;
+use crate::server::chunks::peers::layered_store::AnyStore;
 
 /// The cached listings of all buckets together get the cache size divided by this number.
 const LISTING_CACHE_DIVISOR: u64 = 32;

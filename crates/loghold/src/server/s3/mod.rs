@@ -28,17 +28,17 @@ use url::Position;
 
 use crate::health::condition::HealthCondition;
 use crate::process::exit::{CommandError, CommandResult};
-use crate::server::access_keys::AccessKeys;
+use crate::server::auth::access_keys::AccessKeys;
+use crate::server::chunks::worker::Worker;
 use crate::server::config::ServerConfig;
+use crate::server::config::location;
 use crate::server::listeners::Credentials;
-use crate::server::location;
 use crate::server::s3::bucket::{OpenBucket, SharedStorage};
 use crate::server::s3::cache_eviction::CachedTableFiles;
 pub(super) use crate::server::s3::iceberg_rest::IcebergRest;
 use crate::server::s3::listers::listing_cache_bytes;
 pub(super) use crate::server::s3::namespace_proxy::NamespaceProxy;
 use crate::server::s3::source::open_store;
-use crate::server::worker::Worker;
 use crate::terminal::notes::Notes;
 
 /// The bucket cache's directory, inside the first data directory.

@@ -18,8 +18,8 @@ use streams::{Catalog, Endpoints, Streams};
 use tokio::time::timeout;
 
 use crate::server::config::ServerConfig;
-use crate::server::location::STREAMS_BUCKET;
-use crate::server::proxy_client::Peer;
+use crate::server::config::location::STREAMS_BUCKET;
+use crate::server::proxy::client::Peer;
 use crate::server::s3::iceberg_rest::{CATALOG_PREFIX, IcebergRest, unavailable};
 
 /// The timeout for the owner's response headers. It is longer than the owner's own timeout for its store.

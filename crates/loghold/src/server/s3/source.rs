@@ -13,8 +13,8 @@ use url::Url;
 
 use crate::process::exit::{CommandError, CommandResult};
 use crate::process::secrets::redact_urls;
+use crate::server::chunks::peers::layered_store::AnyStore;
 use crate::server::config::ServerConfig;
-use crate::server::peers::layered_store::AnyStore;
 use crate::server::s3::directory::Directory;
 
 /// The retry timeout and the retry limit for a request. Query engines time out after 3 s to 30 s without a first byte,

@@ -12,8 +12,8 @@ use sealer::{Scratch, Store};
 
 use super::bucket::{Bucket, BucketClient, Fault};
 use super::machine::{GRACE, Machine, NoCache, SEAL_AFTER, TASKS, World, record, run_task_step};
-use crate::node::defaults::tests::test_defaults;
-use crate::node::dir::StreamsDir;
+use crate::metadata::defaults::tests::test_defaults;
+use crate::metadata::dir::StreamsDir;
 use crate::{
     Ack, Append, Erase, Error, IfClaimed, JournalSettings, NodeConfig, OwnerStatus, Remove, RemoveGroup,
     Standby, StartRole, StreamDefaults, Streams, Target,

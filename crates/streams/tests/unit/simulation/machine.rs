@@ -8,8 +8,8 @@ use host::sim::{ManualClock, SimDisk};
 use sealer::{Scratch, Store};
 use tokio::runtime::{Builder, Runtime};
 
-use crate::node::defaults::tests::test_defaults;
-use crate::node::dir::StreamsDir;
+use crate::metadata::defaults::tests::test_defaults;
+use crate::metadata::dir::StreamsDir;
 use crate::{Change, Error, IfClaimed, NodeConfig, Stream, StreamDefaults, Streams, TableCache, Target};
 
 pub(super) const SEAL_AFTER: Duration = Duration::from_secs(10);

@@ -1,0 +1,53 @@
+//! Reads when the server's TLS certificate expires, and raises a health condition ahead of time.
+
+use std::path::Path;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use host::Clock;
+use http_server::rustls::client::verify_server_cert_signed_by_trust_anchor;
+use http_server::rustls::pki_types::UnixTime;
+use http_server::rustls::server::ParsedCertificate;
+use http_server::rustls::{CertificateError, Error, RootCertStore};
+use quantity::show_duration;
+
+use crate::health::condition::HealthCondition;
+
+/// How long before the certificate expires the health condition is raised.
+const WARNING_PERIOD: Duration = Duration::from_hours(14 * 24);
+
+/// Returns when the first certificate in a PEM file expires, or `None` if it cannot be read.
+pub(crate) fn read_expiry(file: &Path) -> Option<SystemTime> {
+    let certificates = connections::read_certificates(file).ok()?;
+    let certificate = ParsedCertificate::try_from(certificates.first()?).ok()?;
+    // Verification at the latest possible time always fails, and the error contains the expiry time.
+    let far_future = UnixTime::since_unix_epoch(Duration::MAX);
+    let checked = verify_server_cert_signed_by_trust_anchor(
+        &certificate,
+        &RootCertStore::empty(),
+        &[],
+        far_future,
+        &[],
+    );
+    match checked {
+        Err(Error::InvalidCertificate(CertificateError::ExpiredContext { not_after, .. })) => {
+            Some(UNIX_EPOCH + Duration::from_secs(not_after.as_secs()))
+        }
+        _ => None,
+    }
+}
+
+/// Returns a health condition if the certificate has expired or expires soon.
+pub(crate) fn health_condition(expiry: Option<SystemTime>) -> Option<HealthCondition> {
+    let (code, message) = match expiry?.duration_since(Clock::system().wall()) {
+        Ok(left) if left <= WARNING_PERIOD => {
+            ("certificate_ends", format!("the certificate of this server ends in {}", show_duration(left)))
+        }
+        Ok(_) => return None,
+        Err(_) => ("certificate_ended", "the certificate of this server has ended".to_owned()),
+    };
+    Some(HealthCondition::new(
+        code,
+        message,
+        "Renew it, and reload the service. Clients cannot connect once it has ended.",
+    ))
+}

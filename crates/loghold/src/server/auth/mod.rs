@@ -1,0 +1,6 @@
+//! Authentication and authorization: tokens, access keys, their permissions, and the TLS certificate.
+
+pub(crate) mod access_keys;
+pub(crate) mod certificate;
+pub(crate) mod permissions;
+pub(crate) mod token;

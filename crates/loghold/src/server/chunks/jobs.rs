@@ -1,0 +1,353 @@
+//! Background jobs inside `serve`: followers of a store, and the fleet worker. A job that exits is restarted with
+//! exponential backoff.
+
+use std::net::SocketAddr;
+use std::sync::mpsc::{Receiver, sync_channel};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use host::{Clock, locked};
+use quantity::show_duration;
+use schemars::JsonSchema;
+use serde::Serialize;
+use service::Lag;
+use tokio::runtime::Handle;
+use tokio::sync::watch;
+use tokio::time::timeout;
+
+use crate::args::GlobalArguments;
+use crate::args::apply::ApplyArguments;
+use crate::args::fleet::JoinArguments;
+use crate::args::settings::Settings;
+use crate::health::Health;
+use crate::health::condition::HealthCondition;
+use crate::operations::operation::OperationContext;
+use crate::operations::{apply, join};
+use crate::process::exit::{CommandError, CommandResult, Exit};
+use crate::process::runtime::spawn_detached;
+use crate::process::secrets::redact_urls;
+use crate::process::stop_signal::Cancellation;
+use crate::server::chunks::worker::Worker;
+use crate::server::config::ServerConfig;
+use crate::terminal::notes::Notes;
+use crate::terminal::output::OutputWriter;
+
+/// The initial and maximum backoff before a failed job restarts. The backoff doubles with each failure, and resets
+/// after a run that lasts longer than the maximum.
+const BACKOFF_MIN: Duration = Duration::from_secs(5);
+const BACKOFF_MAX: Duration = Duration::from_mins(5);
+
+/// A restarted job is reported as failing until it has run this long. Otherwise every retry would clear the alert.
+const HEALTHY_AFTER: Duration = Duration::from_secs(5);
+
+/// The timeout after which a follower's store counts as unresponsive. A follower polls it at least every five seconds.
+const STORE_TIMEOUT: Duration = Duration::from_secs(12);
+
+/// The timeout after which a follower that lacks chunks and downloads nothing counts as stuck.
+const STALL_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// A command that runs inside `serve`. Its fields are stable.
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct JobReport {
+    /// Its name in a sentence, such as "the sealer of weather".
+    pub(crate) name: String,
+    pub(crate) command: String,
+    /// The exit code of the last run, while the command waits to be started again.
+    pub(crate) failed_with: Option<u8>,
+}
+
+/// The URL of a follower's store, and how far behind the follower is.
+pub(crate) type FollowerLag = (String, Lag);
+
+/// The command that a job runs.
+#[derive(Debug)]
+enum JobCommand {
+    Follow(ApplyArguments),
+    Join(JoinArguments),
+}
+
+/// A job's definition and progress.
+#[derive(Debug)]
+pub(crate) struct JobState {
+    /// The equivalent command line. It identifies the job across reloads.
+    command_line: String,
+    command: JobCommand,
+    global: GlobalArguments,
+    last_error: Mutex<Option<LastError>>,
+    /// How far behind a follower is.
+    lag: watch::Sender<Option<Lag>>,
+    progress: Mutex<FollowerProgress>,
+}
+
+/// The error with which a job's last run ended.
+#[derive(Debug)]
+struct LastError {
+    error: CommandError,
+    /// When the job was restarted, on the monotonic clock. `None` during the backoff.
+    retried_at: Option<Duration>,
+}
+
+/// When a follower last made progress, on the monotonic clock.
+#[derive(Debug, Default)]
+struct FollowerProgress {
+    /// The follower's last lag report, and when it was first seen.
+    reported: Option<(Option<Lag>, Duration)>,
+    /// The download counters, and since when they have been unchanged. `None` if no records are missing.
+    stalled: Option<(DownloadCounters, Duration)>,
+}
+
+/// The counters that change while a follower is catching up.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct DownloadCounters {
+    missing_records: u64,
+    fetched_bytes: u64,
+}
+
+/// A running job.
+#[derive(Debug)]
+pub(crate) struct Job {
+    pub(crate) state: Arc<JobState>,
+    /// Dropping this sender stops the job.
+    running: watch::Sender<()>,
+    /// Disconnects when the job's thread has finished.
+    ended: Receiver<()>,
+}
+
+impl JobState {
+    /// Returns the configured jobs. `address` is the S3 port, at which other fleet workers can read from this server.
+    pub(crate) fn from_config(
+        config: &ServerConfig,
+        address: Option<SocketAddr>,
+    ) -> CommandResult<Vec<JobState>> {
+        let state = |command_line, command, global| JobState {
+            command_line,
+            command,
+            global,
+            last_error: Mutex::default(),
+            lag: watch::Sender::default(),
+            progress: Mutex::default(),
+        };
+        let followers = config.file.followers.iter().cloned();
+        let mut jobs: Vec<_> = followers
+            .map(|job| state(job.command_line, JobCommand::Follow(job.arguments), job.global))
+            .collect();
+        if let Some(fleet) = &config.arguments.fleet {
+            let mut arguments = JoinArguments::from_env(fleet.clone()).map_err(CommandError::usage)?;
+            let mut command_line = format!("fleet join --fleet {fleet}");
+            // Other workers cannot connect to an unspecified address, such as 0.0.0.0.
+            if let Some(address) = address
+                && !address.ip().is_unspecified()
+                && arguments.address.is_none()
+            {
+                let url = format!("{}://{address}", config.scheme());
+                arguments.address = url.parse().ok();
+                command_line = format!("{command_line} --address {url}");
+            }
+            jobs.push(state(command_line, JobCommand::Join(arguments), GlobalArguments::default()));
+        }
+        Ok(jobs)
+    }
+
+    pub(crate) fn is_same_job(&self, other: &JobState) -> bool {
+        self.command_line == other.command_line
+    }
+
+    pub(crate) fn report(&self) -> JobReport {
+        let failed_with = match &*locked(&self.last_error) {
+            Some(LastError { error, retried_at: None }) => Some(error.exit as u8),
+            _ => None,
+        };
+        JobReport { name: self.name(), command: redact_command_line(&self.command_line), failed_with }
+    }
+
+    fn name(&self) -> String {
+        match &self.command {
+            JobCommand::Follow(arguments) => {
+                format!("the follower of {}", redact_urls(arguments.from.as_str()))
+            }
+            JobCommand::Join(_) => "the worker of the fleet".to_owned(),
+        }
+    }
+
+    /// Returns a follower's lag. A follower sends no report while its store hangs, so the age of the last report is
+    /// added.
+    pub(crate) fn lag(&self) -> Option<FollowerLag> {
+        let JobCommand::Follow(arguments) = &self.command else { return None };
+        let mut lag = (*self.lag.borrow())?;
+        lag.answered_ago += self.report_age();
+        Some((redact_urls(arguments.from.as_str()), lag))
+    }
+
+    fn report_age(&self) -> Duration {
+        let lag = *self.lag.borrow();
+        let now = Clock::system().monotonic();
+        let reported = &mut locked(&self.progress).reported;
+        reported.take_if(|(previous, _)| *previous != lag);
+        now.saturating_sub(reported.get_or_insert((lag, now)).1)
+    }
+
+    /// Samples a follower's progress. `fetched_bytes` is the total that the hold (chunk cache) has downloaded.
+    pub(crate) fn sample_progress(&self, fetched_bytes: u64) {
+        let missing_records = self.lag().map_or(0, |(_, lag)| lag.records);
+        self.report_age();
+        let counters = DownloadCounters { missing_records, fetched_bytes };
+        let stalled = &mut locked(&self.progress).stalled;
+        if missing_records == 0 {
+            *stalled = None;
+        } else if stalled.is_none_or(|(previous, _)| previous != counters) {
+            *stalled = Some((counters, Clock::system().monotonic()));
+        }
+    }
+
+    pub(crate) fn health_condition(&self) -> Option<HealthCondition> {
+        if let Some(LastError { error, retried_at }) = &*locked(&self.last_error)
+            && retried_at.is_none_or(|at| Clock::system().monotonic() < at + HEALTHY_AFTER)
+        {
+            let message =
+                format!("no new chunks arrive, because {} has failed: {}", self.name(), error.message);
+            return Some(HealthCondition::new(
+                "job_failing",
+                message,
+                "Remove the cause. The daemon tries again by itself.",
+            ));
+        }
+        let JobCommand::Follow(_) = self.command else { return None };
+        let silent_for = self.lag().map_or_else(|| self.report_age(), |(_, lag)| lag.answered_ago);
+        let stalled_for = locked(&self.progress)
+            .stalled
+            .map(|(_, since)| Clock::system().monotonic().saturating_sub(since));
+        let reason = if silent_for > STORE_TIMEOUT {
+            "its store does not answer"
+        } else if stalled_for > Some(STALL_TIMEOUT) {
+            "its chunks do not arrive"
+        } else {
+            return None;
+        };
+        Some(HealthCondition::new(
+            "follower_stuck",
+            format!("{} gets no new chunks: {reason}", self.name()),
+            "Check the store and the network. Until then, queries on this machine lack the newest records.",
+        ))
+    }
+
+    fn run(
+        &self,
+        worker: &Worker,
+        health: &Health,
+        settings: &Settings,
+        until: &Cancellation,
+        runtime: &Handle,
+    ) {
+        let name = self.command_line.split(' ').next().unwrap_or_default();
+        let notes = Notes::for_job(name, settings);
+        let clock = Clock::system();
+        let mut last_backoff = None;
+        loop {
+            if let Some(last_error) = &mut *locked(&self.last_error) {
+                last_error.retried_at = Some(clock.monotonic());
+            }
+            *locked(&self.progress) = FollowerProgress::default();
+            self.lag.send_replace(None);
+            let started_at = clock.monotonic();
+            let mut out = OutputWriter::to_notes(&notes);
+            let work = OperationContext {
+                lag: self.lag.clone(),
+                ..worker.operation_context(settings, health, notes.clone(), until.clone())
+            };
+            let result = match &self.command {
+                JobCommand::Follow(arguments) => apply::apply(arguments, &work, &mut out),
+                JobCommand::Join(arguments) => join::join(arguments, &work, &mut out),
+            };
+            let backoff = next_backoff(clock.monotonic().saturating_sub(started_at), last_backoff);
+            worker.prune_pending_downloads();
+            let error = match result {
+                Ok(exit) => CommandError::new(exit, "it has ended"),
+                Err(error) => {
+                    notes.print_error(&error);
+                    error
+                }
+            };
+            if matches!(error.exit, Exit::Interrupted | Exit::Terminated) {
+                return;
+            }
+            notes.note(&format!(
+                "`{name}` has ended with {}, and is run again in {}",
+                error.exit as u8,
+                show_duration(backoff)
+            ));
+            *locked(&self.last_error) = Some(LastError { error, retried_at: None });
+            let mut until = until.clone();
+            if runtime.block_on(async { timeout(backoff, until.cancelled()).await }).is_ok() {
+                return;
+            }
+            last_backoff = Some(backoff);
+        }
+    }
+}
+
+impl Job {
+    pub(crate) fn start(
+        state: JobState,
+        worker: &Arc<Worker>,
+        health: &Health,
+        server_settings: &Settings,
+        runtime: &Handle,
+    ) -> CommandResult<Job> {
+        let (running, until) = watch::channel(());
+        let (is_running, ended) = sync_channel(0);
+        let settings = Settings::resolve(&state.global, |name| std::env::var_os(name))
+            .with_data_dirs_of(server_settings);
+        let state = Arc::new(state);
+        let thread_state = Arc::clone(&state);
+        let worker = Arc::clone(worker);
+        let health = health.clone();
+        let runtime = runtime.clone();
+        spawn_detached("job", move || {
+            thread_state.run(&worker, &health, &settings, &Cancellation::on_close([until]), &runtime);
+            drop(is_running);
+        })?;
+        Ok(Job { state, running, ended })
+    }
+
+    /// Stops the jobs and waits for them, with a timeout, because a store can hang.
+    pub(crate) fn stop_all(jobs: Vec<Job>, timeout: Duration) {
+        let deadline = Clock::system().monotonic() + timeout;
+        let stopping = jobs.into_iter().map(|Job { running, ended, .. }| {
+            drop(running);
+            ended
+        });
+        for ended in stopping.collect::<Vec<_>>() {
+            let _ends_later = ended.recv_timeout(deadline.saturating_sub(Clock::system().monotonic()));
+        }
+    }
+}
+
+/// Removes the credentials from the URLs in a command line.
+pub(crate) fn redact_command_line(command: &str) -> String {
+    command.split(' ').map(redact_urls).collect::<Vec<_>>().join(" ")
+}
+
+/// Returns the backoff after a job has run for `run_time`.
+fn next_backoff(run_time: Duration, last_backoff: Option<Duration>) -> Duration {
+    match last_backoff {
+        Some(last) if run_time <= BACKOFF_MAX => (last * 2).min(BACKOFF_MAX),
+        _ => BACKOFF_MIN,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_command_that_has_run_for_long_is_soon_started_again() {
+        let mut backoff = None;
+        let mut backoffs = Vec::new();
+        for _ in 0..8 {
+            backoff = Some(next_backoff(Duration::ZERO, backoff));
+            backoffs.extend(backoff.map(|backoff| backoff.as_secs()));
+        }
+        assert_eq!(backoffs, [5, 10, 20, 40, 80, 160, 300, 300]);
+        assert_eq!(next_backoff(Duration::from_hours(1), backoff), BACKOFF_MIN);
+    }
+}

@@ -1,0 +1,5 @@
+//! The hold (chunk cache) inside the server, its background jobs, and the exchange of chunks between workers.
+
+pub(crate) mod jobs;
+pub(crate) mod peers;
+pub(crate) mod worker;

@@ -1,0 +1,227 @@
+//! Standby mode and failover: while another server owns the namespace, this server proxies its clients to the owner,
+//! and waits to take over.
+//!
+//! A standby opens no stream, log or chunk cache. It keeps its sockets when it becomes the owner, so no connection is
+//! rejected during a failover.
+
+pub(crate) mod monitor;
+mod probing;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use budget::Budget;
+use host::{Clock, Disk};
+use rustix::process::Signal;
+use streams::{Endpoints, Standby, StartRole};
+use tokio::runtime::Runtime;
+use tokio::sync::watch;
+use tokio::time::timeout;
+
+use crate::process::exit::{CommandError, CommandResult, Exit};
+use crate::process::restart::{restart_as_fenced, was_fenced};
+use crate::process::stop_signal::{Signals, StopSignal, wait_closed};
+use crate::server::config::ServerConfig;
+use crate::server::config::location::{is_store_outage, startup_error};
+use crate::server::failover::monitor::FailoverMonitor;
+use crate::server::http::standby::handle_request;
+use crate::server::listeners::{Credentials, PerPort, Sockets};
+use crate::server::proxy::endpoints::{advertised_endpoints, loopback_endpoints};
+use crate::server::proxy::{OwnerPorts, Port, ProxyRoute, proxy_tcp};
+use crate::terminal::notes::Notes;
+
+/// The delay before retrying a startup that failed because of a store outage.
+const RESTART_DELAY: Duration = Duration::from_secs(1);
+
+/// What a server does after checking who owns its namespace.
+pub(super) enum StartupAction {
+    /// Start as the owner. If another server claims the namespace first, restart as a standby if `may_stand_by` is set,
+    /// and fail otherwise.
+    Start {
+        may_stand_by: bool,
+    },
+    /// Failover: this server was a standby, and has claimed the namespace.
+    Failover(Box<PromotedStandby>),
+    Exit(Exit),
+}
+
+/// A standby that has claimed the namespace. Its proxy keeps clients waiting until the server has started.
+pub(super) struct PromotedStandby {
+    pub(super) sockets: Option<Sockets>,
+    /// Buffers a stop signal that arrives during the failover.
+    pub(super) stop: StopSignal,
+    /// Whether the startup report has been printed.
+    pub(super) has_reported: bool,
+    /// Whether the sockets came from systemd, which then also restarts the server.
+    is_socket_activated: bool,
+    local_ports: Arc<OwnerPorts>,
+    route: watch::Sender<ProxyRoute>,
+    running: watch::Sender<()>,
+}
+
+impl PromotedStandby {
+    /// Completes the failover: routes the waiting clients to this server's own ports, and stops the proxy's listeners.
+    pub(super) fn complete_failover(self) -> StopSignal {
+        // Switch the route first. In the other order, a waiting client could be rejected.
+        self.route.send_replace(ProxyRoute::Forward(self.local_ports));
+        drop(self.running);
+        self.stop
+    }
+}
+
+/// Runs as a standby for as long as another server owns the namespace. Calls `report` once clients can be served.
+pub(super) fn wait_for_ownership(
+    config: &Arc<ServerConfig>,
+    runtime: &Runtime,
+    report: impl Fn(&Sockets) -> CommandResult<()>,
+) -> CommandResult<StartupAction> {
+    let Some(location) = config.location.as_ref().filter(|location| location.has_journal()) else {
+        return Ok(StartupAction::Start { may_stand_by: false });
+    };
+    let credentials = Credentials::read(&config.arguments)?;
+    // Creates the directory. An error is reported later, when the streams open it.
+    drop(Disk::open(&location.dir));
+    let mut standby = match Standby::choose_role(&location.node_config(config, None)?, &Clock::system())
+        .map_err(startup_error)?
+    {
+        StartRole::Standalone => return Ok(StartupAction::Start { may_stand_by: false }),
+        StartRole::Candidate => return Ok(StartupAction::Start { may_stand_by: true }),
+        StartRole::Standby(standby) if !standby.can_follow() => {
+            return Err(startup_error(standby.not_owner_error()));
+        }
+        StartRole::Standby(standby) => *standby,
+    };
+    let sockets = Sockets::open(&config.arguments, &credentials, &Notes::new(&config.settings))?;
+    let endpoints = advertised_endpoints(config, &sockets);
+    if let Some(owner) = &standby.owner().endpoints {
+        ensure_same_authentication(&endpoints, owner)?;
+    }
+    standby.set_endpoints(endpoints);
+    runtime.block_on(run_standby(standby, config, Arc::new(credentials), sockets, report))
+}
+
+/// Handles a startup error. After a store outage, a server that has already served clients restarts itself, because it
+/// may have no supervisor to restart it.
+pub(super) fn handle_startup_error(
+    error: CommandError,
+    promoted: Option<Box<PromotedStandby>>,
+    config: &ServerConfig,
+    runtime: &Runtime,
+) -> CommandResult<Exit> {
+    let was_serving = was_fenced()
+        || promoted.as_ref().is_some_and(|promoted| promoted.has_reported && !promoted.is_socket_activated);
+    if !(was_serving && is_store_outage(&error)) {
+        return Err(error);
+    }
+    Notes::new(&config.settings).print_line(&format!("{}; trying again", error.message));
+    runtime.block_on(async {
+        let mut stop = if let Some(promoted) = promoted { promoted.stop } else { StopSignal::listen()? };
+        let exit = timeout(RESTART_DELAY, stop.received()).await.map_err(|_| restart_as_fenced())?;
+        Ok(if exit == Exit::Terminated { Exit::Done } else { exit })
+    })
+}
+
+/// Fails if the owner requires authentication and this standby does not, because an automatic failover would then
+/// expose the data.
+fn ensure_same_authentication(local: &Endpoints, owner: &Endpoints) -> CommandResult<()> {
+    let lacking = [
+        ("--http-token", owner.has_tokens && !local.has_tokens),
+        ("--keys", owner.has_keys && !local.has_keys),
+    ];
+    if let Some((option, _)) = lacking.into_iter().find(|(_, is_lacking)| *is_lacking) {
+        let message = format!(
+            "the last owner of this namespace has {option}, and this daemon would serve its records without"
+        );
+        return Err(CommandError::usage(message).hint(format!(
+            "give this one {option} too; to do without, stop the owner, and add --take-over"
+        )));
+    }
+    Ok(())
+}
+
+async fn run_standby(
+    standby: Standby,
+    config: &Arc<ServerConfig>,
+    credentials: Arc<Credentials>,
+    sockets: Sockets,
+    report: impl Fn(&Sockets) -> CommandResult<()>,
+) -> CommandResult<StartupAction> {
+    let mut stop = StopSignal::listen()?;
+    let mut hangups = Signals::listen(&[Signal::HUP])?;
+    let route = watch::Sender::new(ProxyRoute::Wait {
+        reason: "the owner has not answered yet".to_owned(),
+        since: None,
+    });
+    let running = watch::Sender::new(());
+    let PerPort { s3, http, kafka } = sockets.listeners()?;
+    let budget = Budget::new(config.memory());
+    for (listener, port) in [(s3, Port::S3), (kafka, Port::Kafka)] {
+        tokio::spawn(proxy_tcp(listener, port, route.subscribe(), running.subscribe(), budget.connections));
+    }
+    let server = credentials.http_server(&budget).with_http2();
+    let shared = (Arc::clone(&credentials), route.subscribe(), running.subscribe());
+    let shutdown = wait_closed(running.subscribe());
+    let http_proxy = tokio::spawn(async move {
+        let Some(listener) = http else { return };
+        server
+            .serve_with_peer_address(
+                listener,
+                move |request, address| handle_request(shared.clone(), request, address),
+                shutdown,
+            )
+            .await;
+    });
+    let notes = Notes::new(&config.settings);
+    let mut has_reported = false;
+    let on_ready = || {
+        if !std::mem::replace(&mut has_reported, true) {
+            report(&sockets)?;
+            notes.note("clients can use these addresses like those of the owner; ^C stops");
+        }
+        Ok(())
+    };
+    let reloads = async {
+        loop {
+            hangups.received().await;
+            match Credentials::read(&config.arguments) {
+                Ok(newer) => {
+                    credentials.replace(newer);
+                    notes.note("token and certificate were read again");
+                }
+                Err(error) => notes.note(&error.message),
+            }
+        }
+    };
+    let mut monitor = Box::pin(
+        FailoverMonitor::new(standby, config, advertised_endpoints(config, &sockets), &route)
+            .until_claimed(on_ready),
+    );
+    let stopped = tokio::select! {
+    claimed = &mut monitor => {
+    claimed?;
+    None
+    }
+            exit = stop.received() => Some(exit),
+            () = reloads => None,
+        };
+    if let Some(exit) = stopped {
+        // `monitor` is no longer polled, but must stay alive: it owns the proxy connections of the in-flight requests.
+        drop(running);
+        sockets.stop_listening();
+        drop(http_proxy.await);
+        return Ok(StartupAction::Exit(if exit == Exit::Terminated { Exit::Done } else { exit }));
+    }
+    drop(monitor);
+    notes.note("taking the namespace over");
+    let local_ports = Arc::new(OwnerPorts::new(&loopback_endpoints(config, &sockets), config));
+    let is_socket_activated = sockets.is_socket_activated;
+    Ok(StartupAction::Failover(Box::new(PromotedStandby {
+        sockets: Some(sockets),
+        stop,
+        has_reported,
+        is_socket_activated,
+        local_ports,
+        route,
+        running,
+    })))
+}

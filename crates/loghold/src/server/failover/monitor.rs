@@ -1,0 +1,247 @@
+//! `FailoverMonitor`: tracks the namespace's successive owners until this standby has claimed it, and logs what
+//! happens.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use chunk_store::spawn_store_work;
+use streams::{Endpoints, OwnerStatus, Standby, Task};
+use tokio::runtime::Handle;
+use tokio::sync::{Mutex, watch};
+use tokio::time::{Instant, timeout};
+
+use crate::args::settings::HOLD_DIR;
+use crate::process::exit::{CommandError, CommandResult};
+use crate::process::restart::was_fenced;
+use crate::server::config::ServerConfig;
+use crate::server::config::location::startup_error;
+use crate::server::failover::probing::{Reachability, probe, proxy_incompatibility};
+use crate::server::proxy::ProxyRoute;
+use crate::server::s3::CACHE_DIR;
+use crate::server::supervisor::TABLES_DIR;
+use crate::terminal::notes::Notes;
+
+/// The poll intervals for the bucket, where every request costs money. Polling is faster for a while after the owner
+/// stops responding, to keep a failover short.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+const FAST_POLL_INTERVAL: Duration = Duration::from_millis(50);
+const FAST_POLL_DURATION: Duration = Duration::from_secs(15);
+
+/// The timeout after which a standby decides whether it can replace an unreachable owner. If it cannot, and has never
+/// reached an owner, it exits.
+const UNREACHABLE_OWNER_TIMEOUT: Duration = Duration::from_secs(2);
+/// The timeout after which a standby that has never reached an owner exits, if that owner still writes heartbeats.
+const LIVE_OWNER_TIMEOUT: Duration = Duration::from_secs(20);
+
+pub(crate) struct FailoverMonitor {
+    standby: Arc<Mutex<Standby>>,
+    config: Arc<ServerConfig>,
+    endpoints: Endpoints,
+    route: watch::Sender<ProxyRoute>,
+    /// Whether this server has ever reached an owner, or been one. If not, it may be misconfigured, and must not wait
+    /// forever.
+    has_joined: bool,
+    /// The error of the last poll of the bucket, if it failed.
+    bucket_error: Option<String>,
+}
+
+impl FailoverMonitor {
+    pub(crate) fn new(
+        standby: Standby,
+        config: &Arc<ServerConfig>,
+        endpoints: Endpoints,
+        route: &watch::Sender<ProxyRoute>,
+    ) -> FailoverMonitor {
+        FailoverMonitor {
+            standby: Arc::new(Mutex::new(standby)),
+            config: Arc::clone(config),
+            endpoints,
+            route: route.clone(),
+            has_joined: was_fenced(),
+            bucket_error: None,
+        }
+    }
+
+    /// Returns once this server has claimed the namespace. Calls `on_ready` whenever an owner becomes reachable.
+    pub(crate) async fn until_claimed(
+        mut self,
+        mut on_ready: impl FnMut() -> CommandResult<()>,
+    ) -> CommandResult<()> {
+        while !self.monitor_owner(&mut on_ready).await? {}
+        Ok(())
+    }
+
+    /// Monitors the current owner until ownership changes. Returns true if this server has claimed the namespace, and
+    /// false if another server has.
+    async fn monitor_owner(
+        &mut self,
+        on_ready: &mut impl FnMut() -> CommandResult<()>,
+    ) -> CommandResult<bool> {
+        let owner = self.standby.lock().await.owner().clone();
+        let (sender, mut reachability) = watch::channel(Reachability::Unknown);
+        let probes = probe(
+            owner.clone(),
+            Arc::clone(&self.config),
+            self.endpoints.clone(),
+            self.route.clone(),
+            sender.clone(),
+        );
+        let _probes = Task::spawn(&Handle::current(), probes);
+        let mut previous = Reachability::Unknown;
+        let mut since = Instant::now();
+        let mut polled_at = None;
+        let mut is_decided = false;
+        loop {
+            let current = *reachability.borrow_and_update();
+            if current != previous {
+                previous = current;
+                since = Instant::now();
+                is_decided = false;
+                if current == Reachability::Reachable {
+                    self.on_owner_reachable().await?;
+                    on_ready()?;
+                }
+            }
+            let polls_fast = current != Reachability::Reachable && since.elapsed() < FAST_POLL_DURATION;
+            let interval = if polls_fast { POLL_INTERVAL / 4 } else { POLL_INTERVAL };
+            let mut status = if current == Reachability::Reachable {
+                OwnerStatus::Silent
+            } else {
+                self.poll_bucket(Standby::poll_for_handover).await
+            };
+            if status == OwnerStatus::Silent && polled_at.is_none_or(|at: Instant| at.elapsed() >= interval) {
+                polled_at = Some(Instant::now());
+                status = self.poll_bucket(Standby::poll).await;
+            }
+            if status == OwnerStatus::Claimed || self.standby.lock().await.owner().id != owner.id {
+                return Ok(status == OwnerStatus::Claimed);
+            }
+            if current == Reachability::Unreachable
+                && !is_decided
+                && since.elapsed() > UNREACHABLE_OWNER_TIMEOUT
+            {
+                is_decided = self.check_failover_safety().await?;
+            }
+            if current == Reachability::Unreachable
+                && status == OwnerStatus::Alive
+                && !self.has_joined
+                && since.elapsed() > LIVE_OWNER_TIMEOUT
+            {
+                return Err(self.ownership_error().await.hint(
+                    "that daemon lives: to stand by for it, let it listen where this machine can reach it, and see its --advertise; for tables of its own, give this one --namespace NAME",
+                ));
+            }
+            drop(
+                timeout(if polls_fast { FAST_POLL_INTERVAL } else { POLL_INTERVAL }, reachability.changed())
+                    .await,
+            );
+        }
+    }
+
+    async fn with_standby<T: Send + 'static>(
+        &self,
+        work: fn(&mut Standby) -> Result<T, streams::Error>,
+    ) -> Result<T, streams::Error> {
+        let mut standby = Arc::clone(&self.standby).lock_owned().await;
+        spawn_store_work(move || work(&mut standby)).await.unwrap_or(Err(streams::Error::Interrupted))
+    }
+
+    async fn poll_bucket(
+        &mut self,
+        check: fn(&mut Standby) -> Result<OwnerStatus, streams::Error>,
+    ) -> OwnerStatus {
+        let status = self.with_standby(check).await;
+        let error = status.as_ref().err().map(ToString::to_string);
+        if let Some(reason) = &error
+            && self.bucket_error.is_none()
+        {
+            self.notes().note(&format!("this standby cannot take over while the bucket fails: {reason}"));
+        }
+        self.bucket_error = error;
+        status.unwrap_or(OwnerStatus::Silent)
+    }
+
+    async fn on_owner_reachable(&mut self) -> CommandResult<()> {
+        self.has_joined = true;
+        if self.with_standby(|standby| standby.empty_directory()).await? {
+            self.remove_cached_rows();
+        }
+        let owner = self.standby.lock().await.owner().clone();
+        let notes = self.notes();
+        let endpoints = owner.endpoints.unwrap_or_default();
+        notes.note(&match proxy_incompatibility(&self.endpoints, &endpoints) {
+            Some(reason) => format!(
+                "standing by for the daemon of {}, and passing nothing on, because {reason}",
+                owner.location
+            ),
+            None => {
+                format!("standing by for the daemon of {}, and passing all requests on to it", owner.location)
+            }
+        });
+        if endpoints.options != self.endpoints.options {
+            let theirs = endpoints.options.join(" ");
+            let ours = self.endpoints.options.join(" ");
+            notes.print_line(&format!(
+                "the owner has begun with `{theirs}`, and after a take-over `{ours}` will count"
+            ));
+        }
+        Ok(())
+    }
+
+    /// Deletes the bucket cache and the files of snapshots, which also contain rows, after the data directory was
+    /// emptied.
+    fn remove_cached_rows(&self) {
+        let Some(location) = &self.config.location else { return };
+        let Ok(hold) = host::Disk::open_existing(&location.dir.join(HOLD_DIR)) else { return };
+        let cache = host::OwnNames(&["%", "LOCK", "versions", "lists/%/**"]);
+        let tables = host::OwnNames(&["names.json", "scratch/#"]);
+        for (dir, names) in [(CACHE_DIR, cache), (TABLES_DIR, tables)] {
+            if let Err(error) = hold.remove_own(dir.as_ref(), names) {
+                self.notes().note(&format!("copies of rows stay on this machine: {error}"));
+            }
+        }
+    }
+
+    /// Decides whether a failover from the unreachable owner is safe, and logs the result. Returns false if the bucket
+    /// failed and the check must be retried.
+    async fn check_failover_safety(&self) -> CommandResult<bool> {
+        let Ok(can_fail_over) = self.with_standby(|standby| standby.can_fail_over()).await else {
+            return Ok(false);
+        };
+        let reason = if let ProxyRoute::Wait { reason, .. } = &*self.route.borrow() {
+            reason.clone()
+        } else {
+            String::new()
+        };
+        match (can_fail_over, self.has_joined) {
+            (true, _) => self.notes().note(&format!("{reason}; this one takes over if the bucket shows no sign of it")),
+            (false, true) => self.notes().print_line(&format!(
+                "{reason}; it may have records that the bucket lacks, so start it again, or start this one with --take-over"
+            )),
+            (false, false) => return Err(self.ownership_error().await),
+        }
+        Ok(true)
+    }
+
+    async fn ownership_error(&self) -> CommandError {
+        let error = startup_error(self.standby.lock().await.not_owner_error());
+        match &*self.route.borrow() {
+            ProxyRoute::Wait { reason, .. } => CommandError {
+                message: format!("{}, and {}", error.message, shorten_reason(reason)),
+                ..error
+            },
+            ProxyRoute::Forward(_) => error,
+        }
+    }
+
+    fn notes(&self) -> Notes {
+        Notes::new(&self.config.settings)
+    }
+}
+
+/// Replaces the owner's name in `reason` by "it", for a message that already names the owner.
+fn shorten_reason(reason: &str) -> String {
+    reason
+        .find("does not answer")
+        .map_or_else(|| "it does not answer".to_owned(), |index| format!("it {}", reason.split_at(index).1))
+}

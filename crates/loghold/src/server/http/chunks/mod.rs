@@ -1,0 +1,5 @@
+//! The routes of the hold (chunk cache).
+
+pub(crate) mod coverage;
+#[expect(clippy::unnecessary_wraps, clippy::needless_pass_by_value, reason = "all routes have one signature")]
+pub(crate) mod hold;

@@ -1,0 +1,118 @@
+//! `POST /v1/streams/{stream}/records`: appends to a named stream through Loghold's native API.
+
+use budget::Reservation;
+use bytes::Bytes;
+use schemars::JsonSchema;
+use serde::Deserialize;
+use streams::{Append, BodyFormat, Target};
+
+use crate::reports::protocol::Appended;
+use crate::server::http::ingest::event_headers::{EventHeaders, form_payload};
+use crate::server::http::response::{Created, Problem};
+use crate::server::http::routing::context::RequestContext;
+use crate::server::http::routing::headers::{IDEMPOTENCY_KEY, single_header};
+use crate::server::http::routing::intake;
+use crate::server::http::routing::intake::CONVERTED_BYTES_MAX;
+use crate::server::http::routing::parameters::{DurabilityParam, EachParam, RecordParam, RecordTypeParam};
+use crate::server::http::state::ApiState;
+use crate::server::http::streams::log::{LogAppendParams, body_bytes_max};
+
+#[derive(Debug, Deserialize, JsonSchema)]
+pub(crate) struct AppendParams {
+    /// The type of the records
+    #[serde(rename = "type")]
+    type_no: Option<RecordTypeParam>,
+    /// Answer when the records are safe: `disk` from a power cut (the default), `os` from the end of the program; `memory` means `os`
+    durability: Option<DurabilityParam>,
+    /// Append only if this is the last record, given by its id or its `at`, even if it was trimmed; 0: if there has been none
+    behind: Option<RecordParam>,
+    /// Make a record of each element of the array at this path, such as Records or data.items
+    each: Option<EachParam>,
+}
+
+pub(crate) async fn append(call: RequestContext, params: AppendParams) -> Result<Created<Appended>, Problem> {
+    let RequestContext { api, headers, body, client, stream, .. } = call;
+    let AppendParams { type_no, durability, behind, each } = params;
+    let appended = async {
+        let streams = api.streams();
+        let key = single_header(&headers, IDEMPOTENCY_KEY)?.map(str::to_owned);
+        streams.node_config().ok_or_else(Problem::no_streams)?;
+        let event_headers = EventHeaders::extract(&headers);
+        let bytes_max = body_bytes_max(client);
+        let (form, mut body, mut reservation) = match &event_headers {
+            Some(event)
+                if event.is_github_form(&headers) || (event.is_binary_cloud_event() && each.is_none()) =>
+            {
+                let (body, mut reservation) =
+                    Box::pin(intake::read_decompressed(&api, &headers, body, bytes_max)).await?;
+                let (form, body) =
+                    Box::pin(event_records(&api, event, body, &mut reservation, bytes_max)).await?;
+                (form, body, reservation)
+            }
+            _ => intake::read_records(&api, &headers, body, bytes_max).await?,
+        };
+        if let Some(EachParam(each)) = each {
+            body = Box::pin(intake::unnest(&api, form, body, &mut reservation, each)).await?;
+        }
+        let mut append = LogAppendParams { type_no, durability, behind }
+            .reserve_and_build(&api, form, body, &mut reservation, key)
+            .await?;
+        if let Some(event) = &event_headers {
+            append = Box::pin(wrap_in_envelope(&api, append, event, &mut reservation)).await?;
+        }
+        let name = stream.unwrap_or_default();
+        let mut appended =
+            Appended::from(streams.change_with_guard(Target::Name(&name), append, reservation).await?);
+        if streams.acks_from_bucket() {
+            appended.durability = "bucket".into();
+        }
+        Ok(Created(appended))
+    };
+    appended.await.map_err(Problem::into_retryable)
+}
+
+/// Extracts the records from a binary `CloudEvent` or a GitHub webhook form. For these requests, `Content-Type`
+/// describes the event and not how records are delimited.
+async fn event_records(
+    api: &ApiState,
+    event: &EventHeaders,
+    body: Bytes,
+    reservation: &mut Reservation,
+    bytes_max: usize,
+) -> Result<(BodyFormat, Bytes), Problem> {
+    if event.is_binary_cloud_event() {
+        return Ok((BodyFormat::Whole, body));
+    }
+    let split = |form: &Bytes, limit| {
+        let json = form_payload(form);
+        let lines = ::intake::lines(json.as_deref().unwrap_or(form), ::intake::Format::Json.into(), limit)?;
+        Ok(Bytes::from(lines.into_owned()))
+    };
+    let lines = intake::convert(api, reservation, body.clone(), 2 * body.len()..bytes_max, split).await?;
+    Ok((BodyFormat::Lines, lines))
+}
+
+/// Wraps each record in an envelope with the event's headers, after reserving the additional memory.
+async fn wrap_in_envelope(
+    api: &ApiState,
+    append: Append,
+    event: &EventHeaders,
+    reservation: &mut Reservation,
+) -> Result<Append, Problem> {
+    if append.type_no != 0 {
+        return Err(Problem::invalid(
+            "a record has either a type or the headers of its event: leave the parameter type out",
+        ));
+    }
+    let envelope = event.envelope();
+    let bytes = append.enveloped_len(&envelope)?;
+    if bytes > CONVERTED_BYTES_MAX {
+        let limit = CONVERTED_BYTES_MAX >> 20;
+        return Err(Problem::new(
+            "too_large",
+            format!("the records have more than {limit} MiB, because each repeats the headers"),
+        ));
+    }
+    api.body_pool.grow(reservation, reservation.bytes() + 2 * (bytes - append.body.len())).await?;
+    Ok(append.enveloped(&envelope)?)
+}

@@ -1,0 +1,149 @@
+//! Decompresses the body of an append and splits it into records. All memory is reserved from the body pool first,
+//! which applies backpressure.
+
+use std::borrow::Cow;
+
+use axum::body::Body;
+use budget::Reservation;
+use bytes::Bytes;
+use hyper::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
+use intake::{BatchPath, Compression, Error, MediaType};
+use streams::BodyFormat;
+
+use crate::server::http::response::Problem;
+use crate::server::http::routing::body;
+use crate::server::http::routing::body::SMALL_BYTES_MAX;
+use crate::server::http::routing::context::blocking;
+use crate::server::http::routing::headers::{content_encoding, single_header};
+use crate::server::http::state::ApiState;
+
+/// The expected compression ratio, and the factor by which each retry raises the output limit.
+const EXPANSION_FACTOR: usize = 8;
+
+/// Size limit of a converted body. Conversion can inflate a body, because every record may repeat data that the body
+/// has only once.
+pub(crate) const CONVERTED_BYTES_MAX: usize = 64 << 20;
+
+/// Reads the body of an append to a named stream, in any format that [`intake`] supports.
+pub(crate) async fn read_records(
+    api: &ApiState,
+    headers: &HeaderMap,
+    body: Body,
+    bytes_max: usize,
+) -> Result<(BodyFormat, Bytes, Reservation), Problem> {
+    // Clients send an empty `Content-Type` to keep their HTTP library from adding a default.
+    let is_untyped = headers.get_all(CONTENT_TYPE).iter().all(HeaderValue::is_empty);
+    let content_type = if is_untyped { None } else { single_header(headers, CONTENT_TYPE.as_str())? };
+    let media = MediaType::parse(content_type.unwrap_or_default())?;
+    let (body, mut reservation) = read_decompressed(api, headers, body, bytes_max).await?;
+    let declared = match media {
+        MediaType::SingleRecord => return Ok((BodyFormat::Whole, body, reservation)),
+        MediaType::LengthPrefixed => return Ok((BodyFormat::Frames, body, reservation)),
+        MediaType::Text(declared) => declared,
+    };
+    // JSON and plain lines do not grow when they are split, so they need no retry.
+    let expected =
+        if Compression::detect(&body).is_some() { EXPANSION_FACTOR * body.len() } else { body.len() };
+    let split = move |body: &Bytes, limit| match intake::lines(body, declared, limit)? {
+        Cow::Borrowed(_) => Ok(body.clone()),
+        Cow::Owned(lines) => Ok(lines.into()),
+    };
+    match convert(api, &mut reservation, body, expected..bytes_max, split).await {
+        Ok(lines) => Ok((BodyFormat::Lines, lines, reservation)),
+        Err(problem) if problem.code == "invalid" => Err(problem.hint(
+            "nothing was appended; for a body that is no JSON, send the Content-Type text/csv, text/x-log (a record \
+             on each line) or application/octet-stream (one record)",
+        )),
+        Err(problem) => Err(problem),
+    }
+}
+
+/// Unnests batches: returns one record for each element of the array at the path `each`.
+pub(crate) async fn unnest(
+    api: &ApiState,
+    form: BodyFormat,
+    body: Bytes,
+    reservation: &mut Reservation,
+    each: BatchPath,
+) -> Result<Bytes, Problem> {
+    if form != BodyFormat::Lines {
+        return Err(Problem::invalid("each needs a body of JSON, and this one has another Content-Type"));
+    }
+    let sizes = 2 * body.len()..CONVERTED_BYTES_MAX;
+    convert(api, reservation, body, sizes, move |lines: &Bytes, limit| {
+        intake::unwrap_batches(lines, &each, limit).map(Bytes::from)
+    })
+    .await
+}
+
+/// Reads a body, and decompresses it according to `Content-Encoding`. `bytes_max` limits both the compressed and the
+/// decompressed size.
+pub(crate) async fn read_decompressed(
+    api: &ApiState,
+    headers: &HeaderMap,
+    body: Body,
+    bytes_max: usize,
+) -> Result<(Bytes, Reservation), Problem> {
+    let compression = content_encoding(headers)?;
+    let (body, mut reservation) = body::read(&api.body_pool, headers, body, bytes_max).await?;
+    let Some(compression) = compression else { return Ok((body, reservation)) };
+    let plain = Box::pin(decompress(api, &mut reservation, body, compression, bytes_max)).await?;
+    Ok((plain, reservation))
+}
+
+pub(crate) async fn decompress(
+    api: &ApiState,
+    reservation: &mut Reservation,
+    body: Bytes,
+    compression: Compression,
+    bytes_max: usize,
+) -> Result<Bytes, Problem> {
+    let sizes = EXPANSION_FACTOR * body.len()..bytes_max;
+    convert(api, reservation, body, sizes, move |body: &Bytes, limit| {
+        compression.decompress(body, limit).map(Bytes::from)
+    })
+    .await
+}
+
+/// Runs a conversion whose output size is unknown. `sizes` ranges from the expected size to the limit.
+///
+/// Each attempt reserves its memory first. An attempt that exceeds its reservation is retried with a larger one. So no
+/// blocking thread waits for memory, and a small request never reserves as much as a large one.
+pub(crate) async fn convert<T: Send + 'static>(
+    api: &ApiState,
+    reservation: &mut Reservation,
+    body: Bytes,
+    sizes: std::ops::Range<usize>,
+    work: impl Fn(&Bytes, usize) -> Result<T, Error> + Clone + Send + 'static,
+) -> Result<T, Problem> {
+    let mut limit = sizes.start.max(1).min(sizes.end);
+    loop {
+        // A compressed body needs two output buffers: the decompressed bytes, and the split records.
+        let copies = if Compression::detect(&body).is_some() { 2 } else { 1 };
+        api.body_pool.grow(reservation, body.len() + copies * limit).await?;
+        let result = if limit.max(body.len()) <= SMALL_BYTES_MAX {
+            work(&body, limit)
+        } else {
+            let body = body.clone();
+            let work = work.clone();
+            blocking(move || Ok(work(&body, limit))).await?
+        };
+        match result {
+            Err(Error::TooLarge(_)) if limit < sizes.end => {
+                limit = limit.saturating_mul(EXPANSION_FACTOR).min(sizes.end);
+            }
+            result => return Ok(result?),
+        }
+    }
+}
+
+impl From<Error> for Problem {
+    fn from(error: Error) -> Problem {
+        let code = match error {
+            Error::Malformed(_) | Error::Unreadable(_) => "invalid",
+            Error::Unsupported(_) => "unsupported",
+            Error::TooLarge(_) => "too_large",
+        };
+        Problem::new(code, error.to_string())
+    }
+}

@@ -1,0 +1,306 @@
+//! Handlers that exist only for named streams: listing, schema, row preview, pins (type overrides) and removal.
+//! Handlers shared with the single log are in [`crate::server::http::streams::log`].
+
+pub(crate) mod batch_hint;
+pub(crate) mod erasure;
+pub(crate) mod log;
+pub(crate) mod record_stream;
+pub(crate) mod settings;
+
+use schemars::JsonSchema;
+use sealer::{Dataset, NewestRows, Pin, Shape, ShapedColumn};
+use serde::{Deserialize, Serialize};
+use streams::{CancelPins, ErasureProgress, Remove, RemoveById, Resume, Stream, Target};
+
+use crate::process::secrets::redact_urls;
+use crate::reports::protocol::NO_ID;
+use crate::reports::settings::SettingReport;
+use crate::reports::table::{StreamRow, StreamsReport};
+use crate::server::auth::permissions::Scope;
+use crate::server::http::response::{Json, Problem};
+use crate::server::http::routing::context::{RequestContext, blocking};
+use crate::server::http::routing::parameters::{BoolParam, CountParam, NoParams, is_on};
+use crate::server::http::state::ApiState;
+use crate::server::http::streams::erasure::ErasingReport;
+use crate::server::http::streams::log::LogReport;
+
+/// Default and maximum number of rows in a preview.
+const DEFAULT_ROWS: u64 = 10;
+const ROWS_MAX: u64 = 100;
+
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) struct ShowParams {
+    /// Also send the records of each minute of the last hour
+    last_hour: Option<BoolParam>,
+}
+
+#[derive(Debug, Deserialize, JsonSchema)]
+pub(crate) struct PreviewParams {
+    /// How many rows to send, at most 100 [default: 10]
+    limit: Option<CountParam>,
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct RowsReport {
+    /// Each field of a struct is a column of its own, such as `customer.city`.
+    columns: Vec<String>,
+    /// The cells of each row as text, with the newest row first. A cell is cut after 200 characters.
+    rows: Vec<Vec<Option<String>>>,
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct StreamReport {
+    #[serde(flatten)]
+    row: StreamRow,
+    #[serde(flatten)]
+    log: LogReport,
+    /// No other stream has had it, whatever its name. Null until the store has answered a first time after an upgrade.
+    id: Option<String>,
+    /// The URL of its store.
+    store: String,
+    columns: Vec<ColumnReport>,
+    /// Sentences about records and keys that have no column, and about refused appends.
+    notes: Vec<String>,
+    /// The bounds beyond which its rows expire.
+    expire: Vec<String>,
+    settings: Vec<SettingReport>,
+    /// Null unless an erasure is waiting.
+    erasing: Option<ErasingReport>,
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct ColumnReport {
+    /// The keys that lead to its values, as a pin names them.
+    path: String,
+    /// The same with the names that SQL shows.
+    name: String,
+    #[serde(rename = "type")]
+    kind: String,
+    /// The record that made it.
+    since: u64,
+    /// The record whose fraction made a double of a long.
+    widened_at: Option<u64>,
+    is_pinned: bool,
+    /// Whether another key had its name first.
+    is_renamed: bool,
+    /// How many of its values are in `_rest`, and not in its cells.
+    misfits: u64,
+    first_misfit: Option<u64>,
+    /// How many cells show another form than the record had, which is in `_exact`.
+    conversions: u64,
+    /// The type of the pin that would take all misfits.
+    mend: Option<String>,
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct Removed {
+    removed: String,
+    /// The id of the stream, in the answer to a dry run.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    id: Option<String>,
+}
+
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) struct RemoveParams {
+    /// Give the id of the stream, and remove nothing
+    dry_run: Option<BoolParam>,
+    /// Remove only the stream with this id, so that a repeated request cannot reach the next one of the same name
+    id: Option<String>,
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct Resumed {
+    was_paused: bool,
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct Cancelled {
+    /// The paths of the pins that were taken back.
+    cancelled: Vec<String>,
+}
+
+#[derive(Debug, Deserialize, JsonSchema)]
+pub(crate) struct PinParams {
+    /// The keys that lead to the column, such as price, user.id or items[].price
+    column: String,
+    /// One of text, json, bool, long, double, decimal(P,S), date, time and `local_time`
+    #[serde(rename = "type")]
+    kind: String,
+}
+
+impl ShowParams {
+    fn apply(&self, row: &mut StreamRow) {
+        if !is_on(self.last_hour.as_ref()) {
+            row.last_hour.clear();
+        }
+    }
+}
+
+impl From<ShapedColumn> for ColumnReport {
+    fn from(column: ShapedColumn) -> ColumnReport {
+        let ShapedColumn {
+            path,
+            name,
+            since,
+            widened_at,
+            is_pinned,
+            is_renamed,
+            misfits,
+            first_misfit,
+            conversions,
+            ..
+        } = column;
+        let kind = column.kind.to_string();
+        let mend = column.mend.map(|kind| kind.to_string());
+        ColumnReport {
+            path,
+            name,
+            kind,
+            since,
+            widened_at,
+            is_pinned,
+            is_renamed,
+            misfits,
+            first_misfit,
+            conversions,
+            mend,
+        }
+    }
+}
+
+pub(crate) fn list(call: &RequestContext, params: ShowParams) -> Result<Json<StreamsReport>, Problem> {
+    let mut report = call.api.server.streams_report().ok_or_else(Problem::no_streams)?;
+    report.streams.retain(|row| call.sender.permissions.allows(Scope::Read, &row.name));
+    for row in &mut report.streams {
+        params.apply(row);
+    }
+    Ok(Json(report))
+}
+
+pub(crate) async fn show(
+    RequestContext { api, stream, sender, .. }: RequestContext,
+    params: ShowParams,
+) -> Result<Json<StreamReport>, Problem> {
+    let name = stream.unwrap_or_default();
+    if let Some(similar) = api.streams().name_of_table(&streams::table_of(&name))
+        && similar != name
+        && sender.permissions.can_see(&similar)
+    {
+        return Err(
+            streams::Error::NoStream(format!("there is no stream {name}, but there is {similar}")).into()
+        );
+    }
+    report(&api, &name, params).await
+}
+
+pub(crate) async fn rows(
+    RequestContext { api, stream, .. }: RequestContext,
+    PreviewParams { limit }: PreviewParams,
+) -> Result<Json<RowsReport>, Problem> {
+    let count = match usize::try_from(limit.map_or(DEFAULT_ROWS, |limit| limit.0)) {
+        Ok(count) if count as u64 <= ROWS_MAX => count,
+        _ => return Err(Problem::invalid(format!("limit is at most {ROWS_MAX}: use SQL for more rows"))),
+    };
+    // Previews are limited, because each occupies a thread and holds a Parquet row group in memory.
+    let _permit = api.previews.try_acquire()?;
+    let NewestRows { columns, rows, .. } =
+        api.streams().get(&stream.unwrap_or_default())?.newest_rows(count).await?;
+    Ok(Json(RowsReport { columns, rows }))
+}
+
+async fn report(api: &ApiState, name: &str, params: ShowParams) -> Result<Json<StreamReport>, Problem> {
+    let streams = api.streams();
+    let stream = streams.get(name)?;
+    let namespace = streams.node_config().ok_or_else(Problem::no_streams)?.namespace.clone();
+    let table = stream.snapshot().await;
+    let erasing =
+        Some(stream.erasure_progress().await?).filter(|erasing| erasing.in_files + erasing.in_log > 0);
+    let Json(mut report) = blocking(move || describe(&stream, &namespace, &table, erasing)).await?;
+    params.apply(&mut report.row);
+    report.notes.extend(api.server.rejections.messages(name));
+    Ok(Json(report))
+}
+
+/// Builds the report of a stream. If the table cannot be read, the error becomes a note, and the log's state is still
+/// reported.
+fn describe(
+    stream: &Stream,
+    namespace: &str,
+    table: &Result<Dataset, streams::Error>,
+    erasing: Option<ErasureProgress>,
+) -> Result<Json<StreamReport>, Problem> {
+    let about = stream.info()?;
+    let schema = table.as_ref().ok().and_then(|table| table.shape());
+    let columns = schema.map(Shape::columns).unwrap_or_default();
+    let mut notes = Vec::new();
+    if let Err(error) = table {
+        notes.push(format!("the table cannot be read: {error}"));
+    }
+    if let Some(schema) = schema {
+        for pin in stream.pins_missing_in(schema) {
+            notes.push(format!(
+                "the pin of {} as {} is under way, and no record is sealed until it ends",
+                pin.path(),
+                pin.kind()
+            ));
+        }
+        notes.extend(schema.notes_on(stream.name()));
+    }
+    notes.extend(batch_hint::hint(&columns));
+    Ok(Json(StreamReport {
+        row: StreamRow::new(stream, namespace),
+        log: LogReport::of(stream, stream.state(usize::MAX)?),
+        id: about.id,
+        store: redact_urls(&about.store),
+        columns: columns.into_iter().map(ColumnReport::from).collect(),
+        notes,
+        expire: about.settings.maintenance.expire.iter().map(ToString::to_string).collect(),
+        settings: SettingReport::list(&about.settings),
+        erasing: erasing.map(ErasingReport::from),
+    }))
+}
+
+pub(crate) async fn pin(
+    call: RequestContext,
+    PinParams { column, kind }: PinParams,
+) -> Result<Json<StreamReport>, Problem> {
+    let name = stream_name(&call);
+    let pin = Pin::new(&column, &kind).map_err(Problem::invalid)?;
+    call.api.streams().change(Target::Name(name), pin).await?;
+    report(&call.api, name, ShowParams { last_hour: None }).await
+}
+
+pub(crate) async fn cancel_pins(call: RequestContext, _: NoParams) -> Result<Json<Cancelled>, Problem> {
+    let pins = call.api.streams().change(Target::Name(stream_name(&call)), CancelPins).await?;
+    Ok(Json(Cancelled { cancelled: pins.iter().map(Pin::path).collect() }))
+}
+
+pub(crate) async fn resume(call: RequestContext, _: NoParams) -> Result<Json<Resumed>, Problem> {
+    Ok(Json(Resumed {
+        was_paused: call.api.streams().change(Target::Name(stream_name(&call)), Resume).await?,
+    }))
+}
+
+pub(crate) async fn remove(
+    call: RequestContext,
+    RemoveParams { dry_run, id }: RemoveParams,
+) -> Result<Json<Removed>, Problem> {
+    let streams = call.api.streams();
+    let name = stream_name(&call);
+    if is_on(dry_run.as_ref()) {
+        let id = streams.get(name)?.info()?.id.unwrap_or_else(|| NO_ID.to_owned());
+        return Ok(Json(Removed { removed: name.to_owned(), id: Some(id) }));
+    }
+    match id {
+        Some(id) => streams.change(Target::Name(name), RemoveById((id != NO_ID).then_some(id))).await?,
+        None => streams.change(Target::Name(name), Remove).await?,
+    }
+    call.api.server.rejections.remove_stream(name);
+    Ok(Json(Removed { removed: name.to_owned(), id: None }))
+}
+
+fn stream_name(call: &RequestContext) -> &str {
+    call.stream.as_deref().unwrap_or_default()
+}

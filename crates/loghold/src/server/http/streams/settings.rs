@@ -1,0 +1,81 @@
+//! `PATCH /v1/streams/{stream}`: updates stream settings.
+
+use schemars::JsonSchema;
+use serde::Deserialize;
+use serde_json::{Map, Value};
+use streams::{Confirmation, Setting, Target, UpdateSettings};
+
+use crate::reports::settings::{SetReport, SettingReport};
+use crate::server::http::response::{Json, Problem};
+use crate::server::http::routing::body;
+use crate::server::http::routing::context::RequestContext;
+use crate::server::http::routing::parameters::{BoolParam, is_on};
+
+const BODY_BYTES_MAX: usize = 1 << 20;
+
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) struct SettingsParams {
+    /// When rows expire: an age such as 30d, a size such as 1TiB, both with a comma between them, `never`, or `default`
+    expire: Option<String>,
+    /// Which sealed records the log keeps: an age, a size, both, `unseen`, `all`, or `default`
+    keep: Option<String>,
+    /// How long a record waits at most until it is sealed, or `default`
+    seal_after: Option<String>,
+    /// How many partitions Kafka's clients see. The number can only grow
+    partitions: Option<String>,
+    /// `delete`, `compact`, which keeps every record in the log, `compact,delete`, or `default`
+    cleanup_policy: Option<String>,
+    /// The largest batch that a Kafka producer may send, or `default`
+    batch_bytes: Option<String>,
+    /// Also take settings that remove rows
+    yes: Option<BoolParam>,
+    /// Count the rows that would be removed, and change nothing
+    dry_run: Option<BoolParam>,
+}
+
+pub(crate) async fn update(call: RequestContext, params: SettingsParams) -> Result<Json<SetReport>, Problem> {
+    let RequestContext { api, headers, body, stream, .. } = call;
+    let (body, _reservation) = body::read(&api.body_pool, &headers, body, BODY_BYTES_MAX).await?;
+    let consent = match (is_on(params.dry_run.as_ref()), is_on(params.yes.as_ref())) {
+        (true, _) => Confirmation::DryRun,
+        (false, true) => Confirmation::Given,
+        (false, false) => Confirmation::Missing,
+    };
+    let in_query = [
+        ("expire", params.expire),
+        ("keep", params.keep),
+        ("seal-after", params.seal_after),
+        ("partitions", params.partitions),
+        ("cleanup-policy", params.cleanup_policy),
+        ("batch-bytes", params.batch_bytes),
+    ];
+    let in_query = in_query.into_iter().filter_map(|(name, text)| Some(Setting::parse(name, &text?)));
+    let settings = in_query.chain(parse_body(&body)?).collect::<Result<_, _>>().map_err(Problem::invalid)?;
+    let name = stream.unwrap_or_default();
+    let rows_removed_max =
+        api.streams().change(Target::Name(&name), UpdateSettings(settings, consent)).await?;
+    let settings = SettingReport::list(&api.streams().find(&name)?.info()?.settings);
+    Ok(Json(SetReport { rows_removed_max, settings }))
+}
+
+/// Parses settings from a JSON object of strings. As in JSON Merge Patch, null resets a setting to its default.
+fn parse_body(body: &[u8]) -> Result<Vec<Result<Setting, String>>, Problem> {
+    if body.trim_ascii().is_empty() {
+        return Ok(Vec::new());
+    }
+    let invalid_body = |error| {
+        Problem::invalid(format!(r#"the body is no JSON object such as {{"expire":"30d"}}: {error}"#))
+    };
+    let object: Map<String, Value> = serde_json::from_slice(body).map_err(invalid_body)?;
+    let setting = |(name, value): (&String, &Value)| match value {
+        _ if ["yes", "dry-run", "dry_run"].contains(&name.as_str()) => {
+            Err(format!("{name} belongs in the query of the address"))
+        }
+        Value::String(text) => Setting::parse(name, text),
+        Value::Number(count) if name == "partitions" => Setting::parse(name, &count.to_string()),
+        Value::Null => Setting::parse(name, "default"),
+        other => Err(format!("{name} is {other}, and a setting is a text with a unit, such as \"30d\"")),
+    };
+    Ok(object.iter().map(setting).collect())
+}

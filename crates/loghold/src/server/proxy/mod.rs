@@ -1,0 +1,153 @@
+//! The standby's proxy: where clients are currently routed, and the TCP passthrough for the S3 and Kafka ports.
+
+pub(crate) mod client;
+pub(crate) mod endpoints;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use streams::Endpoints;
+use tokio::io::copy_bidirectional;
+use tokio::net::TcpListener;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout_at};
+
+use crate::process::stop_signal::wait_closed;
+use crate::server::config::ServerConfig;
+use crate::server::listeners::PerPort;
+use crate::server::proxy::client::Peer;
+
+/// The timeout for a client that waits while no owner is reachable. A failover takes less time.
+const OWNER_WAIT_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// The delay before retrying to connect to the owner, or to accept a client.
+const RETRY_DELAY: Duration = Duration::from_millis(50);
+
+/// The proxy clients for an owner's ports.
+#[derive(Debug)]
+pub(crate) struct OwnerPorts(PerPort<Peer>);
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Port {
+    S3,
+    Http,
+    Kafka,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) enum ProxyRoute {
+    /// The owner is reachable, so clients are proxied to it.
+    Forward(Arc<OwnerPorts>),
+    /// No owner is reachable, so clients wait.
+    Wait {
+        reason: String,
+        /// When the owner became unreachable. `None` if no owner has been reachable yet.
+        since: Option<Instant>,
+    },
+}
+
+impl OwnerPorts {
+    pub(crate) fn new(endpoints: &Endpoints, config: &ServerConfig) -> OwnerPorts {
+        let peer = |address: &Option<String>| {
+            Some(Peer::new(address.as_ref()?, endpoints, config.arguments.tls_cert.clone()))
+        };
+        OwnerPorts(PerPort {
+            s3: peer(&endpoints.engines),
+            http: peer(&endpoints.http),
+            kafka: peer(&endpoints.kafka),
+        })
+    }
+
+    pub(crate) fn get(&self, port: Port) -> Option<&Peer> {
+        match port {
+            Port::S3 => self.0.s3.as_ref(),
+            Port::Http => self.0.http.as_ref(),
+            Port::Kafka => self.0.kafka.as_ref(),
+        }
+    }
+
+    /// Closes all proxy connections to this owner. Otherwise a hung owner would block their clients forever.
+    pub(crate) fn disconnect(&self) {
+        for peer in [&self.0.s3, &self.0.http, &self.0.kafka].into_iter().flatten() {
+            peer.disconnect();
+        }
+    }
+}
+
+impl ProxyRoute {
+    /// Returns why the standby's readiness check fails, if it does. A standby stays ready during a failover, because it
+    /// keeps its clients waiting.
+    pub(crate) fn not_ready_reason(&self) -> Option<&str> {
+        match self {
+            ProxyRoute::Wait { reason, since }
+                if since.is_none_or(|since| since.elapsed() > OWNER_WAIT_TIMEOUT) =>
+            {
+                Some(reason)
+            }
+            _ => None,
+        }
+    }
+}
+
+/// Connects to the owner, and retries across a failover. Fails with the reason on timeout, or at once if there is no
+/// owner and the standby is shutting down (the sender of `running` was dropped).
+pub(crate) async fn connect_to_owner<T>(
+    (mut route, running): (watch::Receiver<ProxyRoute>, watch::Receiver<()>),
+    port: Port,
+    dial: impl AsyncFn(&Peer) -> std::io::Result<T>,
+) -> Result<(T, Arc<OwnerPorts>), String> {
+    let deadline = Instant::now() + OWNER_WAIT_TIMEOUT;
+    loop {
+        let is_stopping = running.has_changed().is_err();
+        let current = route.borrow_and_update().clone();
+        let reason = match current {
+            ProxyRoute::Forward(ports) => {
+                match dial(ports.get(port).ok_or("the owner has no such port")?).await {
+                    Ok(connection) => return Ok((connection, ports)),
+                    Err(error) => format!("the owner does not answer: {error}"),
+                }
+            }
+            ProxyRoute::Wait { reason, .. } if is_stopping => return Err(reason),
+            ProxyRoute::Wait { reason, .. } => reason,
+        };
+        if timeout_at(deadline, sleep(RETRY_DELAY)).await.is_err() {
+            return Err(reason);
+        }
+    }
+}
+
+/// Runs a TCP proxy to the owner's `port`. Stops accepting when the sender of `running` is dropped, but leaves
+/// established connections open.
+pub(crate) async fn proxy_tcp(
+    listener: Option<TcpListener>,
+    port: Port,
+    route: watch::Receiver<ProxyRoute>,
+    running: watch::Receiver<()>,
+    connections_max: usize,
+) {
+    let Some(listener) = listener else { return };
+    let slots = Arc::new(tokio::sync::Semaphore::new(connections_max));
+    loop {
+        let accepted = tokio::select! {
+            () = wait_closed(running.clone()) => return,
+            accepted = listener.accept() => accepted,
+        };
+        // No idle timeout is needed here: the owner closes idle connections, which frees their slots.
+        let (Ok((mut client, _)), Ok(slot)) = (accepted, Arc::clone(&slots).try_acquire_owned()) else {
+            sleep(RETRY_DELAY).await;
+            continue;
+        };
+        let routing = (route.clone(), running.clone());
+        tokio::spawn(async move {
+            let Ok((mut owner, ports)) = connect_to_owner(routing, port, Peer::dial).await else { return };
+            // The task holds the slot for as long as the connection is open.
+            let _slot = slot;
+            let _only_affects_latency = client.set_nodelay(true);
+            let Some(disconnected) = ports.get(port).map(Peer::until_disconnected) else { return };
+            tokio::select! {
+                _ended = copy_bidirectional(&mut client, &mut owner) => {}
+                () = disconnected => {}
+            }
+        });
+    }
+}

@@ -1,0 +1,71 @@
+//! `JournalContext`: the state shared by replication rounds, checkpoints, and the callers that wait for them.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, Weak};
+
+use host::{Clock, locked};
+
+use crate::error::Error;
+use crate::journal::JournalSettings;
+use crate::journal::image::Image;
+use crate::journal::local_position::LocalPosition;
+use crate::journal::progress::RoundProgress;
+use crate::journal::store::JournalStore;
+use crate::log::stream_log::StreamLog;
+use crate::metadata::dir::StreamsDir;
+use crate::metadata::ownership::{Ack, Ownership};
+
+#[derive(Debug)]
+pub(super) struct JournalContext {
+    pub(super) settings: JournalSettings,
+    /// The position that the directory had when this process opened it.
+    pub(super) position_at_open: LocalPosition,
+    pub(super) store: JournalStore,
+    pub(super) dir: Arc<StreamsDir>,
+    pub(super) ownership: Arc<Ownership>,
+    pub(super) clock: Clock,
+    /// The state of the directory that the bucket is known to have.
+    pub(super) image: Arc<Mutex<Image>>,
+    pub(super) progress: RoundProgress,
+    /// The logs to replicate, by table.
+    pub(super) logs: Mutex<BTreeMap<String, Weak<StreamLog>>>,
+    /// How many part numbers this process has allocated.
+    pub(super) parts_allocated: AtomicU64,
+}
+
+impl JournalContext {
+    /// The fencing check: fails if the bucket has a later claim. Uses the journal's client with its short timeout.
+    pub(super) fn ensure_owner(&self) -> Result<(), Error> {
+        self.ownership.ensure_owner_via(&self.store.bucket)
+    }
+
+    /// Allocates a part number that is unique within this claim, so that a delayed request cannot hit a newer object.
+    pub(super) fn next_part(&self) -> u64 {
+        self.parts_allocated.fetch_add(1, Ordering::Relaxed) + 1
+    }
+
+    /// Returns the logs that have not been closed, by table, and forgets the others.
+    pub(super) fn open_logs(&self) -> BTreeMap<String, Arc<StreamLog>> {
+        let mut logs = locked(&self.logs);
+        let mut open = BTreeMap::new();
+        for (table, log) in logs.iter() {
+            if let Some(log) = log.upgrade()
+                && !log.is_closed()
+            {
+                open.insert(table.clone(), log);
+            }
+        }
+        logs.retain(|table, _| open.contains_key(table));
+        open
+    }
+
+    /// With `--ack bucket`, a disk failure stops replication for good, because a failover loses nothing. Returns the
+    /// error for the caller to propagate.
+    pub(super) fn on_disk_failure(&self, error: Error) -> Error {
+        if self.settings.ack == Ack::Bucket {
+            self.progress.update(|state| state.stop(error.clone()));
+        }
+        error
+    }
+}

@@ -1,0 +1,114 @@
+//! `EntryWriter`: writes the journal entries of one claim strictly in order, including heartbeats.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use host::locked;
+
+use crate::error::Error;
+use crate::journal::image::{Edit, JournalPosition, ObjectId};
+use crate::journal::local_position::LocalPosition;
+use crate::journal::object::{Entry, ObjectBuilder, ObjectName};
+use crate::journal::{HEARTBEAT_INTERVAL, JournalContext};
+
+#[derive(Debug)]
+pub(super) struct EntryWriter {
+    shared: Arc<JournalContext>,
+    pub(super) claim: u64,
+    /// The number of the last entry that is known to be in the bucket.
+    pub(super) last_entry: u64,
+    /// The next entry, if its upload has failed. The request may still arrive, so the entry number cannot be reused,
+    /// and the entry has to be retried with the same bytes.
+    pending: Option<PendingEntry>,
+    /// When the last successful upload started.
+    last_write_at: Duration,
+    /// The flag to save in the `LocalPosition` before each entry. `None` until the directory is reconciled with the
+    /// journal, so that heartbeats during a restore do not advance the local position.
+    pub(super) is_covered: Option<bool>,
+    /// Whether the bucket has a checkpoint of this claim.
+    pub(super) has_checkpoint: bool,
+}
+
+#[derive(Debug)]
+struct PendingEntry {
+    bytes: Bytes,
+    /// Applied to the image once the upload has succeeded.
+    edits: Vec<Edit>,
+}
+
+impl EntryWriter {
+    pub(super) fn new(shared: &Arc<JournalContext>, claim: u64) -> EntryWriter {
+        EntryWriter {
+            shared: Arc::clone(shared),
+            claim,
+            last_entry: 0,
+            pending: None,
+            last_write_at: shared.clock.monotonic(),
+            is_covered: None,
+            has_checkpoint: false,
+        }
+    }
+
+    pub(super) fn last_position(&self) -> JournalPosition {
+        JournalPosition { claim: self.claim, number: self.last_entry }
+    }
+
+    pub(super) fn next_position(&self) -> JournalPosition {
+        self.last_position().next()
+    }
+
+    /// Returns the id of a part of the next entry.
+    pub(super) fn object_id(&self, part: u64) -> ObjectId {
+        ObjectId { position: self.next_position(), part }
+    }
+
+    /// Uploads the pending entry, if there is one. On success, the image matches the bucket.
+    pub(super) fn flush_pending(&mut self) -> Result<(), Error> {
+        let Some(pending) = &self.pending else { return Ok(()) };
+        let started_at = self.shared.clock.monotonic();
+        self.shared.store.put(ObjectName::Entry(self.next_position()), &pending.bytes)?;
+        let mut image = locked(&self.shared.image);
+        if let Some(written) = self.pending.take() {
+            for edit in written.edits {
+                image.apply(edit);
+            }
+        }
+        self.last_entry += 1;
+        self.last_write_at = started_at;
+        Ok(())
+    }
+
+    /// Writes the next entry. No earlier entry may be pending.
+    pub(super) fn write(&mut self, builder: ObjectBuilder, edits: Vec<Edit>) -> Result<(), Error> {
+        assert!(self.pending.is_none(), "an entry is settled before the next one is made");
+        let position = self.next_position();
+        let entry =
+            Entry { claim: position.claim, number: position.number, is_listed: self.has_checkpoint, edits };
+        // The local position is saved first, so that after a crash the directory never seems older than its own entry.
+        if let Some(is_covered) = self.is_covered {
+            LocalPosition { end: position, is_covered }.save(self.shared.dir.disk())?;
+        }
+        self.pending = Some(PendingEntry { bytes: builder.finish(&entry), edits: entry.edits });
+        self.flush_pending()
+    }
+
+    /// Returns whether an entry is pending, or the heartbeat interval has passed.
+    pub(super) fn is_heartbeat_due(&self) -> bool {
+        self.pending.is_some()
+            || self.shared.clock.monotonic().saturating_sub(self.last_write_at) >= HEARTBEAT_INTERVAL
+    }
+
+    /// Writes a heartbeat during long operations, so that no standby starts a failover. Errors are ignored, because the
+    /// next round retries the entry.
+    pub(super) fn heartbeat(&mut self) {
+        if !self.is_heartbeat_due() {
+            return;
+        }
+        let _retried_later = if self.pending.is_some() {
+            self.flush_pending()
+        } else {
+            self.write(ObjectBuilder::new(0), Vec::new())
+        };
+    }
+}

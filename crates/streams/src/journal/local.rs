@@ -1,0 +1,110 @@
+//! Reads the local files that the journal replicates, and compares them with the image.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use host::{Disk, File, Kind, if_there};
+
+use crate::error::Error;
+use crate::journal::image::{DataFile, EDGE_BYTES, HexBytes, PlacedExtent, ROOT_FOLDER};
+use crate::metadata::StreamMetadata;
+use crate::metadata::dir::{
+    ERASURES, GROUPS, LOG, MEMBERS, METADATA_FILE, OFFSET_INDEX_FILE, OFFSETS, REMOVED,
+};
+
+/// The small files and folders of a log that cannot be rebuilt from its data files.
+const LOG_SMALL_FILES: [&str; 6] =
+    ["metadata", "joining.json", "follows", "transid", "transid.first", "transid.role"];
+
+/// A sanity limit for reads: Loghold writes no larger small file.
+const FILE_BYTES_MAX: u64 = 64 << 20;
+
+/// Reads the small files of a folder. If the local stream metadata is missing or damaged, `replicated_metadata` takes
+/// its place, so that the journal keeps the good copy.
+pub(super) fn small_files(
+    disk: &Disk,
+    folder: &str,
+    replicated_metadata: Option<HexBytes>,
+) -> Result<BTreeMap<String, HexBytes>, Error> {
+    let names: Vec<String> = if folder == ROOT_FOLDER {
+        vec![GROUPS.to_owned(), MEMBERS.to_owned()]
+    } else if folder.starts_with(REMOVED) {
+        vec![METADATA_FILE.to_owned()]
+    } else {
+        let in_log = LOG_SMALL_FILES.iter().map(|name| format!("{LOG}/{name}"));
+        in_log.chain([METADATA_FILE, ERASURES, OFFSET_INDEX_FILE, OFFSETS].map(str::to_owned)).collect()
+    };
+    let mut files = BTreeMap::new();
+    for name in names {
+        read_recursively(disk, Path::new(folder), name, &mut files)?;
+    }
+    let has_valid_metadata =
+        files.get(METADATA_FILE).is_some_and(|content| StreamMetadata::decode(&content.0).is_ok());
+    if !has_valid_metadata && let Some(metadata) = replicated_metadata {
+        files.insert(METADATA_FILE.to_owned(), metadata);
+    }
+    Ok(files)
+}
+
+/// Adds a file, or all files below a directory, to `files`. Skips the temporary files of unfinished atomic writes.
+fn read_recursively(
+    disk: &Disk,
+    folder: &Path,
+    name: String,
+    files: &mut BTreeMap<String, HexBytes>,
+) -> Result<(), Error> {
+    let path = folder.join(&name);
+    match if_there(disk.stat(&path))?.map(|stat| stat.kind) {
+        Some(Kind::File) => {
+            if let Some(file) = if_there(disk.open_file(&path))? {
+                files.insert(name, HexBytes(file.read_all(FILE_BYTES_MAX)?));
+            }
+        }
+        Some(Kind::Dir) => {
+            for entry in disk.list(&path)?.iter().filter(|entry| !host::is_unpublished(&entry.name)) {
+                read_recursively(disk, folder, format!("{name}/{}", entry.name.to_string_lossy()), files)?;
+            }
+        }
+        _ => {}
+    }
+    Ok(())
+}
+
+pub(super) fn path_of(folder: &str, file: &DataFile) -> PathBuf {
+    [folder, LOG, &file.path].into_iter().collect()
+}
+
+/// Opens a data file, and checks its identity. Fails if the file was trimmed, or its log was replaced by another.
+pub(super) fn open_data_file(disk: &Disk, folder: &str, file: &DataFile) -> Result<File, Error> {
+    let path = path_of(folder, file);
+    let opened = disk.open_file(&path)?;
+    let mut head = vec![0; file.head.0.len()];
+    opened.read_exact_at(&mut head, 0)?;
+    if head != file.head.0 {
+        return Err(Error::Unavailable(format!("{} was replaced", path.display())));
+    }
+    Ok(opened)
+}
+
+/// Returns the CRC of the [`EDGE_BYTES`] before the offset `end`.
+pub(super) fn edge_crc(file: &File, end: u64) -> Result<u32, Error> {
+    let start = end.saturating_sub(EDGE_BYTES);
+    let mut bytes = vec![0; usize::try_from(end - start).unwrap_or(0)];
+    file.read_exact_at(&mut bytes, start)?;
+    Ok(crc32fast::hash(&bytes))
+}
+
+/// Returns whether the local file is at least as long as the replicated one, and matches its last bytes.
+pub(super) fn matches_edge(disk: &Disk, folder: &str, file: &DataFile) -> bool {
+    let Ok(opened) = open_data_file(disk, folder, file) else { return false };
+    edge_crc(&opened, file.replicated_len()).is_ok_and(|crc| crc == file.edge)
+}
+
+/// Returns whether the local file matches the checksum of every replicated extent.
+pub(super) fn matches_all_extents(disk: &Disk, folder: &str, file: &DataFile) -> bool {
+    let Ok(opened) = open_data_file(disk, folder, file) else { return false };
+    file.placed_extents().all(|PlacedExtent { file_offset, extent }| {
+        let mut bytes = vec![0; usize::try_from(extent.len).unwrap_or(0)];
+        opened.read_exact_at(&mut bytes, file_offset).is_ok() && crc32fast::hash(&bytes) == extent.crc
+    })
+}

@@ -1,0 +1,508 @@
+//! The journal: replicates the data directory to the bucket byte for byte, so that any machine can take over.
+//!
+//! A change is written to the local disk first. One thread then uploads everything that has changed as one journal
+//! *entry*. Such a *round* is a group commit to the bucket.
+//!
+//! Fencing makes failover safe. An entry is committed only if the bucket has no later claim after the entry was
+//! written. A successor writes its claim first and reads the journal afterwards, so it sees every committed entry.
+//! Safety does not depend on clocks: timeouts only decide when a standby attempts a failover.
+//!
+//! | Module | Purpose |
+//! |---|---|
+//! | [`image`], [`object`] | the replicated state and its encoding; pure |
+//! | [`store`], [`local`], [`local_position`] | access to the bucket and to the data directory |
+//! | [`replicator`] | replication rounds, built on [`capture`], [`upload`] and [`entry_writer`] (heartbeats) |
+//! | [`progress`] | progress of the rounds, for callers that wait for a commit |
+//! | [`checkpoint`] | checkpoints, which keep the journal short |
+//! | [`last_entry`], [`restore`], [`remote_files`] | recovery, which `node::standby` uses for a failover |
+
+mod capture;
+mod checkpoint;
+mod context;
+mod entry_writer;
+pub(crate) mod image;
+pub(crate) mod last_entry;
+mod local;
+pub(crate) mod local_position;
+pub(crate) mod object;
+mod progress;
+pub(crate) mod remote_files;
+mod replicator;
+pub(crate) mod restore;
+pub(crate) mod store;
+mod upload;
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, OnceLock};
+use std::time::Duration;
+
+use host::{Clock, locked};
+use quantity::show_duration;
+use tokio::time::timeout;
+
+use crate::condition::{Condition, ConditionKind};
+use crate::error::Error;
+use crate::journal::context::JournalContext;
+use crate::journal::local_position::LocalPosition;
+use crate::journal::progress::{RoundProgress, RoundState};
+use crate::journal::remote_files::RemoteFiles;
+use crate::journal::replicator::{DueCheckpoint, IfBehind, Replicator, RoundReport};
+use crate::journal::store::JournalStore;
+use crate::log::stream_log::StreamLog;
+use crate::metadata::dir::{ChangeScope, StreamsDir};
+use crate::metadata::ownership::{Ack, JournalGuarantee, Ownership};
+use crate::panic_guard::catch_panic;
+
+/// An idle owner writes a heartbeat (an empty entry) this often.
+pub(crate) const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(3);
+
+/// A standby starts a failover after this long without an entry, which is three missed heartbeats.
+pub(crate) const FAILOVER_TIMEOUT: Duration = Duration::from_secs(9);
+
+/// Backpressure for `--ack bucket`: new changes are rejected once rounds have failed to commit for this long.
+const BACKPRESSURE_THRESHOLD: Duration = Duration::from_secs(5);
+
+/// How long an accepted change waits for its commit in the bucket.
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// How long a query waits for the fencing check after this server has stalled.
+const FENCING_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Tells a client whose change timed out that the outcome is unknown.
+const OUTCOME_UNKNOWN: &str = "the change may still appear";
+
+/// Configuration of the journal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct JournalSettings {
+    /// When a change is acknowledged.
+    pub ack: Ack,
+    /// The minimum interval between the starts of two rounds. A backlog of 8 MiB starts a round at once.
+    pub round_interval: Duration,
+    /// How many 16 MiB transfers may be in flight. Rounds and checkpoints each have this limit.
+    pub transfers: usize,
+}
+
+/// The journal of this process. Dropping it stops replication.
+#[derive(Debug)]
+pub(crate) struct Journal {
+    shared: Arc<JournalContext>,
+    replicator: Arc<Mutex<Replicator>>,
+    remote_files: RemoteFiles,
+    /// Set once the replication thread runs. Until then, and in simulations, a caller that waits for a round runs it.
+    thread_started: OnceLock<()>,
+    /// Unfinished calls of [`Journal::purge`] by table, so that a retry keeps waiting for the same checkpoint.
+    purges: Mutex<BTreeMap<String, PendingPurge>>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct PendingPurge {
+    /// Chosen by the caller, to tell a retry from a new purge.
+    purge_id: u64,
+    /// The purge is done when a checkpoint of this round or a later one has finished.
+    round: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum CheckpointMode {
+    /// The checkpoint runs in the thread of the round.
+    Inline,
+    /// The checkpoint runs in its own thread, while rounds continue.
+    Background,
+}
+
+impl JournalSettings {
+    /// Returns the guarantee that this server publishes in its claim.
+    pub(crate) fn guarantee(self, dir: &StreamsDir) -> Result<JournalGuarantee, Error> {
+        let is_covered = self.ack == Ack::Bucket && LocalPosition::read(dir)?.is_covered;
+        Ok(JournalGuarantee { ack: self.ack, is_covered })
+    }
+}
+
+/// Returns whether the directory has been reconciled with the journal since it wrote the given claim.
+pub(crate) fn is_reconciled(dir: &StreamsDir, claim: u64) -> Result<bool, Error> {
+    Ok(LocalPosition::read(dir)?.end.claim >= claim)
+}
+
+impl Journal {
+    /// Reads the directory's local position. Sends no request to the bucket.
+    pub(crate) fn open(
+        settings: JournalSettings,
+        dir: &Arc<StreamsDir>,
+        ownership: &Arc<Ownership>,
+        clock: &Clock,
+    ) -> Result<Journal, Error> {
+        let position_at_open = LocalPosition::read(dir)?;
+        dir.enable_dirty_tracking();
+        let store = JournalStore::new(ownership.store(), ownership.namespace(), settings.transfers)?;
+        let image = Arc::default();
+        let remote_files = RemoteFiles::new(store.clone(), Arc::clone(&image));
+        let shared = Arc::new(JournalContext {
+            settings,
+            position_at_open,
+            store,
+            dir: Arc::clone(dir),
+            ownership: Arc::clone(ownership),
+            clock: clock.clone(),
+            image,
+            progress: RoundProgress::new(clock),
+            logs: Mutex::default(),
+            parts_allocated: 0.into(),
+        });
+        let replicator = Arc::new(Mutex::new(Replicator::new(&shared)));
+        Ok(Journal {
+            shared,
+            replicator,
+            remote_files,
+            thread_started: OnceLock::new(),
+            purges: Mutex::default(),
+        })
+    }
+
+    /// Returns whether a change is acknowledged only after its commit in the bucket (`--ack bucket`).
+    pub(crate) fn acks_from_bucket(&self) -> bool {
+        self.shared.settings.ack == Ack::Bucket
+    }
+
+    /// Returns whether the directory was in use before this start. If not, only the journal knows which streams exist.
+    pub(crate) fn was_used_before(&self) -> bool {
+        self.shared.position_at_open != LocalPosition::EMPTY
+    }
+
+    /// Claims the namespace, and restores from the journal whatever the directory lacks. No stream may be open yet.
+    pub(crate) fn reconcile(&self) -> Result<(), Error> {
+        locked(&self.replicator).reconcile(self.shared.position_at_open, IfBehind::Restore)
+    }
+
+    /// Writes a heartbeat during a long startup, so that no standby starts a failover.
+    pub(crate) fn heartbeat(&self) {
+        locked(&self.replicator).heartbeat();
+    }
+
+    /// Replicates a stream from now on, until its log is closed. The log must not be open yet.
+    pub(crate) fn add_log(&self, table: &str, log: &Arc<StreamLog>) {
+        log.attach_journal(self.remote_files.fetcher_for(table), self.acks_from_bucket());
+        locked(&self.shared.logs).insert(table.to_owned(), Arc::downgrade(log));
+        self.shared.dir.mark_dirty(ChangeScope::Table(table));
+    }
+
+    /// Must be called before the first change is accepted. With `--ack disk`, records durably that the directory may
+    /// from now on have acknowledged changes that the journal lacks.
+    pub(crate) fn prepare_for_writes(&self) -> Result<(), Error> {
+        let position = LocalPosition::read(&self.shared.dir)?;
+        if position.is_covered && !self.acks_from_bucket() {
+            LocalPosition { is_covered: false, ..position }.save(self.shared.dir.disk())?;
+        }
+        Ok(())
+    }
+
+    /// Starts the replication thread.
+    pub(crate) fn start(&self) -> Result<(), Error> {
+        let shared = Arc::clone(&self.shared);
+        let replicator = Arc::clone(&self.replicator);
+        std::thread::Builder::new()
+            .name("journal".to_owned())
+            .spawn(move || replication_loop(&shared, &replicator))?;
+        self.thread_started.get_or_init(|| ());
+        Ok(())
+    }
+
+    fn is_started(&self) -> bool {
+        self.thread_started.get().is_some()
+    }
+
+    /// Runs a round in the calling thread, followed by a checkpoint if one is due.
+    pub(crate) fn run_round(&self) -> Result<(), Error> {
+        run_round_and_checkpoint(&self.shared, &self.replicator, CheckpointMode::Inline);
+        match self.shared.progress.read(|state| state.round_error.clone()) {
+            Some(error) => Err(error),
+            None => Ok(()),
+        }
+    }
+
+    /// Tells the replication thread that a change of this size is on the disk. Does not block.
+    pub(crate) fn record_change(&self, bytes: usize) {
+        self.shared.progress.record_change(bytes);
+    }
+
+    /// Backpressure for `--ack bucket`: rejects a new change while the bucket commits nothing, because the change could
+    /// not be acknowledged. Does not block.
+    pub(crate) fn ensure_accepting_writes(&self) -> Result<(), Error> {
+        if !self.acks_from_bucket() {
+            return Ok(());
+        }
+        let now = self.shared.clock.monotonic();
+        self.shared.progress.read(|state| {
+            if let Some(reason) = &state.stop_reason {
+                return Err(reason.clone());
+            }
+            if let Some(since) = state.uncommitted_since
+                && now.saturating_sub(since) > BACKPRESSURE_THRESHOLD
+            {
+                return Err(not_committed_error(state, "nothing was changed"));
+            }
+            Ok(())
+        })
+    }
+
+    /// Waits until all changes made so far are committed in the bucket, or until `is_replicated` reports that the
+    /// caller's own change is.
+    pub(crate) async fn wait_for_commit(
+        &self,
+        scope: ChangeScope<'_>,
+        is_replicated: impl Fn() -> bool,
+    ) -> Result<(), Error> {
+        if is_replicated() {
+            return Ok(());
+        }
+        let progress = &self.shared.progress;
+        let round = progress.request_round();
+        let outcome = |state: &RoundState| {
+            if is_replicated() {
+                return Some(Ok(()));
+            }
+            state.outcome(&state.committed, round, scope)
+        };
+        if !self.is_started() {
+            return self.wait_blocking(Duration::ZERO, outcome);
+        }
+        match self.wait_until(COMMIT_TIMEOUT, outcome).await {
+            Some(result) => result,
+            None => Err(progress.read(|state| not_committed_error(state, OUTCOME_UNKNOWN))),
+        }
+    }
+
+    /// Waits until `poll` returns a value for the state of the rounds. Returns `None` on timeout.
+    async fn wait_until<T>(
+        &self,
+        time_limit: Duration,
+        poll: impl Fn(&RoundState) -> Option<T>,
+    ) -> Option<T> {
+        let progress = &self.shared.progress;
+        let waiting = timeout(time_limit, async {
+            loop {
+                // Subscribe before reading the state, so that no wakeup is lost.
+                let changed = progress.changed_async.notified();
+                if let Some(value) = progress.read(&poll) {
+                    return value;
+                }
+                changed.await;
+            }
+        });
+        waiting.await.ok()
+    }
+
+    /// The blocking version of [`Journal::wait_for_commit`]. A removal or an erasure must be flushed to the journal
+    /// before it is applied to the table's store.
+    pub(crate) fn flush(&self, table: &str) -> Result<(), Error> {
+        let round = self.shared.progress.request_round();
+        self.wait_blocking(COMMIT_TIMEOUT, |state| {
+            state.outcome(&state.committed, round, ChangeScope::Table(table))
+        })
+    }
+
+    /// Forces a checkpoint, and blocks until no journal object contains the files that were deleted from the table's
+    /// log before the first call with this `purge_id`.
+    pub(crate) fn purge(&self, table: &str, purge_id: u64) -> Result<(), Error> {
+        let progress = &self.shared.progress;
+        let round = self.round_for_purge(table, purge_id);
+        progress.update(|state| state.checkpoint_requested = state.checkpoint_requested.max(round));
+        // A checkpoint only starts at the end of a round.
+        progress.request_round();
+        let outcome =
+            |state: &RoundState| state.outcome(&state.checkpointed, round, ChangeScope::Table(table));
+        let result = self.wait_blocking(COMMIT_TIMEOUT, outcome);
+        if progress.read(outcome).is_some() {
+            locked(&self.purges).remove(table);
+        }
+        result
+    }
+
+    /// Returns the round whose checkpoint completes a purge. A retry gets the same round as the first attempt.
+    fn round_for_purge(&self, table: &str, purge_id: u64) -> u64 {
+        let mut purges = locked(&self.purges);
+        if let Some(pending) = purges.get(table)
+            && pending.purge_id == purge_id
+        {
+            return pending.round;
+        }
+        let round = self.shared.progress.request_round();
+        purges.insert(table.to_owned(), PendingPurge { purge_id, round });
+        round
+    }
+
+    /// Blocks until `outcome` returns a result. Without a replication thread, runs one round instead of waiting.
+    fn wait_blocking(
+        &self,
+        time_limit: Duration,
+        outcome: impl Fn(&RoundState) -> Option<Result<(), Error>>,
+    ) -> Result<(), Error> {
+        let progress = &self.shared.progress;
+        if !self.is_started() {
+            // A failure stays in the state of the rounds, and is reported below.
+            drop(self.run_round());
+        }
+        let time_limit = if self.is_started() { time_limit } else { Duration::ZERO };
+        match progress.wait(time_limit, outcome) {
+            Some(result) => result,
+            None => Err(progress.read(|state| not_committed_error(state, OUTCOME_UNKNOWN))),
+        }
+    }
+
+    /// Fencing for reads with `--ack bucket`: fails if another server has taken over while this one was stalled. An
+    /// unreachable bucket delays a query by at most [`FENCING_CHECK_TIMEOUT`].
+    pub(crate) async fn ensure_current(&self) -> Result<(), Error> {
+        let progress = &self.shared.progress;
+        let now = self.shared.clock.monotonic();
+        if !self.acks_from_bucket() {
+            return Ok(());
+        }
+        // Each round checks for a later claim, and no standby takes over within the failover timeout.
+        let recent_round =
+            |state: &RoundState| (now.saturating_sub(state.ended_at) < FAILOVER_TIMEOUT).then_some(());
+        if self.is_started() && progress.read(recent_round).is_none() {
+            progress.request_round();
+            self.wait_until(FENCING_CHECK_TIMEOUT, recent_round).await;
+        }
+        self.shared.ownership.ensure_not_fenced()
+    }
+
+    /// Waits until replication has stopped for good, and returns the reason.
+    pub(crate) async fn wait_until_stopped(&self) -> Error {
+        loop {
+            if let Some(reason) =
+                self.wait_until(Duration::from_hours(1), |state| state.stop_reason.clone()).await
+            {
+                return reason;
+            }
+        }
+    }
+
+    /// See [`Replicator::hand_over`].
+    pub(crate) fn hand_over(&self) -> Result<(), Error> {
+        locked(&self.replicator).hand_over()
+    }
+
+    /// Returns the replication lag: the age of the oldest change that is not in the bucket. Does not block.
+    pub(crate) fn lag(&self) -> Duration {
+        let now = self.shared.clock.monotonic();
+        self.shared.progress.read(|state| state.lag(now))
+    }
+
+    /// Reports replication lag, failing checkpoints and damaged journal objects. Does not block.
+    pub(crate) fn health(&self) -> Vec<Condition> {
+        let now = self.shared.clock.monotonic();
+        let rejects_changes = self.ensure_accepting_writes().is_err();
+        let damage = self.remote_files.describe_damage();
+        let mut conditions = Vec::new();
+        self.shared.progress.read(|state| {
+            let lag = state.lag(now);
+            if rejects_changes && state.stop_reason.is_none() {
+                let message = format!("all changes are refused: {}", describe_cause(state));
+                conditions.push(ConditionKind::JournalLagging.with_message(message));
+            } else if lag > COMMIT_TIMEOUT {
+                let message = format!(
+                    "the changes of the last {} are on this machine alone: {}",
+                    show_duration(lag),
+                    describe_cause(state)
+                );
+                conditions.push(ConditionKind::JournalLagging.with_message(message));
+            }
+            if state.round_error.is_none()
+                && let Some(error) = &state.checkpoint_error
+            {
+                let message = format!("old objects cannot be removed from the journal: {error}");
+                conditions.push(ConditionKind::CheckpointFailing.with_message(message));
+            }
+        });
+        if let Some(message) = damage {
+            conditions.push(ConditionKind::JournalDamaged.with_message(message));
+        }
+        conditions
+    }
+}
+
+impl Drop for Journal {
+    fn drop(&mut self) {
+        self.shared.progress.update(|state| state.stop(Error::Interrupted));
+    }
+}
+
+fn not_committed_error(state: &RoundState, effect: &str) -> Error {
+    Error::Unavailable(format!(
+        "the bucket does not confirm changes, and {effect}: {}",
+        describe_cause(state)
+    ))
+}
+
+fn describe_cause(state: &RoundState) -> String {
+    match state.round_error.as_ref().or(state.checkpoint_error.as_ref()) {
+        Some(error) => error.to_string(),
+        None => "the bucket is slow, or does not answer".to_owned(),
+    }
+}
+
+/// Runs rounds until replication stops. Rounds that use the bucket are rate-limited by the configured interval.
+fn replication_loop(shared: &Arc<JournalContext>, replicator: &Mutex<Replicator>) {
+    let interval = shared.settings.round_interval;
+    let mut pause = Duration::ZERO;
+    while shared.progress.wait_for_work(pause, interval) {
+        let started_at = shared.clock.monotonic();
+        let result = catch_panic(|| {
+            Ok::<_, Error>(run_round_and_checkpoint(shared, replicator, CheckpointMode::Background))
+        });
+        let was_active = match result {
+            Ok(was_active) => was_active,
+            Err(panic) => {
+                shared.progress.update(|state| state.round_error = Some(panic));
+                true
+            }
+        };
+        let elapsed = shared.clock.monotonic().saturating_sub(started_at);
+        pause = if was_active { interval.saturating_sub(elapsed) } else { Duration::ZERO };
+    }
+}
+
+/// Runs a round, and then a checkpoint if one is due. Returns false if the round had nothing to write.
+fn run_round_and_checkpoint(
+    shared: &Arc<JournalContext>,
+    replicator: &Mutex<Replicator>,
+    mode: CheckpointMode,
+) -> bool {
+    let report = locked(replicator).run_round();
+    match report {
+        RoundReport::Idle => false,
+        RoundReport::Ended => true,
+        RoundReport::CheckpointDue(due) => {
+            match mode {
+                CheckpointMode::Inline => run_checkpoint(shared, due),
+                CheckpointMode::Background => spawn_checkpoint(shared, due),
+            }
+            true
+        }
+    }
+}
+
+fn spawn_checkpoint(shared: &Arc<JournalContext>, due: DueCheckpoint) {
+    let shared_for_thread = Arc::clone(shared);
+    let spawned = std::thread::Builder::new()
+        .name("checkpoint".to_owned())
+        .spawn(move || run_checkpoint(&shared_for_thread, due));
+    if let Err(error) = spawned {
+        shared.progress.update(|state| {
+            state.is_checkpointing = false;
+            state.checkpoint_error = Some(error.into());
+        });
+    }
+}
+
+/// Writes a checkpoint, and publishes the outcome to the callers that wait for a purge.
+fn run_checkpoint(shared: &JournalContext, due: DueCheckpoint) {
+    let result = catch_panic(|| checkpoint::run(shared, due.checkpoint));
+    shared.progress.update(|state| {
+        if result.is_ok() {
+            state.checkpointed = due.round;
+        }
+        state.is_checkpointing = false;
+        state.checkpoint_error = result.err();
+    });
+}

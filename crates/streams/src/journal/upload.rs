@@ -1,0 +1,172 @@
+//! Uploads a capture: first the *parts* (objects with bytes of data files), and then the entry that refers to them.
+
+use std::collections::HashMap;
+use std::ops::Range;
+use std::sync::Mutex;
+
+use host::locked;
+
+use crate::error::Error;
+use crate::journal::capture::{Capture, PendingRange};
+use crate::journal::entry_writer::EntryWriter;
+use crate::journal::image::{Edit, Extent, ObjectId};
+use crate::journal::object::{EXTENT_BYTES_MAX, ObjectBuilder, ObjectName, Sharing};
+use crate::journal::{JournalContext, local};
+use crate::threads::parallel_map;
+
+/// A range of at least this size gets dedicated objects, which no checkpoint has to rewrite.
+const DEDICATED_BYTES_MIN: u64 = 4 << 20;
+
+/// The limit for the data in an object that several files share.
+const SHARED_BYTES_MAX: u64 = 8 << 20;
+
+/// Dedicated parts that are in the bucket, but in no entry yet. The retry of a failed round reuses them, so that the
+/// upload of a large log makes progress although requests fail.
+pub(super) type UploadedParts = Mutex<HashMap<RangeKey, Extent>>;
+
+/// Identifies a byte range of a data file across rounds.
+#[derive(Debug, PartialEq, Eq, Hash)]
+pub(super) struct RangeKey {
+    file_head: Vec<u8>,
+    bytes: Range<u64>,
+}
+
+/// The assignment of a capture's ranges to objects. The ranges of each file stay in order.
+#[derive(Debug, Default)]
+struct UploadPlan {
+    /// Large ranges, each of which becomes one part.
+    dedicated: Vec<PendingRange>,
+    /// Batches of small ranges, each of which becomes one part.
+    batches: Vec<Vec<PendingRange>>,
+    /// The last batch of small ranges, which is stored in the entry itself.
+    inline: Vec<PendingRange>,
+}
+
+impl UploadPlan {
+    fn new(ranges: Vec<PendingRange>, concurrency: usize) -> UploadPlan {
+        let mut plan = UploadPlan::default();
+        let mut inline_bytes = 0;
+        for range in ranges {
+            if range.size() >= DEDICATED_BYTES_MIN {
+                plan.dedicated.extend(split_evenly(&range, concurrency));
+                continue;
+            }
+            if inline_bytes + range.size() > SHARED_BYTES_MAX {
+                plan.batches.push(std::mem::take(&mut plan.inline));
+                inline_bytes = 0;
+            }
+            inline_bytes += range.size();
+            plan.inline.push(range);
+        }
+        plan
+    }
+
+    fn small_ranges(&self) -> impl Iterator<Item = &PendingRange> {
+        self.batches.iter().flatten().chain(&self.inline)
+    }
+}
+
+/// Splits a large range, because parallel uploads finish sooner than a single long one. The pieces are equal, so that
+/// no short remainder costs another round trip.
+fn split_evenly(range: &PendingRange, concurrency: usize) -> Vec<PendingRange> {
+    let Range { start, end } = range.bytes;
+    let pieces = (range.size() / DEDICATED_BYTES_MIN).min(concurrency.max(1) as u64);
+    let piece_len = range.size().div_ceil(pieces).min(EXTENT_BYTES_MAX);
+    (start..end)
+        .step_by(usize::try_from(piece_len).unwrap_or(usize::MAX))
+        .map(|offset| PendingRange { bytes: offset..end.min(offset + piece_len), ..range.clone() })
+        .collect()
+}
+
+/// Writes the capture as the next entry. Returns the number of bytes that went into shared objects.
+pub(super) fn upload(
+    shared: &JournalContext,
+    writer: &Mutex<EntryWriter>,
+    capture: &mut Capture,
+    uploaded: &UploadedParts,
+) -> Result<u64, Error> {
+    let concurrency = shared.store.large_concurrency;
+    let plan = UploadPlan::new(std::mem::take(&mut capture.ranges), concurrency);
+    let shared_bytes = plan.small_ranges().map(PendingRange::size).sum();
+
+    // The memory budget allows `concurrency` parts of the maximum size, so smaller parts can use more threads.
+    let longest = plan.dedicated.iter().map(PendingRange::size).max().unwrap_or(1);
+    let threads = usize::try_from(concurrency as u64 * EXTENT_BYTES_MAX / longest).unwrap_or(1);
+    let dedicated_extents =
+        parallel_map(threads, &plan.dedicated, |range| upload_dedicated(shared, writer, range, uploaded))?;
+    let batch_extents = parallel_map(concurrency, &plan.batches, |batch| {
+        upload_part(shared, writer, batch, Sharing::Shared)
+    })?;
+
+    // The lock is held from here on, so that no heartbeat takes the entry number that the inline extents refer to.
+    let mut writer = locked(writer);
+    writer.flush_pending()?;
+    let (builder, inline_extents) =
+        read_ranges(shared, &plan.inline, writer.object_id(ObjectId::ENTRY_PART), Sharing::Shared)?;
+
+    // Both sequences have the same order: dedicated parts, batches, inline ranges.
+    let ranges = plan.dedicated.iter().chain(plan.small_ranges());
+    let extents = dedicated_extents.into_iter().chain(batch_extents).flatten().chain(inline_extents);
+    for (range, extent) in ranges.zip(extents) {
+        if let Some(Edit::Log { grown, .. }) = capture.edits.get_mut(range.edit_index)
+            && let Some(file) = grown.get_mut(&range.file_number)
+        {
+            file.extents.push(extent);
+        }
+    }
+    locked(uploaded).clear();
+    writer.write(builder, std::mem::take(&mut capture.edits))?;
+    Ok(shared_bytes)
+}
+
+/// Uploads a large range as its own part, unless a failed round has done so already.
+fn upload_dedicated(
+    shared: &JournalContext,
+    writer: &Mutex<EntryWriter>,
+    range: &PendingRange,
+    uploaded: &UploadedParts,
+) -> Result<Vec<Extent>, Error> {
+    let key = RangeKey { file_head: range.file.head.0.clone(), bytes: range.bytes.clone() };
+    if let Some(extent) = locked(uploaded).get(&key) {
+        return Ok(vec![*extent]);
+    }
+    let extents = upload_part(shared, writer, std::slice::from_ref(range), Sharing::Dedicated)?;
+    if let Some(extent) = extents.first() {
+        locked(uploaded).insert(key, *extent);
+    }
+    Ok(extents)
+}
+
+/// Uploads ranges as one part, after a heartbeat if one is due. Returns an extent for each range.
+fn upload_part(
+    shared: &JournalContext,
+    writer: &Mutex<EntryWriter>,
+    ranges: &[PendingRange],
+    sharing: Sharing,
+) -> Result<Vec<Extent>, Error> {
+    let id = {
+        let mut writer = locked(writer);
+        writer.heartbeat();
+        writer.object_id(shared.next_part())
+    };
+    let (builder, extents) = read_ranges(shared, ranges, id, sharing)?;
+    shared.store.put(ObjectName::Part(id), &builder.finish(&()))?;
+    Ok(extents)
+}
+
+/// Reads ranges from the disk into a new object. Returns an extent for each range.
+fn read_ranges(
+    shared: &JournalContext,
+    ranges: &[PendingRange],
+    id: ObjectId,
+    sharing: Sharing,
+) -> Result<(ObjectBuilder, Vec<Extent>), Error> {
+    let mut builder = ObjectBuilder::new(ranges.iter().map(PendingRange::size).sum());
+    let mut extents = Vec::new();
+    for range in ranges {
+        let file = local::open_data_file(shared.dir.disk(), &range.folder, &range.file)?;
+        let read_into = |buffer: &mut [u8]| Ok(file.read_exact_at(buffer, range.bytes.start)?);
+        extents.push(builder.add_extent(id, sharing, range.size(), read_into)?);
+    }
+    Ok((builder, extents))
+}

@@ -1,0 +1,112 @@
+//! `Identity`: the file `loghold.json`, which binds a data directory to its store, its namespace and its last claim.
+
+use std::path::Path;
+
+use chunk_store::Store;
+use host::{Disk, if_there};
+use serde::{Deserialize, Serialize};
+
+use crate::error::Error;
+use crate::metadata::ownership::{last_claim_number, namespaces};
+
+pub(crate) const IDENTITY: &str = "loghold.json";
+
+/// The folder of the default store, inside the data directory.
+pub(crate) const STORE: &str = "store";
+
+/// Version 2 added stream ids and settings to the metadata, which an older version of Loghold would ignore.
+const VERSION: u32 = 2;
+
+const BYTES_MAX: u64 = 1 << 20;
+
+/// The store, the namespace and the claim that a data directory belongs to.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Identity {
+    pub(crate) version: u32,
+    /// The id of a claim in flight: saved before the claim is written, and cleared once the write is confirmed.
+    pub(crate) claiming: Option<String>,
+    /// Set once the namespace is claimed. From then on, neither the namespace nor the store can change.
+    pub claim: Option<ClaimedNamespace>,
+    /// Set in a backup, until a server has started in it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) backup: Option<BackupState>,
+}
+
+/// A namespace that a directory has claimed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ClaimedNamespace {
+    /// The URL of the store. `None` for the store inside the directory, which can be moved along with it.
+    pub store: Option<String>,
+    /// The name of the namespace.
+    pub namespace: String,
+    /// The number of the claim.
+    pub(crate) number: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum BackupState {
+    Unfinished,
+    Finished,
+}
+
+impl Default for Identity {
+    fn default() -> Identity {
+        Identity { version: VERSION, claiming: None, claim: None, backup: None }
+    }
+}
+
+impl Identity {
+    /// Reads the identity of a directory. Returns `None` if no server has ever used the directory.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if the file is damaged and the store is external; [`Error::Io`].
+    pub fn read(dir: &Path) -> Result<Option<Identity>, Error> {
+        match if_there(Disk::open_existing(dir))? {
+            Some(disk) => Identity::read_from_disk(&disk),
+            None => Ok(None),
+        }
+    }
+
+    pub(crate) fn read_from_disk(disk: &Disk) -> Result<Option<Identity>, Error> {
+        #[derive(Deserialize)]
+        struct Version {
+            version: u32,
+        }
+        let Some(file) = if_there(disk.open_file(Path::new(IDENTITY)))? else { return Ok(None) };
+        let bytes = file.read_all(BYTES_MAX)?;
+        let dir = disk.root().display();
+        if let Ok(Version { version }) = serde_json::from_slice(&bytes)
+            && !(1..=VERSION).contains(&version)
+        {
+            return Err(Error::Io(format!("{dir} has version {version}, which a later program wrote")));
+        }
+        match serde_json::from_slice(&bytes) {
+            Ok(Identity { backup: Some(BackupState::Unfinished), .. }) => Err(Error::Io(format!(
+                "{dir} is a backup that was not finished: remove it, and make another"
+            ))),
+            Ok(identity) => Ok(Some(Identity { version: VERSION, ..identity })),
+            Err(error) => {
+                if let Some(identity) = Identity::rebuild_from_store(disk)? {
+                    return Ok(Some(identity));
+                }
+                Err(Error::Invalid(format!(
+                    "{dir}/{IDENTITY} is damaged ({error}), and it said where the tables are: start once with --store URL, \
+                     --take-over, and --namespace if they have one"
+                )))
+            }
+        }
+    }
+
+    /// Rebuilds the identity from the store inside the directory. That works only if the store has exactly one
+    /// namespace.
+    fn rebuild_from_store(disk: &Disk) -> Result<Option<Identity>, Error> {
+        let store = Store::on_disk("", disk)?.below(STORE);
+        let Ok([namespace]) = <[String; 1]>::try_from(namespaces(&store)?) else { return Ok(None) };
+        let claim =
+            ClaimedNamespace { store: None, number: last_claim_number(&store, &namespace)?, namespace };
+        Ok(Some(Identity { claim: Some(claim), ..Identity::default() }))
+    }
+}

@@ -1,0 +1,366 @@
+//! `StreamMetadata`: a stream's identity, pins (type overrides) and settings. The directory and the store each have a
+//! copy.
+//!
+//! The copies can differ after a restored backup or a failover, and are merged by last-writer-wins. Each update gets a
+//! timestamp after all updates that its server knew of, so the order is right even if a clock is wrong.
+//! `docs/formats/streams.md` specifies the format.
+
+pub(crate) mod defaults;
+pub(crate) mod dir;
+pub(crate) mod identity;
+pub(crate) mod kafka_files;
+pub(crate) mod name;
+pub(crate) mod own_files;
+pub(crate) mod ownership;
+pub(crate) mod settings;
+pub(crate) mod store;
+
+use std::collections::BTreeMap;
+
+use chunk_store::checksum;
+use sealer::{Pin, Shape};
+use serde::{Deserialize, Serialize};
+
+use crate::metadata::name::{ensure_stream_name, folder_with_id, random_id, table_of};
+
+const VERSION: u32 = 2;
+
+/// How many ids of earlier streams with the same name are kept. Beyond this limit, creation timestamps decide the
+/// order.
+const EARLIER_IDS_MAX: usize = 256;
+
+/// The lowest timestamp of an update. Pins from version 1 had none, and use their index in its list instead.
+const TIMESTAMP_MIN_MS: u64 = 1 << 32;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct StreamMetadata {
+    version: u32,
+    pub(crate) name: String,
+    /// `None` for metadata of version 1, until it has been merged with the store's.
+    pub(crate) id: Option<String>,
+    /// The table's folder in the namespace. `None` until the metadata has been merged with the store's.
+    folder: Option<String>,
+    made_ms: u64,
+    /// The ids of the removed streams that had the same table name, oldest first.
+    earlier: Vec<String>,
+    pub(crate) is_removed: bool,
+    /// Keyed by column path.
+    pins: BTreeMap<String, Timestamped<Pin>>,
+    settings: BTreeMap<String, Timestamped<String>>,
+    /// The highest record id that was ever erased.
+    pub(crate) erased_upto: u64,
+}
+
+/// A value with the timestamp of its last update, for last-writer-wins merging.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Timestamped<T> {
+    at_ms: u64,
+    /// `None` if the update has unset the value.
+    value: Option<T>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct MetadataV1 {
+    name: String,
+    pins: Vec<Pin>,
+}
+
+/// Why stream metadata cannot be decoded.
+#[derive(Debug)]
+pub(crate) enum MetadataDecodeError {
+    Damaged(String),
+    /// A newer version of Loghold wrote the metadata, so it must not be overwritten.
+    NewerVersion(u32),
+}
+
+impl StreamMetadata {
+    /// Returns the metadata of a new stream, with a random id.
+    pub(crate) fn new(name: &str, now_ms: u64) -> StreamMetadata {
+        StreamMetadata { id: Some(random_id()), made_ms: now_ms, ..StreamMetadata::with_name(name) }
+    }
+
+    /// Returns metadata with only a name, as for a stream that an older version of Loghold created.
+    pub(crate) fn with_name(name: &str) -> StreamMetadata {
+        StreamMetadata {
+            version: VERSION,
+            name: name.to_owned(),
+            id: None,
+            folder: None,
+            made_ms: 0,
+            earlier: Vec::new(),
+            is_removed: false,
+            pins: BTreeMap::new(),
+            settings: BTreeMap::new(),
+            erased_upto: 0,
+        }
+    }
+
+    /// Reconstructs metadata from the name of a table's folder. Returns `None` if the stream cannot have that folder.
+    pub(crate) fn from_folder(name: &str, folder: &str) -> Option<StreamMetadata> {
+        let mut metadata = StreamMetadata::with_name(name);
+        if let Some((_, id)) = folder.split_once('-') {
+            metadata.id = Some(id.to_owned());
+            metadata.folder = Some(folder.to_owned());
+        }
+        metadata.validate().ok()?;
+        Some(metadata)
+    }
+
+    /// Returns whether the metadata was reconstructed after the stream's creation, so that it may lack pins or
+    /// settings.
+    pub(crate) fn is_reconstructed(&self) -> bool {
+        self.made_ms == 0
+    }
+
+    pub(crate) fn decode(bytes: &[u8]) -> Result<StreamMetadata, MetadataDecodeError> {
+        #[derive(Deserialize)]
+        struct Version {
+            version: Option<u32>,
+        }
+        let bytes = checksum::strip("", bytes)
+            .map_err(|_| MetadataDecodeError::Damaged("it does not match its checksum".to_owned()))?;
+        let damaged = |error: serde_json::Error| MetadataDecodeError::Damaged(error.to_string());
+        let metadata: StreamMetadata = match serde_json::from_slice(&bytes).map_err(damaged)? {
+            Version { version: Some(VERSION) } => serde_json::from_slice(&bytes).map_err(damaged)?,
+            Version { version: Some(newer) } => return Err(MetadataDecodeError::NewerVersion(newer)),
+            Version { version: None } => {
+                let MetadataV1 { name, pins } = serde_json::from_slice(&bytes).map_err(damaged)?;
+                let pins =
+                    (0..).zip(pins).map(|(at_ms, pin)| (pin.path(), Timestamped { at_ms, value: Some(pin) }));
+                StreamMetadata { pins: pins.collect(), ..StreamMetadata::with_name(&name) }
+            }
+        };
+        metadata.validate().map_err(MetadataDecodeError::Damaged)?;
+        Ok(metadata)
+    }
+
+    /// Validates the name, the folder and the settings. A removal deletes the folder's contents, so the folder must not
+    /// be that of another table.
+    fn validate(&self) -> Result<(), String> {
+        ensure_stream_name(&self.name).map_err(|error| error.to_string())?;
+        let table = table_of(&self.name);
+        let id = self.id.as_deref().unwrap_or_default();
+        if !id.bytes().all(|byte| byte.is_ascii_hexdigit())
+            || ![folder_with_id(&table, id), table].contains(&self.folder())
+        {
+            return Err("its folder is not one of its table".to_owned());
+        }
+        for (name, setting) in &self.settings {
+            if let Some(text) = &setting.value {
+                settings::validate_setting(name, text)
+                    .map_err(|reason| format!("its setting {name}: {reason}"))?;
+            }
+        }
+        Ok(())
+    }
+
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        checksum::add(&serde_json::to_vec(self).expect("metadata is always serializable"))
+    }
+
+    /// Returns the folder of the stream's table. Until the metadata has been merged with the store's, this is a guess.
+    pub(crate) fn folder(&self) -> String {
+        self.folder.clone().unwrap_or_else(|| table_of(&self.name))
+    }
+
+    /// Returns whether this metadata equals `other`, except that it spells out the folder. In that case nothing is lost
+    /// if only `other` is saved.
+    pub(crate) fn is_implied_by(&self, other: &StreamMetadata) -> bool {
+        *self == StreamMetadata { folder: Some(other.folder()), ..other.clone() }
+    }
+
+    /// Merges this local metadata with the store's, if the store has any. Returns `None` if this stream has been
+    /// removed.
+    pub(crate) fn merge(&self, stored: Option<&StreamMetadata>) -> Option<StreamMetadata> {
+        let id = self.id.clone().unwrap_or_else(random_id);
+        let completed =
+            || StreamMetadata { id: Some(id.clone()), folder: Some(self.folder()), ..self.clone() };
+        let Some(stored) = stored else { return Some(completed()) };
+        // Both describe the same stream. A stream without an id is the first of its name.
+        if stored.id == self.id || (self.id.is_none() && stored.earlier.is_empty()) {
+            if stored.is_removed {
+                return None;
+            }
+            return Some(stored.with_updates_from(self));
+        }
+        // The store has a later stream of this name.
+        let predates_history = stored.earlier.len() >= EARLIER_IDS_MAX && self.made_ms < stored.made_ms;
+        if self.id.is_none() || stored.earlier.contains(&id) || predates_history {
+            return None;
+        }
+        if stored.id.as_ref().is_some_and(|stored_id| self.earlier.contains(stored_id)) {
+            // The store has an earlier stream of this name, so the store was restored from a backup.
+            return Some(completed());
+        }
+        if !stored.is_removed {
+            // The directory created a stream without knowing that the name was in use. Producers meant the existing
+            // one.
+            return Some(stored.with_updates_from(self));
+        }
+        // This stream succeeds a removed one, and gets a new folder.
+        let mut earlier: Vec<String> = stored.earlier.iter().chain(&stored.id).cloned().collect();
+        earlier.drain(..earlier.len().saturating_sub(EARLIER_IDS_MAX));
+        let folder = Some(folder_with_id(&table_of(&self.name), &id));
+        let made_ms = self.made_ms.max(stored.made_ms + 1);
+        Some(StreamMetadata { folder, made_ms, earlier, ..completed() })
+    }
+
+    /// Returns this metadata with those pins and settings of `other` that are newer.
+    fn with_updates_from(&self, other: &StreamMetadata) -> StreamMetadata {
+        fn take_newer<T: Clone>(
+            target: &mut BTreeMap<String, Timestamped<T>>,
+            source: &BTreeMap<String, Timestamped<T>>,
+        ) {
+            for (key, update) in source {
+                if target.get(key).is_none_or(|existing| existing.at_ms < update.at_ms) {
+                    target.insert(key.clone(), update.clone());
+                }
+            }
+        }
+        let mut merged =
+            StreamMetadata { erased_upto: self.erased_upto.max(other.erased_upto), ..self.clone() };
+        take_newer(&mut merged.pins, &other.pins);
+        take_newer(&mut merged.settings, &other.settings);
+        merged
+    }
+
+    /// Returns the tombstone that the store keeps after a removal. It has no pins, whose paths may contain personal
+    /// data.
+    pub(crate) fn into_tombstone(self) -> StreamMetadata {
+        StreamMetadata {
+            is_removed: true,
+            pins: BTreeMap::new(),
+            settings: BTreeMap::new(),
+            erased_upto: 0,
+            ..self
+        }
+    }
+
+    pub(crate) fn setting(&self, name: &str) -> Option<&str> {
+        self.settings.get(name)?.value.as_deref()
+    }
+
+    pub(crate) fn set(&mut self, name: &str, value: Option<String>, now_ms: u64) {
+        let at_ms = self.next_timestamp(now_ms);
+        self.settings.insert(name.to_owned(), Timestamped { at_ms, value });
+    }
+
+    /// Returns the requested pins, oldest first. The sealer may not have applied all of them to the table yet.
+    pub(crate) fn pins(&self) -> Vec<Pin> {
+        let mut pins: Vec<&Timestamped<Pin>> = self.pins.values().collect();
+        pins.sort_by_key(|entry| entry.at_ms);
+        pins.into_iter().filter_map(|entry| entry.value.clone()).collect()
+    }
+
+    pub(crate) fn pin(&mut self, pin: Pin, now_ms: u64) {
+        let at_ms = self.next_timestamp(now_ms);
+        self.pins.insert(pin.path(), Timestamped { at_ms, value: Some(pin) });
+    }
+
+    /// Withdraws the pins that the table's schema does not have, so that the table keeps its current types.
+    pub(crate) fn withdraw_pins(&mut self, schema: &Shape, now_ms: u64) {
+        self.withdraw(schema, now_ms, |_, _| true);
+    }
+
+    /// Withdraws the pins from version 1 that conflict with a pin of the table. Their age is unknown, but a table is
+    /// never older than a backup of the directory.
+    pub(crate) fn withdraw_undated_pins(&mut self, schema: &Shape, now_ms: u64) {
+        self.withdraw(schema, now_ms, |at_ms, applied| at_ms < TIMESTAMP_MIN_MS && applied.is_some());
+    }
+
+    pub(crate) fn has_undated_pins(&self) -> bool {
+        self.pins.values().any(|entry| entry.at_ms < TIMESTAMP_MIN_MS)
+    }
+
+    fn withdraw(&mut self, schema: &Shape, now_ms: u64, should_withdraw: fn(u64, Option<&Pin>) -> bool) {
+        let at_ms = self.next_timestamp(now_ms);
+        for (path, entry) in &mut self.pins {
+            let applied = schema.pin_at(path);
+            if entry.value.as_ref().is_some_and(|pin| Some(pin) != applied)
+                && should_withdraw(entry.at_ms, applied)
+            {
+                *entry = Timestamped { at_ms, value: applied.cloned() };
+            }
+        }
+    }
+
+    /// Returns a timestamp after all updates so far, even if the clock is behind.
+    fn next_timestamp(&self, now_ms: u64) -> u64 {
+        let pin_times = self.pins.values().map(|pin| pin.at_ms);
+        let setting_times = self.settings.values().map(|setting| setting.at_ms);
+        pin_times
+            .chain(setting_times)
+            .map(|time| time.saturating_add(1))
+            .fold(now_ms.max(TIMESTAMP_MIN_MS), u64::max)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NOW: u64 = 1 << 40;
+
+    fn stored(name: &str) -> StreamMetadata {
+        StreamMetadata::new(name, NOW).merge(None).unwrap()
+    }
+
+    #[test]
+    fn the_later_decision_wins_even_if_its_clock_was_behind() {
+        let mut backup = stored("o");
+        let pin = |kind| Pin::new("zip", kind).unwrap();
+        backup.pin(pin("long"), NOW);
+        let mut later = backup.clone();
+        later.pin(pin("text"), 5);
+        backup.set("keep", Some("1d".to_owned()), NOW);
+        let merged = backup.merge(Some(&later)).unwrap();
+        assert_eq!((merged.pins(), merged.setting("keep")), (vec![pin("text")], Some("1d")));
+        assert_eq!(later.merge(Some(&backup)), Some(merged));
+    }
+
+    #[test]
+    fn a_recreated_stream_has_another_folder_and_supersedes_all_earlier_metadata() {
+        let mut history = vec![StreamMetadata::with_name("o"), stored("o")];
+        for _ in 0..EARLIER_IDS_MAX + 3 {
+            let tombstone = history.last().unwrap().clone().into_tombstone();
+            assert!(history.iter().all(|metadata| metadata.merge(Some(&tombstone)).is_none()));
+            let next = StreamMetadata::new("O", tombstone.made_ms + 1).merge(Some(&tombstone)).unwrap();
+            assert!(
+                history
+                    .iter()
+                    .all(|metadata| metadata.merge(Some(&next)).is_none()
+                        && metadata.folder() != next.folder())
+            );
+            assert_eq!(next.merge(Some(&tombstone)).as_ref(), Some(&next), "the store is behind");
+            history.push(StreamMetadata::decode(&next.encode()).unwrap());
+        }
+    }
+
+    #[test]
+    fn metadata_without_a_history_joins_the_stream_that_the_store_has() {
+        let existing = stored("o");
+        for metadata in [StreamMetadata::with_name("o"), StreamMetadata::new("o", NOW + 1)] {
+            assert_eq!(metadata.merge(Some(&existing)).as_ref(), Some(&existing));
+        }
+    }
+
+    #[test]
+    fn metadata_cannot_name_the_folder_of_another_table() {
+        for folder in ["other", "", "o/..", "o-1"] {
+            assert!(
+                StreamMetadata::decode(
+                    &StreamMetadata { folder: Some(folder.to_owned()), ..stored("o") }.encode()
+                )
+                .is_err(),
+                "{folder}"
+            );
+        }
+        assert!(matches!(
+            StreamMetadata::decode(br#"{"version":3}"#),
+            Err(MetadataDecodeError::NewerVersion(3))
+        ));
+    }
+}

@@ -1,0 +1,162 @@
+//! The names that streams create in their directory and their store. Nothing else there is deleted or overwritten.
+
+use std::path::{Path, PathBuf};
+
+use host::{Disk, OwnNames, if_there};
+use sealer::Store;
+
+use crate::error::Error;
+use crate::metadata::dir::{DIVERGED, GROUPS, LOG, MEMBERS, NEXT_LOG, REMOVED, SET_ASIDE, STREAMS};
+use crate::metadata::identity::{IDENTITY, STORE};
+
+/// The folder of one stream, without its logs.
+pub(crate) const STREAM_FILES: OwnNames =
+    OwnNames(&["stream.json", "erasures.json", "marks.json", "offsets/kafka*.json", "working.*.#"]);
+
+pub(crate) const LOG_FILES: OwnNames = OwnNames(&[
+    "LOCK",
+    "metadata",
+    "tail",
+    "fetched",
+    "follows",
+    "joining.json",
+    "transid/*",
+    "transid.first/*",
+    "transid.lock/*",
+    "transid.role/*/*",
+    "#/data.#",
+    "#/data.#.damaged",
+    "#/index.#",
+]);
+
+pub(crate) const MEMBER_FILES: OwnNames = OwnNames(&["kafka*.json"]);
+
+/// The folder of one table in the store. Sequence numbers are padded with zeros, unlike a user's `2024.json`.
+pub(crate) const TABLE_FILES: OwnNames = OwnNames(&[
+    "chunks/#-#-%/**",
+    "chunks/#-#-%-e#/**",
+    "manifests/0000#.json",
+    "manifests/columns-#.json",
+    "checkpoints/#/0000#.jsonl",
+    "timelines/%-#*",
+    "epochs/0000#.json",
+    "epochs/recent",
+    "upkeep/epoch.json",
+    "upkeep/clock.json",
+    "upkeep/limits.json",
+    "set-aside/#-*.json",
+    "check/%-#",
+    "iceberg/records/metadata/v#.metadata.json",
+    "iceberg/records/metadata/version-hint.text",
+    "iceberg/records/metadata/snap-#.avro",
+    "iceberg/records/metadata/m-%.#.avro",
+    "iceberg/records/metadata/earlier-states-are-not-kept.avro",
+    "fleet/wishes.json",
+    "fleet/workers/*.json",
+    "fleet/planners/last.json",
+    "fleet/leaving/*",
+    "fleet/paused/*",
+    "fleet/plans/0000#.json",
+    "fleet/shares/#/*-%.json",
+]);
+
+/// Fails if a directory that no server has used has foreign entries under the names that a server needs. It writes
+/// nothing.
+///
+/// # Errors
+/// [`Error::Invalid`], which names one such entry; those of the disk.
+pub fn ensure_no_foreign_entries(dir: &Path, has_store: bool) -> Result<(), Error> {
+    let Some(disk) = if_there(Disk::open_existing(dir))? else { return Ok(()) };
+    match foreign_entries(&disk, has_store)?.first() {
+        Some(path) => Err(Error::Invalid(format!(
+            "Loghold did not create {}, and needs that place for its own files: move it, or choose another directory",
+            dir.join(path).display()
+        ))),
+        None => Ok(()),
+    }
+}
+
+/// The leftovers of a failed first start are not foreign, nor are the streams of a directory that has lost its identity
+/// file.
+fn foreign_entries(disk: &Disk, has_store: bool) -> Result<Vec<PathBuf>, Error> {
+    let exists = |name: &str| if_there(disk.stat(Path::new(name))).map(|stat| stat.is_some());
+    if exists(IDENTITY)? {
+        return Ok(Vec::new());
+    }
+    let mut foreign = disk.foreign_entries(Path::new(MEMBERS), MEMBER_FILES)?;
+    for folder in [STREAMS, REMOVED, DIVERGED, SET_ASIDE] {
+        for entry in disk.foreign_entries(Path::new(folder), OwnNames(&[]))? {
+            foreign.extend(foreign_in_stream(disk, &entry)?);
+        }
+    }
+    if disk.is_foreign_lock(Path::new("LOCK"))? {
+        foreign.push("LOCK".into());
+    }
+    for name in [GROUPS, "journal", "restoring"] {
+        if exists(name)? && !exists(REMOVED)? {
+            foreign.push(name.into());
+        }
+    }
+    if has_store {
+        // The store may be a mount point or a symbolic link.
+        let entries = match if_there(Disk::open_existing(&disk.root().join(STORE)))? {
+            Some(store) => store.list(Path::new(""))?,
+            None => Vec::new(),
+        };
+        if !entries.iter().any(|entry| entry.name == "_claims" || entry.name == "_streams") {
+            let others = entries.iter().filter(|entry| entry.name != "lost+found");
+            foreign.extend(others.map(|entry| Path::new(STORE).join(&entry.name)));
+        }
+    }
+    Ok(foreign)
+}
+
+pub(crate) fn foreign_in_stream(disk: &Disk, folder: &Path) -> Result<Vec<PathBuf>, Error> {
+    let mut foreign = Vec::new();
+    for entry in disk.foreign_entries(folder, STREAM_FILES)? {
+        if entry == folder.join(LOG) || entry == folder.join(NEXT_LOG) {
+            foreign.extend(disk.foreign_entries(&entry, LOG_FILES)?);
+        } else {
+            foreign.push(entry);
+        }
+    }
+    Ok(foreign)
+}
+
+/// Fails if a namespace that no server has claimed has foreign objects.
+pub(crate) fn ensure_unused_namespace(store: &Store, namespace: &str) -> Result<(), Error> {
+    let mut folders = vec![
+        (format!("_claims/{namespace}"), OwnNames(&["0000#.json"])),
+        (format!("_streams/{namespace}"), OwnNames(&["*/0000#.json"])),
+    ];
+    let tables = store.place().folders(namespace)?;
+    folders.extend(tables.iter().map(|table| (format!("{namespace}/{table}"), TABLE_FILES)));
+    for (folder, names) in folders {
+        if let Some(path) = first_foreign_object(&store.below(&folder), "", names)? {
+            return Err(Error::Invalid(format!(
+                "Loghold did not create {folder}/{path} in the store, and needs that place for its tables: \
+                 add a prefix to --store, or choose another --namespace"
+            )));
+        }
+    }
+    Ok(())
+}
+
+fn first_foreign_object(store: &Store, dir: &str, names: OwnNames) -> Result<Option<String>, Error> {
+    let path_of = |name: String| if dir.is_empty() { name } else { format!("{dir}/{name}") };
+    let mut objects = store.place().list(dir, "")?.into_iter().map(path_of);
+    if let Some(object) = objects.find(|object| !names.has_file(object)) {
+        return Ok(Some(object));
+    }
+    for folder in store.place().folders(dir)?.into_iter().map(path_of) {
+        if !names.has_dir(&folder) {
+            return Ok(Some(folder));
+        }
+        if !names.has_tree(&folder)
+            && let Some(object) = first_foreign_object(store, &folder, names)?
+        {
+            return Ok(Some(object));
+        }
+    }
+    Ok(None)
+}

@@ -1,0 +1,403 @@
+//! `Setting`: a per-stream setting. `EffectiveSettings`: a stream's settings combined with the server's defaults. Pure.
+
+use std::time::Duration;
+
+use quantity::{parse_bytes, parse_duration, show_duration};
+use sealer::{Expiry, Upkeep};
+
+use crate::log::index_entry::PARTITIONS_MAX;
+use crate::log::retention::LogRetention;
+use crate::metadata::StreamMetadata;
+use crate::metadata::defaults::StreamDefaults;
+use crate::metadata::name::table_of;
+
+pub(crate) const EXPIRE: &str = "expire";
+pub(crate) const KEEP: &str = "keep";
+const SEAL_AFTER: &str = "seal-after";
+pub(crate) const PARTITIONS: &str = "partitions";
+const CLEANUP_POLICY: &str = "cleanup-policy";
+const BATCH_BYTES: &str = "batch-bytes";
+
+/// An internal setting that remembers the retention limit which `--expire NAME=…` once gave this stream. Users cannot
+/// set it.
+const EXPIRE_BY_OPTION: &str = "expire-by-option";
+
+/// The value that resets a setting to the server's default.
+const DEFAULT: &str = "default";
+
+/// A stream setting with a validated value.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Setting {
+    pub(crate) name: &'static str,
+    /// The value as the user wrote it. `None` resets the setting to the server's default.
+    text: Option<String>,
+}
+
+/// The settings that currently apply to one stream.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct EffectiveSettings {
+    /// The table's retention, and the grace period for its dead files.
+    pub maintenance: Upkeep,
+    /// Log retention: the limits for the sealed records that stay in the log.
+    pub log_retention: Vec<LogRetention>,
+    /// The seal interval: the longest time that a record stays unsealed.
+    pub seal_after: Duration,
+    /// Whether the stream's own settings keep all records in the log. The log is then not trimmed even if disk space is
+    /// low.
+    pub keeps_all_records: bool,
+    /// The number of partitions that Kafka clients see.
+    pub partitions: u32,
+    /// Kafka's `cleanup.policy`.
+    pub cleanup: CleanupPolicy,
+    /// The size limit for a Kafka record batch, if the stream has one.
+    pub batch_bytes_max: Option<u64>,
+    /// The settings formatted for display. Kafka-only settings are included only if the stream has set them.
+    pub views: Vec<SettingView>,
+    /// If retention is suspended because a per-stream `--expire` option has gone missing, the limit which that option
+    /// had set.
+    pub missing_limit: Option<String>,
+}
+
+/// Kafka's `cleanup.policy`. Loghold never compacts a log by key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CleanupPolicy {
+    /// Old records may be deleted from the log.
+    Delete,
+    /// Every record stays in the log.
+    Compact,
+    /// Records are deleted from the log only by the limits of `keep`.
+    CompactAndDelete,
+}
+
+impl CleanupPolicy {
+    fn parse(text: &str) -> Result<CleanupPolicy, String> {
+        match text.split(',').map(str::trim).collect::<Vec<_>>()[..] {
+            ["delete"] => Ok(CleanupPolicy::Delete),
+            ["compact"] => Ok(CleanupPolicy::Compact),
+            ["compact", "delete"] | ["delete", "compact"] => Ok(CleanupPolicy::CompactAndDelete),
+            _ => Err("it is delete, compact, or compact,delete".to_owned()),
+        }
+    }
+
+    /// Returns the policy as users write it.
+    pub fn name(self) -> &'static str {
+        match self {
+            CleanupPolicy::Delete => "delete",
+            CleanupPolicy::Compact => "compact",
+            CleanupPolicy::CompactAndDelete => "compact,delete",
+        }
+    }
+}
+
+/// A setting formatted for display.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SettingView {
+    /// The name of the setting.
+    pub name: &'static str,
+    /// The effective value.
+    pub value: String,
+    /// Where the effective value comes from.
+    pub source: SettingSource,
+    /// The stream's own value, even if it is overridden.
+    pub stored: Option<String>,
+}
+
+/// Where the value of a setting comes from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SettingSource {
+    /// The server's default.
+    Default,
+    /// The stream's own setting.
+    Stream,
+    /// A server option that names this stream.
+    Option,
+    /// Retention is suspended until an operator sets it explicitly.
+    Suspended,
+}
+
+impl Setting {
+    /// The names of all settings.
+    pub const NAMES: [&str; 6] = [EXPIRE, KEEP, SEAL_AFTER, PARTITIONS, CLEANUP_POLICY, BATCH_BYTES];
+
+    /// Parses a setting. Several limits are separated by commas, and `default` resets the setting.
+    ///
+    /// # Errors
+    /// A message that describes the valid names or values.
+    pub fn parse(name: &str, text: &str) -> Result<Setting, String> {
+        let requested = name.trim().replace('_', "-");
+        let text = text.trim();
+        let Some(name) = Setting::NAMES.into_iter().find(|name| *name == requested) else {
+            return Err(format!("a stream has no setting {requested:?}, but {}", Setting::NAMES.join(", ")));
+        };
+        if text == DEFAULT {
+            return Ok(Setting { name, text: None });
+        }
+        validate_setting(name, text).map_err(|reason| format!("{name} cannot be {text:?}: {reason}"))?;
+        Ok(Setting { name, text: Some(text.to_owned()) })
+    }
+
+    /// Returns the name of the setting.
+    pub fn name(&self) -> &'static str {
+        self.name
+    }
+
+    /// Returns the value in the form that [`Setting::parse`] accepts.
+    pub fn value(&self) -> &str {
+        self.text.as_deref().unwrap_or(DEFAULT)
+    }
+
+    pub(crate) fn apply(&self, metadata: &mut StreamMetadata, now_ms: u64) {
+        metadata.set(self.name, self.text.clone(), now_ms);
+        // The operator has now chosen a retention explicitly, so a missing option no longer suspends it.
+        if self.name == EXPIRE && metadata.setting(EXPIRE_BY_OPTION).is_some() {
+            metadata.set(EXPIRE_BY_OPTION, None, now_ms);
+        }
+    }
+}
+
+/// Validates the value of a setting, whether it comes from a user or from stored metadata.
+pub(crate) fn validate_setting(name: &str, text: &str) -> Result<(), String> {
+    match name {
+        EXPIRE | EXPIRE_BY_OPTION => parse_retention(text).map(drop),
+        KEEP => parse_log_retention(text).map(drop),
+        SEAL_AFTER => parse_duration(text).map(drop),
+        PARTITIONS => parse_partitions(text).map(drop),
+        CLEANUP_POLICY => CleanupPolicy::parse(text).map(drop),
+        BATCH_BYTES => parse_bytes(text).map(drop),
+        _ => Err("this program does not know it".to_owned()),
+    }
+}
+
+/// Parses the partition count of a topic.
+///
+/// # Errors
+/// A message that gives the valid range.
+pub fn parse_partitions(text: &str) -> Result<u32, String> {
+    text.parse()
+        .ok()
+        .filter(|count| (1..=PARTITIONS_MAX).contains(count))
+        .ok_or_else(|| format!("a topic has 1 to {PARTITIONS_MAX} partitions"))
+}
+
+/// Records the retention limit that an option gives this stream, so that a later run notices if the option is missing.
+pub(crate) fn remember_option(metadata: &mut StreamMetadata, defaults: &StreamDefaults, now_ms: u64) {
+    if let Some(limits) = defaults.retention_limits(Some(&table_of(&metadata.name))) {
+        remember_limits(metadata, &limits, now_ms);
+    }
+}
+
+/// Records the limits that the table had before, if the stream now falls back to a default that would delete more rows.
+pub(crate) fn remember_if_looser(
+    metadata: &mut StreamMetadata,
+    previous_limits: Vec<Expiry>,
+    defaults: &StreamDefaults,
+    now_ms: u64,
+) {
+    let mut previous = Upkeep::default();
+    previous.expire = previous_limits;
+    let current = EffectiveSettings::resolve(metadata, defaults);
+    let uses_default =
+        current.views.iter().any(|view| view.name == EXPIRE && view.source == SettingSource::Default);
+    if uses_default && current.maintenance.is_stricter_than(&previous) {
+        remember_limits(metadata, &previous.expire, now_ms);
+    }
+}
+
+fn remember_limits(metadata: &mut StreamMetadata, limits: &[Expiry], now_ms: u64) {
+    let format_exactly = |limit: &Expiry| match limit {
+        Expiry::Age(age) if age.subsec_nanos() > 0 => format!("{}ms", age.as_millis().max(1)),
+        Expiry::Age(age) if age.as_secs() % 86_400 == 0 => format!("{}d", age.as_secs() / 86_400),
+        Expiry::Age(age) => format!("{}s", age.as_secs()),
+        Expiry::Bytes(bytes) => format!("{bytes}B"),
+        _ => "never".to_owned(),
+    };
+    let text = join_or(limits.iter().map(format_exactly), "never");
+    if metadata.setting(EXPIRE_BY_OPTION) != Some(&text) {
+        metadata.set(EXPIRE_BY_OPTION, Some(text), now_ms);
+    }
+}
+
+impl EffectiveSettings {
+    pub(crate) fn resolve(metadata: &StreamMetadata, defaults: &StreamDefaults) -> EffectiveSettings {
+        let (maintenance, retention_source) = table_retention(metadata, defaults);
+        let cleanup =
+            parse_stored(metadata, CLEANUP_POLICY, CleanupPolicy::parse).unwrap_or(CleanupPolicy::Delete);
+        let own_log_retention = if cleanup == CleanupPolicy::Compact {
+            parse_log_retention("all").ok()
+        } else {
+            parse_stored(metadata, KEEP, parse_log_retention)
+        };
+        let keeps_all =
+            own_log_retention.as_ref().is_some_and(|limits| limits.iter().any(LogRetention::keeps_all));
+        let log_retention = own_log_retention.unwrap_or_else(|| defaults.log_retention.clone());
+        let seal_after = parse_stored(metadata, SEAL_AFTER, parse_duration).unwrap_or(defaults.seal_after);
+
+        let retention_text = join_or(maintenance.expire.iter().map(ToString::to_string), "never");
+        let mut expire_view = view_of(metadata, EXPIRE, retention_text.clone());
+        expire_view.source = retention_source;
+        if retention_source != SettingSource::Stream {
+            expire_view.value = retention_text;
+        }
+        let mut keep_view =
+            view_of(metadata, KEEP, join_or(log_retention.iter().map(ToString::to_string), "all"));
+        if cleanup == CleanupPolicy::Compact {
+            "all".clone_into(&mut keep_view.value);
+            keep_view.source = SettingSource::Stream;
+        }
+        let seal_after_text = show_duration(seal_after).replace(" 00s", "").replace(" 00m", "");
+        let mut views = vec![expire_view, keep_view, view_of(metadata, SEAL_AFTER, seal_after_text)];
+        for name in [PARTITIONS, CLEANUP_POLICY, BATCH_BYTES] {
+            if metadata.setting(name).is_some() {
+                views.push(view_of(metadata, name, String::new()));
+            }
+        }
+
+        let missing_limit = if retention_source == SettingSource::Suspended {
+            metadata.setting(EXPIRE_BY_OPTION)
+        } else {
+            None
+        };
+        EffectiveSettings {
+            maintenance,
+            log_retention,
+            seal_after,
+            keeps_all_records: keeps_all,
+            partitions: parse_stored(metadata, PARTITIONS, parse_partitions).unwrap_or(1),
+            cleanup,
+            batch_bytes_max: parse_stored(metadata, BATCH_BYTES, parse_bytes),
+            views,
+            missing_limit: missing_limit.map(str::to_owned),
+        }
+    }
+
+    /// Returns the settings that would apply if no server option named this stream.
+    pub(crate) fn without_options(metadata: &StreamMetadata, defaults: &StreamDefaults) -> EffectiveSettings {
+        let mut defaults = defaults.clone();
+        defaults.retention.retain(|rule| rule.table().is_none());
+        EffectiveSettings::resolve(metadata, &defaults)
+    }
+}
+
+/// Resolves a table's retention. An option that names the stream comes first, then the stream's own setting, and then
+/// the default. If an earlier run had such an option and the default would delete more rows, retention is suspended.
+fn table_retention(metadata: &StreamMetadata, defaults: &StreamDefaults) -> (Upkeep, SettingSource) {
+    let with_limits = |limits| {
+        let mut maintenance = Upkeep::default();
+        maintenance.grace = defaults.grace;
+        maintenance.expire = limits;
+        maintenance
+    };
+    if let Some(limits) = defaults.retention_limits(Some(&table_of(&metadata.name))) {
+        return (with_limits(limits), SettingSource::Option);
+    }
+    if let Some(limits) = parse_stored(metadata, EXPIRE, parse_retention) {
+        return (with_limits(limits), SettingSource::Stream);
+    }
+    let general = with_limits(defaults.retention_limits(None).unwrap_or_default());
+    if let Some(remembered) = parse_stored(metadata, EXPIRE_BY_OPTION, parse_retention)
+        && general.is_stricter_than(&with_limits(remembered))
+    {
+        return (with_limits(Vec::new()), SettingSource::Suspended);
+    }
+    (general, SettingSource::Default)
+}
+
+fn parse_stored<T>(
+    metadata: &StreamMetadata,
+    name: &str,
+    parse: impl Fn(&str) -> Result<T, String>,
+) -> Option<T> {
+    parse(metadata.setting(name)?).ok()
+}
+
+/// Formats a setting: the stream's own value if it has one, and otherwise `default_value`.
+fn view_of(metadata: &StreamMetadata, name: &'static str, default_value: String) -> SettingView {
+    match metadata.setting(name) {
+        Some(text) => SettingView {
+            name,
+            value: text.to_owned(),
+            source: SettingSource::Stream,
+            stored: Some(text.to_owned()),
+        },
+        None => SettingView { name, value: default_value, source: SettingSource::Default, stored: None },
+    }
+}
+
+/// Suspends retention until an operator sets it explicitly, because the stream's own limit has been lost.
+pub(crate) fn suspend_retention(metadata: &mut StreamMetadata, now_ms: u64) {
+    metadata.set(EXPIRE_BY_OPTION, Some("never".to_owned()), now_ms);
+}
+
+fn parse_retention(text: &str) -> Result<Vec<Expiry>, String> {
+    let limits = text.split(',').map(Expiry::parse).collect::<Result<Vec<_>, _>>()?;
+    if limits.len() > 1 && limits.contains(&None) {
+        return Err("`never` contradicts a bound".to_owned());
+    }
+    Ok(limits.into_iter().flatten().collect())
+}
+
+fn parse_log_retention(text: &str) -> Result<Vec<LogRetention>, String> {
+    let limits = text.split(',').map(LogRetention::parse).collect::<Result<Vec<_>, _>>()?;
+    if limits.len() > 1 && limits.iter().any(LogRetention::keeps_all) {
+        return Err("`all` contradicts a bound".to_owned());
+    }
+    Ok(limits)
+}
+
+fn join_or(items: impl Iterator<Item = String>, if_empty: &str) -> String {
+    let joined = items.collect::<Vec<_>>().join(",");
+    if joined.is_empty() { if_empty.to_owned() } else { joined }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::metadata::defaults::tests::test_defaults;
+
+    /// Simulates a start with these `--expire` options. Returns the source of the stream's retention, and its number of
+    /// limits.
+    fn run(metadata: &mut StreamMetadata, expire: &[&str]) -> (SettingSource, usize) {
+        remember_option(metadata, &test_defaults(expire), 1);
+        let effective = EffectiveSettings::resolve(
+            &StreamMetadata::decode(&metadata.encode()).unwrap(),
+            &test_defaults(expire),
+        );
+        (effective.views[0].source, effective.maintenance.expire.len())
+    }
+
+    #[test]
+    fn a_missing_limit_is_not_replaced_by_a_stricter_one_until_an_operator_decides() {
+        let metadata = &mut StreamMetadata::new("orders", 1);
+        assert_eq!(run(metadata, &["30d"]), (SettingSource::Default, 1));
+        assert_eq!(run(metadata, &["30d", "orders=90d", "orders=1GiB"]), (SettingSource::Option, 2));
+        assert_eq!(run(metadata, &["30d", "order=90d"]), (SettingSource::Suspended, 0));
+        assert_eq!(run(metadata, &["100d"]), (SettingSource::Default, 1));
+        assert_eq!(
+            run(metadata, &["100d", "1MiB"]),
+            (SettingSource::Suspended, 0),
+            "a run between does not make it forget"
+        );
+        Setting::parse("expire", "default").unwrap().apply(metadata, 1);
+        assert_eq!(run(metadata, &["30d"]), (SettingSource::Default, 1));
+    }
+
+    #[test]
+    fn a_stored_limit_overrides_the_default_but_not_an_option_that_names_the_stream() {
+        let metadata = &mut StreamMetadata::new("orders", 1);
+        Setting::parse("expire", "never").unwrap().apply(metadata, 1);
+        assert_eq!(run(metadata, &["1s"]), (SettingSource::Stream, 0));
+        assert_eq!(run(metadata, &["orders=1500ms"]), (SettingSource::Option, 1));
+        assert_eq!(run(metadata, &["1s"]), (SettingSource::Stream, 0));
+    }
+
+    #[test]
+    fn an_ambiguous_value_is_rejected() {
+        for (name, text) in
+            [("expire", "30"), ("expire", "never,1d"), ("expire", ""), ("keep", "all,1d"), ("expiry", "1d")]
+        {
+            assert!(Setting::parse(name, text).is_err(), "{name}={text}");
+        }
+        assert_eq!(Setting::parse("seal_after", " 10s").unwrap().value(), "10s");
+    }
+}

@@ -1,0 +1,310 @@
+//! `Standby`: automatic failover. Watches the owner's heartbeats in the bucket, and claims the namespace after a
+//! handover or a timeout, provided that no acknowledged change is lost.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use host::Clock;
+
+use crate::error::Error;
+use crate::journal::image::JournalPosition;
+use crate::journal::last_entry::find_last_entry;
+use crate::journal::local_position::LocalPosition;
+use crate::journal::object::ObjectName;
+use crate::journal::store::JournalStore;
+use crate::journal::{FAILOVER_TIMEOUT, HEARTBEAT_INTERVAL, restore};
+use crate::metadata::dir::StreamsDir;
+use crate::metadata::identity::{ClaimedNamespace, Identity};
+use crate::metadata::ownership;
+use crate::metadata::ownership::{Ack, Endpoints, IfClaimed, JournalGuarantee, Owner, Ownership};
+use crate::node::NodeConfig;
+
+/// A server that waits to take over a namespace. It holds the lock on its directory. Its methods block on the bucket.
+#[derive(Debug)]
+pub struct Standby {
+    config: NodeConfig,
+    dir: Arc<StreamsDir>,
+    store: JournalStore,
+    clock: Clock,
+    owner: Owner,
+    /// The number of the owner's last known entry. `None` until the journal has been listed.
+    last_entry: Option<u64>,
+    /// How many new entries the last poll found. The next poll starts its search at this distance.
+    entries_per_poll: u64,
+    /// The start of the current silence, in which all polls have succeeded and found no new entry.
+    silent_since: Duration,
+    /// Whether the journal has been listed during the current silence.
+    listed_during_silence: bool,
+}
+
+/// The role in which a server starts.
+#[derive(Debug)]
+pub enum StartRole {
+    /// The server opens its node, and fails if another server owns the namespace.
+    Standalone,
+    /// The server opens its node, and can become a standby if another server wins the claim.
+    Candidate,
+    /// Another server owns the namespace, and this one waits for a failover.
+    Standby(Box<Standby>),
+}
+
+/// The result of a standby's poll.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum OwnerStatus {
+    /// The owner has written an entry or a heartbeat since the last poll, or there is a new owner.
+    Alive,
+    /// The poll found nothing new.
+    Silent,
+    /// This server has claimed the namespace. The caller must drop the standby, and open its node.
+    Claimed,
+}
+
+impl Standby {
+    /// Decides whether the server starts as a standby. That requires a journal, and a directory without unreplicated
+    /// changes.
+    ///
+    /// # Errors
+    /// [`Error::NotOwner`] if another process has locked the directory; disk and store errors.
+    pub fn choose_role(config: &NodeConfig, clock: &Clock) -> Result<StartRole, Error> {
+        if config.journal.is_none() || config.if_claimed == IfClaimed::TakeOver {
+            return Ok(StartRole::Standalone);
+        }
+        Standby::choose_role_in(StreamsDir::open(&config.dir)?, config, clock)
+    }
+
+    pub(crate) fn choose_role_in(
+        dir: StreamsDir,
+        config: &NodeConfig,
+        clock: &Clock,
+    ) -> Result<StartRole, Error> {
+        let identity = Identity::read_from_disk(dir.disk());
+        let Some(settings) = config.journal else { return Ok(StartRole::Standalone) };
+        let Ok(identity) = identity else { return Ok(StartRole::Standalone) };
+        let identity = identity.unwrap_or_default();
+        let position = LocalPosition::read(&dir)?;
+        let has_other_namespace = identity.claim.as_ref().is_some_and(|claimed| {
+            claimed.store.as_deref() != Some(config.store.url()) || claimed.namespace != config.namespace
+        });
+        if !position.is_covered || identity.backup.is_some() || has_other_namespace {
+            return Ok(StartRole::Standalone);
+        }
+
+        let store = JournalStore::new(&config.store, &config.namespace, settings.transfers)?;
+        let next_claim = identity.claim.map_or(0, |claimed| claimed.number) + 1;
+        // With `--ack disk`, a server that has run before starts even if the bucket is unreachable.
+        let may_start_offline = settings.ack == Ack::Disk && position != LocalPosition::EMPTY;
+        let client = if may_start_offline {
+            config.store.with_patience(HEARTBEAT_INTERVAL / 3)?
+        } else {
+            config.store.clone()
+        };
+        match ownership::read_claim(&client, &config.namespace, next_claim) {
+            Ok(Some(_)) => {}
+            Ok(None) => return Ok(StartRole::Candidate),
+            Err(_) if may_start_offline => return Ok(StartRole::Standalone),
+            Err(error) => return Err(error),
+        }
+        let Some(owner) = Owner::current(&store.bucket, &config.namespace)? else {
+            return Ok(StartRole::Candidate);
+        };
+        // This directory may have written the last claim itself, and crashed before it recorded the success.
+        if Some(&owner.id) == identity.claiming.as_ref() && owner.claim_number <= next_claim {
+            return Ok(StartRole::Candidate);
+        }
+        Ok(StartRole::Standby(Box::new(Standby {
+            config: config.clone(),
+            dir: Arc::new(dir),
+            store,
+            clock: clock.clone(),
+            owner,
+            last_entry: None,
+            entries_per_poll: 0,
+            silent_since: clock.monotonic(),
+            listed_during_silence: false,
+        })))
+    }
+
+    /// Sets the endpoints to publish in this server's claim, once its listeners are bound.
+    pub fn set_endpoints(&mut self, endpoints: Endpoints) {
+        self.config.endpoints = Some(endpoints);
+    }
+
+    /// Returns the last known owner of the namespace.
+    pub fn owner(&self) -> &Owner {
+        &self.owner
+    }
+
+    /// Returns whether the owner keeps a journal and publishes its endpoints. Older versions of Loghold do neither.
+    pub fn can_follow(&self) -> bool {
+        self.owner.guarantee.is_some() && self.owner.endpoints.is_some()
+    }
+
+    /// Returns the startup error for a server that can neither stand by nor take over.
+    pub fn not_owner_error(&self) -> Error {
+        Error::NotOwner(ownership::not_owner_message(
+            &self.config.namespace,
+            &self.config.store,
+            "the daemon of",
+            &self.owner.location,
+        ))
+    }
+
+    /// Deletes the records in the standby's directory, which erasures would not reach. Returns whether there were any.
+    ///
+    /// # Errors
+    /// Disk errors.
+    pub fn empty_directory(&self) -> Result<bool, Error> {
+        let had_records =
+            LocalPosition::read(&self.dir)? != LocalPosition::EMPTY || !self.dir.tables()?.is_empty();
+        LocalPosition::EMPTY.save(self.dir.disk())?;
+        for table in self.dir.pending_removals()? {
+            self.dir.end_removal(&table)?;
+        }
+        restore::delete_local_streams(&self.dir)?;
+        Ok(had_records)
+    }
+
+    /// Polls for the owner's heartbeats, and starts a failover after the timeout. Usually takes one or two requests.
+    ///
+    /// # Errors
+    /// Store errors. They restart the failover timeout, because the owner may be unable to reach the bucket too.
+    pub fn poll(&mut self) -> Result<OwnerStatus, Error> {
+        let status = self.try_poll();
+        if !matches!(status, Ok(OwnerStatus::Silent)) {
+            self.restart_timeout();
+        }
+        status
+    }
+
+    fn restart_timeout(&mut self) {
+        self.silent_since = self.clock.monotonic();
+        self.listed_during_silence = false;
+    }
+
+    fn try_poll(&mut self) -> Result<OwnerStatus, Error> {
+        let silence = self.clock.monotonic().saturating_sub(self.silent_since);
+        let owner_claim = self.owner.claim_number;
+        let Some(previous_end) = self.last_entry else {
+            self.last_entry = Some(self.store.list()?.last_position_of(owner_claim).number);
+            self.silent_since = self.clock.monotonic();
+            return Ok(OwnerStatus::Silent);
+        };
+        let entry_exists =
+            |number| self.store.exists(ObjectName::Entry(JournalPosition { claim: owner_claim, number }));
+        let mut end = find_last_entry(previous_end, self.entries_per_poll, entry_exists)?;
+        self.entries_per_poll = end - previous_end;
+
+        // A checkpoint may have deleted the probed entries, and then only a listing finds the newer ones. So list once
+        // after a missed heartbeat, and always before a failover.
+        let is_timed_out = silence >= FAILOVER_TIMEOUT;
+        let should_list =
+            is_timed_out || (silence > HEARTBEAT_INTERVAL * 3 / 2 && !self.listed_during_silence);
+        if end == previous_end && should_list && self.owner_allows_failover() {
+            end = self.store.list()?.last_position_of(owner_claim).number.max(previous_end);
+            self.listed_during_silence = true;
+        }
+        self.last_entry = Some(end);
+        if end > previous_end {
+            return Ok(OwnerStatus::Alive);
+        }
+        // A fenced owner stops its heartbeats, so the claims need to be checked only after a missed one.
+        if silence >= HEARTBEAT_INTERVAL && self.follow_claims()? {
+            return Ok(OwnerStatus::Alive);
+        }
+        if is_timed_out && self.owner_allows_failover() && self.can_fail_over()? {
+            return self.claim();
+        }
+        Ok(OwnerStatus::Silent)
+    }
+
+    /// Returns whether the owner's silence can lead to a failover. An owner with `--ack disk` may have acknowledged
+    /// changes that the journal lacks.
+    fn owner_allows_failover(&self) -> bool {
+        self.owner.guarantee.is_some_and(|guarantee| guarantee.ack == Ack::Bucket || guarantee.is_covered)
+    }
+
+    /// Claims the namespace if the owner has written a handover object at a clean shutdown.
+    ///
+    /// # Errors
+    /// Store errors.
+    pub fn poll_for_handover(&mut self) -> Result<OwnerStatus, Error> {
+        if self.follow_claims()? {
+            self.restart_timeout();
+            return Ok(OwnerStatus::Alive);
+        }
+        if self.store.exists(ObjectName::Handover(self.owner.claim_number))? {
+            return self.claim();
+        }
+        Ok(OwnerStatus::Silent)
+    }
+
+    /// Returns whether an automatic failover is allowed, which requires that it loses no acknowledged change.
+    ///
+    /// # Errors
+    /// Store errors.
+    pub fn can_fail_over(&self) -> Result<bool, Error> {
+        let listing = self.store.list()?;
+        let base_claim = listing.base_claim();
+        // Recovery ignores the claims after the last checkpoint, so each must guarantee that it has nothing to lose.
+        for number in (base_claim + 1..=self.owner.claim_number).rev() {
+            if !self.guarantee_of(number)?.is_some_and(|guarantee| guarantee.is_covered) {
+                return Ok(false);
+            }
+        }
+        let base = listing.base();
+        if matches!(base, Some(ObjectName::Handover(_))) {
+            return Ok(true);
+        }
+        // Producers rely on `--ack bucket`, so a server with a weaker guarantee must not take over by itself.
+        if !self.config.journal.is_some_and(|settings| settings.ack == Ack::Bucket) {
+            return Ok(false);
+        }
+        if base.is_some() {
+            Ok(self.guarantee_of(base_claim)?.is_some_and(|guarantee| guarantee.ack == Ack::Bucket))
+        } else {
+            // Tables without a journal mean that somebody has deleted the journal.
+            Ok(self.config.metadata_store(&self.config.namespace).tables()?.is_empty())
+        }
+    }
+
+    fn guarantee_of(&self, claim_number: u64) -> Result<Option<JournalGuarantee>, Error> {
+        let claim = ownership::read_claim(&self.store.bucket, &self.config.namespace, claim_number)?;
+        Ok(claim.and_then(|claim| claim.journal))
+    }
+
+    /// Switches to the newest owner. Returns whether the owner has changed.
+    fn follow_claims(&mut self) -> Result<bool, Error> {
+        let Some(successor) = self.owner.successor(&self.store.bucket, &self.config.namespace)? else {
+            return Ok(false);
+        };
+        self.owner = successor;
+        self.last_entry = Some(0);
+        Ok(true)
+    }
+
+    /// Writes the next claim, which fences the owner and elects one of the competing standbys. The winner then starts
+    /// normally, and writes another claim.
+    fn claim(&mut self) -> Result<OwnerStatus, Error> {
+        let config = &self.config;
+        // The id of an earlier attempt may be in another claim by now, so a new id is needed.
+        let identity =
+            Identity { claiming: None, ..Identity::read_from_disk(self.dir.disk())?.unwrap_or_default() };
+        let previous = ClaimedNamespace {
+            store: Some(config.store.url().to_owned()),
+            namespace: config.namespace.clone(),
+            number: self.owner.claim_number,
+        };
+        let guarantee =
+            config.journal.map(|settings| JournalGuarantee { ack: settings.ack, is_covered: true });
+        let claim = config.new_claim(&self.dir, guarantee);
+        let ownership = Ownership::new(previous, Arc::clone(&self.dir), identity, &self.store.bucket, claim);
+        match ownership.claim_number() {
+            Ok(_) => Ok(OwnerStatus::Claimed),
+            Err(Error::NotOwner(_)) => {
+                self.follow_claims()?;
+                Ok(OwnerStatus::Alive)
+            }
+            Err(error) => Err(error),
+        }
+    }
+}
