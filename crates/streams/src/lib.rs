@@ -5,6 +5,7 @@
 //! |---|---|
 //! | [`Streams`] | all streams of a process, and the write path that every [`Change`] takes |
 //! | [`Stream`] | one log with its tables: reads, statistics and health [`Condition`]s |
+//! | [`NamedStream`] | what only a stream with a name has: its table, partitions, settings and erasures |
 //! | [`NodeConfig`], [`StreamDefaults`], [`Setting`] | where named streams are stored, and their settings |
 //! | [`Output`] | the dataset that a plan derives from a stream: its snapshots and its sealer |
 //! | [`Catalog`] | the tables of all streams and sealed stores, by name |
@@ -68,7 +69,7 @@ pub use stream::settings::Confirmation;
 pub use stream::stats::StreamStats;
 pub use stream::table::StreamInfo;
 pub use stream::topic::Topic;
-pub use stream::{Stream, StreamSettings};
+pub use stream::{NamedStream, Stream, StreamSettings};
 pub use task::Task;
 pub use write::consumers::{
     Commit, CommitGroup, Committed, CreateConsumer, RemoveConsumer, RemoveGroup, StoreMembers,

@@ -3,7 +3,7 @@
 use quantity::milliseconds;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use streams::{ConsumerState, Stream, StreamStats, table_of};
+use streams::{ConsumerState, NamedStream, Stream, StreamStats, table_of};
 
 /// The named streams of a daemon.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
@@ -87,7 +87,7 @@ pub(crate) struct PlannedTable {
 }
 
 impl StreamRow {
-    pub(crate) fn new(stream: &Stream, namespace: &str) -> StreamRow {
+    pub(crate) fn new(stream: &NamedStream, namespace: &str) -> StreamRow {
         let StreamStats {
             rows,
             rate,

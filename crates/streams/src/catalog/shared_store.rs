@@ -141,7 +141,7 @@ impl SharedStore {
         }
         let (folder, live) = if self.is_owned(namespace) {
             let Some(stream) = self.streams.by_table(&table)? else { return Ok(None) };
-            (stream.folder().await?, Some(Arc::clone(&stream.own()?.output)))
+            (stream.folder().await?, Some(Arc::clone(&stream.output)))
         } else {
             let Some(folder) = self.list(Some(namespace)).await?.get(&table).cloned() else {
                 return Ok(None);

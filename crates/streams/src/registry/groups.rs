@@ -14,7 +14,7 @@ use crate::error::Error;
 use crate::log::group_name::{consumer_for_group, group_for_consumer};
 use crate::metadata::dir::{ChangeScope, StreamsDir};
 use crate::registry::Streams;
-use crate::stream::Stream;
+use crate::stream::NamedStream;
 
 const GROUPS_MAX: usize = 10_000;
 
@@ -151,15 +151,13 @@ impl Streams {
 
     /// Removes these consumers from all streams. Tries every stream, and then returns the first error.
     fn remove_positions(&self, consumers: &HashSet<String>) -> Result<(), Error> {
-        let remove_from = |stream: &Stream| {
+        let remove_from = |stream: &NamedStream| {
             let opened = stream.log().opened()?;
             for consumer in opened.reader.consumers()? {
                 if consumers.contains(&consumer.name) {
                     let result = stream.remove_consumer(&consumer.name);
                     // Even a failed removal may have changed files.
-                    if let Some(named) = stream.named() {
-                        named.node.dir.mark_dirty(ChangeScope::Table(&named.table));
-                    }
+                    stream.state.node.dir.mark_dirty(ChangeScope::Table(&stream.state.table));
                     result?;
                 }
             }

@@ -14,15 +14,16 @@ use crate::metadata::settings::Setting;
 use crate::metadata::store::StoredMetadata;
 use crate::node::Node;
 use crate::registry::{StreamKey, Streams, TABLE_LOCK_STRIPES, UnreadableStream};
-use crate::stream::Stream;
 use crate::stream::named::NamedState;
+use crate::stream::{NamedStream, Stream};
 
 impl Streams {
     /// Constructs a named stream and adds it to the journal. The stream is not registered yet.
-    pub(super) fn new_named_stream(&self, metadata: StreamMetadata, node: &Arc<Node>) -> Stream {
+    pub(super) fn new_named_stream(&self, metadata: StreamMetadata, node: &Arc<Node>) -> NamedStream {
         let table = table_of(&metadata.name);
         let location = node.dir.log_location(&table, &metadata.name);
-        let stream = self.new_stream(location, Some(NamedState::new(metadata, node)));
+        let stream =
+            Stream::named(self.new_log(location), self.0.objects.scratch(), NamedState::new(metadata, node));
         if let Some(journal) = &node.journal {
             journal.add_log(&table, stream.log());
         }
@@ -39,7 +40,11 @@ impl Streams {
     }
 
     /// Returns the stream with this name, and creates it if necessary.
-    pub(crate) async fn get_or_create(&self, name: &str, settings: Vec<Setting>) -> Result<Stream, Error> {
+    pub(crate) async fn get_or_create(
+        &self,
+        name: &str,
+        settings: Vec<Setting>,
+    ) -> Result<NamedStream, Error> {
         let streams = self.clone();
         let name = name.to_owned();
         let table_lock = self.lock_table(&table_of(&name)).await;
@@ -98,9 +103,9 @@ impl Streams {
 
     /// Removes a stream with its log and its table. If the store fails midway, the stream is gone, and the deletion of
     /// its files is retried in the background.
-    pub(crate) async fn remove(&self, stream: Stream) -> Result<(), Error> {
+    pub(crate) async fn remove(&self, stream: NamedStream) -> Result<(), Error> {
         let streams = self.clone();
-        let table = stream.own()?.named.table.clone();
+        let table = stream.state.table.clone();
         let table_lock = self.lock_table(&table).await;
         blocking(move || {
             let node = streams.node()?;

@@ -33,8 +33,8 @@ use crate::node::{Node, NodeConfig};
 use crate::output::Output;
 use crate::registry::groups::Groups;
 use crate::stream::background::{TaskSchedule, run_log_tasks, run_output_tasks};
-use crate::stream::named::NamedState;
-use crate::stream::{Stream, StreamSettings};
+
+use crate::stream::{NamedStream, Stream, StreamSettings};
 use crate::task::Task;
 
 /// How many named streams are *active*, which means that they keep their files open. Idle streams reopen them for each
@@ -63,9 +63,9 @@ struct Registry {
     objects: Objects,
     key_memory: DedupPools,
     /// Limits the background work of single logs.
-    single_log_pace: Arc<TaskSchedule>,
+    single_log_schedule: Arc<TaskSchedule>,
     /// Limits the background work of named streams.
-    named_pace: Arc<TaskSchedule>,
+    named_schedule: Arc<TaskSchedule>,
     node: OnceLock<Arc<Node>>,
     groups: Groups,
     state: Mutex<RegistryState>,
@@ -135,8 +135,8 @@ impl Streams {
             clock: clock.clone(),
             objects: Objects::new(scratch, clock),
             key_memory,
-            single_log_pace: Arc::new(TaskSchedule::for_single_logs()),
-            named_pace: Arc::new(TaskSchedule::for_named_streams()),
+            single_log_schedule: Arc::new(TaskSchedule::for_single_logs()),
+            named_schedule: Arc::new(TaskSchedule::for_named_streams()),
             node: OnceLock::new(),
             groups: Groups::default(),
             state: Mutex::default(),
@@ -156,40 +156,41 @@ impl Streams {
     /// Opens a single log, or reconfigures the open log with this path, which keeps its location. May block on the
     /// disk. Must not be called concurrently for the same path.
     pub fn open_log(&self, path: &str, location: LogLocation, settings: StreamSettings) -> Stream {
-        let stream = self.log(path).unwrap_or_else(|| self.new_stream(location, None));
+        let stream = self
+            .log(path)
+            .unwrap_or_else(|| Stream::single_log(self.new_log(location), self.0.objects.scratch()));
         // Configure before the tasks start, so that no trim runs before the consumers exist.
         stream.configure(settings);
         self.register(StreamKey::Log(path.to_owned()), &stream);
         stream
     }
 
-    fn new_stream(&self, location: LogLocation, named: Option<NamedState>) -> Stream {
-        Stream::from_log(
-            StreamLog::new(location, &self.0.clock, &self.0.key_memory),
-            self.0.objects.scratch(),
-            named,
-        )
+    fn new_log(&self, location: LogLocation) -> StreamLog {
+        StreamLog::new(location, &self.0.clock, &self.0.key_memory)
     }
 
     /// Registers a stream, and ensures that one background task runs for its log and for each of its current outputs.
     fn register(&self, key: StreamKey, stream: &Stream) {
         let outputs = stream.outputs();
         let mut state = locked(&self.0.state);
-        let pace = if stream.named().is_some() { &self.0.named_pace } else { &self.0.single_log_pace };
-        let member = state.entries.entry(key).or_insert_with(|| RegistryEntry {
+        let schedule = match key {
+            StreamKey::Log(_) => &self.0.single_log_schedule,
+            StreamKey::Table(_) => &self.0.named_schedule,
+        };
+        let entry = state.entries.entry(key).or_insert_with(|| RegistryEntry {
             stream: stream.clone(),
             log_task: None,
             output_tasks: Vec::new(),
         });
         let Some(runtime) = &self.0.runtime else { return };
-        if member.log_task.is_none() {
-            member.log_task = Some(Task::spawn(runtime, run_log_tasks(stream.clone(), Arc::clone(pace))));
+        if entry.log_task.is_none() {
+            entry.log_task = Some(Task::spawn(runtime, run_log_tasks(stream.clone(), Arc::clone(schedule))));
         }
-        member.output_tasks.retain(|(running, _)| outputs.iter().any(|output| Arc::ptr_eq(running, output)));
+        entry.output_tasks.retain(|(running, _)| outputs.iter().any(|output| Arc::ptr_eq(running, output)));
         for output in outputs {
-            if !member.output_tasks.iter().any(|(running, _)| Arc::ptr_eq(running, &output)) {
-                let work = run_output_tasks(stream.clone(), Arc::clone(&output), Arc::clone(pace));
-                member.output_tasks.push((output, Task::spawn(runtime, work)));
+            if !entry.output_tasks.iter().any(|(running, _)| Arc::ptr_eq(running, &output)) {
+                let work = run_output_tasks(stream.clone(), Arc::clone(&output), Arc::clone(schedule));
+                entry.output_tasks.push((output, Task::spawn(runtime, work)));
             }
         }
     }
@@ -202,19 +203,19 @@ impl Streams {
     /// Stops the background tasks of a single log, and closes it. May block on the disk, but not on a store.
     pub fn close_log(&self, path: &str) {
         let removed = locked(&self.0.state).entries.remove(&StreamKey::Log(path.to_owned()));
-        // Dropping the member aborts its tasks before the log is closed.
-        if let Some(stream) = removed.map(|member| member.stream) {
+        // Dropping the entry aborts its tasks before the log is closed.
+        if let Some(stream) = removed.map(|entry| entry.stream) {
             stream.close_quietly();
         }
     }
 
     fn lookup(&self, key: &StreamKey) -> Option<Stream> {
-        locked(&self.0.state).entries.get(key).map(|member| member.stream.clone())
+        locked(&self.0.state).entries.get(key).map(|entry| entry.stream.clone())
     }
 
     /// Returns all streams: single logs ordered by path, then named streams ordered by table.
     pub fn all(&self) -> Vec<Stream> {
-        locked(&self.0.state).entries.values().map(|member| member.stream.clone()).collect()
+        locked(&self.0.state).entries.values().map(|entry| entry.stream.clone()).collect()
     }
 
     /// Returns the single logs.
@@ -224,20 +225,20 @@ impl Streams {
         state
             .entries
             .range(..StreamKey::Table(String::new()))
-            .map(|(_, member)| member.stream.clone())
+            .map(|(_, entry)| entry.stream.clone())
             .collect()
     }
 
     /// Returns the named streams, ordered by table.
-    pub fn named(&self) -> Vec<Stream> {
-        self.all().into_iter().filter(|stream| stream.named().is_some()).collect()
+    pub fn named(&self) -> Vec<NamedStream> {
+        self.all().iter().filter_map(Stream::as_named).collect()
     }
 
     /// Returns a named stream, and marks it as active. Does not block.
     ///
     /// # Errors
     /// [`Error::NoStream`]; [`Error::Invalid`] if the name is invalid.
-    pub fn get(&self, name: &str) -> Result<Stream, Error> {
+    pub fn get(&self, name: &str) -> Result<NamedStream, Error> {
         let stream = self.find(name)?;
         self.mark_active(&stream);
         Ok(stream)
@@ -247,7 +248,7 @@ impl Streams {
     ///
     /// # Errors
     /// Same as [`Streams::get`].
-    pub fn find(&self, name: &str) -> Result<Stream, Error> {
+    pub fn find(&self, name: &str) -> Result<NamedStream, Error> {
         self.node()?;
         ensure_stream_name(name)?;
         match self.by_table(&table_of(name))? {
@@ -258,10 +259,10 @@ impl Streams {
 
     /// Returns the stream of a table. An unreadable stream is an error, so that no client mistakes it for a removed
     /// one.
-    pub(crate) fn by_table(&self, table: &str) -> Result<Option<Stream>, Error> {
+    pub(crate) fn by_table(&self, table: &str) -> Result<Option<NamedStream>, Error> {
         let state = locked(&self.0.state);
-        if let Some(member) = state.entries.get(&StreamKey::Table(table.to_owned())) {
-            return Ok(Some(member.stream.clone()));
+        if let Some(entry) = state.entries.get(&StreamKey::Table(table.to_owned())) {
+            return Ok(entry.stream.as_named());
         }
         if let Some(unreadable) = state.unreadable.get(table) {
             return Err(Error::Io(unreadable.reason.clone()));
@@ -289,12 +290,11 @@ impl Streams {
     /// Returns the name of the stream whose table is in this folder of the namespace. Does not block.
     pub fn name_of_folder(&self, folder: &str) -> Option<String> {
         let candidates = match table_of_folder(folder) {
-            Some(table) => Vec::from_iter(self.lookup(&StreamKey::Table(table.to_owned()))),
+            Some(table) => Vec::from_iter(self.by_table(table).ok()?),
             // The folder name has only a prefix of the table name.
             None => self.named(),
         };
-        let owns_folder =
-            |stream: &Stream| stream.named().is_some_and(|named| named.metadata().folder() == folder);
+        let owns_folder = |stream: &NamedStream| stream.state.metadata().folder() == folder;
         candidates.into_iter().find(owns_folder).map(|stream| stream.name().to_owned())
     }
 
@@ -323,15 +323,13 @@ impl Streams {
             return;
         }
         let mut state = locked(&self.0.state);
-        if let Some(named) = stream.named() {
-            state.active.push_back(named.table.clone());
-        }
+        state.active.extend(stream.table().map(str::to_owned));
         if state.active.len() > ACTIVE_STREAMS_MAX
             && let Some(table) = state.active.pop_front()
-            && let Some(member) = state.entries.get(&StreamKey::Table(table))
+            && let Some(entry) = state.entries.get(&StreamKey::Table(table))
             && let Some(runtime) = &self.0.runtime
         {
-            let evicted = member.stream.clone();
+            let evicted = entry.stream.clone();
             evicted.is_active().store(false, Ordering::Relaxed);
             // Every step of an idle stream ends by closing the log's files, even an empty step.
             runtime.spawn_blocking(move || evicted.run_step(|_| ()));
@@ -375,9 +373,9 @@ impl Streams {
         let defaults = Arc::new(defaults);
         let previous = std::mem::replace(&mut *locked(&node.defaults), Arc::clone(&defaults));
         if previous != defaults {
-            for parts in self.all().iter().filter_map(|stream| stream.own().ok()) {
-                parts.named.apply_defaults();
-                parts.output.wake();
+            for stream in self.named() {
+                stream.state.apply_defaults();
+                stream.output.wake();
             }
         }
     }
@@ -428,24 +426,24 @@ impl Streams {
         if let Some(journal) = &node.journal {
             conditions.extend(journal.health());
         }
-        conditions.extend(self.named().iter().flat_map(Stream::health));
+        conditions.extend(self.named().iter().flat_map(|stream| stream.health()));
         conditions
     }
 
     /// Returns a suffix for the disk-full message, which names the stream that uses the most disk space.
     fn describe_largest_stream(&self) -> Option<String> {
-        let sizes = self.named().into_iter().map(|stream| (stream.disk_bytes(), stream));
-        let ([log, table], stream) = sizes.max_by_key(|([log, table], _)| log + table)?;
+        let usages = self.named().into_iter().map(|stream| (stream.disk_usage(), stream));
+        let (usage, stream) = usages.max_by_key(|(usage, _)| usage.log_bytes + usage.table_bytes)?;
         let name = stream.name();
-        let log = show_bytes(log);
-        let table = show_bytes(table);
+        let log = show_bytes(usage.log_bytes);
+        let table = show_bytes(usage.table_bytes);
         Some(format!("; the largest stream is {name}, with {log} in its log and {table} in its table"))
     }
 
     /// Stops the background tasks of all streams, and closes their logs. May block on the disk, but not on a store.
     pub fn close(&self) {
-        let members = std::mem::take(&mut locked(&self.0.state).entries);
-        let mut streams: Vec<Stream> = members.into_values().map(|member| member.stream).collect();
+        let entries = std::mem::take(&mut locked(&self.0.state).entries);
+        let mut streams: Vec<Stream> = entries.into_values().map(|entry| entry.stream).collect();
         // Close active streams first: only they can have unsynced records, and the shutdown may be cut short.
         streams.sort_by_key(|stream| !stream.is_active().load(Ordering::Relaxed));
         streams.iter().for_each(Stream::close_quietly);

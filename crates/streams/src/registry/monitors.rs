@@ -50,7 +50,7 @@ async fn monitor_disk_space(registry: &Weak<Registry>) {
             let is_short = store_space.is_some_and(|space| space.is_low);
             if is_short != was_short {
                 for stream in streams.named() {
-                    stream.outputs().iter().for_each(|output| output.wake_keeper());
+                    stream.output.wake_keeper();
                 }
             }
             is_short
@@ -140,9 +140,9 @@ impl Streams {
     /// Stops the sealing and the maintenance of all named streams, after fencing.
     fn stop_named_tasks(&self) {
         let mut state = locked(&self.0.state);
-        for member in state.entries.values_mut() {
-            if member.stream.named().is_some() {
-                member.stop_tasks();
+        for entry in state.entries.values_mut() {
+            if !entry.stream.is_single_log() {
+                entry.stop_tasks();
             }
         }
     }

@@ -19,7 +19,7 @@ use crate::metadata::settings::suspend_retention;
 use crate::node::{Node, NodeConfig};
 use crate::registry::monitors::monitor_node;
 use crate::registry::{Streams, UnreadableStream};
-use crate::stream::Stream;
+use crate::stream::NamedStream;
 use crate::threads::parallel_map;
 
 /// How long a normal start waits for its fencing check. An unreachable store must not delay the start.
@@ -88,7 +88,7 @@ impl Streams {
             let unaligned: Vec<_> =
                 streams.iter().filter(|stream| stream.ensure_ids_final().is_err()).collect();
             self.for_each_parallel(&unaligned, |stream| {
-                stream.run_step(Stream::align_if_due);
+                stream.run_step(NamedStream::align_if_due);
                 Ok(())
             })?;
         }
@@ -105,7 +105,7 @@ impl Streams {
     }
 
     /// Constructs the streams of the directory, and records those whose metadata cannot be read.
-    fn load_streams(&self, node: &Arc<Node>) -> Result<Vec<Stream>, Error> {
+    fn load_streams(&self, node: &Arc<Node>) -> Result<Vec<NamedStream>, Error> {
         let mut streams = Vec::new();
         for (table, metadata) in node.dir.streams()? {
             match metadata {
@@ -211,9 +211,9 @@ impl Streams {
 
 /// Moves the records that only a diverged log has into its restored stream. If that is impossible, the diverged log is
 /// set aside, because it may have the only copy.
-fn merge_diverged_log(node: &Node, table: &str, streams: &[Stream]) -> Result<(), Error> {
+fn merge_diverged_log(node: &Node, table: &str, streams: &[NamedStream]) -> Result<(), Error> {
     let result = match streams.iter().find(|stream| table_of(stream.name()) == table) {
-        Some(stream) => stream.unless_removed(Stream::recover_diverged_log),
+        Some(stream) => stream.unless_removed(NamedStream::recover_diverged_log),
         None => Err(Error::Superseded("it was removed after this directory was copied".to_owned())),
     };
     match result {
@@ -298,13 +298,10 @@ pub(super) fn metadata_from_store(node: &Node, table: &str) -> Result<Option<Str
 
 /// Makes a stream's log continue its table. Fails only if ownership is lost or cannot be verified: one damaged table
 /// must not block the others, and its health conditions report it.
-fn continue_table(stream: &Stream) -> Result<(), Error> {
+fn continue_table(stream: &NamedStream) -> Result<(), Error> {
     let Err(error) = stream.continue_table() else { return Ok(()) };
     let must_abort = match &error {
-        Error::Tables(error) => {
-            error.is_transient()
-                && stream.named().is_some_and(|named| named.node.ownership.ensure_owner().is_err())
-        }
+        Error::Tables(error) => error.is_transient() && stream.state.node.ownership.ensure_owner().is_err(),
         Error::NotOwner(_) => true,
         _ => false,
     };

@@ -20,7 +20,7 @@ use crate::metadata::name::SEALER;
 use crate::metadata::settings::CleanupPolicy;
 use crate::stream::erasure_requests::{ErasureRequest, JoinPoint};
 use crate::stream::loss::corrupt_ranges;
-use crate::stream::{NamedParts, Stream, refill};
+use crate::stream::{NamedStream, refill};
 
 /// How often the sealer retries a failed alignment.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
@@ -69,13 +69,10 @@ impl IdAlignment {
     }
 }
 
-impl Stream {
+impl NamedStream {
     /// Fails while the stream's records may still be renumbered, so that no client sees the old ids. Does not block.
-    ///
-    /// # Errors
-    /// [`Error::Unavailable`].
-    pub fn ensure_ids_final(&self) -> Result<(), Error> {
-        if self.named().is_some_and(|named| named.alignment.may_renumber.load(Ordering::Relaxed)) {
+    pub(super) fn ensure_not_renumbering(&self) -> Result<(), Error> {
+        if self.state.alignment.may_renumber.load(Ordering::Relaxed) {
             let reason =
                 "after an upgrade or a restore, its store has to say once which numbers its records have";
             return Err(Error::Unavailable(format!(
@@ -88,20 +85,19 @@ impl Stream {
 
     /// Aligns the log's ids with the table's if necessary. They stay aligned while the returned guard is held.
     pub(super) fn lock_aligned(&self) -> Result<impl Sized + '_, Error> {
-        let parts = self.own()?;
         loop {
-            if let Some(guard) = parts.named.alignment.guard_if_aligned(self.log().opened()?.generation) {
+            if let Some(guard) = self.state.alignment.guard_if_aligned(self.log().opened()?.generation) {
                 return Ok(guard);
             }
-            let mut aligned = parts.named.alignment.aligned.write().unwrap_or_else(PoisonError::into_inner);
+            let mut aligned = self.state.alignment.aligned.write().unwrap_or_else(PoisonError::into_inner);
             if *aligned != Some(self.log().opened()?.generation) {
-                let generation = self.align(parts, None);
+                let generation = self.align(None);
                 // After a permanent error, such as a damaged table, making clients wait does not help.
                 if let Err(error) = &generation
-                    && parts.named.is_current()
+                    && self.state.is_current()
                     && !error.clone().into_sealer_error().is_transient()
                 {
-                    parts.named.alignment.may_renumber.store(false, Ordering::Relaxed);
+                    self.state.alignment.may_renumber.store(false, Ordering::Relaxed);
                 }
                 *aligned = Some(generation?);
             }
@@ -111,24 +107,24 @@ impl Stream {
     /// Aligns the ids before a sealer step. Errors are ignored unless a renumbered log is joining, because the sealer
     /// works without alignment and reports a table's problems more precisely.
     pub(crate) fn align_if_due(&self) -> Result<(), Error> {
-        let NamedParts { named, output } = self.own()?;
+        let NamedStream { state, output, .. } = self;
         let now = self.log().clock.monotonic();
         if output.sealer_failure().is_some() {
-            drop(named.alignment.invalidate());
+            drop(state.alignment.invalidate());
         } else if self
             .log()
             .last_opened()
-            .is_some_and(|opened| named.alignment.guard_if_aligned(opened.generation).is_some())
+            .is_some_and(|opened| state.alignment.guard_if_aligned(opened.generation).is_some())
         {
             return Ok(());
         }
-        let is_joining = || named.erasures.joining_requests().is_ok_and(|erasures| erasures.is_some());
+        let is_joining = || state.erasures.joining_requests().is_ok_and(|erasures| erasures.is_some());
         let is_recent =
-            locked(&named.alignment.tried_at).is_some_and(|at| now.saturating_sub(at) < RETRY_INTERVAL);
+            locked(&state.alignment.tried_at).is_some_and(|at| now.saturating_sub(at) < RETRY_INTERVAL);
         if is_recent && !is_joining() {
             return Ok(());
         }
-        *locked(&named.alignment.tried_at) = Some(now);
+        *locked(&state.alignment.tried_at) = Some(now);
         output.mark_pending();
         match self.lock_aligned() {
             Err(error) if is_joining() => Err(error),
@@ -138,12 +134,12 @@ impl Stream {
 
     /// Makes the log continue the table, even if the table has records from other logs.
     pub(crate) fn continue_table(&self) -> Result<(), Error> {
-        let parts @ NamedParts { named, output } = self.own()?;
-        let mut aligned = named.alignment.invalidate();
-        named.node.ownership.ensure_owner()?;
-        named.merge_with_store()?;
+        let NamedStream { state, output, .. } = self;
+        let mut aligned = state.alignment.invalidate();
+        state.node.ownership.ensure_owner()?;
+        state.merge_with_store()?;
         self.withdraw_undated_pins()?;
-        parts.join_table()?;
+        self.join_table()?;
         let continued = output.without_sealer(|| {
             let (plan, store, log) = output.plan_store_and_log()?;
             continue_store(&plan, &log, &store, Continuation::default())
@@ -153,21 +149,21 @@ impl Stream {
                 continued.is_changed.then(|| JoinPoint::new(continued.first_in_log, continued.first_in_store))
             }
             Err(error @ sealer::Error::Plan { .. }) => {
-                let Some(joint) = self.join_point_after_corruption(parts)? else { return Err(error.into()) };
-                self.replace_log(parts, joint)?;
+                let Some(joint) = self.join_point_after_corruption()? else { return Err(error.into()) };
+                self.replace_log(joint)?;
                 None
             }
             Err(error) => return Err(error.into()),
         };
-        *aligned = Some(self.align(parts, joint)?);
+        *aligned = Some(self.align(joint)?);
         Ok(())
     }
 
     /// Finds the join point for a log whose only data file was damaged. The timelines by which the store recognizes the
     /// log were lost with that file, and all records appended since then are unsealed.
-    fn join_point_after_corruption(&self, parts: &NamedParts) -> Result<Option<JoinPoint>, Error> {
+    fn join_point_after_corruption(&self) -> Result<Option<JoinPoint>, Error> {
         let log = self.reader()?;
-        let sealed = SealedTables::of(&parts.named.table_store()).look()?.last_sealed();
+        let sealed = SealedTables::of(&self.state.table_store()).look()?.last_sealed();
         let position = log.consumer_status(SEALER)?.and_then(|sealer| sealer.position);
         Ok(match corrupt_ranges(&log)?.as_slice() {
             [ids]
@@ -183,37 +179,38 @@ impl Stream {
 
     /// Aligns the ids, by renumbering the log if necessary, and returns the generation of the aligned log. The caller
     /// must hold the write lock of the alignment.
-    fn align(&self, parts: &NamedParts, joint: Option<JoinPoint>) -> Result<u64, Error> {
-        let named = &parts.named;
-        parts.join_table()?;
+    fn align(&self, joint: Option<JoinPoint>) -> Result<u64, Error> {
+        let state = &self.state;
+        self.join_table()?;
         let joint = match joint {
             Some(joint) => joint,
-            None => self.find_join_point(parts)?,
+            None => self.find_join_point()?,
         };
         if joint.shift.is_zero() {
             let log = self.reader()?;
-            named.erasures.update(|requests| renumber_erasures(requests, joint, &log, &log))?;
+            state.erasures.update(|requests| renumber_erasures(requests, joint, &log, &log))?;
         } else {
             let renumber_log = || -> Result<(), Error> {
                 // All records are sealed first, so that the new log may omit some of them.
-                parts.output.seal_now()?;
-                self.replace_log(parts, joint)?;
-                parts.join_table()
+                self.output.seal_now()?;
+                self.replace_log(joint)?;
+                self.join_table()
             };
             let replaced = renumber_log();
-            *locked(&named.alignment.failure) = replaced.as_ref().err().map(ToString::to_string);
+            *locked(&state.alignment.failure) = replaced.as_ref().err().map(ToString::to_string);
             replaced?;
         }
-        *locked(&named.alignment.failure) = None;
-        named.alignment.may_renumber.store(false, Ordering::Relaxed);
+        *locked(&state.alignment.failure) = None;
+        state.alignment.may_renumber.store(false, Ordering::Relaxed);
         // A crash may have left an unfinished renumbered log behind.
-        named.node.dir.remove_next_log(&named.table)?;
+        state.node.dir.remove_next_log(&state.table)?;
         Ok(self.log().opened()?.generation)
     }
 
-    fn find_join_point(&self, NamedParts { named, output }: &NamedParts) -> Result<JoinPoint, Error> {
+    fn find_join_point(&self) -> Result<JoinPoint, Error> {
+        let NamedStream { state, output, .. } = self;
         output.refresh()?;
-        let unjoined = || Error::Invalid(format!("the log of {} does not continue its table", named.name));
+        let unjoined = || Error::Invalid(format!("the log of {} does not continue its table", state.name));
         let outlook = output.outlook().ok_or_else(unjoined)?;
         let in_log = outlook.first_unsealed.ok_or_else(unjoined)?;
         let sealed = outlook.dataset.last_sealed();
@@ -222,17 +219,17 @@ impl Stream {
         let start = if shift.is_zero() {
             in_log
         } else {
-            first_in_step(&self.reader()?, &named.table_store(), [shift.old, shift.new])?
+            first_in_step(&self.reader()?, &state.table_store(), [shift.old, shift.new])?
         };
         Ok(JoinPoint { start, shift, sealed: shift.new.get() - 1, is_new: false })
     }
 
     /// Replaces the log with a renumbered copy. Most records are copied while appends continue, and the rest while they
     /// wait.
-    fn replace_log(&self, parts: &NamedParts, joint: JoinPoint) -> Result<(), Error> {
-        let NamedParts { named, output } = parts;
+    fn replace_log(&self, joint: JoinPoint) -> Result<(), Error> {
+        let NamedStream { state, output, .. } = self;
         let old = self.log().writer()?;
-        let dir = &named.node.dir;
+        let dir = &state.node.dir;
         let after_gaps =
             old.reader().gaps()?.into_iter().map(|(_, last)| last.next()).fold(old.first_id(), TransId::max);
         let first = joint.start.max(after_gaps);
@@ -243,18 +240,18 @@ impl Stream {
             .min()
             .unwrap_or(first)
             .max(first);
-        let reserve_space = |bytes| named.node.reserve_disk_space(bytes);
+        let reserve_space = |bytes| state.node.reserve_disk_space(bytes);
         let copy = |first: TransId| -> Result<RenumberedLog, Error> {
-            let location = dir.create_next_log_dir(&named.table)?;
-            let clock = &named.node.clock;
-            let refilled = parts.ids_to_restore(joint.shift.apply(first.get()))?;
+            let location = dir.create_next_log_dir(&state.table)?;
+            let clock = &state.node.clock;
+            let refilled = self.ids_to_restore(joint.shift.apply(first.get()))?;
             let mut new = if refilled.is_empty() {
                 RenumberedLog::create(&location, clock, joint.shift, first)?
             } else {
                 // An application that read the old log now would restore only part of its state, so reads are rejected
                 // meanwhile.
-                named.alignment.may_renumber.store(true, Ordering::Relaxed);
-                let earlier = refill::records(&named.table_store(), refilled);
+                state.alignment.may_renumber.store(true, Ordering::Relaxed);
+                let earlier = refill::records(&state.table_store(), refilled);
                 RenumberedLog::create_with_prefix(
                     earlier,
                     &reserve_space,
@@ -277,50 +274,48 @@ impl Stream {
             self.log().replace(|old| {
                 // These few records were acknowledged during the copy, so they bypass the disk space check.
                 new.catch_up(&old, &|_| Ok(()))?;
-                let mut erasures = named.erasures.all()?;
+                let mut erasures = state.erasures.all()?;
                 renumber_erasures(&mut erasures, joint, old.reader(), new.log().reader())?;
-                warn_about_skipped_records(&named.name, &old, &new)?;
+                warn_about_skipped_records(&state.name, &old, &new)?;
                 if self.is_compacted() && new.log().first_id() > old.first_id() {
                     let message = "its compacted topic lacks records that are only in the table: applications would restore less than their state";
-                    tracing::warn!(stream = named.name, "{message}");
+                    tracing::warn!(stream = state.name, "{message}");
                 }
                 if new.has_restored_prefix() {
                     let message = "its log is made again from its table: a Kafka group whose commits were lost begins where its auto.offset.reset says";
-                    tracing::warn!(stream = named.name, "{message}");
+                    tracing::warn!(stream = state.name, "{message}");
                 }
                 new.finish(&old)?;
                 old.close()?;
-                let joined = dir.commit_log_replacement(&named.table, &erasures);
-                named.erasures.invalidate_erased_cache();
+                let joined = dir.commit_log_replacement(&state.table, &erasures);
+                state.erasures.invalidate_erased_cache();
                 joined
             })
         })
     }
-}
 
-impl NamedParts {
     /// Returns the range of record ids that a new log restores from the table, if the old log's records follow from the
     /// id `end` on. The range is empty unless the cleanup policy is `compact`.
     fn ids_to_restore(&self, end: u64) -> Result<Range<u64>, Error> {
-        let named = &self.named;
+        let state = &self.state;
         let Some(before) = TransId::new(end) else { return Ok(end..end) };
-        if named.settings().cleanup != CleanupPolicy::Compact {
+        if state.settings().cleanup != CleanupPolicy::Compact {
             return Ok(end..end);
         }
         // A record that is being erased must not be restored.
         let erased =
-            named.erasures.all()?.iter().flat_map(ErasureRequest::record_ids).filter(|id| *id < end).max();
-        let first = refill::first_without_hole(&named.table_store(), before)?.get();
+            state.erasures.all()?.iter().flat_map(ErasureRequest::record_ids).filter(|id| *id < end).max();
+        let first = refill::first_without_hole(&state.table_store(), before)?.get();
         Ok(first.max(erased.map_or(0, |id| id + 1))..end)
     }
 
     /// Registers a renumbered log with the store, if one is marked as joining, and adopts its renumbered erasure
     /// requests.
     fn join_table(&self) -> Result<(), Error> {
-        let NamedParts { named, output } = self;
-        let Some(erasures) = named.erasures.joining_requests()? else { return Ok(()) };
-        named.node.ownership.ensure_owner()?;
-        named.merge_with_store()?;
+        let NamedStream { state, output, .. } = self;
+        let Some(erasures) = state.erasures.joining_requests()? else { return Ok(()) };
+        state.node.ownership.ensure_owner()?;
+        state.merge_with_store()?;
         output.without_sealer(|| {
             let (plan, store, log) = output.plan_store_and_log()?;
             let mut chain = ManifestChain::of(&store);
@@ -334,11 +329,11 @@ impl NamedParts {
             continuation.accepts_loss = true;
             continue_store(&plan, &log, &store, continuation)
         })?;
-        named.erasures.update(|requests| {
+        state.erasures.update(|requests| {
             *requests = erasures;
             Ok(())
         })?;
-        named.node.dir.finish_log_replacement(&named.table)?;
+        state.node.dir.finish_log_replacement(&state.table)?;
         output.wake();
         Ok(output.refresh()?)
     }

@@ -85,17 +85,12 @@ impl TaskSchedule {
 /// Runs the health checks and the retention of a stream's log. While disk space is low, also trims the records that all
 /// consumers have read. Never returns.
 pub(crate) async fn run_log_tasks(stream: Stream, schedule: Arc<TaskSchedule>) {
-    let is_disk_low = || {
-        stream
-            .named()
-            .is_some_and(|named| named.node.disk_space.is_low() && !named.settings().keeps_all_records)
-    };
     let check = async {
         let mut changes = stream.changes();
         loop {
             run_step(&stream, &schedule.log_permits, Stream::check_log_catching_panic).await;
             sleep(schedule.log.min).await;
-            if is_disk_low() {
+            if stream.needs_early_trim() {
                 run_step(&stream, &schedule.log_permits, |stream| {
                     stream.trim_best_effort(&Trim { seen_by_all: true, ..Trim::default() });
                 })
@@ -141,10 +136,10 @@ async fn poll_loop(stream: &Stream, output: &Arc<Output>, schedule: &TaskSchedul
         sleep(schedule.table.min).await;
         if output.is_healthy() || !schedule.polls_after_appends {
             tokio::select! {
-                            _ = changes.changed(), if schedule.polls_after_appends => {}
-            () = sleep(schedule.table.max.saturating_sub(schedule.table.min)) => {}
-                            () = sealed => {}
-                        }
+                _ = changes.changed(), if schedule.polls_after_appends => {}
+                () = sleep(schedule.table.max.saturating_sub(schedule.table.min)) => {}
+                () = sealed => {}
+            }
         }
     }
 }
@@ -173,14 +168,14 @@ async fn seal_loop(stream: &Stream, output: &Arc<Output>, schedule: &TaskSchedul
             NextStep::WhenWoken => {
                 // No event signals that records are old enough to seal, or that a relay has confirmed them, so a timer
                 // is needed.
-                let delay = match stream.named() {
-                    Some(named) if has_records => due_in
-                        .unwrap_or(named.settings().seal_after / 20)
-                        .clamp(schedule.seal.min, schedule.seal.max),
+                let delay = match stream.seal_after() {
+                    Some(seal_after) if has_records => {
+                        due_in.unwrap_or(seal_after / 20).clamp(schedule.seal.min, schedule.seal.max)
+                    }
                     Some(_) => schedule.table.max,
                     None => schedule.seal.max,
                 };
-                let knows_deadline = due_in.is_some() && stream.named().is_some();
+                let knows_deadline = due_in.is_some() && !stream.is_single_log();
                 let bytes_min = if knows_deadline { SEALER_WAKE_BYTES } else { 0 };
                 let appends = wait_for_appends(stream, &mut changes, schedule.seal.min, bytes_min);
                 tokio::select! {

@@ -8,7 +8,7 @@ use std::sync::Mutex;
 use host::locked;
 
 use crate::metadata::own_files::TABLE_FILES;
-use crate::stream::NamedParts;
+use crate::stream::NamedStream;
 
 /// The size of each dead chunk directory. Chunks are immutable, so each is measured once.
 #[derive(Debug, Default)]
@@ -22,14 +22,14 @@ impl DeadFiles {
     }
 }
 
-impl NamedParts {
+impl NamedStream {
     pub(super) fn measure_dead_files(&self) {
-        let NamedParts { named, output } = self;
-        let (Some(disk), Some(outlook)) = (named.node.store_disk(), output.outlook()) else { return };
-        let table = Path::new(&named.node.config.namespace).join(named.metadata().folder());
+        let NamedStream { state, output, .. } = self;
+        let (Some(disk), Some(outlook)) = (state.node.store_disk(), output.outlook()) else { return };
+        let table = Path::new(&state.node.config.namespace).join(state.metadata().folder());
         let live: HashSet<&str> = outlook.dataset.chunks().iter().map(|chunk| chunk.path.as_str()).collect();
         let last_block = outlook.dataset.chunks().last().map(|chunk| chunk.last_block);
-        let measured = locked(&named.dead_files.0).clone().unwrap_or_default();
+        let measured = locked(&state.dead_files.0).clone().unwrap_or_default();
         let mut dead = HashMap::new();
         for entry in disk.list(&table.join("chunks")).unwrap_or_default() {
             let name = entry.name.to_string_lossy();
@@ -43,6 +43,6 @@ impl NamedParts {
             let bytes = measured.get(&path).copied().unwrap_or_else(measure);
             dead.insert(path, bytes);
         }
-        *locked(&named.dead_files.0) = Some(dead);
+        *locked(&state.dead_files.0) = Some(dead);
     }
 }

@@ -15,28 +15,28 @@ use sha2::{Digest, Sha256};
 use crate::error::Error;
 use crate::log::index_entry::IndexEntry;
 use crate::metadata::name::SEALER;
-use crate::stream::Stream;
+use crate::stream::NamedStream;
 use crate::stream::erasure_requests::ErasureRequest;
 
-impl Stream {
+impl NamedStream {
     /// Appends the records that only the diverged log has, and carries over its metadata and erasures. Safe to retry
     /// after a crash, because each append has an idempotency key.
     pub(crate) fn recover_diverged_log(&self) -> Result<(), Error> {
-        let named = &self.own()?.named;
-        let (metadata, erasures, location) = named.node.dir.open_diverged::<ErasureRequest>(&named.table)?;
-        named.merge_with_store()?;
+        let state = &self.state;
+        let (metadata, erasures, location) = state.node.dir.open_diverged::<ErasureRequest>(&state.table)?;
+        state.merge_with_store()?;
         let removed = || Error::Superseded("it was removed after this directory was copied".to_owned());
         let merged = metadata
-            .merge(Some(&named.metadata()))
-            .filter(|merged| merged.id == named.metadata().id)
+            .merge(Some(&state.metadata()))
+            .filter(|merged| merged.id == state.metadata().id)
             .ok_or_else(removed)?;
-        named.update_metadata(|current, _| *current = merged)?;
+        state.update_metadata(|current, _| *current = merged)?;
         let old = location.open_reader()?;
         let log = self.log().writer()?;
         let diverged_at = first_diverged(&old, log.reader())?;
         let mut erased: Vec<u64> = erasures.iter().flat_map(ErasureRequest::record_ids).collect();
         erased.sort_unstable();
-        let mut chain = ManifestChain::of(&named.table_store());
+        let mut chain = ManifestChain::of(&state.table_store());
         chain.refresh()?;
         let sealer = TransId::after(old.consumer_status(SEALER)?.and_then(|sealer| sealer.position));
         let unsealed = Origin::of(&mut chain)?.first_unsealed(&old).unwrap_or(sealer);
@@ -63,13 +63,13 @@ impl Stream {
         if count > 0 {
             let records = counted(count, "record");
             tracing::warn!(
-                stream = named.name,
+                stream = state.name,
                 "the journal lacked {records} of this directory, which follow under new numbers"
             );
         }
         // The journal may have missed an erasure too. Records before the divergence have the same ids in both logs.
         erased.retain(|record| *record < diverged_at.get());
-        named.erasures.add(erased, log.reader())
+        state.erasures.add(erased, log.reader())
     }
 
     /// Reassigns a record the next offset of its partition, because its original offset may be taken by now. `end`

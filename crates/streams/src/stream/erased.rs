@@ -10,7 +10,7 @@ use sealer::Envelope;
 use sha2::{Digest, Sha256};
 
 use crate::error::Error;
-use crate::stream::{Stream, refill};
+use crate::stream::{NamedStream, refill};
 
 /// A snapshot of the ids of erased records. Cloning is cheap.
 #[derive(Clone, Debug, Default)]
@@ -29,18 +29,15 @@ impl ErasedRecords {
     }
 }
 
-impl Stream {
-    /// Returns the records that readers must skip. The first call after a change may block on the disk and the store.
-    ///
-    /// # Errors
-    /// Those of the disk and the store. The caller must not serve any record after an error.
-    pub fn erased_records(&self) -> Result<ErasedRecords, Error> {
-        let Some(named) = self.named() else { return Ok(ErasedRecords::default()) };
-        let slot = named.erasures.erased_cache();
+impl NamedStream {
+    /// Returns the erased records that are still in the log. The result is cached until the erasures change.
+    pub(super) fn erased_in_log(&self) -> Result<ErasedRecords, Error> {
+        let state = &self.state;
+        let slot = state.erasures.erased_cache();
         if let Some(cached) = slot.get() {
             return Ok(ErasedRecords(Arc::clone(cached)));
         }
-        let erased = named.erasures.erased_ids_in_current_log()?;
+        let erased = state.erasures.erased_ids_in_current_log()?;
         let mut ids = erased.ids;
         if erased.unknown_upto > 0 {
             ids.extend(self.ids_without_rows(erased.unknown_upto)?);
@@ -51,7 +48,7 @@ impl Stream {
     /// Returns the sealed record ids up to `last` that have no row in the table. A directory restored from before an
     /// erasure does not know the erased ids, but the table's chunks have gaps at those ids.
     fn ids_without_rows(&self, last: u64) -> Result<Vec<u64>, Error> {
-        let store = self.own()?.named.table_store();
+        let store = self.state.table_store();
         let first = self.reader()?.first_id().get();
         let mut chain = ManifestChain::of(&store);
         chain.refresh()?;

@@ -17,8 +17,8 @@ use crate::log::group_name::is_group_consumer;
 use crate::log::trim::{Trim, trim};
 use crate::output::NextStep;
 use crate::panic_guard::catch_panic;
+use crate::stream::NamedStream;
 use crate::stream::erasure_requests::ErasureRequest;
-use crate::stream::{NamedParts, Stream};
 
 /// The maximum number of records that may await erasure from one table.
 pub const ERASED_MAX: usize = 1_000_000;
@@ -52,10 +52,10 @@ pub struct ErasureProgress {
     pub opened_ms: u64,
 }
 
-impl Stream {
+impl NamedStream {
     /// Persists an erasure request. The stream's maintenance task carries it out.
     pub(crate) fn begin_erasure(&self, mut records: Vec<u64>, as_of: Option<Place>) -> Result<(), Error> {
-        let NamedParts { named, output } = self.own()?;
+        let NamedStream { state, output, .. } = self;
         records.sort_unstable();
         records.dedup();
         if records.is_empty() {
@@ -77,7 +77,7 @@ impl Stream {
         }
         let mut request = ErasureRequest::new(records);
         request.bind_to_log(log.reader());
-        named.erasures.update(|pending| {
+        state.erasures.update(|pending| {
             if pending.iter().chain([&request]).map(|request| request.records.len()).sum::<usize>() > ERASED_MAX {
                 return Err(Error::Unavailable(format!(
                     "{} wait to be erased already",
@@ -92,7 +92,7 @@ impl Stream {
             pending.push(request);
             Ok(())
         })?;
-        locked(&named.erasures.obstacles).failure = None;
+        locked(&state.erasures.obstacles).failure = None;
         output.wake_keeper();
         Ok(())
     }
@@ -150,13 +150,13 @@ impl Stream {
     /// Those of the disk.
     pub async fn erasure_progress(&self) -> Result<ErasureProgress, Error> {
         let stream = self.clone();
-        blocking(move || stream.unless_removed(Stream::erasure_progress_blocking)).await
+        blocking(move || stream.unless_removed(NamedStream::erasure_progress_blocking)).await
     }
 
     pub(crate) fn erasure_progress_blocking(&self) -> Result<ErasureProgress, Error> {
-        let named = &self.own()?.named;
-        let obstacles = locked(&named.erasures.obstacles).clone();
-        let requests = named.erasures.all()?;
+        let state = &self.state;
+        let obstacles = locked(&state.erasures.obstacles).clone();
+        let requests = state.erasures.all()?;
         let now = self.log().clock.monotonic();
         let count = |is_pending: fn(&ErasureRequest) -> bool| -> u64 {
             requests.iter().filter(|request| is_pending(request)).map(|request| request.count).sum()
@@ -166,7 +166,7 @@ impl Stream {
         let in_log = count(ErasureRequest::is_in_log);
         let grace_left = match obstacles.files_deleted_at {
             Some(at) if in_table == 0 => at.saturating_sub(now),
-            _ => named.settings().maintenance.grace,
+            _ => state.settings().maintenance.grace,
         };
         Ok(ErasureProgress {
             in_table,
@@ -176,14 +176,14 @@ impl Stream {
             log_blocked_by: if in_log > 0 { obstacles.log_blocked_by } else { None },
             is_log_kept: self.is_compacted(),
             failure: obstacles.failure,
-            opened_ms: named.opened_ms,
+            opened_ms: state.opened_ms,
         })
     }
 
     /// Advances all pending erasures, and returns when to run again. Dead files are deleted by the regular maintenance
     /// steps, once their grace period ends.
-    pub(super) fn advance_erasures(&self, parts: &NamedParts) -> NextStep {
-        let erasures = &parts.named.erasures;
+    pub(super) fn advance_erasures(&self) -> NextStep {
+        let erasures = &self.state.erasures;
         let result = catch_panic(|| {
             if erasures.all()?.is_empty() {
                 let mut obstacles = locked(&erasures.obstacles);
@@ -192,18 +192,18 @@ impl Stream {
                 return Ok(());
             }
             let _aligned = self.lock_aligned()?;
-            parts.record_erased_upto()?;
+            self.record_erased_upto()?;
             // Every step runs even if an earlier one fails, so that the log, the table and the caches do not block each
             // other.
             let steps = [
-                catch_panic(|| self.erase_from_log(parts)),
-                catch_panic(|| parts.erase_from_table()),
+                catch_panic(|| self.erase_from_log()),
+                catch_panic(|| self.erase_from_table()),
                 catch_panic(|| {
-                    parts.erase_reappeared_rows()?;
+                    self.erase_reappeared_rows()?;
                     erasures.mark_table_checked();
                     Ok(())
                 }),
-                catch_panic(|| parts.erase_from_files()),
+                catch_panic(|| self.erase_from_files()),
             ];
             steps.into_iter().collect::<Result<(), Error>>()
         });
@@ -213,16 +213,16 @@ impl Stream {
             return NextStep::After(RETRY_INTERVAL);
         }
         match obstacles.files_deleted_at {
-            Some(at) => NextStep::After(at.saturating_sub(parts.now()).max(RETRY_INTERVAL)),
+            Some(at) => NextStep::After(at.saturating_sub(self.now()).max(RETRY_INTERVAL)),
             None => NextStep::WhenWoken,
         }
     }
 
     /// Erases again any erased rows that a table repair has restored from the log, and then allows queries again.
-    pub(super) fn recheck_repaired_table(&self, parts: &NamedParts) -> Result<(), Error> {
+    pub(super) fn recheck_repaired_table(&self) -> Result<(), Error> {
         let _aligned = self.lock_aligned()?;
-        parts.erase_reappeared_rows()?;
-        parts.named.erasures.mark_table_checked();
+        self.erase_reappeared_rows()?;
+        self.state.erasures.mark_table_checked();
         Ok(())
     }
 
@@ -241,8 +241,9 @@ impl Stream {
 
     /// Trims the log through the data file that contains the last erased record, once all consumers have read that
     /// file.
-    fn erase_from_log(&self, NamedParts { named, output }: &NamedParts) -> Result<(), Error> {
-        let Some(last) = named.erasures.all()?.iter().filter_map(|request| request.last_in_log).max() else {
+    fn erase_from_log(&self) -> Result<(), Error> {
+        let NamedStream { state, output, .. } = self;
+        let Some(last) = state.erasures.all()?.iter().filter_map(|request| request.last_in_log).max() else {
             return Ok(());
         };
         let log = self.writer_for_trim()?;
@@ -251,7 +252,7 @@ impl Stream {
         if self.is_compacted()
             && log.file_end_of(TransId::new(last).unwrap_or(TransId::FIRST))? > log.first_id()
         {
-            locked(&named.erasures.obstacles).log_blocked_by = Some("its cleanup-policy".to_owned());
+            locked(&state.erasures.obstacles).log_blocked_by = Some("its cleanup-policy".to_owned());
             return Ok(());
         }
         let end = match TransId::new(last).min(log.next_id().previous()) {
@@ -261,7 +262,7 @@ impl Stream {
         // With `--ack bucket`, the file's last records stay hidden from readers, including the sealer, until they are
         // replicated.
         if end > log.next_id() {
-            named.node.flush_journal(&named.table)?;
+            state.node.flush_journal(&state.table)?;
         }
         if log.who_blocks(end)?.iter().any(|blocker| chunk_store::is_sealer(log.reader(), &blocker.consumer))
         {
@@ -273,8 +274,8 @@ impl Stream {
         let mut blockers: Vec<String> =
             log.who_blocks(end)?.into_iter().map(|blocker| blocker.consumer).collect();
         let is_read = end > log.first_id()
-            && self.has_reader_before(end, named.erasures.all()?.iter().any(|request| request.is_read));
-        named.erasures.update(|pending| {
+            && self.has_reader_before(end, state.erasures.all()?.iter().any(|request| request.is_read));
+        state.erasures.update(|pending| {
             for request in pending {
                 request.is_read = is_read && request.is_in_log();
             }
@@ -283,41 +284,39 @@ impl Stream {
         if is_read {
             blockers.push("a Kafka client that is reading".to_owned());
         }
-        locked(&named.erasures.obstacles).log_blocked_by =
+        locked(&state.erasures.obstacles).log_blocked_by =
             (!blockers.is_empty()).then(|| blockers.join(", "));
         if !blockers.is_empty() {
             return Ok(());
         }
         trim(&log, &Trim { before: Some(end.get()), ..Trim::default() })?;
         log.remove_freed_files()?;
-        named.node.purge_journal(&named.table, end.get())?;
-        named.erasures.update(|pending| {
+        state.node.purge_journal(&state.table, end.get())?;
+        state.erasures.update(|pending| {
             for request in pending {
                 request.last_in_log.take_if(|id| *id <= last);
             }
             Ok(())
         })
     }
-}
 
-impl NamedParts {
     /// Records the highest erased id in the stream metadata, so that a directory restored from before the erasure
     /// purges its log.
     fn record_erased_upto(&self) -> Result<(), Error> {
-        let requests = self.named.erasures.all()?;
+        let requests = self.state.erasures.all()?;
         let last = requests.iter().filter_map(|request| request.records.last()).max().copied().unwrap_or(0);
-        self.named.update_metadata(|metadata, _| metadata.erased_upto = metadata.erased_upto.max(last))
+        self.state.update_metadata(|metadata, _| metadata.erased_upto = metadata.erased_upto.max(last))
     }
 
     fn erase_from_table(&self) -> Result<(), Error> {
-        let requests = self.named.erasures.all()?;
+        let requests = self.state.erasures.all()?;
         let output = &self.output;
         let mut records: Vec<u64> = requests.iter().flat_map(|request| &request.records).copied().collect();
         records.sort_unstable();
         let Some(&last) = records.last() else { return Ok(()) };
         // The request must be replicated before the table changes. Otherwise the log of a new owner would keep the
         // values after a failover.
-        self.named.node.flush_journal(&self.named.table)?;
+        self.state.node.flush_journal(&self.state.table)?;
         // A new request may have been persisted since the caller updated the metadata.
         self.record_erased_upto()?;
         output.seal_now()?;
@@ -330,7 +329,7 @@ impl NamedParts {
         let epoch = erased.ok_or(Error::Interrupted)?.epoch;
         // The next maintenance step determines when the grace period ends.
         output.wake_keeper();
-        self.named.erasures.update(|pending| {
+        self.state.erasures.update(|pending| {
             for request in pending.iter_mut().filter(|request| {
                 request.is_in_table() && requests.iter().any(|handled| handled.records == request.records)
             }) {
@@ -346,7 +345,7 @@ impl NamedParts {
     /// Erases again the rows that have reappeared in the table while their erasure was unfinished, for example after a
     /// restore.
     fn erase_reappeared_rows(&self) -> Result<(), Error> {
-        let requests = self.named.erasures.all()?;
+        let requests = self.state.erasures.all()?;
         let output = &self.output;
         let unchecked = requests.iter().filter(|request| request.is_unchecked());
         let mut records: Vec<u64> = unchecked.flat_map(|request| &request.taken_out).copied().collect();
@@ -359,7 +358,7 @@ impl NamedParts {
         records.sort_unstable();
         let erased = output.erase(&records)?.ok_or(Error::Interrupted)?;
         output.wake_keeper();
-        self.named.erasures.update(|pending| {
+        self.state.erasures.update(|pending| {
             for request in pending.iter_mut().filter(|request| {
                 request.is_unchecked()
                     && requests.iter().any(|handled| handled.taken_out == request.taken_out)
@@ -377,18 +376,18 @@ impl NamedParts {
     /// Finishes the file stage of the erasures whose replaced files the keeper has deleted, by evicting the cached
     /// copies.
     fn erase_from_files(&self) -> Result<(), Error> {
-        let NamedParts { named, output } = self;
-        let requests = named.erasures.all()?;
+        let NamedStream { state, output, .. } = self;
+        let requests = state.erasures.all()?;
         let epochs = || requests.iter().filter_map(|request| request.epoch);
         let left = epochs().filter_map(|epoch| output.remaining_grace(epoch)).max();
-        locked(&named.erasures.obstacles).files_deleted_at = left.map(|left| self.now().saturating_add(left));
+        locked(&state.erasures.obstacles).files_deleted_at = left.map(|left| self.now().saturating_add(left));
         let Some(swept) = epochs().filter(|epoch| output.remaining_grace(*epoch).is_none()).max() else {
             return Ok(());
         };
         let done = requests.iter().filter(|request| request.epoch.is_some_and(|epoch| epoch <= swept));
         let unseen_since = done.map(|request| request.unseen_since).max().unwrap_or_default();
-        named.node.cache.evict(&named.metadata().folder(), self.now().saturating_sub(unseen_since))?;
-        named.erasures.update(|pending| {
+        state.node.cache.evict(&state.metadata().folder(), self.now().saturating_sub(unseen_since))?;
+        state.erasures.update(|pending| {
             for request in pending {
                 request.epoch.take_if(|epoch| *epoch <= swept);
             }
@@ -397,6 +396,6 @@ impl NamedParts {
     }
 
     fn now(&self) -> Duration {
-        self.named.node.clock.monotonic()
+        self.state.node.clock.monotonic()
     }
 }

@@ -10,7 +10,7 @@ use crate::log::health_check;
 use crate::log::retention::LogRetention;
 use crate::log::trim::{Trim, trim};
 use crate::panic_guard::panic_error_of;
-use crate::stream::{NamedParts, Stream};
+use crate::stream::{NamedStream, Stream};
 
 /// A health check of the log that takes longer than this indicates a hung disk.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
@@ -32,22 +32,11 @@ impl Stream {
         locked(&self.0.log_health).check_started_at = Some(self.0.log.clock.monotonic());
         let conditions = health_check::check(&self.0.log, &self.log_retention(), &self.0.stalls);
         self.0.log.evict_excess_keys();
-        let log_bytes = match self.named() {
-            Some(named) if named.node.disk_space.is_low() => named.node.dir.log_bytes(&named.table),
-            _ => 0,
-        };
+        let log_bytes = self.log_bytes_if_disk_is_low();
         let mut health = locked(&self.0.log_health);
         health.conditions = conditions;
         health.check_started_at = None;
         health.log_bytes = log_bytes;
-    }
-
-    /// Returns the bytes of the log and of the table on the local disk. The log is measured only while disk space is
-    /// low, and a table in a bucket counts as 0. Does not block.
-    pub(crate) fn disk_bytes(&self) -> [u64; 2] {
-        let local =
-            self.0.own.as_ref().filter(|parts| parts.named.node.config.store.url().starts_with("file:"));
-        [locked(&self.0.log_health).log_bytes, local.map_or(0, |parts| parts.output.sealed_bytes())]
     }
 
     /// Like [`Stream::check_log`], and records a panic as a health condition.
@@ -111,10 +100,7 @@ impl Stream {
         }
         drop(health);
         conditions.extend(self.outputs().iter().flat_map(|output| output.conditions()));
-        match &self.0.own {
-            Some(parts) => parts.stream_conditions(conditions),
-            None => conditions,
-        }
+        self.with_table_conditions(conditions)
     }
 
     /// Returns whether a health check of the log has been blocked on the disk for too long. Does not block.
@@ -126,17 +112,33 @@ impl Stream {
     }
 }
 
-impl NamedParts {
+/// The space that a named stream takes on the local disk.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct DiskUsage {
+    /// Measured only while disk space is low, and 0 otherwise.
+    pub(crate) log_bytes: u64,
+    /// 0 for a table in a bucket.
+    pub(crate) table_bytes: u64,
+}
+
+impl NamedStream {
+    /// Returns the stream's last measured disk usage. Does not block.
+    pub(crate) fn disk_usage(&self) -> DiskUsage {
+        let is_local = self.state.node.config.store.url().starts_with("file:");
+        let log_bytes = locked(&self.0.log_health).log_bytes;
+        DiskUsage { log_bytes, table_bytes: if is_local { self.output.sealed_bytes() } else { 0 } }
+    }
+
     /// Adds the conditions that only named streams have, removes redundant ones, and labels all with the stream name.
-    fn stream_conditions(&self, mut conditions: Vec<Condition>) -> Vec<Condition> {
-        let named = &self.named;
-        let name = &named.name;
+    pub(super) fn stream_conditions(&self, mut conditions: Vec<Condition>) -> Vec<Condition> {
+        let state = &self.state;
+        let name = &state.name;
         let labelled = |condition, needs_take_over| Condition {
             stream: Some(name.clone()),
             needs_take_over,
             ..condition
         };
-        if let Err(error) = named.ensure_not_superseded() {
+        if let Err(error) = state.ensure_not_superseded() {
             return vec![labelled(ConditionKind::StreamUnreadable.with_message(error.to_string()), true)];
         }
         // Without the log everything else fails too, and the advice for those conditions would mislead. The condition
@@ -149,7 +151,7 @@ impl NamedParts {
                 true,
             )];
         }
-        if let Some(reason) = named.crash_guard.pause_reason() {
+        if let Some(reason) = state.crash_guard.pause_reason() {
             use ConditionKind::{
                 MaintenanceFailing, RecordsUnsealed, SealerFailing, SealerStuck, TableFailing,
             };
@@ -160,14 +162,14 @@ impl NamedParts {
         }
         let failing = |message| ConditionKind::MaintenanceFailing.with_message(message);
         let mut all = Vec::new();
-        if let Some(reason) = named.erasures.failure() {
+        if let Some(reason) = state.erasures.failure() {
             all.push(failing(format!("records of {name} cannot be erased: {reason}")));
         }
-        if let Some(reason) = named.alignment.failure() {
+        if let Some(reason) = state.alignment.failure() {
             all.push(failing(format!("the log of {name} cannot get the numbers of its table: {reason}")));
         }
         all.extend(conditions);
-        if let Some(limit) = &named.settings().missing_limit {
+        if let Some(limit) = &state.settings().missing_limit {
             all.push(ConditionKind::RetentionSuspended.with_message(format!(
                 "no rows of {name} expire, because its own bound has gone missing, and the one for all streams is stricter than its last one ({limit})"
             )));

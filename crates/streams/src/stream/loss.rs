@@ -11,7 +11,7 @@ use sealer::{Continuation, Halt, Loss, Mender, abandon_pin, accept_loss, continu
 
 use crate::error::{Error, blocking};
 use crate::metadata::name::SEALER;
-use crate::stream::{NamedParts, Stream};
+use crate::stream::NamedStream;
 
 /// The data that a stream has lost.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -25,25 +25,25 @@ pub struct Losses {
     pub damaged: Vec<RangeInclusive<TransId>>,
 }
 
-impl Stream {
+impl NamedStream {
     /// Scans the whole log and examines the store for lost data. Changes nothing.
     ///
     /// # Errors
     /// Those of the log and the store.
     pub async fn losses(&self) -> Result<Losses, Error> {
         let stream = self.clone();
-        blocking(move || stream.unless_removed(|stream| stream.find_losses(stream.own()?))).await
+        blocking(move || stream.unless_removed(NamedStream::find_losses)).await
     }
 
-    fn find_losses(&self, parts: &NamedParts) -> Result<Losses, Error> {
-        parts.named.merge_with_store()?;
-        let loss = self.loss_in_store(parts)?;
-        let (plan, store, log) = parts.output.plan_store_and_log()?;
+    fn find_losses(&self) -> Result<Losses, Error> {
+        self.state.merge_with_store()?;
+        let loss = self.loss_in_store()?;
+        let (plan, store, log) = self.output.plan_store_and_log()?;
         let mut rows_in_log = vec![0; loss.chunks.len()];
         if !loss.chunks.is_empty()
             && let Some(mender) = Mender::open(&plan, &log, &store)?
         {
-            let erased = parts.named.erasures.erased_ids()?;
+            let erased = self.state.erasures.erased_ids()?;
             let mender = mender.without(&erased.ids, erased.unknown_upto);
             rows_in_log =
                 loss.chunks.iter().map(|(chunk, _)| mender.rows_for(chunk)).collect::<Result<_, _>>()?;
@@ -51,12 +51,13 @@ impl Stream {
         Ok(Losses { store: loss, rows_in_log, damaged: corrupt_ranges(&log)? })
     }
 
-    fn loss_in_store(&self, NamedParts { named, output }: &NamedParts) -> Result<Loss, Error> {
+    fn loss_in_store(&self) -> Result<Loss, Error> {
+        let NamedStream { state, output, .. } = self;
         // The sealer's position is read before the store, so that a running sealer does not appear to be ahead of the
         // store.
         let sealed = self.reader()?.consumer_status(SEALER)?.and_then(|sealer| sealer.position);
-        let mut loss = Loss::of(&named.table_store())?;
-        if loss.broken_chain.is_some() || named.erasures.joining_requests()?.is_some() {
+        let mut loss = Loss::of(&state.table_store())?;
+        if loss.broken_chain.is_some() || state.erasures.joining_requests()?.is_some() {
             return Ok(loss);
         }
         loss.broken_chain = match output.refresh() {
@@ -70,7 +71,7 @@ impl Stream {
                 let advice = "start the daemon once with --take-over, which keeps the records of both";
                 return Err(Error::Invalid(format!(
                     "the log of {} does not continue its table: {advice}",
-                    named.name
+                    state.name
                 )));
             }
             // Corrupt records are reported by the scan of the log.
@@ -89,21 +90,21 @@ impl Stream {
     /// Repairs what the log can rebuild and gives up the rest, so that the table can be queried again. Returns what was
     /// lost, and how many rows of each chunk were recovered.
     pub(crate) fn accept_loss(&self) -> Result<Losses, Error> {
-        let parts @ NamedParts { named, output } = self.own()?;
-        let alignment_guard = named.alignment.invalidate();
-        let mut losses = self.find_losses(parts)?;
+        let NamedStream { state, output, .. } = self;
+        let alignment_guard = state.alignment.invalidate();
+        let mut losses = self.find_losses()?;
         for ids in &losses.damaged {
             self.log().writer()?.give_up(*ids.start(), *ids.end())?;
         }
         if !losses.store.is_empty() {
-            named.invalidate_stored();
-            named.erasures.require_table_check()?;
+            state.invalidate_stored();
+            state.erasures.require_table_check()?;
             // If this call fails halfway, the maintenance task still rechecks the table for erased rows.
             output.wake_keeper();
-            losses.rows_in_log = output.without_sealer(|| parts.repair_store(&losses.store))?;
+            losses.rows_in_log = output.without_sealer(|| self.repair_store(&losses.store))?;
             output.invalidate_tables();
             // A rebuilt file may have the same name as a damaged one, so the cached copies are evicted.
-            let _checked_by_the_cache = named.node.cache.evict(&named.metadata().folder(), Duration::MAX);
+            let _checked_by_the_cache = state.node.cache.evict(&state.metadata().folder(), Duration::MAX);
         }
         drop(alignment_guard);
         output.wake();
@@ -113,20 +114,18 @@ impl Stream {
             output.seal()?;
             output.refresh()?;
         }
-        if named.erasures.ensure_table_checked().is_err() {
-            self.recheck_repaired_table(parts)?;
+        if state.erasures.ensure_table_checked().is_err() {
+            self.recheck_repaired_table()?;
         }
         output.poll();
         Ok(losses)
     }
-}
 
-impl NamedParts {
     fn repair_store(&self, loss: &Loss) -> Result<Vec<u64>, Error> {
-        let NamedParts { named, output } = self;
+        let NamedStream { state, output, .. } = self;
         let (plan, store, log) = output.plan_store_and_log()?;
-        let clock = &named.node.clock;
-        let erased = named.erasures.erased_ids()?;
+        let clock = &state.node.clock;
+        let erased = state.erasures.erased_ids()?;
         let open_mender = || -> Result<_, Error> {
             let mender = Mender::open(&plan, &log, &store)?;
             Ok(mender.map(|mender| {
@@ -152,7 +151,7 @@ impl NamedParts {
         accept_loss(&store, clock)?;
         // A renumbered log that has not joined the table yet is left to `join_table`, which knows where it continues
         // the table.
-        if named.erasures.joining_requests()?.is_none() {
+        if state.erasures.joining_requests()?.is_none() {
             let mut continuation = Continuation::default();
             continuation.accepts_loss = true;
             let continued = continue_store(&plan, &log, &store, continuation)?;

@@ -9,6 +9,7 @@ pub(crate) mod erased;
 pub(crate) mod erasure;
 mod erasure_requests;
 mod health;
+mod kind;
 pub(crate) mod loss;
 pub(crate) mod named;
 pub(crate) mod offsets;
@@ -37,10 +38,12 @@ use crate::log::retention::LogRetention;
 use crate::log::state::{ConsumerState, LogState};
 use crate::log::stream_log::StreamLog;
 use crate::metadata::name::RECORDS;
-use crate::metadata::settings::CleanupPolicy;
+
 use crate::output::{Backlog, Output, OutputSettings, PlanSource, SealingMode};
 use crate::stall_tracker::StallTracker;
 use crate::stream::health::LogHealth;
+use crate::stream::kind::Kind;
+pub use crate::stream::kind::NamedStream;
 use crate::stream::named::NamedState;
 
 /// How often a read retries finding its start position when concurrent rollbacks interfere.
@@ -69,26 +72,15 @@ pub struct Stream(Arc<Shared>);
 struct Shared {
     log: Arc<StreamLog>,
     scratch: Scratch,
-    /// `None` for a single log, as opposed to a named stream.
-    own: Option<NamedParts>,
+    kind: Kind,
     config: Mutex<ActiveConfig>,
     stalls: Mutex<StallTracker>,
     log_health: Mutex<LogHealth>,
-    partitions: topic::PartitionState,
-    readers: Mutex<readers::ActiveReaders>,
-    commit_locks: offsets::CommitLocks,
+
     /// Whether the log is active, and so may keep its file handles between steps.
     is_active: AtomicBool,
     /// Whether the stream has ended. Each step holds the read lock, so no step is still running once this is true.
     is_ended: RwLock<bool>,
-}
-
-/// The parts that only a named stream has.
-#[derive(Debug)]
-pub(crate) struct NamedParts {
-    pub(crate) named: Arc<NamedState>,
-    /// The output that produces the stream's table.
-    pub(crate) output: Arc<Output>,
 }
 
 #[derive(Debug, Default)]
@@ -114,39 +106,39 @@ impl ActiveConfig {
 impl Stream {
     /// Creates a stream for a single log, without outputs. The log is opened lazily, and need not exist yet.
     pub fn new(location: LogLocation, scratch: &Scratch, clock: &Clock) -> Stream {
-        Stream::from_log(StreamLog::new(location, clock, &DedupPools::default()), scratch, None)
+        Stream::single_log(StreamLog::new(location, clock, &DedupPools::default()), scratch)
     }
 
-    /// Creates a stream without reading its log, so that a thousand streams can start at once.
-    pub(crate) fn from_log(log: StreamLog, scratch: &Scratch, named: Option<NamedState>) -> Stream {
+    pub(crate) fn single_log(log: StreamLog, scratch: &Scratch) -> Stream {
+        let stream = Stream::build(Arc::new(log), scratch.clone(), Kind::SingleLog, Vec::new());
+        // Only named streams are evicted from the active set.
+        stream.is_active().store(true, Ordering::Relaxed);
+        stream
+    }
+
+    /// Creates a named stream without reading its log, so that a thousand streams can start at once.
+    pub(crate) fn named(log: StreamLog, scratch: &Scratch, state: NamedState) -> NamedStream {
         let log = Arc::new(log);
-        let scratch = match &named {
-            Some(named) => scratch.guarded_by(Arc::<crash_loop::CrashLoopGuard>::clone(&named.crash_guard)),
-            None => scratch.clone(),
-        };
-        let mut outputs = Vec::new();
-        let mut named_parts = None;
-        if let Some(named) = named {
-            let named = Arc::new(named);
-            let source: Arc<dyn PlanSource> = Arc::<NamedState>::clone(&named);
-            let settings = OutputSettings { name: RECORDS.to_owned(), source, sealing: SealingMode::Forced };
-            let output = Arc::new(Output::new(&log, &scratch, settings.clone()));
-            output.configure(settings);
-            outputs.push(Arc::clone(&output));
-            named_parts = Some(NamedParts { named, output });
-        }
-        let is_single_log = named_parts.is_none();
+        let state = Arc::new(state);
+        let scratch = scratch.guarded_by(Arc::<crash_loop::CrashLoopGuard>::clone(&state.crash_guard));
+        let source: Arc<dyn PlanSource> = Arc::<NamedState>::clone(&state);
+        let settings = OutputSettings { name: RECORDS.to_owned(), source, sealing: SealingMode::Forced };
+        let output = Arc::new(Output::new(&log, &scratch, settings.clone()));
+        output.configure(settings);
+        let kind = Kind::Named { state: Arc::clone(&state), output: Arc::clone(&output) };
+        let stream = Stream::build(log, scratch, kind, vec![Arc::clone(&output)]);
+        NamedStream::new(stream, state, output)
+    }
+
+    fn build(log: Arc<StreamLog>, scratch: Scratch, kind: Kind, outputs: Vec<Arc<Output>>) -> Stream {
         Stream(Arc::new(Shared {
             log,
             scratch,
-            own: named_parts,
+            kind,
             config: Mutex::new(ActiveConfig { outputs, ..ActiveConfig::default() }),
             stalls: Mutex::default(),
             log_health: Mutex::default(),
-            partitions: topic::PartitionState::default(),
-            readers: Mutex::default(),
-            commit_locks: offsets::CommitLocks::default(),
-            is_active: AtomicBool::new(is_single_log),
+            is_active: AtomicBool::new(false),
             is_ended: RwLock::new(false),
         }))
     }
@@ -176,23 +168,9 @@ impl Stream {
         }
     }
 
-    /// Returns the stream name, or an empty string for a single log.
-    pub fn name(&self) -> &str {
-        self.0.own.as_ref().map_or("", |parts| &parts.named.name)
-    }
-
     /// Returns whether this process has appended any record to the stream. Does not block.
     pub fn has_appended(&self) -> bool {
         locked(self.log().ingest_rate()).records > 0
-    }
-
-    pub(crate) fn named(&self) -> Option<&NamedState> {
-        self.0.own.as_ref().map(|parts| &*parts.named)
-    }
-
-    pub(crate) fn own(&self) -> Result<&NamedParts, Error> {
-        let not_named = || Error::Invalid(format!("{} is no named stream", self.location().description()));
-        self.0.own.as_ref().ok_or_else(not_named)
     }
 
     /// Returns the location of the stream's log.
@@ -212,16 +190,10 @@ impl Stream {
     /// Returns the log retention rules in effect. Does not block.
     pub(crate) fn log_retention(&self) -> Vec<LogRetention> {
         let mut config = locked(&self.0.config);
-        if let Some(named) = self.named() {
-            config.adopt_retention(&named.settings().log_retention);
+        if let Some(settings) = self.stream_settings() {
+            config.adopt_retention(&settings.log_retention);
         }
         config.retention.clone()
-    }
-
-    /// Returns whether the cleanup policy includes `compact`. Applications keep their state in such a log, so only its
-    /// own retention rules may remove records. Loghold performs no log compaction by key.
-    pub(crate) fn is_compacted(&self) -> bool {
-        self.named().is_some_and(|named| named.settings().cleanup != CleanupPolicy::Delete)
     }
 
     pub(crate) fn ensure_not_compacted(&self) -> Result<(), Error> {
@@ -250,7 +222,7 @@ impl Stream {
     pub(crate) fn writer_for_trim(&self) -> Result<Log, Error> {
         let writer = self.0.log.writer()?;
         self.register_consumers(writer.reader())?;
-        self.save_offset_index();
+        self.before_trim();
         Ok(writer)
     }
 
@@ -264,7 +236,7 @@ impl Stream {
     }
 
     /// Starts a read. Returns a follower of the log, and the rollback error if the record that the client named was
-    /// rolled back. Does not create a missing consumer: [`Join`](crate::Join) does that.
+    /// rolled back. Does not create a missing consumer: [`CreateConsumer`](crate::CreateConsumer) does that.
     ///
     /// # Errors
     /// [`Error::WrongLog`], and those of the log.
@@ -313,6 +285,13 @@ impl Stream {
         self.reader().is_ok_and(|log| is_sealer(&log, name) || is_relay(&log, name))
     }
 
+    /// Removes a consumer, and its partition offsets if it belongs to a Kafka group.
+    pub(crate) fn remove_consumer(&self, consumer: &str) -> Result<(), Error> {
+        let opened = self.log().opened()?;
+        opened.consumers.remove(&opened.reader, consumer)?;
+        self.invalidate_group_offsets(consumer)
+    }
+
     /// Returns the state of the log, with up to `consumers_max` consumers, chosen by largest lag.
     ///
     /// # Errors
@@ -349,8 +328,8 @@ impl Stream {
         // `next_id` refreshes the reader, so it must be called before `first`.
         let next = log.next_id();
         let first = log.first().filter(|first| *first < next);
-        let keep = self.log_retention();
-        LogState { first, next, consumers: consumers.into_iter().map(state).collect(), retention: keep }
+        let retention = self.log_retention();
+        LogState { first, next, consumers: consumers.into_iter().map(state).collect(), retention }
     }
 
     /// Returns the sealing backlog of each dataset.
@@ -410,9 +389,7 @@ impl Stream {
 
     /// Ends the stream: aborts any rewrite for a pin, waits for the running steps, and closes the log.
     pub(crate) fn end(&self) {
-        if let Some(named) = self.named() {
-            named.abort_pins("the stream is removed");
-        }
+        self.before_end();
         *self.0.is_ended.write().unwrap_or_else(PoisonError::into_inner) = true;
         self.close_quietly();
     }
@@ -428,9 +405,7 @@ impl Stream {
     /// # Errors
     /// Those of [`Log::close`].
     pub fn close(&self) -> Result<(), Error> {
-        if let Some(named) = self.named() {
-            named.crash_guard.close();
-        }
+        self.before_close();
         Ok(self.0.log.close()?)
     }
 }

@@ -23,7 +23,10 @@ use crate::stream::alignment::IdAlignment;
 use crate::stream::crash_loop::CrashLoopGuard;
 use crate::stream::dead_files::DeadFiles;
 use crate::stream::erasure_requests::Erasures;
+use crate::stream::offsets::CommitLocks;
 use crate::stream::pinning::PinControl;
+use crate::stream::readers::ActiveReaders;
+use crate::stream::topic::PartitionState;
 
 /// Records are sealed once they reach this size, regardless of their age.
 pub(crate) const CHUNK_BYTES: u64 = 64 << 20;
@@ -63,6 +66,9 @@ pub(crate) struct NamedState {
     pub(super) alignment: IdAlignment,
     pub(super) pin_control: Arc<PinControl>,
     pub(crate) crash_guard: Arc<CrashLoopGuard>,
+    pub(super) partitions: PartitionState,
+    pub(super) readers: Mutex<ActiveReaders>,
+    pub(super) commit_locks: CommitLocks,
 }
 
 impl NamedState {
@@ -73,6 +79,9 @@ impl NamedState {
         let settings = EffectiveSettings::resolve(&metadata, &node.defaults());
         let is_legacy = metadata.id.is_none();
         let named = NamedState {
+            partitions: PartitionState::default(),
+            readers: Mutex::default(),
+            commit_locks: CommitLocks::default(),
             name: metadata.name.clone(),
             erasures: Erasures::new(&node.dir, &table),
             dead_files: DeadFiles::default(),

@@ -19,7 +19,7 @@ use crate::error::Error;
 use crate::log::consumers::ensure_unambiguous;
 use crate::log::group_name::{consumer_for_group, is_group_consumer};
 use crate::log::record_ref::RecordRef;
-use crate::stream::Stream;
+use crate::stream::NamedStream;
 use crate::stream::topic::Topic;
 
 /// Striped locks that serialize the commits of each group.
@@ -76,11 +76,11 @@ struct GroupState {
     offsets: GroupOffsets,
 }
 
-impl Stream {
+impl NamedStream {
     /// Returns the committed offsets of a group.
     ///
     /// # Errors
-    /// Those of [`Stream::topic`].
+    /// Those of [`NamedStream::topic`].
     pub fn committed_offsets(&self, group: &str) -> Result<GroupOffsets, Error> {
         let consumer = consumer_for_group(group);
         let _guard = self.lock_commits(&consumer);
@@ -89,10 +89,10 @@ impl Stream {
 
     /// Returns the committed state of a group's consumer, or `None` if that consumer does not exist.
     fn read_offsets(&self, topic: &Topic, consumer: &str) -> Result<Option<GroupState>, Error> {
-        let named = &self.own()?.named;
+        let state = &self.state;
         let Some(status) = topic.log.consumer_status(consumer)? else { return Ok(None) };
         let position = status.position.map_or(0, TransId::get);
-        let stored: Option<StoredOffsets> = named.node.dir.offsets(&named.table, consumer)?;
+        let stored: Option<StoredOffsets> = state.node.dir.offsets(&state.table, consumer)?;
         let offsets = match stored.filter(|stored| stored.positions.contains(&Some(position))) {
             Some(stored) => stored.offsets,
             None if topic.partitions == 1 => [(0, (position, String::new()))].into(),
@@ -176,7 +176,7 @@ impl Stream {
         previous: Option<GroupState>,
         offsets: GroupOffsets,
     ) -> Result<(), Error> {
-        let named = &self.own()?.named;
+        let state = &self.state;
         let opened = self.log().opened()?;
         let needed = |(partition, (offset, _)): (&u32, &(u64, String))| {
             if topic.partitions == 1 {
@@ -203,7 +203,7 @@ impl Stream {
         }
         let is_plain = topic.partitions == 1 && offsets.values().all(|(_, metadata)| metadata.is_empty());
         let stored = (!is_plain).then_some(StoredOffsets { positions: [before, Some(position)], offsets });
-        named.node.dir.save_offsets(&named.table, consumer, stored.as_ref())?;
+        state.node.dir.save_offsets(&state.table, consumer, stored.as_ref())?;
         if before != Some(position) {
             opened.consumers.record_read(consumer, opened.reader.moment());
             opened.consumers.commit(
@@ -216,26 +216,16 @@ impl Stream {
         Ok(())
     }
 
-    /// Removes a consumer, and its offsets file if it belongs to a Kafka group.
-    pub(crate) fn remove_consumer(&self, consumer: &str) -> Result<(), Error> {
-        let opened = self.log().opened()?;
-        opened.consumers.remove(&opened.reader, consumer)?;
-        self.delete_offsets_file(consumer)
-    }
-
-    /// Deletes a group's offsets file, so that its offsets are derived from the consumer's position. Called before the
-    /// consumer is moved by something other than a group commit.
+    /// Deletes a group's offsets file, so that its offsets are derived from the consumer's position.
     pub(crate) fn delete_offsets_file(&self, consumer: &str) -> Result<(), Error> {
-        if let Some(named) = self.named()
-            && is_group_consumer(consumer)
-        {
-            named.node.dir.save_offsets(&named.table, consumer, None::<&StoredOffsets>)?;
+        if is_group_consumer(consumer) {
+            self.state.node.dir.save_offsets(&self.state.table, consumer, None::<&StoredOffsets>)?;
         }
         Ok(())
     }
 
     fn lock_commits(&self, consumer: &str) -> impl Sized + use<'_> {
-        let locks = &self.0.commit_locks;
+        let locks = &self.state.commit_locks;
         let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one(consumer);
         locks.get(usize::from(hash.to_le_bytes()[0]) % locks.len()).map(locked)
     }

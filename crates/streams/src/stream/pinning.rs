@@ -9,7 +9,7 @@ use sealer::{Pin, PinGuard, SealedTables, Shape, abandon_pin};
 
 use crate::error::Error;
 use crate::node::Node;
-use crate::stream::{NamedParts, Stream};
+use crate::stream::NamedStream;
 
 /// Lets the pending pins of one stream be aborted.
 #[derive(Debug)]
@@ -49,11 +49,11 @@ impl PinGuard for PinControl {
     }
 }
 
-impl Stream {
+impl NamedStream {
     /// Overrides the type of a column, and returns once the table has the new type. If the store is unreachable or the
     /// server crashes, the sealer resumes the work later.
     pub(crate) fn pin(&self, pin: Pin) -> Result<(), Error> {
-        let NamedParts { named, output } = self.own()?;
+        let NamedStream { state, output, .. } = self;
         self.prepare_sealing()?;
         let table = output.snapshot()?;
         let mut pin = pin;
@@ -65,18 +65,18 @@ impl Stream {
         }
         if table.shape().is_some_and(|schema| schema.is_rewritten_by(&pin)) {
             let needed = table.sealed_bytes();
-            let dead = named.dead_files.bytes().unwrap_or(0);
-            if named.node.spare_store_bytes().is_some_and(|free| free < needed && needed <= free + dead) {
+            let dead = state.dead_files.bytes().unwrap_or(0);
+            if state.node.spare_store_bytes().is_some_and(|free| free < needed && needed <= free + dead) {
                 output.delete_dead_files()?;
             }
-            if let Some(free) = named.node.spare_store_bytes()
+            if let Some(free) = state.node.spare_store_bytes()
                 && free < needed
             {
                 let needed = show_bytes(needed);
                 let free = show_bytes(free);
                 return Err(Error::DiskFull(format!(
                     "this pin writes the {needed} of {} again, and the disk of the store has {free} to spare",
-                    named.name
+                    state.name
                 )));
             }
             // Engines have already seen the columns of the unsealed records. Sealing those records first preserves
@@ -85,13 +85,13 @@ impl Stream {
                 output.seal_now()?;
             }
         }
-        named.update_metadata(|metadata, now_ms| metadata.pin(pin.clone(), now_ms))?;
+        state.update_metadata(|metadata, now_ms| metadata.pin(pin.clone(), now_ms))?;
         output.wake();
         // A sealer with a new plan applies its pins first.
         let sealed = output.seal();
         self.roll_back_failed_pins(sealed.as_ref().err());
-        if !named.metadata().pins().iter().any(|kept| kept.path() == pin.path() && *kept == pin) {
-            let reason = locked(&named.pin_control.last_rollback_reason).clone();
+        if !state.metadata().pins().iter().any(|kept| kept.path() == pin.path() && *kept == pin) {
+            let reason = locked(&state.pin_control.last_rollback_reason).clone();
             return Err(Error::Cancelled(format!(
                 "the pin was taken back, and the table is as before: {reason}"
             )));
@@ -112,9 +112,9 @@ impl Stream {
 
     /// Adds `pins` to a stream that has never had a record. Columns that are already pinned keep their type.
     pub(crate) fn ensure_schema(&self, pins: Vec<Pin>) -> Result<(), Error> {
-        let NamedParts { named, output } = self.own()?;
+        let NamedStream { state, output, .. } = self;
         if self.state(0)?.next.previous().is_none() {
-            named.update_metadata(|metadata, now_ms| {
+            state.update_metadata(|metadata, now_ms| {
                 let pinned: Vec<String> = metadata.pins().iter().map(Pin::path).collect();
                 for pin in pins.into_iter().filter(|pin| !pinned.contains(&pin.path())) {
                     metadata.pin(pin, now_ms);
@@ -127,58 +127,58 @@ impl Stream {
 
     /// Cancels the pins that the table does not have yet, and deletes their partial files. Returns the cancelled pins.
     pub(crate) fn cancel_pins(&self) -> Result<Vec<Pin>, Error> {
-        let named = &self.own()?.named;
+        let state = &self.state;
         let before = self.pending_pins()?;
         if !before.is_empty() {
-            named.pin_control.abort("it was cancelled");
+            state.pin_control.abort("it was cancelled");
             self.roll_back_pins()?;
         }
         // A pin may have completed in the meantime.
-        let kept = named.metadata().pins();
+        let kept = state.metadata().pins();
         Ok(before.into_iter().filter(|pin| !kept.contains(pin)).collect())
     }
 
     /// Rolls back the pending pins if they were aborted or hit a damaged file, because a pending pin blocks all
     /// sealing. Returns whether a rollback was done.
     pub(super) fn roll_back_failed_pins(&self, failure: Option<&sealer::Error>) -> bool {
-        let Some(named) = self.named() else { return false };
+        let state = &self.state;
         if let Some(damaged @ sealer::Error::Damaged { name, .. }) = failure
             && name.starts_with("chunks/")
             && self.pending_pins().is_ok_and(|pins| !pins.is_empty())
         {
-            named.pin_control.abort(&format!("{damaged}, which `loghold stream accept-loss` mends"));
+            state.pin_control.abort(&format!("{damaged}, which `loghold stream accept-loss` mends"));
         }
-        named.pin_control.is_aborted() && self.roll_back_pins().is_ok()
+        state.pin_control.is_aborted() && self.roll_back_pins().is_ok()
     }
 
     pub(super) fn roll_back_pins(&self) -> Result<(), Error> {
-        let NamedParts { named, output } = self.own()?;
+        let NamedStream { state, output, .. } = self;
         output.without_sealer(|| {
-            let Some(reason) = locked(&named.pin_control.abort).clone() else { return Ok(()) };
-            named.node.ownership.ensure_owner()?;
-            named.merge_with_store()?;
+            let Some(reason) = locked(&state.pin_control.abort).clone() else { return Ok(()) };
+            state.node.ownership.ensure_owner()?;
+            state.merge_with_store()?;
             // The partial files are deleted first, because saving the metadata needs disk space too.
-            abandon_pin(&named.table_store(), &named.node.clock)?;
+            abandon_pin(&state.table_store(), &state.node.clock)?;
             let schema = match self.sealed_schema() {
                 Ok(schema) => schema,
                 Err(error) => {
                     // After data loss the table may have no readable schema. Only the sealer can repair that, so the
                     // abort is lifted.
-                    *locked(&named.pin_control.abort) = None;
+                    *locked(&state.pin_control.abort) = None;
                     return Err(error);
                 }
             };
-            let before = named.metadata();
-            named.update_metadata(|metadata, now_ms| {
+            let before = state.metadata();
+            state.update_metadata(|metadata, now_ms| {
                 if let Some(schema) = &schema {
                     metadata.withdraw_pins(schema, now_ms);
                 }
             })?;
-            if named.metadata() != before {
-                tracing::warn!(stream = named.name, "a pin was taken back: {reason}");
+            if state.metadata() != before {
+                tracing::warn!(stream = state.name, "a pin was taken back: {reason}");
             }
-            *locked(&named.pin_control.last_rollback_reason) = reason;
-            *locked(&named.pin_control.abort) = None;
+            *locked(&state.pin_control.last_rollback_reason) = reason;
+            *locked(&state.pin_control.abort) = None;
             output.wake();
             Ok(())
         })
@@ -187,9 +187,9 @@ impl Stream {
     /// Withdraws the undated pins that the table lacks. An earlier version wrote them into the data directory, which
     /// may be an old backup, so the table's own pins win.
     pub(super) fn withdraw_undated_pins(&self) -> Result<(), Error> {
-        let named = &self.own()?.named;
-        let schema = if named.metadata().has_undated_pins() { self.sealed_schema()? } else { None };
-        named.update_metadata(|metadata, now_ms| {
+        let state = &self.state;
+        let schema = if state.metadata().has_undated_pins() { self.sealed_schema()? } else { None };
+        state.update_metadata(|metadata, now_ms| {
             if let Some(schema) = &schema {
                 metadata.withdraw_undated_pins(schema, now_ms);
             }
@@ -198,18 +198,18 @@ impl Stream {
 
     /// Returns the requested pins that a table with `schema` does not have yet. Does not block.
     pub fn pins_missing_in(&self, schema: &Shape) -> Vec<Pin> {
-        let pins = self.named().map(|named| named.metadata().pins()).unwrap_or_default();
+        let pins = self.state.metadata().pins();
         pins.into_iter().filter(|pin| !schema.has_pin(pin)).collect()
     }
 
     fn pending_pins(&self) -> Result<Vec<Pin>, Error> {
-        let named = &self.own()?.named;
-        named.merge_with_store()?;
-        let schema = if named.metadata().pins().is_empty() { None } else { self.sealed_schema()? };
+        let state = &self.state;
+        state.merge_with_store()?;
+        let schema = if state.metadata().pins().is_empty() { None } else { self.sealed_schema()? };
         Ok(schema.map(|schema| self.pins_missing_in(&schema)).unwrap_or_default())
     }
 
     fn sealed_schema(&self) -> Result<Option<Shape>, Error> {
-        Ok(SealedTables::of(&self.own()?.named.table_store()).look()?.shape().cloned())
+        Ok(SealedTables::of(&self.state.table_store()).look()?.shape().cloned())
     }
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use host::locked;
 use rtrans::TransId;
 
-use crate::stream::Stream;
+use crate::stream::NamedStream;
 use crate::stream::topic::Topic;
 
 /// A connection that has not fetched for this long no longer counts as reading. This is Kafka's default
@@ -49,12 +49,12 @@ impl ActiveReaders {
 }
 
 /// None of these methods blocks.
-impl Stream {
+impl NamedStream {
     /// Records that a connection needs the records of `partition` starting at `from`. The position is tracked until
     /// `alive` is dropped.
     pub fn record_fetch_position(&self, alive: &Arc<()>, partition: u32, from: TransId) {
         let now = self.log().clock.monotonic();
-        let mut readers = locked(&self.0.readers);
+        let mut readers = locked(&self.state.readers);
         let position = FetchPosition { connection: Arc::downgrade(alive), next: from, fetched_at: now };
         readers.positions.insert((Arc::as_ptr(alive).addr(), partition), position);
         if readers.positions.len() > 2 * readers.len_after_prune {
@@ -64,20 +64,20 @@ impl Stream {
 
     /// Records that the records of `topic` before `next` have been delivered to a client.
     pub fn record_delivered(&self, topic: &Topic, next: TransId) {
-        let mut readers = locked(&self.0.readers);
+        let mut readers = locked(&self.state.readers);
         readers.delivered = readers.delivered.max(Some((topic.first_epoch, next)));
     }
 
     /// Returns whether the records before `next` have been delivered to some client since the last possible truncation.
     pub(super) fn was_delivered(&self, next: TransId) -> bool {
-        locked(&self.0.readers).delivered >= Some((self.log().first_epoch(), next))
+        locked(&self.state.readers).delivered >= Some((self.log().first_epoch(), next))
     }
 
     /// Returns whether a connection still needs a record before `id`. `was_read` says whether that was so before the
     /// restart. Only the first call uses it, to give such clients time to reconnect.
     pub(super) fn has_reader_before(&self, id: TransId, was_read: bool) -> bool {
         let now = self.log().clock.monotonic();
-        let mut readers = locked(&self.0.readers);
+        let mut readers = locked(&self.state.readers);
         readers.prune(now);
         let until =
             *readers.reconnect_deadline.get_or_insert(if was_read { now + READER_IDLE_TIMEOUT } else { now });

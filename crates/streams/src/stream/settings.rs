@@ -7,7 +7,7 @@ use sealer::{Expiry, Upkeep};
 use crate::error::Error;
 use crate::metadata::StreamMetadata;
 use crate::metadata::settings::{EXPIRE, EffectiveSettings, KEEP, PARTITIONS, Setting};
-use crate::stream::{NamedParts, Stream};
+use crate::stream::NamedStream;
 
 /// Whether the user has confirmed settings that would delete rows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,47 +20,47 @@ pub enum Confirmation {
     DryRun,
 }
 
-impl Stream {
+impl NamedStream {
     /// Applies `settings` atomically. Returns an upper estimate of the rows that they delete.
     pub(crate) fn update_settings(
         &self,
         settings: &[Setting],
         confirmation: Confirmation,
     ) -> Result<u64, Error> {
-        let parts @ NamedParts { named, output } = self.own()?;
-        named.merge_with_store()?;
-        let mut metadata = StreamMetadata::clone(&named.metadata());
+        let NamedStream { state, output, .. } = self;
+        state.merge_with_store()?;
+        let mut metadata = StreamMetadata::clone(&state.metadata());
         for setting in settings {
             setting.apply(&mut metadata, 0);
         }
         // Command-line options for this stream are ignored here: they apply only to this run, and nobody is asked to
         // confirm when the server restarts without them.
         let EffectiveSettings { maintenance: after, partitions, .. } =
-            EffectiveSettings::without_options(&metadata, &named.node.defaults());
+            EffectiveSettings::without_options(&metadata, &state.node.defaults());
         if partitions < self.partitions() {
             return Err(Error::Invalid(format!(
                 "{} has {} partitions, and that number can only grow",
-                named.name,
+                state.name,
                 self.partitions()
             )));
         }
         let has = |name| settings.iter().any(|setting| setting.name == name);
-        let is_stricter = has(EXPIRE) && after.is_stricter_than(&named.settings().maintenance);
-        let rows = if is_stricter { self.rows_expired_by(parts, &after)? } else { 0 };
+        let is_stricter = has(EXPIRE) && after.is_stricter_than(&state.settings().maintenance);
+        let rows = if is_stricter { self.rows_expired_by(&after)? } else { 0 };
         match confirmation {
             Confirmation::DryRun => return Ok(rows),
             Confirmation::Missing if rows > 0 => {
                 let rows = counted(rows, "row");
                 return Err(Error::Unconfirmed(format!(
                     "that would remove up to {rows} of {} for good",
-                    named.name
+                    state.name
                 )));
             }
-            _ if partitions > 1 => self.save_initial_offset_index(parts)?,
+            _ if partitions > 1 => self.save_initial_offset_index()?,
             _ => {}
         }
-        named.update_metadata(|metadata, now_ms| {
-            let before = EffectiveSettings::resolve(metadata, &named.node.defaults()).partitions;
+        state.update_metadata(|metadata, now_ms| {
+            let before = EffectiveSettings::resolve(metadata, &state.node.defaults()).partitions;
             // A concurrent request may have raised the partition count in the meantime.
             let accepted =
                 settings.iter().filter(|setting| setting.name != PARTITIONS || partitions >= before);
@@ -69,10 +69,10 @@ impl Stream {
             }
         })?;
         if has(KEEP) {
-            host::locked(&self.0.config).retention.clone_from(&named.settings().log_retention);
+            host::locked(&self.0.config).retention.clone_from(&state.settings().log_retention);
         }
         output.wake();
-        named.publish_metadata().map_err(|error| {
+        state.publish_metadata().map_err(|error| {
             Error::Unavailable(format!(
                 "the settings count here, and the store gets them when it answers: {error}"
             ))
@@ -81,11 +81,8 @@ impl Stream {
     }
 
     /// Counts the sealed and unsealed rows that the retention limits in `maintenance` would delete.
-    fn rows_expired_by(
-        &self,
-        NamedParts { output, .. }: &NamedParts,
-        maintenance: &Upkeep,
-    ) -> Result<u64, Error> {
+    fn rows_expired_by(&self, maintenance: &Upkeep) -> Result<u64, Error> {
+        let output = &self.output;
         // The sealer's position is read before the chunks, so that records sealed in between are not missed.
         let log = self.reader()?;
         let now = self.log().clock.wall();

@@ -7,7 +7,7 @@ use rtrans::{Reader, TransId};
 
 use crate::log::state::ConsumerState;
 use crate::metadata::name::SEALER;
-use crate::stream::Stream;
+use crate::stream::NamedStream;
 
 /// The maximum number of consumers listed in the statistics.
 const CONSUMERS_MAX: usize = 10;
@@ -42,7 +42,7 @@ pub struct StreamStats {
     pub slowest: Vec<ConsumerState>,
 }
 
-impl Stream {
+impl NamedStream {
     /// Returns the stream's statistics. May block on the disk, unless the disk is known to hang. Never contacts the
     /// store.
     pub fn stats(&self) -> StreamStats {
@@ -53,7 +53,7 @@ impl Stream {
                 rate: ingest.rate(now),
                 last_hour: ingest.last_hour(now),
                 appended: ingest.records,
-                dead_bytes: self.named().and_then(|named| named.dead_files.bytes()),
+                dead_bytes: self.state.dead_files.bytes(),
                 ..StreamStats::default()
             }
         };
@@ -67,9 +67,7 @@ impl Stream {
             stats.unsealed = backlog.records;
             stats.unsealed_age = Some(backlog.age);
         }
-        if let Ok(parts) = self.own()
-            && let Some(outlook) = parts.output.outlook()
-        {
+        if let Some(outlook) = self.output.outlook() {
             let table = &outlook.dataset;
             let sealed: u64 =
                 table.chunks().iter().flat_map(|chunk| chunk.files.values()).map(|file| file.rows).sum();

@@ -11,7 +11,7 @@ use crate::log::trim::Trim;
 use crate::metadata::ownership::IfClaimed;
 use crate::metadata::settings::EffectiveSettings;
 use crate::output::{NextStep, Output};
-use crate::stream::{NamedParts, Stream};
+use crate::stream::NamedStream;
 
 /// The identity and effective settings of a named stream.
 #[derive(Clone, Debug)]
@@ -25,16 +25,12 @@ pub struct StreamInfo {
     pub settings: EffectiveSettings,
 }
 
-impl Stream {
+impl NamedStream {
     /// Returns the stream's identity and settings. Does not block.
-    ///
-    /// # Errors
-    /// [`Error::Invalid`] for a single log, as in all methods that concern the table of a named stream.
-    pub fn info(&self) -> Result<StreamInfo, Error> {
-        let named = &self.own()?.named;
-        let store = named.table_store().url().to_owned();
-        let settings = EffectiveSettings::clone(&named.settings());
-        Ok(StreamInfo { id: named.metadata().id.clone(), store, settings })
+    pub fn info(&self) -> StreamInfo {
+        let store = self.state.table_store().url().to_owned();
+        let settings = EffectiveSettings::clone(&self.settings());
+        StreamInfo { id: self.state.metadata().id.clone(), store, settings }
     }
 
     /// Returns the stream's table with every record that was acknowledged before this call.
@@ -42,55 +38,55 @@ impl Stream {
     /// # Errors
     /// Those of [`Output::snapshot`]. Also fails if the store is needed and has been unresponsive for several seconds.
     pub async fn snapshot(&self) -> Result<Dataset, Error> {
-        self.own()?.named.node.ensure_current().await?;
+        self.state.node.ensure_current().await?;
         self.for_query(Output::snapshot).await
     }
 
     /// Returns the newest `count` rows of the stream's table.
     ///
     /// # Errors
-    /// Those of [`Stream::snapshot`] and of [`Dataset::newest_rows`].
+    /// Those of [`NamedStream::snapshot`] and of [`Dataset::newest_rows`].
     pub async fn newest_rows(&self, count: usize) -> Result<NewestRows, Error> {
         let table = self.snapshot().await?;
-        let store = self.own()?.named.table_store();
+        let store = self.state.table_store();
         let scratch = self.0.scratch.clone();
         blocking(move || Ok(table.newest_rows_within(&scratch, &store, count)?)).await
     }
 
     /// Returns the table's folder within the namespace. Merges the metadata with the store's first, if necessary.
     pub(crate) async fn folder(&self) -> Result<String, Error> {
-        let named = &self.own()?.named;
-        if !named.is_current() {
+        let state = &self.state;
+        if !state.is_current() {
             self.for_query(|output| output.for_query(|| Ok(()))).await?;
         }
-        Ok(named.metadata().folder())
+        Ok(state.metadata().folder())
     }
 
     async fn for_query<T: Send + 'static>(
         &self,
         work: fn(&Output) -> Result<T, sealer::Error>,
     ) -> Result<T, Error> {
-        let output = &self.own()?.output;
+        let output = &self.output;
         let task_output = Arc::clone(output);
         output.fail_fast_if_unresponsive(blocking(move || Ok(work(&task_output)?))).await
     }
 
     /// Resumes a table that the crash loop guard has paused. Returns whether the table was paused.
-    pub(crate) fn resume(&self) -> Result<bool, Error> {
-        let NamedParts { named, output } = self.own()?;
-        let was_paused = named.crash_guard.resume();
+    pub(crate) fn resume(&self) -> bool {
+        let NamedStream { state, output, .. } = self;
+        let was_paused = state.crash_guard.resume();
         output.clear_failures();
         output.wake();
-        Ok(was_paused)
+        was_paused
     }
 
-    /// Runs one sealer step for `output`, and returns when to run the next step.
-    pub(crate) fn run_sealer_step(&self, output: &Output) -> NextStep {
+    /// Runs one sealer step, and returns when to run the next one.
+    pub(super) fn seal_step(&self) -> NextStep {
+        let output = &self.output;
         let mut next_step =
             output.run_sealer_step(|| self.prepare_sealing().map_err(Error::into_sealer_error));
-        let Some(named) = self.named() else { return next_step };
         // The previous owner may have sealed one last chunk during the failover.
-        let may_continue = named.node.config.if_claimed == IfClaimed::TakeOver && output.has_diverged();
+        let may_continue = self.state.node.config.if_claimed == IfClaimed::TakeOver && output.has_diverged();
         if (may_continue && self.continue_table().is_ok())
             || self.roll_back_failed_pins(output.sealer_failure().as_ref())
         {
@@ -103,29 +99,27 @@ impl Stream {
 
     /// Prepares a sealer step: rolls back aborted pins, and aligns the record ids of the log and the table.
     pub(super) fn prepare_sealing(&self) -> Result<(), Error> {
-        let Ok(NamedParts { named, .. }) = self.own() else { return Ok(()) };
-        if named.pin_control.is_aborted() {
+        if self.state.pin_control.is_aborted() {
             self.roll_back_pins()?;
         }
         self.align_if_due()
     }
 
-    /// Runs one maintenance step for `output` (compaction, retention and erasure), and returns when to run the next
-    /// step.
-    pub(crate) fn run_maintenance_step(&self, output: &Output) -> NextStep {
-        let next_maintenance = output.run_maintenance_step();
-        let Ok(parts) = self.own() else { return next_maintenance };
-        self.trim_expired(parts);
-        let next_erasure = self.advance_erasures(parts);
-        parts.measure_dead_files();
+    /// Runs one step of compaction, retention and erasure, and returns when to run the next one.
+    pub(super) fn maintenance_step(&self) -> NextStep {
+        let next_maintenance = self.output.run_maintenance_step();
+        self.trim_expired();
+        let next_erasure = self.advance_erasures();
+        self.measure_dead_files();
         next_maintenance.earlier(next_erasure)
     }
 
     /// Applies the table's retention to the log: trims the records of expired rows, as far as all consumers have read
     /// them.
-    fn trim_expired(&self, NamedParts { named, output }: &NamedParts) {
+    fn trim_expired(&self) {
+        let NamedStream { state, output, .. } = self;
         let Some(outlook) = output.outlook() else { return };
-        if named.settings().maintenance.expire.is_empty() {
+        if state.settings().maintenance.expire.is_empty() {
             return;
         }
         let Some(next) = outlook.first_unsealed else { return };

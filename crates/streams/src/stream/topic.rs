@@ -15,8 +15,8 @@ use crate::log::offset_assigner::OffsetAssigner;
 use crate::log::offset_index::{OffsetIndex, derive_entry_before};
 use crate::log::stream_log::OpenLog;
 use crate::metadata::settings::EffectiveSettings;
-use crate::stream::named::NamedState;
-use crate::stream::{NamedParts, Stream};
+
+use crate::stream::NamedStream;
 
 /// A stream's offset index and offset assigner.
 #[derive(Debug, Default)]
@@ -97,15 +97,15 @@ fn into_retryable(error: rtrans::Error) -> Error {
     }
 }
 
-impl Stream {
-    /// Returns the effective settings, or `None` for a single log. Does not block.
-    pub fn settings(&self) -> Option<Arc<EffectiveSettings>> {
-        self.named().map(NamedState::settings)
+impl NamedStream {
+    /// Returns the effective settings. Does not block.
+    pub fn settings(&self) -> Arc<EffectiveSettings> {
+        self.state.settings()
     }
 
     /// Returns the number of partitions. Does not block.
     pub fn partitions(&self) -> u32 {
-        self.named().map_or(1, |named| named.settings().partitions)
+        self.settings().partitions
     }
 
     /// Returns the current leader epoch, which all partitions share. Does not block.
@@ -123,30 +123,28 @@ impl Stream {
         if let Some(topic) = self.topic_from_cache(&log) {
             return Ok(topic);
         }
-        let state = &self.0.partitions;
-        let _guard = locked(&state.index_lock);
+        let partitions = &self.state.partitions;
+        let _guard = locked(&partitions.index_lock);
         let first_epoch = self.log().first_epoch();
         let log = self.reader()?;
         let ids = log.first_id()..log.next_id();
-        let cached = locked(&state.index)
+        let cached = locked(&partitions.index)
             .as_ref()
             .filter(|(epoch, _)| *epoch == first_epoch)
             .map(|(_, index)| OffsetIndex::clone(index));
-        let from_disk = || {
-            let named = self.named()?;
-            OffsetIndex::from_stored(named.node.dir.offset_index(&named.table)?, &log)
-        };
+        let from_disk =
+            || OffsetIndex::from_stored(self.state.node.dir.offset_index(&self.state.table)?, &log);
         let mut index = match cached.or_else(from_disk) {
             Some(index) if index.start.id() <= ids.start && ids.start <= index.end.id() => index,
             _ => OffsetIndex::starting_at(self.find_start_entry(&log, ids.clone())?),
         };
         index.catch_up(&log, ids).map_err(into_retryable)?;
         let index = Arc::new(index);
-        *locked(&state.index) = Some((first_epoch, Arc::clone(&index)));
+        *locked(&partitions.index) = Some((first_epoch, Arc::clone(&index)));
         Ok(Topic { log, partitions: self.partitions(), first_epoch, index })
     }
 
-    /// The non-blocking fast path of [`Stream::topic`]. Returns `None` unless this process writes the log and the
+    /// The non-blocking fast path of [`NamedStream::topic`]. Returns `None` unless this process writes the log and the
     /// offset index is up to date.
     pub fn cached_topic(&self) -> Option<Topic> {
         let opened = self.log().last_opened()?;
@@ -160,7 +158,7 @@ impl Stream {
         // The partition count is read after the ids. If it is still 1, none of these records has a stamp.
         let first_epoch = self.log().first_epoch();
         let ids = log.first_id()..log.next_id();
-        let index = match (self.partitions(), &*locked(&self.0.partitions.index)) {
+        let index = match (self.partitions(), &*locked(&self.state.partitions.index)) {
             (1, _) => Arc::new(OffsetIndex::single_partition(ids)),
             (_, Some((epoch, index))) if *epoch == first_epoch && index.ids() == ids => Arc::clone(index),
             _ => return None,
@@ -174,7 +172,7 @@ impl Stream {
         if ids.start == TransId::FIRST {
             return Ok(IndexEntry::new(ids.start, Vec::new()));
         }
-        let table = self.own()?.output.snapshot()?;
+        let table = self.output.snapshot()?;
         let end = IndexEntry::new(
             ids.end,
             table.shape().map(|schema| schema.next_offsets().to_vec()).unwrap_or_default(),
@@ -185,7 +183,7 @@ impl Stream {
     /// Caches the positions at which readers of `topic` stopped, so that their next fetch needs no scan. Does not
     /// block.
     pub fn cache_cursors(&self, topic: &Topic, cursors: Vec<IndexEntry>) {
-        if let Some((epoch, index)) = &mut *locked(&self.0.partitions.index)
+        if let Some((epoch, index)) = &mut *locked(&self.state.partitions.index)
             && *epoch == topic.first_epoch
         {
             let index = Arc::make_mut(index);
@@ -198,15 +196,15 @@ impl Stream {
     /// Saves the offset index, so that neither a trim nor a restart forces a scan of the whole log. Errors are ignored,
     /// because the index can be rebuilt.
     pub(super) fn save_offset_index(&self) {
-        let Some(named) = self.named() else { return };
+        let state = &self.state;
         if self.partitions() <= 1 {
             return;
         }
         let Ok(topic) = self.topic() else { return };
-        let mut stored = locked(&self.0.partitions.index_lock);
+        let mut stored = locked(&self.state.partitions.index_lock);
         let is_new = topic.first_epoch == self.log().first_epoch() && *stored != Some(topic.ids());
         if is_new
-            && named.node.dir.save_offset_index(&named.table, &topic.index.to_stored(&topic.log)).is_ok()
+            && state.node.dir.save_offset_index(&state.table, &topic.index.to_stored(&topic.log)).is_ok()
         {
             *stored = Some(topic.ids());
         }
@@ -214,26 +212,24 @@ impl Stream {
 
     /// Saves the initial offset index before a topic gets its second partition. The index records that all records so
     /// far are in partition 0.
-    pub(super) fn save_initial_offset_index(
-        &self,
-        NamedParts { named, .. }: &NamedParts,
-    ) -> Result<(), Error> {
+    pub(super) fn save_initial_offset_index(&self) -> Result<(), Error> {
+        let state = &self.state;
         let topic = self.topic()?;
         if topic.partitions > 1 {
             Ok(())
         } else {
-            named.node.dir.save_offset_index(&named.table, &topic.index.to_stored(&topic.log))
+            state.node.dir.save_offset_index(&state.table, &topic.index.to_stored(&topic.log))
         }
     }
 
     /// Blocks the assignment of offsets until the returned guard is dropped.
     pub(crate) async fn lock_offset_assigner(&self) -> OwnedMutexGuard<Option<AssignerState>> {
-        Arc::clone(&self.0.partitions.assigner).lock_owned().await
+        Arc::clone(&self.state.partitions.assigner).lock_owned().await
     }
 
     /// Runs `roll_back` while no scan for the offset index is in progress, and marks the saved index as outdated.
     pub(crate) fn with_index_locked<T>(&self, roll_back: impl FnOnce() -> T) -> T {
-        let mut stored = locked(&self.0.partitions.index_lock);
+        let mut stored = locked(&self.state.partitions.index_lock);
         *stored = None;
         roll_back()
     }

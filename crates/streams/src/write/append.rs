@@ -37,7 +37,7 @@ impl Change for Append {
     }
 
     fn validate(&self, stream: Option<&Stream>) -> Result<(), Error> {
-        let is_named = stream.is_none_or(|stream| stream.named().is_some());
+        let is_named = !stream.is_some_and(Stream::is_single_log);
         if is_named && Envelope::is_type(rtrans::TypeNo(self.type_no)) && self.format != BodyFormat::Envelopes
         {
             return Err(Error::Invalid(format!(
@@ -64,15 +64,15 @@ impl Change for Append {
 
     async fn begin(self, permit: WritePermit) -> Result<Completion<Appended>, Error> {
         let stream = permit.stream()?;
-        if let Some(named) = stream.named()
-            && locked(stream.log().ingest_rate()).unsealed_bytes > UNSEALED_BYTES_MAX
-            && named.crash_guard.pause_reason().is_none()
+        if locked(stream.log().ingest_rate()).unsealed_bytes > UNSEALED_BYTES_MAX
+            && let Some(named) = stream.as_named()
+            && named.state.crash_guard.pause_reason().is_none()
         {
-            let next_chunk = stream.own()?.output.sealed.notified();
+            let next_chunk = named.output.sealed.notified();
             let _sealed_or_timed_out = Box::pin(timeout(BACKPRESSURE_DELAY_MAX, next_chunk)).await;
         }
         match self.partition {
-            Some(partition) => Box::pin(stream.begin_in_partition(self, partition)).await,
+            Some(partition) => Box::pin(stream.to_named()?.begin_in_partition(self, partition)).await,
             None => stream.log().begin_append(self).await,
         }
     }

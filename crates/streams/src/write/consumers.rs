@@ -110,7 +110,7 @@ impl Change for CommitGroup {
         permit: WritePermit,
     ) -> impl Future<Output = Result<Completion<Self::Response>, Error>> + Send {
         let streams = permit.streams.clone();
-        permit.run_blocking(move |stream| {
+        permit.run_on_named(move |stream| {
             if self.offsets.iter().any(|offset| offset.position != GroupPosition::Unset) {
                 streams.register_group(&self.group)?;
             }
@@ -152,6 +152,6 @@ fn commit(stream: &Stream, consumer: &str, position: RecordRef) -> Result<bool, 
         position,
         &stream.log().clock,
     )?;
-    stream.delete_offsets_file(consumer)?;
+    stream.invalidate_group_offsets(consumer)?;
     Ok(is_new)
 }

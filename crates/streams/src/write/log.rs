@@ -4,7 +4,7 @@ use crate::error::{Completion, Error};
 use crate::log::group_name::ensure_not_used_by_kafka;
 use crate::log::retention::LogRetention;
 use crate::log::trim::{Trim, Trimmed, Truncate, trim, truncate};
-use crate::stream::Stream;
+use crate::stream::{NamedStream, Stream};
 use crate::write::{Change, Preconditions, WritePermit};
 
 /// Overrides a log's retention, and applies it. The override lasts until the process ends or the settings change.
@@ -35,21 +35,19 @@ impl Change for Truncate {
     }
 
     async fn begin(self, permit: WritePermit) -> Result<Completion<Self::Response>, Error> {
-        let offset_assignment_lock = permit.stream()?.lock_offset_assigner().await;
-        let roll_back = move |stream: &Stream| {
+        let Some(named) = permit.stream()?.as_named() else {
+            return permit.run_blocking(move |stream| roll_back(stream, &stream.log().writer()?, self)).await;
+        };
+        let offset_assignment_lock = named.lock_offset_assigner().await;
+        let roll_back_topic = move |stream: &NamedStream| {
             let writer = stream.log().writer()?;
             let _offset_assignment_lock = offset_assignment_lock;
-            if stream.named().is_some() && !self.force {
+            if !self.force {
                 ensure_not_used_by_kafka(writer.reader())?;
             }
             let old_next_id = writer.next_id();
             let consumers = writer.consumers()?;
-            let trimmed = stream.with_index_locked(|| -> Result<Trimmed, Error> {
-                let before = writer.reader().moment();
-                let trimmed = truncate(&writer, self)?;
-                stream.log().handle_rollback(&writer, before)?;
-                Ok(trimmed)
-            })?;
+            let trimmed = stream.with_index_locked(|| roll_back(stream, &writer, self))?;
             // A group's partition offsets may now be beyond the end of the log, even if its consumer position is not.
             for consumer in &consumers {
                 if writer.next_id() < old_next_id {
@@ -58,7 +56,7 @@ impl Change for Truncate {
             }
             Ok(trimmed)
         };
-        permit.run_blocking(roll_back).await
+        permit.run_on_named(roll_back_topic).await
     }
 }
 
@@ -71,4 +69,11 @@ impl Change for OverrideLogRetention {
     ) -> impl Future<Output = Result<Completion<Self::Response>, Error>> + Send {
         permit.run_blocking(|stream| stream.override_log_retention(self.0))
     }
+}
+
+fn roll_back(stream: &Stream, writer: &rtrans::Log, params: Truncate) -> Result<Trimmed, Error> {
+    let before = writer.reader().moment();
+    let trimmed = truncate(writer, params)?;
+    stream.log().handle_rollback(writer, before)?;
+    Ok(trimmed)
 }

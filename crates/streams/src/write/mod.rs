@@ -22,7 +22,7 @@ use crate::metadata::dir::ChangeScope;
 use crate::metadata::name::table_of;
 use crate::metadata::settings::Setting;
 use crate::registry::Streams;
-use crate::stream::Stream;
+use crate::stream::{NamedStream, Stream};
 
 /// A write operation on a stream, such as an append, a commit or a removal.
 pub trait Change: Send + Sized + 'static {
@@ -198,8 +198,8 @@ impl Streams {
         let node = self.node().ok()?;
         let journal = node.journal.as_ref()?;
         let scope = match stream {
-            // A single log has no named state, and is not replicated.
-            Some(stream) => ChangeScope::Table(&stream.named()?.table),
+            // A single log has no table, and is not replicated.
+            Some(stream) => ChangeScope::Table(stream.table()?),
             None => ChangeScope::Root,
         };
         // The journal detects an append by the log's version. Any other change may have written small files.
@@ -233,7 +233,7 @@ impl Streams {
     ) -> Result<Option<Stream>, Error> {
         // A single log is outside the node, so it has no claim, no journal and no disk reserve.
         if let Target::Stream(stream) = target
-            && stream.named().is_none()
+            && stream.is_single_log()
         {
             validate(Some(stream))?;
             return Ok(Some(stream.clone()));
@@ -255,20 +255,19 @@ impl Streams {
                 Err(Error::NoStream(_)) if preconditions.creates_stream => None,
                 Err(error) => return Err(error),
             },
-            Target::Stream(stream) => Some(stream.clone()),
+            Target::Stream(stream) => Some(stream.to_named()?),
             Target::All => None,
         };
         if let Some(stream) = &stream {
-            if let Some(named) = stream.named()
-                && !preconditions.removes_stream
-            {
-                named.ensure_not_superseded()?;
+            if !preconditions.removes_stream {
+                stream.state.ensure_not_superseded()?;
             }
             // Changes that write to the store use no record ids, so they need not wait for renumbering.
             if !preconditions.writes_to_store {
                 stream.ensure_ids_final()?;
             }
         }
+        let stream = stream.map(Stream::from);
         validate(stream.as_ref())?;
         if let Some(bytes) = preconditions.append_bytes {
             node.reserve_disk_space(bytes)?;
@@ -283,7 +282,7 @@ impl Streams {
         settings: Vec<Setting>,
     ) -> Result<Stream, Error> {
         self.check_fencing(None, preconditions).await?;
-        self.get_or_create(name, settings).await
+        Ok(self.get_or_create(name, settings).await?.into())
     }
 
     /// Runs a fencing check against the store, if the preconditions require one.
@@ -292,12 +291,7 @@ impl Streams {
         stream: Option<&Stream>,
         preconditions: Preconditions,
     ) -> Result<(), Error> {
-        if !preconditions.writes_to_store {
-            return Ok(());
-        }
-        if let Some(stream) = stream
-            && stream.named().is_none()
-        {
+        if !preconditions.writes_to_store || stream.is_some_and(Stream::is_single_log) {
             return Ok(());
         }
         let node = Arc::clone(self.node()?);
@@ -333,5 +327,13 @@ impl WritePermit {
     ) -> std::future::Ready<Result<Completion<T>, Error>> {
         let completion = blocking(move || self.stream()?.unless_removed(work)).boxed();
         std::future::ready(Ok(completion))
+    }
+
+    /// Like [`WritePermit::run_blocking`], for a change that only a named stream supports.
+    fn run_on_named<T: Send + 'static>(
+        self,
+        work: impl FnOnce(&NamedStream) -> Result<T, Error> + Send + 'static,
+    ) -> std::future::Ready<Result<Completion<T>, Error>> {
+        self.run_blocking(|stream| work(&stream.to_named()?))
     }
 }

@@ -71,8 +71,8 @@ impl Change for UpdateSettings {
         self,
         permit: WritePermit,
     ) -> impl Future<Output = Result<Completion<Self::Response>, Error>> + Send {
-        let UpdateSettings(settings, consent) = self;
-        permit.run_blocking(move |stream| stream.update_settings(&settings, consent))
+        let UpdateSettings(settings, confirmation) = self;
+        permit.run_on_named(move |stream| stream.update_settings(&settings, confirmation))
     }
 }
 
@@ -87,7 +87,7 @@ impl Change for Remove {
         self,
         permit: WritePermit,
     ) -> impl Future<Output = Result<Completion<Self::Response>, Error>> + Send {
-        ready(Ok(async move { permit.streams.remove(permit.stream()?.clone()).await }.boxed()))
+        ready(Ok(async move { permit.streams.remove(permit.stream()?.to_named()?).await }.boxed()))
     }
 }
 
@@ -100,7 +100,7 @@ impl Change for RemoveById {
 
     fn validate(&self, stream: Option<&Stream>) -> Result<(), Error> {
         if let Some(stream) = stream
-            && stream.info()?.id != self.0
+            && stream.to_named()?.info().id != self.0
         {
             return Err(Error::NoStream(format!(
                 "there is no stream {} with this id: it is another one by now",

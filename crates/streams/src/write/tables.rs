@@ -4,7 +4,7 @@ use rtrans::Place;
 use sealer::Pin;
 
 use crate::error::{Completion, Error};
-use crate::stream::Stream;
+use crate::stream::NamedStream;
 use crate::stream::erasure::ErasureProgress;
 use crate::stream::loss::Losses;
 use crate::write::{Change, Preconditions, WritePermit};
@@ -21,7 +21,7 @@ pub struct EnsureSchema(pub Vec<Pin>);
 /// Starts to erase the records with these ids. The request is durable once acknowledged, even if the store is
 /// unreachable.
 ///
-/// With a place (a record id and its timeline) from `Stream::last_place`, the request is rejected if the ids up to that
+/// With a place (a record id and its timeline) from `NamedStream::last_place`, the request is rejected if the ids up to that
 /// place may have been reassigned since.
 #[derive(Clone, Debug)]
 pub struct Erase(pub Vec<u64>, pub Option<Place>);
@@ -42,7 +42,7 @@ impl Change for Resume {
         self,
         permit: WritePermit,
     ) -> impl Future<Output = Result<Completion<Self::Response>, Error>> + Send {
-        permit.run_blocking(Stream::resume)
+        permit.run_on_named(|stream| Ok(stream.resume()))
     }
 }
 
@@ -58,7 +58,7 @@ impl Change for Pin {
         self,
         permit: WritePermit,
     ) -> impl Future<Output = Result<Completion<Self::Response>, Error>> + Send {
-        permit.run_blocking(|stream| stream.pin(self))
+        permit.run_on_named(|stream| stream.pin(self))
     }
 }
 
@@ -73,7 +73,7 @@ impl Change for EnsureSchema {
         self,
         permit: WritePermit,
     ) -> impl Future<Output = Result<Completion<Self::Response>, Error>> + Send {
-        permit.run_blocking(|stream| stream.ensure_schema(self.0))
+        permit.run_on_named(|stream| stream.ensure_schema(self.0))
     }
 }
 
@@ -88,7 +88,7 @@ impl Change for CancelPins {
         self,
         permit: WritePermit,
     ) -> impl Future<Output = Result<Completion<Self::Response>, Error>> + Send {
-        permit.run_blocking(Stream::cancel_pins)
+        permit.run_on_named(NamedStream::cancel_pins)
     }
 }
 
@@ -100,7 +100,7 @@ impl Change for Erase {
         permit: WritePermit,
     ) -> impl Future<Output = Result<Completion<Self::Response>, Error>> + Send {
         let Erase(ids, last_place) = self;
-        permit.run_blocking(move |stream| {
+        permit.run_on_named(move |stream| {
             stream.begin_erasure(ids, last_place)?;
             stream.erasure_progress_blocking()
         })
@@ -118,6 +118,6 @@ impl Change for AcceptLoss {
         self,
         permit: WritePermit,
     ) -> impl Future<Output = Result<Completion<Self::Response>, Error>> + Send {
-        permit.run_blocking(Stream::accept_loss)
+        permit.run_on_named(NamedStream::accept_loss)
     }
 }

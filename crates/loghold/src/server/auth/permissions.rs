@@ -146,7 +146,7 @@ impl Permissions {
         if self.allows_all(Scope::Read) || !streams::is_group_consumer(consumer) {
             return false;
         }
-        let has_position = |stream: &streams::Stream| {
+        let has_position = |stream: &streams::NamedStream| {
             stream.reader().is_ok_and(|log| matches!(log.consumer_status(consumer), Ok(Some(_))))
         };
         let (readable, unreadable): (Vec<_>, Vec<_>) =

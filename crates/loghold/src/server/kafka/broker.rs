@@ -11,7 +11,7 @@ use host::{Clock, locked};
 use kafka_wire::{BrokerAddress, ErrorCode, KafkaError, KafkaResult, PerPartition};
 use quantity::counted;
 use rtrans::Error as Log;
-use streams::{Change, Error, Stream, Streams, Target};
+use streams::{Change, Error, NamedStream, Streams, Target};
 use tokio::sync::Semaphore;
 
 use crate::server::auth::permissions::Scope;
@@ -125,13 +125,18 @@ impl Caller {
         }
     }
 
-    pub(super) fn readable_stream(&self, topic: &str) -> KafkaResult<Stream> {
+    pub(super) fn readable_stream(&self, topic: &str) -> KafkaResult<NamedStream> {
         self.authorize_topic(Scope::Read, topic)?;
         self.broker.streams.find(topic).map_err(to_kafka_error)
     }
 
     /// Validates a partition index from a request against the partition count.
-    pub(super) fn validate_partition(&self, stream: &Stream, count: u32, index: i32) -> KafkaResult<u32> {
+    pub(super) fn validate_partition(
+        &self,
+        stream: &NamedStream,
+        count: u32,
+        index: i32,
+    ) -> KafkaResult<u32> {
         u32::try_from(index).ok().filter(|index| *index < count).ok_or_else(|| {
             let message = format!(
                 "it asks for partition {index} of {}, which has {}",

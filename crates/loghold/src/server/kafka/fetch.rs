@@ -9,7 +9,7 @@ use kafka_wire::{
     ErrorCode, FetchPartition, FetchRequest, FetchTopic, FetchedPartition, FetchedTopic, KafkaError,
     KafkaResult,
 };
-use streams::{IndexEntry, Stream, Topic};
+use streams::{IndexEntry, NamedStream, Topic};
 use tokio::time::{Instant, sleep_until};
 
 use crate::server::kafka::broker::{Caller, to_kafka_error};
@@ -27,7 +27,7 @@ const REREAD_INTERVAL: Duration = Duration::from_millis(20);
 
 /// One topic of a Fetch request, resolved to its stream.
 struct TopicFetch {
-    stream: KafkaResult<Stream>,
+    stream: KafkaResult<NamedStream>,
     partitions: Vec<(i32, FetchPartition)>,
 }
 
@@ -182,7 +182,7 @@ impl TopicFetch {
     fn open_cursors(
         &self,
         caller: &Caller,
-        stream: &Stream,
+        stream: &NamedStream,
         topic: &Topic,
     ) -> Vec<KafkaResult<PartitionCursor>> {
         let open_cursor = |(index, request): &(i32, FetchPartition)| {

@@ -8,7 +8,7 @@ use kafka_wire::{
     Response,
 };
 use sealer::{Envelope, Stamp};
-use streams::{Append, Appended, BatchSequence, BodyFormat, Error, Stream, Target};
+use streams::{Append, Appended, BatchSequence, BodyFormat, Error, NamedStream, Target};
 
 use crate::server::auth::permissions::Scope;
 use crate::server::kafka::broker::{Caller, busy_error, to_kafka_error};
@@ -127,7 +127,12 @@ pub(super) async fn produce(
 
 /// Returns the base offset of an appended batch. It has to be looked up in the log for a duplicate of a batch from
 /// before a restart, or if partitions were added during the append.
-async fn base_offset(caller: &Caller, stream: Stream, partition: u32, appended: Appended) -> Option<u64> {
+async fn base_offset(
+    caller: &Caller,
+    stream: NamedStream,
+    partition: u32,
+    appended: Appended,
+) -> Option<u64> {
     let first = appended.first?;
     if appended.offset.is_some() || stream.partitions() == 1 {
         return appended.offset.or(Some(first.get() - 1));
@@ -146,7 +151,7 @@ fn validate(
     topic: &str,
     index: i32,
     batch_len: usize,
-) -> KafkaResult<(Stream, u32)> {
+) -> KafkaResult<(NamedStream, u32)> {
     caller.authorize_topic(Scope::Append, topic)?;
     if !(-1..=1).contains(&acks) {
         return Err(
@@ -154,7 +159,7 @@ fn validate(
         );
     }
     let stream = caller.broker.streams.find(topic).map_err(to_kafka_error)?;
-    if let Some(limit) = stream.settings().and_then(|settings| settings.batch_bytes_max)
+    if let Some(limit) = stream.settings().batch_bytes_max
         && batch_len as u64 > limit
     {
         let message = format!("a batch for {topic} has at most {limit} bytes, by its max.message.bytes");
@@ -167,7 +172,7 @@ fn validate(
 /// Decodes a batch and starts its append. The returned future completes when the append is acknowledged.
 async fn enqueue(
     caller: &Caller,
-    stream: &Stream,
+    stream: &NamedStream,
     partition: u32,
     bytes: &Bytes,
     memory: &mut RequestMemory,

@@ -6,7 +6,7 @@ use kafka_wire::{
     NewTopic, TopicMetadata,
 };
 use streams::{
-    Confirmation, Create, EffectiveSettings, Error, Remove, Setting, Stream, Target, UpdateSettings,
+    Confirmation, Create, EffectiveSettings, Error, NamedStream, Remove, Setting, Target, UpdateSettings,
     ensure_stream_name, parse_partitions,
 };
 
@@ -20,7 +20,7 @@ const BROKER_DEFAULT: i32 = -1;
 /// A result for each topic name.
 type TopicResults<T = ()> = Vec<(String, KafkaResult<T>)>;
 
-fn topic_metadata(stream: &Stream) -> TopicMetadata {
+fn topic_metadata(stream: &NamedStream) -> TopicMetadata {
     TopicMetadata { partitions: stream.partitions().cast_signed(), leader_epoch: stream.leader_epoch() }
 }
 
@@ -179,7 +179,7 @@ fn initial_settings(caller: &Caller, topic: &NewTopic) -> KafkaResult<Vec<Settin
 
 fn effective_settings(caller: &Caller, topic: &str) -> KafkaResult<std::sync::Arc<EffectiveSettings>> {
     let stream = caller.broker.streams.find(topic).map_err(to_kafka_error)?;
-    stream.settings().ok_or_else(|| ErrorCode::UnknownTopicOrPartition.with_message("there is no such topic"))
+    Ok(stream.settings())
 }
 
 /// Applies `change` to a topic's current configs, and stores the resulting stream settings.

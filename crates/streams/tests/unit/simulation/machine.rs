@@ -10,7 +10,9 @@ use tokio::runtime::{Builder, Runtime};
 
 use crate::metadata::defaults::tests::test_defaults;
 use crate::metadata::dir::StreamsDir;
-use crate::{Change, Error, IfClaimed, NodeConfig, Stream, StreamDefaults, Streams, TableCache, Target};
+use crate::{
+    Change, Error, IfClaimed, NamedStream, NodeConfig, Stream, StreamDefaults, Streams, TableCache, Target,
+};
 
 pub(super) const SEAL_AFTER: Duration = Duration::from_secs(10);
 pub(super) const GRACE: Duration = Duration::from_secs(20);
@@ -98,7 +100,7 @@ impl World {
     }
 
     /// Returns the record id of each row by `uid`, and checks that the log has the same record under that id.
-    pub(super) fn rows(&self, stream: &Stream) -> BTreeMap<u64, u64> {
+    pub(super) fn rows(&self, stream: &NamedStream) -> BTreeMap<u64, u64> {
         let table = self.block_on(stream.newest_rows(usize::MAX)).unwrap();
         let log = stream.reader().unwrap();
         let mut rows = BTreeMap::new();

@@ -178,11 +178,7 @@ impl Run {
         println!("copy the directory");
         self.check();
         // Until a stream's metadata is in the store, nobody could detect that a later stream has replaced it.
-        self.machine
-            .streams
-            .named()
-            .iter()
-            .for_each(|stream| stream.own().unwrap().named.publish_metadata().unwrap());
+        self.machine.streams.named().iter().for_each(|stream| stream.state.publish_metadata().unwrap());
         self.copy = Some((self.machine.disk.fork(), self.models.clone()));
     }
 
@@ -194,9 +190,9 @@ impl Run {
         disk.crash();
         for (stream_index, model) in self.models.iter_mut().enumerate() {
             let Ok(stream) = self.machine.streams.find(NAMES[stream_index]) else { continue };
-            let named = &stream.own().unwrap().named;
-            named.publish_metadata().unwrap();
-            let sealed = SealedTables::of(&named.table_store()).look().unwrap().last_sealed();
+            let state = &stream.state;
+            state.publish_metadata().unwrap();
+            let sealed = SealedTables::of(&state.table_store()).look().unwrap().last_sealed();
             model.fail_over(sealed, copy.as_ref().map(|(_, lives)| &lives[stream_index]));
         }
         if self.random.once_in(2) {
@@ -232,16 +228,16 @@ impl Run {
                 found => found.unwrap(),
             };
             model.check_table(&self.world.rows(&stream));
-            let about = stream.info().unwrap();
-            let id = about.id.unwrap();
+            let info = stream.info();
+            let id = info.id.unwrap();
             assert!(
                 *model.id.get_or_insert(id.clone()) == id && !self.removed.contains(&id),
                 "{name} is another stream"
             );
             assert!(
-                model.keep.is_none_or(|keep| about.settings.views[1].value == keep),
+                model.keep.is_none_or(|keep| info.settings.views[1].value == keep),
                 "{:?}",
-                about.settings
+                info.settings
             );
             let position = self.machine.position_of(GROUP, name);
             assert!(

@@ -118,7 +118,7 @@ impl MetricsSnapshot {
                 .node_config()
                 .is_some()
                 .then(|| StreamMetrics::collect(&server.streams, &conditions)),
-            named_logs: server.streams.named().iter().filter_map(Stream::metrics).collect(),
+            named_logs: server.streams.named().iter().filter_map(|stream| stream.metrics()).collect(),
             totals: hold.totals(),
             dirs: hold.data_dirs(),
             sources: hold.sources(),

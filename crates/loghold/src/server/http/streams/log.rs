@@ -154,7 +154,7 @@ impl LogReport {
 
 fn target_stream(call: &RequestContext) -> Result<Stream, Problem> {
     match &call.stream {
-        Some(name) => Ok(call.api.streams().get(name)?),
+        Some(name) => Ok(call.api.streams().get(name)?.into()),
         None => call.reloadable.logs.appendable.clone().ok_or_else(Problem::no_log),
     }
 }

@@ -10,7 +10,7 @@ pub(crate) mod settings;
 use schemars::JsonSchema;
 use sealer::{Dataset, NewestRows, Pin, Shape, ShapedColumn};
 use serde::{Deserialize, Serialize};
-use streams::{CancelPins, ErasureProgress, Remove, RemoveById, Resume, Stream, Target};
+use streams::{CancelPins, ErasureProgress, NamedStream, Remove, RemoveById, Resume, Target};
 
 use crate::process::secrets::redact_urls;
 use crate::reports::protocol::NO_ID;
@@ -226,12 +226,12 @@ async fn report(api: &ApiState, name: &str, params: ShowParams) -> Result<Json<S
 /// Builds the report of a stream. If the table cannot be read, the error becomes a note, and the log's state is still
 /// reported.
 fn describe(
-    stream: &Stream,
+    stream: &NamedStream,
     namespace: &str,
     table: &Result<Dataset, streams::Error>,
     erasing: Option<ErasureProgress>,
 ) -> Result<Json<StreamReport>, Problem> {
-    let about = stream.info()?;
+    let info = stream.info();
     let schema = table.as_ref().ok().and_then(|table| table.shape());
     let columns = schema.map(Shape::columns).unwrap_or_default();
     let mut notes = Vec::new();
@@ -252,12 +252,12 @@ fn describe(
     Ok(Json(StreamReport {
         row: StreamRow::new(stream, namespace),
         log: LogReport::of(stream, stream.state(usize::MAX)?),
-        id: about.id,
-        store: redact_urls(&about.store),
+        id: info.id,
+        store: redact_urls(&info.store),
         columns: columns.into_iter().map(ColumnReport::from).collect(),
         notes,
-        expire: about.settings.maintenance.expire.iter().map(ToString::to_string).collect(),
-        settings: SettingReport::list(&about.settings),
+        expire: info.settings.maintenance.expire.iter().map(ToString::to_string).collect(),
+        settings: SettingReport::list(&info.settings),
         erasing: erasing.map(ErasingReport::from),
     }))
 }
@@ -290,7 +290,7 @@ pub(crate) async fn remove(
     let streams = call.api.streams();
     let name = stream_name(&call);
     if is_on(dry_run.as_ref()) {
-        let id = streams.get(name)?.info()?.id.unwrap_or_else(|| NO_ID.to_owned());
+        let id = streams.get(name)?.info().id.unwrap_or_else(|| NO_ID.to_owned());
         return Ok(Json(Removed { removed: name.to_owned(), id: Some(id) }));
     }
     match id {

@@ -55,7 +55,7 @@ pub(crate) async fn update(call: RequestContext, params: SettingsParams) -> Resu
     let name = stream.unwrap_or_default();
     let rows_removed_max =
         api.streams().change(Target::Name(&name), UpdateSettings(settings, consent)).await?;
-    let settings = SettingReport::list(&api.streams().find(&name)?.info()?.settings);
+    let settings = SettingReport::list(&api.streams().find(&name)?.info().settings);
     Ok(Json(SetReport { rows_removed_max, settings }))
 }
 

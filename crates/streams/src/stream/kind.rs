@@ -1,0 +1,211 @@
+//! The two kinds of stream, and every behaviour that differs between them.
+//!
+//! A *single log* comes from the configuration, and has any number of outputs. A *named stream* belongs to the node,
+//! and has one table, metadata, partitions and erasures. What only a named stream can do is a method of
+//! [`NamedStream`]. Code that serves both kinds calls the methods of this file.
+
+use std::ops::Deref;
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::condition::Condition;
+use crate::error::Error;
+use crate::metadata::settings::{CleanupPolicy, EffectiveSettings};
+use crate::output::{NextStep, Output};
+use crate::stream::Stream;
+use crate::stream::erased::ErasedRecords;
+use crate::stream::named::NamedState;
+
+#[derive(Debug)]
+pub(super) enum Kind {
+    SingleLog,
+    Named { state: Arc<NamedState>, output: Arc<Output> },
+}
+
+/// A stream with a name and a table. It dereferences to [`Stream`] for everything that a single log can do too. Cloning
+/// is cheap.
+#[derive(Clone, Debug)]
+pub struct NamedStream {
+    stream: Stream,
+    pub(crate) state: Arc<NamedState>,
+    /// The output that produces the stream's table.
+    pub(crate) output: Arc<Output>,
+}
+
+impl Deref for NamedStream {
+    type Target = Stream;
+
+    fn deref(&self) -> &Stream {
+        &self.stream
+    }
+}
+
+impl From<NamedStream> for Stream {
+    fn from(named: NamedStream) -> Stream {
+        named.stream
+    }
+}
+
+impl NamedStream {
+    pub(super) fn new(stream: Stream, state: Arc<NamedState>, output: Arc<Output>) -> NamedStream {
+        NamedStream { stream, state, output }
+    }
+
+    /// Like [`Stream::run_step`].
+    pub(crate) fn run_step<T>(&self, work: impl FnOnce(&NamedStream) -> T) -> Option<T> {
+        self.stream.run_step(|_| work(self))
+    }
+
+    /// Like [`Stream::unless_removed`].
+    pub(crate) fn unless_removed<T>(
+        &self,
+        work: impl FnOnce(&NamedStream) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        self.stream.unless_removed(|_| work(self))
+    }
+}
+
+impl Stream {
+    /// Returns this stream as a named stream, or `None` for a single log.
+    pub(crate) fn as_named(&self) -> Option<NamedStream> {
+        match &self.0.kind {
+            Kind::SingleLog => None,
+            Kind::Named { state, output } => {
+                Some(NamedStream::new(self.clone(), Arc::clone(state), Arc::clone(output)))
+            }
+        }
+    }
+
+    /// Like [`Stream::as_named`], for a change that a single log does not support.
+    pub(crate) fn to_named(&self) -> Result<NamedStream, Error> {
+        self.as_named()
+            .ok_or_else(|| Error::Invalid(format!("{} is no named stream", self.location().description())))
+    }
+
+    fn named_state(&self) -> Option<&NamedState> {
+        match &self.0.kind {
+            Kind::SingleLog => None,
+            Kind::Named { state, .. } => Some(state),
+        }
+    }
+
+    pub(crate) fn is_single_log(&self) -> bool {
+        self.named_state().is_none()
+    }
+
+    /// Returns the stream name, or an empty string for a single log.
+    pub fn name(&self) -> &str {
+        self.named_state().map_or("", |state| &state.name)
+    }
+
+    /// Returns the name of the stream's table, or `None` for a single log.
+    pub(crate) fn table(&self) -> Option<&str> {
+        self.named_state().map(|state| state.table.as_str())
+    }
+
+    /// Returns the stream settings, or `None` for a single log, which only [`Stream::configure`] configures.
+    pub(super) fn stream_settings(&self) -> Option<Arc<EffectiveSettings>> {
+        self.named_state().map(NamedState::settings)
+    }
+
+    /// Returns the seal interval, or `None` for a single log, whose plans each have their own.
+    pub(super) fn seal_after(&self) -> Option<Duration> {
+        self.stream_settings().map(|settings| settings.seal_after)
+    }
+
+    /// Returns whether the cleanup policy includes `compact`. Applications keep their state in such a log, so only its
+    /// own retention rules may remove records. Loghold performs no log compaction by key.
+    pub(crate) fn is_compacted(&self) -> bool {
+        self.stream_settings().is_some_and(|settings| settings.cleanup != CleanupPolicy::Delete)
+    }
+
+    /// Returns whether low disk space calls for trimming the log before its retention ends. Never true of a single log.
+    pub(super) fn needs_early_trim(&self) -> bool {
+        self.named_state()
+            .is_some_and(|state| state.node.disk_space.is_low() && !state.settings().keeps_all_records)
+    }
+
+    /// Measures the log of a named stream for the disk-full message. Returns 0 while there is enough disk space.
+    pub(super) fn log_bytes_if_disk_is_low(&self) -> u64 {
+        match self.named_state() {
+            Some(state) if state.node.disk_space.is_low() => state.node.dir.log_bytes(&state.table),
+            _ => 0,
+        }
+    }
+
+    /// Fails while the stream's records may still be renumbered, so that no client sees the old ids. Does not block.
+    ///
+    /// # Errors
+    /// [`Error::Unavailable`].
+    pub fn ensure_ids_final(&self) -> Result<(), Error> {
+        match self.as_named() {
+            Some(named) => named.ensure_not_renumbering(),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns the records that readers must skip. The first call after a change may block on the disk and the store.
+    ///
+    /// # Errors
+    /// Those of the disk and the store. The caller must not serve any record after an error.
+    pub fn erased_records(&self) -> Result<ErasedRecords, Error> {
+        match self.as_named() {
+            Some(named) => named.erased_in_log(),
+            None => Ok(ErasedRecords::default()),
+        }
+    }
+
+    /// Runs one sealer step for `output`, and returns when to run the next step.
+    pub(crate) fn run_sealer_step(&self, output: &Output) -> NextStep {
+        match self.as_named() {
+            Some(named) => named.seal_step(),
+            None => output.run_sealer_step(|| Ok(())),
+        }
+    }
+
+    /// Runs one maintenance step for `output`, and returns when to run the next step.
+    pub(crate) fn run_maintenance_step(&self, output: &Output) -> NextStep {
+        match self.as_named() {
+            Some(named) => named.maintenance_step(),
+            None => output.run_maintenance_step(),
+        }
+    }
+
+    /// Adds the health conditions that only a named stream has.
+    pub(super) fn with_table_conditions(&self, conditions: Vec<Condition>) -> Vec<Condition> {
+        match self.as_named() {
+            Some(named) => named.stream_conditions(conditions),
+            None => conditions,
+        }
+    }
+
+    /// Drops the partition offsets of a Kafka group whose consumer was moved or removed by something other than a group
+    /// commit. A single log has no groups.
+    pub(crate) fn invalidate_group_offsets(&self, consumer: &str) -> Result<(), Error> {
+        match self.as_named() {
+            Some(named) => named.delete_offsets_file(consumer),
+            None => Ok(()),
+        }
+    }
+
+    /// Saves the offset index of a named stream, which could not be rebuilt from a trimmed log alone.
+    pub(super) fn before_trim(&self) {
+        if let Some(named) = self.as_named() {
+            named.save_offset_index();
+        }
+    }
+
+    /// Aborts any rewrite for a pin, which could otherwise delay the stream's removal for hours.
+    pub(super) fn before_end(&self) {
+        if let Some(state) = self.named_state() {
+            state.abort_pins("the stream is removed");
+        }
+    }
+
+    /// Tells the crash loop guard that the shutdown is orderly.
+    pub(super) fn before_close(&self) {
+        if let Some(state) = self.named_state() {
+            state.crash_guard.close();
+        }
+    }
+}
