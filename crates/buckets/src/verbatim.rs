@@ -3,7 +3,6 @@
 //! `object_store` rejects a whole listing page if one key is not a normalized path, and a whole object if one header is
 //! not ASCII. The middleware removes those from the response, and passes the originals in response extensions.
 
-use std::hash::{BuildHasher, RandomState};
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -17,7 +16,7 @@ use crate::object_headers::ObjectHeaders;
 
 /// The `Via` header on all requests of this process. The S3 endpoint uses it to detect request loops.
 pub static VIA_HEADER: LazyLock<String> =
-    LazyLock::new(|| format!("1.1 loghold-{:016x}", RandomState::new().hash_one(())));
+    LazyLock::new(|| format!("1.1 loghold-{:016x}", getrandom::u64().expect("Linux provides random bytes")));
 
 /// As a request extension, asks for all entries of a listing page. As a response extension, contains them.
 #[derive(Clone, Debug, Default)]

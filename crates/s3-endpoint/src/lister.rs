@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
-use std::hash::{BuildHasher, RandomState};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -104,7 +103,7 @@ impl<W: Walk> Paginator<W> {
             buffer.entries.drain(..query.max_keys.min(buffer.entries.len())).collect();
         let last = lines.last().map(|line| line.key.clone());
         let token = (!buffer.entries.is_empty())
-            .then(|| format!("{TOKEN_PREFIX}{:x}", RandomState::new().hash_one(())));
+            .then(|| format!("{TOKEN_PREFIX}{:x}", getrandom::u64().expect("Linux provides random bytes")));
         if token.is_some()
             && !query.resumes_by_key
             && let Some(after) = last.clone()

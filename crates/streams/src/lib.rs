@@ -45,7 +45,9 @@ pub use crate::node::standby::{OwnerStatus, Standby, StartRole};
 pub use crate::stream::erased::ErasedRecords;
 pub use catalog::{Catalog, CatalogBucket, Namespace, OpenTable, path_in};
 pub use condition::{Condition, ConditionKind};
-pub use error::{Completion, Error};
+pub use error::{
+    AmbiguousId, Completion, Context, Error, Limit, NoStream, NotOwner, Superseded, Unconsumed, WrongLog,
+};
 pub use log::append::{Append, Appended, BodyFormat, RECORDS_MAX};
 pub use log::index_entry::{IndexEntry, PARTITIONS_MAX};
 pub use log::leader_epochs::LeaderEpochs;
@@ -70,7 +72,7 @@ pub use stream::stats::StreamStats;
 pub use stream::table::StreamInfo;
 pub use stream::topic::Topic;
 pub use stream::{NamedStream, Stream, StreamSettings};
-pub use task::Task;
+pub use task::{Task, blocking};
 pub use write::consumers::{
     Commit, CommitGroup, Committed, CreateConsumer, RemoveConsumer, RemoveGroup, StoreMembers,
 };

@@ -16,7 +16,7 @@ use crate::operations::lease::{AcquiredLease, LeaseReport};
 use crate::operations::operation::Operation;
 use crate::operations::selection::{FileReport, generate_lease_name, sanitize_owner};
 use crate::process::exit::{CommandError, CommandResult, Exit};
-use crate::process::runtime::{current_thread_runtime, in_thread};
+use crate::process::runtime::current_thread_runtime;
 use crate::process::stop_signal::{Signals, exit_for_signal};
 use crate::terminal::notes::{Notes, WarningDeduplicator};
 use data_manager::Hold;
@@ -101,13 +101,13 @@ where
     loop {
         let context = context.clone();
         let operation = operation.clone();
-        let attempt = in_thread("a thread", move || {
+        let attempt = streams::blocking(move || {
             let access = context.access(open)?;
             let report = access.run(&operation);
             access.close();
             report
         });
-        match attempt.await? {
+        match attempt.await {
             Err(failure) if failure.exit == Exit::Locked && clock.monotonic() < deadline => {
                 if let Ok(signal) = timeout(LOCK_RETRY_DELAY, signal()).await {
                     return Err(CommandError::new(

@@ -7,7 +7,7 @@ use crate::health::fleet_view::{FLEET_WIDE_CODES, FleetObservation, FleetViewGua
 use crate::operations::get::is_in_bucket;
 use crate::operations::operation::{Operation, OperationContext, RowSink};
 use crate::process::exit::{CommandResult, Exit};
-use crate::process::runtime::{current_thread_runtime, in_thread, run_until_stopped};
+use crate::process::runtime::{current_thread_runtime, run_until_stopped};
 use crate::process::store_dir::ensure_store_exists;
 use crate::terminal::notes::WarningDeduplicator;
 use crate::terminal::output::OutputWriter;
@@ -72,9 +72,10 @@ async fn run_worker(
         let step_hold = hold.clone();
         let step_health = health.clone();
         let step;
-        (step, worker) =
-            in_thread("the worker", move || (worker.turn(condition_codes(&step_hold, &step_health)), worker))
-                .await?;
+        (step, worker) = streams::blocking(move || {
+            CommandResult::Ok((worker.turn(condition_codes(&step_hold, &step_health)), worker))
+        })
+        .await?;
         health.fleet.publish(FleetObservation {
             outlook: worker.outlook().cloned(),
             newest_plan: worker.newest_plan().cloned(),

@@ -157,13 +157,13 @@ impl From<streams::Error> for CommandError {
             Stream::Tables(error) => error.clone().into(),
             Stream::Invalid(_) | Stream::TooLarge(_) | Stream::PlanUnreadable { .. } => failure(Exit::Usage),
             Stream::NoStream(_) => failure(Exit::NotFound).hint("`loghold streams` lists them"),
-            Stream::NameTaken(_) => failure(Exit::Error)
+            Stream::NameTaken { .. } => failure(Exit::Error)
                 .hint("tables ignore upper and lower case, and have _ for . and -: choose a name that differs in more"),
             Stream::TooManyStreams(_) => {
                 failure(Exit::Error).hint("remove one with `loghold stream rm`, or raise --streams-max")
             }
-            Stream::Unconfirmed(_) => failure(Exit::Usage).hint("add --yes to do so (`yes=true` over HTTP)"),
-            Stream::DiskFull(_) => failure(Exit::DiskFull).hint("nothing has changed: make room, and try again"),
+            Stream::Unconfirmed { .. } => failure(Exit::Usage).hint("add --yes to do so (`yes=true` over HTTP)"),
+            Stream::DiskFull { .. } => failure(Exit::DiskFull).hint("nothing has changed: make room, and try again"),
             Stream::Superseded(_) => failure(Exit::Error).hint("start the daemon once with --take-over, which sets that stream aside"),
             Stream::NotOwner(_) => failure(Exit::Locked),
             Stream::NoConsumer(_) | Stream::NoDataset(_) => failure(Exit::NotFound),
@@ -176,7 +176,7 @@ impl From<streams::Error> for CommandError {
             Stream::Sealed(_) => failure(Exit::Error).hint(
                 "keep the sealed records, or remove them from the log all the same with --force (`force=true` over HTTP); they stay in the store",
             ),
-            Stream::InternalConsumer(_) | Stream::Cancelled(_) | Stream::WrongLog(_) | Stream::Unavailable(_) | Stream::Io(_) | Stream::KeyReused | Stream::OutOfSequence { .. } | Stream::StaleEpoch(_) | Stream::Interrupted => failure(Exit::Error),
+            Stream::InternalConsumer(_) | Stream::PinRolledBack { .. } | Stream::WrongLog(_) | Stream::Unavailable(_) | Stream::Io(_) | Stream::DataDir(_) | Stream::KeyReused | Stream::OutOfSequence { .. } | Stream::StaleEpoch(_) | Stream::Interrupted => failure(Exit::Error),
         }
     }
 }

@@ -56,15 +56,6 @@ pub(crate) fn run_until_stopped(
     result
 }
 
-/// Runs `work` on tokio's blocking pool. `name` identifies the work in the error if it panics.
-pub(crate) async fn in_thread<T: Send + 'static>(
-    name: &str,
-    work: impl FnOnce() -> T + Send + 'static,
-) -> CommandResult<T> {
-    let join_error = |error| CommandError::new(Exit::Error, format!("{name} has ended: {error}"));
-    tokio::task::spawn_blocking(work).await.map_err(join_error)
-}
-
 /// Spawns a detached thread.
 pub(crate) fn spawn_detached(name: &str, work: impl FnOnce() + Send + 'static) -> CommandResult<()> {
     let thread = thread::Builder::new().name(name.to_owned()).spawn(work);

@@ -450,7 +450,7 @@ impl State {
         if let Some(bucket) = unreachable
             && locked(&bucket.last_search).stores.is_none()
         {
-            return Error::Unavailable(format!(
+            return Error::unavailable(format!(
                 "the bucket {} does not answer, so it is not known whether it has a dataset {name}",
                 bucket.name
             ));

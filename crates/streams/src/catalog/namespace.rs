@@ -10,8 +10,9 @@ use sealer::{Dataset, IcebergManifests, IcebergTable, Objects, Store, TableFile}
 use tokio::sync::{Mutex as AsyncMutex, Semaphore};
 
 use crate::catalog::sealed::SealedDataset;
-use crate::error::{Error, blocking};
+use crate::error::Error;
 use crate::output::Output;
+use crate::task::blocking;
 
 /// How many Parquet footers are read in the first batch. Queries can use the footers after each batch.
 const FIRST_FOOTER_BATCH: usize = 256;
@@ -246,7 +247,7 @@ impl TableMetadataCache {
                 let indexes = indexes.to_vec();
                 blocking(move || {
                     let (table, dataset) = &*shared;
-                    Ok(dataset.footers(table, &store, &indexes)?)
+                    Ok::<_, Error>(dataset.footers(table, &store, &indexes)?)
                 })
             });
             for footers in try_join_all(readers).await? {

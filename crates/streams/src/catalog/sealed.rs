@@ -8,8 +8,9 @@ use host::{Clock, locked};
 use sealer::{Dataset, SealedTables, Store};
 use tokio::sync::Mutex as AsyncMutex;
 
-use crate::error::{Error, blocking};
+use crate::error::Error;
 use crate::file_check::FileCheck;
+use crate::task::blocking;
 
 /// How long a load waits for the store before it falls back to the cached tables.
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(3);

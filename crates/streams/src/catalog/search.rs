@@ -8,7 +8,7 @@ use object_store::path::Path;
 use object_store::{Error, ObjectStore, ObjectStoreExt};
 use sealer::{Manifest, Store};
 
-use crate::error::blocking;
+use crate::task::blocking;
 
 /// How deep a store may be in a bucket, counted in folders below the root.
 const DEPTH_MAX: usize = 3;

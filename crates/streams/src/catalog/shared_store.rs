@@ -13,11 +13,12 @@ use tokio::time::timeout;
 
 use crate::catalog::namespace::{Contents, Namespace};
 use crate::catalog::sealed::SealedDataset;
-use crate::error::{Error, blocking};
+use crate::error::Error;
 use crate::metadata::name::table_of;
 use crate::metadata::ownership::{Owner, namespaces};
 use crate::node::Node;
 use crate::registry::Streams;
+use crate::task::blocking;
 
 /// How long a cached listing or owner stays fresh.
 const CACHE_TTL: Duration = Duration::from_secs(1);
@@ -104,7 +105,7 @@ impl SharedStore {
         });
         let result = timeout(STORE_TIMEOUT, lookup)
             .await
-            .unwrap_or_else(|_| Err(Error::Unavailable("the store does not answer".to_owned())));
+            .unwrap_or_else(|_| Err(Error::unavailable("the store does not answer")));
         let owner = match result {
             Ok(owner) => owner,
             Err(_) if last_owner.is_some() => last_owner,
@@ -222,7 +223,7 @@ impl SharedStore {
             .await
         });
         let refreshed =
-            refresh.await.unwrap_or_else(|_| Err(Error::Unavailable("the store does not answer".to_owned())));
+            refresh.await.unwrap_or_else(|_| Err(Error::unavailable("the store does not answer")));
         if let Some((names, _)) = &*locked(&cache.cached) {
             return Ok(Arc::clone(names));
         }

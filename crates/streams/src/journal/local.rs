@@ -81,7 +81,7 @@ pub(super) fn open_data_file(disk: &Disk, folder: &str, file: &DataFile) -> Resu
     let mut head = vec![0; file.head.0.len()];
     opened.read_exact_at(&mut head, 0)?;
     if head != file.head.0 {
-        return Err(Error::Unavailable(format!("{} was replaced", path.display())));
+        return Err(Error::unavailable(format!("{} was replaced", path.display())));
     }
     Ok(opened)
 }

@@ -428,10 +428,11 @@ impl Drop for Journal {
 }
 
 fn not_committed_error(state: &RoundState, effect: &str) -> Error {
-    Error::Unavailable(format!(
-        "the bucket does not confirm changes, and {effect}: {}",
-        describe_cause(state)
-    ))
+    let message = format!("the bucket does not confirm changes, and {effect}: {}", describe_cause(state));
+    match state.round_error.as_ref().or(state.checkpoint_error.as_ref()) {
+        Some(source) => Error::unavailable_because(message, source.clone()),
+        None => Error::unavailable(message),
+    }
 }
 
 fn describe_cause(state: &RoundState) -> String {

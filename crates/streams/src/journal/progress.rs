@@ -103,7 +103,7 @@ impl RoundState {
             && let Some(error) = reached.skipped.get(table)
         {
             let message = format!("the stream of {table} cannot be copied to the bucket: {error}");
-            return Some(Err(Error::Unavailable(message)));
+            return Some(Err(Error::unavailable_because(message, error.clone())));
         }
         Some(Ok(()))
     }

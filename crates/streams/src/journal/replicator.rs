@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use host::locked;
 
-use crate::error::Error;
+use crate::error::{Error, NoStream, NotOwner};
 use crate::journal::capture::{Capture, ScanDepth};
 use crate::journal::entry_writer::EntryWriter;
 use crate::journal::image::{Image, JournalPosition, scope_of_folder};
@@ -265,11 +265,10 @@ impl Replicator {
     }
 
     fn give_up_ownership(&self) -> Error {
-        self.shared.ownership.give_up(format!(
-            "the journal in {} has records that {} lacks: a restart brings both together",
-            self.shared.store.bucket.url(),
-            self.shared.dir.root().display()
-        ))
+        self.shared.ownership.give_up(NotOwner::BehindJournal {
+            store: self.shared.store.bucket.url().to_owned(),
+            dir: self.shared.dir.root().to_owned(),
+        })
     }
 
     /// Schedules a scan of the parts of the directory that have no open log to announce their changes.
@@ -422,7 +421,7 @@ impl Replicator {
         }
         for table in self.dirty.tables.iter().filter(|table| !logs.contains_key(*table)) {
             if !scan.capture.add_closed(shared, table)? {
-                scan.skipped.insert(table.clone(), Error::NoStream("it is not open".to_owned()));
+                scan.skipped.insert(table.clone(), NoStream::NotOpen.into());
             }
         }
         self.dirty.tables.extend(scan.skipped.keys().cloned());
@@ -500,7 +499,7 @@ impl Replicator {
         }
         // From here on no checkpoint changes the image.
         shared.progress.update(|state| {
-            state.stop_reason = Some(Error::Unavailable("the daemon is stopping".to_owned()));
+            state.stop_reason = Some(Error::unavailable("the daemon is stopping"));
         });
         let checkpoint = self.snapshot();
         LocalPosition { end: checkpoint.position(), is_covered: true }.save(shared.dir.disk())?;

@@ -97,7 +97,7 @@ impl JournalStore {
         match objects.get(&path, OBJECT_BYTES_MAX)? {
             Some(stored) if stored == *bytes => Ok(()),
             Some(_) => Err(self.damage_error(name, "another writer has put it there")),
-            None => Err(Error::Unavailable(format!(
+            None => Err(Error::unavailable(format!(
                 "the store has said that it has {path}, and does not have it"
             ))),
         }

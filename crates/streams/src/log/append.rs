@@ -5,7 +5,7 @@ use rtrans::{AppendKey, Batch, Level, TransId, TypeNo};
 use sealer::Envelope;
 use sha2::{Digest, Sha256};
 
-use crate::error::Error;
+use crate::error::{Error, Limit};
 use crate::log::producers::BatchSequence;
 use crate::log::record_ref::RecordRef;
 
@@ -161,7 +161,7 @@ impl Append {
 }
 
 fn too_many_records() -> Error {
-    Error::TooLarge(format!("an append has {RECORDS_MAX} records at the most"))
+    Limit::AppendRecords(RECORDS_MAX).into()
 }
 
 /// Splits off the first line. The last line needs no line break.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use host::{Clock, locked};
 use rtrans::{Moment, Reader, TransId};
 
-use crate::error::Error;
+use crate::error::{AmbiguousId, Error};
 use crate::log::read::StartPosition;
 use crate::log::record_ref::RecordRef;
 
@@ -119,10 +119,8 @@ pub(crate) fn ensure_unambiguous(
     clock: &Clock,
 ) -> Result<(), Error> {
     if read_at.is_none() && is_foreign {
-        return Err(Error::AmbiguousId(
-            "another log is in the place of the one that this id is of".to_owned(),
-        ));
+        return Err(AmbiguousId::LogReplaced.into());
     }
     let since = read_at.unwrap_or_else(|| Moment::at(clock.wall() - ROLLBACK_WINDOW));
-    log.expect_kept(id, since).map_err(|error| Error::AmbiguousId(error.to_string()))
+    log.expect_kept(id, since).map_err(|error| AmbiguousId::RolledBack(error).into())
 }

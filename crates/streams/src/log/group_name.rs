@@ -6,7 +6,7 @@ use rtrans::Reader;
 use sealer::Envelope;
 use sha2::{Digest, Sha256};
 
-use crate::error::Error;
+use crate::error::{Error, Unconsumed};
 
 /// The prefix that separates a group's consumer from other consumers, such as the sealer.
 const VERBATIM_PREFIX: &str = "kafka.";
@@ -47,10 +47,7 @@ pub fn is_group_consumer(consumer: &str) -> bool {
 pub(crate) fn ensure_not_used_by_kafka(log: &Reader) -> Result<(), Error> {
     let is_produced = log.tail(1).flatten().any(|last| Envelope::is_type(last.type_no));
     if is_produced || log.consumers()?.iter().any(|consumer| is_group_consumer(&consumer.name)) {
-        return Err(Error::Unconsumed(
-            "Kafka's clients use this stream, and some would not notice that its last records are replaced"
-                .to_owned(),
-        ));
+        return Err(Unconsumed::KafkaClients.into());
     }
     Ok(())
 }

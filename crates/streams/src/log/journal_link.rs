@@ -115,7 +115,7 @@ impl StreamLog {
         let Some(gate) = self.replication_gate() else { return Ok(None) };
         match Box::pin(timeout(KEYED_PERMIT_TIMEOUT, Arc::clone(&gate.keyed_permits).acquire_owned())).await {
             Ok(Ok(permit)) => Ok(Some(permit)),
-            _ => Err(Error::Unavailable(format!(
+            _ => Err(Error::unavailable(format!(
                 "{KEYED_IN_FLIGHT_MAX} appends with a key wait for the bucket already"
             ))),
         }

@@ -2,7 +2,7 @@
 
 use rtrans::{Likeness, Place, Reader, TransId};
 
-use crate::error::Error;
+use crate::error::{Error, WrongLog};
 
 /// A client's reference to a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -36,9 +36,7 @@ impl RecordRef {
         match reader.look(place)? {
             Likeness::Same => Ok((Some(place.id), None)),
             Likeness::Until(after) => Ok((after, Some(rtrans::Error::RolledBack { after }))),
-            Likeness::Other => Err(Error::WrongLog(format!(
-                "{place} is a record of another log, or of a copy that was appended to by itself"
-            ))),
+            Likeness::Other => Err(WrongLog::Record(place).into()),
         }
     }
 }

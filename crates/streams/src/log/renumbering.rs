@@ -77,7 +77,7 @@ impl RenumberedLog {
         shift: IdShift,
         first: TransId,
     ) -> Result<RenumberedLog, Error> {
-        let changed = || Error::Unavailable("the table has changed while its records were read".to_owned());
+        let changed = || Error::unavailable("the table has changed while its records were read");
         let mut earlier = earlier.peekable();
         let oldest = earlier.peek().cloned().ok_or_else(changed)??;
         // These records get a timeline older than any they had before. Their leader epoch therefore does not increase,

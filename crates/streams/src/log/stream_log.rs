@@ -12,7 +12,7 @@ use host::{Clock, locked};
 use rtrans::{Batch, KeyedAppend, Level, Log, Reader};
 use tokio::sync::watch;
 
-use crate::error::{Completion, Error, blocking};
+use crate::error::{Completion, Error};
 use crate::log::append::{Append, Appended, BodyFormat};
 use crate::log::append_meter::AppendMeter;
 use crate::log::consumers::ConsumerSessions;
@@ -23,6 +23,7 @@ use crate::log::leader_epochs::{LeaderEpochs, epoch_after};
 use crate::log::location::LogLocation;
 use crate::log::offset_assigner::OffsetAssigner;
 use crate::log::producers::Producers;
+use crate::task::blocking;
 
 #[derive(Debug)]
 pub(crate) struct StreamLog {

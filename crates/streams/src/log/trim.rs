@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use rtrans::{Consumers, Log, Retention, TransId};
 
-use crate::error::Error;
+use crate::error::{Error, Unconsumed};
 
 /// Selects the oldest records to remove. Every limit that is set applies.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -75,7 +75,7 @@ pub fn trim(log: &Log, params: &Trim) -> Result<Trimmed, Error> {
             .collect();
         let message = format!("not all records before {first} were seen by {}", behind.join(", "));
         if !params.force {
-            return Err(Error::Unconsumed(message));
+            return Err(Unconsumed::Consumers(message).into());
         }
         notes.push(message);
     }

@@ -11,7 +11,7 @@ use rtrans::TransId;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::error::Error;
+use crate::error::{Error, NotOwner};
 use crate::log::location::LogLocation;
 use crate::metadata::identity::{IDENTITY, Identity};
 use crate::metadata::name::{folder_with_id, random_id, table_of};
@@ -99,7 +99,7 @@ pub(crate) struct StreamsDir {
 /// Why the metadata of a local stream cannot be loaded.
 #[derive(Clone, Debug)]
 pub(crate) struct MetadataLoadError {
-    pub(crate) reason: String,
+    pub(crate) source: Error,
     /// Whether the file is missing or damaged, so that the store's copy may replace it.
     pub(crate) is_lost: bool,
 }
@@ -119,9 +119,9 @@ impl StreamsDir {
 
     pub(crate) fn open_on(disk: Disk, simulated: Option<SimulatedFolders>) -> Result<StreamsDir, Error> {
         let lock = disk.lock(Path::new("LOCK")).map_err(|error| match error {
-            LockError::Io(error) => error.into(),
+            LockError::Io(error) => Error::from(error),
             held @ LockError::Held { .. } => {
-                Error::NotOwner(format!("{} is served already: {held}", disk.root().display()))
+                NotOwner::DirectoryLocked { dir: disk.root().to_owned(), source: held.into() }.into()
             }
         })?;
         disk.create_dir_all(Path::new(STREAMS))?;
@@ -162,7 +162,10 @@ impl StreamsDir {
         if self.disk.is_in_place().unwrap_or(false) {
             return Ok(());
         }
-        Err(Error::Io(format!("{} is not the directory any more that was opened", self.root().display())))
+        Err(Error::data_dir(format!(
+            "{} is not the directory any more that was opened",
+            self.root().display()
+        )))
     }
 
     pub(crate) fn root(&self) -> &Path {
@@ -236,19 +239,21 @@ impl StreamsDir {
     }
 
     fn metadata_at(&self, path: &Path) -> Result<Option<StreamMetadata>, MetadataLoadError> {
-        let bytes = self
-            .read(path)
-            .map_err(|error| MetadataLoadError { reason: error.to_string(), is_lost: false })?;
+        let bytes =
+            self.read(path).map_err(|error| MetadataLoadError { source: error.into(), is_lost: false })?;
         let Some(bytes) = bytes else { return Ok(None) };
         let full_path = self.root().join(path);
         match StreamMetadata::decode(&bytes) {
             Ok(metadata) => Ok(Some(metadata)),
             Err(MetadataDecodeError::Damaged(reason)) => Err(MetadataLoadError {
-                reason: format!("{} is damaged: {reason}", full_path.display()),
+                source: Error::data_dir(format!("{} is damaged: {reason}", full_path.display())),
                 is_lost: true,
             }),
             Err(MetadataDecodeError::NewerVersion(version)) => Err(MetadataLoadError {
-                reason: format!("{} has version {version}, which a later program wrote", full_path.display()),
+                source: Error::data_dir(format!(
+                    "{} has version {version}, which a later program wrote",
+                    full_path.display()
+                )),
                 is_lost: false,
             }),
         }
@@ -259,7 +264,7 @@ impl StreamsDir {
     fn missing_metadata_error(&self, table: &str) -> Option<MetadataLoadError> {
         let has_records = self.log_location(table, table).open_reader().ok()?.next_id() > TransId::FIRST;
         let reason = format!("{} is missing", self.root().join(stream_path(table, METADATA_FILE)).display());
-        has_records.then_some(MetadataLoadError { reason, is_lost: true })
+        has_records.then_some(MetadataLoadError { source: Error::data_dir(reason), is_lost: true })
     }
 
     /// Creates a stream. Writing the metadata is the commit point: a crash before that leaves a folder without records.
@@ -361,7 +366,7 @@ impl StreamsDir {
         let Some(bytes) = self.read(path)? else { return Ok(None) };
         let damaged = |reason: &str| {
             let advice = "remove that file, and ask again for the erasures that were not finished";
-            Error::Io(format!("{} is damaged: {reason}; {advice}", self.root().join(path).display()))
+            Error::data_dir(format!("{} is damaged: {reason}; {advice}", self.root().join(path).display()))
         };
         let bytes = checksum::strip("", &bytes).map_err(|_| damaged("it does not match its checksum"))?;
         let (ErasuresFile::Keyed { requests } | ErasuresFile::Bare(requests)) =
@@ -438,7 +443,7 @@ impl StreamsDir {
         match self.metadata_at(&folder.join(METADATA_FILE)) {
             Ok(metadata) => Ok(metadata),
             Err(error) if error.is_lost => Ok(None),
-            Err(error) => Err(Error::Io(error.reason)),
+            Err(error) => Err(error.source),
         }
     }
 
@@ -571,9 +576,8 @@ impl StreamsDir {
         table: &str,
     ) -> Result<(StreamMetadata, Vec<T>, LogLocation), Error> {
         let folder = Path::new(DIVERGED).join(table);
-        let metadata =
-            self.metadata_at(&folder.join(METADATA_FILE)).map_err(|error| Error::Io(error.reason))?;
-        let metadata = metadata.ok_or_else(|| Error::Io(format!("it has no {METADATA_FILE}")))?;
+        let metadata = self.metadata_at(&folder.join(METADATA_FILE)).map_err(|error| error.source)?;
+        let metadata = metadata.ok_or_else(|| Error::data_dir(format!("it has no {METADATA_FILE}")))?;
         let erasures = self.read_erasures(&folder.join(ERASURES))?.unwrap_or_default();
         Ok((metadata, erasures, self.log_location_at(&folder.join(LOG), table)))
     }

@@ -81,10 +81,10 @@ impl Identity {
         if let Ok(Version { version }) = serde_json::from_slice(&bytes)
             && !(1..=VERSION).contains(&version)
         {
-            return Err(Error::Io(format!("{dir} has version {version}, which a later program wrote")));
+            return Err(Error::data_dir(format!("{dir} has version {version}, which a later program wrote")));
         }
         match serde_json::from_slice(&bytes) {
-            Ok(Identity { backup: Some(BackupState::Unfinished), .. }) => Err(Error::Io(format!(
+            Ok(Identity { backup: Some(BackupState::Unfinished), .. }) => Err(Error::data_dir(format!(
                 "{dir} is a backup that was not finished: remove it, and make another"
             ))),
             Ok(identity) => Ok(Some(Identity { version: VERSION, ..identity })),

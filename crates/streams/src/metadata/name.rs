@@ -1,7 +1,5 @@
 //! Validates the names of streams and namespaces, and derives the names of tables and their folders.
 
-use std::hash::{BuildHasher, RandomState};
-
 use crate::error::Error;
 
 /// The name of the consumer that seals a stream.
@@ -46,7 +44,7 @@ pub(crate) fn table_of_folder(folder: &str) -> Option<&str> {
 
 /// Returns 64 random bits in hexadecimal.
 pub(crate) fn random_id() -> String {
-    format!("{:016x}", RandomState::new().hash_one(0))
+    format!("{:016x}", getrandom::u64().expect("Linux provides random bytes"))
 }
 
 /// Validates a stream name. The rules are those for Kafka topics.

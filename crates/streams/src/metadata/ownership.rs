@@ -10,7 +10,7 @@ use chunk_store::Store;
 use host::locked;
 use serde::{Deserialize, Serialize};
 
-use crate::error::Error;
+use crate::error::{Error, NotOwner};
 use crate::metadata::dir::StreamsDir;
 use crate::metadata::identity::{ClaimedNamespace, Identity};
 use crate::metadata::name::random_id;
@@ -137,7 +137,7 @@ pub(crate) struct Ownership {
     /// Set once this process's claim is written.
     written: OnceLock<WrittenClaim>,
     /// Set once this process is fenced or has given up ownership, with the error message.
-    fenced_by: OnceLock<String>,
+    fenced_by: OnceLock<NotOwner>,
 }
 
 #[derive(Clone, Debug)]
@@ -247,9 +247,7 @@ impl Ownership {
             let bytes = serde_json::to_vec(&claim).unwrap_or_default();
             self.store.place().put_new(&claim_path(&self.namespace, number), bytes.into())?;
             let Some(stored) = read_claim(&self.store, &self.namespace, number)? else {
-                return Err(Error::Unavailable(
-                    "another daemon claims the namespace at the same time".to_owned(),
-                ));
+                return Err(Error::unavailable("another daemon claims the namespace at the same time"));
             };
             if stored.owner != claim.owner {
                 return Err(self.mark_fenced(&stored));
@@ -276,17 +274,17 @@ impl Ownership {
         } else {
             "the daemon of"
         };
-        self.give_up(not_owner_message(&self.namespace, &self.store, owner, &successor.place))
+        self.give_up(fenced(&self.namespace, &self.store, format!("{owner} {}", successor.place)))
     }
 
     /// Fences this process, so that all further changes fail. The first reason stays.
-    pub(crate) fn give_up(&self, reason: String) -> Error {
+    pub(crate) fn give_up(&self, reason: NotOwner) -> Error {
         Error::NotOwner(self.fenced_by.get_or_init(|| reason).clone())
     }
 }
 
-pub(crate) fn not_owner_message(namespace: &str, store: &Store, owner: &str, location: &str) -> String {
-    format!("the namespace {namespace} of {} belongs to {owner} {location}", store.url())
+pub(crate) fn fenced(namespace: &str, store: &Store, owner: String) -> NotOwner {
+    NotOwner::Fenced { namespace: namespace.to_owned(), store: store.url().to_owned(), owner }
 }
 
 /// Returns the number of the last claim of a namespace, or 0.

@@ -64,7 +64,7 @@ impl MetadataStore {
             let name = self.object_name(table, number);
             stored.version = stored.version.max(number);
             let Some(bytes) = self.store.place().get(&name, METADATA_BYTES_MAX)? else {
-                return Err(Error::Unavailable(format!("{name} was replaced while it was read")));
+                return Err(Error::unavailable(format!("{name} was replaced while it was read")));
             };
             match StreamMetadata::decode(&bytes) {
                 Ok(metadata) if table_of(&metadata.name) == table => {

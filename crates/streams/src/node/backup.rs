@@ -12,7 +12,7 @@ use rtrans::{Reader, TransId};
 use sealer::copy_table;
 use serde_json::Value;
 
-use crate::error::Error;
+use crate::error::{Error, Superseded};
 use crate::journal::is_reconciled;
 use crate::journal::remote_files::RemoteFiles;
 use crate::log::location::LogLocation;
@@ -99,13 +99,13 @@ pub fn back_up(
     for (table, metadata) in local_streams {
         // One damaged stream must not prevent the backup of the others.
         if let Err(error) = metadata {
-            report(skipped_report(&table, &error.reason));
+            report(skipped_report(&table, &error.source.to_string()));
             continue;
         }
         match job.copy_stream(&table) {
             Ok(Some(copied)) => report(copied),
             Ok(None) => {}
-            Err(Error::Superseded(reason)) => report(skipped_report(&table, &reason)),
+            Err(Error::Superseded(reason)) => report(skipped_report(&table, &reason.to_string())),
             Err(error) => return Err(error),
         }
     }
@@ -193,7 +193,7 @@ impl BackupJob {
     /// Copies one stream, with retries. Returns `None` if the stream has been removed meanwhile.
     fn copy_stream(&self, table: &str) -> Result<Option<BackupReport>, Error> {
         let mut last_error =
-            Error::Unavailable(format!("the log of {table} is trimmed faster than its table can be copied"));
+            Error::unavailable(format!("the log of {table} is trimmed faster than its table can be copied"));
         for _ in 0..ATTEMPTS_MAX {
             let Some(before) = self.merged_metadata(table)? else { return Ok(None) };
             let attempt = self.try_copy_stream(table, &before);
@@ -226,16 +226,13 @@ impl BackupJob {
 
     /// Returns a stream's local metadata, merged with the store's if the backup includes tables.
     fn merged_metadata(&self, table: &str) -> Result<Option<StreamMetadata>, Error> {
-        let Some(local) = self.from.metadata(table).map_err(|error| Error::Io(error.reason))? else {
+        let Some(local) = self.from.metadata(table).map_err(|error| error.source)? else {
             return Ok(None);
         };
         let Some(stores) = &self.tables else { return Ok(Some(local)) };
         match local.merge(stores.source.read(table)?.metadata.as_ref()) {
             Some(merged) => Ok(Some(merged)),
-            None => Err(Error::Superseded(format!(
-                "the stream {} of this directory was removed from its store",
-                local.name
-            ))),
+            None => Err(Superseded::Backup(local.name).into()),
         }
     }
 
@@ -259,7 +256,7 @@ impl BackupJob {
 
         self.to.clear(table)?;
         if self.from.replacement_erasures::<Value>(table)?.is_some() {
-            return Err(Error::Unavailable(format!("the log of {table} has not joined its table yet")));
+            return Err(Error::unavailable(format!("the log of {table} has not joined its table yet")));
         }
         self.to.save_erasures(table, &self.from.erasures::<Value>(table)?)?;
         let location = self.to.log_location(table, table);
@@ -309,7 +306,7 @@ fn fetch_remote_files(location: &LogLocation, source: &MetadataStore, table: &st
     let log = location.open_writer(&Clock::system())?;
     log.fetch_from(RemoteFiles::load(&source.store, &source.namespace)?.fetcher_for(table))?;
     // A concurrent checkpoint may have moved the files, so a failure is worth a retry.
-    log.fetch_all().map_err(|error| Error::Unavailable(error.to_string()))?;
+    log.fetch_all().map_err(|error| Error::unavailable_because(error.to_string(), error))?;
     Ok(log.close()?)
 }
 

@@ -14,7 +14,7 @@ use chunk_store::Store;
 use host::{Clock, Disk, locked};
 use url::Url;
 
-use crate::error::Error;
+use crate::error::{Error, NotOwner};
 use crate::journal::{Journal, JournalSettings};
 use crate::metadata::defaults::StreamDefaults;
 use crate::metadata::dir::StreamsDir;
@@ -163,11 +163,9 @@ impl NodeConfig {
         let path = self.dir.display();
         let is_backup = identity.backup.is_some();
         if is_backup && claimed.store.is_some() && self.if_claimed == IfClaimed::Fail {
-            let message = format!(
-                "{path} is a backup, and its daemon may still have the namespace {}",
-                claimed.namespace
+            return Err(
+                NotOwner::Backup { dir: self.dir.clone(), namespace: claimed.namespace.clone() }.into()
             );
-            return Err(Error::NotOwner(message));
         }
         if claimed.store.as_deref() == store_url && claimed.namespace == self.namespace {
             return Ok(Some(claimed.number));
@@ -230,7 +228,7 @@ impl Node {
     /// Reserves disk space for an append. On a nearly full disk, this applies backpressure with a retryable error.
     pub(crate) fn reserve_disk_space(&self, bytes: usize) -> Result<(), Error> {
         if !self.disk_space.try_reserve(bytes) {
-            return Err(Error::Unavailable(self.disk_full_message()));
+            return Err(Error::unavailable(self.disk_full_message()));
         }
         Ok(())
     }

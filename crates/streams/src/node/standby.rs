@@ -141,12 +141,8 @@ impl Standby {
 
     /// Returns the startup error for a server that can neither stand by nor take over.
     pub fn not_owner_error(&self) -> Error {
-        Error::NotOwner(ownership::not_owner_message(
-            &self.config.namespace,
-            &self.config.store,
-            "the daemon of",
-            &self.owner.location,
-        ))
+        let owner = format!("the daemon of {}", self.owner.location);
+        ownership::fenced(&self.config.namespace, &self.config.store, owner).into()
     }
 
     /// Deletes the records in the standby's directory, which erasures would not reach. Returns whether there were any.

@@ -46,7 +46,7 @@ impl TableCacheHandle {
     pub(crate) fn evict(&self, folder: &str, age_max: Duration) -> Result<(), Error> {
         let cache = locked(&self.cache).clone();
         let Some(cache) = cache else {
-            return Err(Error::Unavailable("the cache is not open yet".to_owned()));
+            return Err(Error::unavailable("the cache is not open yet"));
         };
         Ok(cache.evict(&format!("{}/{folder}", self.namespace), age_max)?)
     }

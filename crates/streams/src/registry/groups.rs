@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use host::locked;
 
-use crate::error::Error;
+use crate::error::{Error, Limit};
 use crate::log::group_name::{consumer_for_group, group_for_consumer};
 use crate::metadata::dir::{ChangeScope, StreamsDir};
 use crate::registry::Streams;
@@ -58,9 +58,7 @@ impl Streams {
         let mut idle = locked(&self.0.groups.idle_ms);
         if !idle.contains_key(group) {
             if idle.len() >= GROUPS_MAX {
-                return Err(Error::TooLarge(format!(
-                    "there are {GROUPS_MAX} groups, and the daemon makes no more"
-                )));
+                return Err(Limit::Groups(GROUPS_MAX).into());
             }
             idle.insert(group.to_owned(), 0);
             if let Err(error) = node.dir.save_groups(&idle) {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use host::locked;
 use tokio::sync::OwnedMutexGuard;
 
-use crate::error::{Error, blocking};
+use crate::error::Error;
 use crate::metadata::StreamMetadata;
 use crate::metadata::name::table_of;
 use crate::metadata::settings::Setting;
@@ -16,6 +16,7 @@ use crate::node::Node;
 use crate::registry::{StreamKey, Streams, TABLE_LOCK_STRIPES, UnreadableStream};
 use crate::stream::named::NamedState;
 use crate::stream::{NamedStream, Stream};
+use crate::task::blocking;
 
 impl Streams {
     /// Constructs a named stream and adds it to the journal. The stream is not registered yet.
@@ -64,15 +65,13 @@ impl Streams {
             if existing.name() == name {
                 return Ok(());
             }
-            // The message omits the other stream's name, which the caller may not be authorized to see.
-            let message = format!("the stream {name} would have the table {table}, which another stream has");
-            return Err(Error::NameTaken(message));
+            return Err(Error::NameTaken { stream: name.to_owned(), table });
         }
         {
             let mut state = locked(&self.0.state);
             let streams_max = node.defaults().streams_max;
             if state.pending_removals.contains(&table) {
-                return Err(Error::Unavailable(format!(
+                return Err(Error::unavailable(format!(
                     "the stream {name} was removed, and its store still has files of it"
                 )));
             }
@@ -122,7 +121,7 @@ impl Streams {
                 // Whether the removal was committed is unknown until the next start.
                 locked(&streams.0.state)
                     .unreadable
-                    .insert(table, UnreadableStream { reason: error.to_string(), lacks_metadata: false });
+                    .insert(table, UnreadableStream { error: error.clone(), lacks_metadata: false });
                 return Err(error);
             }
             locked(&streams.0.state).pending_removals.insert(table.clone());
@@ -177,7 +176,7 @@ fn write_tombstone(
 ) -> Result<(), Error> {
     let write = || match node.metadata_store.write(tombstone, previous)? {
         Some(_) => Ok(()),
-        None => Err(Error::Unavailable(format!("the card of {table} has changed"))),
+        None => Err(Error::unavailable(format!("the card of {table} has changed"))),
     };
     match write() {
         Err(_) if node.disk_space.is_full() => {

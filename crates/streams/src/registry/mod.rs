@@ -19,7 +19,7 @@ use tokio::runtime::Handle;
 use tokio::sync::Mutex as AsyncMutex;
 
 use crate::condition::{Condition, ConditionKind};
-use crate::error::Error;
+use crate::error::{Error, NoStream};
 use crate::log::idempotency::DedupPools;
 use crate::log::location::LogLocation;
 use crate::log::retention::LogRetention;
@@ -110,7 +110,7 @@ struct RegistryEntry {
 
 #[derive(Clone, Debug)]
 struct UnreadableStream {
-    reason: String,
+    error: Error,
     /// Whether the local metadata is lost, so that the store's copy may replace it.
     lacks_metadata: bool,
 }
@@ -253,7 +253,7 @@ impl Streams {
         ensure_stream_name(name)?;
         match self.by_table(&table_of(name))? {
             Some(stream) if stream.name() == name => Ok(stream),
-            _ => Err(Error::NoStream(format!("there is no stream {name}"))),
+            _ => Err(NoStream::Unknown(name.to_owned()).into()),
         }
     }
 
@@ -265,7 +265,7 @@ impl Streams {
             return Ok(entry.stream.as_named());
         }
         if let Some(unreadable) = state.unreadable.get(table) {
-            return Err(Error::Io(unreadable.reason.clone()));
+            return Err(unreadable.error.clone());
         }
         Ok(None)
     }
@@ -342,9 +342,7 @@ impl Streams {
     }
 
     pub(crate) fn node(&self) -> Result<&Arc<Node>, Error> {
-        let no_node =
-            || Error::NoStream("this daemon has no named streams: `loghold serve DIR` has them".to_owned());
-        self.0.node.get().ok_or_else(no_node)
+        self.0.node.get().ok_or(NoStream::NoNode.into())
     }
 
     /// Returns the free space on the disk of the named streams, as of the last check.
@@ -411,8 +409,8 @@ impl Streams {
             ];
         }
         let mut conditions = Vec::new();
-        for (table, UnreadableStream { reason, .. }) in &state.unreadable {
-            let message = format!("the stream of {table} cannot be opened: {reason}");
+        for (table, UnreadableStream { error, .. }) in &state.unreadable {
+            let message = format!("the stream of {table} cannot be opened: {error}");
             conditions.push(ConditionKind::StreamUnreadable.with_message(message));
         }
         drop(state);

@@ -8,9 +8,10 @@ use host::locked;
 use sealer::Objects;
 use tokio::time::sleep;
 
-use crate::error::{Error, blocking};
+use crate::error::Error;
 use crate::registry::startup::metadata_from_store;
 use crate::registry::{Registry, Streams, UnreadableStream};
+use crate::task::blocking;
 
 /// How often the free disk space is checked.
 const DISK_CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -201,7 +202,7 @@ impl Streams {
                     "the store has its table, and the directory {} has no log of it{TAKE_OVER_HINT}",
                     node.config.dir.display()
                 );
-                let unreadable = UnreadableStream { reason, lacks_metadata: false };
+                let unreadable = UnreadableStream { error: Error::data_dir(reason), lacks_metadata: false };
                 locked(&self.0.state).unreadable.insert(table.to_owned(), unreadable);
                 Ok(())
             }

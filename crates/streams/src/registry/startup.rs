@@ -9,7 +9,7 @@ use chunk_store::{ManifestChain, Origin};
 use host::locked;
 use rtrans::TransId;
 
-use crate::error::Error;
+use crate::error::{Error, Superseded};
 use crate::journal::Journal;
 use crate::metadata::StreamMetadata;
 use crate::metadata::defaults::StreamDefaults;
@@ -111,7 +111,7 @@ impl Streams {
             match metadata {
                 Ok(metadata) => streams.push(self.new_named_stream(metadata, node)),
                 Err(error) => {
-                    let unreadable = UnreadableStream { reason: error.reason, lacks_metadata: error.is_lost };
+                    let unreadable = UnreadableStream { error: error.source, lacks_metadata: error.is_lost };
                     locked(&self.0.state).unreadable.insert(table, unreadable);
                 }
             }
@@ -214,7 +214,7 @@ impl Streams {
 fn merge_diverged_log(node: &Node, table: &str, streams: &[NamedStream]) -> Result<(), Error> {
     let result = match streams.iter().find(|stream| table_of(stream.name()) == table) {
         Some(stream) => stream.unless_removed(NamedStream::recover_diverged_log),
-        None => Err(Error::Superseded("it was removed after this directory was copied".to_owned())),
+        None => Err(Superseded::DivergedLog.into()),
     };
     match result {
         Ok(()) => node.dir.remove_diverged(table),

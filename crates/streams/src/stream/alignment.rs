@@ -75,7 +75,7 @@ impl NamedStream {
         if self.state.alignment.may_renumber.load(Ordering::Relaxed) {
             let reason =
                 "after an upgrade or a restore, its store has to say once which numbers its records have";
-            return Err(Error::Unavailable(format!(
+            return Err(Error::unavailable(format!(
                 "the stream {} waits for its store: {reason}",
                 self.name()
             )));

@@ -12,7 +12,7 @@ use rtrans::{AppendKey, Batch, Likeness, Reader, RecordRef, TransId, TypeNo};
 use sealer::Stamp;
 use sha2::{Digest, Sha256};
 
-use crate::error::Error;
+use crate::error::{Error, Superseded};
 use crate::log::index_entry::IndexEntry;
 use crate::metadata::name::SEALER;
 use crate::stream::NamedStream;
@@ -25,11 +25,10 @@ impl NamedStream {
         let state = &self.state;
         let (metadata, erasures, location) = state.node.dir.open_diverged::<ErasureRequest>(&state.table)?;
         state.merge_with_store()?;
-        let removed = || Error::Superseded("it was removed after this directory was copied".to_owned());
         let merged = metadata
             .merge(Some(&state.metadata()))
             .filter(|merged| merged.id == state.metadata().id)
-            .ok_or_else(removed)?;
+            .ok_or(Superseded::DivergedLog)?;
         state.update_metadata(|current, _| *current = merged)?;
         let old = location.open_reader()?;
         let log = self.log().writer()?;

@@ -12,13 +12,14 @@ use quantity::counted;
 use rtrans::{Likeness, Log, Place, TransId};
 use sealer::Keeper;
 
-use crate::error::{Error, blocking};
+use crate::error::{Error, Limit, WrongLog};
 use crate::log::group_name::is_group_consumer;
 use crate::log::trim::{Trim, trim};
 use crate::output::NextStep;
 use crate::panic_guard::catch_panic;
 use crate::stream::NamedStream;
 use crate::stream::erasure_requests::ErasureRequest;
+use crate::task::blocking;
 
 /// The maximum number of records that may await erasure from one table.
 pub const ERASED_MAX: usize = 1_000_000;
@@ -78,16 +79,18 @@ impl NamedStream {
         let mut request = ErasureRequest::new(records);
         request.bind_to_log(log.reader());
         state.erasures.update(|pending| {
-            if pending.iter().chain([&request]).map(|request| request.records.len()).sum::<usize>() > ERASED_MAX {
-                return Err(Error::Unavailable(format!(
+            if pending.iter().chain([&request]).map(|request| request.records.len()).sum::<usize>()
+                > ERASED_MAX
+            {
+                return Err(Error::unavailable(format!(
                     "{} wait to be erased already",
                     counted(ERASED_MAX, "record")
                 )));
             }
-            if pending.iter().chain([&request]).flat_map(ErasureRequest::record_ids).count() > PENDING_ERASED_MAX {
-                return Err(Error::TooLarge(format!(
-                    "the unfinished erasures of a stream may have {PENDING_ERASED_MAX} records: wait until `loghold stream show` lists none"
-                )));
+            if pending.iter().chain([&request]).flat_map(ErasureRequest::record_ids).count()
+                > PENDING_ERASED_MAX
+            {
+                return Err(Limit::PendingErasures(PENDING_ERASED_MAX).into());
             }
             pending.push(request);
             Ok(())
@@ -103,10 +106,7 @@ impl NamedStream {
         if let Some(place) = as_of
             && (place.id >= log.next_id() || log.reader().look(place)? != Likeness::Same)
         {
-            return Err(Error::WrongLog(format!(
-                "the stream {} has lost records or was replaced since these numbers were chosen, so they may mean other rows now: choose them again",
-                self.name()
-            )));
+            return Err(WrongLog::ChangedSince(self.name().to_owned()).into());
         }
         Ok(())
     }
@@ -321,7 +321,7 @@ impl NamedStream {
         self.record_erased_upto()?;
         output.seal_now()?;
         let erased = output.erase(&records).map_err(|error| match error {
-            sealer::Error::Plan { key, .. } if key == "records" => Error::Unavailable(format!(
+            sealer::Error::Plan { key, .. } if key == "records" => Error::unavailable(format!(
                 "record {last} cannot be sealed yet: does a relay of the log stand still?"
             )),
             error => error.into(),

@@ -180,8 +180,8 @@ impl Erasures {
     /// Fails while erased rows may have reappeared in the table. Does not block.
     pub(super) fn ensure_table_checked(&self) -> Result<(), Error> {
         if self.rows_may_have_reappeared.load(Ordering::SeqCst) {
-            return Err(Error::Unavailable(
-                "records were sealed again, and the erased ones are being taken out".to_owned(),
+            return Err(Error::unavailable(
+                "records were sealed again, and the erased ones are being taken out",
             ));
         }
         Ok(())

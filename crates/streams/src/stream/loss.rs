@@ -9,9 +9,10 @@ use rtrans::{Reader, TransId};
 use sealer::Error::{Damaged, Halted};
 use sealer::{Continuation, Halt, Loss, Mender, abandon_pin, accept_loss, continue_store, skip_lost_numbers};
 
-use crate::error::{Error, blocking};
+use crate::error::Error;
 use crate::metadata::name::SEALER;
 use crate::stream::NamedStream;
+use crate::task::blocking;
 
 /// The data that a stream has lost.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -30,7 +30,7 @@ use host::{Clock, locked};
 use rtrans::{ConsumerStatus, Follow, Log, Metrics, Reader};
 use sealer::Scratch;
 
-use crate::error::Error;
+use crate::error::{Error, NoStream, Unconsumed};
 use crate::log::idempotency::DedupPools;
 use crate::log::location::LogLocation;
 use crate::log::read::ReadSpec;
@@ -198,10 +198,7 @@ impl Stream {
 
     pub(crate) fn ensure_not_compacted(&self) -> Result<(), Error> {
         if self.is_compacted() {
-            return Err(Error::Unconsumed(format!(
-                "the stream {} has the cleanup-policy compact, so applications keep their state in its log",
-                self.name()
-            )));
+            return Err(Unconsumed::CompactedTopic(self.name().to_owned()).into());
         }
         Ok(())
     }
@@ -379,8 +376,7 @@ impl Stream {
         &self,
         work: impl FnOnce(&Stream) -> Result<T, Error>,
     ) -> Result<T, Error> {
-        self.run_step(work)
-            .ok_or_else(|| Error::NoStream(format!("the stream {} was removed", self.name())))?
+        self.run_step(work).ok_or_else(|| NoStream::Removed(self.name().to_owned()))?
     }
 
     pub(crate) fn is_active(&self) -> &AtomicBool {

@@ -12,7 +12,7 @@ use sealer::{
     Upkeep, last_bounds,
 };
 
-use crate::error::Error;
+use crate::error::{Error, Superseded};
 use crate::metadata::StreamMetadata;
 use crate::metadata::name::{RECORDS, SEALER, table_of};
 use crate::metadata::settings::{EffectiveSettings, remember_if_looser, remember_option};
@@ -175,10 +175,7 @@ impl NamedState {
         if self.is_current.get() != Some(&false) {
             return Ok(());
         }
-        Err(Error::Superseded(format!(
-            "the stream {} was removed, and its directory is from before that",
-            self.name
-        )))
+        Err(Superseded::Request(self.name.clone()).into())
     }
 
     /// Merges the local metadata with the store's, unless that was done before. Fails if the stream was superseded.
@@ -215,10 +212,7 @@ impl NamedState {
         }
         self.is_current.get_or_init(|| is_current);
         if !is_current {
-            return Err(Error::Superseded(format!(
-                "the store has a later stream in the place of {}",
-                self.name
-            )));
+            return Err(Superseded::Merge(self.name.clone()).into());
         }
         Ok(cached.insert(stored).clone())
     }
@@ -256,7 +250,7 @@ impl NamedState {
             *cached = None;
             *cached = self.node.metadata_store.write(&metadata, &stored)?;
         }
-        Err(Error::Unavailable(format!("another daemon writes the card of {} too", self.name)))
+        Err(Error::unavailable(format!("another daemon writes the card of {} too", self.name)))
     }
 
     /// Drops the cached copy, so that the next write to the table checks whether the store still has the metadata.
@@ -273,7 +267,7 @@ impl NamedState {
         self.merge_with_store()?;
         self.publish_metadata()?;
         if self.erasures.joining_requests()?.is_some() {
-            return Err(Error::Unavailable(format!("the log of {} has not joined its table yet", self.name)));
+            return Err(Error::unavailable(format!("the log of {} has not joined its table yet", self.name)));
         }
         Ok(())
     }

@@ -15,7 +15,7 @@ use host::locked;
 use rtrans::TransId;
 use serde::{Deserialize, Serialize};
 
-use crate::error::Error;
+use crate::error::{AmbiguousId, Error};
 use crate::log::consumers::ensure_unambiguous;
 use crate::log::group_name::{consumer_for_group, is_group_consumer};
 use crate::log::record_ref::RecordRef;
@@ -148,9 +148,7 @@ impl NamedStream {
             None => offsets.end,
         };
         if offset > end {
-            return Err(Error::AmbiguousId(format!(
-                "the offset {offset} is beyond the end of its partition, or of its epoch, at {end}"
-            )));
+            return Err(AmbiguousId::BeyondEnd { offset, end }.into());
         }
         let next = topic.floor_entry(commit.partition, offset).id();
         // Without a leader epoch, the client may have read this offset before a rollback.

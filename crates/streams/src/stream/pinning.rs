@@ -4,7 +4,7 @@
 use std::sync::{Arc, Mutex};
 
 use host::locked;
-use quantity::show_bytes;
+
 use sealer::{Pin, PinGuard, SealedTables, Shape, abandon_pin};
 
 use crate::error::Error;
@@ -72,12 +72,7 @@ impl NamedStream {
             if let Some(free) = state.node.spare_store_bytes()
                 && free < needed
             {
-                let needed = show_bytes(needed);
-                let free = show_bytes(free);
-                return Err(Error::DiskFull(format!(
-                    "this pin writes the {needed} of {} again, and the disk of the store has {free} to spare",
-                    state.name
-                )));
+                return Err(Error::DiskFull { stream: state.name.clone(), needed, free });
             }
             // Engines have already seen the columns of the unsealed records. Sealing those records first preserves
             // their field ids.
@@ -92,9 +87,7 @@ impl NamedStream {
         self.roll_back_failed_pins(sealed.as_ref().err());
         if !state.metadata().pins().iter().any(|kept| kept.path() == pin.path() && *kept == pin) {
             let reason = locked(&state.pin_control.last_rollback_reason).clone();
-            return Err(Error::Cancelled(format!(
-                "the pin was taken back, and the table is as before: {reason}"
-            )));
+            return Err(Error::PinRolledBack { reason });
         }
         sealed.map_err(|error| match error {
             sealer::Error::Store { what, is_transient } => sealer::Error::Store {

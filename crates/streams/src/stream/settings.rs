@@ -1,6 +1,5 @@
 //! Updates stream settings. A stricter retention that would delete rows requires the user's confirmation.
 
-use quantity::counted;
 use rtrans::TransId;
 use sealer::{Expiry, Upkeep};
 
@@ -50,11 +49,7 @@ impl NamedStream {
         match confirmation {
             Confirmation::DryRun => return Ok(rows),
             Confirmation::Missing if rows > 0 => {
-                let rows = counted(rows, "row");
-                return Err(Error::Unconfirmed(format!(
-                    "that would remove up to {rows} of {} for good",
-                    state.name
-                )));
+                return Err(Error::Unconfirmed { stream: state.name.clone(), rows });
             }
             _ if partitions > 1 => self.save_initial_offset_index()?,
             _ => {}
@@ -73,9 +68,9 @@ impl NamedStream {
         }
         output.wake();
         state.publish_metadata().map_err(|error| {
-            Error::Unavailable(format!(
-                "the settings count here, and the store gets them when it answers: {error}"
-            ))
+            let message =
+                format!("the settings count here, and the store gets them when it answers: {error}");
+            Error::unavailable_because(message, error)
         })?;
         Ok(rows)
     }

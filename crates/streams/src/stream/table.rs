@@ -6,12 +6,13 @@ use std::time::Duration;
 use host::locked;
 use sealer::{Dataset, Manifest, NewestRows};
 
-use crate::error::{Error, blocking};
+use crate::error::Error;
 use crate::log::trim::Trim;
 use crate::metadata::ownership::IfClaimed;
 use crate::metadata::settings::EffectiveSettings;
 use crate::output::{NextStep, Output};
 use crate::stream::NamedStream;
+use crate::task::blocking;
 
 /// The identity and effective settings of a named stream.
 #[derive(Clone, Debug)]

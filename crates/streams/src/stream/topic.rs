@@ -7,7 +7,7 @@ use host::locked;
 use rtrans::{Reader, TransId};
 use tokio::sync::OwnedMutexGuard;
 
-use crate::error::{Completion, Error, blocking};
+use crate::error::{Completion, Error};
 use crate::log::append::{Append, Appended};
 use crate::log::index_entry::IndexEntry;
 use crate::log::leader_epochs::LeaderEpochs;
@@ -15,6 +15,7 @@ use crate::log::offset_assigner::OffsetAssigner;
 use crate::log::offset_index::{OffsetIndex, derive_entry_before};
 use crate::log::stream_log::OpenLog;
 use crate::metadata::settings::EffectiveSettings;
+use crate::task::blocking;
 
 use crate::stream::NamedStream;
 
@@ -92,7 +93,7 @@ fn into_retryable(error: rtrans::Error) -> Error {
     match error {
         rtrans::Error::Trimmed { .. }
         | rtrans::Error::RolledBack { .. }
-        | rtrans::Error::BeyondEnd { .. } => Error::Unavailable(error.to_string()),
+        | rtrans::Error::BeyondEnd { .. } => Error::unavailable_because(error.to_string(), error),
         error => error.into(),
     }
 }
@@ -255,7 +256,7 @@ impl NamedStream {
                 if let Some(writer) = &writer {
                     writer.sync()?;
                 }
-                Ok(IndexEntry::clone(&stream.topic()?.index.end))
+                Ok::<_, Error>(IndexEntry::clone(&stream.topic()?.index.end))
             });
             let assigner = OffsetAssigner::new(end.await?);
             state.insert(AssignerState { opened: Arc::downgrade(&opened), first_epoch, assigner })

@@ -4,13 +4,14 @@ use std::future::ready;
 
 use futures_util::FutureExt;
 
-use crate::error::{Completion, Error, blocking};
+use crate::error::{Completion, Error};
 use crate::log::group_name::consumer_for_group;
 use crate::log::read::StartPosition;
 use crate::log::record_ref::RecordRef;
 use crate::log::state::LogState;
 use crate::stream::Stream;
 use crate::stream::offsets::{GroupCommitted, GroupPosition, OffsetCommit};
+use crate::task::blocking;
 use crate::write::{Change, WritePermit};
 
 /// Creates a consumer with this name and start position, unless it exists. The response says whether it is new.

@@ -17,12 +17,13 @@ use std::sync::Arc;
 
 use futures_util::FutureExt;
 
-use crate::error::{Completion, Error, blocking};
+use crate::error::{Completion, Error};
 use crate::metadata::dir::ChangeScope;
 use crate::metadata::name::table_of;
 use crate::metadata::settings::Setting;
 use crate::registry::Streams;
 use crate::stream::{NamedStream, Stream};
+use crate::task::blocking;
 
 /// A write operation on a stream, such as an append, a commit or a removal.
 pub trait Change: Send + Sized + 'static {

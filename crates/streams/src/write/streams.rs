@@ -4,7 +4,7 @@ use std::future::ready;
 
 use futures_util::FutureExt;
 
-use crate::error::{Completion, Error};
+use crate::error::{Completion, Error, NoStream};
 use crate::metadata::settings::Setting;
 use crate::stream::Stream;
 use crate::stream::settings::Confirmation;
@@ -102,10 +102,7 @@ impl Change for RemoveById {
         if let Some(stream) = stream
             && stream.to_named()?.info().id != self.0
         {
-            return Err(Error::NoStream(format!(
-                "there is no stream {} with this id: it is another one by now",
-                stream.name()
-            )));
+            return Err(NoStream::Recreated(stream.name().to_owned()).into());
         }
         Ok(())
     }

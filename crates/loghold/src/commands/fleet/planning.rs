@@ -11,7 +11,7 @@ use crate::args::settings::Settings;
 use crate::commands::fleet::open_board;
 use crate::operations::join::open_fleet_store;
 use crate::process::exit::{CommandError, CommandResult, Exit};
-use crate::process::runtime::{current_thread_runtime, in_thread, run_until_stopped};
+use crate::process::runtime::{current_thread_runtime, run_until_stopped};
 use crate::process::stop_signal::Cancellation;
 use crate::terminal::notes::{Notes, WarningDeduplicator};
 use crate::terminal::output::OutputWriter;
@@ -145,7 +145,7 @@ pub(super) fn run(arguments: &RunArguments, settings: &Settings) -> CommandResul
     run_until_stopped(current_thread_runtime()?, Cancellation::default(), async {
         loop {
             let (round, returned) =
-                in_thread("the planner", move || (run_round(&mut planner), planner)).await?;
+                streams::blocking(move || CommandResult::Ok((run_round(&mut planner), planner))).await?;
             planner = returned;
             let problem = match round {
                 Ok((round, lost)) => {

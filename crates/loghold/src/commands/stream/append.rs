@@ -2,7 +2,6 @@
 //! create no duplicates.
 
 use std::cell::Cell;
-use std::hash::{BuildHasher, RandomState};
 use std::io::{self, IsTerminal};
 use std::path::Path;
 use std::time::Duration;
@@ -23,7 +22,7 @@ use crate::commands::stream::client::{ApiClient, RESPONSE_TIMEOUT};
 use crate::commands::stream::inputs::Input;
 use crate::commands::stream::report::StreamDetails;
 use crate::process::exit::{CommandError, CommandResult, Exit};
-use crate::process::runtime::{current_thread_runtime, in_thread, run_until_stopped, spawn_detached};
+use crate::process::runtime::{current_thread_runtime, run_until_stopped, spawn_detached};
 use crate::process::stop_signal::Cancellation;
 use crate::reports::protocol::{Appended, FRAMES};
 use crate::terminal::notes::Notes;
@@ -128,11 +127,13 @@ async fn send_batches(
     let is_unwrapped = inputs.iter().any(Input::is_unwrapped);
     let batches = spawn_reader(inputs, client.notes.clone())?;
     let mut meter = ProgressMeter::new(&client.notes, "appended").with_bar(bytes_total);
-    // The prefix of this run's idempotency keys. `RandomState` is seeded from the OS, so the prefix is unique.
-    let run_id = [0, 1].map(|half| format!("{:016x}", RandomState::new().hash_one(half))).concat();
+    // The random prefix of this run's idempotency keys.
+    let mut run_id = [0; 16];
+    getrandom::fill(&mut run_id).expect("Linux provides random bytes");
+    let run_id = hex::encode(run_id);
     loop {
         let batches = batches.clone();
-        let Some(batch) = in_thread("the reader", move || batches.take()).await?? else {
+        let Some(batch) = streams::blocking(move || batches.take()).await? else {
             report_misfits(client, sent.stream, is_unwrapped).await;
             return Ok(Exit::Done);
         };

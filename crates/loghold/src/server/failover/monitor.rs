@@ -4,7 +4,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use chunk_store::spawn_store_work;
 use streams::{Endpoints, OwnerStatus, Standby, Task};
 use tokio::runtime::Handle;
 use tokio::sync::{Mutex, watch};
@@ -143,7 +142,7 @@ impl FailoverMonitor {
         work: fn(&mut Standby) -> Result<T, streams::Error>,
     ) -> Result<T, streams::Error> {
         let mut standby = Arc::clone(&self.standby).lock_owned().await;
-        spawn_store_work(move || work(&mut standby)).await.unwrap_or(Err(streams::Error::Interrupted))
+        streams::blocking(move || work(&mut standby)).await
     }
 
     async fn poll_bucket(

@@ -2,7 +2,6 @@
 //! mapping from stream errors to Kafka error codes.
 
 use std::collections::HashMap;
-use std::hash::{BuildHasher, RandomState};
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -166,10 +165,10 @@ impl Caller {
     ) -> T {
         let _permit = self.broker.blocking_permits.acquire().await;
         let caller = self.clone();
-        match tokio::task::spawn_blocking(move || work(&caller)).await {
+        match streams::blocking(move || Ok::<T, Error>(work(&caller))).await {
             Ok(output) => output,
-            // Propagate the panic, which closes the connection. The only other cause is a runtime shutdown.
-            Err(error) => std::panic::resume_unwind(error.try_into_panic().unwrap_or_else(|_| Box::new(()))),
+            // The work has panicked, or the runtime is shutting down. Unwinding closes the connection.
+            Err(error) => std::panic::resume_unwind(Box::new(error)),
         }
     }
 }
@@ -194,7 +193,7 @@ pub(super) fn busy_error(busy: budget::PoolExhaustedError) -> KafkaError {
 pub(super) fn to_kafka_error(error: Error) -> KafkaError {
     let code = match &error {
         Error::NoStream(_) => ErrorCode::UnknownTopicOrPartition,
-        Error::Invalid(_) | Error::NameTaken(_) => ErrorCode::InvalidTopic,
+        Error::Invalid(_) | Error::NameTaken { .. } => ErrorCode::InvalidTopic,
         Error::TooManyStreams(_) => ErrorCode::PolicyViolation,
         Error::TooLarge(_) | Error::Log(Log::TooLarge { .. }) => ErrorCode::MessageTooLarge,
         Error::OutOfSequence { .. } => ErrorCode::OutOfOrderSequenceNumber,
@@ -225,5 +224,5 @@ pub(super) fn map_partitions<T, U>(
 
 /// Returns a random id that is unique in practice, even across restarts.
 pub(super) fn random() -> u64 {
-    RandomState::new().hash_one(Clock::system().wall())
+    getrandom::u64().expect("Linux provides random bytes")
 }

@@ -3,7 +3,6 @@
 //! The lowest scheduling priority is not enough: Linux lets a scheduled thread run until the next tick, up to 4 ms
 //! later. Also, once the engines have used up a cgroup CPU quota, the server is throttled too.
 
-use std::hash::{BuildHasher, RandomState};
 use std::ops::Range;
 use std::time::Duration;
 
@@ -32,7 +31,7 @@ pub(super) struct CpuAffinity<'s> {
 pub(super) fn restricted_cores() -> Option<Range<usize>> {
     let allowed = sched_getaffinity(None).ok()?;
     let allowed: Vec<usize> = (0..CpuSet::MAX_CPU).filter(|core| allowed.is_set(*core)).collect();
-    let random = usize::try_from(RandomState::new().hash_one(()) >> 32).unwrap_or(0);
+    let random = usize::try_from(getrandom::u64().expect("Linux provides random bytes") >> 32).unwrap_or(0);
     all_but_one(&allowed, std::thread::available_parallelism().ok()?.get(), random)
 }
 

@@ -10,6 +10,7 @@ use data_manager::options::Limits;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use service::{chunks_of, look};
+use streams::blocking;
 
 use crate::args::lease::{LeaseBreakArguments, LeaseCommand, LeaseRenewArguments};
 use crate::args::{VerifyArguments, WhyArguments};
@@ -34,7 +35,7 @@ use crate::server::http::chunks::coverage;
 use crate::server::http::chunks::coverage::Run;
 use crate::server::http::response::{Created, Json, Problem};
 use crate::server::http::routing::body;
-use crate::server::http::routing::context::{RequestContext, blocking};
+use crate::server::http::routing::context::RequestContext;
 use crate::server::http::routing::headers::ensure_plain_body;
 use crate::server::http::routing::parameters::{
     BlockParam, BlockRangeParam, ChunkIdParam, ChunkStateParam, ConnectionsParam, CursorParam, DatasetParam,

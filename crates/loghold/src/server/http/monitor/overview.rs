@@ -14,7 +14,7 @@ use s3_endpoint::Endpoint;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use streams::Output;
+use streams::{Output, blocking};
 
 use crate::health::ServerComponents;
 use crate::health::condition::HealthCondition;
@@ -30,7 +30,7 @@ use crate::server::chunks::jobs::{JobReport, redact_command_line};
 use crate::server::http::OVERVIEW_INTERVAL;
 use crate::server::http::response::unbounded::unbounded_response;
 use crate::server::http::response::{EVENT_STREAM, Json, Problem};
-use crate::server::http::routing::context::{RequestContext, blocking};
+use crate::server::http::routing::context::RequestContext;
 use crate::server::http::routing::headers::{LAST_EVENT_ID, parse_header};
 use crate::server::http::routing::parameters::{BoolParam, NoParams, is_on};
 use crate::server::http::state::events::{EventId, encode_event};
@@ -228,7 +228,9 @@ pub(crate) fn events(call: &RequestContext, params: EventsParams) -> Result<Resp
             let encode = {
                 let api = Arc::clone(&api);
                 let permissions = Arc::clone(&permissions);
-                move || Ok(encode_event("", "overview", &authorized_overview(&api, &permissions)))
+                move || {
+                    Ok::<_, Problem>(encode_event("", "overview", &authorized_overview(&api, &permissions)))
+                }
             };
             let text = blocking(encode).await.ok()?;
             Some((Ok::<_, Infallible>(text), (api, permissions, permit, OVERVIEW_INTERVAL)))

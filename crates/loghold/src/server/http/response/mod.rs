@@ -239,11 +239,11 @@ impl From<streams::Error> for Problem {
             Error::Unconsumed(_) => "not_seen",
             Error::Sealed(_) => "sealed",
             Error::NoStream(_) => "no_stream",
-            Error::NameTaken(_) => "name_taken",
+            Error::NameTaken { .. } => "name_taken",
             Error::TooManyStreams(_) => "too_many_streams",
             Error::Unavailable(_) => "busy",
-            Error::Unconfirmed(_) => "unconfirmed",
-            Error::Cancelled(_) => "taken_back",
+            Error::Unconfirmed { .. } => "unconfirmed",
+            Error::PinRolledBack { .. } => "taken_back",
             error => return CommandError::from(error).into(),
         };
         let CommandError { message, hint, .. } = error.into();

@@ -68,11 +68,3 @@ pub(crate) fn has_scope(permissions: &Permissions, scope: Scope, stream: Option<
         None => permissions.allows_all(scope),
     }
 }
-
-/// Runs blocking work, such as disk I/O, on another thread, so that it does not stall the async runtime.
-pub(crate) async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, Problem> + Send + 'static,
-) -> Result<T, Problem> {
-    let on_panic = |_| Err(Problem::new("error", "the program has a fault here: its log has more"));
-    chunk_store::spawn_store_work(work).await.unwrap_or_else(on_panic)
-}

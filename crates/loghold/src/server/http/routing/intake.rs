@@ -8,12 +8,11 @@ use budget::Reservation;
 use bytes::Bytes;
 use hyper::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
 use intake::{BatchPath, Compression, Error, MediaType};
-use streams::BodyFormat;
+use streams::{BodyFormat, blocking};
 
 use crate::server::http::response::Problem;
 use crate::server::http::routing::body;
 use crate::server::http::routing::body::SMALL_BYTES_MAX;
-use crate::server::http::routing::context::blocking;
 use crate::server::http::routing::headers::{content_encoding, single_header};
 use crate::server::http::state::ApiState;
 
@@ -126,7 +125,7 @@ pub(crate) async fn convert<T: Send + 'static>(
         } else {
             let body = body.clone();
             let work = work.clone();
-            blocking(move || Ok(work(&body, limit))).await?
+            blocking(move || Ok::<_, Problem>(work(&body, limit))).await?
         };
         match result {
             Err(Error::TooLarge(_)) if limit < sizes.end => {

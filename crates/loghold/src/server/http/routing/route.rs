@@ -15,11 +15,12 @@ use schemars::generate::SchemaSettings;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
+use streams::blocking;
 
 use crate::server::auth::permissions::{Permissions, Scope};
 use crate::server::http::response::{HandlerResponse, Problem};
 use crate::server::http::routing::body::ensure_empty;
-use crate::server::http::routing::context::{ClientKind, RequestContext, blocking, has_scope};
+use crate::server::http::routing::context::{ClientKind, RequestContext, has_scope};
 use crate::server::http::routing::headers::{IDEMPOTENCY_KEY, ensure_absent, ensure_unconditional};
 use crate::server::http::routing::parameters::parse_bool;
 use crate::server::http::routing::raw_params::{RawParams, not_utf8};

@@ -4,12 +4,12 @@
 use quantity::milliseconds;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use streams::{AcceptLoss, ERASED_MAX, Erase, ErasureProgress, Target};
+use streams::{AcceptLoss, ERASED_MAX, Erase, ErasureProgress, Target, blocking};
 
 use crate::reports::loss::LossReport;
 use crate::server::http::response::{Json, Problem};
 use crate::server::http::routing::body;
-use crate::server::http::routing::context::{RequestContext, blocking};
+use crate::server::http::routing::context::RequestContext;
 use crate::server::http::routing::parameters::{BoolParam, NoParams, PositionParam, is_on};
 
 /// Fits the maximum number of record ids, each with 20 digits and some white space.
@@ -107,14 +107,17 @@ pub(crate) async fn erase(
     let stream = api.streams().get(&name);
     let record_ids = records.clone();
     // An error here fails only a dry run. A real erasure proceeds without this count.
-    let others_leaving_log = blocking(move || Ok(stream?.other_records_trimmed_by(&record_ids)?)).await;
+    let others_leaving_log: Result<_, Problem> =
+        blocking(move || Ok(stream?.other_records_trimmed_by(&record_ids)?)).await;
     let as_of = as_of.map(|at| at.0);
     if is_on(dry_run.as_ref()) {
         let stream = api.streams().get(&name)?;
         let others_leaving_log = others_leaving_log?;
         let erasing = stream.erasure_progress().await?;
-        let (position, keys) =
-            blocking(move || Ok((stream.last_place(as_of)?, stream.keys_reverted_by(&records)?))).await?;
+        let (position, keys) = blocking(move || {
+            Ok::<_, Problem>((stream.last_place(as_of)?, stream.keys_reverted_by(&records)?))
+        })
+        .await?;
         let as_of = position.map(|position| position.to_string());
         return Ok(Json(ErasingReport {
             others_leaving_log,

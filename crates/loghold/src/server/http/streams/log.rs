@@ -15,7 +15,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use streams::{
     Append, BodyFormat, Commit, Committed, CreateConsumer, LogRetention, LogState, OverrideLogRetention,
-    ReadSpec, RecordRef, RemoveConsumer, StartPosition, Stream, Streams, Target, Trim, Truncate,
+    ReadSpec, RecordRef, RemoveConsumer, StartPosition, Stream, Streams, Target, Trim, Truncate, blocking,
 };
 use tokio::sync::mpsc;
 
@@ -29,7 +29,7 @@ use crate::server::http::response::unbounded::unbounded_response;
 use crate::server::http::response::{
     Created, EVENT_STREAM, Json, NDJSON, Problem, abort_error, streaming_response,
 };
-use crate::server::http::routing::context::{ClientKind, RequestContext, blocking};
+use crate::server::http::routing::context::{ClientKind, RequestContext};
 use crate::server::http::routing::headers::{
     IDEMPOTENCY_KEY, LAST_EVENT_ID, accepts, parse_header, single_header,
 };
@@ -199,7 +199,7 @@ pub(crate) async fn read(call: RequestContext, params: ReadParams) -> Result<Res
         let exists = {
             let stream = stream.clone();
             let name = name.clone();
-            blocking(move || Ok(stream.reader()?.consumer_status(&name)?.is_some())).await?
+            blocking(move || Ok::<_, Problem>(stream.reader()?.consumer_status(&name)?.is_some())).await?
         };
         if !exists
             && server.streams.change(Target::Stream(&stream), CreateConsumer(name.clone(), start)).await?
@@ -216,7 +216,7 @@ pub(crate) async fn read(call: RequestContext, params: ReadParams) -> Result<Res
         // If the erased records cannot be determined, fail now with an error status rather than in mid-response.
         stream.erased_records()?;
         let named_log = if is_named { Some(stream.reader()?) } else { None };
-        Ok((follow, rollback, named_log, stream))
+        Ok::<_, Problem>((follow, rollback, named_log, stream))
     });
     let (follow, rollback, named_log, stream) = opened.await?;
     let pool = server.budget.responses.clone();

@@ -10,7 +10,7 @@ pub(crate) mod settings;
 use schemars::JsonSchema;
 use sealer::{Dataset, NewestRows, Pin, Shape, ShapedColumn};
 use serde::{Deserialize, Serialize};
-use streams::{CancelPins, ErasureProgress, NamedStream, Remove, RemoveById, Resume, Target};
+use streams::{CancelPins, ErasureProgress, NamedStream, Remove, RemoveById, Resume, Target, blocking};
 
 use crate::process::secrets::redact_urls;
 use crate::reports::protocol::NO_ID;
@@ -18,7 +18,7 @@ use crate::reports::settings::SettingReport;
 use crate::reports::table::{StreamRow, StreamsReport};
 use crate::server::auth::permissions::Scope;
 use crate::server::http::response::{Json, Problem};
-use crate::server::http::routing::context::{RequestContext, blocking};
+use crate::server::http::routing::context::RequestContext;
 use crate::server::http::routing::parameters::{BoolParam, CountParam, NoParams, is_on};
 use crate::server::http::state::ApiState;
 use crate::server::http::streams::erasure::ErasingReport;
@@ -189,7 +189,7 @@ pub(crate) async fn show(
         && sender.permissions.can_see(&similar)
     {
         return Err(
-            streams::Error::NoStream(format!("there is no stream {name}, but there is {similar}")).into()
+            streams::Error::from(streams::NoStream::Misspelled(name.to_owned(), similar.to_owned())).into()
         );
     }
     report(&api, &name, params).await

@@ -1,6 +1,13 @@
 //! `Error`: this crate's error type, with one variant for each way in which a caller may react.
 
+mod reasons;
+
+use std::sync::Arc;
+
 use futures_util::future::BoxFuture;
+use quantity::{counted, show_bytes};
+
+pub use reasons::{AmbiguousId, Context, Limit, NoStream, NotOwner, Superseded, Unconsumed, WrongLog};
 
 /// The future result of a change that has started. It must be awaited.
 pub type Completion<T> = BoxFuture<'static, Result<T, Error>>;
@@ -18,14 +25,14 @@ pub enum Error {
     #[error("{0}")]
     Invalid(String),
     /// The request exceeds a limit, such as the number of records in one append.
-    #[error("{0}")]
-    TooLarge(String),
+    #[error(transparent)]
+    TooLarge(#[from] Limit),
     /// The request refers to a different log.
-    #[error("{0}")]
-    WrongLog(String),
+    #[error(transparent)]
+    WrongLog(#[from] WrongLog),
     /// A record id without a timeline is ambiguous, because records were rolled back.
-    #[error("{0}")]
-    AmbiguousId(String),
+    #[error(transparent)]
+    AmbiguousId(#[from] AmbiguousId),
     /// A different append has already used this idempotency key.
     #[error("another append had this key")]
     KeyReused,
@@ -44,14 +51,29 @@ pub enum Error {
     #[error("the consumer {0} is a sealer or a relay")]
     InternalConsumer(String),
     /// The change would delete rows, and the caller has not confirmed that.
-    #[error("{0}")]
-    Unconfirmed(String),
-    /// The change had started, and was cancelled.
-    #[error("{0}")]
-    Cancelled(String),
-    /// The disk has no space for the change.
-    #[error("{0}")]
-    DiskFull(String),
+    #[error("that would remove up to {} of {stream} for good", counted(*rows, "row"))]
+    Unconfirmed {
+        /// The name of the stream.
+        stream: String,
+        /// An upper limit for the number of rows.
+        rows: u64,
+    },
+    /// A pin (type override) had started, and was rolled back.
+    #[error("the pin was taken back, and the table is as before: {reason}")]
+    PinRolledBack {
+        /// Why the pin was aborted.
+        reason: String,
+    },
+    /// The store's disk has no space for the second copy of a table that a pin writes.
+    #[error("this pin writes the {} of {stream} again, and the disk of the store has {} to spare", show_bytes(*needed), show_bytes(*free))]
+    DiskFull {
+        /// The name of the stream.
+        stream: String,
+        /// The size of the table in bytes.
+        needed: u64,
+        /// The free bytes beyond the reserve.
+        free: u64,
+    },
     /// There is no consumer of this name.
     #[error("there is no consumer {0}")]
     NoConsumer(String),
@@ -59,8 +81,8 @@ pub enum Error {
     #[error("the log has no consumers, so that nothing was seen by all")]
     NoConsumers,
     /// A consumer has not read the records yet. Only a forced change deletes them.
-    #[error("{0}")]
-    Unconsumed(String),
+    #[error(transparent)]
+    Unconsumed(#[from] Unconsumed),
     /// The records are sealed. Only a forced change deletes them.
     #[error("sealed records would be removed: {0}")]
     Sealed(String),
@@ -70,32 +92,41 @@ pub enum Error {
         /// The name of the plan.
         plan: String,
         /// Why the plan cannot be read.
+        #[source]
         cause: sealer::Error,
     },
     /// No dataset has this name.
     #[error("{0}")]
     NoDataset(String),
     /// No stream has this name.
-    #[error("{0}")]
-    NoStream(String),
+    #[error(transparent)]
+    NoStream(#[from] NoStream),
     /// The stream was removed according to the store, and the directory predates that removal.
-    #[error("{0}")]
-    Superseded(String),
-    /// This name maps to the table of another stream.
-    #[error("{0}")]
-    NameTaken(String),
+    #[error(transparent)]
+    Superseded(#[from] Superseded),
+    /// This name maps to the table of another stream, whose name the caller may not be authorized to see.
+    #[error("the stream {stream} would have the table {table}, which another stream has")]
+    NameTaken {
+        /// The requested name.
+        stream: String,
+        /// The table that both names map to.
+        table: String,
+    },
     /// The limit on the number of streams is reached.
     #[error("there are {0} streams, and the daemon makes no more")]
     TooManyStreams(usize),
     /// Another server owns the directory or the namespace. After a failover, this is the fencing error.
-    #[error("{0}")]
-    NotOwner(String),
+    #[error(transparent)]
+    NotOwner(#[from] NotOwner),
     /// A transient failure or backpressure. A retry may succeed.
-    #[error("{0}")]
-    Unavailable(String),
+    #[error(transparent)]
+    Unavailable(Context),
     /// The data directory cannot be read or written.
     #[error("{0}")]
-    Io(String),
+    Io(#[source] Arc<std::io::Error>),
+    /// The contents of the data directory are corrupt, incomplete, or from a newer version.
+    #[error(transparent)]
+    DataDir(Context),
     /// The work has panicked, or the process is shutting down.
     #[error("the work was interrupted, by a fault of the program or by its end")]
     Interrupted,
@@ -103,27 +134,54 @@ pub enum Error {
 
 impl From<std::io::Error> for Error {
     fn from(error: std::io::Error) -> Error {
-        Error::Io(error.to_string())
+        Error::Io(Arc::new(error))
     }
 }
 
 impl Error {
+    pub(crate) fn unavailable(message: impl Into<String>) -> Error {
+        Error::Unavailable(Context::new(message))
+    }
+
+    /// Returns a retryable error that keeps `source`.
+    pub(crate) fn unavailable_because(
+        message: String,
+        source: impl std::error::Error + Send + Sync + 'static,
+    ) -> Error {
+        Error::Unavailable(Context::new(message).with_source(source))
+    }
+
+    pub(crate) fn data_dir(message: String) -> Error {
+        Error::DataDir(Context::new(message))
+    }
+
     /// Converts this error for code that only handles `sealer::Error`.
     pub(crate) fn into_sealer_error(self) -> sealer::Error {
         match self {
             Error::Tables(error) => error,
             Error::Log(error) => error.into(),
             other => sealer::Error::Store {
-                is_transient: matches!(other, Error::Unavailable(_) | Error::Io(_)),
+                is_transient: matches!(other, Error::Unavailable(_) | Error::Io(_) | Error::DataDir(_)),
                 what: other.to_string(),
             },
         }
     }
 }
 
-/// Runs work that may block on a disk or a store on the runtime's blocking pool.
-pub(crate) async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, Error> + Send + 'static,
-) -> Result<T, Error> {
-    chunk_store::spawn_store_work(work).await.unwrap_or(Err(Error::Interrupted))
+#[cfg(test)]
+mod tests {
+    use std::error::Error as _;
+    use std::io::ErrorKind;
+
+    use super::*;
+
+    #[test]
+    fn an_io_error_keeps_its_kind_also_as_the_source_of_another_error() {
+        let error = Error::from(std::io::Error::new(ErrorKind::StorageFull, "no space"));
+        assert_eq!(error.to_string(), "no space");
+        let outer = Error::unavailable_because(format!("not saved: {error}"), error);
+        assert_eq!(outer.to_string(), "not saved: no space");
+        let source = outer.source().and_then(|source| source.downcast_ref::<Error>());
+        assert!(matches!(source, Some(Error::Io(error)) if error.kind() == ErrorKind::StorageFull));
+    }
 }

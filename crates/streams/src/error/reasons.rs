@@ -1,0 +1,177 @@
+//! The payloads of [`Error`](crate::Error) variants that have several causes. Each keeps its source error, if any.
+
+use std::fmt;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use rtrans::Place;
+
+/// A message, and the error that caused it. The message already includes the source's text.
+#[derive(Clone, Debug)]
+pub struct Context {
+    message: String,
+    source: Option<Arc<dyn std::error::Error + Send + Sync>>,
+}
+
+impl Context {
+    pub(crate) fn new(message: impl Into<String>) -> Context {
+        Context { message: message.into(), source: None }
+    }
+
+    pub(crate) fn with_source(self, source: impl std::error::Error + Send + Sync + 'static) -> Context {
+        Context { source: Some(Arc::new(source)), ..self }
+    }
+}
+
+impl fmt::Display for Context {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.message)
+    }
+}
+
+impl std::error::Error for Context {
+    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
+        Some(self.source.as_deref()?)
+    }
+}
+
+/// The limit that a request exceeds.
+#[derive(Clone, Copy, Debug, thiserror::Error)]
+pub enum Limit {
+    /// The number of records in one append.
+    #[error("an append has {0} records at the most")]
+    AppendRecords(usize),
+    /// The number of consumer groups.
+    #[error("there are {0} groups, and the daemon makes no more")]
+    Groups(usize),
+    /// The number of records in the unfinished erasures of one stream.
+    #[error(
+        "the unfinished erasures of a stream may have {0} records: wait until `loghold stream show` lists none"
+    )]
+    PendingErasures(usize),
+}
+
+/// How a request refers to a different log.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum WrongLog {
+    /// The record's timeline does not belong to this log.
+    #[error("{0} is a record of another log, or of a copy that was appended to by itself")]
+    Record(Place),
+    /// The named stream's log has lost records, or was replaced, since the client chose its record ids.
+    #[error(
+        "the stream {0} has lost records or was replaced since these numbers were chosen, so they may mean other rows now: choose them again"
+    )]
+    ChangedSince(String),
+}
+
+/// Why a record id or an offset may no longer mean the record that the client has read.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum AmbiguousId {
+    /// Another process has replaced the log.
+    #[error("another log is in the place of the one that this id is of")]
+    LogReplaced,
+    /// The record was rolled back.
+    #[error("{0}")]
+    RolledBack(#[source] rtrans::Error),
+    /// A committed offset is beyond the end of its partition or leader epoch.
+    #[error("the offset {offset} is beyond the end of its partition, or of its epoch, at {end}")]
+    BeyondEnd {
+        /// The committed offset.
+        offset: u64,
+        /// The end offset.
+        end: u64,
+    },
+}
+
+/// Who still needs the records that a change would delete.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum Unconsumed {
+    /// Consumers that have not read them. The message names these consumers.
+    #[error("{0}")]
+    Consumers(String),
+    /// Kafka clients, which may not notice a rollback.
+    #[error("Kafka's clients use this stream, and some would not notice that its last records are replaced")]
+    KafkaClients,
+    /// The applications that keep their state in this compacted topic.
+    #[error("the stream {0} has the cleanup-policy compact, so applications keep their state in its log")]
+    CompactedTopic(String),
+}
+
+/// Why a stream was not found. The first field is the requested name.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum NoStream {
+    /// No stream has this name.
+    #[error("there is no stream {0}")]
+    Unknown(String),
+    /// No stream has this name, but one has the similar name in the second field.
+    #[error("there is no stream {0}, but there is {1}")]
+    Misspelled(String, String),
+    /// The stream was removed while the request was running.
+    #[error("the stream {0} was removed")]
+    Removed(String),
+    /// The name now belongs to a stream with a different id.
+    #[error("there is no stream {0} with this id: it is another one by now")]
+    Recreated(String),
+    /// The stream is in the data directory, but has not been opened.
+    #[error("it is not open")]
+    NotOpen,
+    /// The server has no data directory for named streams.
+    #[error("this daemon has no named streams: `loghold serve DIR` has them")]
+    NoNode,
+}
+
+/// Where it was found that a data directory predates the removal of one of its streams.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum Superseded {
+    /// In a request for this stream.
+    #[error("the stream {0} was removed, and its directory is from before that")]
+    Request(String),
+    /// In merging this stream's metadata with the store's.
+    #[error("the store has a later stream in the place of {0}")]
+    Merge(String),
+    /// In backing up this stream.
+    #[error("the stream {0} of this directory was removed from its store")]
+    Backup(String),
+    /// In recovering a diverged log.
+    #[error("it was removed after this directory was copied")]
+    DivergedLog,
+}
+
+/// Why this server may not write.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum NotOwner {
+    /// Another process has locked the data directory.
+    #[error("{} is served already: {source}", dir.display())]
+    DirectoryLocked {
+        /// The data directory.
+        dir: PathBuf,
+        /// Names the holder of the lock.
+        source: Arc<host::LockError>,
+    },
+    /// The data directory is a backup, and its original may still be running.
+    #[error("{} is a backup, and its daemon may still have the namespace {namespace}", dir.display())]
+    Backup {
+        /// The data directory.
+        dir: PathBuf,
+        /// The namespace of the original.
+        namespace: String,
+    },
+    /// The namespace has a later claim, which fences this server.
+    #[error("the namespace {namespace} of {store} belongs to {owner}")]
+    Fenced {
+        /// The namespace.
+        namespace: String,
+        /// The URL of the store.
+        store: String,
+        /// A description of the new owner.
+        owner: String,
+    },
+    /// The journal is ahead of the data directory, so the server has fenced itself.
+    #[error("the journal in {store} has records that {} lacks: a restart brings both together", dir.display())]
+    BehindJournal {
+        /// The URL of the store.
+        store: String,
+        /// The data directory.
+        dir: PathBuf,
+    },
+}
