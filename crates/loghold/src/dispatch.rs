@@ -58,7 +58,12 @@ pub(crate) fn run(arguments: Arguments) -> CommandResult<ExitCode> {
         Command::Fleet(command) => fleet::run(&command, &settings),
         Command::Status { check, watched } => status::run(&watched, settings, check),
         Command::Top { interval, watched } => status::top::run(interval, &watched, settings),
-        Command::Serve(arguments) => server::run(&arguments),
+        Command::Serve(arguments) => {
+            if arguments.json_messages || arguments.json_log {
+                crate::terminal::output::enable_json_logs();
+            }
+            server::run()
+        }
         Command::Config(command) => config::show(&command, &settings),
         Command::Debug(DebugCommand::Bundle(watched)) => debug::bundle(&watched, settings),
         Command::Demo(arguments) => demo::run(&arguments, &settings),

@@ -12,7 +12,7 @@ use url::Url;
 use crate::args::GlobalArguments;
 use crate::args::dir::dir_parser;
 use crate::args::sealing::{directory_url, parse_store};
-use streams::{Ack, JournalSettings, LogRetention, RetentionRule, StreamDefaults, parse_namespace};
+use streams::{Ack, LogRetention, RetentionRule, StreamDefaults, parse_namespace};
 
 pub(crate) const SERVE_SHORT_HELP: &str = "\
 The first record that is sent to a name makes a stream and its table:
@@ -175,7 +175,7 @@ pub(crate) struct ServeArguments {
     pub(crate) config: Option<PathBuf>,
     /// Serve this bucket; repeatable
     #[arg(long, value_name = "NAME[=URL]", env = "LOGHOLD_BUCKET", value_parser = parse_bucket)]
-    pub(crate) bucket: Vec<BucketArgument>,
+    pub(crate) bucket: Vec<NamedBucket>,
     /// The address for engines; port 0 chooses a free port
     #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:9000", env = "LOGHOLD_S3", value_parser = parse_address)]
     pub(crate) s3: SocketAddr,
@@ -245,14 +245,12 @@ fn stream_default<T, E: std::fmt::Debug>(name: &str, parse: fn(&str) -> Result<T
 }
 
 impl ServeArguments {
-    /// Returns the journal settings. The number of concurrent transfers scales with `memory`: each takes 16 MiB for
-    /// entries and for a checkpoint, and up to 50 % more during compression.
-    pub(crate) fn journal_settings(&self, memory: u64) -> JournalSettings {
-        JournalSettings {
-            ack: self.ack.unwrap_or_else(|| stream_default("ack", parse_ack)),
-            round_interval: self.put_every.unwrap_or_else(|| stream_default("put-every", parse_put_every)),
-            transfers: usize::try_from(memory / Budget::BYTES_MIN).unwrap_or(usize::MAX).clamp(1, 4),
-        }
+    pub(crate) fn ack_or_default(&self) -> Ack {
+        self.ack.unwrap_or_else(|| stream_default("ack", parse_ack))
+    }
+
+    pub(crate) fn put_every_or_default(&self) -> Duration {
+        self.put_every.unwrap_or_else(|| stream_default("put-every", parse_put_every))
     }
 
     /// Returns the defaults and limits that apply to all named streams.
@@ -393,12 +391,12 @@ pub(crate) fn parse_query_time(text: &str) -> Result<Duration, String> {
 
 /// A value of `--bucket`: the name under which the S3 port serves a bucket, and the upstream URL.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct BucketArgument {
+pub(crate) struct NamedBucket {
     pub(crate) name: String,
     pub(crate) url: Url,
 }
 
-impl BucketArgument {
+impl NamedBucket {
     /// Derives a valid bucket name from `name` by replacing invalid characters with `-`.
     pub(crate) fn sanitize_name(name: &str) -> String {
         name.replace(|letter: char| !(letter.is_ascii() && is_bucket_name_byte(letter as u8)), "-")
@@ -409,7 +407,7 @@ fn is_bucket_name_byte(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || b"-._".contains(&byte)
 }
 
-pub(crate) fn parse_bucket(text: &str) -> Result<BucketArgument, String> {
+pub(crate) fn parse_bucket(text: &str) -> Result<NamedBucket, String> {
     let text = text.trim();
     let (name, url) = match text.split_once('=') {
         Some((name, url)) => (name.trim().to_owned(), url.trim().to_owned()),
@@ -432,7 +430,7 @@ pub(crate) fn parse_bucket(text: &str) -> Result<BucketArgument, String> {
             "the URL is none of s3://BUCKET, gs://BUCKET, az://CONTAINER and file:///DIRECTORY".to_owned()
         );
     }
-    Ok(BucketArgument { name, url })
+    Ok(NamedBucket { name, url })
 }
 
 pub(crate) fn parse_address(text: &str) -> Result<SocketAddr, String> {

@@ -17,6 +17,7 @@ pub(crate) mod join;
 pub(crate) mod lease;
 pub(crate) mod ls;
 pub(crate) mod operation;
+pub(crate) mod parameters;
 pub(crate) mod pending_downloads;
 pub(crate) mod rm;
 pub(crate) mod scan;

@@ -20,11 +20,6 @@ use tokio::io::AsyncReadExt;
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::{Semaphore, watch};
 
-use crate::args::apply::ApplyArguments;
-use crate::args::fleet::JoinArguments;
-use crate::args::lease::LeaseCommand;
-use crate::args::{FilesArguments, FindArguments, ListArguments, RemoveArguments, VerifyArguments};
-use crate::args::{WaitArguments, WhyArguments};
 use crate::operations::acquire_lease::AcquireLeaseOperation;
 use crate::operations::assign::AssignOperation;
 use crate::operations::bundle::BundleOperation;
@@ -32,6 +27,10 @@ use crate::operations::client::{SOCKET, listen, remove_socket, store_variables, 
 use crate::operations::get::GetOperation;
 use crate::operations::inspect::StatusOperation;
 use crate::operations::operation::Operation;
+use crate::operations::parameters::{
+    ApplyArguments, FilesArguments, FindArguments, JoinArguments, LeaseCommand, ListArguments,
+    RemoveArguments, VerifyArguments, WaitArguments, WhyArguments,
+};
 use crate::process::exit::{CommandError, CommandResult, Exit};
 use crate::process::stop_signal::{Cancellation, wait_closed};
 use crate::server::state::ServerState;

@@ -6,19 +6,19 @@ use std::path::Path;
 use std::time::SystemTime;
 
 use budget::Budget;
-use http_server::rustls::ServerConfig;
-use http_server::{Server, Tls};
+
+use http_server::{Server, Tls, rustls};
 use listenfd::ListenFd;
 use tokio::net::{TcpListener, UnixListener};
 use tokio::sync::watch;
 
-use crate::args::serve::{KafkaAddress, ServeArguments};
 use crate::process::exit::{CommandError, CommandResult};
 use crate::process::input::{display_name, read_secrets};
 use crate::reports::served_log::socket_address;
 use crate::server::auth::access_keys::{AccessKeys, FILE_BYTES_MAX};
 use crate::server::auth::certificate;
 use crate::server::auth::token::Tokens;
+use crate::server::config::{AuthConfig, KafkaListener, ServerConfig};
 use crate::terminal::notes::Notes;
 
 const KAFKA_PORT: u16 = 9092;
@@ -37,13 +37,13 @@ pub(super) struct Credentials {
 }
 
 impl Credentials {
-    pub(super) fn read(arguments: &ServeArguments) -> CommandResult<Credentials> {
+    pub(super) fn read(auth: &AuthConfig) -> CommandResult<Credentials> {
         Ok(Credentials {
-            keys: arguments.keys.as_deref().map(AccessKeys::read).transpose()?,
-            tokens: arguments.http_token.as_deref().map(read_tokens).transpose()?,
-            tls: read_tls_config(arguments)?.map(Tls::new),
+            keys: auth.keys.as_deref().map(AccessKeys::read).transpose()?,
+            tokens: auth.tokens.as_deref().map(read_tokens).transpose()?,
+            tls: read_tls_config(auth)?.map(Tls::new),
             certificate_expiry: watch::Sender::new(
-                arguments.tls_cert.as_deref().and_then(certificate::read_expiry),
+                auth.tls_cert.as_deref().and_then(certificate::read_expiry),
             ),
         })
     }
@@ -68,8 +68,8 @@ impl Credentials {
     }
 }
 
-fn read_tls_config(arguments: &ServeArguments) -> CommandResult<Option<ServerConfig>> {
-    let (Some(certificates), Some(key)) = (&arguments.tls_cert, &arguments.tls_key) else {
+fn read_tls_config(auth: &AuthConfig) -> CommandResult<Option<rustls::ServerConfig>> {
+    let (Some(certificates), Some(key)) = (&auth.tls_cert, &auth.tls_key) else {
         return Ok(None);
     };
     let config = connections::server_config(certificates, key)
@@ -113,11 +113,11 @@ pub(super) struct Sockets {
 
 impl Sockets {
     pub(super) fn open(
-        arguments: &ServeArguments,
+        config: &ServerConfig,
         credentials: &Credentials,
         notes: &Notes,
     ) -> CommandResult<Sockets> {
-        let serves_s3 = !arguments.bucket.is_empty();
+        let serves_s3 = !config.buckets.is_empty();
         let inherited = inherited_sockets(serves_s3)?;
         let is_inherited = inherited.s3.is_some() || inherited.http.is_some();
         let s3 = (serves_s3 || inherited.s3.is_some()).then(|| {
@@ -125,9 +125,9 @@ impl Sockets {
                 danger: "read the buckets with your credentials",
                 hint: "use an address at 127.0.0.1, or limit access with --keys",
             };
-            listen(arguments.s3, "--s3", inherited.s3, credentials.keys.is_some(), exposure)
+            listen(config.s3, "--s3", inherited.s3, credentials.keys.is_some(), exposure)
         });
-        let http = arguments.http.map(|address| {
+        let http = config.http.map(|address| {
             let exposure = Exposure {
                 danger: "see what is here",
                 hint: "let it listen at 127.0.0.1, or name a file with a token with --http-token",
@@ -137,7 +137,7 @@ impl Sockets {
         Ok(Sockets {
             s3: s3.transpose()?,
             http: http.transpose()?,
-            kafka: listen_kafka(arguments, credentials, notes)?,
+            kafka: listen_kafka(config, credentials, notes)?,
             is_socket_activated: is_inherited,
         })
     }
@@ -173,7 +173,7 @@ impl Sockets {
 /// Opens the Kafka port. Failing to bind the default port is only a warning: the user did not request it, and a Kafka
 /// broker or another server may be using it.
 fn listen_kafka(
-    arguments: &ServeArguments,
+    config: &ServerConfig,
     credentials: &Credentials,
     notes: &Notes,
 ) -> CommandResult<Option<Socket>> {
@@ -182,9 +182,9 @@ fn listen_kafka(
         hint: "let it listen at 127.0.0.1, or name a file with a token with --http-token",
     };
     let open = |address| listen(address, "--kafka", None, credentials.tokens.is_some(), exposure);
-    match arguments.kafka {
-        Some(KafkaAddress::At(address)) => open(address).map(Some),
-        None if arguments.dir.is_some() => match open(SocketAddr::from(([127, 0, 0, 1], KAFKA_PORT))) {
+    match config.kafka.listener {
+        KafkaListener::At(address) => open(address).map(Some),
+        KafkaListener::DefaultIfFree => match open(SocketAddr::from(([127, 0, 0, 1], KAFKA_PORT))) {
             Ok(socket) => Ok(Some(socket)),
             Err(error) => {
                 notes.note(&format!(
@@ -194,7 +194,7 @@ fn listen_kafka(
                 Ok(None)
             }
         },
-        Some(KafkaAddress::Off) | None => Ok(None),
+        KafkaListener::Off => Ok(None),
     }
 }
 

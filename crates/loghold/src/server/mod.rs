@@ -35,7 +35,6 @@ use tokio::runtime::Runtime;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout, timeout_at};
 
-use crate::args::serve::ServeArguments;
 use crate::process::exit::{CommandError, CommandResult, Exit};
 use crate::process::restart::{restart, restart_as_fenced, was_fenced};
 use crate::process::runtime::{server_runtime, spawn_detached};
@@ -49,7 +48,7 @@ use crate::server::listeners::{PerPort, Sockets};
 use crate::server::state::ServerState;
 use crate::server::supervisor::Supervisor;
 use crate::terminal::notes::Notes;
-use crate::terminal::output::{enable_json_logs, print_object};
+use crate::terminal::output::print_object;
 
 /// The timeout for closing the hold and the logs. In-flight responses get 8 s before that, so a shutdown takes at most
 /// 10 s. Whatever is still open then is left as after a crash, which loses no data.
@@ -88,10 +87,7 @@ struct ServedBucket {
 }
 
 /// Runs `loghold serve` until it is stopped.
-pub(crate) fn run(arguments: &ServeArguments) -> CommandResult<Exit> {
-    if arguments.json_messages || arguments.json_log {
-        enable_json_logs();
-    }
+pub(crate) fn run() -> CommandResult<Exit> {
     let runtime = server_runtime()?;
     let result = start(&runtime);
     // Abandons in-flight requests to object stores.
@@ -100,7 +96,7 @@ pub(crate) fn run(arguments: &ServeArguments) -> CommandResult<Exit> {
 }
 
 fn start(runtime: &Runtime) -> CommandResult<Exit> {
-    let config = Arc::new(ServerConfig::read()?);
+    let config = Arc::new(config::command_line::read()?);
     if let Some(location) = &config.location {
         location.ensure_no_foreign_entries()?;
     }
@@ -262,20 +258,21 @@ async fn run_on_supervisor(
 
 /// Prints the startup report with the addresses, and notifies systemd that the server is ready.
 fn report_startup(config: &ServerConfig, sockets: &Sockets) -> CommandResult<()> {
-    let ServerConfig { arguments, settings, .. } = config;
+    let settings = &config.settings;
     let PerPort { s3, http, kafka } = sockets.addresses();
-    if arguments.tls_cert.is_none() && http.iter().chain(&kafka).any(|address| !address.ip().is_loopback()) {
+    if config.auth.tls_cert.is_none() && http.iter().chain(&kafka).any(|address| !address.ip().is_loopback())
+    {
         Notes::new(settings)
             .note("tokens and records cross the network unencrypted: --tls-cert protects them");
     }
-    let served = arguments
-        .bucket
+    let served = config
+        .buckets
         .iter()
         .filter(|bucket| config.location.is_none() || bucket.name != location::STREAMS_BUCKET)
         .map(|bucket| ServedBucket { name: bucket.name.clone(), url: redact_urls(bucket.url.as_str()) });
     let url = |address: SocketAddr| format!("{}://{address}", config.scheme());
     // Under socket activation, the S3 socket exists even if no bucket is served.
-    let s3 = if arguments.bucket.is_empty() { None } else { s3.map(url) };
+    let s3 = if config.buckets.is_empty() { None } else { s3.map(url) };
     let serving = StartupReport { s3, http: http.map(url), kafka, buckets: served.collect() };
     // A server that restarted after being fenced prints nothing: the reader of the first report may have closed the
     // pipe.

@@ -67,7 +67,7 @@ pub(super) struct Reloadable {
 impl Reloadable {
     pub(super) fn s3_url(&self) -> Option<String> {
         let address = self.s3.address?;
-        Some(match &self.config.arguments.s3_advertised {
+        Some(match &self.config.s3_advertised {
             Some(url) => url.as_str().trim_end_matches('/').to_owned(),
             None => format!("{}://{address}", self.config.scheme()),
         })
@@ -179,11 +179,11 @@ impl ServerState {
             dir: std::path::absolute(&node.dir).unwrap_or_else(|_| node.dir.clone()).display().to_string(),
             free_bytes: streams.free_bytes(),
             engines: current.s3_url(),
-            kafka: self.kafka_address.get().map(|address| match &current.config.arguments.kafka_advertised {
+            kafka: self.kafka_address.get().map(|address| match &current.config.kafka.advertised {
                 Some(advertised) => advertised.to_string(),
                 None => address.to_string(),
             }),
-            needs_key: current.config.arguments.keys.is_some(),
+            needs_key: current.config.auth.keys.is_some(),
             warnings: current.config.warnings(),
             waits_for_bucket: streams.acks_from_bucket(),
             journal_behind_ms: streams.replication_lag().map(quantity::milliseconds),

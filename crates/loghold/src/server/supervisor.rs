@@ -15,9 +15,9 @@ use tokio::sync::watch;
 use crate::process::exit::CommandResult;
 use crate::server::chunks::jobs::{Job, JobState};
 use crate::server::chunks::worker::Worker;
-use crate::server::config::ServerConfig;
 use crate::server::config::location;
 use crate::server::config::single_logs::SingleLogs;
+use crate::server::config::{ServerConfig, command_line};
 use crate::server::control_socket::ControlSocket;
 use crate::server::http::HttpApi;
 use crate::server::listeners::{Credentials, Sockets, listen_log_socket};
@@ -70,7 +70,7 @@ impl Supervisor {
         sockets: Option<Sockets>,
         runtime: &Handle,
     ) -> CommandResult<(Supervisor, Sockets)> {
-        let credentials = Credentials::read(&config.arguments)?;
+        let credentials = Credentials::read(&config.auth)?;
         // Create the data directory first, with private permissions. As an implicit parent of the hold's directory, it
         // would be accessible to other users. An error is reported later, when the streams open it.
         if let Some(location) = &config.location {
@@ -91,10 +91,10 @@ impl Supervisor {
         // Bind after opening the hold: if another server is running, its lock gives a clearer error than its port.
         let sockets = match sockets {
             Some(sockets) => sockets,
-            None => Sockets::open(&config.arguments, &credentials, &Notes::new(&config.settings))?,
+            None => Sockets::open(&config, &credentials, &Notes::new(&config.settings))?,
         };
         SingleLogs::check(&config)?;
-        let s3_address = if config.arguments.bucket.is_empty() { None } else { sockets.s3_address() };
+        let s3_address = if config.buckets.is_empty() { None } else { sockets.s3_address() };
         let jobs = JobState::from_config(&config, s3_address)?;
         let budget = config.budget(&Notes::new(&config.settings));
         let (scratch, catalog_dir) = open_table_storage(&worker.first_dir, &budget);
@@ -102,8 +102,7 @@ impl Supervisor {
         if let Some(location) = &config.location {
             location.open_streams(&config, advertised_endpoints(&config, &sockets), &streams)?;
         }
-        let catalog =
-            Catalog::new(&streams, catalog_dir, location::STREAMS_BUCKET, config.arguments.stale_max);
+        let catalog = Catalog::new(&streams, catalog_dir, location::STREAMS_BUCKET, config.stale_max);
         let s3_server = credentials.http_server(&budget);
         let s3_service = S3Service::new(
             &streams,
@@ -150,9 +149,9 @@ impl Supervisor {
 
     fn try_reload(&mut self) -> CommandResult<()> {
         let previous = Arc::clone(&self.server.current().config);
-        let newer = ServerConfig::read()?;
+        let newer = command_line::read()?;
         previous.ensure_reloadable(&newer)?;
-        let credentials = Credentials::read(&newer.arguments)?;
+        let credentials = Credentials::read(&newer.auth)?;
         newer.ensure_plans_valid()?;
         SingleLogs::check(&newer)?;
         let newer = Arc::new(newer);
@@ -241,8 +240,8 @@ impl Supervisor {
             tasks.push(Task::spawn(&runtime, self.http.publish_hold_events(&worker.hold)));
             self.worker_tasks = Some(WorkerTasks { _running: running, _tasks: tasks });
         }
-        if self.log_socket.as_ref().map(|socket| &socket.log_dir) != config.arguments.log.as_ref() {
-            self.log_socket = config.arguments.log.clone().and_then(|log_dir| {
+        if self.log_socket.as_ref().map(|socket| &socket.log_dir) != config.log.as_ref() {
+            self.log_socket = config.log.clone().and_then(|log_dir| {
                 let (running, until) = watch::channel(());
                 let listener = listen_log_socket(&log_dir, &self.server.notes())?;
                 runtime.spawn(self.http.clone().serve_unix_socket(listener, until));

@@ -15,20 +15,16 @@ use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use crate::args::GlobalArguments;
-use crate::args::apply::ApplyArguments;
-use crate::args::fleet::JoinArguments;
-use crate::args::settings::Settings;
 use crate::health::Health;
 use crate::health::condition::HealthCondition;
 use crate::operations::operation::OperationContext;
-use crate::operations::{apply, join};
 use crate::process::exit::{CommandError, CommandResult, Exit};
 use crate::process::runtime::spawn_detached;
 use crate::process::secrets::redact_urls;
 use crate::process::stop_signal::Cancellation;
 use crate::server::chunks::worker::Worker;
-use crate::server::config::ServerConfig;
+use crate::server::config::jobs::JobConfig;
+use crate::server::config::{ServerConfig, Settings};
 use crate::terminal::notes::Notes;
 use crate::terminal::output::OutputWriter;
 
@@ -59,20 +55,10 @@ pub(crate) struct JobReport {
 /// The URL of a follower's store, and how far behind the follower is.
 pub(crate) type FollowerLag = (String, Lag);
 
-/// The command that a job runs.
-#[derive(Debug)]
-enum JobCommand {
-    Follow(ApplyArguments),
-    Join(JoinArguments),
-}
-
 /// A job's definition and progress.
 #[derive(Debug)]
 pub(crate) struct JobState {
-    /// The equivalent command line. It identifies the job across reloads.
-    command_line: String,
-    command: JobCommand,
-    global: GlobalArguments,
+    config: JobConfig,
     last_error: Mutex<Option<LastError>>,
     /// How far behind a follower is.
     lag: watch::Sender<Option<Lag>>,
@@ -119,37 +105,17 @@ impl JobState {
         config: &ServerConfig,
         address: Option<SocketAddr>,
     ) -> CommandResult<Vec<JobState>> {
-        let state = |command_line, command, global| JobState {
-            command_line,
-            command,
-            global,
+        let state = |config| JobState {
+            config,
             last_error: Mutex::default(),
             lag: watch::Sender::default(),
             progress: Mutex::default(),
         };
-        let followers = config.file.followers.iter().cloned();
-        let mut jobs: Vec<_> = followers
-            .map(|job| state(job.command_line, JobCommand::Follow(job.arguments), job.global))
-            .collect();
-        if let Some(fleet) = &config.arguments.fleet {
-            let mut arguments = JoinArguments::from_env(fleet.clone()).map_err(CommandError::usage)?;
-            let mut command_line = format!("fleet join --fleet {fleet}");
-            // Other workers cannot connect to an unspecified address, such as 0.0.0.0.
-            if let Some(address) = address
-                && !address.ip().is_unspecified()
-                && arguments.address.is_none()
-            {
-                let url = format!("{}://{address}", config.scheme());
-                arguments.address = url.parse().ok();
-                command_line = format!("{command_line} --address {url}");
-            }
-            jobs.push(state(command_line, JobCommand::Join(arguments), GlobalArguments::default()));
-        }
-        Ok(jobs)
+        Ok(config.jobs(address)?.into_iter().map(state).collect())
     }
 
     pub(crate) fn is_same_job(&self, other: &JobState) -> bool {
-        self.command_line == other.command_line
+        self.config.command_line == other.config.command_line
     }
 
     pub(crate) fn report(&self) -> JobReport {
@@ -157,25 +123,23 @@ impl JobState {
             Some(LastError { error, retried_at: None }) => Some(error.exit as u8),
             _ => None,
         };
-        JobReport { name: self.name(), command: redact_command_line(&self.command_line), failed_with }
+        JobReport { name: self.name(), command: redact_command_line(&self.config.command_line), failed_with }
     }
 
     fn name(&self) -> String {
-        match &self.command {
-            JobCommand::Follow(arguments) => {
-                format!("the follower of {}", redact_urls(arguments.from.as_str()))
-            }
-            JobCommand::Join(_) => "the worker of the fleet".to_owned(),
+        match self.config.followed_store() {
+            Some(store) => format!("the follower of {}", redact_urls(store.as_str())),
+            None => "the worker of the fleet".to_owned(),
         }
     }
 
     /// Returns a follower's lag. A follower sends no report while its store hangs, so the age of the last report is
     /// added.
     pub(crate) fn lag(&self) -> Option<FollowerLag> {
-        let JobCommand::Follow(arguments) = &self.command else { return None };
+        let store = self.config.followed_store()?;
         let mut lag = (*self.lag.borrow())?;
         lag.answered_ago += self.report_age();
-        Some((redact_urls(arguments.from.as_str()), lag))
+        Some((redact_urls(store.as_str()), lag))
     }
 
     fn report_age(&self) -> Duration {
@@ -211,7 +175,7 @@ impl JobState {
                 "Remove the cause. The daemon tries again by itself.",
             ));
         }
-        let JobCommand::Follow(_) = self.command else { return None };
+        self.config.followed_store()?;
         let silent_for = self.lag().map_or_else(|| self.report_age(), |(_, lag)| lag.answered_ago);
         let stalled_for = locked(&self.progress)
             .stalled
@@ -238,7 +202,7 @@ impl JobState {
         until: &Cancellation,
         runtime: &Handle,
     ) {
-        let name = self.command_line.split(' ').next().unwrap_or_default();
+        let name = self.config.command_line.split(' ').next().unwrap_or_default();
         let notes = Notes::for_job(name, settings);
         let clock = Clock::system();
         let mut last_backoff = None;
@@ -254,10 +218,7 @@ impl JobState {
                 lag: self.lag.clone(),
                 ..worker.operation_context(settings, health, notes.clone(), until.clone())
             };
-            let result = match &self.command {
-                JobCommand::Follow(arguments) => apply::apply(arguments, &work, &mut out),
-                JobCommand::Join(arguments) => join::join(arguments, &work, &mut out),
-            };
+            let result = self.config.run(&work, &mut out);
             let backoff = next_backoff(clock.monotonic().saturating_sub(started_at), last_backoff);
             worker.prune_pending_downloads();
             let error = match result {
@@ -295,8 +256,7 @@ impl Job {
     ) -> CommandResult<Job> {
         let (running, until) = watch::channel(());
         let (is_running, ended) = sync_channel(0);
-        let settings = Settings::resolve(&state.global, |name| std::env::var_os(name))
-            .with_data_dirs_of(server_settings);
+        let settings = state.config.settings(server_settings);
         let state = Arc::new(state);
         let thread_state = Arc::clone(&state);
         let worker = Arc::clone(worker);

@@ -10,7 +10,6 @@ use fleet::Board;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
-use crate::args::settings::Settings;
 use crate::health::Health;
 use crate::health::condition::HealthCondition;
 use crate::operations::context::open_or_create_hold;
@@ -22,6 +21,7 @@ use crate::server::chunks::peers::fleet_peers::FleetPeers;
 use crate::server::chunks::peers::local_files::LocalChunkFiles;
 use crate::server::chunks::peers::sources::PeerSource;
 use crate::server::config::ServerConfig;
+use crate::server::config::Settings;
 use crate::terminal::notes::Notes;
 
 /// An open hold. It is replaced when a disk is mounted or unmounted, or when its download settings change.
@@ -48,11 +48,10 @@ impl Worker {
         unmounted: Vec<AwayDir>,
         runtime: &Handle,
     ) -> CommandResult<Worker> {
-        let arguments = &config.arguments;
         let settings = &config.settings.without_unmounted(&unmounted);
         let mut parts = Settings::hold_parts_with_files();
-        let peers = FleetPeers::from_config(arguments, settings)?;
-        if let Some((fleet, peers)) = arguments.fleet.as_ref().zip(peers.as_ref()) {
+        let peers = FleetPeers::from_config(config, settings)?;
+        if let Some((fleet, peers)) = config.fleet.as_ref().zip(peers.as_ref()) {
             let _inside = runtime.enter();
             let source = Sources::new(settings.source_options())?.get(fleet)?;
             parts.sources.push((fleet.scheme().to_owned(), Arc::new(PeerSource::new(peers, source))));
@@ -60,8 +59,8 @@ impl Worker {
         let hold = open_or_create_hold(settings, settings.hold_options()?, parts)?;
         let first_dir = settings.data_dirs().first().cloned().unwrap_or_default();
         let open_rest = || {
-            let fleet = arguments.fleet.as_ref().map(|url| settings.open_store(url.as_str())).transpose()?;
-            let files = if arguments.bucket.is_empty() {
+            let fleet = config.fleet.as_ref().map(|url| settings.open_store(url.as_str())).transpose()?;
+            let files = if config.buckets.is_empty() {
                 None
             } else {
                 Some(
@@ -85,11 +84,15 @@ impl Worker {
 
     /// Returns whether a hold that was opened with `previous` can stay open under `newer`.
     pub(crate) fn is_reusable(previous: &ServerConfig, newer: &ServerConfig) -> bool {
-        let fingerprint = |ServerConfig { arguments, settings, .. }: &ServerConfig| {
-            let given = &settings.global;
+        let fingerprint = |config: &ServerConfig| {
+            let settings = &config.settings;
+            let global = &settings.global;
             // Fleet workers read each other's buckets with the first access key, so buckets and keys matter too.
-            let peers = arguments.fleet.as_ref().map(|fleet| (fleet, &arguments.bucket, &arguments.keys));
-            format!("{:?}", (settings.data_dirs(), given.allow_private, &given.ca_file, &given.mirror, peers))
+            let peers = config.fleet.as_ref().map(|fleet| (fleet, &config.buckets, &config.auth.keys));
+            format!(
+                "{:?}",
+                (settings.data_dirs(), global.allow_private, &global.ca_file, &global.mirror, peers)
+            )
         };
         fingerprint(previous) == fingerprint(newer)
     }

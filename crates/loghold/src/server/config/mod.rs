@@ -1,23 +1,27 @@
-//! `ServerConfig`: the server's configuration, from the command line, the environment and the config file.
+//! `ServerConfig`: the server's configuration as plain values. Only this folder knows the command line.
 
+pub(crate) mod command_line;
+pub(crate) mod jobs;
 pub(crate) mod location;
 pub(crate) mod single_logs;
 
+use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use budget::Budget;
 use host::MemoryLimits;
 use quantity::show_bytes;
-use rtrans::Reader;
 use sealer::Plan;
-use streams::path_in;
+use streams::{Ack, JournalSettings, LogRetention, StreamDefaults};
 use url::Url;
 
-use crate::args::serve::{BucketArgument, QUERY_BYTES_MIN, ServeArguments};
-use crate::args::settings::Settings;
-use crate::args::{self, Arguments, Command};
-use crate::config::{self, Config};
-use crate::plans::file::{log_dir_from_env, read_plan};
+pub(crate) use crate::args::log::Durability;
+use crate::args::serve::QUERY_BYTES_MIN;
+pub(crate) use crate::args::serve::{AdvertisedAddress, NamedBucket};
+pub(crate) use crate::args::settings::{HOLD_DIR, Settings};
+use crate::config::Config;
+use crate::plans::file::read_plan;
 use crate::process::exit::{CommandError, CommandResult};
 use crate::server::config::location::StreamsLocation;
 use crate::terminal::notes::Notes;
@@ -25,13 +29,89 @@ use crate::terminal::notes::Notes;
 /// The complete configuration, as read at startup or by one reload.
 #[derive(Debug)]
 pub(crate) struct ServerConfig {
-    pub(crate) arguments: ServeArguments,
-    pub(crate) settings: Settings,
-    pub(crate) file: Config,
-    /// The plan given by `--plan`, and the directory of its log.
-    pub(crate) served_plan: Option<(Plan, PathBuf)>,
-    /// Where the named streams are stored. `None` without DIR.
+    /// Where the named streams are stored. `None` for a server without named streams.
     pub(crate) location: Option<StreamsLocation>,
+    pub(crate) stream_defaults: StreamDefaults,
+    /// Whether to claim the namespace even if another server owns it.
+    take_over: bool,
+    pub(crate) ack: Ack,
+    /// The minimum time between two replication rounds of the journal.
+    round_interval: Duration,
+
+    /// The address of the HTTP API port.
+    pub(crate) http: Option<SocketAddr>,
+    /// The address of the S3 port, which also serves the Iceberg catalog.
+    pub(crate) s3: SocketAddr,
+    /// The URL at which query engines reach the S3 port through a proxy.
+    pub(crate) s3_advertised: Option<Url>,
+    /// The host at which other servers reach this one.
+    pub(crate) advertised_host: Option<String>,
+    pub(crate) kafka: KafkaConfig,
+    pub(crate) auth: AuthConfig,
+
+    /// The memory budget in bytes. `None` derives it from the machine or the cgroup.
+    memory: Option<u64>,
+    query_concurrency: usize,
+    query_memory: Option<u64>,
+    query_timeout: Duration,
+
+    /// The buckets that the S3 port serves, including the store of the named streams.
+    pub(crate) buckets: Vec<NamedBucket>,
+    /// Overrides the object store endpoint of the environment.
+    pub(crate) bucket_endpoint: Option<Url>,
+    /// The size of the bucket cache in bytes.
+    pub(crate) cache_size: u64,
+    /// How old a cached object may be when it is served during an outage of its bucket.
+    pub(crate) stale_max: Duration,
+
+    /// The directory of the single log that accepts appends over HTTP.
+    pub(crate) log: Option<PathBuf>,
+    log_retention: Vec<LogRetention>,
+    served_plan: Option<ServedPlan>,
+    /// The store of the fleet in which this server is a worker.
+    pub(crate) fleet: Option<Url>,
+    /// The settings that the server shares with all commands: data directories, store clients and output format.
+    pub(crate) settings: Settings,
+    /// The sealers and followers of the config file.
+    file: Config,
+}
+
+#[derive(Debug)]
+pub(crate) struct KafkaConfig {
+    pub(crate) listener: KafkaListener,
+    /// The broker address in metadata responses. `None` uses the address that the client connected to.
+    pub(crate) advertised: Option<AdvertisedAddress>,
+    /// The partition count of a topic whose creator names none.
+    pub(crate) default_partitions: u32,
+    /// Whether to accept a replication factor above 1 without `--ack bucket`.
+    pub(crate) accepts_replicas: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum KafkaListener {
+    Off,
+    /// Kafka's default port on loopback, unless another process has it.
+    DefaultIfFree,
+    At(SocketAddr),
+}
+
+/// The files that hold the server's credentials.
+#[derive(Debug)]
+pub(crate) struct AuthConfig {
+    /// Access keys for the S3 port.
+    pub(crate) keys: Option<PathBuf>,
+    /// Tokens for the HTTP API port and the Kafka port.
+    pub(crate) tokens: Option<PathBuf>,
+    pub(crate) tls_cert: Option<PathBuf>,
+    pub(crate) tls_key: Option<PathBuf>,
+}
+
+/// A sealing plan whose tables are served together with the unsealed records of its log.
+#[derive(Debug)]
+struct ServedPlan {
+    plan: Plan,
+    file: PathBuf,
+    log: PathBuf,
 }
 
 /// The limits for SQL queries: concurrency, and the memory limit and timeout of each query.
@@ -39,43 +119,10 @@ pub(crate) struct ServerConfig {
 pub(crate) struct QueryLimits {
     pub(crate) concurrency: usize,
     pub(crate) memory: u64,
-    pub(crate) timeout: std::time::Duration,
+    pub(crate) timeout: Duration,
 }
 
 impl ServerConfig {
-    /// Reads the current configuration, and runs the validations that have no side effects.
-    pub(crate) fn read() -> CommandResult<ServerConfig> {
-        let (parsed, config) = config::load(&args::command().get_matches())?;
-        let Arguments { command: Command::Serve(mut arguments), mut global } = parsed else {
-            return Err(CommandError::usage("the command line is none of `serve`"));
-        };
-        let location = StreamsLocation::read(&mut arguments, &mut global)?;
-        let settings = Settings::resolve(&global, |name| std::env::var_os(name));
-        let mut served = None;
-        if let Some(plan) = arguments.plan.as_deref().map(read_plan).transpose()? {
-            let log = arguments.log.clone().or_else(log_dir_from_env);
-            let log = log.ok_or_else(|| {
-                CommandError::usage("no log is named").hint("give --log DIR, or set LOGHOLD_LOG")
-            })?;
-            Reader::open(&log).map_err(sealer::Error::from)?;
-            // With `--http` the server accepts appends, so it becomes the log's writer. Otherwise a log that only
-            // `LOGHOLD_LOG` names is left to other writers.
-            if arguments.log.is_none() && arguments.http.is_some() {
-                arguments.log = Some(log.clone());
-            }
-            // Also serve the bucket that the log is sealed into.
-            arguments.bucket.extend(bucket_for_plan(&plan, &arguments)?);
-            served = Some((plan, log));
-        } else if let Some(log) = &arguments.log {
-            Reader::open(log)?;
-        }
-        settings.hold_options().map_err(|failure| match settings.data_dirs() {
-            [] => failure.hint("`loghold serve DIR` takes records into streams; to serve only buckets or a log, give --data-dir DIR, or set LOGHOLD_DATA_DIR"),
-            _ => failure,
-        })?;
-        Ok(ServerConfig { arguments, settings, file: config, served_plan: served, location })
-    }
-
     /// Fails if `newer` changes a setting that a reload cannot apply, such as an address or the memory budget.
     pub(crate) fn ensure_reloadable(&self, newer: &ServerConfig) -> CommandResult<()> {
         if newer.location != self.location {
@@ -83,28 +130,27 @@ impl ServerConfig {
                 "another directory, store or namespace for the streams needs a restart",
             ));
         }
-        let fixed = |arguments: &ServeArguments| {
-            (
-                arguments.memory,
-                arguments.s3_advertised.clone(),
-                arguments.journal_settings(0),
-                arguments.advertise.clone(),
-                arguments.queries,
-                arguments.query_memory,
-                arguments.query_time,
-            )
-        };
-        if fixed(&newer.arguments) != fixed(&self.arguments) {
+        let needs_restart = newer.memory != self.memory
+            || newer.ack != self.ack
+            || newer.round_interval != self.round_interval
+            || newer.advertised_host != self.advertised_host
+            || newer.s3_advertised != self.s3_advertised
+            || newer.query_concurrency != self.query_concurrency
+            || newer.query_memory != self.query_memory
+            || newer.query_timeout != self.query_timeout;
+        if needs_restart {
             return Err(CommandError::usage(
                 "another value of memory, ack, put-every, advertise, s3-advertised or a limit of queries needs a restart",
             ));
         }
-        let ports = |arguments: &ServeArguments| {
-            let has_credentials =
-                (arguments.keys.is_some(), arguments.http_token.is_some(), arguments.tls_cert.is_some());
-            (arguments.s3, arguments.http, arguments.kafka, arguments.bucket.is_empty(), has_credentials)
-        };
-        if ports(&newer.arguments) == ports(&self.arguments) {
+        let has_same_ports = newer.s3 == self.s3
+            && newer.http == self.http
+            && newer.kafka.listener == self.kafka.listener
+            && newer.buckets.is_empty() == self.buckets.is_empty()
+            && newer.auth.keys.is_some() == self.auth.keys.is_some()
+            && newer.auth.tokens.is_some() == self.auth.tokens.is_some()
+            && newer.auth.tls_cert.is_some() == self.auth.tls_cert.is_some();
+        if has_same_ports {
             return Ok(());
         }
         Err(CommandError::usage(
@@ -121,9 +167,14 @@ impl ServerConfig {
     /// Returns the size of the memory budget. The default leaves memory for the page cache and other processes.
     pub(crate) fn memory(&self) -> u64 {
         let MemoryLimits { machine, group } = host::memory_limits();
-        self.arguments
-            .memory
-            .unwrap_or(group.map_or(machine / 2, |limit| limit / 4 * 3).max(Budget::BYTES_MIN))
+        self.memory.unwrap_or(group.map_or(machine / 2, |limit| limit / 4 * 3).max(Budget::BYTES_MIN))
+    }
+
+    /// Returns the journal's settings. Each transfer takes 16 MiB for entries and again for a checkpoint, plus up to half as
+    /// much during compression, so their number follows the memory budget.
+    fn journal_settings(&self) -> JournalSettings {
+        let transfers = usize::try_from(self.memory() / Budget::BYTES_MIN).unwrap_or(usize::MAX).clamp(1, 4);
+        JournalSettings { ack: self.ack, round_interval: self.round_interval, transfers }
     }
 
     pub(crate) fn budget(&self, notes: &Notes) -> Budget {
@@ -143,18 +194,18 @@ impl ServerConfig {
     /// Returns the query limits. By default, the engine processes divide the memory outside the server's budget.
     pub(crate) fn query_limits(&self) -> QueryLimits {
         let MemoryLimits { machine, group } = host::memory_limits();
-        let arguments = &self.arguments;
+
         let per_query =
-            group.unwrap_or(machine).saturating_sub(self.memory()) / arguments.queries.max(1) as u64;
-        let memory = arguments.query_memory.unwrap_or(per_query.clamp(QUERY_BYTES_MIN, 1 << 30));
-        QueryLimits { concurrency: arguments.queries, memory, timeout: arguments.query_time }
+            group.unwrap_or(machine).saturating_sub(self.memory()) / self.query_concurrency.max(1) as u64;
+        let memory = self.query_memory.unwrap_or(per_query.clamp(QUERY_BYTES_MIN, 1 << 30));
+        QueryLimits { concurrency: self.query_concurrency, memory, timeout: self.query_timeout }
     }
 
     /// Returns the warnings about options that cover less than their names suggest.
     pub(crate) fn warnings(&self) -> Vec<String> {
         let mut warnings = Vec::new();
-        let buckets = &self.arguments.bucket;
-        if self.arguments.http_token.is_some() && self.arguments.keys.is_none() && !buckets.is_empty() {
+        let buckets = &self.buckets;
+        if self.auth.tokens.is_some() && self.auth.keys.is_none() && !buckets.is_empty() {
             warnings.push("--http-token does not protect the port for engines (--s3), so every user of this machine can read all tables: add --keys".to_owned());
         }
         if self.settings.global.limit_rate.is_some()
@@ -166,22 +217,6 @@ impl ServerConfig {
     }
 
     pub(crate) fn scheme(&self) -> &'static str {
-        if self.arguments.tls_cert.is_some() { "https" } else { "http" }
+        if self.auth.tls_cert.is_some() { "https" } else { "http" }
     }
-}
-
-/// Returns the bucket that the log is sealed into, named after the dataset. Returns `None` if a configured bucket
-/// already contains the plan's store.
-fn bucket_for_plan(plan: &Plan, arguments: &ServeArguments) -> CommandResult<Option<BucketArgument>> {
-    let url = Url::parse(&plan.store).map_err(|error| CommandError::usage(error.to_string()))?;
-    if arguments.bucket.iter().any(|bucket| path_in(&url, &bucket.url).is_some()) {
-        return Ok(None);
-    }
-    let name = BucketArgument::sanitize_name(&plan.dataset);
-    if arguments.bucket.iter().any(|bucket| bucket.name == name) {
-        let message =
-            format!("the log is sealed into {}, and the bucket {name} is somewhere else", plan.store);
-        return Err(CommandError::usage(message).hint("name the store too, as --bucket OTHER_NAME=URL"));
-    }
-    Ok(Some(BucketArgument { name, url }))
 }

@@ -26,7 +26,7 @@ use crate::plans::messages::{
 use crate::process::exit::{CommandError, CommandResult, Exit};
 use crate::process::runtime::spawn_detached;
 use crate::process::secrets::redact_urls;
-use crate::server::config::ServerConfig;
+use crate::server::config::{ServedPlan, ServerConfig};
 use crate::terminal::notes::Notes;
 use crate::terminal::output;
 
@@ -72,10 +72,8 @@ impl SingleLogs {
     pub(crate) fn check(config: &ServerConfig) -> CommandResult<()> {
         let sealed = config.file.sealers.iter().map(|job| &job.arguments);
         for (plan, log) in sealed.filter_map(|sealer| Some((read_plan(&sealer.plan).ok()?, &sealer.log))) {
-            if let Some((served, _)) = config
-                .served_plan
-                .as_ref()
-                .filter(|(_, served_log)| canonical_name(served_log) == canonical_name(log))
+            if let Some(ServedPlan { plan: served, log: served_log, .. }) = &config.served_plan
+                && canonical_name(served_log) == canonical_name(log)
                 && served.consumer == plan.consumer
                 && served.store != plan.store
             {
@@ -92,7 +90,7 @@ impl SingleLogs {
                 ));
             }
         }
-        let Some((plan, _)) = &config.served_plan else { return Ok(()) };
+        let Some(ServedPlan { plan, .. }) = &config.served_plan else { return Ok(()) };
         if plan.dataset == "main" {
             Notes::new(&config.settings)
                 .note("DuckDB finds no namespace that is called main: give the dataset another name");
@@ -120,9 +118,8 @@ impl SingleLogs {
 
     /// Opens or reconfigures the configured logs, and closes the logs in `previous` that are no longer configured.
     pub(crate) fn open(config: &Arc<ServerConfig>, streams: &Streams, previous: &SingleLogs) -> SingleLogs {
-        let arguments = &config.arguments;
         let configured = LogConfigs::from_config(config);
-        let served = config.served_plan.as_ref().map(|(_, log)| log).zip(arguments.plan.as_ref());
+        let served = config.served_plan.as_ref().map(|served| (&served.log, &served.file));
         for name in &previous.names {
             if !configured.0.contains_key(name) {
                 streams.close_log(name);
@@ -143,7 +140,7 @@ impl SingleLogs {
             |job: &Job<SealJobConfig>| Some((job.clone(), output(&job.arguments.log, &job.arguments.plan)?));
         SingleLogs {
             names,
-            appendable: arguments.log.as_deref().and_then(|log| streams.log(&canonical_name(log))),
+            appendable: config.log.as_deref().and_then(|log| streams.log(&canonical_name(log))),
             served: served.and_then(|(log, plan)| output(log, plan)),
             sealers: config.file.sealers.iter().filter_map(sealer).collect(),
         }
@@ -152,12 +149,11 @@ impl SingleLogs {
 
 impl LogConfigs {
     fn from_config(config: &Arc<ServerConfig>) -> LogConfigs {
-        let arguments = &config.arguments;
         let mut configured = LogConfigs::default();
-        if let Some(log) = &arguments.log {
-            configured.settings_mut(log).retention.clone_from(&arguments.keep);
+        if let Some(log) = &config.log {
+            configured.settings_mut(log).retention.clone_from(&config.log_retention);
         }
-        if let Some(((_, log), plan)) = config.served_plan.as_ref().zip(arguments.plan.as_ref()) {
+        if let Some(ServedPlan { log, file: plan, .. }) = &config.served_plan {
             configured.add_output(
                 log,
                 PlanFile::settings(plan, config, config.settings.clone(), SealingMode::External),
@@ -215,15 +211,14 @@ fn canonical_name(path: &Path) -> String {
 
 /// Returns whether the plan's store is inside a served bucket.
 fn is_served(plan: &Plan, config: &ServerConfig) -> bool {
-    let is_in_bucket =
-        |url: Url| config.arguments.bucket.iter().any(|bucket| path_in(&url, &bucket.url).is_some());
+    let is_in_bucket = |url: Url| config.buckets.iter().any(|bucket| path_in(&url, &bucket.url).is_some());
     Url::parse(&plan.store).is_ok_and(is_in_bucket)
 }
 
 /// Opens the plan's store. A store inside a served bucket uses that bucket's endpoint (`--source`).
 fn open_plan_store(plan: &Plan, config: &ServerConfig, settings: &Settings) -> Result<Store, Error> {
     let is_remote = !plan.store.starts_with("file:");
-    let endpoint = config.arguments.source.as_ref().filter(|_| is_remote && is_served(plan, config));
+    let endpoint = config.bucket_endpoint.as_ref().filter(|_| is_remote && is_served(plan, config));
     settings.open_store_at(&plan.store, endpoint.map(|url| url.as_str().trim_end_matches('/')))
 }
 
@@ -252,7 +247,7 @@ impl PlanSource for PlanFile {
     fn plan(&self) -> Result<Plan, Error> {
         // Standard input can be read only once, so reuse the plan that was read with the configuration.
         if self.path == Path::new("-")
-            && let Some((plan, _)) = &self.config.served_plan
+            && let Some(ServedPlan { plan, .. }) = &self.config.served_plan
         {
             return Ok(plan.clone());
         }

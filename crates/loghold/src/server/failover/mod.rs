@@ -78,7 +78,7 @@ pub(super) fn wait_for_ownership(
     let Some(location) = config.location.as_ref().filter(|location| location.has_journal()) else {
         return Ok(StartupAction::Start { may_stand_by: false });
     };
-    let credentials = Credentials::read(&config.arguments)?;
+    let credentials = Credentials::read(&config.auth)?;
     // Creates the directory. An error is reported later, when the streams open it.
     drop(Disk::open(&location.dir));
     let mut standby = match Standby::choose_role(&location.node_config(config, None)?, &Clock::system())
@@ -91,7 +91,7 @@ pub(super) fn wait_for_ownership(
         }
         StartRole::Standby(standby) => *standby,
     };
-    let sockets = Sockets::open(&config.arguments, &credentials, &Notes::new(&config.settings))?;
+    let sockets = Sockets::open(config, &credentials, &Notes::new(&config.settings))?;
     let endpoints = advertised_endpoints(config, &sockets);
     if let Some(owner) = &standby.owner().endpoints {
         ensure_same_authentication(&endpoints, owner)?;
@@ -183,7 +183,7 @@ async fn run_standby(
     let reloads = async {
         loop {
             hangups.received().await;
-            match Credentials::read(&config.arguments) {
+            match Credentials::read(&config.auth) {
                 Ok(newer) => {
                     credentials.replace(newer);
                     notes.note("token and certificate were read again");

@@ -9,9 +9,9 @@ use tokio::runtime::Handle;
 use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, timeout};
 
-use crate::args::settings::HOLD_DIR;
 use crate::process::exit::{CommandError, CommandResult};
 use crate::process::restart::was_fenced;
+use crate::server::config::HOLD_DIR;
 use crate::server::config::ServerConfig;
 use crate::server::config::location::startup_error;
 use crate::server::failover::probing::{Reachability, probe, proxy_incompatibility};

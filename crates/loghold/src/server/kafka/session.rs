@@ -249,7 +249,7 @@ async fn dispatch(caller: &Caller, request: Request) -> KafkaResult<Response> {
 
 /// Returns the broker address to advertise to the client.
 fn advertised_address(caller: &Caller) -> BrokerAddress {
-    match &caller.broker.server.current().config.arguments.kafka_advertised {
+    match &caller.broker.server.current().config.kafka.advertised {
         Some(advertised) => {
             BrokerAddress { host: advertised.host.trim_matches(['[', ']']).to_owned(), port: advertised.port }
         }

@@ -25,14 +25,13 @@ fn topic_metadata(stream: &NamedStream) -> TopicMetadata {
 }
 
 fn default_partitions(caller: &Caller) -> u32 {
-    caller.broker.server.current().config.arguments.kafka_partitions.unwrap_or(1)
+    caller.broker.server.current().config.kafka.default_partitions
 }
 
 /// Returns whether a replication factor above 1 is accepted. It promises that records survive the loss of a disk, so it
 /// needs `--ack bucket` or an explicit opt-in.
 fn accepts_replicas(caller: &Caller) -> bool {
-    caller.broker.streams.acks_from_bucket()
-        || caller.broker.server.current().config.arguments.kafka_accept_replicas
+    caller.broker.streams.acks_from_bucket() || caller.broker.server.current().config.kafka.accepts_replicas
 }
 
 fn validate_partition_count(count: i32) -> KafkaResult<u32> {

@@ -14,7 +14,7 @@ const EXTERNAL_ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1));
 
 /// Returns the endpoints that other servers use to reach this one.
 pub(crate) fn advertised_endpoints(config: &ServerConfig, sockets: &Sockets) -> Endpoints {
-    build_endpoints(config, sockets, |address| match &config.arguments.advertise {
+    build_endpoints(config, sockets, |address| match &config.advertised_host {
         Some(host) => format!("{host}:{}", address.port()),
         None if address.ip().is_unspecified() => match outbound_ip(config) {
             Some(ip) => SocketAddr::new(ip, address.port()).to_string(),
@@ -42,15 +42,14 @@ fn build_endpoints(
     sockets: &Sockets,
     format_address: impl Fn(SocketAddr) -> String,
 ) -> Endpoints {
-    let arguments = &config.arguments;
     let addresses = sockets.addresses();
-    let defaults = arguments.stream_defaults(&config.settings.global);
-    let acks_from_bucket = arguments.ack == Some(Ack::Bucket);
+    let defaults = &config.stream_defaults;
+    let acks_from_bucket = config.ack == Ack::Bucket;
     let mut options = vec![format!("--ack {}", if acks_from_bucket { "bucket" } else { "disk" })];
     options.extend(defaults.retention.iter().map(|rule| format!("--expire {rule}")));
     options.extend(defaults.log_retention.iter().map(|rule| format!("--keep {rule}")));
     options.sort_unstable();
-    let certificates = arguments.tls_cert.as_deref().map(connections::read_certificates);
+    let certificates = config.auth.tls_cert.as_deref().map(connections::read_certificates);
     let certificate =
         certificates.map(|read| read.iter().flatten().next().map(hex::encode).unwrap_or_default());
     Endpoints {
@@ -58,8 +57,8 @@ fn build_endpoints(
         engines: addresses.s3.map(&format_address),
         kafka: addresses.kafka.map(&format_address),
         certificate,
-        has_tokens: arguments.http_token.is_some(),
-        has_keys: arguments.keys.is_some(),
+        has_tokens: config.auth.tokens.is_some(),
+        has_keys: config.auth.keys.is_some(),
         options,
     }
 }
@@ -71,8 +70,7 @@ fn outbound_ip(config: &ServerConfig) -> Option<IpAddr> {
         .into_iter()
         .find_map(|name| Url::parse(&std::env::var(name).ok()?).ok());
     let store = config
-        .arguments
-        .source
+        .bucket_endpoint
         .clone()
         .or(from_environment)
         .and_then(|url| url.host_str()?.trim_matches(['[', ']']).parse().ok());

@@ -49,7 +49,7 @@ pub(crate) enum ProxyRoute {
 impl OwnerPorts {
     pub(crate) fn new(endpoints: &Endpoints, config: &ServerConfig) -> OwnerPorts {
         let peer = |address: &Option<String>| {
-            Some(Peer::new(address.as_ref()?, endpoints, config.arguments.tls_cert.clone()))
+            Some(Peer::new(address.as_ref()?, endpoints, config.auth.tls_cert.clone()))
         };
         OwnerPorts(PerPort {
             s3: peer(&endpoints.engines),

@@ -14,12 +14,12 @@ use streams::{CatalogBucket, Output, Task, path_in};
 use tokio::runtime::Handle;
 use url::Url;
 
-use crate::args::serve::BucketArgument;
 use crate::process::exit::{CommandError, CommandResult};
 use crate::server::chunks::peers::fleet_peers::{FleetPeers, base_url, peer_bucket_name};
 use crate::server::chunks::peers::layered_store::{AnyStore, Layer, LayeredStore};
 use crate::server::chunks::peers::sources::{PeersFirst, StoreFirst};
 use crate::server::chunks::worker::Worker;
+use crate::server::config::NamedBucket;
 use crate::server::config::ServerConfig;
 use crate::server::s3::bucket_health::BucketHealth;
 use crate::server::s3::cache_eviction::eviction_loop;
@@ -36,7 +36,7 @@ const LISTINGS_DIR: &str = "lists";
 /// A served bucket. A reload reuses it unless its settings have changed.
 #[derive(Debug)]
 pub(super) struct OpenBucket {
-    pub(super) argument: BucketArgument,
+    pub(super) argument: NamedBucket,
     pub(super) catalog_bucket: Arc<CatalogBucket>,
     pub(super) health: Arc<BucketHealth>,
     /// The bucket's name in Iceberg table locations.
@@ -74,7 +74,7 @@ pub(super) struct SharedStorage<'a> {
 
 impl OpenBucket {
     pub(super) fn new(
-        argument: &BucketArgument,
+        argument: &NamedBucket,
         source: BucketSource,
         config: &ServerConfig,
         worker: &Worker,
@@ -82,7 +82,7 @@ impl OpenBucket {
         runtime: &Handle,
     ) -> CommandResult<OpenBucket> {
         let SharedStorage { cache, cache_dir, objects } = shared;
-        let BucketArgument { name, url } = argument;
+        let NamedBucket { name, url } = argument;
         let is_remote = matches!(source.kind, SourceKind::Remote(_));
         let peers = if is_remote { worker.peers.as_ref() } else { None };
         let held = worker.local_files.as_ref().map(|held| Arc::new(held.for_bucket(url)) as Arc<dyn Copies>);
@@ -102,7 +102,7 @@ impl OpenBucket {
             SourceKind::Remote(lists) => {
                 let lister = RemoteLister::new(url, lists.clone(), &source.store);
                 let peer_listings = peers.map(|peers| Arc::clone(peers).listing_fetcher(url));
-                let quota = ListingQuota::new(cache, listing_cache_bytes(config.arguments.cache_size));
+                let quota = ListingQuota::new(cache, listing_cache_bytes(config.cache_size));
                 let bucket = Bucket::new(Arc::clone(&store)).with_null_version(url.scheme() == "s3").remote(
                     Arc::clone(&source.store),
                     Arc::clone(&source.outage),
@@ -125,12 +125,8 @@ impl OpenBucket {
             [Task::spawn(runtime, watch), Task::spawn(runtime, compare)]
         };
         let tasks = is_remote.then(watch);
-        let catalogued = CatalogBucket::new(
-            [name.clone(), alias.clone()],
-            url.clone(),
-            source.store,
-            config.arguments.stale_max,
-        );
+        let catalogued =
+            CatalogBucket::new([name.clone(), alias.clone()], url.clone(), source.store, config.stale_max);
         let for_peers = for_peers.map(|(name, bucket)| (name, bucket.for_peers(&plain)));
         Ok(OpenBucket {
             argument: argument.clone(),

@@ -66,7 +66,6 @@ impl IcebergRest {
             keys,
             scheme: config.scheme(),
             advertised: config
-                .arguments
                 .s3_advertised
                 .as_ref()
                 .map(|url| url.as_str().trim_end_matches('/').to_owned()),

@@ -109,7 +109,7 @@ impl S3Service {
         let objects = streams.objects().clone();
         let keys = credentials.keys.clone();
         let rest = Arc::new(IcebergRest::new(streams, catalog, keys.clone(), config, response_memory));
-        let proxy = config.arguments.s3_advertised.as_ref().map(|url| Proxy {
+        let proxy = config.s3_advertised.as_ref().map(|url| Proxy {
             host: url[Position::BeforeHost..Position::AfterPort].to_owned(),
             prefix: url.path().trim_end_matches('/').to_owned(),
         });
@@ -133,7 +133,6 @@ impl S3Service {
         previous: Option<&S3State>,
         runtime: &Handle,
     ) -> CommandResult<OpenBuckets> {
-        let arguments = &config.arguments;
         let notes = Notes::new(&config.settings);
         let Some(address) = self.address else { return Ok(OpenBuckets::default()) };
         let _inside = runtime.enter();
@@ -144,13 +143,13 @@ impl S3Service {
             _ => open_cache(config, &dir)?,
         };
         let weak_worker = Arc::downgrade(worker);
-        let shared_settings = format!("{:?}", (&arguments.source, arguments.stale_max));
+        let shared_settings = format!("{:?}", (&config.bucket_endpoint, config.stale_max));
         let reusable = previous.filter(|previous| {
             previous.worker.ptr_eq(&weak_worker) && previous.shared_settings == shared_settings
         });
         let mut open = Vec::new();
         let mut skipped = Vec::new();
-        for bucket in &arguments.bucket {
+        for bucket in &config.buckets {
             if let Some(reusable) = reusable
                 && let Some(existing) = reusable.open.iter().find(|open| open.argument == *bucket)
             {
@@ -159,7 +158,7 @@ impl S3Service {
             }
             match open_store(&bucket.url, address, config) {
                 // A missing directory does not prevent the other buckets from being served.
-                Err(error) if arguments.bucket.len() > 1 && missing_dir(bucket.url.as_str()).is_some() => {
+                Err(error) if config.buckets.len() > 1 && missing_dir(bucket.url.as_str()).is_some() => {
                     skipped.push(format!("the bucket {} is not served: {}", bucket.name, error.message));
                 }
                 source => {
@@ -171,7 +170,7 @@ impl S3Service {
         for message in &skipped {
             notes.note(message);
         }
-        if arguments.bucket.iter().any(|bucket| bucket.name == iceberg_rest::CATALOG_PREFIX) {
+        if config.buckets.iter().any(|bucket| bucket.name == iceberg_rest::CATALOG_PREFIX) {
             notes.note(&format!(
                 "a bucket is called {}, so there are no tables for SQL here",
                 iceberg_rest::CATALOG_PREFIX
@@ -181,7 +180,7 @@ impl S3Service {
             open,
             has_streams: config.location.is_some(),
             skipped,
-            cache: Some(BucketCache { cache, dir, bytes_max: arguments.cache_size }),
+            cache: Some(BucketCache { cache, dir, bytes_max: config.cache_size }),
             worker: weak_worker,
             shared_settings,
         })
@@ -280,7 +279,7 @@ impl S3State {
 
 fn open_cache(config: &ServerConfig, dir: &std::path::Path) -> CommandResult<Cache> {
     let mut options = CacheOptions::default();
-    options.bytes_max = config.arguments.cache_size - listing_cache_bytes(config.arguments.cache_size);
+    options.bytes_max = config.cache_size - listing_cache_bytes(config.cache_size);
     options.free_bytes_min = config.settings.hold_options()?.limits.free_bytes_min;
     Cache::open(dir, options).map_err(|error| CommandError::io("opening the cache", &error))
 }

@@ -59,8 +59,8 @@ impl NamespaceProxy {
             catalog: catalog.clone(),
             rest: Arc::clone(rest),
             local_namespace: streams.node_config().map(|node| node.namespace.clone()),
-            has_keys: config.arguments.keys.is_some(),
-            certificate: config.arguments.tls_cert.clone(),
+            has_keys: config.auth.keys.is_some(),
+            certificate: config.auth.tls_cert.clone(),
             peers: Mutex::default(),
         }
     }

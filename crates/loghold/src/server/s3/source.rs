@@ -47,8 +47,7 @@ pub(super) fn open_store(
     local_address: SocketAddr,
     config: &ServerConfig,
 ) -> CommandResult<BucketSource> {
-    let arguments = &config.arguments;
-    let endpoint = arguments.source.as_ref();
+    let endpoint = config.bucket_endpoint.as_ref();
     if url.scheme() == "file" {
         return open_directory(url);
     }
@@ -92,7 +91,7 @@ pub(super) fn open_store(
         store.map_err(|error| CommandError::usage(error.to_string()))
     };
     let (store, lists) = open(access)?;
-    let outage = Arc::new(Outage::remembering(arguments.stale_max).reached_by(open(fail_fast)?.0));
+    let outage = Arc::new(Outage::remembering(config.stale_max).reached_by(open(fail_fast)?.0));
     let prefix = object_store::path::Path::from_url_path(url.path())
         .map_err(|error| CommandError::usage(format!("{}: {error}", redact_urls(url.as_str()))))?;
     let name = format!("{} at {}", redact_urls(url.as_str()), endpoint.map_or("", Url::as_str));

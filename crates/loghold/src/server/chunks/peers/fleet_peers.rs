@@ -19,13 +19,13 @@ use s3_endpoint::{PEER_LISTINGS_PREFIX, PeerListings};
 use sha2::{Digest, Sha256};
 use url::Url;
 
-use crate::args::serve::ServeArguments;
-use crate::args::settings::Settings;
 use crate::health::fleet_view::FleetView;
 use crate::operations::join::host_name;
 use crate::process::exit::CommandResult;
 use crate::server::auth::access_keys::read_unrestricted_keys;
 use crate::server::chunks::peers::layered_store::AnyStore;
+use crate::server::config::ServerConfig;
+use crate::server::config::Settings;
 
 /// How often to check for a new placement plan. The check is in memory, and sends no request.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -79,17 +79,17 @@ impl FleetPeers {
     /// Returns the peer set, which stays empty until a placement plan is read. Returns `None` without a fleet, or if
     /// the fleet's store is a directory, which is as fast to read as a peer.
     pub(crate) fn from_config(
-        arguments: &ServeArguments,
+        config: &ServerConfig,
         settings: &Settings,
     ) -> CommandResult<Option<Arc<FleetPeers>>> {
-        if arguments.fleet.as_ref().is_none_or(|fleet| fleet.scheme() == "file") {
+        if config.fleet.as_ref().is_none_or(|fleet| fleet.scheme() == "file") {
             return Ok(None);
         }
-        let keys = arguments.keys.as_deref().map(read_unrestricted_keys).transpose()?;
+        let keys = config.auth.keys.as_deref().map(read_unrestricted_keys).transpose()?;
         let worker_name = std::env::var("LOGHOLD_WORKER").unwrap_or_else(|_| host_name());
         Ok(Some(Arc::new(FleetPeers {
             holders: Holders::new(worker_name),
-            buckets: arguments.bucket.iter().map(|bucket| bucket.url.clone()).collect(),
+            buckets: config.buckets.iter().map(|bucket| bucket.url.clone()).collect(),
             key: keys.and_then(|pairs| pairs.into_iter().next()),
             settings: settings.clone(),
             suspended: RwLock::default(),

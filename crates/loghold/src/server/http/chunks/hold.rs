@@ -12,12 +12,13 @@ use serde::{Deserialize, Serialize};
 use service::{chunks_of, look};
 use streams::blocking;
 
-use crate::args::lease::{LeaseBreakArguments, LeaseCommand, LeaseRenewArguments};
-use crate::args::{VerifyArguments, WhyArguments};
 use crate::operations::find::{FoundChunk, find_chunk};
 use crate::operations::get::ensure_no_local_files;
 use crate::operations::lease::LeaseReport;
 use crate::operations::operation::Operation;
+use crate::operations::parameters::{
+    LeaseBreakArguments, LeaseCommand, LeaseRenewArguments, VerifyArguments, WhyArguments,
+};
 use crate::operations::scan::is_in_states;
 use crate::operations::selection::{
     FileQuery, FileReport, FileSelection, find_lease, generate_lease_name, sanitize_owner,

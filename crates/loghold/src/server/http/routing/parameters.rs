@@ -14,8 +14,8 @@ use serde::de::Error;
 use serde::{Deserialize, Deserializer};
 use streams::{LogRetention, RecordRef, StartPosition};
 
-use crate::args::StateName;
-use crate::args::log::Durability;
+use crate::operations::parameters::StateName;
+use crate::server::config::Durability;
 use crate::text::block_range::{parse_block, parse_block_range};
 use crate::text::id_prefix::IdPrefix;
 use crate::text::timestamp::parse_time_spec;

@@ -197,7 +197,7 @@ fn admit(
     let path = request.uri().path();
     if let Some(expected) = single_header(request.headers(), LOG_ID_HEADER)? {
         let current = api.server.current();
-        let dir = current.config.arguments.log.as_ref().ok_or_else(Problem::no_log)?;
+        let dir = current.config.log.as_ref().ok_or_else(Problem::no_log)?;
         if !directory_id(dir).is_ok_and(|actual| actual == expected) {
             return Err(Problem::new("conflict", "another log is in the place of this one: open it again"));
         }
