@@ -31,7 +31,7 @@ impl Operation for FilesArguments {
         if let Some(lifetime) = self.lease
             && !selection.chunks.is_empty()
         {
-            let lease = selection.lease(hold, (&generate_lease_name("files"), "loghold files"), lifetime)?;
+            let lease = selection.lease(hold, &generate_lease_name("files"), "loghold files", lifetime)?;
             let name = &lease.name;
             let time = show_duration(lifetime);
             notes.note(&format!(

@@ -84,7 +84,7 @@ pub(crate) fn acquire(
         gaps.map_err(|failure| if *allow_gaps { failure } else { failure.hint(hint) })?;
     }
     let name = name.clone().unwrap_or_else(|| generate_lease_name("lease"));
-    let lease = selection.lease(hold, (&name, &sanitize_owner(owner)), *lifetime)?;
+    let lease = selection.lease(hold, &name, &sanitize_owner(owner), *lifetime)?;
     let FileSelection { files, chunks, .. } = selection;
     drop(chunks);
     Ok(AcquiredLease { lease: LeaseReport::new(&find_lease(hold, &lease.name)?), files })

@@ -95,7 +95,8 @@ impl FileSelection {
     pub(crate) fn lease(
         &mut self,
         hold: &Hold,
-        (name, owner): (&str, &str),
+        name: &str,
+        owner: &str,
         lifetime: Duration,
     ) -> CommandResult<Lease> {
         let lease = hold.lease(name, owner, &self.chunks, lifetime)?;

@@ -130,12 +130,13 @@ impl ServerState {
         &self,
         stream: &str,
         client: &ClientInfo,
-        reason: (&str, &str),
+        reason: &str,
+        message: &str,
     ) -> Option<String> {
         let may_create =
             || client.permissions.allows(Scope::Append, stream) && ensure_stream_name(stream).is_ok();
         let stream = if self.streams.find(stream).is_ok() || may_create() { stream } else { "" };
-        self.rejections.record(stream, client, reason)
+        self.rejections.record(stream, client, reason, message)
     }
 
     /// Returns the shutdown signal: a receiver whose sender is dropped when the server stops.

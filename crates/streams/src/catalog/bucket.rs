@@ -42,7 +42,8 @@ impl CatalogBucket {
     /// Creates a catalog bucket. `alias` is the bucket name in table locations. While the bucket is unreachable, cached
     /// table metadata is served for up to `stale_max`.
     pub fn new(
-        [name, alias]: [String; 2],
+        name: String,
+        alias: String,
         url: Url,
         store: Arc<dyn ObjectStore>,
         stale_max: Duration,

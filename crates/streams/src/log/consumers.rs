@@ -53,7 +53,8 @@ impl ConsumerSessions {
     /// directory was replaced externally.
     pub(crate) fn commit(
         &self,
-        (log, is_foreign): (&Reader, bool),
+        log: &Reader,
+        is_foreign: bool,
         name: &str,
         record: RecordRef,
         clock: &Clock,

@@ -47,7 +47,7 @@ impl IndexEntry {
     }
 
     /// Advances past the record `id`, which has the given partition and offset.
-    pub fn advance_past(&mut self, id: TransId, (partition, offset): (u32, u64)) {
+    pub fn advance_past(&mut self, id: TransId, partition: u32, offset: u64) {
         self.id = id.next();
         self.set_offset(partition, offset.saturating_add(1));
     }

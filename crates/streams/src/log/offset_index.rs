@@ -116,7 +116,8 @@ impl OffsetIndex {
         let mut end = IndexEntry::clone(&self.end);
         for batch in intact_batches(log, end.id()..ids.end) {
             for record in batch?.records() {
-                end.advance_past(record.id, end.partition_and_offset(record));
+                let (partition, offset) = end.partition_and_offset(record);
+                end.advance_past(record.id, partition, offset);
                 self.unindexed_bytes += record.bytes.len();
             }
             if self.unindexed_bytes >= SPACING_BYTES {

@@ -57,8 +57,10 @@ pub enum GroupPosition {
 pub struct GroupCommitted {
     /// The outcome of each offset.
     pub outcomes: Vec<Result<(), Error>>,
-    /// Whether the group had a position in the stream before the commit, and whether it has one afterwards.
-    pub has_position: [bool; 2],
+    /// Whether the group had a position in the stream before the commit.
+    pub had_position: bool,
+    /// Whether the group has a position in the stream after the commit.
+    pub has_position: bool,
 }
 
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -129,9 +131,10 @@ impl NamedStream {
             Ok(())
         };
         let outcomes = commits.into_iter().map(apply).collect();
-        let has_position = [previous.is_some(), !offsets.is_empty()];
+        let had_position = previous.is_some();
+        let has_position = !offsets.is_empty();
         self.write_offsets(&topic, &consumer, previous, offsets)?;
-        Ok(GroupCommitted { outcomes, has_position })
+        Ok(GroupCommitted { outcomes, had_position, has_position })
     }
 
     /// Returns the offset to commit, or `None` to delete the partition's offset. Fails if the offset may refer to a
@@ -205,7 +208,8 @@ impl NamedStream {
         if before != Some(position) {
             opened.consumers.record_read(consumer, opened.reader.moment());
             opened.consumers.commit(
-                (&opened.reader, opened.was_replaced_externally),
+                &opened.reader,
+                opened.was_replaced_externally,
                 consumer,
                 RecordRef::Id(position),
                 &self.log().clock,

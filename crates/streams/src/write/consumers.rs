@@ -148,7 +148,8 @@ impl Change for RemoveGroup {
 fn commit(stream: &Stream, consumer: &str, position: RecordRef) -> Result<bool, Error> {
     let opened = stream.log().opened()?;
     let is_new = opened.consumers.commit(
-        (&opened.reader, opened.was_replaced_externally),
+        &opened.reader,
+        opened.was_replaced_externally,
         consumer,
         position,
         &stream.log().clock,

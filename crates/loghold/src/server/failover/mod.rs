@@ -159,14 +159,24 @@ async fn run_standby(
         tokio::spawn(proxy_tcp(listener, port, route.subscribe(), running.subscribe(), budget.connections));
     }
     let server = credentials.http_server(&budget).with_http2();
-    let shared = (Arc::clone(&credentials), route.subscribe(), running.subscribe());
+    let shared_credentials = Arc::clone(&credentials);
+    let routes = route.subscribe();
+    let is_running = running.subscribe();
     let shutdown = wait_closed(running.subscribe());
     let http_proxy = tokio::spawn(async move {
         let Some(listener) = http else { return };
         server
             .serve_with_peer_address(
                 listener,
-                move |request, address| handle_request(shared.clone(), request, address),
+                move |request, address| {
+                    handle_request(
+                        Arc::clone(&shared_credentials),
+                        routes.clone(),
+                        is_running.clone(),
+                        request,
+                        address,
+                    )
+                },
                 shutdown,
             )
             .await;

@@ -40,7 +40,7 @@ pub(super) async fn run_query(
     let format = negotiate_format(&headers)?;
     let (body, _reservation) = read_decompressed(&api, &headers, body, BODY_BYTES_MAX).await?;
     let server = &api.server;
-    let tables = QueryTables::new((&server.streams, &server.catalog), now.s3.files(), sender.permissions);
+    let tables = QueryTables::new(&server.streams, &server.catalog, now.s3.files(), sender.permissions);
     // The parsed query replaces the body within the same memory reservation.
     let query = parse_query(&body, format)?;
     drop(body);

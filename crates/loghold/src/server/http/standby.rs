@@ -23,7 +23,9 @@ use crate::server::proxy::{Port, ProxyRoute, connect_to_owner};
 const FORWARDED_FOR: &str = "x-forwarded-for";
 
 pub(in crate::server) async fn handle_request(
-    (credentials, route, running): (Arc<Credentials>, watch::Receiver<ProxyRoute>, watch::Receiver<()>),
+    credentials: Arc<Credentials>,
+    route: watch::Receiver<ProxyRoute>,
+    running: watch::Receiver<()>,
     request: Request<Incoming>,
     client: Option<IpAddr>,
 ) -> Response<Body> {
@@ -81,7 +83,7 @@ async fn proxy_to_owner(
     // The client is not authenticated yet, so the error must not reveal host names.
     let owner_unreachable =
         |_| Problem::new("busy", "this daemon stands by, and reaches no owner: its /readyz says why");
-    let (connection, _) = connect_to_owner((route, running.clone()), Port::Http, Peer::accepted_connection)
+    let (connection, _) = connect_to_owner(route, running.clone(), Port::Http, Peer::accepted_connection)
         .await
         .map_err(owner_unreachable)?;
     let mut request = request.map(Body::new);

@@ -96,7 +96,7 @@ impl Caller {
             code => format!("{code:?}"),
         };
         let _logged_separately =
-            self.broker.server.record_rejection(topic, &self.sender, (&reason, &error.message));
+            self.broker.server.record_rejection(topic, &self.sender, &reason, &error.message);
     }
 
     /// Writes an audit line for something that the client deleted, even with `--quiet`.

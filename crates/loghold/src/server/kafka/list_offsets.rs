@@ -80,7 +80,7 @@ fn search_by_timestamp(topic: &Topic, partition: u32, timestamp: i64) -> Result<
                     id: record.id,
                 }));
             }
-            position.advance_past(record.id, (record_partition, offset));
+            position.advance_past(record.id, record_partition, offset);
         }
     }
     Ok(None)

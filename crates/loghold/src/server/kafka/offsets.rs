@@ -139,15 +139,15 @@ async fn commit_topic(
     }
     let submitted = results.iter_mut().map(|(_, result)| result).filter(|result| result.is_ok());
     match caller.change(Target::Name(&topic), CommitGroup { group: group.to_owned(), offsets }).await {
-        Ok(GroupCommitted { outcomes: stored, has_position }) => {
+        Ok(GroupCommitted { outcomes: stored, had_position, has_position }) => {
             for (result, stored) in submitted.zip(stored) {
                 *result = stored.map_err(|error| to_coordinator_error(caller, error));
             }
-            match has_position {
-                [true, false] => {
+            match (had_position, has_position) {
+                (true, false) => {
                     caller.log_deletion(&format!("the offset of the group {group:?} in the stream {topic}"));
                 }
-                [false, true] => caller.broker.server.notes().note(&format!(
+                (false, true) => caller.broker.server.notes().note(&format!(
                     "the stream {topic} keeps its records for the new group {group:?}, asked by {}",
                     caller.sender
                 )),

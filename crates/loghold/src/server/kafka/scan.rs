@@ -234,7 +234,7 @@ fn read_from(
             } else {
                 progress.skipped += record.bytes.len();
             }
-            position.advance_past(record.id, (partition, offset));
+            position.advance_past(record.id, partition, offset);
         }
     }
     Ok(())

@@ -55,7 +55,8 @@ impl RejectionStats {
         &self,
         stream: &str,
         client: &ClientInfo,
-        (reason, message): (&str, &str),
+        reason: &str,
+        message: &str,
     ) -> Option<String> {
         let token = client.permissions.name.clone().unwrap_or_default();
         let mut key = RejectionKey { stream: stream.to_owned(), token, reason: reason.to_owned() };

@@ -92,7 +92,8 @@ impl ProxyRoute {
 /// Connects to the owner, and retries across a failover. Fails with the reason on timeout, or at once if there is no
 /// owner and the standby is shutting down (the sender of `running` was dropped).
 pub(crate) async fn connect_to_owner<T>(
-    (mut route, running): (watch::Receiver<ProxyRoute>, watch::Receiver<()>),
+    mut route: watch::Receiver<ProxyRoute>,
+    running: watch::Receiver<()>,
     port: Port,
     dial: impl AsyncFn(&Peer) -> std::io::Result<T>,
 ) -> Result<(T, Arc<OwnerPorts>), String> {
@@ -137,9 +138,12 @@ pub(crate) async fn proxy_tcp(
             sleep(RETRY_DELAY).await;
             continue;
         };
-        let routing = (route.clone(), running.clone());
+        let route = route.clone();
+        let running = running.clone();
         tokio::spawn(async move {
-            let Ok((mut owner, ports)) = connect_to_owner(routing, port, Peer::dial).await else { return };
+            let Ok((mut owner, ports)) = connect_to_owner(route, running, port, Peer::dial).await else {
+                return;
+            };
             // The task holds the slot for as long as the connection is open.
             let _slot = slot;
             let _only_affects_latency = client.set_nodelay(true);

@@ -51,7 +51,8 @@ fn to_query_error(error: &streams::Error) -> QueryError {
 
 impl QueryTables {
     pub(in crate::server) fn new(
-        (streams, catalog): (&Streams, &Catalog),
+        streams: &Streams,
+        catalog: &Catalog,
         buckets: TableFiles,
         permissions: Arc<Permissions>,
     ) -> QueryTables {

@@ -126,7 +126,7 @@ impl OpenBucket {
         };
         let tasks = is_remote.then(watch);
         let catalogued =
-            CatalogBucket::new([name.clone(), alias.clone()], url.clone(), source.store, config.stale_max);
+            CatalogBucket::new(name.clone(), alias.clone(), url.clone(), source.store, config.stale_max);
         let for_peers = for_peers.map(|(name, bucket)| (name, bucket.for_peers(&plain)));
         Ok(OpenBucket {
             argument: argument.clone(),

@@ -353,7 +353,7 @@ pub(crate) fn create_lease(
     selection.ensure_no_gaps(&params.dataset.0)?;
     let name = name.unwrap_or_else(|| generate_lease_name("http"));
     let owner = sanitize_owner(&owner.unwrap_or_default());
-    selection.lease(hold, (&name, &owner), lifetime.map_or(DEFAULT_LEASE_DURATION, |time| time.0))?;
+    selection.lease(hold, &name, &owner, lifetime.map_or(DEFAULT_LEASE_DURATION, |time| time.0))?;
     Ok(Created(Leased { lease: LeaseReport::new(&find_lease(hold, &name)?), files: selection.files }))
 }
 

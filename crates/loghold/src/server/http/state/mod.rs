@@ -90,7 +90,7 @@ impl ApiState {
 
     /// Counts a rejected append in the metrics, and reports it in the server's log.
     pub(crate) fn record_rejection(&self, stream: &str, sender: &ClientInfo, problem: &Problem) {
-        if let Some(message) = self.server.record_rejection(stream, sender, (problem.code, &problem.detail)) {
+        if let Some(message) = self.server.record_rejection(stream, sender, problem.code, &problem.detail) {
             self.server.notes().note(&message);
         }
     }
