@@ -151,8 +151,9 @@ async fn seal_loop(stream: &Stream, output: &Arc<Output>, schedule: &TaskSchedul
         let task_output = Arc::clone(output);
         let work = move |stream: &Stream| {
             let next_step = stream.run_sealer_step(&task_output);
-            // The temporary guard is held while `due_in` takes the sealer lock.
-            (next_step, locked(stream.log().ingest_rate()).unsealed > 0, task_output.due_in())
+            // Appends need this lock, so it is released before `due_in` waits for the sealer's.
+            let has_records = locked(stream.log().ingest_rate()).unsealed > 0;
+            (next_step, has_records, task_output.due_in())
         };
         let (next_step, has_records, due_in) = run_step(stream, &schedule.sealer_permits, work)
             .await

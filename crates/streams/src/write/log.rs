@@ -49,8 +49,8 @@ impl Change for Truncate {
             let consumers = writer.consumers()?;
             let trimmed = stream.with_index_locked(|| roll_back(stream, &writer, self))?;
             // A group's partition offsets may now be beyond the end of the log, even if its consumer position is not.
-            for consumer in &consumers {
-                if writer.next_id() < old_next_id {
+            if writer.next_id() < old_next_id {
+                for consumer in &consumers {
                     stream.delete_offsets_file(&consumer.name)?;
                 }
             }
