@@ -17,6 +17,8 @@ fn a_new_directory_with_foreign_entries_under_own_names_is_rejected_untouched() 
         "members/list.json",
         "restoring/a",
         "store/prices.csv",
+        "store/_claims/default/x",
+        "store/_streams/default/t/x",
         "groups.json",
         "journal",
         "LOCK",
@@ -142,4 +144,21 @@ fn static_iceberg_metadata_replaces_no_foreign_table() {
     server.write(hint, "1");
     assert_contains(server.fail(6, "store iceberg data/store/default/a"), "did not write");
     assert_eq!(server.read(hint), "1");
+}
+
+#[test]
+fn a_foreign_json_file_with_a_numeric_name_is_no_claim_and_no_metadata() {
+    let mut server = TestServer::start(SEAL_AT_ONCE);
+    server.seal_each("orders", [1]);
+    let files = ["data/store/_claims/default/2024.json", "data/store/_streams/default/orders/7.json"];
+    for file in files {
+        server.write(file, MINE);
+    }
+    server.restart(&format!("--take-over {SEAL_AT_ONCE}"));
+    server.seal_each("orders", [2]);
+    server.run("stream rm orders --yes");
+    for file in files {
+        assert_eq!(server.read(file), MINE);
+    }
+    assert!(!server.exists("data/store/_claims/default/00000000000000002025.json"));
 }

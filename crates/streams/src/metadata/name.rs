@@ -42,6 +42,11 @@ pub(crate) fn table_of_folder(folder: &str) -> Option<&str> {
     }
 }
 
+/// Returns the number of a claim or metadata object. Its name has 20 digits, unlike a user's `2024.json`.
+pub(crate) fn object_number(name: &str) -> Option<u64> {
+    name.strip_suffix(".json").filter(|digits| digits.len() == 20)?.parse().ok()
+}
+
 /// Returns 64 random bits in hexadecimal.
 pub(crate) fn random_id() -> String {
     format!("{:016x}", getrandom::u64().expect("Linux provides random bytes"))

@@ -99,15 +99,21 @@ fn foreign_entries(disk: &Disk, has_store: bool) -> Result<Vec<PathBuf>, Error> 
     }
     if has_store {
         // The store may be a mount point or a symbolic link.
-        let entries = match if_there(Disk::open_existing(&disk.root().join(STORE)))? {
-            Some(store) => store.list(Path::new(""))?,
-            None => Vec::new(),
-        };
-        if !entries.iter().any(|entry| entry.name == "_claims" || entry.name == "_streams") {
-            let others = entries.iter().filter(|entry| entry.name != "lost+found");
-            foreign.extend(others.map(|entry| Path::new(STORE).join(&entry.name)));
+        if let Some(store) = if_there(Disk::open_existing(&disk.root().join(STORE)))? {
+            foreign.extend(foreign_in_store(&store)?.iter().map(|path| Path::new(STORE).join(path)));
         }
     }
+    Ok(foreign)
+}
+
+fn foreign_in_store(store: &Disk) -> Result<Vec<PathBuf>, Error> {
+    let entries = store.list(Path::new(""))?;
+    if !entries.iter().any(|entry| entry.name == "_claims" || entry.name == "_streams") {
+        let others = entries.iter().filter(|entry| entry.name != "lost+found");
+        return Ok(others.map(|entry| PathBuf::from(&entry.name)).collect());
+    }
+    let mut foreign = store.foreign_entries(Path::new("_claims"), OwnNames(&["*/0000#.json"]))?;
+    foreign.extend(store.foreign_entries(Path::new("_streams"), OwnNames(&["*/*/0000#.json"]))?);
     Ok(foreign)
 }
 

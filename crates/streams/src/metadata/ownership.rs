@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use crate::error::{Error, NotOwner};
 use crate::metadata::dir::StreamsDir;
 use crate::metadata::identity::{ClaimedNamespace, Identity};
-use crate::metadata::name::random_id;
+use crate::metadata::name::{object_number, random_id};
 
 /// The store's folder for claims. No namespace can have this name.
 const CLAIMS_FOLDER: &str = "_claims";
@@ -290,7 +290,7 @@ pub(crate) fn fenced(namespace: &str, store: &Store, owner: String) -> NotOwner 
 /// Returns the number of the last claim of a namespace, or 0.
 pub(crate) fn last_claim_number(store: &Store, namespace: &str) -> Result<u64, Error> {
     let names = store.place().list(&format!("{CLAIMS_FOLDER}/{namespace}"), "")?;
-    Ok(names.iter().filter_map(|name| name.strip_suffix(".json")?.parse().ok()).max().unwrap_or(0))
+    Ok(names.iter().filter_map(|name| object_number(name)).max().unwrap_or(0))
 }
 
 /// Returns the namespaces that were ever claimed.

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use chunk_store::{Created, Store};
 
 use crate::error::Error;
-use crate::metadata::name::{stem_of, table_of, table_of_folder};
+use crate::metadata::name::{object_number, stem_of, table_of, table_of_folder};
 use crate::metadata::own_files::TABLE_FILES;
 use crate::metadata::{MetadataDecodeError, StreamMetadata};
 
@@ -60,7 +60,7 @@ impl MetadataStore {
     pub(crate) fn read(&self, table: &str) -> Result<StoredMetadata, Error> {
         let names = self.store.place().list(&self.metadata_folder(table), "")?;
         let mut stored = StoredMetadata::default();
-        for number in names.iter().rev().filter_map(|name| name.strip_suffix(".json")?.parse::<u64>().ok()) {
+        for number in names.iter().rev().filter_map(|name| object_number(name)) {
             let name = self.object_name(table, number);
             stored.version = stored.version.max(number);
             let Some(bytes) = self.store.place().get(&name, METADATA_BYTES_MAX)? else {
