@@ -3,7 +3,7 @@
 use std::any::TypeId;
 
 use datafusion::error::Result;
-use datafusion::sql::sqlparser::ast::{Expr, SelectItem, Statement, Value};
+use datafusion::sql::sqlparser::ast::{Expr, SelectItem, Statement, UnaryOperator, Value};
 use datafusion::sql::sqlparser::dialect::{Dialect, DuckDbDialect, Precedence};
 use datafusion::sql::sqlparser::parser::{Parser, ParserError};
 use datafusion::sql::sqlparser::tokenizer::{Token, Tokenizer};
@@ -43,6 +43,15 @@ impl Dialect for LogholdDialect {
             Token::Caret => Some(Ok(self.prec_value(Precedence::AtTz))),
             _ => None,
         }
+    }
+
+    /// Unary minus binds tighter than `^`, so `-2 ^ 2` is 4, as in `DuckDB` and `PostgreSQL`.
+    fn parse_prefix(&self, parser: &mut Parser<'_>) -> Option<Result<Expr, ParserError>> {
+        if !parser.consume_token(&Token::Minus) {
+            return None;
+        }
+        let operand = parser.parse_subexpr(self.prec_value(Precedence::AtTz));
+        Some(operand.map(|operand| Expr::UnaryOp { op: UnaryOperator::Minus, expr: Box::new(operand) }))
     }
 
     with_syntax! {
