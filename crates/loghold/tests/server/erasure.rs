@@ -213,3 +213,35 @@ fn a_removal_is_finished_after_a_crash() {
 fn download(server: &TestServer, stream: &str) {
     server.run(&format!("--data-dir worker apply --from '{}'", text(&server.show(stream)["store"])));
 }
+
+#[test]
+fn a_key_that_differs_from_another_only_in_case_erases_nothing_and_the_hint_works() {
+    let server = TestServer::start("");
+    server.append("a", r#"{"userId":1}{"userid":1}{"userId":2}"#);
+    assert_contains(server.fail(2, r#"stream erase a --yes --where '"userid" = 1'"#), "write userid_2");
+    server.run("stream erase a --yes --where 'userid_2 = 1'");
+    server.run("stream erase a --yes --where 'userId = 2'");
+    assert_eq!(server.column("a", "_record"), json!([1]));
+}
+
+#[test]
+fn a_value_that_did_not_fit_its_column_is_not_erased_as_null_and_the_hint_works() {
+    let server = TestServer::start("");
+    server.append("a", r#"{"to":{"zip":10115},"n":1}{"to":{"zip":"SW1A"}}{"n":"many"}{"to":{"zip":7}}"#);
+    let hint = "_rest->'$.to.zip' IS NULL";
+    assert_contains(server.fail(2, r#"stream erase a --yes --where '"to".zip IS NULL'"#), hint);
+    let output = server.run(r#"stream erase a --yes --where '"to".zip = 7'"#);
+    assert_contains(output.stderr, "does not see 1 value of to.zip");
+    server.run(&format!(r#"stream erase a --yes --where "(\"to\".zip IS NULL) AND {hint}""#));
+    assert_eq!(server.column("a", "_record"), json!([1, 2]));
+}
+
+#[test]
+fn a_regex_operator_that_engines_read_differently_erases_nothing_and_the_hint_works() {
+    let server = TestServer::start("");
+    server.append("a", r#"{"s":"a"}{"s":"cat"}{"s":"dog"}"#);
+    assert_contains(server.fail(2, "stream erase a --yes --where \"s !~ 'a'\""), "regexp_matches");
+    server.run("stream erase a --yes --where \"NOT regexp_matches(s, 'a')\"");
+    server.run("stream erase a --yes --where \"s ~ '^a$'\"");
+    assert_eq!(server.column("a", "_record"), json!([2]));
+}

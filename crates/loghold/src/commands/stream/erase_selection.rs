@@ -4,16 +4,17 @@ use std::path::Path;
 
 use quantity::counted;
 use query_wire::Format;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use streams::PENDING_ERASED_MAX;
 
 use crate::commands::stream::client::ApiClient;
 use crate::commands::stream::query::{query_rows, stream_query};
-use crate::commands::stream::record_ids;
+use crate::commands::stream::report::Column;
+use crate::commands::stream::{erase_ambiguity, record_ids};
 use crate::process::exit::{CommandError, CommandResult, Exit};
 use crate::process::input::read_text;
 use crate::reports::table::StreamRow;
-use crate::terminal::output::escape_control;
+use crate::terminal::output::{escape_control, print_message};
 
 const INPUT_BYTES_MAX: usize = 256 << 20;
 const SAMPLE_ROWS: usize = 5;
@@ -90,8 +91,14 @@ fn truncate_value(value: Option<&str>) -> String {
 
 /// Returns the sorted ids of the rows that match. A single query selects them all, so they come from one snapshot.
 pub(super) async fn by_condition(client: &ApiClient, name: &str, condition: &str) -> CommandResult<Vec<u64>> {
-    // Check that the stream exists under exactly this name, because SQL also resolves similar table names.
-    let _exists: StreamRow = client.get(&[name]).await?;
+    #[derive(Deserialize)]
+    struct Schema {
+        #[serde(default)]
+        columns: Vec<Column>,
+    }
+
+    // This also checks that the stream exists under exactly this name, because SQL resolves similar table names too.
+    let Schema { columns } = client.get(&[name]).await?;
     let reject = |reason: &str| {
         CommandError::usage(format!("nothing was erased: {reason}"))
             .hint("compare a column, as in --where \"id = 7\"")
@@ -105,22 +112,73 @@ pub(super) async fn by_condition(client: &ApiClient, name: &str, condition: &str
     if types.iter().flatten().flatten().any(|name| name != "Boolean") {
         return Err(reject("the condition gives a value, and not true or false"));
     }
+    if let Some(column) = erase_ambiguity::shadowed_column(condition, &columns) {
+        let message = format!(
+            "nothing was erased: the key {} is in the column {}, because another key differs from it only in case",
+            column.path, column.name
+        );
+        return Err(CommandError::usage(message).hint(format!(
+            "write {} for this key, or spell the other one as `loghold stream show {name}` does",
+            column.name
+        )));
+    }
+    let records = select(client, name, condition, "true").await?;
+    ensure_no_misfit_selected(client, name, condition, &columns).await?;
+    if records.len() <= PENDING_ERASED_MAX
+        && let Some(partial) = erase_ambiguity::with_partial_matches(condition)
+        && select(client, name, &partial, "true").await? != records
+    {
+        return Err(CommandError::usage("nothing was erased: engines disagree on whether ~ matches a part of a string, and that decides here")
+.hint("use regexp_matches(column, 'pattern') for a part, or put ^ and $ around the pattern for the whole string"));
+    }
+    if records.is_empty() {
+        return Err(CommandError::new(Exit::NotFound, "no row fits the condition, so nothing was erased"));
+    }
+    ensure_within_limit(records)
+}
+
+/// Returns the sorted ids of the rows that match both the user's `condition` and the generated `filter`.
+async fn select(client: &ApiClient, name: &str, condition: &str, filter: &str) -> CommandResult<Vec<u64>> {
     // The condition is wrapped in CASE instead of parentheses, which a stray `)` in it could close.
     let limit = PENDING_ERASED_MAX + 1;
-    let sql =
-        format!("SELECT _record FROM \"{name}\" WHERE CASE WHEN\n{condition}\nTHEN true END LIMIT {limit}");
+    let sql = format!(
+        "SELECT _record FROM \"{name}\" WHERE {filter} AND CASE WHEN\n{condition}\nTHEN true END LIMIT {limit}"
+    );
     let mut csv = Vec::new();
     let collect = |bytes: &[u8]| {
         csv.extend_from_slice(bytes);
         Ok(())
     };
     stream_query(client, &sql, Format::Csv, collect).await.map_err(condition_error)?;
-    let records = record_ids::parse(&String::from_utf8_lossy(&csv))
-        .map_err(|reason| client.unexpected_response(&reason))?;
-    if records.is_empty() {
-        return Err(CommandError::new(Exit::NotFound, "no row fits the condition, so nothing was erased"));
+    record_ids::parse(&String::from_utf8_lossy(&csv)).map_err(|reason| client.unexpected_response(&reason))
+}
+
+/// Fails if the condition selects a row in which it saw NULL instead of the record's value, which did not fit its
+/// column. Warns if there are such rows, and the condition selects none of them.
+async fn ensure_no_misfit_selected(
+    client: &ApiClient,
+    name: &str,
+    condition: &str,
+    columns: &[Column],
+) -> CommandResult<()> {
+    for column in erase_ambiguity::columns_with_misfits(condition, columns) {
+        let misfit = erase_ambiguity::misfit_expression(column);
+        let selected = select(client, name, condition, &format!("{misfit} IS NOT NULL")).await?;
+        if !selected.is_empty() {
+            let message = format!(
+                "nothing was erased: in {}, {} is NULL only because its value does not fit the column",
+                counted(selected.len(), "selected row"),
+                column.name
+            );
+            return Err(CommandError::usage(message).hint(format!("the values are in _rest: to keep those rows, write (CONDITION) AND {misfit} IS NULL; any condition that mentions _rest is accepted")));
+        }
+        print_message(&format!(
+            "warning: the condition does not see {} of {} that did not fit the column: compare {misfit} too",
+            counted(column.misfits, "value"),
+            column.name
+        ));
     }
-    ensure_within_limit(records)
+    Ok(())
 }
 
 /// Returns the sorted ids on stdin.

@@ -5,6 +5,7 @@ mod batches;
 pub(crate) mod client;
 mod confirm;
 mod erase;
+mod erase_ambiguity;
 mod erase_selection;
 mod inputs;
 pub(crate) mod list;
