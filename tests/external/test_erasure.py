@@ -1,5 +1,6 @@
 """Erasure with DuckDB as the reference, with Kafka's clients, through a failover, and on a small disk."""
 
+import base64
 import contextlib
 import json
 import random
@@ -157,4 +158,31 @@ def test_the_advice_for_a_full_disk_frees_space(half_full: Daemon) -> None:
     half_full.file("data/filler", bytes(shutil.disk_usage(half_full.place / "data").free - (10 << 20)))
     until(lambda: not accepts(half_full, "orders") and "expire=SIZE keep=SIZE" in half_full.run("status").stdout, "the disk is full")
     half_full.run("stream", "set", "debug", "expire=1MiB", "keep=1MiB", "--yes")
+    until(lambda: accepts(half_full, "orders"), "appends work again")
+
+
+def test_a_burst_on_a_tiny_disk_leaves_space_for_sealing(idle: Daemon, dice: random.Random) -> None:
+    data = idle.place / "data"
+    data.mkdir()
+    with mounted("-t", "tmpfs", "-o", "size=48m", "tmpfs", data), contextlib.ExitStack() as stack:
+        stack.callback(idle.kill)
+        idle.serve("--seal-after", "1h")
+        until(lambda: not accepts(idle, "burst", json.dumps([{"text": base64.b85encode(dice.randbytes(400_000)).decode()}])), "the disk is full")
+        idle.run("stream", "set", "burst", "seal-after=1ms")
+        sealed(idle)
+        until(lambda: accepts(idle, "orders"), "appends work again")
+
+
+def test_the_advice_for_a_disk_that_a_compacted_topic_has_filled_frees_space(half_full: Daemon, dice: random.Random) -> None:
+    send(half_full, "state", 1)
+    half_full.run("stream", "rm", "debug", "--yes")
+    half_full.run("stream", "set", "state", "cleanup-policy=compact")
+    until(lambda: not accepts(half_full, "state", json.dumps([{"text": dice.randbytes(1).hex() * 200_000}])), "an append is rejected")
+
+    def is_full() -> bool:
+        return not accepts(half_full, "state", json.dumps([{"text": "a" * 100_000}])) and "cleanup-policy=delete" in half_full.run("status").stdout
+
+    until(is_full, "the status names the cleanup policy")
+    half_full.run("stream", "set", "state", "cleanup-policy=delete")
+    until(lambda: "cleanup-policy" not in half_full.run("status").stdout and show(half_full, "state")["first"] != 1, "the log is trimmed")
     until(lambda: accepts(half_full, "orders"), "appends work again")

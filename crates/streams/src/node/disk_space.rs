@@ -39,10 +39,17 @@ impl Default for DiskSpace {
 }
 
 impl DiskSpace {
-    /// Records a new measurement. `keep_free` (`--keep-free`) replaces the reserve if it is larger.
-    pub(crate) fn update(&self, space: Space, keep_free: u64) {
+    /// Records a new measurement. `keep_free` (`--keep-free`) replaces the reserve if it is larger. `unsealed_bytes` is
+    /// the size of the records that have yet to be sealed onto this disk.
+    pub(crate) fn update(&self, space: Space, keep_free: u64, unsealed_bytes: u64) {
         let reserve = saturating_i64(reserve_of(space));
-        let available = saturating_i64(space.free) - reserve.max(saturating_i64(keep_free));
+        let free = saturating_i64(space.free);
+        let mut available = free - reserve.max(saturating_i64(keep_free));
+        if reserve_of(space) < RESERVE_BYTES_MIN {
+            // This reserve may be smaller than one chunk. Every unsealed byte must then fit a second time, or the sealer
+            // could never free the log.
+            available = available.min((free - saturating_i64(unsealed_bytes) - reserve / 8) / 2);
+        }
         self.reserve.store(reserve, Ordering::Relaxed);
         self.available.store(available, Ordering::Relaxed);
     }
@@ -61,5 +68,35 @@ impl DiskSpace {
 
     pub(crate) fn is_full(&self) -> bool {
         self.available.load(Ordering::Relaxed) < self.reserve.load(Ordering::Relaxed) / 16
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Appends in steps of 1 MiB without sealing until one is rejected. Returns the unsealed and the free MiB.
+    fn fill(total_mib: u64) -> (u64, u64) {
+        let disk = DiskSpace::default();
+        let mut unsealed = 0;
+        loop {
+            let space = Space { total: total_mib << 20, free: (total_mib - unsealed) << 20 };
+            disk.update(space, 0, unsealed << 20);
+            if !disk.try_reserve(1 << 20) {
+                return (unsealed, total_mib - unsealed);
+            }
+            unsealed += 1;
+        }
+    }
+
+    #[test]
+    fn a_tiny_disk_keeps_space_to_seal_all_records() {
+        let (unsealed, free) = fill(96);
+        assert!((40..free).contains(&unsealed), "{unsealed} MiB are unsealed, and {free} MiB are free");
+    }
+
+    #[test]
+    fn a_larger_disk_is_filled_up_to_its_reserve() {
+        assert_eq!(fill(1000), (872, 128));
     }
 }

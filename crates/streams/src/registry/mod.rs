@@ -435,7 +435,14 @@ impl Streams {
         let name = stream.name();
         let log = show_bytes(usage.log_bytes);
         let table = show_bytes(usage.table_bytes);
-        Some(format!("; the largest stream is {name}, with {log} in its log and {table} in its table"))
+        let largest =
+            format!("; the largest stream is {name}, with {log} in its log and {table} in its table");
+        if stream.is_compacted() {
+            return Some(format!(
+                "{largest}; it is a compacted topic, so `expire` and `keep` shrink its log only after `loghold stream set {name} cleanup-policy=delete`"
+            ));
+        }
+        Some(largest)
     }
 
     /// Stops the background tasks of all streams, and closes their logs. May block on the disk, but not on a store.

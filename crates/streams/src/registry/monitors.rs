@@ -102,7 +102,13 @@ impl Streams {
         let space = node.dir.space();
         let dir_error = node.dir.ensure_in_place().err().map(|error| error.to_string());
         if let Some(space) = space {
-            node.disk_space.update(space, node.defaults().keep_free);
+            let mut unsealed_bytes = 0;
+            if node.config.store.url().starts_with("file:") {
+                for stream in self.named() {
+                    unsealed_bytes += locked(stream.log().ingest_rate()).unsealed_bytes;
+                }
+            }
+            node.disk_space.update(space, node.defaults().keep_free, unsealed_bytes);
         }
         let mut state = locked(&self.0.state);
         state.dir_error = dir_error;
