@@ -64,6 +64,7 @@ use crate::unshare::unshare;
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[derive(Clone)]
+#[doc(alias("WAL", "write-ahead log"))]
 pub struct Log {
     pub(crate) inner: Arc<Inner>,
 }

@@ -38,6 +38,7 @@ const PIN_STILL_MAX: Duration = Duration::from_mins(30);
 /// The first step gives the store epochs, and released programs refuse it from then on. The methods wait for the
 /// store, and block the thread.
 #[derive(Debug)]
+#[doc(alias("compactor", "compaction", "retention"))]
 pub struct Keeper {
     plan: Plan,
     upkeep: Upkeep,

@@ -19,6 +19,7 @@ use crate::shape::Shape;
 
 /// Mends a table that shapes itself from a log with the same numbers. No sealer of the log may run meanwhile.
 #[derive(Debug)]
+#[doc(alias("repair"))]
 pub struct Mender<'a> {
     plan: &'a Plan,
     log: &'a Reader,

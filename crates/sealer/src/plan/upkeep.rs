@@ -8,6 +8,7 @@ use quantity::{parse_age, parse_bytes, show_bytes, show_duration};
 /// How a store is looked after. It is the table `[upkeep]` of a plan: see [`Plan::parse_with_upkeep`](crate::Plan).
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
+#[doc(alias("maintenance"))]
 pub struct Upkeep {
     /// How long dead files stay for the queries that are running. Default one hour.
     pub grace: Duration,

@@ -14,6 +14,7 @@ pub(super) const ITEMS: &str = "[]";
 /// A type that a person has chosen for a column.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[doc(alias("type override"))]
 pub struct Pin {
     pub(super) path: Vec<String>,
     #[serde(rename = "type")]

@@ -27,6 +27,7 @@ const SYSTEM_ID_MAX: u32 = 18;
 /// The columns that the records so far have made, and what did not fit them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[doc(alias("schema"))]
 pub struct Shape {
     rule: u32,
     /// The first record that follows rule 2, in a table that began with rule 1. Earlier ones keep rule 1 when a pin makes
