@@ -131,10 +131,10 @@ impl NamedStream {
             Ok(())
         };
         let outcomes = commits.into_iter().map(apply).collect();
-        let had_position = previous.is_some();
+        let was_known = previous.is_some();
         let has_position = !offsets.is_empty();
         self.write_offsets(&topic, &consumer, previous, offsets)?;
-        Ok(GroupCommitted { outcomes, had_position, has_position })
+        Ok(GroupCommitted { outcomes, had_position: was_known, has_position })
     }
 
     /// Returns the offset to commit, or `None` to delete the partition's offset. Fails if the offset may refer to a

@@ -101,7 +101,7 @@ pub(super) fn with_partial_matches(condition: &str) -> Option<String> {
     for (token, text) in tokenize(condition) {
         match token {
             Token::Literal if follows_match => {
-                rewritten.extend(["('(?s:.*)(?:' || ", text, " || ')(?s:.*)')"])
+                rewritten.extend(["('(?s:.*)(?:' || ", text, " || ')(?s:.*)')"]);
             }
             _ => rewritten.push_str(text),
         }

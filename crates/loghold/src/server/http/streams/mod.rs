@@ -188,9 +188,7 @@ pub(crate) async fn show(
         && similar != name
         && sender.permissions.can_see(&similar)
     {
-        return Err(
-            streams::Error::from(streams::NoStream::Misspelled(name.to_owned(), similar.to_owned())).into()
-        );
+        return Err(streams::Error::from(streams::NoStream::Misspelled(name.clone(), similar.clone())).into());
     }
     report(&api, &name, params).await
 }
