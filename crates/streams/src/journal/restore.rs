@@ -87,7 +87,8 @@ pub(crate) fn delete_local_streams(dir: &StreamsDir) -> Result<(), Error> {
             dir.begin_removal(&table)?;
             dir.end_removal(&table)?;
         } else {
-            tracing::warn!(table, "it cannot be read, and has moved to {}", dir.set_aside(&table)?.display());
+            let path = dir.set_aside(&table)?;
+            tracing::warn!(table, "it cannot be read, and has moved to {}", path.display());
         }
     }
     delete_staging(dir)
@@ -272,5 +273,24 @@ impl Staging<'_> {
             self.disk.sync_dir(dir)?;
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use host::sim::SimDisk;
+
+    use super::*;
+
+    #[test]
+    fn an_unreadable_stream_is_set_aside_even_if_warnings_are_disabled() {
+        let disk = SimDisk::new().disk();
+        let dir = StreamsDir::open_on(disk.clone(), None).unwrap();
+        disk.create_dir_all(Path::new("streams/a")).unwrap();
+        delete_local_streams(&dir).unwrap();
+        assert!(dir.tables().unwrap().is_empty());
+        assert_eq!(disk.list(Path::new("set-aside")).unwrap().len(), 1);
     }
 }

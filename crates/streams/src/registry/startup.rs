@@ -220,11 +220,8 @@ fn merge_diverged_log(node: &Node, table: &str, streams: &[NamedStream]) -> Resu
         Ok(()) => node.dir.remove_diverged(table),
         Err(Error::Tables(error)) if error.is_transient() => Err(error.into()),
         Err(reason) => {
-            tracing::warn!(
-                table,
-                "{reason}, so its log has moved to {}",
-                node.dir.set_diverged_aside(table)?.display()
-            );
+            let path = node.dir.set_diverged_aside(table)?;
+            tracing::warn!(table, "{reason}, so its log has moved to {}", path.display());
             Ok(())
         }
     }
