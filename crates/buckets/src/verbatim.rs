@@ -60,7 +60,7 @@ impl HttpService for VerbatimClient {
         let is_list = query.split('&').any(|pair| pair.starts_with("list-type=") || pair == "comp=list");
         let wants_entries = request.extensions().get::<ListEntries>().is_some();
         if let Ok(via) = HeaderValue::from_str(&VIA_HEADER) {
-            request.headers_mut().insert(VIA, via);
+            request.headers_mut().append(VIA, via);
         }
         let response = self.client.execute(request).await?;
         if !response.status().is_success() {

@@ -183,11 +183,6 @@ pub(super) const ALLOWED_IN_STORAGE: &[Allowed] = &[
         reason: "how long a producer is slowed",
     },
     Allowed {
-        file: "crates/streams/src/error.rs",
-        kinds: &[Spawns],
-        reason: "work that blocks runs beside the tasks",
-    },
-    Allowed {
         file: "crates/streams/src/log/consumers.rs",
         kinds: &[Locks],
         reason: "the consumers that requests have open",

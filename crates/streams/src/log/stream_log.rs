@@ -33,6 +33,8 @@ pub(crate) struct StreamLog {
     opened: ArcSwapOption<OpenLog>,
     /// Held while the log is opened, replaced or closed.
     open_lock: Mutex<()>,
+    /// Serializes rollbacks, so that none installs the idempotency keys that a later one has dropped.
+    pub(crate) rollback_lock: Mutex<()>,
     was_written: AtomicBool,
     is_closed: AtomicBool,
     idempotency: Mutex<IdempotencyCache>,
@@ -78,6 +80,7 @@ impl StreamLog {
             clock: clock.clone(),
             opened: ArcSwapOption::default(),
             open_lock: Mutex::default(),
+            rollback_lock: Mutex::default(),
             was_written: AtomicBool::new(false),
             is_closed: AtomicBool::new(false),
             idempotency: Mutex::default(),

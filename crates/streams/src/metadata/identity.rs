@@ -62,7 +62,7 @@ impl Identity {
     /// Reads the identity of a directory. Returns `None` if no server has ever used the directory.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if the file is damaged and the store is external; [`Error::Io`].
+    /// [`Error::Invalid`] if the file is damaged and the store is external; [`Error::DataDir`]; [`Error::Io`].
     pub fn read(dir: &Path) -> Result<Option<Identity>, Error> {
         match if_there(Disk::open_existing(dir))? {
             Some(disk) => Identity::read_from_disk(&disk),

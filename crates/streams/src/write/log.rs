@@ -72,6 +72,7 @@ impl Change for OverrideLogRetention {
 }
 
 fn roll_back(stream: &Stream, writer: &rtrans::Log, params: Truncate) -> Result<Trimmed, Error> {
+    let _rollback_lock = host::locked(&stream.log().rollback_lock);
     let before = writer.reader().moment();
     let trimmed = truncate(writer, params)?;
     stream.log().handle_rollback(writer, before)?;

@@ -31,7 +31,8 @@ pub(crate) struct AppendParams {
 }
 
 pub(crate) async fn append(call: RequestContext, params: AppendParams) -> Result<Created<Appended>, Problem> {
-    let RequestContext { api, headers, body, client, stream, .. } = call;
+    // The braces drop the other fields now, so that a slow upload does not keep the state from before a reload alive.
+    let RequestContext { api, headers, body, client, stream, .. } = { call };
     let AppendParams { type_no, durability, behind, each } = params;
     let appended = async {
         let streams = api.streams();

@@ -275,7 +275,8 @@ pub(crate) async fn append(
     params: LogAppendParams,
 ) -> Result<Created<Appended>, Problem> {
     let stream = target_stream(&call);
-    let RequestContext { api, headers, body, client, .. } = call;
+    // The braces drop the other fields now, so that a slow upload does not keep the state from before a reload alive.
+    let RequestContext { api, headers, body, client, .. } = { call };
     let form = body_form(&headers)?;
     let key = single_header(&headers, IDEMPOTENCY_KEY)?.map(str::to_owned);
     // Invalid headers are reported before a missing log.
