@@ -81,6 +81,7 @@ pub trait DataManager: Send + Sync {
 
 /// The hold. It is cheap to clone. Dropping the last clone is like [`DataManagerImpl::close`], and waits as long.
 #[derive(Clone)]
+#[doc(alias("cache", "chunk cache"))]
 pub struct DataManagerImpl {
     inner: Arc<Inner>,
 }

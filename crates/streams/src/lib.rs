@@ -32,7 +32,7 @@ mod write;
 
 pub use crate::journal::JournalSettings;
 pub use crate::log::group_name::{consumer_for_group, is_group_consumer};
-pub use crate::metadata::defaults::{RetentionRule, StreamDefaults};
+pub use crate::metadata::defaults::{StreamDefaults, TableRetentionRule};
 pub use crate::metadata::identity::{ClaimedNamespace, Identity};
 pub use crate::metadata::name::{SEALER, ensure_stream_name, parse_namespace, table_of};
 pub use crate::metadata::own_files::ensure_no_foreign_entries;
@@ -46,7 +46,8 @@ pub use crate::stream::erased::ErasedRecords;
 pub use catalog::{Catalog, CatalogBucket, Namespace, OpenTable, path_in};
 pub use condition::{Condition, ConditionKind};
 pub use error::{
-    AmbiguousId, Completion, Context, Error, Limit, NoStream, NotOwner, Superseded, Unconsumed, WrongLog,
+    AmbiguousId, Completion, Error, Limit, MessageWithSource, NoStream, NotOwner, Superseded, Unconsumed,
+    WrongLog,
 };
 pub use log::append::{Append, Appended, BodyFormat, RECORDS_MAX};
 pub use log::index_entry::{IndexEntry, PARTITIONS_MAX};
@@ -71,7 +72,7 @@ pub use stream::settings::Confirmation;
 pub use stream::stats::StreamStats;
 pub use stream::table::StreamInfo;
 pub use stream::topic::Topic;
-pub use stream::{NamedStream, Stream, StreamSettings};
+pub use stream::{NamedStream, SingleLogConfig, Stream};
 pub use task::{Task, blocking};
 pub use write::consumers::{
     Commit, CommitGroup, Committed, CreateConsumer, RemoveConsumer, RemoveGroup, StoreMembers,

@@ -31,7 +31,7 @@ mod tests {
 
     use crate::{
         ConditionKind, LogLocation, LogRetention, Output, OutputEvent, OutputSettings, PlanSource,
-        SealingMode, Stream, StreamSettings,
+        SealingMode, SingleLogConfig, Stream,
     };
 
     #[derive(Debug)]
@@ -63,7 +63,7 @@ mod tests {
         let stream = Stream::new(LogLocation::Simulated(disk), &scratch, &clock);
         let output =
             OutputSettings { name: "a".to_owned(), source: Arc::new(Crashing), sealing: SealingMode::Local };
-        stream.configure(StreamSettings { outputs: vec![output], ..StreamSettings::default() });
+        stream.configure(SingleLogConfig { outputs: vec![output], ..SingleLogConfig::default() });
         step(&stream.outputs()[0]);
         let crashes =
             stream.health().into_iter().filter(|condition| condition.message.contains("has crashed"));
@@ -97,9 +97,9 @@ mod tests {
             let scratch = Scratch::on_disk(SimDisk::new(2).disk(), 1 << 20).unwrap();
             let clock = Clock::custom(Arc::<CrashingClock>::clone(&time));
             let stream = Stream::new(LogLocation::Simulated(disk), &scratch, &clock);
-            stream.configure(StreamSettings {
+            stream.configure(SingleLogConfig {
                 retention: vec![LogRetention::parse("1d").unwrap()],
-                ..StreamSettings::default()
+                ..SingleLogConfig::default()
             });
             let kinds = || stream.health().iter().map(|condition| condition.kind).collect::<Vec<_>>();
             time.0.store(true, Ordering::Relaxed);

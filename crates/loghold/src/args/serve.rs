@@ -12,7 +12,7 @@ use url::Url;
 use crate::args::GlobalArguments;
 use crate::args::dir::dir_parser;
 use crate::args::sealing::{directory_url, parse_store};
-use streams::{Ack, LogRetention, RetentionRule, StreamDefaults, parse_namespace};
+use streams::{Ack, LogRetention, StreamDefaults, TableRetentionRule, parse_namespace};
 
 pub(crate) const SERVE_SHORT_HELP: &str = "\
 The first record that is sent to a name makes a stream and its table:
@@ -116,8 +116,8 @@ pub(crate) struct ServeArguments {
     #[arg(
         help = "Remove rows that are older, such as 30d, or beyond a size, such as 1TiB. NAME=30d or NAME=never is for one stream and this run, and `loghold stream set` stores it; repeatable [default: never]"
     )]
-    #[arg(long, value_name = "[NAME=]BOUND", value_parser = RetentionRule::parse)]
-    pub(crate) expire: Vec<RetentionRule>,
+    #[arg(long, value_name = "[NAME=]BOUND", value_parser = TableRetentionRule::parse)]
+    pub(crate) expire: Vec<TableRetentionRule>,
     #[arg(
         help = "Keep sealed records in the log for consumers: up to an age, up to a size such as 10GiB, while they are `unseen`, or `all`; repeatable. Rows stay, and so does what a consumer has not read [default: 7d, and all for --log]"
     )]

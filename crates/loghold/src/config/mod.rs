@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use clap::parser::ValueSource;
 use clap::{ArgMatches, FromArgMatches};
 use quantity::{parse_age, parse_bytes, parse_duration};
-use streams::{LogRetention, RetentionRule, parse_namespace};
+use streams::{LogRetention, TableRetentionRule, parse_namespace};
 use toml::Table;
 
 use crate::args::apply::{ALL_BLOCKS, ApplyArguments, DEFAULT_CONSUMER, DEFAULT_RETRY_TIMEOUT};
@@ -117,7 +117,7 @@ fn merge_file(
     overlay.set("put-every", &mut serve.put_every, file.put_every, parse_put_every)?;
     overlay.set("advertise", &mut serve.advertise, file.advertise, parse_host)?;
     overlay.set("seal-after", &mut serve.seal_after, file.seal_after, parse_duration)?;
-    overlay.set_list("expire", &mut serve.expire, file.expire, RetentionRule::parse)?;
+    overlay.set_list("expire", &mut serve.expire, file.expire, TableRetentionRule::parse)?;
     overlay.set("grace", &mut serve.grace, file.grace, parse_age)?;
     overlay.set("namespace", &mut serve.namespace, file.namespace, parse_namespace)?;
     overlay.set("kafka", &mut serve.kafka, file.kafka, parse_kafka)?;

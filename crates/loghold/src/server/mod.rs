@@ -182,7 +182,7 @@ async fn serve(
                 endpoint.handle(request).await
             }
         };
-        s3_server.serve(listener, handler, wait_closed(server.running())).await;
+        s3_server.serve(listener, handler, wait_closed(server.shutdown_signal())).await;
     };
     let mut listening = pin!(maybe_done(async {
         tokio::join!(s3, http.serve_tcp(http_listener), kafka::serve(&server, kafka_listener))
@@ -191,7 +191,7 @@ async fn serve(
         exit = stop.received() => Ok(exit),
         () = reload_loop(&supervisor, &server, hangups) => Ok(Exit::Terminated),
         // The supervisor stops the server if it cannot reopen the hold.
-        () = wait_closed(server.running()) => Ok(Exit::Error),
+        () = wait_closed(server.shutdown_signal()) => Ok(Exit::Error),
         reason = server.streams.wait_for_fatal_error() => Err(reason),
         () = listening.as_mut().then(|()| std::future::pending()) => Ok(Exit::Error),
     };

@@ -140,7 +140,7 @@ impl ServerState {
     }
 
     /// Returns the shutdown signal: a receiver whose sender is dropped when the server stops.
-    pub(super) fn running(&self) -> watch::Receiver<()> {
+    pub(super) fn shutdown_signal(&self) -> watch::Receiver<()> {
         self.running.clone()
     }
 

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use host::sim::{ManualClock, SimDisk};
 use sealer::{Plan, Scratch, Store};
 use streams::{
-    Change, Error, LogLocation, Output, OutputEvent, OutputSettings, PlanSource, SealingMode, Stream,
-    StreamSettings, Streams, Target,
+    Change, Error, LogLocation, Output, OutputEvent, OutputSettings, PlanSource, SealingMode,
+    SingleLogConfig, Stream, Streams, Target,
 };
 
 /// So little that some files of the head are on the disk.
@@ -40,13 +40,13 @@ pub(crate) fn stream_on(sim: &SimDisk, time: &ManualClock) -> (Stream, Scratch) 
 
 /// Gives a stream one dataset, in the place of the one that it had.
 pub(crate) fn output_of(stream: &Stream, plan: &Plan, store: &Store, sealing: SealingMode) -> Arc<Output> {
-    stream.configure(StreamSettings::default());
+    stream.configure(SingleLogConfig::default());
     let output = OutputSettings {
         name: plan.consumer.clone(),
         source: Arc::new(Fixed(plan.clone(), store.clone())),
         sealing,
     };
-    stream.configure(StreamSettings { outputs: vec![output], ..StreamSettings::default() });
+    stream.configure(SingleLogConfig { outputs: vec![output], ..SingleLogConfig::default() });
     stream.outputs().pop().unwrap()
 }
 

@@ -7,7 +7,9 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use quantity::{counted, show_bytes};
 
-pub use reasons::{AmbiguousId, Context, Limit, NoStream, NotOwner, Superseded, Unconsumed, WrongLog};
+pub use reasons::{
+    AmbiguousId, Limit, MessageWithSource, NoStream, NotOwner, Superseded, Unconsumed, WrongLog,
+};
 
 /// The future result of a change that has started. It must be awaited.
 pub type Completion<T> = BoxFuture<'static, Result<T, Error>>;
@@ -120,13 +122,13 @@ pub enum Error {
     NotOwner(#[from] NotOwner),
     /// A transient failure or backpressure. A retry may succeed.
     #[error(transparent)]
-    Unavailable(Context),
+    Unavailable(MessageWithSource),
     /// The data directory cannot be read or written.
     #[error("{0}")]
     Io(#[source] Arc<std::io::Error>),
     /// The contents of the data directory are corrupt, incomplete, or from a newer version.
     #[error(transparent)]
-    DataDir(Context),
+    DataDir(MessageWithSource),
     /// The work has panicked, or the process is shutting down.
     #[error("the work was interrupted, by a fault of the program or by its end")]
     Interrupted,
@@ -140,7 +142,7 @@ impl From<std::io::Error> for Error {
 
 impl Error {
     pub(crate) fn unavailable(message: impl Into<String>) -> Error {
-        Error::Unavailable(Context::new(message))
+        Error::Unavailable(MessageWithSource::new(message))
     }
 
     /// Returns a retryable error that keeps `source`.
@@ -148,11 +150,11 @@ impl Error {
         message: String,
         source: impl std::error::Error + Send + Sync + 'static,
     ) -> Error {
-        Error::Unavailable(Context::new(message).with_source(source))
+        Error::Unavailable(MessageWithSource::new(message).with_source(source))
     }
 
     pub(crate) fn data_dir(message: String) -> Error {
-        Error::DataDir(Context::new(message))
+        Error::DataDir(MessageWithSource::new(message))
     }
 
     /// Converts this error for code that only handles `sealer::Error`.

@@ -8,28 +8,31 @@ use rtrans::Place;
 
 /// A message, and the error that caused it. The message already includes the source's text.
 #[derive(Clone, Debug)]
-pub struct Context {
+pub struct MessageWithSource {
     message: String,
     source: Option<Arc<dyn std::error::Error + Send + Sync>>,
 }
 
-impl Context {
-    pub(crate) fn new(message: impl Into<String>) -> Context {
-        Context { message: message.into(), source: None }
+impl MessageWithSource {
+    pub(crate) fn new(message: impl Into<String>) -> MessageWithSource {
+        MessageWithSource { message: message.into(), source: None }
     }
 
-    pub(crate) fn with_source(self, source: impl std::error::Error + Send + Sync + 'static) -> Context {
-        Context { source: Some(Arc::new(source)), ..self }
+    pub(crate) fn with_source(
+        self,
+        source: impl std::error::Error + Send + Sync + 'static,
+    ) -> MessageWithSource {
+        MessageWithSource { source: Some(Arc::new(source)), ..self }
     }
 }
 
-impl fmt::Display for Context {
+impl fmt::Display for MessageWithSource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.message)
     }
 }
 
-impl std::error::Error for Context {
+impl std::error::Error for MessageWithSource {
     fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
         Some(self.source.as_deref()?)
     }

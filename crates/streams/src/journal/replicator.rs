@@ -265,7 +265,7 @@ impl Replicator {
     }
 
     fn give_up_ownership(&self) -> Error {
-        self.shared.ownership.give_up(NotOwner::BehindJournal {
+        self.shared.ownership.fence_self(NotOwner::BehindJournal {
             store: self.shared.store.bucket.url().to_owned(),
             dir: self.shared.dir.root().to_owned(),
         })

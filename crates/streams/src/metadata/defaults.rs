@@ -18,7 +18,7 @@ pub struct StreamDefaults {
     /// The grace period for which dead files are kept, so that running queries can finish.
     pub grace: Duration,
     /// Table retention: when rows expire.
-    pub retention: Vec<RetentionRule>,
+    pub retention: Vec<TableRetentionRule>,
     /// A consumer group is removed after being idle for this long.
     pub group_expiry: Duration,
     /// The limit on the number of streams.
@@ -30,25 +30,25 @@ pub struct StreamDefaults {
 /// One `--expire` rule: a retention limit for the rows of all streams, or of one stream. The rules for a stream replace
 /// the general ones.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RetentionRule {
+pub struct TableRetentionRule {
     /// The table that the rule applies to. `None` for all streams.
     table: Option<String>,
     /// `None` keeps all rows.
     limit: Option<Expiry>,
 }
 
-impl RetentionRule {
+impl TableRetentionRule {
     /// Parses `30d`, `1TiB` or `never`, each with an optional prefix `NAME=`.
     ///
     /// # Errors
     /// A message that describes the syntax.
-    pub fn parse(text: &str) -> Result<RetentionRule, String> {
+    pub fn parse(text: &str) -> Result<TableRetentionRule, String> {
         let Some((name, limit)) = text.split_once('=') else {
-            return Ok(RetentionRule { table: None, limit: Expiry::parse(text)? });
+            return Ok(TableRetentionRule { table: None, limit: Expiry::parse(text)? });
         };
         let name = name.trim();
         ensure_stream_name(name).map_err(|error| error.to_string())?;
-        Ok(RetentionRule { table: Some(table_of(name)), limit: Expiry::parse(limit)? })
+        Ok(TableRetentionRule { table: Some(table_of(name)), limit: Expiry::parse(limit)? })
     }
 
     /// Returns the table that the rule applies to, or `None` if it applies to all streams.
@@ -57,7 +57,7 @@ impl RetentionRule {
     }
 }
 
-impl fmt::Display for RetentionRule {
+impl fmt::Display for TableRetentionRule {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let Some(table) = &self.table {
             write!(f, "{table}=")?;
@@ -105,7 +105,7 @@ pub(crate) mod tests {
             log_retention: Vec::new(),
             grace: Duration::ZERO,
             group_expiry: Duration::MAX,
-            retention: expire.iter().map(|text| RetentionRule::parse(text).unwrap()).collect(),
+            retention: expire.iter().map(|text| TableRetentionRule::parse(text).unwrap()).collect(),
             streams_max: 1000,
             keep_free: 0,
         }
@@ -125,7 +125,8 @@ pub(crate) mod tests {
         );
         assert!(defaults.validate().is_ok());
         assert!(
-            test_defaults(&["a=never", "a=1d"]).validate().is_err() && RetentionRule::parse("=1d").is_err()
+            test_defaults(&["a=never", "a=1d"]).validate().is_err()
+                && TableRetentionRule::parse("=1d").is_err()
         );
     }
 }

@@ -274,11 +274,11 @@ impl Ownership {
         } else {
             "the daemon of"
         };
-        self.give_up(fenced(&self.namespace, &self.store, format!("{owner} {}", successor.place)))
+        self.fence_self(fenced(&self.namespace, &self.store, format!("{owner} {}", successor.place)))
     }
 
     /// Fences this process, so that all further changes fail. The first reason stays.
-    pub(crate) fn give_up(&self, reason: NotOwner) -> Error {
+    pub(crate) fn fence_self(&self, reason: NotOwner) -> Error {
         Error::NotOwner(self.fenced_by.get_or_init(|| reason).clone())
     }
 }

@@ -181,14 +181,14 @@ pub fn parse_partitions(text: &str) -> Result<u32, String> {
 }
 
 /// Records the retention limit that an option gives this stream, so that a later run notices if the option is missing.
-pub(crate) fn remember_option(metadata: &mut StreamMetadata, defaults: &StreamDefaults, now_ms: u64) {
+pub(crate) fn record_expire_option(metadata: &mut StreamMetadata, defaults: &StreamDefaults, now_ms: u64) {
     if let Some(limits) = defaults.retention_limits(Some(&table_of(&metadata.name))) {
         remember_limits(metadata, &limits, now_ms);
     }
 }
 
 /// Records the limits that the table had before, if the stream now falls back to a default that would delete more rows.
-pub(crate) fn remember_if_looser(
+pub(crate) fn record_previous_retention(
     metadata: &mut StreamMetadata,
     previous_limits: Vec<Expiry>,
     defaults: &StreamDefaults,
@@ -358,7 +358,7 @@ mod tests {
     /// Simulates a start with these `--expire` options. Returns the source of the stream's retention, and its number of
     /// limits.
     fn run(metadata: &mut StreamMetadata, expire: &[&str]) -> (SettingSource, usize) {
-        remember_option(metadata, &test_defaults(expire), 1);
+        record_expire_option(metadata, &test_defaults(expire), 1);
         let effective = EffectiveSettings::resolve(
             &StreamMetadata::decode(&metadata.encode()).unwrap(),
             &test_defaults(expire),

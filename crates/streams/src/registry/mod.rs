@@ -34,7 +34,7 @@ use crate::output::Output;
 use crate::registry::groups::Groups;
 use crate::stream::background::{TaskSchedule, run_log_tasks, run_output_tasks};
 
-use crate::stream::{NamedStream, Stream, StreamSettings};
+use crate::stream::{NamedStream, SingleLogConfig, Stream};
 use crate::task::Task;
 
 /// How many named streams are *active*, which means that they keep their files open. Idle streams reopen them for each
@@ -155,7 +155,7 @@ impl Streams {
 
     /// Opens a single log, or reconfigures the open log with this path, which keeps its location. May block on the
     /// disk. Must not be called concurrently for the same path.
-    pub fn open_log(&self, path: &str, location: LogLocation, settings: StreamSettings) -> Stream {
+    pub fn open_log(&self, path: &str, location: LogLocation, settings: SingleLogConfig) -> Stream {
         let stream = self
             .log(path)
             .unwrap_or_else(|| Stream::single_log(self.new_log(location), self.0.objects.scratch()));

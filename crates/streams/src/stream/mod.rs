@@ -51,7 +51,7 @@ const ROLLBACK_RETRIES_MAX: usize = 16;
 
 /// The outputs and the log retention of a single log.
 #[derive(Clone, Debug, Default)]
-pub struct StreamSettings {
+pub struct SingleLogConfig {
     /// The log retention rules. Without any rule, the log keeps all records.
     pub retention: Vec<LogRetention>,
     /// The datasets.
@@ -147,7 +147,7 @@ impl Stream {
     ///
     /// When this returns, every sealer and follower is registered as a consumer of the log, or else all trims fail
     /// until it is.
-    pub fn configure(&self, settings: StreamSettings) {
+    pub fn configure(&self, settings: SingleLogConfig) {
         let existing = self.outputs();
         let output = |settings: OutputSettings| {
             let same = existing.iter().find(|output| output.settings().name == settings.name).cloned();

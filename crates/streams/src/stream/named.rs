@@ -15,7 +15,7 @@ use sealer::{
 use crate::error::{Error, Superseded};
 use crate::metadata::StreamMetadata;
 use crate::metadata::name::{RECORDS, SEALER, table_of};
-use crate::metadata::settings::{EffectiveSettings, remember_if_looser, remember_option};
+use crate::metadata::settings::{EffectiveSettings, record_expire_option, record_previous_retention};
 use crate::metadata::store::StoredMetadata;
 use crate::node::Node;
 use crate::output::{OutputEvent, PlanSource, StoreSpace};
@@ -136,7 +136,7 @@ impl NamedState {
         let before = self.metadata();
         let mut metadata = StreamMetadata::clone(&before);
         change(&mut metadata, self.node.now_ms());
-        remember_option(&mut metadata, &self.node.defaults(), self.node.now_ms());
+        record_expire_option(&mut metadata, &self.node.defaults(), self.node.now_ms());
         if metadata != *before {
             self.node.dir.save_metadata(&self.table, &metadata)?;
             self.set_metadata(metadata);
@@ -147,7 +147,7 @@ impl NamedState {
     /// Adopts metadata that contains no new user change. A failed save, for example on a full disk, is harmless,
     /// because the next start derives the same metadata.
     fn adopt_metadata(&self, mut metadata: StreamMetadata) {
-        remember_option(&mut metadata, &self.node.defaults(), self.node.now_ms());
+        record_expire_option(&mut metadata, &self.node.defaults(), self.node.now_ms());
         let before = self.metadata();
         if metadata != *before
             && !metadata.is_implied_by(&before)
@@ -202,7 +202,12 @@ impl NamedState {
         let is_current = merged.is_some();
         if let Some(mut merged) = merged {
             if let Some(last_retention) = last_retention {
-                remember_if_looser(&mut merged, last_retention, &self.node.defaults(), self.node.now_ms());
+                record_previous_retention(
+                    &mut merged,
+                    last_retention,
+                    &self.node.defaults(),
+                    self.node.now_ms(),
+                );
             }
             // The data directory predates an erasure, so its log may contain the erased values again.
             if merged.erased_upto > local.erased_upto {

@@ -110,7 +110,7 @@ impl World {
     fn seal(&self, sealing: SealingMode) {
         let source = Arc::new(TenEach(Arc::clone(&self.bucket)));
         let outputs = vec![OutputSettings { name: "d".to_owned(), source, sealing }];
-        self.stream.configure(StreamSettings { outputs, ..StreamSettings::default() });
+        self.stream.configure(SingleLogConfig { outputs, ..SingleLogConfig::default() });
     }
 
     fn output(&self) -> Arc<Output> {

@@ -4,7 +4,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use host::Disk;
-use streams::{Endpoints, Identity, IfClaimed, NodeConfig, RetentionRule, Streams, TableCache, table_of};
+use streams::{
+    Endpoints, Identity, IfClaimed, NodeConfig, Streams, TableCache, TableRetentionRule, table_of,
+};
 use url::Url;
 
 use crate::args::sealing::directory_url;
@@ -124,7 +126,7 @@ pub(crate) fn startup_error(error: streams::Error) -> CommandError {
 pub(crate) fn configure_streams(streams: &Streams, config: &ServerConfig, cache: Arc<dyn TableCache>) {
     streams.configure(config.stream_defaults.clone(), cache);
     let existing = streams.named();
-    let tables = config.stream_defaults.retention.iter().filter_map(RetentionRule::table);
+    let tables = config.stream_defaults.retention.iter().filter_map(TableRetentionRule::table);
     for table in tables.filter(|table| {
         !existing.is_empty() && existing.iter().all(|stream| table_of(stream.name()) != *table)
     }) {

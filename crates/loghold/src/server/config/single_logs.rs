@@ -11,7 +11,7 @@ use host::locked;
 use quantity::show_duration;
 use sealer::{Error, Plan, Store, Upkeep};
 use streams::{
-    LogLocation, Output, OutputEvent, OutputSettings, PlanSource, SealingMode, Stream, StreamSettings,
+    LogLocation, Output, OutputEvent, OutputSettings, PlanSource, SealingMode, SingleLogConfig, Stream,
     Streams, path_in,
 };
 use url::Url;
@@ -53,7 +53,7 @@ struct LogConfigs(BTreeMap<String, LogConfig>);
 #[derive(Debug)]
 struct LogConfig {
     dir: PathBuf,
-    settings: StreamSettings,
+    settings: SingleLogConfig,
 }
 
 /// A plan that is read from a file. Also prints the events of the plan's sealer.
@@ -186,10 +186,10 @@ impl LogConfigs {
         Ok(())
     }
 
-    fn settings_mut(&mut self, log: &Path) -> &mut StreamSettings {
+    fn settings_mut(&mut self, log: &Path) -> &mut SingleLogConfig {
         let entry = self.0.entry(canonical_name(log));
         &mut entry
-            .or_insert_with(|| LogConfig { dir: log.to_owned(), settings: StreamSettings::default() })
+            .or_insert_with(|| LogConfig { dir: log.to_owned(), settings: SingleLogConfig::default() })
             .settings
     }
 

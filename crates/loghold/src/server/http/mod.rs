@@ -3,7 +3,7 @@
 //!
 //! - Authentication is in `authentication`. Authorization is in `route` (the scope of each route) and `context` (the
 //!   scope check).
-//! - Backpressure is in `body` and `intake` (request memory), `log_stream` (response memory) and `state` (concurrency
+//! - Backpressure is in `body` and `intake` (request memory), `streams::record_stream` (response memory) and `state` (concurrency
 //!   limits).
 
 pub(crate) mod chunks;
@@ -59,7 +59,13 @@ impl HttpApi {
     /// Serves the HTTP API port until the server shuts down.
     pub(super) async fn serve_tcp(&self, listener: Option<TcpListener>) {
         if let Some(listener) = listener {
-            self.serve(listener, &self.api.http_server, ClientKind::Network, self.api.server.running()).await;
+            self.serve(
+                listener,
+                &self.api.http_server,
+                ClientKind::Network,
+                self.api.server.shutdown_signal(),
+            )
+            .await;
         }
     }
 
@@ -80,7 +86,7 @@ impl HttpApi {
         let shutdown = async {
             tokio::select! {
                 () = wait_closed(running) => {}
-                () = wait_closed(self.api.server.running()) => {}
+                () = wait_closed(self.api.server.shutdown_signal()) => {}
             }
         };
         server.serve_with_peer_address(listener, handler, shutdown).await;

@@ -44,7 +44,7 @@ pub(super) async fn run_query(
     // The parsed query replaces the body within the same memory reservation.
     let query = parse_query(&body, format)?;
     drop(body);
-    let mut frames = server.queries.start(query, tables, server.running());
+    let mut frames = server.queries.start(query, tables, server.shutdown_signal());
     let content_type = if matches!(format, Format::Csv | Format::Sheet) {
         "text/csv; charset=utf-8"
     } else {

@@ -17,7 +17,7 @@ use crate::server::http::response::unbounded::end_on_shutdown;
 use crate::server::http::response::{PROMETHEUS_TEXT, Problem, text};
 use crate::server::http::routing::authentication::authenticate;
 use crate::server::listeners::Credentials;
-use crate::server::proxy::client::Peer;
+use crate::server::proxy::client::Upstream;
 use crate::server::proxy::{Port, ProxyRoute, connect_to_owner};
 
 const FORWARDED_FOR: &str = "x-forwarded-for";
@@ -83,7 +83,7 @@ async fn proxy_to_owner(
     // The client is not authenticated yet, so the error must not reveal host names.
     let owner_unreachable =
         |_| Problem::new("busy", "this daemon stands by, and reaches no owner: its /readyz says why");
-    let (connection, _) = connect_to_owner(route, running.clone(), Port::Http, Peer::accepted_connection)
+    let (connection, _) = connect_to_owner(route, running.clone(), Port::Http, Upstream::accepted_connection)
         .await
         .map_err(owner_unreachable)?;
     let mut request = request.map(Body::new);

@@ -85,7 +85,7 @@ async fn run_session(mut session: Session, socket: impl AsyncRead + AsyncWrite) 
     let (replies, mut pending) = mpsc::channel::<PendingResponse>(PENDING_RESPONSES_MAX);
     let mut reader = BufReader::new(reader);
     let read = async {
-        let running = session.caller.broker.server.running();
+        let running = session.caller.broker.server.shutdown_signal();
         tokio::select! {
             () = wait_closed(running) => {}
             result = read_requests(&mut session, &mut reader, &replies) => {

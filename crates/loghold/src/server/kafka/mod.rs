@@ -51,7 +51,7 @@ pub(super) async fn serve(server: &Arc<ServerState>, listener: Option<TcpListene
     let mut connections = ConnectionLimit::new(CONNECTIONS_MAX.min(2 * server.budget.connections));
     coordinator::load_groups(&broker).await;
     tokio::select! {
-        () = wait_closed(server.running()) => {}
+        () = wait_closed(server.shutdown_signal()) => {}
         () = accept(&broker, &listener, &mut connections) => {}
         () = coordinator::run_background_task(&broker) => {}
     }

@@ -1,4 +1,4 @@
-//! `Peer`: the proxy's client for one port of another server, with a connection pool and certificate pinning.
+//! `Upstream`: the proxy's client for one port of another server, with a connection pool and certificate pinning.
 
 use std::io;
 use std::path::PathBuf;
@@ -39,7 +39,7 @@ type ConnectionPool = Arc<Mutex<Vec<(SendRequest<Body>, Instant)>>>;
 
 /// One port of another server, as a proxy target. Dropping it or calling `disconnect` closes all its connections.
 #[derive(Debug)]
-pub(crate) struct Peer {
+pub(crate) struct Upstream {
     pub(crate) address: String,
     tls: Option<PinnedCertificates>,
     pool: ConnectionPool,
@@ -64,14 +64,14 @@ pub(crate) struct ProxyConnection {
     pool: ConnectionPool,
 }
 
-impl Peer {
-    pub(crate) fn new(address: &str, endpoints: &Endpoints, local_certificate: Option<PathBuf>) -> Peer {
+impl Upstream {
+    pub(crate) fn new(address: &str, endpoints: &Endpoints, local_certificate: Option<PathBuf>) -> Upstream {
         let tls = endpoints.certificate.as_ref().map(|digits| PinnedCertificates {
             claimed: hex::decode(digits).unwrap_or_default(),
             local_file: local_certificate,
         });
         let (sender, running) = watch::channel(());
-        Peer {
+        Upstream {
             address: address.to_owned(),
             tls,
             pool: Arc::default(),

@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use crate::process::stop_signal::wait_closed;
 use crate::server::config::ServerConfig;
 use crate::server::listeners::PerPort;
-use crate::server::proxy::client::Peer;
+use crate::server::proxy::client::Upstream;
 
 /// The timeout for a client that waits while no owner is reachable. A failover takes less time.
 const OWNER_WAIT_TIMEOUT: Duration = Duration::from_secs(20);
@@ -25,7 +25,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// The proxy clients for an owner's ports.
 #[derive(Debug)]
-pub(crate) struct OwnerPorts(PerPort<Peer>);
+pub(crate) struct OwnerPorts(PerPort<Upstream>);
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Port {
@@ -49,7 +49,7 @@ pub(crate) enum ProxyRoute {
 impl OwnerPorts {
     pub(crate) fn new(endpoints: &Endpoints, config: &ServerConfig) -> OwnerPorts {
         let peer = |address: &Option<String>| {
-            Some(Peer::new(address.as_ref()?, endpoints, config.auth.tls_cert.clone()))
+            Some(Upstream::new(address.as_ref()?, endpoints, config.auth.tls_cert.clone()))
         };
         OwnerPorts(PerPort {
             s3: peer(&endpoints.engines),
@@ -58,7 +58,7 @@ impl OwnerPorts {
         })
     }
 
-    pub(crate) fn get(&self, port: Port) -> Option<&Peer> {
+    pub(crate) fn get(&self, port: Port) -> Option<&Upstream> {
         match port {
             Port::S3 => self.0.s3.as_ref(),
             Port::Http => self.0.http.as_ref(),
@@ -95,7 +95,7 @@ pub(crate) async fn connect_to_owner<T>(
     mut route: watch::Receiver<ProxyRoute>,
     running: watch::Receiver<()>,
     port: Port,
-    dial: impl AsyncFn(&Peer) -> std::io::Result<T>,
+    dial: impl AsyncFn(&Upstream) -> std::io::Result<T>,
 ) -> Result<(T, Arc<OwnerPorts>), String> {
     let deadline = Instant::now() + OWNER_WAIT_TIMEOUT;
     loop {
@@ -141,13 +141,13 @@ pub(crate) async fn proxy_tcp(
         let route = route.clone();
         let running = running.clone();
         tokio::spawn(async move {
-            let Ok((mut owner, ports)) = connect_to_owner(route, running, port, Peer::dial).await else {
+            let Ok((mut owner, ports)) = connect_to_owner(route, running, port, Upstream::dial).await else {
                 return;
             };
             // The task holds the slot for as long as the connection is open.
             let _slot = slot;
             let _only_affects_latency = client.set_nodelay(true);
-            let Some(disconnected) = ports.get(port).map(Peer::until_disconnected) else { return };
+            let Some(disconnected) = ports.get(port).map(Upstream::until_disconnected) else { return };
             tokio::select! {
                 _ended = copy_bidirectional(&mut client, &mut owner) => {}
                 () = disconnected => {}

@@ -19,7 +19,7 @@ use tokio::time::timeout;
 
 use crate::server::config::ServerConfig;
 use crate::server::config::location::STREAMS_BUCKET;
-use crate::server::proxy::client::Peer;
+use crate::server::proxy::client::Upstream;
 use crate::server::s3::iceberg_rest::{CATALOG_PREFIX, IcebergRest, unavailable};
 
 /// The timeout for the owner's response headers. It is longer than the owner's own timeout for its store.
@@ -34,7 +34,7 @@ pub(in crate::server) struct NamespaceProxy {
     has_keys: bool,
     certificate: Option<PathBuf>,
     /// For each namespace, the claim id of its owner and a proxy client for the owner's S3 port.
-    peers: Mutex<HashMap<String, (String, Arc<Peer>)>>,
+    peers: Mutex<HashMap<String, (String, Arc<Upstream>)>>,
 }
 
 /// The kind of resource that a proxied request reads.
@@ -151,10 +151,10 @@ impl NamespaceProxy {
             .map_err(|error| format!("does not answer at {} ({location}): {error}", peer.address))
     }
 
-    fn peer_of(&self, namespace: &str, id: String, endpoints: &Endpoints) -> Option<Arc<Peer>> {
+    fn peer_of(&self, namespace: &str, id: String, endpoints: &Endpoints) -> Option<Arc<Upstream>> {
         let mut peers = locked(&self.peers);
         if peers.get(namespace).is_none_or(|(owner_id, _)| *owner_id != id) {
-            let peer = Peer::new(endpoints.engines.as_ref()?, endpoints, self.certificate.clone());
+            let peer = Upstream::new(endpoints.engines.as_ref()?, endpoints, self.certificate.clone());
             peers.insert(namespace.to_owned(), (id, Arc::new(peer)));
         }
         peers.get(namespace).map(|(_, peer)| Arc::clone(peer))

@@ -237,7 +237,7 @@ pub(crate) fn events(call: &RequestContext, params: EventsParams) -> Result<Resp
         });
         return Ok(unbounded_response(
             EVENT_STREAM,
-            Body::from_stream(overviews.take_until(wait_closed(api.server.running()))),
+            Body::from_stream(overviews.take_until(wait_closed(api.server.shutdown_signal()))),
         ));
     }
     let snapshot = |id_line: &str| {
@@ -262,7 +262,7 @@ pub(crate) fn events(call: &RequestContext, params: EventsParams) -> Result<Resp
         let text = overviews.borrow_and_update().clone();
         Some((text, Some(overviews)))
     });
-    let events = select(events, overviews).take_until(wait_closed(api.server.running()));
+    let events = select(events, overviews).take_until(wait_closed(api.server.shutdown_signal()));
     Ok(unbounded_response(EVENT_STREAM, Body::from_stream(events.map(Ok::<_, Infallible>))))
 }
 
