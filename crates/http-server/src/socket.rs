@@ -19,8 +19,8 @@ const FORCE_WRITE_AFTER: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub struct Socket {
     stream: TcpStream,
-    /// When writes began to block. Stays set until the send buffer is full again, or each small write would restart the
-    /// delay.
+    /// When writes began to wait for a readiness event. Stays set after a successful forced write, or each small write
+    /// would wait for `FORCE_WRITE_AFTER` again.
     blocked_since: Option<Instant>,
 }
 
@@ -101,7 +101,7 @@ mod tests {
     async fn parts_of_files_arrive_in_their_order_among_other_bytes() {
         let dir = tempfile::tempdir().unwrap();
         let file = host::Disk::open(dir.path()).unwrap().create_file("a".as_ref()).unwrap();
-        // Larger than the socket's send buffer.
+        // The test file is larger than the socket's send buffer.
         let content: Vec<u8> = (0..3_000_000_u32).flat_map(u32::to_le_bytes).collect();
         file.write_all_at(&content, 0).unwrap();
         let sendable = file.sendable(content.len() as u64).unwrap();

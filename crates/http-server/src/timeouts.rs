@@ -29,7 +29,8 @@ pub struct Timeouts {
     pub has_waiters: Option<Arc<dyn Fn() -> bool + Send + Sync>>,
 }
 
-/// A socket wrapper that enforces the header and write timeouts, and reports activity to the connection's slot.
+/// A socket wrapper that enforces the header and write timeouts, and records the connection's last activity in its
+/// `Slot`.
 #[derive(Debug)]
 pub struct TimeoutSocket<S> {
     socket: S,
@@ -51,13 +52,14 @@ struct BlockedWrite {
 
 #[derive(Clone, Copy, Debug)]
 struct PartialHeaders {
-    /// When the connection became idle. Distinguishes this request from the previous one.
+    /// When the connection became idle before these headers began. A different idle time means that a new request has
+    /// begun, so the header timeout restarts.
     idle_since: Instant,
     first_byte_at: Instant,
 }
 
 impl<S: Unpin> TimeoutSocket<S> {
-    /// Wraps a socket.
+    /// Wraps `socket` to enforce `timeouts` on it.
     pub fn new(socket: S, slot: Slot, timeouts: Timeouts) -> TimeoutSocket<S> {
         TimeoutSocket {
             socket,

@@ -6,18 +6,20 @@ use std::str::FromStr;
 use crate::error::{Error, format_limit};
 use crate::raw_json::{self, entries};
 
-/// The key under which each record gets the wrapper's remaining fields.
+/// The JSON key under which each unwrapped record gets the fields of its wrapper object, other than the array of
+/// records.
 const WRAPPER_KEY: &[u8] = br#""_wrapper":"#;
 
 /// The maximum number of keys in a path, and of keys listed in an error message.
 const KEYS_MAX: usize = 8;
 
-/// The path to the array within a wrapper object, such as `RecordReader` or `data.items`. A key that contains a dot needs
-/// double quotes.
+/// The path to the array of records within a wrapper object, such as `Records` or `data.items`. A key that contains a
+/// dot needs double quotes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BatchPath(Vec<String>);
 
-/// Produces the records of successive wrapper objects.
+/// Turns each element of the array in a wrapper object, such as `{"items":[…]}`, into a record. Handles one wrapper at
+/// a time.
 #[derive(Debug)]
 pub(crate) struct Unwrapper {
     path: BatchPath,
@@ -76,7 +78,7 @@ impl Unwrapper {
         }
     }
 
-    /// Starts on the next wrapper object.
+    /// Extracts the array from `wrapper`, a JSON object. Its elements become the next records.
     pub(crate) fn begin(&mut self, wrapper: &[u8]) -> Result<(), Error> {
         self.other_fields.clear();
         let array = extract_array(wrapper, &self.path.0, &mut self.other_fields)

@@ -24,7 +24,8 @@ pub fn lines(body: &[u8], declared: DeclaredFormat, bytes_max: usize) -> Result<
     if body.len() > bytes_max || !is_plain_ndjson(&body, declared) {
         return split_records(&body, declared, bytes_max).map(Cow::Owned);
     }
-    // Always end with a line feed, because the digest that deduplicates an idempotent append covers it.
+    // Always end with a line feed. An idempotent append is deduplicated by a digest of these bytes, which must not
+    // depend on whether the sender ended its last line.
     Ok(if body.ends_with(b"\n") { body } else { [&body, &b"\n"[..]].concat().into() })
 }
 
@@ -39,7 +40,8 @@ pub fn unwrap_batches(lines: &[u8], path: &BatchPath, bytes_max: usize) -> Resul
     collect_lines(&mut records, lines.len(), bytes_max)
 }
 
-/// Returns whether a body is already NDJSON that the fast path accepts, so that it can be used without copying.
+/// Returns whether a body is already NDJSON that the validator in `fast_path` accepts, so that it can be used without
+/// copying.
 fn is_plain_ndjson(body: &[u8], declared: DeclaredFormat) -> bool {
     matches!(declared.format, Format::Json | Format::JsonOrLines | Format::Unknown)
         && declared.charset.is_none_or(|charset| charset == UTF_8)
@@ -48,7 +50,8 @@ fn is_plain_ndjson(body: &[u8], declared: DeclaredFormat) -> bool {
 }
 
 fn split_records(body: &[u8], declared: DeclaredFormat, bytes_max: usize) -> Result<Vec<u8>, Error> {
-    // `RecordReader` would decompress the body a second time, without a size limit.
+    // The body is already decompressed. If it has another layer of compression, `RecordReader` would decompress that
+    // without a size limit.
     if Compression::detect(body).is_some() {
         return Err(Error::Unsupported("the input is compressed twice: compress it only once".to_owned()));
     }

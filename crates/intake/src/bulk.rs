@@ -127,7 +127,7 @@ impl BulkRequest {
             while lines.next_if(|(_, line)| line.trim_ascii().is_empty()).is_some() {
                 is_after_blank = true;
             }
-            // A blank line stands for an empty document if the next action follows it.
+            // If an action line is followed by a blank line and then another action line, its document is empty.
             let is_document =
                 |line: &[u8]| !is_after_blank || ActionLine::parse(line, Some(""), None).is_err();
             let document =
@@ -226,7 +226,8 @@ impl ActionLine {
                 .to_owned()
         };
         let line = parse_single_object(line).map_err(|_| malformed())?;
-        // Only entries with an object count, because winston-elasticsearch adds an `attempts` number next to the action.
+        // The action is the one entry whose value is an object. Other entries are ignored, because
+        // winston-elasticsearch adds an `attempts` number to the action line.
         let mut objects = entries(&line).filter(|entry| entry.value.starts_with(b"{"));
         let entry = objects.next().ok_or_else(malformed)?;
         if objects.next().is_some() {

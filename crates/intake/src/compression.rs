@@ -47,7 +47,7 @@ impl Compression {
     pub fn detect(head: &[u8]) -> Option<Compression> {
         match head {
             [0x1f, 0x8b, ..] => Some(Compression::Gzip),
-            // The second pattern is a skippable frame, which pzstd writes first.
+            // Zstandard input starts with a data frame or, if pzstd wrote it, with a skippable frame.
             [0x28, 0xb5, 0x2f, 0xfd, ..] | [0x50..=0x5f, 0x2a, 0x4d, 0x18, ..] => Some(Compression::Zstd),
             _ => None,
         }

@@ -32,7 +32,7 @@ pub(crate) fn format_limit(bytes: usize) -> String {
     if bytes >= 1 << 20 { format!("{} MiB", bytes >> 20) } else { format!("{bytes} bytes") }
 }
 
-/// Returns the warning about the first line with invalid UTF-8.
+/// Returns the warning for the sender that `line` is the first line of the input with invalid UTF-8.
 pub(crate) fn invalid_utf8_warning(line: u64) -> String {
     format!(
         "line {line} is the first with bytes that are no UTF-8: the table shows U+FFFD for them, and keeps them in _raw"

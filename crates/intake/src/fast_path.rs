@@ -84,7 +84,8 @@ fn string_end(bytes: &[u8], start: usize) -> Option<usize> {
         let word = rest.first_chunk().map_or_else(|| padded_word(rest), |word| u64::from_le_bytes(*word));
         let below = |word: u64, byte: u8| word.wrapping_sub(ONES * u64::from(byte));
         let equal = |byte: u8| below(word ^ (ONES * u64::from(byte)), 1);
-        // Only the lowest set bit is reliable, because the subtraction borrows from the bytes after a match.
+        // `found` flags the bytes of `word` that are a quote, a backslash or a control character. Only its lowest set
+        // bit is reliable, because subtracting across the word borrows from the bytes after a match.
         let found = (equal(b'"') | equal(b'\\') | below(word, b' ')) & !word & (ONES << 7);
         if found == 0 {
             at += 8;

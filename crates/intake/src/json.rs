@@ -10,7 +10,7 @@ use crate::window::Window;
 
 pub(crate) const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
-/// RFC 7464 puts this byte before each value.
+/// The record separator, which precedes each value in a JSON text sequence (RFC 7464).
 const RECORD_SEPARATOR: u8 = 0x1e;
 
 #[derive(Debug, Default)]
@@ -77,7 +77,7 @@ impl JsonReader {
         Ok(Some(&self.minified))
     }
 
-    /// Moves the window to the first byte of the next record. Returns whether there is one.
+    /// Advances the input to the first byte of the next record. Returns whether there is one.
     fn find_record(&mut self, window: &mut Window<'_>) -> Result<bool, Error> {
         loop {
             let next = discard_whitespace(window);

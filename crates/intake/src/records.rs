@@ -82,8 +82,9 @@ impl<'a> RecordReader<'a> {
         self
     }
 
-    /// Treats each JSON value as a wrapper, and yields the elements of its array at `path`. The size limit of
-    /// [`RecordReader::open`] then applies to a wrapper, and `record_bytes_max` to each resulting record.
+    /// Treats each top-level JSON value as a wrapper object, and yields the elements of its array at `path` as records.
+    /// The size limit of [`RecordReader::open`] then applies to a wrapper, and `record_bytes_max` to each resulting
+    /// record.
     ///
     /// # Errors
     /// [`Error::Malformed`] if the input is not JSON.

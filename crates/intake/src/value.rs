@@ -3,7 +3,7 @@
 
 use crate::window::Window;
 
-/// A syntax error: describes the token that was expected at the window's position.
+/// A JSON syntax error: describes the token that was expected at the current position in the input.
 pub(crate) type Expected = &'static str;
 
 /// Validates one value, and advances the window past it. `closers` is scratch space for the stack of open brackets, and

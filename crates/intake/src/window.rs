@@ -12,8 +12,8 @@ pub(crate) const TARGET_BUFFER_BYTES: usize = 64 << 10;
 
 pub(crate) struct Window<'a> {
     input: Box<dyn Read + 'a>,
-    /// Invariant: `start <= at <= end <= bytes.len()`. The current record begins at `start`, the cursor is `at`, and
-    /// the buffered input ends at `end`.
+    /// The buffer. The current record begins at `start`, the next unread byte is at `cursor`, and the buffered input
+    /// ends at `end`. Invariant: `start <= cursor <= end <= bytes.len()`.
     bytes: Vec<u8>,
     start: usize,
     cursor: usize,
@@ -25,8 +25,8 @@ pub(crate) struct Window<'a> {
     line_start: u64,
     record_bytes_max: usize,
     has_ended: bool,
-    /// A deferred error, which the parser sees as the end of the input. Storing it here lets `peek` avoid returning a
-    /// `Result`.
+    /// An error from refilling the buffer. The parser sees it as the end of the input until it calls `check`, so that
+    /// `peek` need not return a `Result`.
     deferred_error: Option<Error>,
 }
 
@@ -104,7 +104,8 @@ impl<'a> Window<'a> {
         self.end == self.bytes.len() && self.buffered().len() <= TARGET_BUFFER_BYTES
     }
 
-    /// Returns the deferred error, if there is one. Also fails if `record_bytes` exceeds the record size limit.
+    /// Fails with the error that stopped the buffer from being refilled, if any, which the parser has so far seen as
+    /// the end of the input. Also fails if `record_bytes` exceeds the record size limit.
     pub(crate) fn check(&self, record_bytes: usize) -> Result<(), Error> {
         match &self.deferred_error {
             Some(error) => Err(error.clone()),

@@ -176,7 +176,7 @@ impl Records {
     }
 }
 
-/// Bytes that may be null.
+/// A byte string in a record, such as its key or value. `None` is Kafka's null.
 struct Nullable<'a>(Option<&'a [u8]>);
 
 impl<'a> Record<'a> {

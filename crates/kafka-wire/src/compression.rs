@@ -17,7 +17,8 @@ pub(crate) fn decompress(codec: i16, compressed: &[u8], bytes_max: usize) -> Kaf
         1 => read_limited(flate2::bufread::MultiGzDecoder::new(compressed), bytes_max),
         2 => decompress_snappy(compressed, bytes_max),
         3 => read_limited(lz4_flex::frame::FrameDecoder::new(compressed), bytes_max),
-        // A streaming decoder would allocate whatever window size the untrusted frame declares.
+        // Decompress Zstandard in one call, because a streaming decoder would allocate whatever window size the
+        // untrusted frame declares.
         4 => match zstd::bulk::decompress(compressed, bytes_max) {
             Err(error) if error.to_string().contains("buffer is too small") => Ok(None),
             decompressed => decompressed.map(Some).map_err(decompression_error),

@@ -26,7 +26,7 @@ pub enum Request {
         topics: Vec<NewTopic>,
         is_dry_run: bool,
     },
-    /// Each topic comes with its new total partition count.
+    /// `topics` has pairs of a topic name and its new total partition count.
     CreatePartitions {
         topics: Vec<(String, i32)>,
         is_dry_run: bool,
@@ -44,7 +44,7 @@ pub enum Request {
         is_incremental: bool,
         is_dry_run: bool,
     },
-    /// Each partition has the leader epoch whose end offset is requested.
+    /// `epochs` has, for each partition, the leader epoch whose end offset is requested.
     OffsetForLeaderEpoch {
         epochs: PerPartition<i32>,
     },
@@ -55,13 +55,14 @@ pub enum Request {
     InitProducerId {
         is_transactional: bool,
     },
-    /// Each partition has one encoded [`Batch`](crate::Batch).
+    /// `batches` has one encoded [`Batch`](crate::Batch) for each partition.
     Produce {
         acks: i16,
         batches: PerPartition<Bytes>,
     },
     Fetch(FetchRequest),
-    /// Each partition has a timestamp in milliseconds, -1 for the latest offset, or -2 for the earliest.
+    /// `timestamps` has, for each partition, the time in milliseconds whose offset is requested, -1 for the latest
+    /// offset, or -2 for the earliest.
     ListOffsets {
         timestamps: PerPartition<i64>,
     },
@@ -75,7 +76,7 @@ pub enum Request {
         assignments: Vec<(String, Bytes)>,
     },
     Heartbeat(MemberIdentity),
-    /// Each member has its member id and, if it is static, its `group.instance.id`.
+    /// Each member that leaves the group is given by its member id and, if it is static, its `group.instance.id`.
     LeaveGroup {
         group: String,
         members: Vec<(String, Option<String>)>,

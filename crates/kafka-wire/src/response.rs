@@ -32,24 +32,25 @@ pub enum Response {
     CreateTopics(Vec<(String, KafkaResult<()>)>),
     CreatePartitions(Vec<(String, KafkaResult<()>)>),
     DeleteTopics(Vec<(String, KafkaResult<()>)>),
-    /// Each result comes with its resource type and resource name.
+    /// One result per resource, as `(resource type, resource name, configs)`.
     DescribeConfigs(Vec<(i8, String, KafkaResult<Vec<ConfigEntry>>)>),
     /// Also the response to `IncrementalAlterConfigs`. Each result comes with its resource type and resource name.
     AlterConfigs(Vec<(i8, String, KafkaResult<()>)>),
     OffsetForLeaderEpoch(PerPartition<KafkaResult<EpochEndOffset>>),
     OffsetDelete(KafkaResult<PerPartition<KafkaResult<()>>>),
     InitProducerId(KafkaResult<i64>),
-    /// Each partition has the base offset of the appended batch.
+    /// The result for each partition is the base offset of the appended batch.
     Produce(PerPartition<KafkaResult<i64>>),
-    /// The topics are reference-counted, so that later responses can reuse those without new records.
+    /// The fetched topics. They are reference-counted, so that a later Fetch response can reuse a topic that has no new
+    /// records.
     Fetch(Vec<Arc<FetchedTopic>>),
     ListOffsets(PerPartition<KafkaResult<ListedOffset>>),
     FindCoordinator(KafkaResult<BrokerAddress>),
     JoinGroup(KafkaResult<JoinGroupResponse>),
-    /// Contains the member's assignment.
+    /// The partition assignment of the group member that sent the request.
     SyncGroup(KafkaResult<Bytes>),
     Heartbeat(KafkaResult<()>),
-    /// Each result comes with the member id and the `group.instance.id`.
+    /// One result per leaving member, with its member id and its `group.instance.id`.
     LeaveGroup(Vec<(String, Option<String>, KafkaResult<()>)>),
     OffsetCommit(PerPartition<KafkaResult<()>>),
     /// `status` is the group-level error code.
@@ -361,7 +362,8 @@ fn write_listed_offset<'w>(out: &'w mut Writer, result: &KafkaResult<ListedOffse
 fn write_committed_offset<'w>(out: &'w mut Writer, result: &KafkaResult<CommittedOffset>) -> &'w mut Writer {
     let none = CommittedOffset { offset: -1, metadata: String::new() };
     let CommittedOffset { offset, metadata } = result.as_ref().unwrap_or(&none);
-    // Committed offsets are rolled back together with their log, so clients need no leader epoch to validate them.
+    // `committed_leader_epoch` is -1. Clients use it to detect log truncation, but this broker rolls committed offsets
+    // back together with their log.
     out.i64(*offset).since_version(5, |out| out.i32(NONE)).string(metadata).error_code(result)
 }
 

@@ -146,7 +146,7 @@ impl From<AnyValueJson> for AnyValue {
 }
 
 impl Resource {
-    /// Writes the `service_name` column. It is the usual filter, so it comes near the start of the row.
+    /// Writes the `service_name` column. Queries usually filter on it, so it comes near the start of the row.
     pub(crate) fn write_service(&self, row: &mut ObjectWriter<'_>) {
         let service = self.attributes.iter().rfind(|pair| pair.key == "service.name");
         if let Some(AnyValue { value: Some(Value::Text(name)) }) =
@@ -228,8 +228,8 @@ impl AnyValue {
     }
 }
 
-/// Replaces the JSON escapes of lone surrogates by their raw bytes. When this JSON is then embedded in a string, they
-/// count as invalid characters of that string.
+/// Replaces the `\u` escapes of lone surrogates in `json` by their raw bytes. When `json` is then written as a JSON
+/// string, they remain invalid characters, instead of becoming a literal backslash and digits.
 fn unescape_lone_surrogates(json: &[u8]) -> Vec<u8> {
     let mut out = Vec::with_capacity(json.len());
     let mut rest = json;

@@ -14,7 +14,7 @@ use crate::object_writer::{ObjectWriter, close};
 use crate::response::PartialSuccess;
 use crate::signal::Signal;
 
-/// Items with more bytes or more nested values than these limits are rejected.
+/// An item (log record, span or data point) with more bytes or more nested values than these limits is rejected.
 const ITEM_BYTES_MAX: usize = 4 << 20;
 pub(crate) const VALUES_MAX: usize = 100_000;
 
@@ -26,7 +26,8 @@ const ROW_BYTES_MAX: usize = 16 << 20;
 pub(crate) const VALUE_BYTES: usize = 256;
 pub(crate) const EXPANSION_FACTOR: usize = 8;
 
-/// Items up to this size skip the memory estimate. They take a few hundred kilobytes at worst.
+/// An item (log record, span or data point) up to this size is decoded without first estimating its memory, because it
+/// takes a few hundred kilobytes at worst.
 const SMALL_ITEM_BYTES_MAX: usize = 2 << 10;
 
 /// The result of decoding an export request.
@@ -82,7 +83,8 @@ impl RequestDecoder {
         if encoding == Encoding::Protobuf {
             decoder.add_resources(signal, body, add)?;
         } else {
-            // The collector's file exporter writes one request per line.
+            // A JSON body may hold several export requests, because the OpenTelemetry Collector's file exporter writes
+            // one per line.
             let lines = Bytes::from(intake::lines(body, Format::Json.into(), bytes_max / 2)?.into_owned());
             decoder.bytes_max = bytes_max.saturating_sub(lines.len());
             for line in lines.split(|byte| *byte == b'\n').filter(|line| !line.is_empty()) {
@@ -210,8 +212,8 @@ impl RequestDecoder {
         close(lines, b'}');
         lines.push(b'\n');
         if lines.len() - start > ROW_BYTES_MAX {
-            // Charge the discarded row against the limit anyway. Otherwise a request could waste CPU time on any number
-            // of such rows.
+            // An oversized row is discarded, but still counts against the request's memory limit. Otherwise a request
+            // could waste CPU time on any number of such rows.
             self.bytes_max = self.bytes_max.saturating_sub(lines.len() - start);
             lines.truncate(start);
             self.reject(&format!("its row has more than {} MiB", ROW_BYTES_MAX >> 20));

@@ -57,7 +57,8 @@ fn temporality<'de, D: Deserializer<'de>>(deserializer: D) -> Result<i32, D::Err
 
 pub(crate) fn add_metric(decoder: &mut RequestDecoder, bytes: &Bytes) -> Result<(), Error> {
     let encoding = decoder.encoding;
-    // This metric's columns and error are removed again at the end.
+    // All rows of this metric share its columns and its decoding error, so those are added to the decoder. Remember the
+    // decoder's state for the enclosing scope, to restore it before the next metric.
     let scope_prefix_len = decoder.row_prefix.len();
     let scope_suffix_len = decoder.row_suffix.len();
     let scope_error = decoder.parent_error.clone();

@@ -13,7 +13,8 @@ pub enum Signal {
     Metrics,
 }
 
-/// Column paths grouped by column type, in the syntax of pins (type overrides).
+/// Column paths grouped by column type. Both are written as in a pin, the setting that overrides a column's inferred
+/// type.
 type Columns = &'static [(&'static str, &'static [&'static str])];
 
 const COMMON_COLUMNS: Columns = &[

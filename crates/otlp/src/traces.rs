@@ -131,7 +131,8 @@ pub(crate) fn add_span(decoder: &mut RequestDecoder, span: Bytes) -> Result<(), 
 }
 
 impl Span {
-    /// Checks the lengths of the ids. Without this check, a metric sent to the traces path would decode as a span.
+    /// Checks the lengths of the trace id and the span id. Without this check, a metric sent to the traces endpoint
+    /// would decode as a span.
     fn validate(self) -> Result<Span, String> {
         if self.trace_id.len() != 16 || self.span_id.len() != 8 {
             return Err("a span needs a trace id of 16 bytes, and a span id of 8".to_owned());

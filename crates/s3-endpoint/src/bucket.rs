@@ -17,7 +17,8 @@ use crate::request::{ListRequest, ObjectRequest, Operation};
 use crate::response::{S3Error, S3Result, full_body, xml_response};
 use crate::{listing, objects};
 
-/// The key prefix under which fleet peers fetch each other's cached listings.
+/// The key prefix under which peers (other servers of a fleet that serve the same bucket) fetch each other's cached
+/// listings.
 pub const PEER_LISTINGS_PREFIX: &str = ".loghold-lists/";
 
 /// The timeout for checking that a bucket exists. After it, the bucket is assumed to exist.
@@ -35,7 +36,8 @@ pub struct Bucket {
     caches_listings: bool,
     /// Whether `null` is a version id, as in S3. Otherwise it means the latest version.
     has_null_version: bool,
-    /// Set for a bucket that only fleet peers read: the listing cache that they may query.
+    /// The listing cache that peers (other servers of the fleet) may query. Set only on the hidden bucket that
+    /// `for_peers` creates.
     shared_listings: Option<Arc<ListingCache>>,
 }
 
@@ -60,7 +62,8 @@ impl Bucket {
         Bucket { lister, ..self }
     }
 
-    /// Uses `lister` for listings, and bypasses the listing cache, because they depend on more than the store.
+    /// Uses `lister` for listings, and bypasses the listing cache. For a lister whose results depend on more than the
+    /// store's contents.
     #[must_use]
     pub fn with_uncached_lister(self, lister: Arc<dyn Lister>) -> Bucket {
         Bucket { lister, caches_listings: false, ..self }
@@ -244,7 +247,8 @@ impl Bucket {
         while let Some(listings) = &self.listings
             && listings.wait_for_refresh(&list).await
         {
-            // The error can be ignored, because the next client request gets it too.
+            // A failed background refresh is ignored: if the error persists, the next client that requests this listing
+            // gets it.
             drop(self.list(&name, &list).await);
         }
     }

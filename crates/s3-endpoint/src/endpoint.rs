@@ -105,7 +105,7 @@ impl Endpoint {
         Endpoint { rejects_own_requests: true, ..self }
     }
 
-    /// Continues the counters of the endpoint that this one replaces.
+    /// Continues the response counters of a previous endpoint, which this one replaces.
     #[must_use]
     pub fn with_counters_from(self, previous: &Endpoint) -> Endpoint {
         Endpoint {
@@ -137,7 +137,8 @@ impl Endpoint {
         let id = self.request_id();
         let route = self.route.as_ref().filter(|(path, _)| request.uri().path().starts_with(path.as_str()));
         if let Some((_, route)) = route {
-            // As for buckets, check the host to prevent DNS rebinding by a web page.
+            // Without authentication, a custom route accepts only a loopback `Host`, like a bucket does. This prevents
+            // DNS rebinding by a web page.
             if self.keys.is_none() && !header(request.headers(), HOST).is_some_and(is_loopback_host) {
                 return S3Error::FORBIDDEN_HOST.to_response(is_head, request.uri().path(), &id);
             }
@@ -166,7 +167,7 @@ impl Endpoint {
         if self.rejects_own_requests && request.headers().get_all(VIA).iter().any(is_own) {
             return Err(S3Error::REQUEST_LOOP);
         }
-        // Checked before authentication, so that a client that tries to write does not get a misleading signature
+        // Reject writes before authentication, so that a client that tries to write does not get a misleading signature
         // error.
         if !matches!(*request.method(), Method::GET | Method::HEAD) {
             return Err(S3Error::READ_ONLY);

@@ -57,7 +57,8 @@ impl Keys {
         let secrets = self.0.load();
         let expected_secret = secrets.get(key)?;
         let signing = hmac::Key::new(hmac::HMAC_SHA256, expected_secret.as_bytes());
-        // Comparing HMACs in constant time reveals nothing about the secret.
+        // Check the client's secret by comparing HMACs in constant time, so that the timing reveals nothing about the
+        // real secret.
         let mac = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes()), TOKEN_MESSAGE);
         hmac::verify(&signing, TOKEN_MESSAGE, mac.as_ref()).ok()?;
         Some(format!("{key}:{}", hex::encode(mac)))
@@ -151,7 +152,8 @@ impl Keys {
             if subresources.is_empty() { String::new() } else { format!("?{}", subresources.join("&")) };
         let signing = hmac::Key::new(hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY, secret.as_bytes());
         let path = Proxy::signed_path(proxy, request);
-        // The bucket may be part of the host name.
+        // In a virtual-hosted-style request, the bucket is the first label of the host name, and the client signs it as
+        // part of the path. Accept a signature for either style.
         let host = header(request.headers(), HOST).unwrap_or_default();
         let resources = [path.clone(), format!("/{}{path}", host.split('.').next().unwrap_or_default())];
         let is_signed = resources.iter().any(|resource| {

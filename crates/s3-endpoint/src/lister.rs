@@ -149,7 +149,8 @@ impl WholeFolder {
                     .map(|folder| ListEntry { key: format!("{folder}/"), object: None });
                 folders.chain(found.objects.into_iter().map(ListEntry::from)).for_each(add);
             }
-            // A key that is not a plain path must not hide the others.
+            // One key that is not a valid `object_store` path fails a whole delimited listing. List the objects one by
+            // one instead, and skip such keys.
             None | Some(Err(Error::InvalidPath { .. } | Error::NotFound { .. })) => {
                 let mut objects = self.0.list(folder);
                 while let Some(found) = objects.next().await {
@@ -170,7 +171,8 @@ impl Walk for WholeFolder {
         Box::pin(self.first_entries(query, count))
     }
 
-    /// Reads far ahead, because the files of a live dataset are only consistent if all pages come from one listing.
+    /// Reads far ahead, so that all pages come from one scan of the folder. Pages from separate scans could be
+    /// inconsistent if a dataset is being written.
     fn read_ahead(&self, _: &ListQuery) -> (usize, Duration) {
         (BUFFERED_ENTRIES_MAX / 2, Duration::from_mins(1))
     }

@@ -19,8 +19,8 @@ use crate::request::{ListRequest, continuation_token};
 const XML_DECLARATION: &str = "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n";
 const NAMESPACE: &str = "http://s3.amazonaws.com/doc/2006-03-01/";
 
-/// The timeout for retrying a listing whose response is cut off. If the store does not respond at all, the first
-/// attempt already exceeds it.
+/// A listing whose response is cut off is retried until this long after its first attempt began. An unresponsive store
+/// is thus not retried, because one attempt already takes longer.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The XML element that marks a page's keys as URL-encoded.
@@ -83,15 +83,15 @@ fn render_page(name: &str, list: &ListRequest, page: &ListPage) -> String {
         let _written = write!(text, "<{tag}>{value}</{tag}>");
     };
     put("Name", &escape(name));
-    // With `ListObjects` version 1, only some clients decode the prefix. It stays unencoded if that works for both
-    // kinds.
+    // With `ListObjects` version 1, only some clients URL-decode the `Prefix` of a response. So leave it unencoded,
+    // unless it has characters that decoding would change or that XML cannot hold.
     let is_special = |character: char| {
         matches!(character, '%' | '+')
             || (character.is_ascii_control() && !matches!(character, '\t' | '\n' | '\r'))
     };
     let is_plain = list.is_v1 && !list.prefix.contains(is_special);
     put("Prefix", &if is_plain { escape_xml(&list.prefix) } else { encode(&list.prefix) });
-    // Some clients compare these values with their request.
+    // Echo the request's pagination parameters, because some clients compare them with what they sent.
     if let Some(token) = &list.token {
         put("ContinuationToken", token);
     }

@@ -15,10 +15,11 @@ use crate::listing;
 use crate::page_files::{CachedPage, PageFiles, checksum_of, decode_page, encode_page};
 use crate::request::ListRequest;
 
-/// The timeout after which a second request checks whether the store responds at all.
+/// If the store has not answered a listing request within this time, a probe request checks whether it responds at all.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Peers are not queried for a listing if the local copy is younger than this.
+/// Peers (other servers of the same bucket) are not asked for their copy of a listing if the locally cached one is
+/// younger than this.
 const RECENT_MAX: Duration = Duration::from_mins(2);
 
 /// The refresh interval of a listing in use, and the number of refreshes after its last use (one hour). If the store
@@ -29,14 +30,15 @@ pub(crate) const REFRESHES_MAX: u32 = 36;
 /// The limit on listings that are refreshed in the background.
 const IN_USE_MAX: usize = 32;
 
-/// An upper bound on the transfer time and rounding error when a peer fetches a listing. It is added to the age, or a
-/// listing would get slightly younger with each transfer and never expire.
+/// An upper bound on the transfer time and rounding error when one server fetches a cached listing from another. It is
+/// added to the listing's age, or the listing would get slightly younger with each transfer and never expire.
 const TRANSFER_MARGIN: Duration = Duration::from_secs(2);
 
-/// How long to wait for the store before also querying the peers for a listing.
+/// How long to wait for the store's listing before also asking peers (other servers of the same bucket) for their
+/// cached copies.
 const PEER_QUERY_DELAY: Duration = Duration::from_secs(1);
 
-/// The limit on the object versions that are tracked for stale listings.
+/// The limit on the object `ETag`s that are remembered from the stale listings served during an outage.
 const VERSIONS_MAX: usize = 200_000;
 
 /// Fetches a cached listing from the peers that serve the same bucket. Takes the name from [`cache_key`], and returns
@@ -48,7 +50,8 @@ pub(crate) struct ListingCache {
     outage: Arc<Outage>,
     /// The cached pages, by [`cache_key`].
     files: Arc<PageFiles>,
-    /// With peers, serving a cached listing is better than waiting for an unresponsive store.
+    /// Fetches cached listings from other servers of the same bucket. If set, a cached listing is served instead of
+    /// waiting for an unresponsive store, because those servers also have the objects.
     peers: Option<PeerListings>,
     /// The listings that are refreshed in the background, each with its number of refreshes since its last use.
     in_use: Mutex<HashMap<ListRequest, u32>>,
@@ -112,14 +115,15 @@ impl ListingCache {
                 return Err(error);
             }
         };
-        // The store responds again, so it provides the versions itself.
+        // The store has responded, so forget the `ETag`s from stale listings: object reads get the current ones from
+        // the store.
         locked(&self.versions).clear();
         Ok((self.save(list, CachedPage { page, fetched_at }).await?.page, None))
     }
 
-    /// Returns the newest cached page once the store has been unresponsive for two seconds, if there are peers, which
-    /// also have the objects. Otherwise never returns, and the client waits until it is known whether the store is down
-    /// or only slow.
+    /// Returns the newest cached page once the store has been unresponsive for two seconds, if there are peers (other
+    /// servers of the same bucket) from which the listed objects can be read. Otherwise never returns, and the client
+    /// waits until it is known whether the store is down or only slow.
     async fn stale_fallback(&self, list: &ListRequest) -> CachedPage {
         if self.peers.is_some() {
             let newest = async {
@@ -154,7 +158,8 @@ impl ListingCache {
         self.save(list, newest).await.ok().filter(is_unexpired)
     }
 
-    /// Returns a cached listing for a peer. It carries an age instead of a timestamp, because the clocks may differ.
+    /// Encodes a cached listing for another server. It carries an age instead of a timestamp, because the servers'
+    /// clocks may differ.
     pub(crate) async fn encode_for_peer(&self, name: &str) -> Option<String> {
         if !name.bytes().all(|byte| byte.is_ascii_hexdigit()) {
             return None;

@@ -150,7 +150,8 @@ fn date_header(headers: &HeaderMap, name: HeaderName) -> Option<SystemTime> {
     httpdate::parse_http_date(header(headers, name)?).ok()
 }
 
-/// Returns the request details that the store's layers need. `listed` is the object's `ETag` in a cached listing.
+/// Returns the hints that accompany a read to the store: the `ETag` that the client requires, and whether the body may
+/// be memory-mapped (only without TLS). `listed` is the object's `ETag` in a cached listing.
 pub(crate) fn reader(headers: &HeaderMap, listed: Option<String>, has_tls: bool) -> ReadHints {
     let if_range =
         || header(headers, IF_RANGE).filter(|tag| tag.contains('"') && headers.contains_key(RANGE));

@@ -50,15 +50,16 @@ struct PageIndex {
 struct PageFile {
     disk_bytes: u64,
     fetched_at: SystemTime,
-    /// Whether this is a later page of its listing. Later pages are evicted first, so that one long listing does not
-    /// displace many short ones. Always false for files found at startup.
+    /// Whether this page is not the first of its listing. Such pages are evicted first, so that one long listing does
+    /// not displace many short ones. Always false for files found at startup.
     is_continuation: bool,
-    /// The page's checksum. `None` if an earlier process wrote the file, or if the write failed.
+    /// The checksum of the cached page, to avoid rewriting an unchanged page. `None` if the file was found at startup,
+    /// or if writing it failed.
     checksum: Option<String>,
 }
 
 impl PageFiles {
-    /// Indexes the existing files. Blocks the thread, like all methods of this type.
+    /// Indexes the page files that are already on `disk`. Blocks the thread, like all methods of `PageFiles`.
     pub(crate) fn open(disk: Disk, quota: impl DiskQuota) -> PageFiles {
         let found = disk.measure(Path::new("")).unwrap_or_default().into_iter().filter_map(|(name, stat)| {
             let fetched_at = stat.modified.unwrap_or(UNIX_EPOCH);

@@ -124,7 +124,8 @@ impl S3Error {
                     None if matches!(error, Store::PermissionDenied { .. }) => (403, "AccessDenied"),
                     Some(404) => (404, "NoSuchBucket"),
                     _ if reason.is_transient() => (503, "SlowDown"),
-                    // The error needs an operator's attention, so clients should not retry.
+                    // Any other store error is permanent and needs an operator's attention. Respond with 400, so that
+                    // clients do not retry.
                     _ => (400, "InvalidRequest"),
                 };
                 S3Error { status, code, message: reason.to_string().into(), size: None }

@@ -137,7 +137,7 @@ impl Column {
         self.seen_kinds & bit(cell) != 0
     }
 
-    /// Returns whether there are cells of these kinds, and no others but missing values.
+    /// Returns whether the column has at least one cell of the given kinds, and all its other cells are missing values.
     fn has_only(&self, cells: &[CellKind]) -> bool {
         let allowed = cells.iter().fold(0, |mask, cell| mask | bit(*cell));
         self.seen_kinds & allowed != 0 && self.seen_kinds & !(allowed | bit(Missing)) == 0

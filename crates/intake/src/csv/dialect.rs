@@ -4,7 +4,8 @@ use crate::csv::cell::CellKind;
 use crate::csv::row::RowReader;
 use crate::window::Window;
 
-/// The candidate delimiters. The last one wins a tie, because cells contain commas more often than tabs.
+/// The candidate delimiters. If several fit the sampled rows equally well, the last in this list wins: a comma is more
+/// likely than a tab to be part of a cell's text.
 const DELIMITERS: [u8; 4] = [b'|', b',', b';', b'\t'];
 
 /// The number of rows that are sampled, and how many of them may be title rows above the header.
@@ -30,7 +31,8 @@ pub(super) struct Dialect {
 }
 
 impl Dialect {
-    /// Detects the dialect. Blocks until two lines have arrived, and samples whatever else is available by then.
+    /// Detects the delimiter and the header row. Blocks until two lines have arrived, and samples whatever other input
+    /// is available by then.
     pub(super) fn detect(window: &mut Window<'_>) -> Dialect {
         window.fill_until(|head| count_complete_lines(head) >= 2);
         // A read that fills the buffer suggests that more input is available without blocking.

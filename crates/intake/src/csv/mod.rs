@@ -30,7 +30,8 @@ pub(crate) struct CsvReader {
     /// files.
     header: Vec<String>,
     columns: Vec<Column>,
-    /// Derived from `columns`. Cached so that the cost of a short row does not depend on the number of columns.
+    /// The decimal separators that `columns` use. Cached so that the cost of a short row does not depend on the number
+    /// of columns.
     decimals: DecimalSeparators,
     charset: Charset,
     title_rows: usize,
@@ -65,7 +66,7 @@ pub(crate) fn looks_like_csv(window: &mut Window<'_>) -> bool {
 }
 
 impl CsvReader {
-    /// Reads up to the end of the header.
+    /// Creates a reader, and consumes the input up to the end of the header row.
     pub(crate) fn open(window: &mut Window<'_>) -> Result<CsvReader, Error> {
         let declared = declared_delimiter(window.buffered());
         let dialect = match declared {
@@ -160,7 +161,8 @@ impl CsvReader {
             let is_total =
                 |cell: &Cow<'_, str>| TOTAL_LABELS.iter().any(|word| cell.trim().eq_ignore_ascii_case(word));
             self.total_line = cells.first().is_some_and(is_total).then_some(line);
-            // If decoding was lossy, strings are written from the raw cells, so the record keeps the invalid UTF-8.
+            // If decoding the row replaced invalid UTF-8 with U+FFFD, write strings from the undecoded cells, so that
+            // the record keeps the original bytes.
             let raw_cells = self
                 .rows
                 .cells()
@@ -246,8 +248,8 @@ fn distinct_names(header: &[String]) -> Vec<String> {
     let mut taken = HashSet::new();
     let name_of = |(position, original): (usize, &String)| {
         let base = if original.is_empty() { format!("column_{position}") } else { original.clone() };
-        // After a few attempts, continue from the column's position, which earlier duplicates are unlikely to have
-        // used. This avoids a quadratic search.
+        // Try the suffixes `_2` to `_9`, then count up from the column's position, which earlier duplicates are
+        // unlikely to have used. Counting on from 10 would take quadratic time if many columns have the same name.
         let numbers = (2..10).chain(position.max(10)..);
         let mut names = std::iter::once(base.clone()).chain(numbers.map(|number| format!("{base}_{number}")));
         names

@@ -93,7 +93,7 @@ impl RowReader {
         Ok(true)
     }
 
-    /// Counts the line ends in the window's record, which are LF, CRLF or CR.
+    /// Counts the line ends (LF, CRLF or CR) in the bytes of the current row.
     fn count_lines(&mut self, window: &mut Window<'_>) {
         let mut lines = 0;
         for &byte in window.record() {
