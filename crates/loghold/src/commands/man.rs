@@ -10,7 +10,7 @@ use crate::terminal::output::print;
 use data_manager::suggestion::nearest;
 
 pub(crate) fn completions(shell: Shell) -> CommandResult<Exit> {
-    // The generator cannot report an error, so it writes to memory.
+    // `clap_complete::generate` cannot return a write error, so generate the script in memory and print it afterwards.
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut args::command(), "loghold", &mut script);
     print(|out| out.write_all(&script))

@@ -70,7 +70,7 @@ fn duckdb_script(dirs: &[String], files: Option<&str>) -> String {
         })
         .collect();
     let hidden: Vec<String> = dirs.iter().map(|dir| sql_literal(&format!("{dir}/.hidden/*"))).collect();
-    // DuckDB needs at least one pattern for chunks that matches a file.
+    // The macros have one chunk glob per data directory. `DuckDB` fails unless at least one of them matches a file.
     let text = DUCKDB.replace("@GLOBS@", &sql_list(&globs)).replace("@HIDDEN@", &sql_list(&hidden));
     let Some(files) = files else { return text };
     let list = sql_literal(files);

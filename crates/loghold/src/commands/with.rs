@@ -152,7 +152,7 @@ impl LeaseHolder {
         if let Some(lines) = &list.lines {
             command.env("LOGHOLD_FILES", lines);
         } else {
-            // Do not pass on a value that was inherited from an outer `loghold with`.
+            // The child must not see a `LOGHOLD_FILES` that an enclosing `loghold with` has set for its own lease.
             command.env_remove("LOGHOLD_FILES");
             let reason = "the list of files is too long for LOGHOLD_FILES, or has a path with a line break";
             self.context.notes.note(&format!("{reason}: read the one in LOGHOLD_FILES_JSON"));
@@ -186,7 +186,7 @@ impl LeaseHolder {
                     self.context
                         .notes
                         .note(&format!("{message}; the files that the command reads may go away"));
-                    // There is no lease left to renew.
+                    // The lease is gone, so stop renewing it, and let the child keep running.
                     return pending().await;
                 }
                 Err(failure) => {
@@ -206,8 +206,8 @@ impl LeaseHolder {
         lock_timeout: Duration,
     ) -> CommandResult<LeaseReport> {
         let context = Context { notes: Notes::quiet(), ..self.context.clone() };
-        // Skip the check that the directory is a hold. It passed before, and repeating it gives other processes time to
-        // take the lock.
+        // `open_or_create` skips the check that the data directory contains a hold (chunk cache). That check passed
+        // when the lease was acquired, and repeating it gives other processes time to lock the directory.
         let mut reports =
             run_operation(&context, Context::open_or_create, command.clone(), lock_timeout, pending).await?;
         reports.pop().ok_or_else(|| CommandError::new(Exit::NotFound, "the lease has just gone"))

@@ -102,8 +102,8 @@ pub(super) struct GlobalKeys {
     mirror: OneOrMany<RawSetting>,
 }
 
-/// Applies values from the config file over the defaults. The function returns whether the command line or the
-/// environment sets an option, in which case the file's value is ignored.
+/// Applies values from the config file over the defaults. The wrapped closure returns whether the command line or the
+/// environment sets a given option, in which case the file's value is ignored.
 pub(super) struct Overlay<'a>(pub(super) &'a dyn Fn(&str) -> bool);
 
 impl Overlay<'_> {

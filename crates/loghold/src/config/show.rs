@@ -49,8 +49,8 @@ pub(crate) fn show(
     })
 }
 
-/// Adds the settings of named streams that no option has set: the store and namespace saved at the first start, and the
-/// defaults.
+/// Adds rows for the named-stream settings that no option has set: the store and namespace that the server saved in its
+/// directory at its first start, and the built-in defaults.
 fn add_stream_defaults(settings: &mut Vec<SettingRow>) {
     let Some(dir) = settings.iter().find(|setting| setting.name == "dir") else { return };
     let claim = Identity::read(dir.value.as_ref()).ok().flatten().and_then(|identity| identity.claim);

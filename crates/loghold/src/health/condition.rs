@@ -117,7 +117,7 @@ pub(crate) fn hold_conditions(
             let message = format!("downloads into {path} wait: {reason}");
             add("disk_failed", message, "Restart the program. If this happens again, replace the disk.");
         } else {
-            // The byte counts are in the data directory's own report.
+            // The message omits the byte counts, because the data directory's status report has them.
             let message = format!("the disk of {path} is full for downloads");
             add("disk_full", message, "Make room on it. The downloads continue by themselves.");
         }

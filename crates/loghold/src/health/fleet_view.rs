@@ -13,10 +13,10 @@ use crate::health::condition::HealthCondition;
 pub(crate) const FLEET_WIDE_CODES: [&str; 4] =
     ["planner_stopped", "planner_frozen", "workers_lost", "copies_missing"];
 
-/// What the worker saw of its fleet in its last step.
+/// The fleet state that this process's worker read in the last iteration of its loop.
 #[derive(Debug, Default)]
 pub(crate) struct FleetObservation {
-    /// The planner's last survey of the fleet, and its age.
+    /// The summary of the fleet's state that a planner last published, and its age.
     pub(crate) outlook: Option<Outlook>,
     pub(crate) newest_plan: Option<Arc<Plan>>,
     /// A store that has lost the manifests of this worker's chunks.

@@ -109,7 +109,7 @@ struct Printer<'a, 'b> {
     emit: &'a mut RowSink<'b, DownloadedChunk>,
     lag: &'a watch::Sender<Option<Lag>>,
     progress: DownloadProgress,
-    /// The error that occurred when a row was emitted. It ends the operation.
+    /// An error that the `emit` callback returned. It ends the operation.
     emit_error: Option<CommandError>,
 }
 

@@ -10,7 +10,8 @@ use std::time::Duration;
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum AssignOperation {
-    /// Keeps exactly these chunks. Other chunks are dropped `drain` after these have arrived.
+    /// Makes `descriptors` the exact set of desired chunks. All other chunks are dropped once these have been
+    /// downloaded and the delay `drain` has passed.
     All { descriptors: Vec<Descriptor>, drain: Duration },
     /// Changes nothing, and only counts the missing chunks.
     Missing,

@@ -96,7 +96,7 @@ pub(crate) async fn send(
     socket.set_nonblocking(true)?;
     let socket = TokioIo::new(tokio::net::UnixStream::from_std(socket)?);
     let (mut sender, connection) = handshake(socket).await.map_err(io::Error::other)?;
-    // The connection's error can be dropped, because it also fails the response.
+    // Drive the HTTP connection in the background. Its error can be dropped, because the pending response fails too.
     tokio::spawn(async move { drop(connection.await) });
     sender.send_request(request).await.map_err(io::Error::other)
 }

@@ -20,7 +20,7 @@ use crate::process::exit::{CommandError, CommandResult, Exit};
 use crate::process::stop_signal::Cancellation;
 use crate::terminal::notes::Notes;
 
-/// The entry that exists in every data directory that a hold has opened.
+/// The name of the chunk index in a data directory. It exists once a hold (chunk cache) has opened that directory.
 const CATALOGUE: &str = ".catalogue";
 
 /// The settings and the message sink that all commands on the hold need.

@@ -49,7 +49,7 @@ impl FileList {
             let shown = data_dir.join(&path);
             let failure =
                 CommandError::io(format_args!("writing the list of files, {}", shown.display()), &error);
-            // Scripts would mistake the exit code "not found" for a missing chunk.
+            // Map `Exit::NotFound` to a general error, because scripts take that exit code to mean a missing chunk.
             let exit = if failure.exit == Exit::NotFound { Exit::Error } else { failure.exit };
             CommandError { exit, ..failure }
         })
@@ -68,8 +68,8 @@ impl Drop for FileList {
     }
 }
 
-/// Deletes the file lists of ended leases, which killed processes have left. This process has the hold open, so it
-/// knows every lease for which a list could be written.
+/// Deletes the file lists that killed `loghold with` processes have left, if their leases have ended. This cannot race
+/// with a new list: the caller has the hold open, so it knows every lease for which one could be written.
 ///
 /// Errors are ignored: a leftover list is harmless, and the next command tries again.
 pub(crate) fn remove_stale_lists(hold: &Hold, data_dirs: &[PathBuf]) {

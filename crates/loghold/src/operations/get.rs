@@ -53,15 +53,15 @@ impl Operation for GetOperation {
             chunks: descriptors.iter().map(|descriptor| (descriptor.id, descriptor.bytes())).collect(),
             patience: self.give_up_after.map_or(Patience::Time(self.patience), Patience::Tries),
         };
-        // Chunks that are already cached count only if their files are still intact.
+        // Recheck the files of chunks that are already cached, so that only intact ones count as ready.
         look(hold, descriptors.iter().map(|descriptor| descriptor.id).collect())?;
         if let Some(pending) = &work.pending_downloads {
             pending.add(descriptors).map_err(|error| CommandError::io("noting what is asked for", &error))?;
         }
         let (settling, end) =
             wait_for_downloads(work, wanted, self.timeout, || request_downloads(hold, descriptors))?;
-        // Closing stops the downloads and keeps their partial files for the next run. Only then are the staged byte
-        // counts final.
+        // Closing the hold (chunk cache) stops the downloads, and keeps their partial files for the next run. Close it
+        // before building the reports, so that the sizes of those files are final.
         work.close();
         let statuses = descriptors.iter().filter_map(|descriptor| hold.status(descriptor.id));
         let chunks: Vec<ChunkReport> = statuses.map(|status| ChunkReport::new(&status)).collect();
@@ -125,7 +125,8 @@ fn ensure_all_ready(
     reports: &[ChunkReport],
     is_quiet: bool,
 ) -> CommandResult<()> {
-    // Counted from the reports, because chunks may have arrived after the last event.
+    // Count the ready chunks from `reports`, because downloads may have finished after the last event that `settling`
+    // saw.
     let ready = reports.iter().filter(|report| report.state == "ready").count();
     let total = settling.wanted_len();
     let staged: u64 =

@@ -8,8 +8,8 @@ use crate::reports::table::{PlannedTable, StreamRow, StreamsReport};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// How long `status` waits for the startup scan of a large hold (chunk cache). This suffices if the start had no index,
-/// and so has just read the directories anyway.
+/// How long `status` waits for a large hold (chunk cache) to finish the startup scan of its data directories. The scan
+/// ends this quickly if the hold opened without a chunk index, because it has then just read the directories anyway.
 const LARGE_SCAN_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Everything that `status` and `top` show. `/v1/overview` has the same fields, except for the streams.

@@ -90,7 +90,8 @@ async fn run_worker(
                 last_progress = Some(progress);
             }
             Err(error @ Error::NameTaken(_)) => return Err(error.into()),
-            // Other errors are retried: the worker keeps its chunks, and continues when the store is reachable again.
+            // Retry all errors except a duplicate worker name: the worker keeps its chunks, and continues when the
+            // store is reachable again.
             Err(error) => {
                 let problem = format!("the fleet cannot be asked, and everything stays as it is: {error}");
                 last_problem.report(notes, Some(problem));

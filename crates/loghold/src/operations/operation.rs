@@ -53,7 +53,7 @@ pub(crate) struct OperationContext {
     pub(crate) pending_downloads: Option<Arc<PendingDownloads>>,
     pub(crate) cancellation: Cancellation,
     pub(crate) health: Health,
-    /// Publishes the lag of `apply` behind its store.
+    /// Publishes how far `loghold apply` lags behind the store whose chunks it mirrors.
     pub(crate) lag: watch::Sender<Option<Lag>>,
 }
 

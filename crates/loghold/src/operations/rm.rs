@@ -21,8 +21,8 @@ use crate::terminal::notes::Notes;
 use crate::text::block_range::format_block_range;
 use quantity::counted;
 
-/// The wait for removals times out after this long without progress. No other process can pin chunks while this one has
-/// the data directory.
+/// How long `loghold chunk rm` waits for chunk removals that make no progress. While this process has the data
+/// directory open, no other process can delay them by pinning chunks.
 const REMOVAL_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// The maximum number of leases listed in the message about delayed removals.

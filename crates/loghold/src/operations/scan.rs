@@ -31,7 +31,8 @@ pub(crate) fn wait_for_scan_within(
     let is_scanned = hold.wait_looked(timeout);
     let chunks = if wishes.is_some() { hold.list_chunks() } else { Vec::new() };
     if chunks.len() <= RESCAN_CHUNKS_MAX {
-        // The error is ignored: a closed hold has nothing to check.
+        // Recheck the chunks' files. An error is ignored, because it means that the hold is closed and has nothing to
+        // check.
         drop(service::look(hold, chunks));
     }
     if !is_scanned {

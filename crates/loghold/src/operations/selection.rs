@@ -128,8 +128,8 @@ fn drop_covered_chunks(mut chunks: Vec<ChunkRef>, dataset: &Dataset) -> CommandR
     Err(CommandError::new(Exit::Error, message).hint("remove one of them with `loghold chunk rm`"))
 }
 
-/// Waits until the chunks that only this lease kept are removed, so that the next command does not see them. Gives up
-/// at the first timeout.
+/// After `lease` has ended, waits until the chunks that only it kept on disk are removed, so that the next command does
+/// not see them. Gives up as soon as one removal times out.
 pub(crate) fn wait_for_freed(hold: &Hold, lease: &Lease) {
     const REMOVAL_TIME_MAX: Duration = Duration::from_secs(10);
     let is_freed = |status: &ChunkStatus| {
@@ -139,7 +139,7 @@ pub(crate) fn wait_for_freed(hold: &Hold, lease: &Lease) {
         if hold.status(*id).is_some_and(|status| is_freed(&status))
             && hold.wait_gone(*id, REMOVAL_TIME_MAX).is_err()
         {
-            // The remaining chunks are removed when the hold is next opened.
+            // Stop waiting. Freed chunks that are still on disk are removed when the hold (chunk cache) is next opened.
             return;
         }
     }

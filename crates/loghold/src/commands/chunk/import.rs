@@ -1,5 +1,5 @@
 //! `loghold chunk import`: converts a third-party chunk list (a bucket listing, a manifest or an SQD network
-//! assignment) into descriptors, printed as JSON Lines.
+//! assignment) into descriptors, printed as JSON Lines. A descriptor lists a chunk's files and where to download them.
 
 use std::path::Path;
 

@@ -40,8 +40,7 @@ fn with_retries<T>(
 ) -> CommandResult<T> {
     current_thread_runtime()?.block_on(async {
         let mut sources = Sources::new(settings.source_options())?;
-        // Local files are allowed, because the user named this source on the command line. It does not come
-        // from a descriptor.
+        // Allow `file://` URLs: `url` comes from the user's command line, and not from an untrusted chunk descriptor.
         sources.register("file", Arc::new(FileSource));
         let source = sources.get(url)?;
         let mut attempts = 1;

@@ -56,7 +56,8 @@ fn follow(arguments: &FollowArguments, context: &Context, access: &HoldAccess) -
                 }
                 Err(failure) if chunks.is_none() && failure.exit == Exit::Usage => return Err(failure),
                 Err(failure) => {
-                    // Forget the digest, so that the next poll retries even if the list is unchanged.
+                    // Forget the digest of the chunk list, so that the next poll applies the list again even if it is
+                    // unchanged.
                     last_digest = None;
                     Some(format!("everything stays as it is: {}", failure.message))
                 }

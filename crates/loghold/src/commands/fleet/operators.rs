@@ -113,7 +113,7 @@ fn wait_until_drained(board: &Board, name: &str, notes: &Notes) -> CommandResult
 /// drain request yet.
 fn remaining_chunks(board: &Board, name: &str) -> CommandResult<Option<u64>> {
     let Some(plan) = board.newer_plan(0)? else { return Ok(None) };
-    // A worker that was lost and then drained is no longer in the plan.
+    // The planner drops a worker that was declared lost and then drained. Such a worker has no chunks to hand over.
     let Some(seat) = plan.workers.iter().find(|seat| seat.name == name) else { return Ok(Some(0)) };
     if !matches!(seat.state, fleet::State::Leaving | fleet::State::Lost) {
         return Ok(None);

@@ -45,7 +45,7 @@ pub(crate) fn run(context: &LogContext, arguments: AppendArguments) -> CommandRe
     let _retention = start_retention(&log, arguments.keep.clone(), context.notes.clone())?;
     let (sender, events) = sync_channel(IN_FLIGHT_MAX);
     let on_stop = sender.clone();
-    // If the channel is full, the signal is queued behind the pending events.
+    // A stop signal uses the same bounded channel as the append events, so it waits behind those that are pending.
     let stop = StopFlag::listen(move |exit| drop(on_stop.send(Event::Ended(Ok(exit)))))?;
     let writer = log.clone();
     let notes = context.notes.clone();
@@ -60,15 +60,15 @@ pub(crate) fn run(context: &LogContext, arguments: AppendArguments) -> CommandRe
             }
             let ticket = writer.append_batch_async(&batch_after(previous, type_no, bytes))?;
             previous = ticket.id();
-            // If the receiver is gone, the command is over.
+            // A failed send means that the thread that prints the ids has stopped, so stop reading the input.
             Ok(sender.send(Event::Appended(ticket, bytes.len())).is_ok())
         });
         drop(sender.send(Event::Ended(read.map(|()| Exit::Done))));
     })?;
     let mut printer = IdPrinter::new(context.format, &context.notes);
-    // Ctrl-C usually also kills the program that writes to stdin, in the middle of a line, and that partial line must
-    // not become a record. The signal is sent before stdin closes, and the kernel delivers it to this thread rather
-    // than to the reading thread. So the check is reliable only here.
+    // Append a last line without a line feed only if no stop signal has arrived: Ctrl-C usually also kills the program
+    // that writes to stdin, in the middle of a line. The signal is sent before stdin closes, but the kernel delivers it
+    // to the main thread, so the thread that reads stdin could not check for it reliably.
     let append_unterminated = |bytes: &[u8], previous| match stop.poll_exit() {
         Some(exit) => Ok(Err(exit)),
         None => {

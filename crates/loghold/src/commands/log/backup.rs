@@ -29,8 +29,8 @@ struct BackupReport {
 pub(crate) fn run(context: &LogContext, to: &Path) -> CommandResult<Exit> {
     let reader = context.reader()?;
     let meter = ProgressMeter::new(&context.notes, "copying");
-    // Give an existing empty directory the log's permissions. A directory that the backup creates is already private,
-    // and a non-empty one is rejected below and must stay untouched.
+    // If the backup's target directory exists and is empty, give it the log's permissions. A target that the backup
+    // creates is already private, and a non-empty one is rejected below and must stay untouched.
     let entries = host::Disk::open_existing(to).and_then(|disk| disk.list(Path::new("")));
     if entries.is_ok_and(|entries| entries.iter().all(|entry| entry.name == "lost+found"))
         && let Err(error) = host::restrict_like(to, context.dir()?)

@@ -30,8 +30,8 @@ fn connect(dir: &Path) -> io::Result<Socket> {
     let socket = Socket::connect_addr(&socket_address(dir)?)?;
     let server_uid = rustix::net::sockopt::socket_peercred(&socket)?.uid;
     let own_uid = geteuid();
-    // The server accepts only its own user and root. Any user can bind an abstract socket name, so root trusts only a
-    // server that runs as the owner of the log's directory.
+    // Authenticate the server by its uid, because any user can bind an abstract socket name. The server accepts only
+    // its own user and root, so a client trusts its own uid, and root also trusts the owner of the log's directory.
     let is_owner = server_uid.as_raw() == dir.metadata()?.uid();
     if server_uid == own_uid || (own_uid.is_root() && is_owner) {
         return Ok(socket);

@@ -67,7 +67,7 @@ pub(crate) fn run(context: &LogContext, arguments: &ImportLogArguments) -> Comma
         (Ok(imported), Ok(())) => imported,
         (Err(error), _) | (_, Err(error)) => return Err(import_error(error, stop.exit(), &marker, last_id)),
     };
-    // Everything is synced, so there is nothing left to resume.
+    // All imported records are synced, so remove the marker file from which an interrupted import would resume.
     ImportMarker::remove(&disk)?;
     let report = ImportReport {
         records: imported.records,
@@ -98,8 +98,8 @@ pub(crate) fn run(context: &LogContext, arguments: &ImportLogArguments) -> Comma
     ))
 }
 
-/// Returns the marker for this import. If an earlier import was interrupted and some of its records are still in the
-/// log, returns that import's marker, so that it is resumed.
+/// Returns the marker that records where this import begins in the target log. If an earlier import was interrupted and
+/// some of its records are still in the log, returns that import's marker, so that it is resumed.
 fn resume_or_new_marker(
     context: &LogContext,
     log: &Log,

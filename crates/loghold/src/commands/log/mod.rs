@@ -57,7 +57,7 @@ impl LogContext {
     /// Opens the directory of an existing log.
     fn disk(&self) -> CommandResult<Disk> {
         let dir = self.dir()?;
-        // If the directory cannot be accessed, opening it below reports the reason.
+        // Report "not a log" only if the path can be inspected. Otherwise `Disk::open` reports the real I/O error.
         if !dir.is_dir() && dir.try_exists().is_ok() {
             return Err(Error::NotALog { path: dir.to_owned() }.into());
         }
@@ -96,8 +96,8 @@ impl LogContext {
         open: fn(&'a Path, Options) -> Result<Log, Error>,
     ) -> CommandResult<Log> {
         let dir = self.dir()?;
-        // A writer takes the lock first, which would leave a lock file in a directory that has no log. A reader fails
-        // without that side effect.
+        // If the log does not exist and must not be created, fail through the read-only open. Opening for writing takes
+        // the lock first, which would leave a lock file in a directory that has no log.
         let is_new = matches!(dir.join("metadata").try_exists(), Ok(false));
         if options.create == Create::Never && is_new {
             self.reader()?;

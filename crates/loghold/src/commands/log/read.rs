@@ -113,8 +113,8 @@ impl RecordPrinter<'_> {
             let until = format_timestamp(until);
             return Err(CommandError::usage(format!("there is no time from {since} to before {until}")));
         }
-        // Read the end of the log before looking up the timestamps, because records that are appended concurrently may
-        // be later than `now`.
+        // A `--since` or `--until` time that no record has reached maps to the log's next id. Read that id before the
+        // time lookups, because records that are appended concurrently may be later than `now`.
         let next = self.reader.next_id().get();
         let first_at = |time| CommandResult::Ok(self.reader.seek_time(time)?.map_or(next, TransId::get));
         if let Some(since) = since {
@@ -135,8 +135,8 @@ impl RecordPrinter<'_> {
         if last.is_none() || types.is_empty() {
             return self.reader.scan_rev(range.bounds()).try_for_each(|record| self.handle_record(record));
         }
-        // The index can filter by type only in forward scans. `--last` limits the number of records, so collect their
-        // ids and read them in reverse.
+        // The log's index can filter by type only in forward scans. To print in reverse, collect the matching ids with
+        // a forward scan, and read them backwards. `--last` bounds their number.
         let ids: Vec<Result<TransId, Error>> = records.map(|record| record.map(|record| record.id)).collect();
         for id in ids.into_iter().rev() {
             match id.and_then(|id| self.reader.read(id)) {
@@ -220,7 +220,7 @@ pub(crate) fn last_records_range(
     if types.is_empty() || count == 0 {
         return end.saturating_sub(count).max(start)..end;
     }
-    // The first window is as small as possible, because records may be large.
+    // Scan id windows backwards from the end. The first has only `count` ids, because records may be large.
     let mut window_end = end;
     let mut window_len = count;
     let mut first = end;

@@ -189,7 +189,8 @@ impl LogTail<'_> {
                 }
             };
             if let Some(exit) = stop.exit() {
-                // This batch was not printed, so it must not be committed.
+                // A stop signal arrived before the fetched records were printed, so exit without committing the
+                // consumer's position.
                 return Ok(exit);
             }
             is_idle = records.is_empty();
@@ -197,7 +198,7 @@ impl LogTail<'_> {
                 if !follow {
                     return Ok(Exit::Done);
                 }
-                // Ignore the error: `stop` reports a closed stdout.
+                // Ignore a flush error: the stop flag also detects a closed stdout, and ends the loop.
                 drop(self.out.flush());
             }
             let count_before = self.count;
@@ -211,7 +212,8 @@ impl LogTail<'_> {
             if let (RecordSource::Consumer(consumer), Some(last_processed)) = (&mut source, last_processed) {
                 self.out.flush()?;
                 match consumer.commit(last_processed) {
-                    // If these records were rolled back in the meantime, the next batch reports it.
+                    // `BeyondEnd` means that the log has rolled back the records being committed. The next read reports
+                    // the rollback.
                     Ok(()) | Err(Error::BeyondEnd { .. }) => {}
                     Err(error) => return Err(consumer_error(consumer.name(), error)),
                 }

@@ -10,7 +10,7 @@ use crate::process::exit::{CommandError, CommandResult, Exit};
 
 pub(crate) fn run(context: &LogContext, arguments: TruncateArguments) -> CommandResult<Exit> {
     let options = Options { create: Create::Never, ..Options::default() };
-    // Open the log as a follower, so that a replica's log can be truncated too.
+    // Use `Log::open_follower`, because `Log::open` rejects a replica's log, which must be truncatable too.
     let log = match context.open(&options, Log::open_follower) {
         Err(failure) if failure.exit == Exit::Locked => {
             let served = context.find_server()?.ok_or(failure)?;

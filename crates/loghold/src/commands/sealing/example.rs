@@ -1,5 +1,5 @@
-//! `loghold seal --example`: prints an example plan that uses schema inference, and the command to preview the given
-//! log with it.
+//! `loghold seal --example`: prints an example plan (the file that defines a log's tables) that uses schema inference,
+//! and the command to preview the given log with it.
 
 use std::path::Path;
 

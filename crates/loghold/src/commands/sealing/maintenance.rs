@@ -48,7 +48,8 @@ pub(super) fn start(mut keeper: Keeper, notes: Notes) -> CommandResult<SyncSende
     Ok(sender)
 }
 
-/// Returns a warning if retention is delayed because the keeper does not trust a forward jump of the clock.
+/// Returns a warning if old rows expire late because the keeper (the compactor, which enforces retention) does not
+/// trust a forward jump of the wall clock.
 fn retention_delay_warning(keeper: &Keeper) -> Option<String> {
     let late_by = show_duration(Duration::from_hours(keeper.expires_late_by()?.as_secs() / 3600));
     Some(format!(

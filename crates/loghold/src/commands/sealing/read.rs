@@ -59,8 +59,8 @@ fn open(arguments: &ReadLineArguments, settings: &Settings) -> CommandResult<(Re
     if plan.is_none() {
         ensure_store_exists(url)?;
     }
-    // A reader that follows opens the store even if its directory does not exist yet, because chunks may
-    // still be sealed there.
+    // With `--follow`, open the store even if its directory does not exist yet, because chunks may still be sealed
+    // there.
     let store = if arguments.follow { settings.open_store(url) } else { open_store_to_read(url, settings) }?;
     let store = with_chunk_cache(store, settings);
     let log = open_source_log(arguments.unsealed.log.as_ref(), plan.as_ref())?;

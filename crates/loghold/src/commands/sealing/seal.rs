@@ -125,8 +125,8 @@ fn open_sealer(plan: Plan, log: &Path, settings: &Settings) -> CommandResult<Sea
     let store = match settings.open_store(&plan.store) {
         Ok(store) => store,
         Err(error) => {
-            // If the store is unreachable, register the sealer's consumer, so that the log retains its records until
-            // they can be sealed. An invalid plan must not block trimming in this way.
+            // If the store is unreachable, still register the sealer as a consumer of the log, so that the log retains
+            // its records until they can be sealed. Other errors, such as an invalid plan, must not block trimming.
             if let Ok(reader) = Reader::open(log)
                 && matches!(error, Error::Store { .. })
             {

@@ -45,7 +45,7 @@ struct ProblemReport {
 #[derive(Debug, Serialize)]
 struct RepairReport {
     url: String,
-    /// The new name of the manifest that was removed from the chain.
+    /// The new name of the manifest that the repair took out of the store's manifest chain.
     set_aside: Option<String>,
 }
 
@@ -53,7 +53,7 @@ struct RepairReport {
 #[derive(Debug, Serialize)]
 struct ContinueReport {
     changed: bool,
-    /// The first record of the log that is not sealed, and its `transid` in the tables.
+    /// The first unsealed record: its id in the log, and its value in the tables' id column, `transid`.
     first_in_log: u64,
     first_in_store: u64,
     unsealed_records: u64,
@@ -88,7 +88,7 @@ fn check(url: &str, endpoints: &[String], depth: Depth, settings: &Settings) -> 
     let mut audit_store =
         |store: &_| audit(store, depth, &mut |done, total| meter.show(done, Some(total), String::new));
     let mut found = audit_store(&store)?;
-    // Users also pass the server's `--store` URL, which has no manifests itself. Check each table below it.
+    // A URL without manifests may be a server's `--store` root, with one folder per table. Check each of those tables.
     if found.manifests == 0 {
         for folder in streams::folders_of_tables(&store)? {
             let table = audit_store(&store.below(&folder))?;

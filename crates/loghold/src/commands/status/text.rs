@@ -45,7 +45,7 @@ pub(super) fn print_status(
         streams.sort_by_key(|row| std::cmp::Reverse(row.last_hour.iter().sum::<u64>()));
         streams.truncate(STREAMS_SHOWN_MAX);
     }
-    // A sparkline of the last hour replaces the TABLE column.
+    // Use the columns of `loghold streams`, but replace TABLE with a sparkline of the last hour's record counts.
     let headings = HEADINGS.map(|heading| if heading == "TABLE" { "LAST HOUR" } else { heading });
     print(|out| writeln!(out))?;
     print_rows(format, &headings, &streams, |row| {

@@ -23,10 +23,12 @@ use crate::terminal::output::{print_message, print_object};
 pub(super) fn run(arguments: &EraseArguments, settings: &Settings) -> CommandResult<Exit> {
     let EraseArguments { stream, condition, yes, dry_run, server } = arguments;
     let name = stream.name.as_str();
-    // The user may take minutes between two steps, so each step uses a new client with new connections.
+    // The confirmation prompt or stdin may block for minutes, so each step of the erasure uses a new API client with
+    // new connections.
     let connect = || ApiClient::new(server, settings);
-    // A failover or rollback can reassign record ids. To detect that, requests carry a log position (a `Place`):
-    // `before` protects the ids while they are selected, and `as_of` from then on.
+    // A failover or rollback can reassign record ids. So that the server detects this, erasure requests carry the log
+    // position (a `Place`) as of which their ids are valid: `before`, read before the ids are selected, for the dry
+    // runs, and `as_of`, which the dry runs return, for the real erasure.
     let before = current_thread_runtime()?
         .block_on(dry_run_erasure(&connect()?, name, &[], None))?
         .and_then(|response| response.as_of_position());
@@ -75,8 +77,8 @@ async fn validate_ids(
         others_leaving = response.others_leaving_log.unwrap_or(0).saturating_sub((index * ERASED_MAX) as u64);
         keys_reverted += response.keys_reverted;
     }
-    // The position `before` does not protect later records. If the timeline has changed, their ids may have been
-    // reassigned.
+    // The server checks for reassigned ids only up to `before`, the log's end before the selection. If a failover or
+    // rollback has since started a new timeline (a branch of the log's history), higher ids may name other records.
     if let Some((before, after)) = before.zip(as_of)
         && before.timeline() != after.timeline()
         && records.iter().any(|record| *record > before.id.get())
@@ -170,7 +172,8 @@ async fn erase_batch(
     loop {
         let mut report: WithJson<ErasureStatus> = post_erasure(client, name, records, as_of, &[]).await?;
         let opened_ms = report.parsed.opened_ms;
-        // Also wait for the log, from which the records usually disappear right after the table.
+        // Poll until the erased records have left the table and also the log, which usually drops them right
+        // afterwards.
         while report.parsed.failure.is_none()
             && (report.parsed.in_table > 0 || report.parsed.is_leaving_log())
         {
@@ -178,8 +181,8 @@ async fn erase_batch(
             tokio::time::sleep(RETRY_DELAY).await;
             report = client.get(&[name, "erasures"]).await?;
         }
-        // After a restart or failover, the server may never have received this erasure, and would report no pending
-        // rows either. In that case, submit it again.
+        // A changed `opened_ms` means a restart or failover. The new server may never have received this erasure, and
+        // would then also report no pending rows, so the loop submits the erasure again.
         if report.parsed.opened_ms == opened_ms || report.parsed.in_table > 0 {
             return Ok(report);
         }

@@ -1,8 +1,9 @@
-//! Finds erase conditions that are valid SQL, but may not mean what their author expects. Pure.
+//! Finds `--where` conditions of `loghold stream erase` that are valid SQL, but may not mean what their author expects.
+//! No I/O.
 
 use crate::commands::stream::report::Column;
 
-/// The lexical parts of a condition that the checks need.
+/// A lexical token of a SQL condition. Only the kinds that the ambiguity checks need are distinguished.
 #[derive(Debug, PartialEq, Eq)]
 enum Token<'a> {
     /// A keyword, or an identifier without its quotes.
@@ -63,8 +64,9 @@ fn last_segment(path: &str) -> &str {
     path.rsplit_once('.').map_or(path, |(_, last)| last).trim_matches('"')
 }
 
-/// Returns a renamed column whose record key the condition spells. SQL ignores case, so it would resolve `userid` to
-/// the column `userId`, and not to the column `userid_2` that holds this key.
+/// Returns a column that was renamed because its record key differs from another only in case, if `condition` uses that
+/// key. SQL ignores case, so it would resolve `userid` to the column `userId`, and not to the column `userid_2` that
+/// holds the key `userid`.
 pub(super) fn shadowed_column<'c>(condition: &str, columns: &'c [Column]) -> Option<&'c Column> {
     let words = words(condition);
     columns.iter().filter(|column| column.is_renamed).find(|column| {
@@ -76,8 +78,9 @@ pub(super) fn shadowed_column<'c>(condition: &str, columns: &'c [Column]) -> Opt
     })
 }
 
-/// Returns the columns in the condition that have misfits (type mismatches). Their cells are NULL although the records
-/// have a value. A condition that mentions `_rest` is assumed to handle them.
+/// Returns the columns in `condition` that have misfits (values that do not match the column's type). Such cells are
+/// NULL although the records have a value. A condition that mentions `_rest`, the column that keeps those values, is
+/// assumed to handle them.
 pub(super) fn columns_with_misfits<'c>(condition: &str, columns: &'c [Column]) -> Vec<&'c Column> {
     let words = words(condition);
     let mentions = |name: &str| words.iter().any(|word| word.eq_ignore_ascii_case(name));
@@ -87,7 +90,7 @@ pub(super) fn columns_with_misfits<'c>(condition: &str, columns: &'c [Column]) -
     columns.iter().filter(|column| column.misfits > 0 && mentions(last_segment(&column.name))).collect()
 }
 
-/// Returns an SQL expression that is not NULL in the rows that have a misfit of `column`.
+/// Returns an SQL expression that is not NULL in the rows whose value did not match the type of `column`.
 pub(super) fn misfit_expression(column: &Column) -> String {
     let is_plain = column.path.chars().all(|letter| letter.is_ascii_alphanumeric() || "_.".contains(letter));
     if is_plain { format!("_rest->'$.{}'", column.path) } else { "_rest".to_owned() }

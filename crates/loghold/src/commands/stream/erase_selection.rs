@@ -40,7 +40,7 @@ impl Preview {
         condition: &str,
     ) -> CommandResult<Preview> {
         let StreamRow { table, rows, .. } = client.get(&[name]).await?;
-        // Erasing by id also works on a server without SQL.
+        // Omit the sample rows if their query fails, because erasing by id must also work on a server without SQL.
         let sample = sample_rows(client, name, records, condition).await.unwrap_or_default();
         Ok(Preview { table, selected: records.len(), rows, sample })
     }
@@ -97,7 +97,8 @@ pub(super) async fn by_condition(client: &ApiClient, name: &str, condition: &str
         columns: Vec<Column>,
     }
 
-    // This also checks that the stream exists under exactly this name, because SQL resolves similar table names too.
+    // Fetching the columns also checks that a stream has exactly this name. SQL alone would resolve similar table names
+    // too.
     let Schema { columns } = client.get(&[name]).await?;
     let reject = |reason: &str| {
         CommandError::usage(format!("nothing was erased: {reason}"))
@@ -153,8 +154,8 @@ async fn select(client: &ApiClient, name: &str, condition: &str, filter: &str) -
     record_ids::parse(&String::from_utf8_lossy(&csv)).map_err(|reason| client.unexpected_response(&reason))
 }
 
-/// Fails if the condition selects a row in which it saw NULL instead of the record's value, which did not fit its
-/// column. Warns if there are such rows, and the condition selects none of them.
+/// Fails if `condition` selects a row with a misfit (a value of the wrong type) in a column that it mentions, because
+/// it saw NULL there instead of the record's value. Only warns if such rows exist and none is selected.
 async fn ensure_no_misfit_selected(
     client: &ApiClient,
     name: &str,

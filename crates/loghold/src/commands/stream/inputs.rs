@@ -125,7 +125,8 @@ impl Input {
         };
         let mut records =
             self.records(CountingReader { inner: bytes, bytes_read })?.with_column_types(survey);
-        // A pipe may never end, so print its notes at the start, and any new ones at the end.
+        // Print the notes on how a pipe's input is interpreted before reading its records, because it may never end.
+        // Notes that arise later are printed at its end.
         let printed = if self.validated.is_some() { None } else { Some(self.print_remarks(&records, notes)) };
         while let Some(record) = records.next_record().map_err(|error| self.parse_error(&error))? {
             on_record(record);

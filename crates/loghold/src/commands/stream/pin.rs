@@ -39,7 +39,8 @@ pub(super) fn run(
             }
         }
     })?;
-    // A pin creates the stream if it does not exist, so a mistyped name would otherwise go unnoticed.
+    // Pinning a column's type creates the stream if it does not exist. Point out a stream without records, because its
+    // name may be mistyped.
     if report.parsed.next == 1 {
         client
             .notes

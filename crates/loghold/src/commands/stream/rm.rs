@@ -52,7 +52,7 @@ fn remove(
     };
     let existed = id.as_deref().is_some_and(|id| id != NO_ID);
     let removed: Value = match runtime.block_on(client.fetch_json(request)) {
-        // An earlier attempt removed the stream, and its response was lost.
+        // "Not found" on a retry means that an earlier attempt removed the stream, and its response was lost.
         Err(error) if error.exit == Exit::NotFound && existed && attempts.get() > 1 => {
             json!({ "removed": name })
         }
@@ -69,7 +69,8 @@ async fn fetch_stream_id(client: &ApiClient, name: &str) -> CommandResult<Option
         .await
     {
         Ok(response) => Ok(response.get("id").and_then(Value::as_str).map(str::to_owned)),
-        // The real request reports the missing stream, but only once an earlier removal is durable in the bucket.
+        // Do not report a missing stream from the dry run. The real DELETE reports it too, but only once an earlier
+        // removal of the stream is durable in the bucket.
         Err(failure) if failure.exit == Exit::NotFound => Ok(Some(NO_ID.to_owned())),
         Err(failure) if failure.exit == Exit::Usage => Ok(None),
         Err(failure) => Err(failure),
