@@ -50,14 +50,16 @@ use crate::server::supervisor::Supervisor;
 use crate::terminal::notes::Notes;
 use crate::terminal::output::print_object;
 
-/// The timeout for closing the hold and the logs. In-flight responses get 8 s before that, so a shutdown takes at most
-/// 10 s. Whatever is still open then is left as after a crash, which loses no data.
+/// The timeout for closing the hold (chunk cache) and the logs at shutdown. In-flight responses get 8 s before that, so
+/// a shutdown takes at most 10 s. Whatever is still open then is left as after a crash, which loses no data.
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(1500);
 
-/// The timeout for writing the handover to the journal, counted from the stop signal.
+/// The timeout for writing the handover (which lets a standby take over at once) to the journal, counted from the stop
+/// signal.
 const HANDOVER_TIMEOUT: Duration = Duration::from_millis(8500);
 
-/// The time that the handover gets even if draining the requests has used up [`HANDOVER_TIMEOUT`].
+/// The minimum time for writing the handover to the journal, even if draining the requests has used up
+/// [`HANDOVER_TIMEOUT`].
 const HANDOVER_TIME_MIN: Duration = Duration::from_millis(500);
 
 /// With `--ack bucket`, the timeout for draining requests before the handover. It is short, because a standby is
@@ -90,7 +92,7 @@ struct ServedBucket {
 pub(crate) fn run() -> CommandResult<Exit> {
     let runtime = server_runtime()?;
     let result = start(&runtime);
-    // Abandons in-flight requests to object stores.
+    // Shut the runtime down without waiting, which abandons in-flight requests to object stores.
     runtime.shutdown_background();
     result
 }
@@ -190,7 +192,7 @@ async fn serve(
     let result = tokio::select! {
         exit = stop.received() => Ok(exit),
         () = reload_loop(&supervisor, &server, hangups) => Ok(Exit::Terminated),
-        // The supervisor stops the server if it cannot reopen the hold.
+        // `Supervisor` raises the shutdown signal if it cannot reopen the hold (chunk cache).
         () = wait_closed(server.shutdown_signal()) => Ok(Exit::Error),
         reason = server.streams.wait_for_fatal_error() => Err(reason),
         () = listening.as_mut().then(|()| std::future::pending()) => Ok(Exit::Error),
@@ -240,7 +242,8 @@ async fn reload_loop(supervisor: &Arc<Mutex<Supervisor>>, server: &ServerState, 
     }
 }
 
-/// Runs a blocking supervisor method on its own thread, so that requests and signals are still handled.
+/// Runs a blocking method of `Supervisor`, which owns the server's components, on its own thread, so that requests and
+/// signals are still handled.
 async fn run_on_supervisor(
     supervisor: &Arc<Mutex<Supervisor>>,
     work: fn(&mut Supervisor),
@@ -286,7 +289,7 @@ fn report_startup(config: &ServerConfig, sockets: &Sockets) -> CommandResult<()>
             address.into_iter().chain(http).chain(kafka).chain(buckets.map(|line| ("bucket", line))).collect()
         })?;
     }
-    // Does nothing without systemd.
+    // The readiness notification does nothing without systemd.
     let _nobody_waits = sd_notify::notify(&[NotifyState::Ready]);
     Ok(())
 }

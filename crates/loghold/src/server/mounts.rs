@@ -18,7 +18,8 @@ pub(super) async fn wait_for_change(server: &ServerState) {
         let has_changed = move || {
             let Ok(options) = current.config.settings.hold_options() else { return false };
             let unmounted = away_dirs(&options);
-            // The hold needs at least one mounted directory.
+            // Ignore a change that leaves no data directory mounted, because the hold (chunk cache) cannot open without
+            // one.
             unmounted.len() < options.data_dirs.len()
                 && !unmounted.iter().map(|entry| &entry.dir).eq(current
                     .worker

@@ -167,7 +167,7 @@ impl Caller {
         let caller = self.clone();
         match streams::blocking(move || Ok::<T, Error>(work(&caller))).await {
             Ok(output) => output,
-            // The work has panicked, or the runtime is shutting down. Unwinding closes the connection.
+            // `work` has panicked, or the runtime is shutting down. Unwinding closes the client's connection.
             Err(error) => std::panic::resume_unwind(Box::new(error)),
         }
     }

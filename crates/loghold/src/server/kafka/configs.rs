@@ -67,8 +67,8 @@ fn is_overridden(settings: &EffectiveSettings, name: &str) -> bool {
     settings.views.iter().any(|setting| setting.name == name && setting.source == SettingSource::Stream)
 }
 
-/// Returns the table's retention period, which also limits the log. Compacted topics are exempt, because applications
-/// keep their state in them.
+/// Returns the age at which the stream's table expires rows, which also limits the retention of its log. `None` for
+/// compacted topics, because applications keep their state in them.
 fn table_retention_ms(settings: &EffectiveSettings, cleanup: CleanupPolicy) -> Option<u64> {
     if cleanup != CleanupPolicy::Delete {
         return None;
@@ -77,7 +77,8 @@ fn table_retention_ms(settings: &EffectiveSettings, cleanup: CleanupPolicy) -> O
     rules.filter_map(|rule| if let Expiry::Age(age) = rule { Some(milliseconds(*age)) } else { None }).min()
 }
 
-/// Returns the table's retention size, which also limits the log unless the topic is compacted.
+/// Returns the size above which the stream's table expires rows, which also limits the retention of its log. `None` for
+/// compacted topics.
 fn table_retention_bytes(settings: &EffectiveSettings) -> Option<u64> {
     if settings.cleanup != CleanupPolicy::Delete {
         return None;
@@ -131,7 +132,7 @@ fn invalid_config(message: impl Into<String>) -> KafkaError {
 }
 
 impl<'w> ConfigUpdate<'w> {
-    /// `default_retention` is the log retention of streams without their own.
+    /// `default_retention` is the log retention of streams that have no `keep` setting of their own.
     pub(super) fn new(
         current: &'w EffectiveSettings,
         default_retention: &'w [LogRetention],

@@ -123,7 +123,8 @@ async fn read_requests(
     reader: &mut (impl AsyncRead + Unpin),
     replies: &mpsc::Sender<PendingResponse>,
 ) -> KafkaResult<()> {
-    // Reserve the queue slot first, so that every append that starts has a response that will be awaited.
+    // Reserve a slot in the response queue before handling the request, so that every append that starts has a response
+    // that will be awaited.
     while let Ok(permit) = replies.reserve().await {
         let next = tokio::select! {
             () = replies.closed() => None,
@@ -135,8 +136,8 @@ async fn read_requests(
         if is_last {
             break;
         }
-        // Backpressure: after a large response, wait for the queue to drain, so that a client that does not read cannot
-        // pile up responses.
+        // Backpressure: after a large response, wait for the response queue to drain, so that a client that does not
+        // read cannot pile up responses.
         if session.last_response_was_large {
             drop(replies.reserve_many(PENDING_RESPONSES_MAX).await);
         }

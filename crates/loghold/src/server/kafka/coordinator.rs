@@ -43,8 +43,8 @@ struct CoordinatorState {
 #[derive(Debug)]
 struct ActiveGroup {
     group: Group,
-    /// The stream patterns that the first member may read. Members see and assign each other's topics, so other clients
-    /// need the same patterns, or read access to all streams.
+    /// The stream name patterns that the token of the group's first member may read. Members see and assign each
+    /// other's topics, so other clients need the same patterns, or read access to all streams.
     read_patterns: BTreeSet<String>,
     reservation: Reservation,
 }

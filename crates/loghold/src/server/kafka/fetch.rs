@@ -115,7 +115,7 @@ async fn read_topics(
             responses.push(response);
         } else {
             unread.push((index, name.to_owned(), fetch));
-            // A placeholder that is replaced below.
+            // A placeholder that keeps the topics in request order. It is replaced once the topic's log has been read.
             responses.push(Arc::default());
         }
     }
@@ -134,7 +134,7 @@ async fn read_topics(
 }
 
 impl TopicFetch {
-    /// The non-blocking fast path. Returns `None` if the log has to be read.
+    /// Answers the fetch of one topic without blocking. Returns `None` if the topic's log has to be read.
     fn try_without_reading(&self, caller: &Caller) -> Option<PartitionResults> {
         let stream = match &self.stream {
             Ok(stream) => stream,
@@ -187,8 +187,8 @@ impl TopicFetch {
     ) -> Vec<KafkaResult<PartitionCursor>> {
         let open_cursor = |(index, request): &(i32, FetchPartition)| {
             let partition = caller.validate_partition(stream, topic.partitions, *index)?;
-            // On this error, the client sends `OffsetForLeaderEpoch`, and so detects whether records that it has read
-            // were truncated.
+            // On `FencedLeaderEpoch`, the client sends `OffsetForLeaderEpoch`, and so detects whether records that it
+            // has read were truncated.
             if request.current_leader_epoch.is_some_and(|epoch| epoch < topic.first_epoch) {
                 return Err(ErrorCode::FencedLeaderEpoch.with_message("the topic has a later epoch"));
             }

@@ -32,7 +32,7 @@ pub(super) struct FetchCache {
     notifications: FuturesUnordered<Pin<Box<dyn Future<Output = String> + Send + Sync>>>,
     /// When the first topic was added to the cache.
     since: Option<Instant>,
-    /// The number of partition results that have been cached since then.
+    /// The number of partition results that have been cached since the cache was last cleared.
     cached_partitions: usize,
     /// The client's permissions when the responses were cached.
     permissions: Option<Arc<Permissions>>,
@@ -95,7 +95,7 @@ impl FetchCache {
             std::future::pending::<()>().await;
         }
         while let Some(topic) = changed {
-            // The next read of the topic subscribes again.
+            // Removing the topic also ends its subscription to changes. The next read of the topic subscribes again.
             self.topics.remove(&topic);
             changed = self.notifications.next().now_or_never().flatten();
         }

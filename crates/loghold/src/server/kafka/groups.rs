@@ -75,7 +75,7 @@ pub(super) async fn join(caller: &Caller, request: JoinGroupRequest) -> KafkaRes
     });
     match joined {
         Ok(receiver) => await_response(caller, &name, receiver).await,
-        // Not logged, because the client recovers by rejoining without a member id.
+        // `UnknownMemberId` is not logged, because the client recovers by rejoining without a member id.
         Err(error) if error.code == ErrorCode::UnknownMemberId => Err(error),
         Err(error) => Err(caller.log_error(error)),
     }

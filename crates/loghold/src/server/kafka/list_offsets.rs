@@ -59,7 +59,8 @@ pub(super) fn list_offsets(
             timestamp => search_by_timestamp(&topic, partition, timestamp).map_err(to_kafka_error)?,
         };
         let Some(OffsetMatch { timestamp, offset, id }) = found else { return Ok(ListedOffset::NONE) };
-        // Clients treat this epoch as that of the last record they consumed, so return the previous record's epoch.
+        // Clients treat the returned leader epoch as that of the last record they consumed, so use the epoch of the
+        // record before the match.
         let leader_epoch = id.previous().map_or(0, |previous| topic.epochs().epoch_of(previous));
         Ok(ListedOffset { timestamp, offset: offset.cast_signed(), leader_epoch })
     })

@@ -98,7 +98,7 @@ impl Group {
         self.members.is_empty()
     }
 
-    /// Returns whether the group must be persisted, and clears that flag.
+    /// Returns whether the group has changes that must be persisted, and clears its dirty flag.
     pub(super) fn take_dirty(&mut self) -> bool {
         std::mem::take(&mut self.is_dirty)
     }

@@ -47,7 +47,7 @@ pub(super) async fn serve(server: &Arc<ServerState>, listener: Option<TcpListene
         return;
     }
     let broker = Arc::new(Broker::new(server));
-    // Kafka connections have smaller buffers than HTTP connections, so twice as many fit the budget.
+    // Kafka connections have smaller buffers than HTTP connections, so the memory budget allows twice as many.
     let mut connections = ConnectionLimit::new(CONNECTIONS_MAX.min(2 * server.budget.connections));
     coordinator::load_groups(&broker).await;
     tokio::select! {

@@ -192,7 +192,8 @@ pub(super) fn fetch_committed(caller: &Caller, group: &str, topics: Option<PerPa
         match streams.find(topic).and_then(|stream| stream.committed_offsets(group)) {
             Ok(offsets) => Ok(offsets),
             Err(Error::NoStream(_) | Error::Invalid(_)) => Ok(GroupOffsets::new()),
-            // Fail the whole request. A client that mistook this for "no offset" would skip or reprocess records.
+            // A storage error fails the whole request. A client that mistook it for "no committed offset" would skip or
+            // reprocess records.
             Err(error) => {
                 let error = to_coordinator_error(caller, error);
                 status = Err(error.clone());

@@ -82,7 +82,8 @@ pub(super) async fn produce(
                 Ok::<_, KafkaError>((stream, partition, completion))
             }
             .await;
-            // The client will retry this batch. Close the connection, so that batches already in flight cannot overtake it.
+            // After a retriable error the client resends the batch. Close the connection, so that later batches that
+            // are already in flight cannot overtake it.
             if let Err(error) = &append
                 && matches!(error.code, ErrorCode::KafkaStorageError | ErrorCode::CorruptMessage)
             {

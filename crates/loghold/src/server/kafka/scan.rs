@@ -60,8 +60,8 @@ impl FetchProgress {
         }
     }
 
-    /// Reserves the memory to read a record of `len` bytes. Returns false if the response is full or the memory is not
-    /// available. The record is in memory three times, and the response twice.
+    /// Reserves the memory to read a record of `len` bytes: three copies of the record, and two of the response built
+    /// so far. Returns false if the response is full or the memory is not available.
     fn try_reserve(&mut self, len: usize) -> bool {
         let bytes = 2 * self.written + 3 * len.max(READ_BYTES);
         self.is_full |= self.written > 0
@@ -108,7 +108,8 @@ impl FetchProgress {
         record: RecordRef<'_>,
     ) -> bool {
         let is_same_epoch = cursor.writer.is_empty() || cursor.writer.leader_epoch == epoch;
-        // Start a batch with a gap only if no offsets follow, because some clients fail on empty batches.
+        // An erased record starts a new batch only if it is the partition's last remaining offset, because some clients
+        // fail on batches without records.
         let is_covered = !cursor.writer.is_empty() || offset + 1 == cursor.remaining.end;
         if is_covered && !(is_same_epoch && cursor.writer.skip(offset.cast_signed())) {
             self.is_truncated = true;
@@ -116,8 +117,8 @@ impl FetchProgress {
         }
         cursor.writer.leader_epoch = epoch;
         cursor.remaining.start = offset + 1;
-        // Gaps do not count as written bytes, so they do not end a long poll. KafkaJS ignores empty batches, and would
-        // fetch again in a busy loop.
+        // Erased records do not count as written bytes, so they do not end a long poll. KafkaJS ignores empty batches,
+        // and would fetch again in a busy loop.
         self.skipped += record.bytes.len();
         true
     }
@@ -178,7 +179,8 @@ pub(super) fn scan(
                 Err(error) if !is_transient && cursor.writer.is_empty() => {
                     cursor.error = Some(error.clone());
                 }
-                // Return the records so far. The next fetch hits the error again, or checks whether its offset still exists.
+                // Return the records that were read before the error. The next fetch hits the error again or, after a
+                // concurrent trim or rollback, checks whether its offset still exists.
                 Err(_) => progress.is_truncated = true,
                 Ok(()) => {}
             }

@@ -56,7 +56,8 @@ pub(super) async fn metadata(
     let mut seen = std::collections::HashSet::new();
     for name in names.into_iter().filter(|name| seen.insert(name.clone())) {
         if let Err(error) = ensure_visible(caller, &name) {
-            // Count this as a rejected produce, because the producer gives up here without sending any records.
+            // Count the denied `Metadata` request as a rejected produce, because a producer gives up after it without
+            // sending any records.
             if may_create && caller.sender.permissions.allows_any(Scope::Append) {
                 caller.count_rejection(&name, &error);
             }
@@ -118,7 +119,8 @@ async fn create_topic(caller: &Caller, topic: &NewTopic, is_dry_run: bool) -> Ka
     let already_exists =
         || ErrorCode::TopicAlreadyExists.with_message(format!("the topic {} exists already", topic.name));
     if streams.find(&topic.name).is_ok() {
-        // A retrying client treats `TopicAlreadyExists` as success, so first wait until the stream is in the bucket.
+        // A retrying client treats `TopicAlreadyExists` as success. So with `--ack bucket`, first wait until the
+        // stream's creation is replicated to the bucket.
         if streams.acks_from_bucket() {
             streams.change(Target::Name(&topic.name), Create::default()).await.map_err(to_kafka_error)?;
         }

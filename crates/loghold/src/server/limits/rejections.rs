@@ -11,10 +11,11 @@ use quantity::counted;
 
 use crate::server::auth::permissions::Permissions;
 
-/// The cardinality limit. Beyond this many keys, new rejections are counted without their stream.
+/// The cardinality limit of the rejection counters. Beyond this many combinations of stream, token and reason, new
+/// rejections are counted without their stream.
 const KEYS_MAX: usize = 1000;
 
-/// The minimum interval between log messages for one key.
+/// The minimum interval between log messages for the same stream, token and reason.
 const LOG_INTERVAL: Duration = Duration::from_mins(10);
 
 /// Error messages are truncated to this length, because they may quote client input.
@@ -50,7 +51,8 @@ struct RejectionCounter {
 pub(crate) struct RejectionStats(Mutex<BTreeMap<RejectionKey, RejectionCounter>>);
 
 impl RejectionStats {
-    /// Counts a rejected append. Returns a log message, unless one was returned recently for the same key.
+    /// Counts a rejected append. Returns a log message, unless one was returned recently for the same stream, token and
+    /// reason.
     pub(crate) fn record(
         &self,
         stream: &str,

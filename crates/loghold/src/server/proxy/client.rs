@@ -23,7 +23,8 @@ use tokio_rustls::TlsConnector;
 
 use crate::process::stop_signal::wait_closed;
 
-/// The response header in which an owner returns the id of its claim to another server's probe.
+/// The response header in which a namespace's owner returns the id of its ownership claim, so that a probing server can
+/// verify whom it has reached.
 pub(crate) const OWNER_HEADER: HeaderName = HeaderName::from_static("loghold-owner");
 
 /// The timeout for connecting to a peer. It also applies to the TLS handshake and to a new connection's first probe.
@@ -43,7 +44,7 @@ pub(crate) struct Upstream {
     pub(crate) address: String,
     tls: Option<PinnedCertificates>,
     pool: ConnectionPool,
-    /// Dropping this sender closes all connections.
+    /// Dropping this sender closes all connections to the peer.
     disconnect_sender: Mutex<Option<watch::Sender<()>>>,
     running: watch::Receiver<()>,
 }
@@ -51,9 +52,10 @@ pub(crate) struct Upstream {
 /// The certificates that a peer may present.
 #[derive(Debug)]
 struct PinnedCertificates {
-    /// The certificate in the peer's claim.
+    /// The certificate that the peer has published in its ownership claim.
     claimed: Vec<u8>,
-    /// This server's certificate file. The peer presents the same certificate after both servers have renewed theirs.
+    /// This server's own certificate file. Its certificate is accepted too, because the peer presents the same one
+    /// after both servers have renewed theirs.
     local_file: Option<PathBuf>,
 }
 

@@ -1,4 +1,5 @@
-//! Builds the `Endpoints` that this server advertises in its claim, so that other servers can proxy requests to it.
+//! Builds the `Endpoints` that this server advertises in its ownership claim in the store, so that other servers can
+//! proxy requests to it.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 

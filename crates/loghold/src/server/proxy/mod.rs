@@ -133,7 +133,8 @@ pub(crate) async fn proxy_tcp(
             () = wait_closed(running.clone()) => return,
             accepted = listener.accept() => accepted,
         };
-        // No idle timeout is needed here: the owner closes idle connections, which frees their slots.
+        // `slots` limits the number of proxied connections. They need no idle timeout here: the owner closes idle
+        // connections, which frees their slots.
         let (Ok((mut client, _)), Ok(slot)) = (accepted, Arc::clone(&slots).try_acquire_owned()) else {
             sleep(RETRY_DELAY).await;
             continue;
@@ -144,7 +145,7 @@ pub(crate) async fn proxy_tcp(
             let Ok((mut owner, ports)) = connect_to_owner(route, running, port, Upstream::dial).await else {
                 return;
             };
-            // The task holds the slot for as long as the connection is open.
+            // Keep the semaphore permit, so that the connection counts against the limit for as long as it is open.
             let _slot = slot;
             let _only_affects_latency = client.set_nodelay(true);
             let Some(disconnected) = ports.get(port).map(Upstream::until_disconnected) else { return };

@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep};
 /// The poll interval for write activity. A query that finishes within one interval uses all cores.
 const POLL_INTERVAL: Duration = Duration::from_millis(25);
 
-/// A query gets the reserved core back after this long without a write to any stream.
+/// A query may use all cores again after this long without a write to any stream.
 const QUIET_AFTER: Duration = Duration::from_secs(1);
 
 /// Decides which cores one query may use.

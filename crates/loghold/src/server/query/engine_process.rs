@@ -48,7 +48,7 @@ pub(super) struct EngineProcess {
 
 impl EngineProcess {
     pub(super) fn start(memory: u64) -> Result<EngineProcess, QueryError> {
-        // This path refers to the running binary even after an upgrade has replaced its file.
+        // `/proc/self/exe` refers to the running binary even after an upgrade has replaced its file.
         let mut command = Command::new("/proc/self/exe");
         command.arg0("loghold").args([ENGINE_FLAG, &memory.to_string()]).env_clear().current_dir("/");
         command

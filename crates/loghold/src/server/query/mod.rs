@@ -47,7 +47,7 @@ pub(super) struct QueryPool {
     outcomes: Mutex<OutcomeCounts>,
 }
 
-/// How many queries have ended in each way.
+/// The number of finished queries for each outcome.
 #[derive(Clone, Copy, Debug, Default)]
 struct OutcomeCounts {
     succeeded: u64,

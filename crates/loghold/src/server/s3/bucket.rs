@@ -41,14 +41,16 @@ pub(super) struct OpenBucket {
     pub(super) health: Arc<BucketHealth>,
     /// The bucket's name in Iceberg table locations.
     pub(super) alias: String,
-    /// Serves the bucket's objects, and the files of snapshots.
+    /// Serves the bucket's objects, and the snapshot files (Iceberg metadata and unsealed parts) that exist only on
+    /// this server.
     pub(super) store: AnyStore,
     /// `store` together with its listings, as the S3 endpoint serves it.
     s3_bucket: Bucket,
     lister: Arc<dyn Lister>,
     /// The disk quota for cached listings. `None` for a directory.
     pub(super) listing_quota: Option<ListingQuota>,
-    /// The name and the local-only view under which fleet peers read the bucket.
+    /// The bucket name under which other workers of the fleet read this bucket, and a view of it that serves only this
+    /// server's local copies.
     for_peers: Option<(String, Bucket)>,
     /// The bucket's name in the bucket cache. `None` for a directory.
     pub(super) cache_name: Option<String>,
@@ -68,7 +70,7 @@ struct SnapshotLayer {
 pub(super) struct SharedStorage<'a> {
     pub(super) cache: &'a Cache,
     pub(super) cache_dir: &'a Path,
-    /// The files of snapshots.
+    /// The snapshot files (Iceberg metadata and unsealed parts), which exist only on this server.
     pub(super) objects: &'a Objects,
 }
 

@@ -20,8 +20,8 @@ use crate::terminal::notes::{Notes, WarningDeduplicator};
 const PROBE_INTERVAL: Duration = Duration::from_secs(8);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// While the streams' store is healthy, only one in this many probes is a LIST, which costs as much as twelve GETs. The
-/// constant writes to that store reveal rejected requests too.
+/// While the streams' store is healthy, only one in this many probes is a LIST, which costs as much as twelve GETs.
+/// That suffices because the server writes to that store constantly, and so notices anyway if it rejects requests.
 const PROBES_PER_LIST: usize = 8;
 
 /// A prefix that no bucket uses. Listing it is fast, and needs the same permission as any other listing.

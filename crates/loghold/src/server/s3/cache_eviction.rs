@@ -56,7 +56,8 @@ async fn evict_deleted_chunks(cache: &Cache, name: &str, store: &AnyStore) -> io
     let scanned_name = name.to_owned();
     let cached = spawn_blocking(move || {
         let mut by_dataset: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
-        // The predicate only collects the keys: it always returns false, so nothing is removed.
+        // `remove_where` is used only to enumerate the cached keys: this predicate always returns false, so nothing is
+        // removed.
         let collect = |key: &str| {
             if let Some(folder) = chunk_folder(key)
                 && let Some((parent, _)) = folder.rsplit_once('/')

@@ -107,7 +107,7 @@ impl Directory {
             }
             let (folder, name) = path.parent().zip(path.file_name()).ok_or(io::ErrorKind::NotFound)?;
             let file = Disk::open_existing(folder)?.open_file(name.as_ref())?;
-            // A different inode means that the file was replaced in between, so retry.
+            // A different inode means that the file was replaced between reading its metadata and opening it, so retry.
             if path.metadata()?.ino() == metadata.ino() {
                 return Ok((file, listing_metadata(&metadata).to_object_meta(location.clone())));
             }
@@ -116,8 +116,8 @@ impl Directory {
 }
 
 impl Copies for Directory {
-    /// Opens the file if its `ETag` still matches. An open file is unaffected by a rename over it, but not by an
-    /// in-place write, so only chunk files count as immutable.
+    /// Opens an object's file if its `ETag` still matches `meta`. A rename over the file does not affect the open
+    /// handle, but an in-place write does. So only chunk files, which are never modified, count as immutable.
     fn find(&self, meta: &ObjectMeta) -> Option<LocalCopy> {
         let (file, found) =
             self.open_object(&meta.location).ok().filter(|(_, found)| found.e_tag == meta.e_tag)?;
@@ -127,8 +127,8 @@ impl Copies for Directory {
 }
 
 impl Layer for Directory {
-    /// Returns only the file's metadata. The cache reads the bytes through [`Copies::find`], and reaches this body,
-    /// which is an error, only if the file has changed since.
+    /// Returns the file's metadata, with a body that fails when it is read. The bucket cache reads the bytes through
+    /// [`Copies::find`] instead, and falls back to that body only if the file has changed since this call.
     async fn get(&self, _: &AnyStore, location: &Path, options: GetOptions) -> Result<GetResult> {
         let directory = self.clone();
         let path = location.clone();

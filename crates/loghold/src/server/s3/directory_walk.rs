@@ -14,7 +14,8 @@ use tokio::task::spawn_blocking;
 
 use crate::server::s3::directory::{Directory, is_missing, is_safe_key, listing_metadata, store_error};
 
-/// How many entries are read ahead for a paginated listing, because each scan reads all names in a folder.
+/// How many entries a paginated listing reads ahead. Every scan of a folder reads all its names, so one scan should
+/// serve many pages.
 const READ_AHEAD_ENTRIES: usize = 32_000;
 
 /// The minimum number of names that one scan of a folder keeps.

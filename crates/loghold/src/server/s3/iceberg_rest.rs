@@ -32,7 +32,7 @@ pub(super) const CATALOG_PREFIX: &str = "v1";
 
 /// The size limit for the form of an OAuth token request.
 const FORM_BYTES_MAX: usize = 16 << 10;
-/// The timeout for receiving that form.
+/// The timeout for receiving the form of an OAuth token request.
 const FORM_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The request handler of the Iceberg REST catalog.
@@ -85,7 +85,8 @@ impl IcebergRest {
         self.responses.each_ref().map(|count| count.load(Ordering::Relaxed))
     }
 
-    /// Returns whether the request's key is authorized to read everything, including other namespaces.
+    /// Returns whether the access key behind the request's bearer token may read everything, including other
+    /// namespaces.
     pub(super) fn may_read_all(&self, headers: &HeaderMap) -> bool {
         self.authenticate(headers).is_ok_and(|(_, permissions)| permissions.allows_all(Scope::Read))
     }
@@ -102,7 +103,7 @@ impl IcebergRest {
             }
             Ok((_, etag)) if is_head => (StatusCode::NO_CONTENT, None, etag),
             Ok((body, etag)) => (StatusCode::OK, Some(body), etag),
-            // RFC 6749, section 5.2.
+            // A failed token request gets the OAuth error format (RFC 6749, section 5.2) instead of Iceberg's.
             Err(IcebergError(status, _, message)) if is_login => {
                 let code =
                     if status == StatusCode::UNAUTHORIZED { "invalid_client" } else { "invalid_request" };
@@ -167,7 +168,8 @@ impl IcebergRest {
         let (access, permissions) = self.authenticate(&head.headers)?;
         self.ensure_visible(&permissions, &parts)?;
         let mut query = url::form_urlencoded::parse(head.uri.query().unwrap_or_default().as_bytes());
-        // The specification allows a server to ignore the other parameters, such as those for pagination.
+        // Only the `parent` query parameter is read. The Iceberg REST specification allows a server to ignore the
+        // others, such as those for pagination.
         let parent = query.find(|(name, value)| name == "parent" && !value.is_empty());
         let parent = parent.map(|(_, parent)| parent.into_owned());
         let plain = |value: Value| Ok((value, None));
@@ -177,7 +179,7 @@ impl IcebergRest {
                 if let Some(parent) = parent {
                     self.ensure_visible(&permissions, &["namespaces", &parent])?;
                     self.catalog.ensure_namespace(&dotted(&parent)).await?;
-                    // Namespaces are not nested.
+                    // Namespaces are not nested, so a parent namespace has no children.
                     return plain(json!({"namespaces": []}));
                 }
                 let mut names = self.catalog.names().await;
@@ -211,7 +213,8 @@ impl IcebergRest {
         is_head: bool,
         access: &Value,
     ) -> Result<(Value, Option<HeaderValue>), IcebergError> {
-        // The specification has only one 404 type for this path, and the Java client relies on that.
+        // Report every 404 as `NoSuchTableException`. The Iceberg REST specification has no other 404 type for loading
+        // a table, and the Java client relies on that.
         let as_table_error = |error| match IcebergError::from(error) {
             IcebergError(StatusCode::NOT_FOUND, _, message) => {
                 IcebergError(StatusCode::NOT_FOUND, "NoSuchTableException", message)
@@ -262,12 +265,13 @@ impl IcebergRest {
                 token.and_then(|token| keys.secrets.verify_token(token)).ok_or_else(not_authorized)?
             }
         };
-        // The client reached the catalog under this host name, so it can reach the files there too.
+        // Without `--s3-advertised`, the S3 endpoint is built from the request's `Host`: the client reached the catalog
+        // under that name, so it can reach the table files there too.
         let scheme =
             header(headers, "x-forwarded-proto").filter(|scheme| *scheme == "https").unwrap_or(self.scheme);
         let requested_url = || format!("{scheme}://{}", header(headers, HOST).unwrap_or_default());
         let access = json!({
-            // ClickHouse needs the slash.
+            // ClickHouse needs a trailing slash in the endpoint URL.
             "s3.endpoint": self.advertised.clone().unwrap_or_else(requested_url) + "/",
             "s3.access-key-id": key,
             "s3.secret-access-key": secret,

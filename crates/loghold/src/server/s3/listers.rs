@@ -106,7 +106,8 @@ impl<L: Lister> Lister for CacheConsistentLister<L> {
         Box::pin(async move {
             let started_at = Clock::system().monotonic();
             let mut page = self.lister.page(query).await?;
-            // Entries that were read ahead may have been buffered since an earlier page.
+            // The bucket cache needs to know how old the listed versions may be. A continuation page may consist of
+            // entries that were read ahead for an earlier page, up to `FRESH` ago.
             let buffered_for =
                 if query.token.as_deref().is_some_and(is_paginator_token) { FRESH } else { Duration::ZERO };
             let (objects, metas): (Vec<&mut ListedObject>, _) = (page.entries.iter_mut())

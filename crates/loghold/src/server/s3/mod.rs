@@ -68,9 +68,10 @@ pub(super) struct OpenBuckets {
     skipped: Vec<String>,
     /// `None` if the S3 port is not open.
     cache: Option<BucketCache>,
-    /// The worker that the buckets were opened with. A reload reuses them only if it keeps this worker.
+    /// The `Worker` (the open chunk cache) that the buckets were opened with. A reload reuses the buckets only if it
+    /// keeps that `Worker`.
     worker: Weak<Worker>,
-    /// A fingerprint of the settings that apply to all buckets. A reload reuses them only if it is unchanged.
+    /// A fingerprint of the settings that apply to all buckets. A reload reuses the buckets only if it is unchanged.
     shared_settings: String,
 }
 
@@ -87,7 +88,7 @@ struct BucketCache {
 #[derive(Debug)]
 pub(super) struct S3State {
     pub(super) endpoint: Arc<Endpoint>,
-    /// `None` without buckets.
+    /// The address of the S3 port. `None` if no bucket is served.
     pub(super) address: Option<SocketAddr>,
     buckets: OpenBuckets,
 }

@@ -40,7 +40,8 @@ pub(in crate::server) struct NamespaceProxy {
 /// The kind of resource that a proxied request reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum ResourceKind {
-    /// Loading a table. There is no fallback, because only the owner has the newest rows.
+    /// Loading a table. Does not fall back to the store if the namespace's owner is unreachable, because only the owner
+    /// has the newest rows.
     Table,
     /// Listing tables or checking that one exists. Falls back to the store, as `File` does, so that one unreachable
     /// owner does not fail a listing of all tables.
@@ -100,7 +101,8 @@ impl NamespaceProxy {
         copy.headers_mut().clone_from(request.headers());
         async move {
             let (namespace, resource) = resource?;
-            // Catalog requests need authorization here. For a file, the owner verifies the signature.
+            // Catalog requests are authorized here, before they are proxied. For a file request, the namespace's owner
+            // verifies the S3 signature.
             if resource != ResourceKind::File && !self.rest.may_read_all(copy.headers()) {
                 return None;
             }

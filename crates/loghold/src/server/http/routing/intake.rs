@@ -16,11 +16,12 @@ use crate::server::http::routing::body::SMALL_BYTES_MAX;
 use crate::server::http::routing::headers::{content_encoding, single_header};
 use crate::server::http::state::ApiState;
 
-/// The expected compression ratio, and the factor by which each retry raises the output limit.
+/// The expected compression ratio of a request body. Also the factor by which `convert` raises its output limit when it
+/// retries.
 const EXPANSION_FACTOR: usize = 8;
 
-/// Size limit of a converted body. Conversion can inflate a body, because every record may repeat data that the body
-/// has only once.
+/// Size limit of a request body after its conversion to records. Conversion can inflate a body, because every record
+/// may repeat data that the body has only once.
 pub(crate) const CONVERTED_BYTES_MAX: usize = 64 << 20;
 
 /// Reads the body of an append to a named stream, in any format that [`intake`] supports.
@@ -40,7 +41,8 @@ pub(crate) async fn read_records(
         MediaType::LengthPrefixed => return Ok((BodyFormat::Frames, body, reservation)),
         MediaType::Text(declared) => declared,
     };
-    // JSON and plain lines do not grow when they are split, so they need no retry.
+    // The expected size of the records. Uncompressed JSON and plain lines do not grow when they are split, so `convert`
+    // need not retry them with a larger buffer.
     let expected =
         if Compression::detect(&body).is_some() { EXPANSION_FACTOR * body.len() } else { body.len() };
     let split = move |body: &Bytes, limit| match intake::lines(body, declared, limit)? {

@@ -189,8 +189,8 @@ impl Route {
 
     /// Handles a request, and writes an audit line for a destructive one.
     ///
-    /// The checks run before the future is created, so that it need not store the request. Futures are copied when they
-    /// move, so a small one is faster.
+    /// Authorization and validation run before the returned future is created, so that the future need not store the
+    /// request. Futures are copied when they move, so a small one is faster.
     pub(crate) fn handle(
         self: &Arc<Route>,
         api: Arc<ApiState>,
@@ -205,7 +205,7 @@ impl Route {
         let request_line = format!("{} {}", head.method, head.uri);
         let mut query = url::form_urlencoded::parse(head.uri.query().unwrap_or_default().as_bytes());
         let is_dry_run = query.any(|(name, value)| name == "dry-run" && parse_bool(&value) == Ok(true));
-        // Spawned, so that the audit line is written even if the client disconnects.
+        // Run the handler in its own task, so that the audit line is written even if the client disconnects.
         let task = tokio::spawn(async move {
             let logger = api.server.notes();
             let sender = caller.sender.clone();
@@ -235,7 +235,7 @@ impl Route {
         };
         let mut stream = None;
         if !self.path_params.is_empty() {
-            // This extractor is always ready at the first poll.
+            // The `RawPathParams` extractor is always ready at the first poll, so it needs no `await`.
             let path_params = RawPathParams::from_request_parts(&mut head, &()).now_or_never();
             let path_params = path_params.and_then(Result::ok).ok_or_else(not_utf8)?;
             for (name, text) in &path_params {
@@ -262,8 +262,8 @@ impl Route {
             std::mem::swap(&mut call.body, &mut body);
         }
         let is_allowed = self.reauthorizer(&call, partial);
-        // Only `read` responses can be large, so only they reserve memory. Probes and metric scrapes are exempt from
-        // backpressure.
+        // Only `GET` routes with the `read` scope can have large responses, so only they reserve memory. Health probes
+        // and metric scrapes are exempt from backpressure.
         let is_report = self.method == Method::GET && self.scope == Some(Scope::Read);
         if body.is_end_stream() && is_allowed.is_none() && !is_report {
             return Ok((self.handler)(call, raw_params));
@@ -337,7 +337,8 @@ impl Route {
         let scope = self.scope?;
         let stream = call.stream.clone();
         let is_still_allowed = move |current: &Permissions| match partial.as_deref() {
-            // A response that was filtered for some streams ends on any change of the permissions.
+            // A response that was filtered down to the streams that the token may read is aborted on any change of the
+            // token's permissions.
             Some(original) => original == current,
             None => has_scope(current, scope, stream.as_deref()),
         };

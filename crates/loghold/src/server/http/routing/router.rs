@@ -65,7 +65,8 @@ impl Router {
                 authenticate(headers, self.api.server.credentials.tokens.as_ref(), is_public)
             }
         };
-        // Each proxy appends its client's address, so the last entry is the one that the nearest proxy saw.
+        // Each proxy appends its client's address to `X-Forwarded-For`, so the last entry is the address that the
+        // nearest proxy saw.
         let forwarded_for =
             header(headers, "x-forwarded-for").and_then(|list| list.rsplit(',').next()?.trim().parse().ok());
         let sender =
@@ -185,8 +186,9 @@ fn method_not_allowed(methods: &str, path: &str, method: &Method) -> Problem {
     Problem::method_not_allowed(methods, format!("{path} takes {methods}, and not {method}"))
 }
 
-/// Checks the HTTP version and, if a header identifies a single log, that this server still serves that log. Returns
-/// the static UI file if the request is for one, which needs no route.
+/// Checks a request's HTTP version. If the request has `LOG_ID_HEADER`, also checks that the single log's directory
+/// still has that id, and so has not been replaced. Returns `file`, the static UI file that the path names (if any),
+/// which is served without a route.
 fn admit(
     api: &ApiState,
     request: &Request<Incoming>,

@@ -32,7 +32,8 @@ pub(crate) struct EventBus {
     /// process.
     pub(crate) started_ms: u64,
     buffer: watch::Sender<ReplayBuffer>,
-    /// The latest `overview` event. Refreshed every second while there are subscribers.
+    /// The latest `overview` event, which summarizes the server's state. Refreshed every second while there are
+    /// subscribers.
     pub(crate) overview: watch::Sender<Bytes>,
 }
 
@@ -43,7 +44,8 @@ struct ReplayBuffer {
     events: VecDeque<Bytes>,
 }
 
-/// The id of a server-sent event: `<run>.<number>`.
+/// The id of a server-sent event: `<run>.<number>`. `run` is the server's start time, and `number` counts the events
+/// since then.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct EventId {
     run: u64,
@@ -58,7 +60,8 @@ impl EventId {
 }
 
 impl EventBus {
-    /// `run` must differ between server starts.
+    /// `run` becomes the prefix of every event id. It must differ between server starts, because event numbers restart
+    /// with the process.
     pub(crate) fn new(run: u64) -> Arc<EventBus> {
         Arc::new(EventBus {
             started_ms: run,
@@ -67,8 +70,8 @@ impl EventBus {
         })
     }
 
-    /// Returns a task that publishes the events of a hold. If a reload has replaced an earlier hold, clients first get
-    /// `resync`.
+    /// Returns a task that publishes the events of a hold (chunk cache). If a reload has replaced an earlier hold,
+    /// clients first get a `resync` event, which tells them to request the state again.
     pub(crate) fn publish_hold_events(self: &Arc<EventBus>, hold: &Hold) -> impl Future<Output = ()> + use<> {
         let mut watch = hold.watch();
         let events = Arc::clone(self);
@@ -97,7 +100,7 @@ impl EventBus {
         });
     }
 
-    /// Returns whether any client subscribes to overviews.
+    /// Returns whether any client subscribes to the periodic `overview` events.
     pub(crate) fn has_overview_subscribers(&self) -> bool {
         self.overview.receiver_count() > 0
     }

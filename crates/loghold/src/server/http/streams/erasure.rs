@@ -12,7 +12,7 @@ use crate::server::http::routing::body;
 use crate::server::http::routing::context::RequestContext;
 use crate::server::http::routing::parameters::{BoolParam, NoParams, PositionParam, is_on};
 
-/// Fits the maximum number of record ids, each with 20 digits and some white space.
+/// Size limit of an erasure request's body. Fits `ERASED_MAX` record ids, each with 20 digits and some white space.
 const BODY_BYTES_MAX: usize = 32 * ERASED_MAX;
 
 const BEYOND_REACH: [&str; 3] = [
@@ -106,7 +106,8 @@ pub(crate) async fn erase(
     let name = stream.unwrap_or_default();
     let stream = api.streams().get(&name);
     let record_ids = records.clone();
-    // An error here fails only a dry run. A real erasure proceeds without this count.
+    // Count the other records that the log would lose, because it deletes whole files. A failure to count them fails
+    // only a dry run: a real erasure proceeds without the count.
     let others_leaving_log: Result<_, Problem> =
         blocking(move || Ok(stream?.other_records_trimmed_by(&record_ids)?)).await;
     let as_of = as_of.map(|at| at.0);

@@ -44,7 +44,7 @@ use crate::server::http::streams::record_stream::{QUEUED_BATCHES_MAX, ReadOption
 /// Default record limit of a read without `follow`.
 const DEFAULT_RECORD_LIMIT: u64 = 1000;
 
-/// Per-record memory overhead until the record is written.
+/// The memory that an append reserves for each record, in addition to its bytes, until the record is written.
 const RECORD_OVERHEAD: usize = 64;
 
 /// The state of the log. Its fields are stable.
@@ -275,11 +275,12 @@ pub(crate) async fn append(
     params: LogAppendParams,
 ) -> Result<Created<Appended>, Problem> {
     let stream = target_stream(&call);
-    // The braces drop the other fields now, so that a slow upload does not keep the state from before a reload alive.
+    // `{ call }` moves the context, and so drops its unused fields now. Otherwise a slow upload would keep the server
+    // state from before a reload alive.
     let RequestContext { api, headers, body, client, .. } = { call };
     let form = body_form(&headers)?;
     let key = single_header(&headers, IDEMPOTENCY_KEY)?.map(str::to_owned);
-    // Invalid headers are reported before a missing log.
+    // Unwrap the stream lookup only now, so that invalid headers are reported before a missing log.
     let stream = stream?;
     let (body, mut reservation) = read_decompressed(&api, &headers, body, body_bytes_max(client)).await?;
     let append = params.reserve_and_build(&api, form, body, &mut reservation, key).await?;
@@ -426,7 +427,8 @@ fn body_form(headers: &HeaderMap) -> Result<BodyFormat, Problem> {
         media_type.trim().strip_prefix("application/").map(|name| name.strip_prefix("x-").unwrap_or(name));
     match name {
         Some("ndjson" | "jsonl" | "jsonlines" | "json-lines") => {
-            // A newline has several bytes in these encodings, so splitting at `\n` would cut a character in two.
+            // A newline has several bytes in UTF-16 and UTF-32, so splitting at the byte `\n` would cut a character in
+            // two.
             if ["utf-16", "utf-32"].iter().any(|wide| parameters.contains(wide)) {
                 return Err(Problem::new("unsupported", format!("{content_type:?}: send lines in UTF-8")));
             }

@@ -201,7 +201,7 @@ pub(crate) async fn rows(
         Ok(count) if count as u64 <= ROWS_MAX => count,
         _ => return Err(Problem::invalid(format!("limit is at most {ROWS_MAX}: use SQL for more rows"))),
     };
-    // Previews are limited, because each occupies a thread and holds a Parquet row group in memory.
+    // Concurrent row previews are limited, because each occupies a thread and holds a Parquet row group in memory.
     let _permit = api.previews.try_acquire()?;
     let NewestRows { columns, rows, .. } =
         api.streams().get(&stream.unwrap_or_default())?.newest_rows(count).await?;

@@ -59,8 +59,8 @@ struct BodyWriter {
     buffer: Vec<u8>,
     sender: mpsc::Sender<Bytes>,
     pool: MemoryPool,
-    /// The reservation for the most recently read records. Each batch built from them keeps it alive until the batch is
-    /// sent.
+    /// The memory reservation for the most recently read records. Each output batch built from them keeps it alive
+    /// until the batch is sent.
     reservation: Option<Arc<Reservation>>,
 }
 
@@ -144,7 +144,8 @@ impl RecordStream {
         first <= last && is_given_up(log, first..=last)
     }
 
-    /// Returns whether reading can continue after this error. In that case the error is reported only once.
+    /// Returns whether the reader has skipped the records that `error` concerns (rolled back, trimmed or corrupt) and
+    /// can continue. It then does not return that error again.
     fn can_continue(&self, error: &Error) -> bool {
         let is_skippable =
             matches!(error, Error::RolledBack { .. } | Error::Trimmed { .. } | Error::Corrupt(_));
