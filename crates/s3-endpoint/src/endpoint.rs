@@ -105,7 +105,7 @@ impl Endpoint {
         Endpoint { rejects_own_requests: true, ..self }
     }
 
-    /// Continues the response counters of a previous endpoint, which this one replaces.
+    /// Continues the request and response counters of a previous endpoint, which this one replaces.
     #[must_use]
     pub fn with_counters_from(self, previous: &Endpoint) -> Endpoint {
         Endpoint {
