@@ -20,7 +20,8 @@ use crate::process::exit::{CommandError, CommandResult, Exit};
 use crate::process::stop_signal::Cancellation;
 use crate::terminal::notes::Notes;
 
-/// The name of the chunk index in a data directory. It exists once a hold (chunk cache) has opened that directory.
+/// The subdirectory of a data directory that holds the chunk index. It exists once a hold (chunk cache) has opened the
+/// data directory.
 const CATALOGUE: &str = ".catalogue";
 
 /// The settings and the message sink that all commands on the hold need.

@@ -1,4 +1,5 @@
-//! `loghold seal`: seals the final records of a log into chunks.
+//! `loghold seal`: seals a log's records into chunks, once the plan file's finality rule says that they will not be
+//! rolled back.
 //!
 //! The command is crash-safe: it can be killed at any time.
 
