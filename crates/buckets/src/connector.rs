@@ -23,7 +23,8 @@ pub struct BucketConnector {
     is_fail_fast: bool,
 }
 
-/// The `TCP_USER_TIMEOUT` of a fail-fast client. It limits the wait for TCP acknowledgements, not for the response.
+/// The `TCP_USER_TIMEOUT` of a client from `BucketConnector::fail_fast`. It limits the wait for TCP acknowledgements,
+/// not for the response.
 const TCP_USER_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl BucketConnector {

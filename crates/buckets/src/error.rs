@@ -38,7 +38,7 @@ const CODE_MESSAGES: [(&[&str], &str); 8] = [
     ),
     (&["AccessDenied", "AuthorizationFailure"], FORBIDDEN),
 ];
-/// The error code with which the server rejects a request that it sent to itself.
+/// The error code with which Loghold's S3 endpoint rejects a request that its own process sent.
 pub const REQUEST_LOOP_CODE: &str = "RequestLoop";
 /// Fragments of `object_store`'s messages for malformed responses. Retrying these would not help.
 const MALFORMED_RESPONSE_FRAGMENTS: [&str; 4] =
@@ -87,7 +87,8 @@ impl ClassifiedError {
             }
             (None, Some(_), _) => "the store fails".to_owned(),
             (None, None, _) => match root_cause(error) {
-                // The message contains the URL, and the URL of every credential provider contains one of these strings.
+                // The failed request may have gone to a credential provider instead of the store. `object_store`'s
+                // message contains the request's URL, and every provider's URL contains one of these strings.
                 Some(cause)
                     if ["token", "credential", "sts.", "169.254."]
                         .iter()

@@ -3,7 +3,8 @@
 
 use std::time::Duration;
 
-/// A request extension that tells the bucket cache about the client.
+/// A request extension with which the S3 endpoint tells the bucket cache which version of an object its client expects,
+/// and how the bytes will be used.
 #[derive(Clone, Debug, Default)]
 pub struct ReadHints {
     /// The `If-Match` header, which the caller evaluates itself. The cache returns the matching version if it still has
@@ -23,7 +24,7 @@ pub struct StaleResponse {
     pub age: Duration,
 }
 
-/// The error source for requests that fail during an outage. Contains the cause of the outage.
+/// The error source for requests that fail because the object store is unreachable. Contains the cause of that outage.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("the store does not answer: {0}")]
 pub struct UnreachableError(pub String);

@@ -42,7 +42,7 @@ pub use verbatim::VIA_HEADER;
 /// The URL schemes of the supported object stores.
 pub const SCHEMES: [&str; 4] = ["s3", "gs", "az", "abfs"];
 
-/// Environment variables with these prefixes, and those in the next list, are object store settings.
+/// Environment variables with these prefixes, and those in `ENV_NAMES`, are object store settings.
 const ENV_PREFIXES: [&str; 3] = ["aws_", "google_", "azure_"];
 const ENV_NAMES: [&str; 3] = ["home", "service_account", "identity_endpoint"];
 
@@ -161,7 +161,7 @@ impl Settings {
         let profile = profile.map_err(InvalidSettingsError)?;
         let configured = profile.iter().chain(self.variables.iter());
         let read_timeout = access.read_timeout.map(|timeout| format!("{}ms", timeout.as_millis()));
-        // Later entries override earlier ones.
+        // In `settings`, a later entry overrides an earlier one with the same name.
         let mut settings = vec![("timeout", REQUEST_TIMEOUT)];
         if let Some(read_timeout) = &read_timeout {
             settings.push(("read_timeout", read_timeout.as_str()));
@@ -184,7 +184,7 @@ impl Settings {
                     .into_iter()
                     .fold(<$builder>::new(), |builder, (name, value)| match config_key(name).parse() {
                         Ok(key) => builder.with_config(key, value),
-                        // The setting belongs to another scheme.
+                        // Skip a setting that this builder does not know, such as an Azure setting for an S3 bucket.
                         Err(_) => builder,
                     })
                     .$with_bucket(bucket)

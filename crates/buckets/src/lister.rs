@@ -54,7 +54,8 @@ impl BucketLister {
         let prefix = if prefix.is_empty() { None } else { Some(prefix.as_str()) };
         let mut response = self.store.list_paginated(prefix, options).await?;
         let ListEntries(mut lines) = response.result.extensions.remove().unwrap_or_default();
-        // `object_store` has parsed only the XML elements that our HTTP client could not.
+        // `VerbatimClient` has moved every entry that it could parse from the XML into `ListEntries`. Add the remaining
+        // ones, which `object_store` has parsed.
         lines.extend(response.result.objects.into_iter().map(ListEntry::from));
         let strip_root = |entry: ListEntry| {
             Some(ListEntry { key: entry.key.strip_prefix(&*self.root)?.to_owned(), ..entry })
@@ -63,7 +64,7 @@ impl BucketLister {
         let last = lines.iter().map(|entry| &entry.key).max().cloned();
         let is_readable =
             |entry: &ListEntry| entry.is_valid_path() || (entry.object.is_none() && query.delimiter != "/");
-        // Azure's start key is inclusive.
+        // Azure also lists the key that the listing should start after, so that entry must be dropped.
         let is_start_key = |entry: &ListEntry| {
             has_start_after
                 && entry.key == query.start_after

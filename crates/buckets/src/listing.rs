@@ -134,7 +134,7 @@ pub fn key_to_path(key: &str) -> Option<Path> {
 }
 
 /// Parses an XML listing. Returns the XML without the entries for which `keep` returns false, and all parsed entries.
-/// Elements that cannot be parsed stay in the XML, so that the next parser reports the error.
+/// Elements that cannot be parsed stay in the XML, so that `object_store` reports the error when it parses them.
 pub fn filter_listing(text: &str, keep: impl Fn(&ListEntry) -> bool) -> (String, Vec<ListEntry>) {
     let mut rest = String::new();
     let mut entries = Vec::new();

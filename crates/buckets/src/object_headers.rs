@@ -20,7 +20,7 @@ const ATTRIBUTES: [(&str, Attribute); 6] = [
     ("x-amz-storage-class", Attribute::StorageClass),
 ];
 
-/// Further headers that describe the object rather than a single response.
+/// Headers that describe the object rather than a single response, but for which `object_store` has no attribute.
 const OTHER_OBJECT_HEADERS: [&str; 7] = [
     "expires",
     "x-amz-expiration",

@@ -18,7 +18,7 @@ use crate::extensions::UnreachableError;
 /// probes is not considered unreachable.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(8);
 
-/// How often one request may probe an unreachable store.
+/// During an outage, one request per this interval is let through to test whether the store has recovered.
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
 /// When a request takes longer than this, a probe checks whether the store is reachable at all. With
@@ -31,7 +31,7 @@ const SILENT_AFTER: Duration = Duration::from_millis(1100);
 /// The key that probes request. No such object exists.
 const PROBE_KEY: &str = "loghold/is-the-store-there";
 
-/// The interval between the probes of the background task.
+/// How often `Outage`'s background task probes the store during an outage.
 const BACKGROUND_PROBE_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The default maximum age of a cached response during an outage.
@@ -204,7 +204,8 @@ impl Outage {
         if let Some(quick) = &self.probe_client
             && tokio::time::timeout(SILENT_AFTER, probe(&**quick)).await.is_err()
         {
-            // By this deadline, a full probe has decided whether the store is unreachable.
+            // The store counts as silent for `RETRY_INTERVAL`. That is longer than `PROBE_TIMEOUT`, so by then a probe
+            // has decided whether the store is unreachable.
             *self.silent_until() = Some(Instant::now() + RETRY_INTERVAL);
             return;
         }
@@ -220,7 +221,8 @@ impl Outage {
         self.silent_until.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Completes with the reason if the fail-fast client cannot reach the store, and otherwise stays pending.
+    /// Completes with the cause if a probe by `probe_client`, which does not retry, cannot reach the store. Otherwise
+    /// stays pending.
     async fn wait_unreachable(&self) -> String {
         tokio::time::sleep(REACHABILITY_CHECK_DELAY).await;
         if let Some(quick) = &self.probe_client
@@ -320,8 +322,8 @@ mod tests {
     async fn a_store_that_is_away_is_asked_now_and_then() {
         let outage = Outage::default();
         let timeout = Duration::from_secs(5);
-        // Takes the durations of the request and of a probe. Returns whether there was a response, and the elapsed
-        // seconds.
+        // Sends a request at second `at` that takes `takes` seconds, while a probe takes `probe_takes`. Returns whether
+        // there was a response, and the elapsed seconds.
         let ask = async |at: u64, takes: u64, probe_takes: u64| {
             let wait = async |seconds| {
                 tokio::time::sleep(Duration::from_secs(seconds)).await;

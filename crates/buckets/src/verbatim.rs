@@ -25,7 +25,8 @@ pub(crate) struct ListEntries(pub(crate) Vec<ListEntry>);
 #[derive(Debug)]
 pub(crate) struct VerbatimClient {
     client: HttpClient,
-    /// Whether a skipped key has been logged. The warning is logged only once.
+    /// Whether the warning about a listed key that is not a valid `object_store` path has been logged. It is logged
+    /// only once.
     has_warned: AtomicBool,
 }
 

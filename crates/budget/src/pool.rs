@@ -14,7 +14,8 @@ use crate::sub_pool::SubPool;
 /// How long a request waits for memory before it is rejected.
 const RESERVE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long a caller that was rejected without waiting still counts as a waiter.
+/// How long a request that `MemoryPool` rejected without waiting still counts as a waiter, so that slow clients are
+/// evicted before it retries.
 const REJECTION_WINDOW: Duration = Duration::from_secs(2);
 
 /// Granularity of reservations in bytes. One unit is one semaphore permit.
@@ -22,9 +23,9 @@ const UNIT_BYTES: usize = 1 << 10;
 
 /// The memory for one kind of work. Applies backpressure by making reservations wait. Cloning is cheap.
 ///
-/// A tenth of the pool is set aside for small reservations, to avoid head-of-line blocking by large ones. Another tenth
-/// is a spare for small and medium reservations whose own sub-pool is full. A reservation that exceeds the remaining
-/// sub-pool gets all of it, and so runs alone.
+/// The pool has three sub-pools. A tenth is set aside for small reservations, to avoid head-of-line blocking by large
+/// ones. Another tenth is a spare for small and medium reservations whose own sub-pool is full. The rest serves all
+/// reservations that are not small. One that exceeds this rest gets all of it, and so runs alone.
 #[derive(Clone, Debug)]
 pub struct MemoryPool(Arc<PoolState>);
 
@@ -135,7 +136,8 @@ impl MemoryPool {
     pub fn reserve_blocking(&self, bytes: usize) -> Reservation {
         let mut reservation = Reservation::default();
         if !self.try_grow(&mut reservation, bytes) {
-            // Cannot fail: only waiters that already hold memory time out.
+            // `grow_slow` cannot fail here: only waiters that already hold memory time out, and this reservation is
+            // empty.
             let _granted = futures_executor::block_on(tokio::task::unconstrained(
                 self.grow_slow(&mut reservation, bytes),
             ));
@@ -156,8 +158,8 @@ impl MemoryPool {
     }
 
     fn units_for(&self, bytes: usize) -> u32 {
-        // An oversized reservation is capped so that it can run alone, except in undivided pools, whose callers never
-        // wait.
+        // An oversized reservation is capped at the size of the large sub-pool, so that it can run alone. A pool from
+        // `MemoryPool::undivided` needs no cap, because its callers never wait.
         if self.0.spare.units == 0 {
             bytes_to_units(bytes)
         } else {
@@ -181,7 +183,8 @@ impl MemoryPool {
         self.sub_pools().iter().map(|sub_pool| sub_pool.units as usize * UNIT_BYTES).sum()
     }
 
-    /// Returns the bytes in use: all reservations, plus what has been collected for the first waiter.
+    /// Returns the bytes in use: all reservations, plus the memory already set aside for a waiter at the head of a
+    /// queue.
     pub fn reserved_bytes(&self) -> usize {
         self.capacity_bytes()
             - self
@@ -294,7 +297,8 @@ mod tests {
         let events = exhaust(&pool, MIB / 16);
         assert_eq!((uploads.len(), batches.len(), events.len()), (4, 16, 256));
 
-        // A waiting batch gets the memory that another batch releases, although the upload has waited longer.
+        // A waiting 1 MiB reservation gets the memory that another one releases, although a 32 MiB reservation has
+        // waited longer.
         let mut next = Reservation::default();
         let mut next = pin!(pool.grow(&mut next, MIB));
         assert!(poll_immediate(&mut next).await.is_none());

@@ -22,7 +22,8 @@ struct AffinityState {
 
 impl ThreadAffinity {
     pub(crate) fn new() -> ThreadAffinity {
-        // If the mask cannot be read, it is empty. The kernel rejects an empty mask, so threads then keep their affinity.
+        // If the process's affinity mask cannot be read, `allowed` is empty. The kernel rejects an empty mask, so
+        // threads then keep their affinity.
         let allowed = sched_getaffinity(None).unwrap_or_default();
         ThreadAffinity { allowed, state: Mutex::new(AffinityState { threads: Vec::new(), cores: allowed }) }
     }

@@ -27,7 +27,8 @@ pub(crate) struct Pipes {
     pending: Arc<Mutex<PendingRequests>>,
 }
 
-/// One query's handle on the pipes. Tasks may outlive their query, so all writes fail once the query has ended.
+/// One query's handle on the pipes to the server. Tasks may outlive their query, so all writes fail once the query has
+/// ended.
 #[derive(Clone, Debug)]
 pub(crate) struct ServerLink {
     pending: Arc<Mutex<PendingRequests>>,

@@ -12,12 +12,12 @@ const NICE: i32 = 19;
 /// Sandboxes this process. Call it before spawning any thread: the priority and the Landlock rules apply only to the
 /// calling thread and to those that it spawns later.
 pub(crate) fn restrict_process(memory: u64) -> io::Result<()> {
-    // Core dumps are disabled because they would contain rows.
+    // Core dumps are disabled because they would contain the data of queried tables.
     for (resource, limit) in [(Resource::Data, memory), (Resource::Core, 0)] {
         let limit = Some(getrlimit(resource).maximum.map_or(limit, |hard_limit| hard_limit.min(limit)));
         setrlimit(resource, Rlimit { current: limit, maximum: limit })?;
     }
-    // The steps below are best-effort hardening. Some sandboxes and older kernels reject them.
+    // The priority, the OOM score and Landlock are best-effort hardening. Some sandboxes and older kernels reject them.
     let _best_effort = setpriority_process(None, NICE);
     if let Ok(file) = rustix::fs::open("/proc/self/oom_score_adj", OFlags::WRONLY, Mode::empty()) {
         let _best_effort = rustix::io::write(file, b"1000");

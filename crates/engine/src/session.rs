@@ -23,7 +23,7 @@ const SETTINGS: [(&str, &str); 8] = [
     ("execution.time_zone", "UTC"),
     ("execution.parquet.pushdown_filters", "true"),
     ("execution.parquet.reorder_filters", "true"),
-    // The defaults of the next two settings assume far more memory.
+    // `DataFusion`'s defaults for these two sort buffers assume far more memory than the engine process has.
     ("execution.sort_spill_reservation_bytes", "1048576"),
     ("execution.sort_pushdown_buffer_capacity", "16777216"),
 ];

@@ -29,8 +29,7 @@ struct SlotState {
     created_at: Instant,
     /// Whether the connection is waiting for request headers.
     is_idle: AtomicBool,
-    /// When the connection became idle or, if it is busy, last transferred a byte. In milliseconds after the slot was
-    /// created.
+    /// When the connection became idle or, if it is busy, last transferred a byte. In milliseconds after `created_at`.
     last_activity_ms: AtomicU64,
 }
 

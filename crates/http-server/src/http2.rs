@@ -47,7 +47,8 @@ pub(crate) async fn serve_connection<A, F, B>(
     F: Future<Output = Response<B>> + Send + 'static,
     B: Body<Data: Send, Error: Into<Box<dyn Error + Send + Sync>>> + Send + 'static,
 {
-    // HTTP/2 also sends frames between requests. Marking the slot busy keeps them from starting the header timeout.
+    // HTTP/2 also sends frames between requests. The connection stays marked as busy, so that those frames do not start
+    // the timeout for request headers.
     slot.set_idle(false);
     let request_arrived = Notify::new();
     let (reader, writer) = split(socket);

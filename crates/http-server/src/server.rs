@@ -203,7 +203,8 @@ impl Server {
             let next = async {
                 let accepted = listener.accept().await;
                 while !connections.try_free_slot(BUSY_EVICTION_GRACE) {
-                    // No connection can be evicted, so tell all of them to close after their current request.
+                    // The connection limit is reached and no connection can be evicted, so tell all of them to close
+                    // after their current request.
                     std::mem::replace(&mut shutdown, watch::Sender::new(false)).send_replace(true);
                     tokio::time::sleep(ACCEPT_BACKOFF / 10).await;
                 }
@@ -214,7 +215,7 @@ impl Server {
                 next = next => next,
             };
             let Ok((socket, peer)) = accepted else {
-                // The client disconnected, or file descriptors have run out.
+                // `accept` failed, because the client disconnected or file descriptors have run out.
                 tokio::time::sleep(ACCEPT_BACKOFF).await;
                 continue;
             };

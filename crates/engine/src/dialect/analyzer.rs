@@ -136,7 +136,7 @@ impl Rewriter {
         Ok(())
     }
 
-    /// Checks and rewrites a comparison. The planner hook has already coerced the operands of `=`, `<>`, `<`, `<=`, `>`
+    /// Checks and rewrites a comparison. `expr_planner` has already coerced the operands of `=`, `<>`, `<`, `<=`, `>`
     /// and `>=`, unless the comparison comes from `ALL`.
     fn rewrite_comparison(&self, binary: &mut BinaryExpr) -> Result<()> {
         match binary.op {
@@ -176,7 +176,8 @@ impl Rewriter {
         for candidate in &mut candidates {
             let operand = self.operand(candidate);
             **candidate = match operand.as_exact_decimal() {
-                // One double would turn all other candidates into doubles.
+                // Compare an integer with a double literal as a decimal. Otherwise that one double would make
+                // `DataFusion` coerce all other candidates to doubles.
                 Some(exact) if value.data_type.is_integer() => exact,
                 _ => operand.coerce_for_comparison(&value)?,
             };
@@ -217,7 +218,8 @@ impl Rewriter {
         let outer = self.operand(value);
         *value = outer.coerce_for_comparison(column)?;
         let mut key = column.coerce_for_comparison(&outer)?;
-        // The hash join misses equal nested values, so their JSON is the key.
+        // `DataFusion` runs this subquery comparison as a hash join, which fails to match equal structs and lists. So
+        // both sides are compared as JSON.
         if op == Operator::Eq
             && let Some(common) = common_nested_type(&outer, column)
         {
@@ -301,7 +303,8 @@ impl Rewriter {
         }
     }
 
-    /// Stored columns have no NaN, so only computed values are wrapped, and filters on columns still prune files.
+    /// Wraps a computed double so that all its NaNs have the same sign, and compare as equal. Stored columns have no
+    /// NaN and are not wrapped, so filters on them still prune files.
     fn with_canonical_nans(&self, expr: Expr) -> Expr {
         let may_create_nan = match &expr {
             Expr::BinaryExpr(binary) => binary.op.is_numerical_operators(),

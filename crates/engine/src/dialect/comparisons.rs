@@ -22,7 +22,8 @@ pub(super) struct Operand {
     pub(super) data_type: DataType,
 }
 
-/// Types of different families are never comparable. `DataFusion` would take a number for days since 1970.
+/// A group of mutually comparable types. A comparison across families is rejected, because `DataFusion` would, for
+/// example, compare a number with a date as days since 1970.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum TypeFamily {
     DateTime,
@@ -33,7 +34,8 @@ enum TypeFamily {
 }
 
 impl TypeFamily {
-    /// `None` for strings, which are parsed as the other operand's type, and for NULL and nested types.
+    /// Returns a type's family. `None` for strings, which are parsed as the other operand's type, and for NULL and
+    /// nested types.
     fn of(data_type: &DataType) -> Option<TypeFamily> {
         match data_type {
             DataType::Date32 | DataType::Date64 | DataType::Timestamp(..) => Some(TypeFamily::DateTime),
@@ -68,13 +70,15 @@ impl Operand {
         if is_interval(&self.data_type) || (is_string(&self.data_type) && is_interval(&other.data_type)) {
             return Ok(interval_key(self.expr.clone(), &self.data_type));
         }
-        // `DataFusion` would parse the literal with nanosecond precision, which overflows after the year 2262.
+        // Cast a string literal to the other operand's timestamp type. `DataFusion` would parse it with nanosecond
+        // precision, which overflows after the year 2262.
         if let Expr::Literal(ScalarValue::Utf8(Some(text)), _) = &self.expr
             && let DataType::Timestamp(TimeUnit::Microsecond | TimeUnit::Nanosecond, _) = other.data_type
         {
             return Ok(cast(lit(with_seconds(text)), other.data_type.clone()));
         }
-        // `DataFusion` would round the double to a decimal, and fail at a NaN or a large value.
+        // Compare a decimal with a double as doubles. `DataFusion` would round the double to a decimal, and fail at a
+        // NaN or a large value.
         if self.data_type.is_decimal() && other.data_type.is_floating() && other.as_exact_decimal().is_none()
         {
             return Ok(cast(self.expr.clone(), DataType::Float64));
@@ -84,7 +88,8 @@ impl Operand {
 
     /// Returns this operand, coerced for arithmetic with `other`.
     pub(super) fn coerce_for_arithmetic(&self, other: &Operand) -> Expr {
-        // A date would stay a date, and lose the interval's hours.
+        // Cast a date to a timestamp before adding or subtracting an interval. Otherwise the result would be a date,
+        // without the interval's hours.
         if self.data_type == DataType::Date32 && is_interval(&other.data_type) {
             return cast(self.expr.clone(), DataType::Timestamp(TimeUnit::Microsecond, None));
         }
@@ -141,7 +146,8 @@ pub(super) fn common_nested_type(left: &Operand, right: &Operand) -> Option<Data
     comparison_coercion(&left.data_type, &right.data_type)
 }
 
-/// If two types cannot be compared, returns the family whose literal was probably misspelled.
+/// If two types cannot be compared, returns the family that the user probably meant, which selects the error's hint.
+/// For a date and a number, that is `DateTime`.
 fn conflicting_family(left: &DataType, right: &DataType) -> Option<TypeFamily> {
     match (left, right) {
         (DataType::List(left), DataType::List(right)) => {

@@ -65,7 +65,8 @@ impl ExprPlanner for DialectPlanner {
             Divide, DuckIntegerDivide, Eq, Gt, GtEq, Lt, LtEq, Minus, Modulo, Multiply, NotEq, Plus,
         };
         let compares = matches!(raw.op, Eq | NotEq | Lt | LtEq | Gt | GtEq);
-        // Type inference walks the whole expression, which would be slow for a predicate with thousands of terms.
+        // Return before inferring types for other operators, such as `AND`. Inference walks the whole expression, which
+        // would be slow for a predicate with thousands of terms.
         if !compares && !matches!(raw.op, Plus | Minus | Multiply | Divide | DuckIntegerDivide | Modulo) {
             return Ok(PlannerResult::Original(raw));
         }
@@ -100,7 +101,8 @@ impl ExprPlanner for DialectPlanner {
             DuckIntegerDivide
                 if types.iter().all(is_integral) && !types.iter().all(DataType::is_signed_integer) =>
             {
-                // `DataFusion` divides these as decimals, which would keep a fraction.
+                // `DataFusion` divides integers as decimals unless both are signed, which would keep a fraction. So
+                // subtract the remainder first.
                 let remainder = raw.left.clone() % raw.right.clone();
                 cast((raw.left - remainder) / raw.right, DataType::Decimal128(38, 0))
             }
@@ -129,7 +131,8 @@ impl ExprPlanner for DialectPlanner {
             ("in_utc", [], DataType::Timestamp(unit, Some(_))) => {
                 cast(value, DataType::Timestamp(*unit, Some("UTC".into())))
             }
-            // A double lacks nanosecond precision, so .123 would become .122999.
+            // Convert the seconds to whole microseconds first. A double lacks nanosecond precision, so a fraction of
+            // .123 would become .122999.
             ("to_timestamp", [], DataType::Float64) => {
                 let microseconds = cast(value * lit(1e6), DataType::Int64);
                 raw.func.call(vec![cast(microseconds, DataType::Timestamp(TimeUnit::Microsecond, None))])
@@ -191,8 +194,8 @@ fn is_integral(data_type: &DataType) -> bool {
     data_type.is_integer() || matches!(data_type, DataType::Decimal128(_, 0))
 }
 
-/// Stands in for a missing struct field, and reports the error during type inference. An error returned while planning
-/// the identifier would be replaced by `DataFusion`'s own.
+/// Stands in for a reference to a missing struct field, and fails during type inference. If `expr_planner` failed while
+/// planning the identifier, `DataFusion` would replace the error with its own.
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct MissingField {
     parent: Field,

@@ -115,7 +115,8 @@ fn template_for_call(name: &str, arguments: &[&Expr]) -> Result<Option<String>> 
         }
         ("time_bucket", 2) => "date_bin($1::INTERVAL, $2, '2000-01-03T00:00:00Z')",
         ("time_bucket", 3) => "date_bin($1::INTERVAL, $2, $3::TIMESTAMPTZ)",
-        // The parser drops the hour if the format has no minutes, so zero minutes are appended.
+        // `to_timestamp` drops the hour if the format has no minutes, so zero minutes are appended to the text and `%M`
+        // to the format.
         ("to_timestamp", 2)
             if arguments.last().is_some_and(|pattern| lacks_minutes(&pattern.to_string())) =>
         {

@@ -60,7 +60,7 @@ pub(crate) fn translate(
     parameters: Option<&RawValue>,
 ) -> Result<TranslationInfo> {
     let names = NameResolver::collect(statement, columns.clone())?;
-    // This pass must come first, because output columns are named after the original query text.
+    // `SelectRewriter` must run first, because it names output columns after the original query text.
     let mut selects = selects::SelectRewriter::new(&names);
     walk::walk(statement, &mut selects)?;
     let aliases = if let Statement::Query(query) = statement {
@@ -69,7 +69,7 @@ pub(crate) fn translate(
         Vec::new()
     };
     let translated = TranslationInfo { aliases, has_sorted_subquery: selects.has_sorted_subquery };
-    // Collect the names again, because the first pass has added aliases.
+    // Collect the names again, because `SelectRewriter` has added aliases.
     let mut names = NameResolver::collect(statement, columns)?;
     walk::walk(statement, &mut names)?;
     parameters::bind(statement, parameters)?;

@@ -261,8 +261,8 @@ impl Visitor for NameResolver {
             Expr::Identifier(name) => self.normalize_path([name].into_iter()),
             Expr::CompoundIdentifier(path) => self.normalize_path(path.iter_mut()),
             Expr::CompoundFieldAccess { root, access_chain } => {
-                // The names before the first subscript form an ordinary compound identifier. `DataFusion` needs the
-                // later ones as string literals.
+                // In a path such as `a.b[1].c`, the names before the first subscript form an ordinary compound
+                // identifier. `DataFusion` needs the later names as string literals.
                 if let Expr::Identifier(first) = &**root {
                     let mut path = vec![first.clone()];
                     while let Some(AccessExpr::Dot(Expr::Identifier(next))) = access_chain.first() {

@@ -11,7 +11,8 @@ use crate::dialect::temporal::with_seconds;
 const FULL_MATCH_TEMPLATE: &str = "regexp_like($1, '^(?:' || $2 || ')$')";
 const NO_FULL_MATCH_TEMPLATE: &str = "NOT regexp_like($1, '^(?:' || $2 || ')$')";
 
-/// The longest list that is expanded into a conjunction. Each conjunct counts towards the query's nesting limit.
+/// The longest list literal in `ALL(…)` or `ANY(…)` that is expanded into a conjunction of comparisons. Each conjunct
+/// counts towards the query's nesting limit.
 const CONJUNCTS_MAX: usize = 16;
 
 pub(super) fn expand(expr: &mut Expr) -> Result<()> {
@@ -26,14 +27,15 @@ pub(super) fn expand(expr: &mut Expr) -> Result<()> {
                 &[text, pattern],
             )?;
         }
-        // Expanded into plain comparisons, whose operands the planner hook coerces.
+        // Expand `BETWEEN` into plain comparisons, so that `expr_planner` coerces their operands.
         Expr::Between { expr: value, negated, low, high } => {
             *expr = fill_template(
                 if *negated { "($1 < $2 OR $1 > $3)" } else { "($1 >= $2 AND $1 <= $3)" },
                 &[value, low, high],
             )?;
         }
-        // `DataFusion`'s ANY ignores the NULLs of a list, unlike its ALL.
+        // Rewrite `ANY` as a negated `ALL`, because `DataFusion`'s `ANY` ignores the NULLs of a list, and its `ALL`
+        // does not.
         Expr::AnyOp { left, compare_op, right, .. } if !matches!(**right, Expr::Subquery(_)) => {
             if let Some(opposite) = negate_comparison(compare_op) {
                 *expr = fill_template(
@@ -52,7 +54,7 @@ pub(super) fn expand(expr: &mut Expr) -> Result<()> {
         | Expr::ILike { pattern, escape_char: None, any: false, .. } => {
             **pattern = fill_template(r"replace($1, '\', '\\')", &[&take_expr(pattern)])?;
         }
-        // A negative start counts from the end.
+        // In `DuckDB`, a negative start position of `substring` counts from the end of the string.
         Expr::Substring { expr: text, substring_from: Some(start), .. }
             if !matches!(**start, Expr::Value(_)) =>
         {

@@ -54,7 +54,8 @@ impl ScalarUDFImpl for RegexpLike {
     }
 }
 
-/// The optimizer copies literal characters into the `LIKE` pattern without escaping them.
+/// Returns whether a regex may match a literal `%`, `_` or backslash. Such a regex must not become a `LIKE`, because
+/// `DataFusion`'s optimizer copies literal characters into the `LIKE` pattern without escaping them.
 fn may_match_like_metacharacter(pattern: &str) -> bool {
     [r"\\", r"\x", r"\u", r"\U", "_", "%"].iter().any(|part| pattern.contains(part))
 }

@@ -119,7 +119,7 @@ impl SelectRewriter<'_> {
             }
             let SelectItem::UnnamedExpr(expr) = item else { continue };
             let (name, is_column) = match &*expr {
-                // A struct is unnested into several columns.
+                // `unnest` gets no alias, because it expands a struct into several columns.
                 Expr::Function(function) if function.name.to_string().eq_ignore_ascii_case("unnest") => {
                     continue;
                 }
@@ -132,7 +132,7 @@ impl SelectRewriter<'_> {
                 }
                 _ => (last_field(expr).map_or_else(|| expr.to_string(), |name| name.value.clone()), false),
             };
-            // A wildcard may expand to a column with the same name.
+            // A `*` in the select list may expand to a column with this item's name, so treat the name as taken.
             if has_wildcard
                 && self.names.definition_count(&name) > usize::from(last_field(expr).is_some())
                 && !matches!(expr, Expr::CompoundIdentifier(_) if is_column)

@@ -10,7 +10,8 @@ pub(super) fn expand_shorthands(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWith
     tokens.retain(|token| !matches!(token.token, Token::Whitespace(_)));
     let mut output = Vec::<TokenWithSpan>::new();
     let mut placeholders = 0;
-    // For each open parenthesis, whether a query may begin in it at the next `FROM`.
+    // For each nesting level of parentheses, whether the next `FROM` may begin a query, and so need an implicit `SELECT
+    // *`.
     let mut may_begin = vec![true];
     let mut rest = tokens.into_iter();
     while let Some(mut next) = rest.next() {
@@ -53,7 +54,7 @@ fn keyword(token: &Token) -> Keyword {
     if let Token::Word(word) = token { word.keyword } else { Keyword::NoKeyword }
 }
 
-/// Returns whether a `SELECT` follows in the same query.
+/// Returns whether `rest`, the tokens after a `FROM`, has a `SELECT` that belongs to the same query.
 fn has_select(rest: &[TokenWithSpan]) -> bool {
     let mut depth = 0;
     for next in rest {

@@ -57,7 +57,7 @@ pub(super) fn try_parse_interval(text: Expr) -> Expr {
     function.call(vec![text])
 }
 
-/// A number without a unit means seconds.
+/// Parses an interval. A number without a unit means seconds.
 fn parse(text: &str) -> Result<IntervalMonthDayNano> {
     let config = IntervalParseConfig::new(cast_utils::IntervalUnit::Second);
     Ok(cast_utils::parse_interval_month_day_nano_config(text, config)?)

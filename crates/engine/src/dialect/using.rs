@@ -16,7 +16,8 @@ use crate::error::invalid_query;
 
 struct JoinKey {
     name: Ident,
-    /// The tables that have this column. `*` lists the key among the columns of the first table.
+    /// The joined tables that have this `USING` column. `SELECT *` lists it once, among the columns of the first of
+    /// them.
     tables: Vec<Ident>,
     /// The SQL expression for the key's value.
     value: String,

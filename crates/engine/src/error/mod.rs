@@ -114,7 +114,7 @@ pub(crate) fn from_datafusion(error: &DataFusionError, sql: &str, functions: &[&
                 .hint("write it as a join")
         }
         DataFusionError::NotImplemented(message) => {
-            // The rest of the message is a debug dump of the syntax tree.
+            // Cut `DataFusion`'s message at the first bracket, where a debug dump of the syntax tree begins.
             let message = message.split(['{', '(']).next().unwrap_or_default().trim();
             QueryError {
                 place: position,
@@ -125,7 +125,8 @@ pub(crate) fn from_datafusion(error: &DataFusionError, sql: &str, functions: &[&
             }
         }
         other => {
-            // The lines after the first list function signatures, or ask for a bug report to `DataFusion`.
+            // Only the first line of `DataFusion`'s message is useful. The others list function signatures, or ask for
+            // a bug report.
             let message = other.message();
             QueryError {
                 place: position,

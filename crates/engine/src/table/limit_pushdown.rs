@@ -47,7 +47,8 @@ impl RecordLimit {
         })?;
         files.truncate(last + 1);
         let bounds = files.last()?.bounds.iter().find(|bounds| bounds.column == RECORD_FIELD_ID)?;
-        // Skipping `surplus` record ids skips at most that many rows, even if an erasure has left gaps.
+        // The kept files have `surplus` more rows than the limit, so the predicate excludes that many record ids of the
+        // last file. That excludes at most `surplus` rows, even if erased records have left gaps in the ids.
         let surplus = i64::try_from(rows - self.rows).ok()?;
         Some(if self.is_newest {
             col(RECORD_COLUMN).gt_eq(lit(bounds.least.checked_add(surplus)?))

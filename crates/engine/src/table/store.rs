@@ -21,7 +21,7 @@ use crate::table::range_cache::{FileRange, RangeCache};
 
 pub(crate) const STORE_URL: &str = "daemon://tables";
 
-/// How many read requests for one range may be in flight.
+/// A large range is split into several read requests to the server. This many of them may be in flight.
 const READS_IN_FLIGHT: usize = 4;
 
 /// Two ranges are coalesced if the gap between them is at most this size. A larger gap holds other columns, and reading

@@ -64,7 +64,8 @@ fn rewrite_aggregate(original: &Aggregate) -> Option<LogicalPlan> {
 fn rewrite_input(plan: &LogicalPlan) -> Option<LogicalPlan> {
     match plan {
         LogicalPlan::Filter(node) => {
-            // The optimizer would turn a subquery into a join, which must not get views.
+            // A filter with a subquery is not eligible: the optimizer would turn it into a join, and a join would
+            // retain the Parquet pages that string views point into.
             let has_subquery = node.predicate.exists(|expr| {
                 Ok(matches!(
                     expr,

@@ -29,7 +29,8 @@ use crate::server::query::QueryPool;
 use crate::server::s3::S3State;
 use crate::terminal::notes::Notes;
 
-/// The interval of the periodic checks of followers, idle query engines and the catalog.
+/// The interval at which the server samples the progress of its jobs, stops idle query engines, and refreshes the
+/// catalog.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The shared state that lives as long as the process.
@@ -46,7 +47,7 @@ pub(super) struct ServerState {
     pub(super) kafka_address: OnceLock<SocketAddr>,
     /// The HTTP server of the S3 port.
     pub(super) s3_server: Server,
-    /// Why the last reload was rejected. `None` if it succeeded.
+    /// Why the last configuration reload was rejected. `None` if it succeeded.
     pub(super) reload_error: Mutex<Option<String>>,
     current: ArcSwap<Reloadable>,
     jobs: Mutex<Vec<Arc<JobState>>>,
@@ -55,7 +56,7 @@ pub(super) struct ServerState {
     running: watch::Receiver<()>,
 }
 
-/// The state that a reload replaces atomically. Unchanged parts are shared with the previous value.
+/// The state that a configuration reload replaces atomically. Unchanged parts are shared with the previous value.
 #[derive(Debug)]
 pub(super) struct Reloadable {
     pub(super) config: Arc<ServerConfig>,
@@ -159,8 +160,8 @@ impl ServerState {
         }
     }
 
-    /// Periodically registers the stores of the fleet's placement plan in the catalog, so that a worker can serve their
-    /// tables. Never returns.
+    /// Periodically registers in the catalog each store that the newest placement plan names, so that this worker can
+    /// serve its tables. A placement plan assigns chunks to workers. Never returns.
     pub(super) async fn discover_fleet_tables(self: Arc<ServerState>) {
         loop {
             for store in self.health.fleet.newest_plan().iter().flat_map(|plan| &plan.stores) {
@@ -170,7 +171,8 @@ impl ServerState {
         }
     }
 
-    /// Returns the statistics of the named streams, or `None` without DIR. May block on disk I/O.
+    /// Returns the statistics of the named streams, or `None` if the server runs without a directory for them. May
+    /// block on disk I/O.
     pub(super) fn streams_report(&self) -> Option<StreamsReport> {
         let current = self.current();
         let streams = &self.streams;

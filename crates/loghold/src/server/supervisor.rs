@@ -30,7 +30,7 @@ use crate::terminal::notes::Notes;
 pub(super) const TABLES_DIR: &str = ".tables";
 const SCRATCH_DIR: &str = "scratch";
 
-/// The timeout for stopping jobs. After it, the server continues without waiting for them.
+/// How long the server waits for its jobs (commands that run inside it) to stop, before it continues without them.
 const JOB_STOP_TIMEOUT: Duration = Duration::from_millis(700);
 
 /// Owns the server's components. Its methods block, so they must not be called from an async task.
@@ -47,10 +47,11 @@ pub(super) struct Supervisor {
     log_socket: Option<LogSocket>,
 }
 
-/// The tasks that serve the open hold. Dropping this stops them.
+/// The background tasks that run while the hold (chunk cache) is open. Dropping this stops them.
 #[derive(Debug)]
 struct WorkerTasks {
-    /// Dropping this sender closes the control socket and cancels its operations.
+    /// Dropping this sender closes the Unix socket on which CLI commands request operations on the hold, and cancels
+    /// those operations.
     _running: watch::Sender<()>,
     _tasks: Vec<Task>,
 }
@@ -64,15 +65,17 @@ struct LogSocket {
 }
 
 impl Supervisor {
-    /// Starts the server. After a failover, `sockets` are the standby's sockets. Otherwise new ones are opened.
+    /// Starts the server. A standby that takes over passes its listening sockets in `sockets`. Otherwise new ones are
+    /// opened.
     pub(super) fn start(
         config: Arc<ServerConfig>,
         sockets: Option<Sockets>,
         runtime: &Handle,
     ) -> CommandResult<(Supervisor, Sockets)> {
         let credentials = Credentials::read(&config.auth)?;
-        // Create the data directory first, with private permissions. As an implicit parent of the hold's directory, it
-        // would be accessible to other users. An error is reported later, when the streams open it.
+        // Create the data directory first, with private permissions. If opening the hold (chunk cache) created it as a
+        // parent directory, other users could access it. A failure here is reported later, when the streams open the
+        // directory.
         if let Some(location) = &config.location {
             drop(Disk::open(&location.dir));
         }
@@ -88,7 +91,8 @@ impl Supervisor {
         worker: Arc<Worker>,
         runtime: &Handle,
     ) -> CommandResult<(Supervisor, Sockets)> {
-        // Bind after opening the hold: if another server is running, its lock gives a clearer error than its port.
+        // Bind the ports after opening the hold (chunk cache): if another server is running, the hold's lock gives a
+        // clearer error than "address in use".
         let sockets = match sockets {
             Some(sockets) => sockets,
             None => Sockets::open(&config, &credentials, &Notes::new(&config.settings))?,
@@ -135,7 +139,8 @@ impl Supervisor {
         Ok((supervisor, sockets))
     }
 
-    /// Reloads the config file, the plans and the credentials. If any of them is invalid, nothing changes.
+    /// Reloads the config file, the plan files that define tables, and the credentials. If any of them is invalid,
+    /// nothing changes.
     pub(super) fn reload(&mut self) {
         let applied = self.try_reload();
         self.server.notes().note(&match &applied {
@@ -161,7 +166,7 @@ impl Supervisor {
         Ok(())
     }
 
-    /// Reopens the hold with the disks that are currently mounted.
+    /// Reopens the hold (chunk cache) with the disks that are currently mounted.
     pub(super) fn apply_mount_changes(&mut self) {
         let config = Arc::clone(&self.server.current().config);
         if let Err(error) = self.apply(Arc::clone(&config), &config) {
@@ -171,8 +176,8 @@ impl Supervisor {
         }
     }
 
-    /// Applies a configuration. If that fails after the hold was closed, rolls back to `previous`. If the rollback
-    /// fails too, stops the server.
+    /// Applies a configuration. If that fails after the hold (chunk cache) was closed for the change, rolls back to
+    /// `previous`. If the rollback fails too, stops the server.
     fn apply(&mut self, config: Arc<ServerConfig>, previous: &Arc<ServerConfig>) -> CommandResult<()> {
         let result = self.try_apply(config);
         if result.is_err()
@@ -248,7 +253,8 @@ impl Supervisor {
                 Some(LogSocket { log_dir, _running: running })
             });
         }
-        // No job runs while a disk is unmounted, because it would download that disk's chunks again.
+        // No job runs while a disk of the hold (chunk cache) is unmounted, because a job would download that disk's
+        // chunks again.
         if !worker.unmounted.is_empty() {
             jobs.clear();
         }
@@ -272,7 +278,7 @@ impl Supervisor {
         worker.hold.close();
     }
 
-    /// Shuts down. The logs are closed first, because that makes their last records durable.
+    /// Shuts the server down. The write-ahead logs are closed first, because closing makes their last records durable.
     pub(super) fn close(&mut self) {
         self.log_socket = None;
         self.server.streams.close();
@@ -280,8 +286,8 @@ impl Supervisor {
     }
 }
 
-/// Returns the scratch space for the files of snapshots, and the catalog's directory. If the disk is not writable, both
-/// are kept in memory only.
+/// Returns the scratch space for the files of table snapshots, and the catalog's directory. If `data_dir` is not
+/// writable, those files and the catalog's state are kept in memory only.
 fn open_table_storage(data_dir: &Path, budget: &Budget) -> (Scratch, Option<Disk>) {
     let dir = data_dir.join(TABLES_DIR);
     let scratch =

@@ -16,7 +16,7 @@ pub(crate) struct OperationRequest<O> {
     pub(crate) operation: O,
     pub(crate) is_quiet: bool,
     pub(crate) is_verbose: bool,
-    /// The download options that the client was given.
+    /// The command-line options for chunk downloads that the CLI command was given.
     pub(crate) download_options: Vec<String>,
     /// The client's environment variables that locate the object store.
     pub(crate) store_variables: BTreeMap<String, String>,
@@ -26,7 +26,7 @@ pub(crate) struct OperationRequest<O> {
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum OperationMessage {
     Note(String),
-    /// A line for stderr that is not a note, such as progress.
+    /// A line, such as progress, that the client prints on stderr without the `note:` prefix.
     Line(String),
     Row(Box<RawValue>),
     /// The last line of a successful operation.

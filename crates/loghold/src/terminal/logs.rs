@@ -23,7 +23,7 @@ pub(crate) fn init(arguments: &GlobalArguments) {
         (false, false) => Level::WARN,
     };
     let targets = Targets::new().with_targets(LOGGED_CRATES.map(|name| (name, level_max)));
-    // This fails only if a subscriber is already installed, which then receives the events.
+    // `try_init` fails only if a subscriber is already installed, which then receives the events.
     let _already_installed = tracing_subscriber::registry().with(StderrLayer.with_filter(targets)).try_init();
 }
 

@@ -21,9 +21,10 @@ pub(crate) struct Notes {
 #[derive(Debug, Clone)]
 enum Destination {
     Stderr,
-    /// The server's log. In JSON format, each line has the name of the job that wrote it.
+    /// Messages go to the server's log. In JSON format, each line names the job (a command that runs inside the server)
+    /// that wrote it.
     ServerLog(Arc<str>),
-    /// The CLI process on whose behalf the server runs an operation.
+    /// Messages go to the CLI process on whose behalf the server runs an operation.
     Client(ResponseWriter),
 }
 
@@ -103,7 +104,8 @@ impl Notes {
     }
 }
 
-/// Lets a job write its regular output to the log, line by line and without the `note:` prefix.
+/// Lets a job (a command that runs inside the server) write its regular output to the server's log, line by line and
+/// without the `note:` prefix.
 impl Write for Notes {
     fn write(&mut self, lines: &[u8]) -> io::Result<usize> {
         for line in String::from_utf8_lossy(lines).lines() {

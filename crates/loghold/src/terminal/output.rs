@@ -36,7 +36,7 @@ static JSON_LOGS: OnceLock<()> = OnceLock::new();
 
 /// Enables JSON logging for the whole process: each line on stderr becomes a JSON object, for log collectors.
 pub(crate) fn enable_json_logs() {
-    // This may be called more than once.
+    // `set` fails only if JSON logging is already enabled.
     let _already_enabled = JSON_LOGS.set(());
 }
 
@@ -201,7 +201,8 @@ impl OutputWriter {
 impl Drop for OutputWriter {
     fn drop(&mut self) {
         if !self.is_finished {
-            // The command is already ending for another reason, so a write error is ignored.
+            // An unfinished writer is dropped only when its command is already ending for another reason, so a write
+            // error is ignored.
             let _unprinted = self.finish();
         }
     }

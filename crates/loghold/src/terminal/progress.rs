@@ -16,10 +16,10 @@ use crate::text::block_range::format_block_range;
 use crate::text::id_prefix::short_id;
 use quantity::{show_bytes, show_duration};
 
-/// How often a plain line is printed.
+/// How often a progress line is printed when stderr is not a terminal.
 const LINE_INTERVAL: Duration = Duration::from_secs(5);
 
-/// How many failures are reported one by one, unless `-v` is given.
+/// How many failed chunk downloads are reported one by one, unless `-v` is given.
 const REPORTED_FAILURES_MAX: usize = 20;
 
 /// How many chunks get a bar of their own.
@@ -38,7 +38,7 @@ pub(crate) struct DownloadProgress {
     bars: MultiProgress,
     total: ProgressBar,
     chunk_bars: HashMap<ChunkId, ProgressBar>,
-    /// When the next plain line is printed, if the bars are hidden.
+    /// When the next progress line is due. Such lines replace the progress bars if stderr is not a terminal.
     next_line_at: Duration,
     rate: SmoothedRate,
     notes: Notes,
@@ -192,7 +192,7 @@ fn progress_line(overall: &Overall, in_flight: usize, rate: u64) -> String {
 struct SmoothedRate {
     at: Duration,
     bytes: u64,
-    /// When the counter last grew.
+    /// When the sampled byte count last grew.
     grew_at: Duration,
     /// Bytes per second. `None` before the first reading.
     average: Option<u128>,

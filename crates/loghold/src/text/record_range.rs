@@ -21,8 +21,8 @@ impl RecordRange {
         RecordRange { ids: 0..u64::MAX, is_single: false }
     }
 
-    /// Returns the bounds for a log scan. With an explicit start, the scan reports records in the range that were
-    /// trimmed.
+    /// Returns the bounds for a log scan. If the user gave a start, the scan reports any records in the range that were
+    /// already trimmed from the log.
     pub(crate) fn bounds(&self) -> (Bound<TransId>, Bound<TransId>) {
         let end = TransId::new(self.ids.end).unwrap_or(TransId::FIRST);
         (TransId::new(self.ids.start).map_or(Bound::Unbounded, Bound::Included), Bound::Excluded(end))

@@ -11,7 +11,8 @@ use chrono::{
 
 use quantity::parse_duration;
 
-/// A number with at least this many digits is a Unix timestamp. As a duration in seconds, it would be over 30 years.
+/// A bare number with at least this many digits is parsed as a Unix timestamp rather than as "seconds ago", which would
+/// be over 30 years.
 const UNIX_TIMESTAMP_DIGITS: usize = 10;
 
 const DATE_FORMAT: &str = "%Y-%m-%d";
@@ -79,7 +80,8 @@ pub(crate) fn parse_time_spec(text: &str) -> Result<TimeSpec, String> {
         "yesterday" => return midnight(1),
         _ => {}
     }
-    // Eight digits that form a valid `YYYYMMDD` are a date. As a duration in seconds, they would be most of a year.
+    // Eight digits that form a valid `YYYYMMDD` are parsed as a date rather than as "seconds ago", which would be most
+    // of a year.
     if text.len() == 8
         && let Ok(day) = NaiveDate::parse_from_str(text, "%Y%m%d")
         && day.year() >= 1970
@@ -162,7 +164,7 @@ pub(crate) fn format_timestamp(time: SystemTime) -> String {
 mod tests {
     use super::*;
 
-    /// Returns the time in UTC, for texts that mean the same time wherever the user is.
+    /// Parses a timestamp that does not depend on the local time zone, and formats it in UTC.
     fn at(text: &str) -> String {
         match parse_time_spec(text) {
             Ok(TimeSpec::Absolute(time)) => format_timestamp(time),

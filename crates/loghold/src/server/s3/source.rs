@@ -17,15 +17,15 @@ use crate::server::chunks::peers::layered_store::AnyStore;
 use crate::server::config::ServerConfig;
 use crate::server::s3::directory::Directory;
 
-/// The retry timeout and the retry limit for a request. Query engines time out after 3 s to 30 s without a first byte,
-/// and then retry themselves.
+/// The time limit and the count limit for retries of a request to the source bucket. The query engines that use the S3
+/// port time out after 3 s to 30 s without a first byte, and then retry on their own.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(20);
 const RETRIES_MAX: usize = 8;
 
 /// The read timeout in the middle of a response. After it, the request is retried or fails.
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The store behind a served bucket.
+/// The object store or directory behind a bucket that the S3 port serves.
 #[derive(Debug)]
 pub(super) struct BucketSource {
     /// Identifies the source in the bucket cache. Sources with the same name have the same objects.
