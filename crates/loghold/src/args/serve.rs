@@ -379,7 +379,8 @@ pub(crate) fn parse_queries(text: &str) -> Result<usize, String> {
         .ok_or_else(|| "it is a number from 0 to 256".to_owned())
 }
 
-/// Parses the query timeout. The maximum is the time for which a snapshot's files of unsealed records are retained.
+/// Parses the query timeout. The maximum is how long a table snapshot keeps the temporary Parquet files with its
+/// unsealed records.
 pub(crate) fn parse_query_time(text: &str) -> Result<Duration, String> {
     let allowed = Duration::from_millis(100)..=sealer::Objects::KEPT_FOR;
     let timeout = parse_duration(text)?;
@@ -436,7 +437,7 @@ pub(crate) fn parse_bucket(text: &str) -> Result<NamedBucket, String> {
 pub(crate) fn parse_address(text: &str) -> Result<SocketAddr, String> {
     let text = text.trim().trim_start_matches("http://").trim_end_matches('/');
     let text = text.replace("localhost", "127.0.0.1");
-    // A port alone, with or without its colon.
+    // A port alone, such as `9000` or `:9000`, means the loopback address.
     match text.trim_start_matches(':').parse::<u16>() {
         Ok(port) => Ok(SocketAddr::from(([127, 0, 0, 1], port))),
         Err(_) => text.parse().map_err(|_| "an address is of the form 127.0.0.1:9000".to_owned()),

@@ -19,7 +19,8 @@ use crate::process::exit::{CommandError, CommandResult};
 /// The environment variable that lists the data directories.
 pub(crate) const DATA_DIR_VARIABLE: &str = "LOGHOLD_DATA_DIR";
 
-/// The file that marks a directory of `loghold serve DIR`, and the subdirectory of its hold.
+/// The file that identifies a data directory of `loghold serve DIR`, and the subdirectory that contains its hold (chunk
+/// cache).
 const STREAMS_MARKER_FILE: &str = "loghold.json";
 pub(crate) const HOLD_DIR: &str = "hold";
 
@@ -46,8 +47,8 @@ impl Settings {
         } else {
             arguments.data_dir.clone()
         };
-        // A directory of named streams keeps its hold in a subdirectory. Opened as a hold itself, it would look empty
-        // and healthy.
+        // A data directory of `loghold serve DIR` keeps its hold (chunk cache) in a subdirectory. Opening the data
+        // directory itself as a hold would wrongly show an empty, healthy cache.
         let hold_dir = |dir: PathBuf| {
             if dir.join(STREAMS_MARKER_FILE).is_file() && dir.join(HOLD_DIR).is_dir() {
                 dir.join(HOLD_DIR)
@@ -172,7 +173,7 @@ impl Settings {
         Store::open_by(url, &reach)
     }
 
-    /// Returns the network options for requests to a source without an open hold.
+    /// Returns the network options for commands that download from a URL without opening a hold (chunk cache).
     pub(crate) fn source_options(&self) -> &Options {
         &self.options
     }

@@ -9,7 +9,8 @@ use crate::process::exit::{CommandResult, Exit};
 use crate::terminal::output::OutputWriter;
 
 pub(crate) fn run(mut arguments: ApplyArguments, settings: &Settings) -> CommandResult<Exit> {
-    // The server may run this operation, and it has a different working directory.
+    // The log path is made absolute, because the command may be forwarded to a running server, which has a different
+    // working directory.
     arguments.log = arguments.log.map(|log| std::path::absolute(&log).unwrap_or(log));
     let context = Context::new(settings.clone());
     let access = context.access(|context| {

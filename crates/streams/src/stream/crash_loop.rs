@@ -127,7 +127,7 @@ mod tests {
         let start = || CrashLoopGuard::load(&dir, "a", "a");
         start().note_heavy("seal-1");
 
-        // Neither a crash in another job nor a clean shutdown counts.
+        // A job's crash count is raised neither by a crash in another job nor by a clean shutdown.
         let second = start();
         assert_eq!((second.admit("seal-1").unwrap(), second.admit("part-1").unwrap()), (true, false));
         second.note_heavy("part-1");
@@ -136,7 +136,7 @@ mod tests {
         third.close();
         assert!(!start().admit("seal-1").unwrap());
 
-        // The success of another job does not reset the crash count.
+        // A job that crashes twice pauses the table, even if another job succeeds between the two crashes.
         for _ in 0..2 {
             let run = start();
             run.note_heavy("part-1");

@@ -66,13 +66,14 @@ impl NamedStream {
                 "the journal lacked {records} of this directory, which follow under new numbers"
             );
         }
-        // The journal may have missed an erasure too. Records before the divergence have the same ids in both logs.
+        // Erasure requests of the diverged log may not have reached the journal either. They are repeated for the
+        // records before the divergence, which have the same ids in both logs.
         erased.retain(|record| *record < diverged_at.get());
         state.erasures.add(erased, log.reader())
     }
 
-    /// Reassigns a record the next offset of its partition, because its original offset may be taken by now. `end`
-    /// caches the next offsets between calls.
+    /// Gives a recovered record the next Kafka offset of its partition, because another record may have taken its
+    /// original offset. `end` caches the next offsets between calls.
     fn reassign_offset<'r>(
         &self,
         record: RecordRef<'r>,
@@ -102,7 +103,8 @@ fn first_diverged(old: &Reader, new: &Reader) -> Result<TransId, Error> {
     let mut low = old.first_id().get();
     let mut high = old.next_id().min(new.next_id()).get();
     if low >= high {
-        // The id ranges do not overlap, so the last record of the lower range decides whether the logs share a history.
+        // The id ranges of the two logs do not overlap, so no record can be compared. Instead, the timeline (rollback
+        // history) at the end of the lower range decides whether the logs share a history.
         if let Some(last) = TransId::new(high - 1)
             && new.look(old.place(last))? == Likeness::Same
         {

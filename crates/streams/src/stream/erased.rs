@@ -45,8 +45,8 @@ impl NamedStream {
         Ok(ErasedRecords(Arc::clone(slot.get_or_init(|| ErasedRecords::new(ids).0))))
     }
 
-    /// Returns the sealed record ids up to `last` that have no row in the table. A directory restored from before an
-    /// erasure does not know the erased ids, but the table's chunks have gaps at those ids.
+    /// Returns the sealed record ids up to `last` that have no row in the table. This recovers the erased ids for a
+    /// data directory that was restored from a backup older than the erasure.
     fn ids_without_rows(&self, last: u64) -> Result<Vec<u64>, Error> {
         let store = self.state.table_store();
         let first = self.reader()?.first_id().get();

@@ -42,14 +42,15 @@ pub struct ErasureProgress {
     pub remaining_grace: Option<Duration>,
     /// Records that may still be in a data file of the log.
     pub in_log: u64,
-    /// What prevents their removal from the log, such as the names of consumers.
+    /// What prevents the removal of erased records from the log, such as the names of consumers that have not read
+    /// them.
     pub log_blocked_by: Option<String>,
     /// Whether the cleanup policy keeps the records in the log until the log's own retention removes them.
     pub is_log_kept: bool,
     /// The error of the last step, which will be retried.
     pub failure: Option<String>,
-    /// When the server opened the stream, in Unix milliseconds. An earlier erasure request may have been lost with its
-    /// machine.
+    /// When the server opened the stream, in Unix milliseconds. An erasure requested before that time may have been
+    /// lost in a failover or a restore.
     pub opened_ms: u64,
 }
 
@@ -72,7 +73,8 @@ impl NamedStream {
                 format!("the stream {} has no record {unknown}: its last one is {last_id}", self.name());
             return Err(Error::Invalid(message));
         }
-        // Finalizing forbids a truncation, which would reassign these ids to other records.
+        // Finalizing the log's records forbids rolling them back, which would reassign the ids in the request to other
+        // records.
         if let Some(last) = log.next_id().previous() {
             log.finalize(last)?;
         }
@@ -100,8 +102,8 @@ impl NamedStream {
         Ok(())
     }
 
-    /// Fails if the log no longer has the record at `as_of`, because the ids chosen at that point may now mean other
-    /// records.
+    /// Fails if the log no longer has the record at `as_of`, its last one when the client selected the ids to erase.
+    /// Those ids may then refer to other records.
     fn ensure_unchanged_since(&self, log: &Log, as_of: Option<Place>) -> Result<(), Error> {
         if let Some(place) = as_of
             && (place.id >= log.next_id() || log.reader().look(place)? != Likeness::Same)
@@ -111,7 +113,8 @@ impl NamedStream {
         Ok(())
     }
 
-    /// Returns the place (id and timeline) of the stream's last record, after aligning the log's ids with the table's.
+    /// Returns the place of the stream's last record: its id, and the timeline that tells it from a record that reuses
+    /// the id after a rollback. First aligns the log's ids with the table's.
     ///
     /// # Errors
     /// [`Error::WrongLog`] if the record at `as_of`, an earlier result of this method, is gone. Those of the log, and
@@ -180,8 +183,8 @@ impl NamedStream {
         })
     }
 
-    /// Advances all pending erasures, and returns when to run again. Dead files are deleted by the regular maintenance
-    /// steps, once their grace period ends.
+    /// Advances all pending erasures, and returns when to run again. The chunk files that an erasure replaces are
+    /// deleted by regular table maintenance, once their grace period ends.
     pub(super) fn advance_erasures(&self) -> NextStep {
         let erasures = &self.state.erasures;
         let result = catch_panic(|| {
@@ -226,9 +229,9 @@ impl NamedStream {
         Ok(())
     }
 
-    /// Advances the consumers that block a trim before `end` past erased records. A consumer never receives an erased
-    /// record, so it cannot commit one, and would keep the last records of an idle stream in the log forever. Kafka
-    /// groups are not moved, because their clients would reset their offsets.
+    /// Moves each consumer that blocks a trim up to `end` past the erased records directly ahead of it. A consumer
+    /// never receives an erased record, so it cannot commit one, and would keep the last records of an idle stream in
+    /// the log forever. Kafka groups are not moved, because their clients would reset their offsets.
     fn advance_consumers_past_erased(&self, log: &Log, end: TransId) -> Result<(), Error> {
         for name in log.who_blocks(end)?.into_iter().map(|blocker| blocker.consumer) {
             if !is_group_consumer(&name) && !self.is_internal_consumer(&name) {
@@ -247,8 +250,8 @@ impl NamedStream {
             return Ok(());
         };
         let log = self.writer_for_trim()?;
-        // An erasure never trims a compacted topic, so it finishes only when the log's own retention has removed the
-        // file.
+        // An erasure never trims a compacted topic, so it finishes only when log retention has removed the data file
+        // with the last erased record.
         if self.is_compacted()
             && log.file_end_of(TransId::new(last).unwrap_or(TransId::FIRST))? > log.first_id()
         {
@@ -259,15 +262,16 @@ impl NamedStream {
             Some(last) => log.end_file_of(last)?,
             None => TransId::FIRST,
         };
-        // With `--ack bucket`, the file's last records stay hidden from readers, including the sealer, until they are
-        // replicated.
+        // With `--ack bucket`, unreplicated records are hidden from readers, including the sealer. The data file to
+        // trim ends with such records, so they are replicated first.
         if end > log.next_id() {
             state.node.flush_journal(&state.table)?;
         }
         if log.who_blocks(end)?.iter().any(|blocker| chunk_store::is_sealer(log.reader(), &blocker.consumer))
         {
             output.seal_now()?;
-            // Queries read these records from the log until the table has seen their chunks.
+            // Queries read the records just sealed from the log until the output reloads its manifests, so that must
+            // precede the trim.
             output.refresh()?;
         }
         self.advance_consumers_past_erased(&log, end)?;
@@ -300,8 +304,8 @@ impl NamedStream {
         })
     }
 
-    /// Records the highest erased id in the stream metadata, so that a directory restored from before the erasure
-    /// purges its log.
+    /// Saves the highest erased id in the stream metadata, which the store has too. A data directory restored from a
+    /// backup older than the erasure then trims its log up to that id.
     fn record_erased_upto(&self) -> Result<(), Error> {
         let requests = self.state.erasures.all()?;
         let last = requests.iter().filter_map(|request| request.records.last()).max().copied().unwrap_or(0);
@@ -317,7 +321,8 @@ impl NamedStream {
         // The request must be replicated before the table changes. Otherwise the log of a new owner would keep the
         // values after a failover.
         self.state.node.flush_journal(&self.state.table)?;
-        // A new request may have been persisted since the caller updated the metadata.
+        // The metadata must cover every id that is erased below, and a new request may have arrived since
+        // `advance_erasures` saved the highest one.
         self.record_erased_upto()?;
         output.seal_now()?;
         let erased = output.erase(&records).map_err(|error| match error {
@@ -327,7 +332,7 @@ impl NamedStream {
             error => error.into(),
         })?;
         let epoch = erased.ok_or(Error::Interrupted)?.epoch;
-        // The next maintenance step determines when the grace period ends.
+        // Wakes table maintenance, which determines when the grace period of the replaced chunk files ends.
         output.wake_keeper();
         self.state.erasures.update(|pending| {
             for request in pending.iter_mut().filter(|request| {
@@ -373,8 +378,8 @@ impl NamedStream {
         })
     }
 
-    /// Finishes the file stage of the erasures whose replaced files the keeper has deleted, by evicting the cached
-    /// copies.
+    /// Evicts the cached copies of the chunk files that an erasure has replaced, once table maintenance has deleted
+    /// those files from the store.
     fn erase_from_files(&self) -> Result<(), Error> {
         let NamedStream { state, output, .. } = self;
         let requests = state.erasures.all()?;

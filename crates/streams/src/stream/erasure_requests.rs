@@ -20,27 +20,27 @@ pub(super) struct ErasureRequest {
     pub(super) count: u64,
     /// The sorted ids of the records whose rows may still be in the table.
     pub(super) records: Vec<u64>,
-    /// The ids of the records that have been removed from the table. They are kept because a store that was restored or
-    /// lost manifests may seal them from the log again.
+    /// The ids of the records whose rows have been removed from the table. They are kept because the records may be
+    /// sealed from the log again if the store is restored from a backup or loses manifests.
     #[serde(default)]
     pub(super) taken_out: Vec<u64>,
-    /// The timeline of the request's last record in the log. It distinguishes these records from later ones that reuse
-    /// their ids.
+    /// The log's timeline (its branch in the history of rollbacks) at the request's last record. It distinguishes the
+    /// request's records from later ones that reuse their ids.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) timeline: Option<u64>,
-    /// Whether this process has verified that the table does not contain the records.
+    /// Whether this process has verified that the table has no rows for the records in `taken_out`.
     #[serde(skip)]
     pub(super) is_checked: bool,
-    /// The manifest epoch that began after the rows were removed. Cleared once the replaced files and their cached
-    /// copies are deleted.
+    /// The manifest epoch that began after the request's rows were removed from the table. Cleared once the chunk files
+    /// that contained them, and their cached copies, are deleted.
     pub(super) epoch: Option<u64>,
     /// An upper limit on the ids of the request's records in the log. `None` once they have been trimmed from the log.
     pub(super) last_in_log: Option<u64>,
-    /// Whether a Kafka connection is reading the records that the trim would remove. Persisted, so that they are kept
-    /// after a restart too.
+    /// Whether a Kafka connection is still reading records that this erasure would trim from the log. Persisted, so
+    /// that the trim also waits for that client after a restart.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_read: bool,
-    /// The monotonic time since which no new snapshot contains the rows.
+    /// The monotonic time since which no new table snapshot contains the erased rows.
     #[serde(skip)]
     pub(super) unseen_since: Duration,
 }
@@ -57,7 +57,8 @@ pub(super) struct Erasures {
     erased_cache: Mutex<ErasedCache>,
 }
 
-/// The ids that readers skip. Each change installs a new cell, so a reader that fills an old one caches nothing stale.
+/// Caches the erased ids that readers of the log skip. Each change to the requests installs a new cell, so a stale
+/// result can only fill a cell that is no longer used.
 type ErasedCache = Arc<OnceLock<Arc<[u64]>>>;
 
 /// What kept the erasures from finishing at the last step.
@@ -74,8 +75,8 @@ pub(super) struct ErasureObstacles {
 pub(super) struct ErasedIds {
     /// The ids in the unfinished requests, sorted.
     pub(super) ids: Vec<u64>,
-    /// Any record up to this id may have been erased too, by a request that this directory does not have. 0 if there is
-    /// none.
+    /// Any record up to this id may have been erased too, by a request that a restored data directory has lost. 0 if
+    /// there is no such request.
     pub(super) unknown_upto: u64,
 }
 
@@ -86,9 +87,10 @@ pub(super) struct JoinPoint {
     /// both.
     pub(super) start: TransId,
     pub(super) shift: IdShift,
-    /// The last record id in the table when the log joined it.
+    /// The table's last record id at the time when the log began to continue the table.
     pub(super) sealed: u64,
-    /// Whether the log has only just been allowed to continue the table.
+    /// Whether the log has only just been allowed to continue the table. `false` if it already did, and the join point
+    /// was derived from the table's chunks.
     pub(super) is_new: bool,
 }
 
@@ -192,8 +194,8 @@ impl Erasures {
         Ok(collect_erased_ids(&self.all()?))
     }
 
-    /// Like [`Erasures::erased_ids`], but with the ids of the log that readers currently see, which may be a
-    /// renumbered one.
+    /// Like [`Erasures::erased_ids`], but in the numbering of the log that readers currently see. That may be a
+    /// renumbered copy that is not registered in the store yet.
     pub(super) fn erased_ids_in_current_log(&self) -> Result<ErasedIds, Error> {
         let requests = match self.joining_requests()? {
             Some(requests) => requests,
@@ -210,8 +212,8 @@ impl Erasures {
         *locked(&self.erased_cache) = ErasedCache::default();
     }
 
-    /// Returns the renumbered requests if the stream's log is joining, which means that the store may not know that log
-    /// yet.
+    /// Returns the requests with translated ids, if a renumbered copy has replaced the stream's log and is still
+    /// joining the table: the store may not have registered that copy yet.
     pub(super) fn joining_requests(&self) -> Result<Option<Vec<ErasureRequest>>, Error> {
         self.dir.replacement_erasures(&self.table)
     }
@@ -245,7 +247,7 @@ impl ErasureRequest {
         self.records.iter().chain(&self.taken_out).copied()
     }
 
-    /// Records the timeline in `log` that the request's ids refer to.
+    /// Saves the timeline of the request's last record in `log`, so that a later reuse of its ids can be detected.
     pub(super) fn bind_to_log(&mut self, log: &Reader) {
         self.timeline = self.record_ids().max().and_then(TransId::new).map(|last| log.place(last).timeline());
     }
@@ -262,7 +264,7 @@ impl ErasureRequest {
                 Likeness::Other => (0, joint.sealed),
             },
             None if joint.is_new => (end, joint.sealed),
-            // An earlier version wrote the request, and already used the table's ids.
+            // A request without a timeline was written by an earlier Loghold version, and already uses the table's ids.
             None => (0, u64::MAX),
         };
         let is_shifted = |id| (joint.start.get()..=in_log).contains(&id);

@@ -115,9 +115,9 @@ impl Stream {
 /// The space that a named stream takes on the local disk.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct DiskUsage {
-    /// Measured only while disk space is low, and 0 otherwise.
+    /// The size of the log. Measured only while disk space is low, and 0 otherwise.
     pub(crate) log_bytes: u64,
-    /// 0 for a table in a bucket.
+    /// The size of the table's chunks, or 0 if they are in a bucket.
     pub(crate) table_bytes: u64,
 }
 
@@ -141,8 +141,9 @@ impl NamedStream {
         if let Err(error) = state.ensure_not_superseded() {
             return vec![labelled(ConditionKind::StreamUnreadable.with_message(error.to_string()), true)];
         }
-        // Without the log everything else fails too, and the advice for those conditions would mislead. The condition
-        // is reported as a failing table, because an unreachable log would take the whole server out of service.
+        // An unavailable log causes all other conditions of the stream, whose advice would mislead, so they are
+        // dropped. It is reported as `TableFailing`, because `LogUnavailable` would take the whole server out of
+        // service.
         if let Some(unreachable) =
             conditions.iter().find(|condition| condition.kind == ConditionKind::LogUnavailable)
         {

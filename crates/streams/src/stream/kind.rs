@@ -125,7 +125,8 @@ impl Stream {
             .is_some_and(|state| state.node.disk_space.is_low() && !state.settings().keeps_all_records)
     }
 
-    /// Measures the log of a named stream for the disk-full message. Returns 0 while there is enough disk space.
+    /// Returns the size of a named stream's log, which the error message for a full disk cites. Returns 0 while there
+    /// is enough disk space.
     pub(super) fn log_bytes_if_disk_is_low(&self) -> u64 {
         match self.named_state() {
             Some(state) if state.node.disk_space.is_low() => state.node.dir.log_bytes(&state.table),
@@ -133,7 +134,8 @@ impl Stream {
         }
     }
 
-    /// Fails while the stream's records may still be renumbered, so that no client sees the old ids. Does not block.
+    /// Fails while the log may still be renumbered to match the ids in its table, so that no client sees ids that will
+    /// change. Does not block.
     ///
     /// # Errors
     /// [`Error::Unavailable`].
@@ -188,14 +190,14 @@ impl Stream {
         }
     }
 
-    /// Saves the offset index of a named stream, which could not be rebuilt from a trimmed log alone.
+    /// Saves a named stream's index of Kafka partition offsets, which could not be rebuilt from a trimmed log alone.
     pub(super) fn before_trim(&self) {
         if let Some(named) = self.as_named() {
             named.save_offset_index();
         }
     }
 
-    /// Aborts any rewrite for a pin, which could otherwise delay the stream's removal for hours.
+    /// Aborts any table rewrite for a pin (a column type override), which could delay the stream's removal for hours.
     pub(super) fn before_end(&self) {
         if let Some(state) = self.named_state() {
             state.abort_pins("the stream is removed");

@@ -65,7 +65,8 @@ impl NamedStream {
             Err(
                 error @ (Damaged { .. } | Halted(Halt::StoreBehind { .. } | Halt::TrimmedUnsealed { .. })),
             ) => {
-                // If the error is due to a lost file of the last chunk, the list of lost chunks already covers it.
+                // If chunks are lost, they explain the failed refresh, so it is not also reported as a broken chain of
+                // manifests.
                 loss.chunks.is_empty().then(|| error.to_string())
             }
             Err(Halted(Halt::LogDiffers { .. })) if loss.is_empty() => {
@@ -75,7 +76,7 @@ impl NamedStream {
                     state.name
                 )));
             }
-            // Corrupt records are reported by the scan of the log.
+            // Corrupt log records are no loss in the store: `corrupt_ranges` reports them.
             Err(sealer::Error::Log(rtrans::Error::Corrupt(_))) => None,
             Err(error) => return Err(error.into()),
             Ok(()) => {
@@ -100,7 +101,8 @@ impl NamedStream {
         if !losses.store.is_empty() {
             state.invalidate_stored();
             state.erasures.require_table_check()?;
-            // If this call fails halfway, the maintenance task still rechecks the table for erased rows.
+            // The repair may bring erased rows back. Maintenance is woken first, so that it removes them even if the
+            // repair fails halfway.
             output.wake_keeper();
             losses.rows_in_log = output.without_sealer(|| self.repair_store(&losses.store))?;
             output.invalidate_tables();
@@ -139,7 +141,8 @@ impl NamedStream {
         }
         let mut recovered_rows = vec![0; loss.chunks.len()];
         if let Some(mut mender) = open_mender()? {
-            // Abandoning an unfinished pin may have changed which chunks are live, so the loss is determined again.
+            // Abandoning an unfinished rewrite for a pin (a type override) may have changed which chunks are live, so
+            // the lost chunks are listed again.
             for (chunk, _) in Loss::of(&store)?.chunks {
                 let rows = mender.mend(&chunk)?;
                 if let Some(index) = loss.chunks.iter().position(|(lost, _)| *lost == chunk)
@@ -150,8 +153,8 @@ impl NamedStream {
             }
         }
         accept_loss(&store, clock)?;
-        // A renumbered log that has not joined the table yet is left to `join_table`, which knows where it continues
-        // the table.
+        // A renumbered copy of the log that is not registered in the store yet is left to `join_table`, which knows the
+        // record at which that copy continues the table.
         if state.erasures.joining_requests()?.is_none() {
             let mut continuation = Continuation::default();
             continuation.accepts_loss = true;
@@ -160,7 +163,8 @@ impl NamedStream {
                 skip_lost_numbers(&plan, &log, &store, clock)?;
             }
         }
-        // Lost manifests leave gaps, and so do chunks that could not be rebuilt without those manifests.
+        // Seals the records that no chunk covers from the log again: those of lost manifests, and those of chunks that
+        // could not be rebuilt without these manifests.
         if loss.broken_chain.is_some()
             && let Some(mut mender) = open_mender()?
         {

@@ -56,8 +56,8 @@ pub struct SingleLogConfig {
     pub retention: Vec<LogRetention>,
     /// The datasets.
     pub outputs: Vec<OutputSettings>,
-    /// The names of this process's followers. They are registered as consumers, so that retention keeps their unread
-    /// records.
+    /// The consumer names under which this process follows the log. They are registered in the log, so that retention
+    /// keeps their unread records.
     pub followers: Vec<String>,
 }
 
@@ -77,9 +77,11 @@ struct Shared {
     stalls: Mutex<StallTracker>,
     log_health: Mutex<LogHealth>,
 
-    /// Whether the log is active, and so may keep its file handles between steps.
+    /// Whether the log may keep its files open between operations. The registry allows that for a limited number of
+    /// named streams, to save file descriptors.
     is_active: AtomicBool,
-    /// Whether the stream has ended. Each step holds the read lock, so no step is still running once this is true.
+    /// Whether the stream was removed or stopped. `run_step` holds the read lock, so no work is still running once this
+    /// is true.
     is_ended: RwLock<bool>,
 }
 
@@ -111,7 +113,7 @@ impl Stream {
 
     pub(crate) fn single_log(log: StreamLog, scratch: &Scratch) -> Stream {
         let stream = Stream::build(Arc::new(log), scratch.clone(), Kind::SingleLog, Vec::new());
-        // Only named streams are evicted from the active set.
+        // A single log always keeps its files open. The limit on streams with open files applies only to named streams.
         stream.is_active().store(true, Ordering::Relaxed);
         stream
     }
@@ -232,8 +234,8 @@ impl Stream {
         registered.into_iter().collect()
     }
 
-    /// Starts a read. Returns a follower of the log, and the rollback error if the record that the client named was
-    /// rolled back. Does not create a missing consumer: [`CreateConsumer`](crate::CreateConsumer) does that.
+    /// Starts a read. Returns a follower (a cursor that tails the log), and a rollback error if the client's start
+    /// record was rolled back. Does not create a missing consumer: [`CreateConsumer`](crate::CreateConsumer) does that.
     ///
     /// # Errors
     /// [`Error::WrongLog`], and those of the log.
@@ -276,8 +278,8 @@ impl Stream {
         self.0.log.changes.subscribe()
     }
 
-    /// Returns whether the consumer `name` is a sealer or a relay, whose position records which data is sealed or
-    /// replicated.
+    /// Returns whether the consumer `name` is a sealer or a relay (which replicates the log to NATS). The position of
+    /// such a consumer records which data is sealed or replicated.
     pub fn is_internal_consumer(&self, name: &str) -> bool {
         self.reader().is_ok_and(|log| is_sealer(&log, name) || is_relay(&log, name))
     }
@@ -360,8 +362,8 @@ impl Stream {
         self.0.log.failed_appends.load(Ordering::Relaxed)
     }
 
-    /// Runs `work` on the stream, or returns `None` if the stream has ended. Afterwards, an idle log releases its file
-    /// handles.
+    /// Runs `work` on the stream, or returns `None` if `Stream::end` was called. Afterwards, closes the log's files
+    /// unless `is_active` allows them to stay open.
     pub(crate) fn run_step<T>(&self, work: impl FnOnce(&Stream) -> T) -> Option<T> {
         let is_ended = self.0.is_ended.read().unwrap_or_else(PoisonError::into_inner);
         let result = (!*is_ended).then(|| work(self));
@@ -383,7 +385,8 @@ impl Stream {
         &self.0.is_active
     }
 
-    /// Ends the stream: aborts any rewrite for a pin, waits for the running steps, and closes the log.
+    /// Ends the stream: aborts any table rewrite for a type override, waits for running calls of `run_step`, and closes
+    /// the log.
     pub(crate) fn end(&self) {
         self.before_end();
         *self.0.is_ended.write().unwrap_or_else(PoisonError::into_inner) = true;

@@ -1,4 +1,4 @@
-//! `NamedState`: the metadata of a named stream, and the plan derived from it.
+//! `NamedState`: the metadata of a named stream, and the sealing plan derived from it.
 //!
 //! The metadata is stored twice, in the data directory and in the store. The table is not read until the two copies
 //! have been merged, and not written until the store has the current metadata.
@@ -28,13 +28,14 @@ use crate::stream::pinning::PinControl;
 use crate::stream::readers::ActiveReaders;
 use crate::stream::topic::PartitionState;
 
-/// Records are sealed once they reach this size, regardless of their age.
+/// Unsealed records are sealed once their total size reaches this limit, regardless of their age.
 pub(crate) const CHUNK_BYTES: u64 = 64 << 20;
 
 /// The maximum number of records in a chunk. Small records cost memory and CPU time beyond their size.
 const CHUNK_RECORDS: u64 = 1_000_000;
 
-/// How often a metadata write is attempted when delayed requests of another server take its version number.
+/// The maximum number of attempts to write the metadata to the store. An attempt fails if a delayed write of another
+/// server has taken the next version number.
 const PUBLISH_ATTEMPTS_MAX: usize = 4;
 
 /// The stream metadata, with the settings derived from it.
@@ -72,8 +73,8 @@ pub(crate) struct NamedState {
 }
 
 impl NamedState {
-    /// Opens a named stream. Reads only its local directory, and writes the metadata only to record a new command-line
-    /// option.
+    /// Opens a named stream. Reads only its local directory, and writes the metadata only to record a new retention
+    /// limit from the command line.
     pub(crate) fn new(metadata: StreamMetadata, node: &Arc<Node>) -> NamedState {
         let table = table_of(&metadata.name);
         let settings = EffectiveSettings::resolve(&metadata, &node.defaults());
@@ -144,8 +145,8 @@ impl NamedState {
         Ok(())
     }
 
-    /// Adopts metadata that contains no new user change. A failed save, for example on a full disk, is harmless,
-    /// because the next start derives the same metadata.
+    /// Installs metadata that was derived from stored copies and options, and contains no new user change. A failure to
+    /// save it, for example on a full disk, is ignored, because the next start derives the same metadata.
     fn adopt_metadata(&self, mut metadata: StreamMetadata) {
         record_expire_option(&mut metadata, &self.node.defaults(), self.node.now_ms());
         let before = self.metadata();
@@ -178,7 +179,8 @@ impl NamedState {
         Err(Superseded::Request(self.name.clone()).into())
     }
 
-    /// Merges the local metadata with the store's, unless that was done before. Fails if the stream was superseded.
+    /// Merges the local metadata with the store's, unless that was done before. Fails if the store records a later
+    /// removal of this stream.
     pub(crate) fn merge_with_store(&self) -> Result<(), Error> {
         if self.is_current.get().is_none() {
             self.load_stored(&mut locked(&self.stored))?;
@@ -209,7 +211,8 @@ impl NamedState {
                     self.node.now_ms(),
                 );
             }
-            // The data directory predates an erasure, so its log may contain the erased values again.
+            // If the store knows of an erasure that the data directory lacks, the directory is an older backup, and its
+            // log may contain erased values.
             if merged.erased_upto > local.erased_upto {
                 self.erasures.purge_log_upto(merged.erased_upto)?;
             }
@@ -222,8 +225,9 @@ impl NamedState {
         Ok(cached.insert(stored).clone())
     }
 
-    /// Infers what it can from a store without metadata. Returns the metadata for a later table folder if the table is
-    /// there, and the retention limits that were last applied to the table.
+    /// Examines the table's files when the store has no metadata for the stream. Returns reconstructed metadata if the
+    /// stream was recreated and has its table in another folder, and the retention limits that were last applied to the
+    /// table.
     fn infer_from_store(&self) -> Result<(Option<StreamMetadata>, Option<Vec<Expiry>>), Error> {
         let metadata_store = &self.node.metadata_store;
         let local = self.metadata();
@@ -258,7 +262,8 @@ impl NamedState {
         Err(Error::unavailable(format!("another daemon writes the card of {} too", self.name)))
     }
 
-    /// Drops the cached copy, so that the next write to the table checks whether the store still has the metadata.
+    /// Drops the cached copy of the store's metadata, so that the next write to the table checks whether the store
+    /// still has it.
     pub(super) fn invalidate_stored(&self) {
         *locked(&self.stored) = None;
     }
@@ -334,7 +339,7 @@ impl PlanSource for NamedState {
         Ok(self.table_store())
     }
 
-    /// Conditional writes were already verified when the namespace was claimed.
+    /// The sealer need not test the store's conditional writes: they were verified when the namespace was claimed.
     fn is_store_trusted(&self) -> bool {
         true
     }

@@ -65,8 +65,8 @@ pub struct GroupCommitted {
 
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct StoredOffsets {
-    /// The consumer's position before and after the commit. The file is written first, and a crash may come before the
-    /// consumer moves, so both positions are valid.
+    /// The log position of the group's consumer before and after the commit. The offsets file is written before the
+    /// consumer moves, and a crash may come in between, so the file is valid at both positions.
     positions: [Option<u64>; 2],
     offsets: GroupOffsets,
 }
@@ -154,7 +154,8 @@ impl NamedStream {
             return Err(AmbiguousId::BeyondEnd { offset, end }.into());
         }
         let next = topic.floor_entry(commit.partition, offset).id();
-        // Without a leader epoch, the client may have read this offset before a rollback.
+        // A commit without a leader epoch does not say whether the client read its offset before a rollback, so the log
+        // is checked for one.
         if commit.leader_epoch.is_none() && offset > offsets.start && !self.was_delivered(next) {
             let opened = self.log().opened()?;
             if let Some(last) = next.previous() {
@@ -192,8 +193,8 @@ impl NamedStream {
             }
             return Ok(());
         };
-        // Partitions without a committed offset hold the consumer back, because the group may not have reached them
-        // yet.
+        // A partition without a committed offset keeps the group's position in the log from advancing, because the
+        // group may not have read that partition yet.
         let unread = (0..topic.partitions).filter(|partition| !offsets.contains_key(partition));
         let position = unread
             .map(|partition| topic.floor_entry(partition, topic.offsets(partition).start).id().get() - 1)

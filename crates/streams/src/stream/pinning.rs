@@ -74,15 +74,16 @@ impl NamedStream {
             {
                 return Err(Error::DiskFull { stream: state.name.clone(), needed, free });
             }
-            // Engines have already seen the columns of the unsealed records. Sealing those records first preserves
-            // their field ids.
+            // Query engines have already seen the Iceberg field ids of the unsealed records' columns. Sealing those
+            // records before the rewrite preserves the ids.
             if !table.chunks().is_empty() && !self.pending_pins()?.contains(&pin) {
                 output.seal_now()?;
             }
         }
         state.update_metadata(|metadata, now_ms| metadata.pin(pin.clone(), now_ms))?;
         output.wake();
-        // A sealer with a new plan applies its pins first.
+        // The changed metadata gives the sealer a new plan, so this call rewrites the table for the pin before it seals
+        // anything.
         let sealed = output.seal();
         self.roll_back_failed_pins(sealed.as_ref().err());
         if !state.metadata().pins().iter().any(|kept| kept.path() == pin.path() && *kept == pin) {
@@ -126,7 +127,7 @@ impl NamedStream {
             state.pin_control.abort("it was cancelled");
             self.roll_back_pins()?;
         }
-        // A pin may have completed in the meantime.
+        // A pin whose rewrite completed before the abort stays in the metadata, and is not reported as cancelled.
         let kept = state.metadata().pins();
         Ok(before.into_iter().filter(|pin| !kept.contains(pin)).collect())
     }
@@ -150,13 +151,14 @@ impl NamedStream {
             let Some(reason) = locked(&state.pin_control.abort).clone() else { return Ok(()) };
             state.node.ownership.ensure_owner()?;
             state.merge_with_store()?;
-            // The partial files are deleted first, because saving the metadata needs disk space too.
+            // The files of the unfinished rewrite are deleted first, because the disk may be too full to save the
+            // metadata.
             abandon_pin(&state.table_store(), &state.node.clock)?;
             let schema = match self.sealed_schema() {
                 Ok(schema) => schema,
                 Err(error) => {
-                    // After data loss the table may have no readable schema. Only the sealer can repair that, so the
-                    // abort is lifted.
+                    // After data loss the table may have no readable schema. Only the sealer can repair that, and a
+                    // pending abort would block it, so the abort is cleared.
                     *locked(&state.pin_control.abort) = None;
                     return Err(error);
                 }
@@ -177,8 +179,8 @@ impl NamedStream {
         })
     }
 
-    /// Withdraws the undated pins that the table lacks. An earlier version wrote them into the data directory, which
-    /// may be an old backup, so the table's own pins win.
+    /// Withdraws the pins without a timestamp that conflict with the table's own pins. An earlier Loghold version wrote
+    /// such pins into the data directory, which may be an old backup, so the table wins.
     pub(super) fn withdraw_undated_pins(&self) -> Result<(), Error> {
         let state = &self.state;
         let schema = if state.metadata().has_undated_pins() { self.sealed_schema()? } else { None };

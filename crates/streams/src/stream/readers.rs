@@ -28,11 +28,12 @@ struct FetchPosition {
 
 #[derive(Debug, Default)]
 pub(super) struct ActiveReaders {
-    /// Keyed by the address of the connection's liveness token, and by partition.
+    /// Keyed by the address of `FetchPosition::connection`, which identifies the connection, and by partition.
     positions: HashMap<(usize, u32), FetchPosition>,
     /// The number of positions left after the last pruning. The map is pruned again when it has doubled.
     len_after_prune: usize,
-    /// The log's first leader epoch, and the id after the last record delivered to any client since that epoch began.
+    /// The earliest leader epoch that no rollback has affected, and the id after the last record delivered to any
+    /// client since that epoch began.
     delivered: Option<(i32, TransId)>,
     /// The deadline for clients that were reading before a restart to reconnect.
     reconnect_deadline: Option<Duration>,
@@ -48,7 +49,7 @@ impl ActiveReaders {
     }
 }
 
-/// None of these methods blocks.
+/// The tracking of what Kafka connections read. None of these methods blocks.
 impl NamedStream {
     /// Records that a connection needs the records of `partition` starting at `from`. The position is tracked until
     /// `alive` is dropped.
@@ -68,13 +69,14 @@ impl NamedStream {
         readers.delivered = readers.delivered.max(Some((topic.first_epoch, next)));
     }
 
-    /// Returns whether the records before `next` have been delivered to some client since the last possible truncation.
+    /// Returns whether the records before `next` have been delivered to some client since the log could last have been
+    /// rolled back.
     pub(super) fn was_delivered(&self, next: TransId) -> bool {
         locked(&self.state.readers).delivered >= Some((self.log().first_epoch(), next))
     }
 
-    /// Returns whether a connection still needs a record before `id`. `was_read` says whether that was so before the
-    /// restart. Only the first call uses it, to give such clients time to reconnect.
+    /// Returns whether a Kafka connection still needs a record before `id`. `was_read` says whether that was so before
+    /// the server last restarted. Only the first call uses it, to give such clients time to reconnect.
     pub(super) fn has_reader_before(&self, id: TransId, was_read: bool) -> bool {
         let now = self.log().clock.monotonic();
         let mut readers = locked(&self.state.readers);

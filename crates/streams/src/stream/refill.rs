@@ -37,8 +37,8 @@ pub(super) fn has_all_records(chunk: &Manifest) -> bool {
     chunk.files.values().map(|file| file.rows).sum::<u64>() == chunk.last_transid - chunk.first_transid + 1
 }
 
-/// Reads the records with the given ids from the table, as far as it has them. In a named stream, a record's block
-/// number is its id minus one.
+/// Reads the records with the given ids from the table, as far as it has them. Chunks are addressed by block number,
+/// which in a named stream is the record id minus one.
 pub(super) fn records(store: &Store, ids: Range<u64>) -> impl Iterator<Item = Result<Record, Error>> + use<> {
     let mut reading = Reading::new(store, None, ids.start - 1..ids.end - 1);
     std::iter::from_fn(move || reading.next_within(Duration::ZERO).transpose()).filter_map(

@@ -32,8 +32,8 @@ impl NamedStream {
         for setting in settings {
             setting.apply(&mut metadata, 0);
         }
-        // Command-line options for this stream are ignored here: they apply only to this run, and nobody is asked to
-        // confirm when the server restarts without them.
+        // The new settings are evaluated without the server's command-line overrides for this stream. Those last only
+        // for this run, and a restart without them would delete rows without asking for confirmation.
         let EffectiveSettings { maintenance: after, partitions, .. } =
             EffectiveSettings::without_options(&metadata, &state.node.defaults());
         if partitions < self.partitions() {

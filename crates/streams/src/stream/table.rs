@@ -86,7 +86,8 @@ impl NamedStream {
         let output = &self.output;
         let mut next_step =
             output.run_sealer_step(|| self.prepare_sealing().map_err(Error::into_sealer_error));
-        // The previous owner may have sealed one last chunk during the failover.
+        // After a takeover, the table may have diverged from the log because the previous owner sealed one last chunk.
+        // The log is then made to continue the table after that chunk.
         let may_continue = self.state.node.config.if_claimed == IfClaimed::TakeOver && output.has_diverged();
         if (may_continue && self.continue_table().is_ok())
             || self.roll_back_failed_pins(output.sealer_failure().as_ref())
@@ -98,7 +99,8 @@ impl NamedStream {
         next_step
     }
 
-    /// Prepares a sealer step: rolls back aborted pins, and aligns the record ids of the log and the table.
+    /// Prepares a sealer step: rolls back aborted pins (type overrides), and renumbers the log if its record ids differ
+    /// from the table's.
     pub(super) fn prepare_sealing(&self) -> Result<(), Error> {
         if self.state.pin_control.is_aborted() {
             self.roll_back_pins()?;
@@ -128,8 +130,8 @@ impl NamedStream {
         let has_rows = |chunk: &&Manifest| chunk.files.values().any(|file| file.rows > 0);
         let first = chunks.iter().find(has_rows);
         let last = chunks.last();
-        // The log's ids may not be aligned with the table's yet, so the retained records are counted back from the last
-        // sealed one.
+        // The log may still number its records differently from the table, so the trim point is found by counting the
+        // unexpired records back from the log's first unsealed one.
         let sealed_and_kept =
             first.zip(last).map_or(0, |(first, last)| last.last_transid - first.first_transid + 1);
         let before = next.get().saturating_sub(sealed_and_kept);

@@ -19,18 +19,21 @@ use crate::task::blocking;
 
 use crate::stream::NamedStream;
 
-/// A stream's offset index and offset assigner.
+/// The Kafka partition state of a stream: the index that maps partition offsets to record ids, and the assigner of
+/// offsets to new records.
 #[derive(Debug, Default)]
 pub(super) struct PartitionState {
-    /// The cached offset index, with the log's first leader epoch for which it is valid.
+    /// The cached offset index, with the log's `first_epoch` when it was built. A rollback changes that epoch, and so
+    /// invalidates the index.
     index: Mutex<Option<(i32, Arc<OffsetIndex>)>>,
-    /// Held while the log is scanned for the index, or is rolled back. Guards the id range of the index that was last
-    /// saved.
+    /// Held while the log is scanned to build the offset index, or is rolled back. Contains the range of record ids
+    /// that the last saved index covers.
     index_lock: Mutex<Option<Range<TransId>>>,
     assigner: Arc<tokio::sync::Mutex<Option<AssignerState>>>,
 }
 
-/// An offset assigner, with the log and the first leader epoch for which it is valid.
+/// An offset assigner, with the open log and its `first_epoch` at creation. Reopening or rolling back the log
+/// invalidates the assigner.
 #[derive(Debug)]
 pub(crate) struct AssignerState {
     opened: Weak<OpenLog>,
@@ -66,7 +69,8 @@ impl Topic {
         self.index.floor_entry(partition, offset)
     }
 
-    /// Returns the exact index entry before the record `id`, clamped to the range of the log.
+    /// Returns the next offset of every partition at the position just before the record `id`, which is clamped to the
+    /// range of the log.
     ///
     /// # Errors
     /// Those of the log.
@@ -156,7 +160,8 @@ impl NamedStream {
     }
 
     fn topic_from_cache(&self, log: &Reader) -> Option<Topic> {
-        // The partition count is read after the ids. If it is still 1, none of these records has a stamp.
+        // The partition count is read after the log's id range. If the count is still 1, every record in that range is
+        // in partition 0, so the offsets follow from the ids without a scan.
         let first_epoch = self.log().first_epoch();
         let ids = log.first_id()..log.next_id();
         let index = match (self.partitions(), &*locked(&self.state.partitions.index)) {
@@ -167,8 +172,8 @@ impl NamedStream {
         Some(Topic { log: log.clone(), partitions: self.partitions(), first_epoch, index })
     }
 
-    /// Computes the index entry at the start of the log when there is no usable index. The table supplies the offsets
-    /// of partitions that have no record left in the log.
+    /// Computes the offset of each partition at the start of the log when there is no usable offset index. The table
+    /// supplies the offsets of partitions that have no record left in the log.
     fn find_start_entry(&self, log: &Reader, ids: Range<TransId>) -> Result<IndexEntry, Error> {
         if ids.start == TransId::FIRST {
             return Ok(IndexEntry::new(ids.start, Vec::new()));
@@ -252,7 +257,8 @@ impl NamedStream {
             let stream = self.clone();
             let writer = opened.writer.clone();
             let end = blocking(move || {
-                // Appends in flight already have offsets, so they must be in the log before its end is read.
+                // A new assigner starts from the offsets at the end of the log. Appends in flight already have offsets,
+                // so they must be written before that end is read.
                 if let Some(writer) = &writer {
                     writer.sync()?;
                 }

@@ -46,7 +46,7 @@ impl Change for Append {
             )));
         }
         if stream.is_some() {
-            // An existing log validates the rest atomically with the write.
+            // An existing log checks the records and `expected_last` itself, atomically with the write.
             return Ok(());
         }
         // Validate up front, so that an invalid append does not create a stream.

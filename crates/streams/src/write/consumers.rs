@@ -23,9 +23,11 @@ pub struct CreateConsumer(pub String, pub StartPosition);
 pub struct Commit {
     /// The name of the consumer.
     pub consumer: String,
-    /// If this record was rolled back since it was read, the position becomes the last record that was kept.
+    /// The last record that the consumer has processed. If it was rolled back since it was read, the position becomes
+    /// the last record that the rollback kept.
     pub position: RecordRef,
-    /// Whether the caller may move a sealer or a relay. A trim would delete the records that they skip.
+    /// Whether the caller may move the consumer of a sealer or a relay. That can lose data: a trim would delete the
+    /// skipped records before they are sealed or replicated.
     pub may_administer: bool,
 }
 
@@ -81,7 +83,8 @@ impl Change for Commit {
         self,
         permit: WritePermit,
     ) -> impl Future<Output = Result<Completion<Self::Response>, Error>> + Send {
-        // All steps run on one thread, because every thread switch adds to the latency of a commit.
+        // The commit and the read of the resulting state share one blocking task, because every thread switch adds
+        // latency.
         permit.run_blocking(move |stream| {
             if !self.may_administer && stream.is_internal_consumer(&self.consumer) {
                 return Err(Error::InternalConsumer(self.consumer));

@@ -48,7 +48,8 @@ impl Change for Truncate {
             let old_next_id = writer.next_id();
             let consumers = writer.consumers()?;
             let trimmed = stream.with_index_locked(|| roll_back(stream, &writer, self))?;
-            // A group's partition offsets may now be beyond the end of the log, even if its consumer position is not.
+            // After a rollback, a Kafka group's partition offsets may be beyond the end of the log, even if its
+            // consumer position is not.
             if writer.next_id() < old_next_id {
                 for consumer in &consumers {
                     stream.delete_offsets_file(&consumer.name)?;

@@ -84,7 +84,8 @@ pub struct Preconditions {
     /// The change writes to the store, so it needs a fresh fencing check. Other changes rely on the last check's
     /// result.
     writes_to_store: bool,
-    /// The change removes its stream. That is allowed even if the stream is superseded, or the disk is full.
+    /// The change removes its stream. That is allowed even if the disk is full, or the store already records a later
+    /// removal of the stream.
     removes_stream: bool,
     /// Retries of the change are deduplicated by an idempotency key or a producer's sequence number.
     is_deduplicated: bool,
@@ -160,7 +161,8 @@ impl Streams {
             }
             (Err(error), _) => return Err(error),
         };
-        // Limits the deduplicated appends that wait for the bucket, so that a successor remembers all of their keys.
+        // A log persists a limited number of idempotency keys. Limiting the keyed appends that await replication
+        // ensures that a new owner can deduplicate all of their retries after a failover.
         let keyed_permit = match &stream {
             Some(stream) if preconditions.is_deduplicated => stream.log().acquire_keyed_permit().await?,
             _ => None,
@@ -171,7 +173,8 @@ impl Streams {
         Ok(async move {
             let result = completion.await;
             drop(guard);
-            // The stream may have been evicted from the active set meanwhile, and the change has reopened its files.
+            // Marks the stream as active after the change, which may have reopened the log's files. Otherwise they
+            // would not count towards the limit on streams with open files.
             if let Some(stream) = &stream {
                 streams.record_change(stream, preconditions.append_bytes.unwrap_or(0));
             }
@@ -190,7 +193,8 @@ impl Streams {
         })
     }
 
-    /// Notifies the journal of a change. If the response has to wait for the bucket, returns the scope to wait for.
+    /// Notifies the journal of a change. If the response has to wait for the bucket, returns what must be replicated
+    /// first: one stream's files, or those that all streams share.
     fn notify_journal<'s>(
         &self,
         stream: Option<&'s Stream>,
@@ -203,7 +207,8 @@ impl Streams {
             Some(stream) => ChangeScope::Table(stream.table()?),
             None => ChangeScope::Root,
         };
-        // The journal detects an append by the log's version. Any other change may have written small files.
+        // Replication finds appended records by itself. Any other change may have written metadata files, which it only
+        // rereads if they are marked dirty.
         if preconditions.append_bytes.is_none() {
             node.dir.mark_dirty(scope);
         }
@@ -232,7 +237,8 @@ impl Streams {
         preconditions: Preconditions,
         validate: impl Fn(Option<&Stream>) -> Result<(), Error>,
     ) -> Result<Option<Stream>, Error> {
-        // A single log is outside the node, so it has no claim, no journal and no disk reserve.
+        // A single log does not belong to the server's namespace, so fencing, journal backpressure and the disk space
+        // check do not apply.
         if let Target::Stream(stream) = target
             && stream.is_single_log()
         {
@@ -263,7 +269,8 @@ impl Streams {
             if !preconditions.removes_stream {
                 stream.state.ensure_not_superseded()?;
             }
-            // Changes that write to the store use no record ids, so they need not wait for renumbering.
+            // The log may be about to be renumbered to match its table. Changes that write to the store use no record
+            // ids, so only the others are rejected meanwhile.
             if !preconditions.writes_to_store {
                 stream.ensure_ids_final()?;
             }

@@ -21,8 +21,8 @@ pub struct EnsureSchema(pub Vec<Pin>);
 /// Starts to erase the records with these ids. The request is durable once acknowledged, even if the store is
 /// unreachable.
 ///
-/// With a place (a record id and its timeline) from `NamedStream::last_place`, the request is rejected if the ids up to that
-/// place may have been reassigned since.
+/// The optional place is the stream's last record when the ids were selected, from `NamedStream::last_place`. The
+/// request is then rejected if the ids up to that record may have been reassigned since, for example by a rollback.
 #[derive(Clone, Debug)]
 pub struct Erase(pub Vec<u64>, pub Option<Place>);
 
@@ -31,7 +31,8 @@ pub struct Erase(pub Vec<u64>, pub Option<Place>);
 #[derive(Clone, Copy, Debug)]
 pub struct AcceptLoss;
 
-/// Resumes the work on a paused table. The response says whether the table was paused.
+/// Resumes sealing and maintenance of a table that was paused after repeated crashes. The response says whether the
+/// table was paused.
 #[derive(Clone, Copy, Debug)]
 pub struct Resume;
 
