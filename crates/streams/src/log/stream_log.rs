@@ -29,11 +29,12 @@ use crate::task::blocking;
 pub(crate) struct StreamLog {
     pub(crate) location: LogLocation,
     pub(crate) clock: Clock,
-    /// The log that is currently at the location. `None` until a log was opened.
+    /// The handles of the log that was last opened at `location`. `None` until the first open.
     opened: ArcSwapOption<OpenLog>,
     /// Held while the log is opened, replaced or closed.
     open_lock: Mutex<()>,
-    /// Serializes rollbacks, so that none installs the idempotency keys that a later one has dropped.
+    /// Serializes rollbacks. Each one rebuilds the deduplication state, so a slow rollback could otherwise reinstall
+    /// idempotency keys that a later one has dropped.
     pub(crate) rollback_lock: Mutex<()>,
     was_written: AtomicBool,
     is_closed: AtomicBool,
@@ -95,16 +96,17 @@ impl StreamLog {
         }
     }
 
-    /// Returns the log that is currently at the location, and reopens it if it was replaced. An operator may have
-    /// restored a backup there, or the disk may be unmounted.
+    /// Returns the handles of the log at `self.location`, and reopens them if another log has replaced it there, as
+    /// when an operator restores a backup or the disk is unmounted.
     pub(crate) fn opened(&self) -> Result<Arc<OpenLog>, rtrans::Error> {
         let cached = self.opened.load_full();
         if let Some(opened) = &cached {
             match opened.reader.expect_in_place().and_then(|()| opened.reader.refresh()) {
                 Err(rtrans::Error::Replaced { .. }) => {}
-                // `replace` has closed the log. The lock below waits for the replacement.
+                // A concurrent `replace` has closed the old log, and holds `open_lock` until the new one is open. Wait
+                // for that lock below.
                 Err(rtrans::Error::Closed) if !self.is_closed.load(Ordering::Relaxed) => {}
-                // A failed writer's reader fails with it, but the files can still be read through a new reader.
+                // The cached reader shares its writer's failure, but a standalone reader can still read the files.
                 Err(rtrans::Error::Locked { .. } | rtrans::Error::Poisoned(_)) if opened.writer.is_some() => {
                     return self.reopen_reader(opened);
                 }
@@ -126,7 +128,7 @@ impl StreamLog {
         let writer =
             if matches!(self.location, LogLocation::Named { .. }) { self.open_writer().ok() } else { None };
         let reader = if let Some(log) = &writer {
-            // If this fails, the log merely keeps its file handles.
+            // Releases the file handles until the first write. A failure only leaves them open.
             let _ignored = log.rest();
             log.reader().clone()
         } else {
@@ -219,7 +221,7 @@ impl StreamLog {
 
     /// Like [`StreamLog::writer`], and also returns the generation: how many times the log has been replaced.
     pub(crate) fn writer_and_generation(&self) -> Result<(Log, u64), rtrans::Error> {
-        // Skips the check of the location if possible, because that check would wait for appends in flight.
+        // Prefer the cached writer: checking whether the log was replaced on disk would wait for appends in flight.
         let opened = match self.last_opened().filter(|opened| opened.is_writable()) {
             Some(opened) => opened,
             None => self.opened_for_writing()?,
@@ -259,7 +261,8 @@ impl StreamLog {
     /// they can be retried.
     pub(crate) fn handle_rollback(&self, log: &Log, since: rtrans::Moment) -> Result<(), rtrans::Error> {
         self.begin_epoch();
-        // New appends may already have reused ids, so the end of the log does not show where it was truncated.
+        // Ask the reader where the rollback cut the log. The log's current end does not show that, because later
+        // appends may already have reused the removed ids.
         let end = log.next_id();
         let last_kept = match log.reader().expect_kept(end, since) {
             Err(rtrans::Error::RolledBack { after }) => after,
@@ -346,7 +349,8 @@ impl StreamLog {
         };
         let is_ordered = append.format == BodyFormat::Envelopes;
         let queued = match self.enqueue(&opened, &append).await {
-            // A producer of envelopes relies on ordering, so it must see a failure before it sends the next batch.
+            // The server builds envelopes (wrapped records) for producers that rely on ordering. Such a producer must
+            // see a failure before it sends its next batch, so there is no retry.
             Err(error) if is_ordered => return Err(self.record_failure(error, bytes)),
             queued => queued,
         };
@@ -370,7 +374,8 @@ impl StreamLog {
         Ok(completion.boxed())
     }
 
-    /// Like [`StreamLog::begin_append`], for envelopes that need offsets in `partition`.
+    /// Like [`StreamLog::begin_append`], for records that need Kafka offsets in `partition`. Each record is wrapped in
+    /// an `Envelope`.
     pub(crate) async fn begin_partition_append(
         self: &Arc<Self>,
         append: Append,
@@ -439,8 +444,8 @@ impl StreamLog {
         error
     }
 
-    /// Returns the log, open for writing. Does not check the location, because the writer detects a replaced log by
-    /// itself.
+    /// Returns the log, open for writing. Does not check whether the log was replaced on disk, because its writer
+    /// detects that by itself.
     pub(crate) async fn opened_for_append(self: &Arc<Self>) -> Result<Arc<OpenLog>, Error> {
         if let Some(opened) = self.last_opened().filter(|opened| opened.is_writable()) {
             return Ok(opened);
@@ -476,7 +481,8 @@ impl StreamLog {
             if append.level != Level::Disk || appended.durability == Level::Disk {
                 return Ok(appended);
             }
-            // The original append with this key requested a lower durability level than this retry.
+            // This is a retry that asks for disk durability, but the first append with its idempotency key asked for
+            // less. So sync before responding.
             log.sync_async().await?;
             Ok(Appended { durability: Level::Disk, ..appended })
         });
@@ -514,8 +520,8 @@ impl OpenLog {
             if let Some(rollback) = rollback {
                 return Err(rollback.into());
             }
-            // Id 0 means that the log has never had a record. `rtrans` would also accept it after all records were
-            // trimmed.
+            // An expected last id of 0 asserts that the log has never had a record. Check that here, because the log
+            // engine (`rtrans`) would also accept a log whose records were all trimmed.
             if let Some(last_trimmed) = self.reader.first_id().previous()
                 && last.is_none()
             {

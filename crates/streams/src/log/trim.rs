@@ -154,7 +154,8 @@ pub fn truncate(log: &Log, params: Truncate) -> Result<Trimmed, Error> {
 /// `None`, all retained records count.
 fn describe_sealed_after(log: &Log, last: Option<TransId>) -> Result<Option<String>, Error> {
     let first_removed = last.map_or_else(|| log.first_id(), TransId::next);
-    // `rtrans` rejects these rollbacks itself, and `force` would not help.
+    // The log itself rejects a rollback into trimmed or finalized records. Let it report that, because an error about
+    // sealed records would suggest `force`, which cannot help.
     if first_removed < log.first_id() || log.finalized()?.is_some_and(|upto| first_removed <= upto) {
         return Ok(None);
     }

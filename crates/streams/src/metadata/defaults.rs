@@ -15,7 +15,8 @@ pub struct StreamDefaults {
     pub seal_after: Duration,
     /// Log retention: the limits for the sealed records that stay in each log.
     pub log_retention: Vec<LogRetention>,
-    /// The grace period for which dead files are kept, so that running queries can finish.
+    /// The grace period for which dead files (those that a table no longer references) are kept, so that running
+    /// queries can finish.
     pub grace: Duration,
     /// Table retention: when rows expire.
     pub retention: Vec<TableRetentionRule>,

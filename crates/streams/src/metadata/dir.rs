@@ -33,14 +33,14 @@ pub(crate) const OFFSETS: &str = "offsets";
 pub(crate) const LOG: &str = "log";
 pub(crate) const NEXT_LOG: &str = "log.next";
 
-/// Marks a log until the store has recorded that this log continues the table. The file contains the pending erasures,
-/// with this log's record ids.
+/// A marker file in a log that has replaced a stream's old log. It exists until the store has recorded that the new log
+/// continues the stream's table, and lists the pending erasures with the new log's record ids.
 const REPLACEMENT_MARKER: &str = "joining.json";
 
 /// The prefix of the marker files that exist while a heavy job runs. `CrashLoopGuard` finds them after a crash.
 const WORK_MARKER_PREFIX: &str = "working.";
 
-/// A sanity limit for reads: Loghold writes no larger small file.
+/// The size limit for reading a small file, such as a stream's metadata. Loghold never writes a larger one.
 const FILE_BYTES_MAX: u64 = 64 << 20;
 
 /// Opens a subdirectory of a simulated disk as a separate disk.
@@ -63,7 +63,8 @@ pub(crate) enum ChangeScope<'a> {
     Table(&'a str),
 }
 
-/// The parts of the data directory whose small files have to be replicated again.
+/// The parts of the data directory in which small files (those outside the logs) have changed, so that the journal has
+/// to replicate them again.
 #[derive(Debug, Default)]
 pub(crate) struct DirtySet {
     pub(crate) root: bool,
@@ -184,7 +185,7 @@ impl StreamsDir {
         locked(&self.dirty).get_or_insert_default();
     }
 
-    /// Tells the journal that small files have changed.
+    /// Tells the journal that files outside the logs have changed in `scope`, so that it replicates them again.
     pub(crate) fn mark_dirty(&self, scope: ChangeScope<'_>) {
         if let Some(dirty) = &mut *locked(&self.dirty) {
             dirty.insert(scope);
@@ -328,7 +329,8 @@ impl StreamsDir {
         Ok(self.disk.sync_dir(&stream_folder(table))?)
     }
 
-    /// Returns the erasures that came with a replacement log, or `None` unless a replacement is unfinished.
+    /// Returns the pending erasures from the marker file of a log that has replaced a stream's old log. Returns `None`
+    /// if no replacement is unfinished.
     pub(crate) fn replacement_erasures<T: DeserializeOwned>(
         &self,
         table: &str,
@@ -379,7 +381,8 @@ impl StreamsDir {
         self.disk.publish_file(path, &checksum::add(&to_json(&ErasuresFile::Keyed { requests })?))
     }
 
-    /// Returns the markers of a stream's heavy jobs. Markers are only hints, so the methods for them ignore errors.
+    /// Returns the names of the marker files that a stream's heavy jobs keep while they run. Markers are only hints for
+    /// detecting a crash loop, so the methods for them ignore errors.
     pub(crate) fn work_markers(&self, table: &str) -> Vec<String> {
         let entries = self.disk.list(&stream_folder(table)).unwrap_or_default();
         let names =

@@ -29,7 +29,8 @@ const VERSION: u32 = 2;
 /// order.
 const EARLIER_IDS_MAX: usize = 256;
 
-/// The lowest timestamp of an update. Pins from version 1 had none, and use their index in its list instead.
+/// The lowest timestamp of an update. Version 1 of the metadata format had a list of pins (type overrides) without
+/// timestamps. Each of those uses its list index instead, and so sorts before every update.
 const TIMESTAMP_MIN_MS: u64 = 1 << 32;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -37,7 +38,7 @@ const TIMESTAMP_MIN_MS: u64 = 1 << 32;
 pub(crate) struct StreamMetadata {
     version: u32,
     pub(crate) name: String,
-    /// `None` for metadata of version 1, until it has been merged with the store's.
+    /// The stream's random id. `None` for metadata of format version 1, until it has been merged with the store's copy.
     pub(crate) id: Option<String>,
     /// The table's folder in the namespace. `None` until the metadata has been merged with the store's.
     folder: Option<String>,
@@ -166,8 +167,8 @@ impl StreamMetadata {
         self.folder.clone().unwrap_or_else(|| table_of(&self.name))
     }
 
-    /// Returns whether this metadata equals `other`, except that it spells out the folder. In that case nothing is lost
-    /// if only `other` is saved.
+    /// Returns whether this metadata equals `other` with its table folder filled in by `folder()`. In that case nothing
+    /// is lost if only `other` is saved.
     pub(crate) fn is_implied_by(&self, other: &StreamMetadata) -> bool {
         *self == StreamMetadata { folder: Some(other.folder()), ..other.clone() }
     }
@@ -196,8 +197,8 @@ impl StreamMetadata {
             return Some(completed());
         }
         if !stored.is_removed {
-            // The directory created a stream without knowing that the name was in use. Producers meant the existing
-            // one.
+            // This stream was created locally while the store had a live stream of the same name. Producers address a
+            // stream by name, so adopt the stored one.
             return Some(stored.with_updates_from(self));
         }
         // This stream succeeds a removed one, and gets a new folder.
@@ -248,7 +249,8 @@ impl StreamMetadata {
         self.settings.insert(name.to_owned(), Timestamped { at_ms, value });
     }
 
-    /// Returns the requested pins, oldest first. The sealer may not have applied all of them to the table yet.
+    /// Returns the requested pins (type overrides), oldest first. The sealer may not have applied all of them to the
+    /// table yet.
     pub(crate) fn pins(&self) -> Vec<Pin> {
         let mut pins: Vec<&Timestamped<Pin>> = self.pins.values().collect();
         pins.sort_by_key(|entry| entry.at_ms);
@@ -260,13 +262,15 @@ impl StreamMetadata {
         self.pins.insert(pin.path(), Timestamped { at_ms, value: Some(pin) });
     }
 
-    /// Withdraws the pins that the table's schema does not have, so that the table keeps its current types.
+    /// Withdraws the requested pins (type overrides) that `schema` has not applied, so that the table keeps its current
+    /// types.
     pub(crate) fn withdraw_pins(&mut self, schema: &Shape, now_ms: u64) {
         self.withdraw(schema, now_ms, |_, _| true);
     }
 
-    /// Withdraws the pins from version 1 that conflict with a pin of the table. Their age is unknown, but a table is
-    /// never older than a backup of the directory.
+    /// Withdraws the pins (type overrides) of format version 1 that conflict with a pin in the table's `schema`. They
+    /// have no timestamp, so the table wins: the data directory may be a restored backup, and the table is never older
+    /// than that.
     pub(crate) fn withdraw_undated_pins(&mut self, schema: &Shape, now_ms: u64) {
         self.withdraw(schema, now_ms, |at_ms, applied| at_ms < TIMESTAMP_MIN_MS && applied.is_some());
     }

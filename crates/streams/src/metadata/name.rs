@@ -22,8 +22,8 @@ pub fn table_of(stream: &str) -> String {
     stream.to_ascii_lowercase().replace(['.', '-'], "_")
 }
 
-/// Returns the folder for the table of a recreated stream. Table names have no hyphen, so this cannot collide with the
-/// folder of any first stream.
+/// Returns the store folder for the table of a recreated stream, which ends in `-{id}`. The first stream of a name uses
+/// its bare table name, which never has a hyphen, so the two cannot collide.
 pub(crate) fn folder_with_id(table: &str, id: &str) -> String {
     format!("{}-{id}", stem_of(table))
 }
@@ -42,7 +42,8 @@ pub(crate) fn table_of_folder(folder: &str) -> Option<&str> {
     }
 }
 
-/// Returns the number of a claim or metadata object. Its name has 20 digits, unlike a user's `2024.json`.
+/// Parses the sequence number from the name of a claim or metadata object. Requires exactly 20 digits, so that a user's
+/// file such as `2024.json` does not match.
 pub(crate) fn object_number(name: &str) -> Option<u64> {
     name.strip_suffix(".json").filter(|digits| digits.len() == 20)?.parse().ok()
 }

@@ -1,4 +1,5 @@
-//! The names that streams create in their directory and their store. Nothing else there is deleted or overwritten.
+//! Name patterns for the files that Loghold creates in the data directory and the store. Any other file there is
+//! *foreign*, and is never deleted or overwritten.
 
 use std::path::{Path, PathBuf};
 
@@ -9,7 +10,7 @@ use crate::error::Error;
 use crate::metadata::dir::{DIVERGED, GROUPS, LOG, MEMBERS, NEXT_LOG, REMOVED, SET_ASIDE, STREAMS};
 use crate::metadata::identity::{IDENTITY, STORE};
 
-/// The folder of one stream, without its logs.
+/// The files that Loghold creates in a stream's folder, outside its logs.
 pub(crate) const STREAM_FILES: OwnNames =
     OwnNames(&["stream.json", "erasures.json", "marks.json", "offsets/kafka*.json", "working.*.#"]);
 
@@ -31,7 +32,8 @@ pub(crate) const LOG_FILES: OwnNames = OwnNames(&[
 
 pub(crate) const MEMBER_FILES: OwnNames = OwnNames(&["kafka*.json"]);
 
-/// The folder of one table in the store. Sequence numbers are padded with zeros, unlike a user's `2024.json`.
+/// The files that Loghold creates in a table's folder in the store. The patterns require zero-padded sequence numbers,
+/// so that a user's file such as `2024.json` does not match.
 pub(crate) const TABLE_FILES: OwnNames = OwnNames(&[
     "chunks/#-#-%/**",
     "chunks/#-#-%-e#/**",
@@ -60,8 +62,8 @@ pub(crate) const TABLE_FILES: OwnNames = OwnNames(&[
     "fleet/shares/#/*-%.json",
 ]);
 
-/// Fails if a directory that no server has used has foreign entries under the names that a server needs. It writes
-/// nothing.
+/// Checks a data directory before its first use: fails if files that Loghold did not create occupy the names that a
+/// server needs. Writes nothing.
 ///
 /// # Errors
 /// [`Error::Invalid`], which names one such entry; those of the disk.
@@ -129,7 +131,7 @@ pub(crate) fn foreign_in_stream(disk: &Disk, folder: &Path) -> Result<Vec<PathBu
     Ok(foreign)
 }
 
-/// Fails if a namespace that no server has claimed has foreign objects.
+/// Checks a namespace before its first claim: fails if it has objects that Loghold did not create.
 pub(crate) fn ensure_unused_namespace(store: &Store, namespace: &str) -> Result<(), Error> {
     let mut folders = vec![
         (format!("_claims/{namespace}"), OwnNames(&["0000#.json"])),

@@ -92,7 +92,7 @@ impl Owner {
         Owner::of_claim(store, namespace, last_claim_number(store, namespace)?)
     }
 
-    /// Returns the current owner if there are later claims than this one.
+    /// Returns the owner with the latest claim, or `None` if no claim follows that of `self`.
     pub(crate) fn successor(&self, store: &Store, namespace: &str) -> Result<Option<Owner>, Error> {
         let mut latest: Option<Owner> = None;
         while let Some(next) =
@@ -241,7 +241,8 @@ impl Ownership {
         while self.written.get().is_none() {
             let id = state.identity.claiming.get_or_insert_with(|| random_id() + &random_id()).clone();
             let claim = Claim { owner: id, ..self.claim.clone() };
-            // Save the id first, so that the directory recognizes its claim after a crash or a lost response.
+            // Save the claim's id locally before writing the claim, so that this server recognizes it as its own after
+            // a crash or a lost response.
             self.dir.save_identity(&state.identity)?;
             let number = state.latest.number + 1;
             let bytes = serde_json::to_vec(&claim).unwrap_or_default();
@@ -259,7 +260,8 @@ impl Ownership {
             self.dir.save_identity(&identity)?;
             state.latest.number = number;
             state.identity = identity;
-            // An earlier process may have written this claim with other guarantees or endpoints. Then write another.
+            // The stored claim has this directory's id, but a previous run may have written it with other guarantees or
+            // endpoints. In that case the loop writes the next claim.
             if stored == claim {
                 self.written.get_or_init(|| WrittenClaim { number, id: claim.owner });
             }

@@ -149,7 +149,8 @@ impl Setting {
 
     pub(crate) fn apply(&self, metadata: &mut StreamMetadata, now_ms: u64) {
         metadata.set(self.name, self.text.clone(), now_ms);
-        // The operator has now chosen a retention explicitly, so a missing option no longer suspends it.
+        // The operator has now set `expire` explicitly. Forget the limit of any earlier `--expire NAME=…` option, so
+        // that the absence of that option no longer suspends retention.
         if self.name == EXPIRE && metadata.setting(EXPIRE_BY_OPTION).is_some() {
             metadata.set(EXPIRE_BY_OPTION, None, now_ms);
         }
@@ -180,14 +181,16 @@ pub fn parse_partitions(text: &str) -> Result<u32, String> {
         .ok_or_else(|| format!("a topic has 1 to {PARTITIONS_MAX} partitions"))
 }
 
-/// Records the retention limit that an option gives this stream, so that a later run notices if the option is missing.
+/// Records the retention limit that `--expire NAME=…` gives this stream, so that a later run notices if that option is
+/// missing.
 pub(crate) fn record_expire_option(metadata: &mut StreamMetadata, defaults: &StreamDefaults, now_ms: u64) {
     if let Some(limits) = defaults.retention_limits(Some(&table_of(&metadata.name))) {
         remember_limits(metadata, &limits, now_ms);
     }
 }
 
-/// Records the limits that the table had before, if the stream now falls back to a default that would delete more rows.
+/// Remembers `previous_limits`, the table's last retention, if the stream now falls back to a server default that would
+/// delete more rows. That suspends retention until an operator sets it.
 pub(crate) fn record_previous_retention(
     metadata: &mut StreamMetadata,
     previous_limits: Vec<Expiry>,
@@ -279,8 +282,9 @@ impl EffectiveSettings {
     }
 }
 
-/// Resolves a table's retention. An option that names the stream comes first, then the stream's own setting, and then
-/// the default. If an earlier run had such an option and the default would delete more rows, retention is suspended.
+/// Resolves a table's retention. `--expire NAME=…` comes first, then the stream's own setting, and then the server's
+/// default. If an earlier run had `--expire NAME=…` for this stream and the default would delete more rows, retention
+/// is suspended.
 fn table_retention(metadata: &StreamMetadata, defaults: &StreamDefaults) -> (Upkeep, SettingSource) {
     let with_limits = |limits| {
         let mut maintenance = Upkeep::default();
@@ -324,7 +328,8 @@ fn view_of(metadata: &StreamMetadata, name: &'static str, default_value: String)
     }
 }
 
-/// Suspends retention until an operator sets it explicitly, because the stream's own limit has been lost.
+/// Suspends a table's retention until an operator sets it explicitly. For a stream whose own limit may have been lost
+/// with damaged metadata.
 pub(crate) fn suspend_retention(metadata: &mut StreamMetadata, now_ms: u64) {
     metadata.set(EXPIRE_BY_OPTION, Some("never".to_owned()), now_ms);
 }

@@ -169,8 +169,9 @@ fn open_empty(to: &Path, original: &Path, has_tables: bool) -> Result<StreamsDir
 }
 
 impl BackupJob {
-    /// A stream is created in the directory first, and its removal finishes in the store first. So the directory is
-    /// checked both before and after the store, which rules out a concurrent creation or removal.
+    /// Returns whether the store has a live stream for `table` that the data directory lacks. A stream is created in
+    /// the directory first, and its removal finishes in the store first. So checking the directory both before and
+    /// after the store rules out a concurrent creation or removal.
     fn is_only_in_store(&self, table: &str) -> Result<bool, Error> {
         let Some(stores) = &self.tables else { return Ok(false) };
         if self.is_in_directory(table)? {
@@ -305,7 +306,8 @@ fn fetch_remote_files(location: &LogLocation, source: &MetadataStore, table: &st
     }
     let log = location.open_writer(&Clock::system())?;
     log.fetch_from(RemoteFiles::load(&source.store, &source.namespace)?.fetcher_for(table))?;
-    // A concurrent checkpoint may have moved the files, so a failure is worth a retry.
+    // A concurrent journal checkpoint may have moved the log's files in the bucket, so the error is reported as
+    // retryable.
     log.fetch_all().map_err(|error| Error::unavailable_because(error.to_string(), error))?;
     Ok(log.close()?)
 }
@@ -318,7 +320,8 @@ fn align_sealer_with_table(log: &Reader, store: &Store) -> Result<bool, Error> {
     let next = match Origin::default().join(&mut chain, log) {
         Ok(Join::At(_)) if chain.head().is_none() => TransId::FIRST,
         Ok(Join::At(next)) => next,
-        // The original has the same mismatch, and needs `--take-over` too.
+        // The log does not continue the table in the source either, so copying again would not help. Both the source
+        // and the backup need `--take-over`.
         Ok(Join::Behind) | Err(sealer::Error::Halted(_)) => return Ok(true),
         Err(error) => return Err(error.into()),
     };

@@ -46,8 +46,8 @@ impl DiskSpace {
         let free = saturating_i64(space.free);
         let mut available = free - reserve.max(saturating_i64(keep_free));
         if reserve_of(space) < RESERVE_BYTES_MIN {
-            // This reserve may be smaller than one chunk. Every unsealed byte must then fit a second time, or the sealer
-            // could never free the log.
+            // On a small disk, the reserve may be smaller than one chunk. So keep room for a second copy of every
+            // unsealed byte, or the sealer could never write the chunk that lets the log be trimmed.
             available = available.min((free - saturating_i64(unsealed_bytes) - reserve / 8) / 2);
         }
         self.reserve.store(reserve, Ordering::Relaxed);

@@ -86,7 +86,8 @@ impl NodeConfig {
         let takes_over = self.if_claimed == IfClaimed::TakeOver;
         let identity = match Identity::read_from_disk(dir.disk()) {
             Ok(identity) => identity.unwrap_or_default(),
-            // The file is damaged, but the options provide everything that it contained.
+            // The identity file is damaged. A takeover with an external store does not need it, because the options
+            // name the store and the namespace.
             Err(Error::Invalid(_)) if takes_over && store_url.is_some() => Identity::default(),
             Err(error) => return Err(error),
         };
@@ -99,7 +100,8 @@ impl NodeConfig {
                 self.store.check()?;
             }
         }
-        // A normal start follows the directory's own claim, so that it is fenced if a later one exists.
+        // A normal start writes the claim after this directory's last one, so it is fenced if another server has
+        // claimed since. A takeover writes the claim after the store's latest.
         let number = if takes_over {
             last_claim_number(&self.store, &self.namespace)?
         } else {

@@ -27,13 +27,15 @@ pub struct Standby {
     store: JournalStore,
     clock: Clock,
     owner: Owner,
-    /// The number of the owner's last known entry. `None` until the journal has been listed.
+    /// The number of the owner's last journal entry that this standby has seen. `None` until the journal has been
+    /// listed.
     last_entry: Option<u64>,
-    /// How many new entries the last poll found. The next poll starts its search at this distance.
+    /// How many new journal entries the last poll found. The next poll probes for the journal's end at this distance
+    /// first.
     entries_per_poll: u64,
-    /// The start of the current silence, in which all polls have succeeded and found no new entry.
+    /// Since when the owner has been silent: every poll since then has succeeded, and found no new journal entry.
     silent_since: Duration,
-    /// Whether the journal has been listed during the current silence.
+    /// Whether the journal's objects have been listed since `silent_since`.
     listed_during_silence: bool,
 }
 
@@ -145,7 +147,8 @@ impl Standby {
         ownership::fenced(&self.config.namespace, &self.config.store, owner).into()
     }
 
-    /// Deletes the records in the standby's directory, which erasures would not reach. Returns whether there were any.
+    /// Deletes the records in the standby's directory, because erasures on the owner would not reach these copies.
+    /// Returns whether there were any.
     ///
     /// # Errors
     /// Disk errors.
@@ -190,8 +193,9 @@ impl Standby {
         let mut end = find_last_entry(previous_end, self.entries_per_poll, entry_exists)?;
         self.entries_per_poll = end - previous_end;
 
-        // A checkpoint may have deleted the probed entries, and then only a listing finds the newer ones. So list once
-        // after a missed heartbeat, and always before a failover.
+        // Probing for the next entry numbers finds nothing if a checkpoint has already deleted those entries. Only
+        // listing the journal then finds the newer ones, so list once after a missed heartbeat, and always before a
+        // failover.
         let is_timed_out = silence >= FAILOVER_TIMEOUT;
         let should_list =
             is_timed_out || (silence > HEARTBEAT_INTERVAL * 3 / 2 && !self.listed_during_silence);
@@ -241,7 +245,8 @@ impl Standby {
     pub fn can_fail_over(&self) -> Result<bool, Error> {
         let listing = self.store.list()?;
         let base_claim = listing.base_claim();
-        // Recovery ignores the claims after the last checkpoint, so each must guarantee that it has nothing to lose.
+        // Recovery ignores every claim after the last one that wrote a checkpoint. So each of those claims must
+        // guarantee that its owner had no acknowledged change outside the journal.
         for number in (base_claim + 1..=self.owner.claim_number).rev() {
             if !self.guarantee_of(number)?.is_some_and(|guarantee| guarantee.is_covered) {
                 return Ok(false);
@@ -282,7 +287,8 @@ impl Standby {
     /// normally, and writes another claim.
     fn claim(&mut self) -> Result<OwnerStatus, Error> {
         let config = &self.config;
-        // The id of an earlier attempt may be in another claim by now, so a new id is needed.
+        // Discard the claim id that an earlier attempt has saved. It may be in another claim by now, and ids must be
+        // unique.
         let identity =
             Identity { claiming: None, ..Identity::read_from_disk(self.dir.disk())?.unwrap_or_default() };
         let previous = ClaimedNamespace {

@@ -10,8 +10,8 @@ use crate::error::Error;
 
 /// The server's cached copies of table files.
 pub trait TableCache: fmt::Debug + Send + Sync {
-    /// Evicts the objects below a folder of the store. Files that are not in the store may stay if a query has obtained
-    /// them within `age_max`. May block.
+    /// Evicts the cached objects below a folder of the store. Snapshot files that exist only on this server, such as
+    /// the Parquet parts of unsealed records, may stay if a query has obtained them within `age_max`. May block.
     ///
     /// # Errors
     /// Disk errors.

@@ -16,13 +16,13 @@ use crate::panic_guard::catch_panic;
 const BACKOFF_MIN: Duration = Duration::from_secs(2);
 const BACKOFF_MAX: Duration = Duration::from_mins(5);
 
-/// The grace period for dead files while the store's disk is nearly full.
+/// The grace period for dead files (those that a table no longer references) while the store's disk is nearly full.
 const LOW_DISK_GRACE: Duration = Duration::from_secs(2);
 
 /// The number of writers that share the spare disk space: appends and two concurrent keepers.
 const WRITERS: u64 = 3;
 
-/// A keeper, and the tables that it was started with.
+/// A keeper (the compactor), and the tables that it was started with.
 #[derive(Debug)]
 pub(super) struct RunningKeeper {
     keeper: Keeper,
@@ -46,7 +46,8 @@ impl Output {
         Ok(kept)
     }
 
-    /// Frees the space of replaced files without a grace period. A query that reads one of them may fail.
+    /// Deletes the files that the tables no longer reference, without waiting for their grace period. A running query
+    /// that reads one of them may fail.
     pub(crate) fn delete_dead_files(&self) -> Result<(), Error> {
         self.with_keeper(Keeper::delete_dead_files)?;
         self.settings().source.close_files();
@@ -63,7 +64,7 @@ impl Output {
         let mut running = locked(&self.keeper);
         let is_enabled = settings.sealing != SealingMode::External && locked(&self.maintenance).is_some();
         let maintenance = if is_enabled {
-            // This check may give the source new retention limits, which reloading the plan then picks up.
+            // `ensure_writable` may change the retention limits of the plan's source, so the plan is reloaded after it.
             settings.source.ensure_writable()?;
             self.plan()?;
             locked(&self.maintenance).clone()
@@ -127,8 +128,8 @@ impl Output {
         }
     }
 
-    /// Returns the remaining grace period of the files that were dead when the manifest epoch `epoch` began. Returns
-    /// `None` once they are deleted.
+    /// Returns the time until the keeper (the compactor) may delete the files that were already unreferenced when the
+    /// manifest epoch `epoch` began. Returns `None` once they are deleted.
     pub(crate) fn remaining_grace(&self, epoch: u64) -> Option<Duration> {
         let grace = locked(&self.maintenance).as_ref().map_or(Duration::MAX, |maintenance| maintenance.grace);
         locked(&self.keeper).as_ref().map_or(Some(grace), |running| running.keeper.files_stay_for(epoch))

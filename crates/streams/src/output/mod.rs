@@ -89,7 +89,7 @@ pub struct Output {
 struct Tables {
     plan: Arc<Plan>,
     store: Store,
-    /// The generation of the log that these tables were opened for.
+    /// How many times the log had been replaced when these tables were opened. They are reopened if that count changes.
     generation: u64,
     live: LiveTables,
 }
@@ -259,7 +259,8 @@ impl Output {
     ) -> Result<T, sealer::Error> {
         let (tables, _) = self.tables()?;
         self.ensure_store_responsive()?;
-        // The background poll records this wait too, but it may still be queued for a permit.
+        // Record when this query began to wait for the store, so that a hung store is detected. The background poll
+        // would record that too, but its concurrency limit may still hold it back.
         let starts_wait = tables.live.needs_store() && locked(&self.status).waiting_since.is_none();
         if starts_wait {
             locked(&self.status).waiting_since = Some(self.now());
@@ -377,9 +378,9 @@ impl Output {
             status.waiting_since = None;
             status.is_queried = false;
         }
-        // While chunks are being sealed, they reveal the rejected records, so the head need not read those records too.
-        // Errors are ignored: a sealer may trim the records concurrently, and a persistent error also fails the next
-        // snapshot.
+        // Prepare the head (the unsealed records) for the next query. While chunks are being sealed, skip reading new
+        // records ahead: the sealer reads them soon, and reports the rejected ones. Errors are ignored: a sealer may
+        // trim the records concurrently, and a persistent error also fails the next snapshot.
         let _left_to_snapshots = if is_sealing { live.tend_between_chunks(log) } else { live.tend(log) };
         if locked(&self.status).snapshot_failure.is_some() {
             drop(self.snapshot());
@@ -389,7 +390,8 @@ impl Output {
             .then(|| NextChunk { is_due: live.is_due(log), bytes: unsealed_bytes(plan, log, sealed) });
         let outlook = live.outlook(log);
         locked(&self.status).record_poll(outlook.as_ref(), next_chunk, self.now());
-        // Another process may have sealed or compacted chunks, or accepted a data loss.
+        // A new dataset version may make maintenance due: another process may have sealed or compacted chunks, or
+        // accepted a data loss.
         let version = outlook.map(|outlook| outlook.dataset.version());
         let previous_version = std::mem::replace(&mut locked(&self.status).version, version);
         if previous_version != version {

@@ -16,8 +16,8 @@ use crate::panic_guard::catch_panic;
 const BACKOFF_MIN: Duration = Duration::from_secs(5);
 const BACKOFF_MAX: Duration = Duration::from_mins(1);
 
-/// The estimated work per chunk byte when a pin (a type override) rewrites a table. The records are many times as large
-/// as the compressed chunk.
+/// The estimated work, in bytes, per byte of a chunk that a pin (a type override) rewrites. It is high because the
+/// decoded records are many times as large as the compressed chunk.
 const PIN_COST: u64 = 64;
 /// The estimated work for the store requests of each rewritten chunk, expressed in bytes.
 const PIN_BYTES_PER_CHUNK: u64 = 4 << 20;
@@ -103,8 +103,8 @@ impl Output {
             step = Some(started.sealer.step()?);
             started.has_stepped = true;
             if rewritten > 0 {
-                // An idle table would not otherwise see the rewritten chunks. If this fails, the next poll reports the
-                // error.
+                // Refresh the manifests now, because queries on an idle table would otherwise keep reading the chunks
+                // from before the rewrite. If this fails, the next poll reports the error.
                 drop(started.tables.live.refresh(&log));
             }
         }
@@ -178,7 +178,8 @@ impl Output {
         locked(&self.sealer).sealer.as_ref()?.sealer.due_in()
     }
 
-    /// Records that the sealer has pending work, so that a store that hangs before the step is reported too.
+    /// Marks a chunk as due before the sealer's step begins, so that the health check also reports a store that hangs
+    /// while the step is being prepared.
     pub(crate) fn mark_pending(&self) {
         locked(&self.status).pending_chunk.get_or_insert(PendingChunk { since: self.now(), bytes: 0 });
     }
@@ -186,7 +187,7 @@ impl Output {
     /// Runs `prepare` and then one sealer step, and returns when to run the next step. A transient failure is retried
     /// after a second. Any other failure restarts the sealer with exponential backoff.
     pub(crate) fn run_sealer_step(&self, prepare: impl FnOnce() -> Result<(), Error>) -> NextStep {
-        // The user may have fixed the plan, as the error message advised.
+        // Reread the plan after a sealer failure, because the user may have corrected it in the meantime.
         if self.sealer_failure().is_some() {
             drop(self.read_plan());
         }

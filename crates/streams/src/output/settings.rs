@@ -89,7 +89,7 @@ pub enum OutputEvent<'a> {
     Started(&'a Plan),
     /// The sealer has sealed a chunk. The second field describes the records that it rejected, if any.
     Sealed(&'a Manifest, Option<&'a Misfits>),
-    /// These values fit no column of the chunk that was just sealed.
+    /// Reports the values that fit no column of the chunk that was just sealed.
     Untaken(&'a Untaken),
     /// Another sealer has published a chunk first.
     LostRace,
@@ -130,8 +130,8 @@ pub struct OutputSettings {
 pub struct StoreSpace {
     /// The bytes that can be written before appends are rejected.
     pub(crate) spare: u64,
-    /// The bytes that an erasure may use to rewrite one chunk. Includes half of the reserve, so that erasure works on a
-    /// full disk.
+    /// The bytes that an erasure may use to rewrite one chunk. Includes half of the disk space that appends must leave
+    /// free, so that erasure works on a full disk.
     pub(crate) usable: u64,
     /// Whether disk space is so low that dead files should be deleted before their grace period ends.
     pub(crate) is_low: bool,

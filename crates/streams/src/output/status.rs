@@ -147,7 +147,8 @@ impl OutputStatus {
         let is_unresponsive =
             self.waiting_since.is_some_and(|since| now.saturating_sub(since) > STALL_TIMEOUT);
         let failure = match (&self.poll_failure, &self.snapshot_failure) {
-            // A store outage is harmless as long as the log has all records that the known chunks lack.
+            // Queries survive a store outage while the cached manifests and the log together cover all records. So a
+            // transient poll error is reported only if the next snapshot needs the store.
             (Some(error), _) if needs_store || !error.is_transient() => Some(error.to_string()),
             (_, Some(error)) => Some(error.to_string()),
             _ if is_unresponsive && needs_store => Some("the store does not answer".to_owned()),
@@ -158,7 +159,8 @@ impl OutputStatus {
         if let Some(cause) = failure
             && (!is_reported_by_sealer(&cause) || self.refreshed_at.is_some())
         {
-            // Snapshots keep working from the cached chunks for as long as they need no new ones.
+            // Despite damage in the store, this process can take snapshots from its cached manifests until it has to
+            // read new ones. A restart would lose that cache.
             let is_still_queryable = matches!(self.poll_failure, Some(Error::Damaged { .. }))
                 && !needs_store
                 && self.snapshot_failure.is_none();
@@ -169,7 +171,8 @@ impl OutputStatus {
             );
         }
         conditions.extend(file_check::missing_files_condition(dataset, &self.missing_files));
-        // Maintenance fails whenever the tables do, and their conditions are more informative.
+        // Report failing maintenance only if nothing else is wrong: a failing table fails its maintenance too, and the
+        // table's own condition is more informative.
         if conditions.is_empty() {
             conditions.extend(self.maintenance_condition(dataset, now));
         }

@@ -36,7 +36,7 @@ impl Groups {
     }
 }
 
-/// These methods may block on the disk, unless they say otherwise.
+/// The methods for Kafka consumer groups. They may block on the disk, unless they say otherwise.
 impl Streams {
     /// Returns the names of the groups that have committed offsets.
     pub fn groups(&self) -> Vec<String> {
@@ -46,7 +46,8 @@ impl Streams {
     /// Marks a group as in use, so that it does not expire. Does not block.
     pub fn mark_group_used(&self, group: &str) {
         let mut used = locked(&self.0.groups.used);
-        // The set needs a limit: it includes groups without offsets, and a client can invent any number of those.
+        // Bound the set of used groups: it includes groups without offsets, and a client can invent any number of
+        // those.
         if used.len() < 2 * GROUPS_MAX && !used.contains(group) {
             used.insert(group.to_owned());
         }

@@ -57,7 +57,7 @@ impl Streams {
         .await
     }
 
-    /// The caller must hold the table's lock.
+    /// Creates a stream. The caller must hold the lock that serializes creation and removal for the stream's table.
     fn create_locked(&self, name: &str, settings: &[Setting]) -> Result<(), Error> {
         let node = self.node()?;
         let table = table_of(name);
@@ -118,7 +118,8 @@ impl Streams {
             }
             stream.end();
             if let Err(error) = node.dir.begin_removal(&table) {
-                // Whether the removal was committed is unknown until the next start.
+                // The failed rename may or may not have committed the removal. Only the next start can tell, so the
+                // stream counts as unreadable until then.
                 locked(&streams.0.state)
                     .unreadable
                     .insert(table, UnreadableStream { error: error.clone(), lacks_metadata: false });
@@ -143,10 +144,12 @@ impl Streams {
         }
         let local = node.dir.delete_removed_log(table)?;
         node.ownership.ensure_owner()?;
-        // A successor must know of the removal before the table loses any file.
+        // Commit the removal in the journal before deleting any table file, so that a failover cannot restore a stream
+        // whose table is partly deleted.
         node.flush_journal(table)?;
         let stored = node.metadata_store.read(table)?;
-        // Only the local metadata proves which stream was removed. The store may have a newer stream, or the tombstone.
+        // Derive the tombstone from the local metadata, which alone identifies the removed stream. The store's copy may
+        // describe a newer stream of the same name, or already be the tombstone.
         let tombstone = match local.and_then(|local| local.merge(stored.metadata.as_ref())) {
             Some(merged) => {
                 let tombstone = merged.into_tombstone();

@@ -221,7 +221,7 @@ impl Streams {
     /// Returns the single logs.
     pub fn logs(&self) -> Vec<Stream> {
         let state = locked(&self.0.state);
-        // The bound is the smallest key of a named stream.
+        // Single logs sort before all named streams, so the range ends at the smallest possible table key.
         state
             .entries
             .range(..StreamKey::Table(String::new()))
@@ -291,7 +291,7 @@ impl Streams {
     pub fn name_of_folder(&self, folder: &str) -> Option<String> {
         let candidates = match table_of_folder(folder) {
             Some(table) => Vec::from_iter(self.by_table(table).ok()?),
-            // The folder name has only a prefix of the table name.
+            // The folder name may have truncated the table name, so every stream is a candidate.
             None => self.named(),
         };
         let owns_folder = |stream: &NamedStream| stream.state.metadata().folder() == folder;
@@ -331,7 +331,8 @@ impl Streams {
         {
             let evicted = entry.stream.clone();
             evicted.is_active().store(false, Ordering::Relaxed);
-            // Every step of an idle stream ends by closing the log's files, even an empty step.
+            // Run an empty step to close the evicted stream's log files: `run_step` closes them whenever the stream is
+            // not active.
             runtime.spawn_blocking(move || evicted.run_step(|_| ()));
         }
     }
@@ -363,8 +364,8 @@ impl Streams {
         Ok(EffectiveSettings::resolve(&StreamMetadata::with_name(name), &self.node()?.defaults()))
     }
 
-    /// Sets the defaults for named streams, and the cache that holds copies of their files. Erasures and removals must
-    /// evict from that cache, so none finishes before the first call.
+    /// Sets the defaults for named streams, and the cache that holds copies of their table files. Erasures and removals
+    /// must evict from that cache, so they cannot finish until this method has been called.
     pub fn configure(&self, defaults: StreamDefaults, cache: Arc<dyn TableCache>) {
         let Some(node) = self.0.node.get() else { return };
         node.cache.set(cache);

@@ -83,10 +83,12 @@ async fn monitor_store(registry: &Weak<Registry>) {
                 tracing::warn!("{reason}: this one takes no more records, and seals none");
                 return;
             }
-            // The sealers report a failing store.
+            // Other errors are ignored here, because the health conditions of the sealers already report a failing
+            // store.
             Err(_) => {}
         }
-        // The first attempt to finish a removal may precede the opening of the cache, so it is retried soon.
+        // Finishing a stream's removal needs the table cache, which may not be open yet at the first poll. So the
+        // second poll follows soon.
         let should_retry_soon = is_first_poll && !locked(&streams.0.state).pending_removals.is_empty();
         let pause = if should_retry_soon { DISK_CHECK_INTERVAL } else { FENCING_CHECK_INTERVAL };
         drop(streams);

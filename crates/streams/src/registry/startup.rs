@@ -28,7 +28,7 @@ const CLAIM_TIMEOUT: Duration = Duration::from_secs(1);
 /// How many tables are recovered in parallel.
 const RECOVERY_THREADS: usize = 8;
 
-/// How many times startup tries the journal's first round.
+/// How many times startup attempts the first replication round to the journal.
 const FIRST_ROUND_ATTEMPTS: usize = 3;
 
 impl Streams {
@@ -60,8 +60,8 @@ impl Streams {
             .as_ref()
             .is_some_and(|journal| journal.acks_from_bucket() || !journal.was_used_before());
         let needs_store = node.is_taking_over || journal_needs_store;
-        // Fail fast until the claim is written, because the store's URL may be mistyped. After the claim, no other
-        // server serves the streams, so requests retry through a short outage.
+        // Store requests fail fast until the claim is written, because the store's URL may be mistyped. Once this
+        // server owns the namespace, no other can serve its streams, so store requests retry through a short outage.
         let retry_guard = if needs_store {
             node.ownership.ensure_owner()?;
             Some(node.config.store.insist())
@@ -128,7 +128,8 @@ impl Streams {
         let Some(journal) = &node.journal else { return Ok(true) };
         match journal.reconcile() {
             Ok(()) => Ok(true),
-            // The replication thread retries, and reports the failure.
+            // The store is unreachable, and this start does not require it. The replication thread later retries
+            // reconciling with the journal, and reports any failure.
             Err(Error::Tables(sealer::Error::Store { .. }) | Error::Unavailable(_)) if !is_claimed => {
                 Ok(false)
             }
@@ -182,7 +183,7 @@ impl Streams {
                 tracing::warn!(table, %error, "the name of its stream cannot be read");
                 Ok(())
             }
-            // The stream's health conditions report the details.
+            // One log that cannot be opened must not fail the startup. Its stream's health conditions report the error.
             Err(Error::Log(error)) => {
                 tracing::warn!(table, %error, "the log of its stream cannot be opened");
                 Ok(())
@@ -238,7 +239,8 @@ fn adopt_table(
     if let Some(tombstone) = &stored
         && tombstone.is_removed
     {
-        // The previous owner may have crashed during the removal, or a delayed write may have arrived after it.
+        // Delete a removed stream's table files again: the previous owner may have crashed during the removal, or a
+        // delayed write may have arrived after it.
         node.metadata_store.delete_table_files(&tombstone.folder())?;
     }
     match local {
@@ -282,12 +284,14 @@ fn table_belongs_to_log(node: &Node, local: &StreamMetadata, merged: &StreamMeta
     Ok(chain.head().is_some() && Origin::of(&mut chain)?.first_unsealed(&log) != Some(TransId::FIRST))
 }
 
-/// Returns the store's metadata for a directory that has none, unless the store has no live stream for this table.
+/// Returns the metadata to use for a table whose stream has none in the data directory: the store's copy, or `None` if
+/// the store has no live stream for the table.
 pub(super) fn metadata_from_store(node: &Node, table: &str) -> Result<Option<StreamMetadata>, Error> {
     let stored = node.metadata_store.read_or_reconstruct(table)?;
     let Some(mut metadata) = stored.metadata.filter(|metadata| !metadata.is_removed) else { return Ok(None) };
     if stored.is_damaged {
-        // The damaged version may have had a longer retention.
+        // The newest metadata version is damaged, and may have set a longer retention than this older one. So no rows
+        // may expire until an operator sets the retention.
         suspend_retention(&mut metadata, node.now_ms());
     }
     Ok(Some(metadata))

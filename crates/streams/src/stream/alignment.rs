@@ -1,8 +1,8 @@
 //! Aligns the record ids of a stream's log with those of its table, so that a record has the same id everywhere.
 //!
 //! The ids differ when a log continues a table that has records from another log, for example after a restore. Stored
-//! rows are immutable, so a renumbered copy replaces the log. The copy is marked as joining until the store knows it,
-//! and nothing is sealed or erased meanwhile.
+//! rows are immutable, so a renumbered copy replaces the log. That copy is *joining* until the store has recorded that
+//! it continues the table, and nothing is sealed or erased meanwhile.
 
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -104,8 +104,9 @@ impl NamedStream {
         }
     }
 
-    /// Aligns the ids before a sealer step. Errors are ignored unless a renumbered log is joining, because the sealer
-    /// works without alignment and reports a table's problems more precisely.
+    /// Aligns the log's record ids with the table's before a sealer step. Errors are ignored, because the sealer works
+    /// without alignment and reports a table's problems more precisely. The exception is a renumbered log that the
+    /// store has not registered yet, which must not be sealed.
     pub(crate) fn align_if_due(&self) -> Result<(), Error> {
         let NamedStream { state, output, .. } = self;
         let now = self.log().clock.monotonic();
@@ -159,8 +160,9 @@ impl NamedStream {
         Ok(())
     }
 
-    /// Finds the join point for a log whose only data file was damaged. The timelines by which the store recognizes the
-    /// log were lost with that file, and all records appended since then are unsealed.
+    /// Finds where a log continues its table after the log's only data file was damaged. That file held the timelines
+    /// (the history by which the store recognizes the log), so the store cannot tell. All records appended after the
+    /// damage are unsealed, and so follow the table's last record.
     fn join_point_after_corruption(&self) -> Result<Option<JoinPoint>, Error> {
         let log = self.reader()?;
         let sealed = SealedTables::of(&self.state.table_store()).look()?.last_sealed();
@@ -191,7 +193,8 @@ impl NamedStream {
             state.erasures.update(|requests| renumber_erasures(requests, joint, &log, &log))?;
         } else {
             let renumber_log = || -> Result<(), Error> {
-                // All records are sealed first, so that the new log may omit some of them.
+                // Seal everything first. The table then has every record, so the renumbered copy of the log may omit
+                // some, for example to fit on the disk.
                 self.output.seal_now()?;
                 self.replace_log(joint)?;
                 self.join_table()
@@ -248,8 +251,8 @@ impl NamedStream {
             let mut new = if refilled.is_empty() {
                 RenumberedLog::create(&location, clock, joint.shift, first)?
             } else {
-                // An application that read the old log now would restore only part of its state, so reads are rejected
-                // meanwhile.
+                // The new log of this compacted topic is refilled with older records from the table. Reads are rejected
+                // until then, because an application that replayed the old log would restore only part of its state.
                 state.alignment.may_renumber.store(true, Ordering::Relaxed);
                 let earlier = refill::records(&state.table_store(), refilled);
                 RenumberedLog::create_with_prefix(
@@ -272,7 +275,8 @@ impl NamedStream {
         drop(old);
         output.without_sealer(|| {
             self.log().replace(|old| {
-                // These few records were acknowledged during the copy, so they bypass the disk space check.
+                // Copy the few records that were appended during the bulk copy. They are already acknowledged, so they
+                // bypass the disk space check.
                 new.catch_up(&old, &|_| Ok(()))?;
                 let mut erasures = state.erasures.all()?;
                 renumber_erasures(&mut erasures, joint, old.reader(), new.log().reader())?;
@@ -294,8 +298,8 @@ impl NamedStream {
         })
     }
 
-    /// Returns the range of record ids that a new log restores from the table, if the old log's records follow from the
-    /// id `end` on. The range is empty unless the cleanup policy is `compact`.
+    /// Returns the ids of the table's records that a renumbered log is refilled with. They precede the id `end`, where
+    /// the old log's records begin. The range is empty unless the cleanup policy is `compact`.
     fn ids_to_restore(&self, end: u64) -> Result<Range<u64>, Error> {
         let state = &self.state;
         let Some(before) = TransId::new(end) else { return Ok(end..end) };
@@ -309,8 +313,8 @@ impl NamedStream {
         Ok(first.max(erased.map_or(0, |id| id + 1))..end)
     }
 
-    /// Registers a renumbered log with the store, if one is marked as joining, and adopts its renumbered erasure
-    /// requests.
+    /// Records in the store that a renumbered log continues the table, and adopts that log's renumbered erasure
+    /// requests. Does nothing if no such log is waiting.
     fn join_table(&self) -> Result<(), Error> {
         let NamedStream { state, output, .. } = self;
         let Some(erasures) = state.erasures.joining_requests()? else { return Ok(()) };
@@ -321,8 +325,8 @@ impl NamedStream {
             let mut chain = ManifestChain::of(&store);
             chain.refresh()?;
             Origin::of(&mut chain)?.expect_whole()?;
-            // The ids before the new log's first record look like trimmed unsealed records, although the store has
-            // them. So the apparent loss is accepted.
+            // To the sealer, the ids before the new log's first record look like records that were trimmed before being
+            // sealed. The table does have them, so tell the sealer to continue despite the apparent gap.
             let sealed = log.consumer_status(SEALER)?.and_then(|sealer| sealer.position);
             let mut continuation = Continuation::default();
             continuation.from = Some(TransId::after(sealed).max(log.first_id()));

@@ -46,8 +46,8 @@ pub(crate) struct TaskSchedule {
 /// The delay after a step has panicked. The panic has already printed its message.
 const DELAY_AFTER_PANIC: Duration = Duration::from_secs(2);
 
-/// A sealer that knows when its chunk is due by age is woken earlier only after this many new bytes, which may fill the
-/// chunk.
+/// While the sealer task sleeps until its next chunk is due by age, appends wake it only once they total this many
+/// bytes, because the chunk may then be due by size.
 const SEALER_WAKE_BYTES: u64 = 4 << 20;
 
 impl TaskSchedule {
@@ -151,7 +151,7 @@ async fn seal_loop(stream: &Stream, output: &Arc<Output>, schedule: &TaskSchedul
         let task_output = Arc::clone(output);
         let work = move |stream: &Stream| {
             let next_step = stream.run_sealer_step(&task_output);
-            // Appends need this lock, so it is released before `due_in` waits for the sealer's.
+            // Appends need the ingest rate's lock, so release it before `due_in`, which may wait for the sealer's lock.
             let has_records = locked(stream.log().ingest_rate()).unsealed > 0;
             (next_step, has_records, task_output.due_in())
         };
@@ -167,8 +167,8 @@ async fn seal_loop(stream: &Stream, output: &Arc<Output>, schedule: &TaskSchedul
                 output.configured.notified().await;
             }
             NextStep::WhenWoken => {
-                // No event signals that records are old enough to seal, or that a relay has confirmed them, so a timer
-                // is needed.
+                // Use a timer, because no event signals that records have become sealable: by reaching the seal
+                // interval, or through a confirmation from the relay that copies the log to NATS `JetStream`.
                 let delay = match stream.seal_after() {
                     Some(seal_after) if has_records => {
                         due_in.unwrap_or(seal_after / 20).clamp(schedule.seal.min, schedule.seal.max)
