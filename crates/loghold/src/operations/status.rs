@@ -105,8 +105,8 @@ impl StatusReport {
     }
 }
 
-/// Returns whether a chunk that is not ready should be: it is desired, or it was downloaded and its files are now
-/// unreachable.
+/// For a chunk that is not ready, returns whether the status report lists it as missing: the hold wants to download it,
+/// or it was downloaded and its files are now unreachable.
 pub(crate) fn is_missing(status: &ChunkStatus) -> bool {
     status.is_wanted || status.state == ChunkState::Away
 }

@@ -38,8 +38,8 @@ const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
 /// The maximum number of quarantined chunks listed in a message.
 const QUARANTINED_SHOWN_MAX: usize = 5;
 
-/// A hint for failed repairs. The hold (chunk cache) stores neither the signature of a presigned URL nor the fact that
-/// it had one.
+/// The hint after a failed download of a damaged chunk from a remote source. The hold (chunk cache) stores a presigned
+/// URL without its signature, and cannot tell later that it had one, so every such failure gets the hint.
 const PRESIGNED_URL_HINT: &str = "if its address was signed: ask for it again with `chunk get`, for queries and user information are not kept";
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -122,8 +122,8 @@ fn overall_progress(verified: VerifyProgress) -> Overall {
     }
 }
 
-/// Waits until the damaged chunks are downloaded again. A chunk without a known source is no longer desired, and is
-/// skipped.
+/// Waits until the damaged chunks are downloaded again. Skips chunks without a known source, for which the hold (chunk
+/// cache) schedules no download.
 fn wait_for_repairs(
     work: &OperationContext,
     report: &VerifyReport,

@@ -46,7 +46,8 @@ impl Operation for WaitArguments {
     }
 }
 
-/// Returns the chunks that are being fetched and contain missing blocks.
+/// Returns the chunks that are still to be downloaded and overlap `gaps`, the unreadable parts of the requested block
+/// range.
 fn downloads_in_gaps(hold: &Hold, arguments: &WaitArguments, gaps: &[Range<u64>]) -> Vec<ChunkStatus> {
     let mut statuses = hold.statuses();
     statuses.retain(|status| {
@@ -58,7 +59,8 @@ fn downloads_in_gaps(hold: &Hold, arguments: &WaitArguments, gaps: &[Range<u64>]
     statuses
 }
 
-/// Waits until these chunks are ready or given up. Fails if blocks are still missing then.
+/// Waits until each chunk in `downloading` is ready or its download is abandoned. Fails if the requested block range
+/// still has gaps then.
 fn wait_for(
     work: &OperationContext,
     arguments: &WaitArguments,

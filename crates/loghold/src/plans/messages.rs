@@ -28,7 +28,7 @@ pub(crate) fn report_misfits(notes: &Notes, misfits: Option<&Misfits>, outcome: 
     }
 }
 
-/// Reports the values that a new chunk lacks, because no column of the plan takes them.
+/// Reports the record values that were left out of a newly sealed chunk, because the plan maps them to no column.
 pub(crate) fn report_dropped_values(notes: &Notes, untaken: &Untaken) {
     notes.note(&format!(
         "{untaken}; the chunk lacks these values: add columns for them, or a table with columns = \"raw\""
@@ -57,7 +57,8 @@ pub(crate) fn maintenance_failed_message(error: &Error) -> String {
     format!("merging or removing files has failed, and is tried again: {error}")
 }
 
-/// Returns a message if sealing is waiting for a relay to confirm records.
+/// Returns a message if sealing waits for a relay, which replicates the log to NATS. Only records that NATS has
+/// acknowledged are sealed.
 pub(crate) fn unconfirmed_message(log: &Reader) -> Result<Option<String>, Error> {
     let Some(relay) = slowest_relay(log)?.filter(|relay| relay.lag > 0) else { return Ok(None) };
     let name = relay.name;

@@ -124,7 +124,8 @@ fn data_dir_hint(error: &io::Error) -> Option<&'static str> {
         return Some(OPEN_FILES_HINT);
     }
     match error.kind() {
-        // This error's message already includes the remedy.
+        // Another user has created files in the data directory. The message already names that user and the remedy, so
+        // no hint is needed.
         io::ErrorKind::PermissionDenied if is_of_stranger(error) => None,
         io::ErrorKind::PermissionDenied => {
             Some("run as the user who owns the data directory: only its owner may read it")
@@ -225,7 +226,8 @@ impl From<rtrans::Error> for CommandError {
             Log::Trimmed { .. } | Log::BeyondEnd { .. } | Log::RolledBack { .. } => (Exit::NotFound, None),
             Log::Io(error) => match error.kind() {
                 io::ErrorKind::NotFound => (Exit::NotFound, None),
-                // This error's message already includes the remedy.
+                // Another user has created files in the log's directory. The message already names that user and the
+                // remedy, so no hint is needed.
                 io::ErrorKind::PermissionDenied if is_of_stranger(error) => (Exit::Error, None),
                 io::ErrorKind::PermissionDenied => (
                     Exit::Error,

@@ -5,7 +5,7 @@ use std::process::Command;
 
 use crate::process::exit::CommandError;
 
-/// The environment variable by which a fenced server informs its own next instance.
+/// The environment variable that tells the restarted program that the server was fenced before the `exec`.
 const FENCED_VARIABLE: &str = "LOGHOLD_OVERTAKEN";
 
 /// Returns whether this process has restarted because it was fenced, or because its failover did not succeed.
@@ -32,8 +32,8 @@ fn restart_with_env(variables: &[(&str, &str)]) -> CommandError {
             .envs(variables.iter().copied())
             .exec()
     };
-    // The real path preserves the process name. `/proc/self/exe` is the fallback, which also works after an upgrade has
-    // replaced the file.
+    // Try the executable's real path first, because it preserves the process name. `/proc/self/exe` is the fallback,
+    // which also works after an upgrade has replaced the executable.
     if let Ok(program) = std::env::current_exe() {
         drop(exec(program));
     }

@@ -15,7 +15,7 @@ const BLOCKING_THREADS_MAX: usize = 16 << 10;
 /// Builds a multi-threaded runtime, whose tasks keep running while the caller blocks on something else.
 pub(crate) fn multi_thread_runtime(threads: usize, name: &str) -> CommandResult<Runtime> {
     expect_handles(RUNTIME_HANDLES).map_err(|error| runtime_error(&error))?;
-    // Tokio panics if it cannot start a thread.
+    // Check first that enough threads can be started, because tokio panics if it cannot start one.
     expect_threads(threads + RUNTIME_THREADS).map_err(|error| runtime_error(&error))?;
     let mut builder = Builder::new_multi_thread();
     builder

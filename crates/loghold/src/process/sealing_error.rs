@@ -3,8 +3,8 @@
 use crate::process::exit::{CommandError, Exit};
 use sealer::{Error, FIRST_CHUNK, Halt};
 
-/// Formats a sealer error. An invalid store is reported as "the store" and not as a key of the plan, because some
-/// commands have a store but no plan.
+/// Formats a sealer error. For an invalid store, the message says "the store" instead of naming the plan file's
+/// setting, because some commands have a store but no plan.
 pub(crate) fn sealing_error_message(error: &Error) -> String {
     match error {
         Error::Plan { key, what } if key == "store" => format!("the store: {what}"),

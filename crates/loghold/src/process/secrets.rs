@@ -28,7 +28,7 @@ pub(crate) fn redact_passwords(message: &str) -> Cow<'_, str> {
         // number.
         let is_port = |text: &str| text.split_once('/').is_some_and(|(port, _)| port.parse::<u16>().is_ok());
         match word.rsplit_once('@').and_then(|(user, _)| Some((user.len(), user.split_once(':')?))) {
-            // Hints use `user:password` as a placeholder, which must stay readable.
+            // Loghold's own error hints use the literal `user:password` as a placeholder, so it is not redacted.
             Some((_, ("user", "password"))) => format!("{text}://{part}"),
             Some((len, (user, password))) if !user.contains(['/', '[']) && !is_port(password) => {
                 format!("{text}://{user}:***{}", part.split_at(len).1)

@@ -62,9 +62,9 @@ impl StopFlag {
                     () = stdout_closed => Exit::PipeClosed,
                 }
             });
-            // Only this thread sets the exit code, and only once. The order matters: dropping the runtime wakes the
-            // callers of `exit_by_now`, which must find the code set, and `on_stop` comes last because it may wait for
-            // such a caller.
+            // Only this signal thread sets the exit code, and only once. The order matters: dropping the runtime wakes
+            // the callers of `poll_exit`, which must find the code set, and `on_stop` comes last because it may wait
+            // for such a caller.
             let _is_first = shared_exit.set(exit);
             drop(listening);
             on_stop(exit);
@@ -77,15 +77,15 @@ impl StopFlag {
         Ok(stop)
     }
 
-    /// Returns the exit code for the signal, if one has arrived.
+    /// Returns the exit code to stop with, if a signal or a closed stdout has requested a stop.
     pub(crate) fn exit(&self) -> Option<Exit> {
         self.exit.get().copied()
     }
 
     /// Like [`StopFlag::exit`], but first lets the listener process any signal that has already been delivered.
     pub(crate) fn poll_exit(&self) -> Option<Exit> {
-        // Tokio polls for signals before it resumes a task that has yielded. If a signal is pending, the task is
-        // cancelled when the runtime shuts down.
+        // A task that yields once acts as a barrier, because tokio polls for signals before it resumes the task. If a
+        // signal is pending, the listener sets the exit code and shuts the runtime down, which cancels the task.
         let barrier = self.signal_runtime.spawn(yield_now());
         drop(self.signal_runtime.block_on(barrier));
         self.exit()

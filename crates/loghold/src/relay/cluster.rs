@@ -25,20 +25,21 @@ use crate::terminal::notes::Notes;
 /// The oldest supported NATS server. Earlier versions can lose acknowledged records.
 const VERSION_MIN: [u64; 3] = [2, 15, 1];
 
-/// The key in the stream's metadata that records a failover. Its value is the timeline of the new primary.
+/// The key in the JetStream stream's metadata that records a failover. Its value is the timeline (writer epoch) of the
+/// new primary log.
 pub(crate) const FAILOVER_KEY: &str = "loghold-taken-over";
 
 /// The maximum number of unacknowledged records in flight.
 pub(crate) const IN_FLIGHT_MAX: usize = 1024;
 
-/// The timeouts for requests and for acknowledgements. They are short, so that a retry soon finds the new leader if the
-/// old one has died. All records in flight must be stored within the acknowledgement timeout.
+/// The timeouts for NATS requests and for publish acknowledgements. They are short, so that a retry soon finds the new
+/// JetStream leader if the old one has died. All records in flight must be stored within the acknowledgement timeout.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 const ACK_TIMEOUT: Duration = Duration::from_secs(3);
 const PING_INTERVAL: Duration = Duration::from_secs(2);
 
-/// A sequence number that no stream reaches. A publish that expects it is rejected with the stream's actual last
-/// sequence.
+/// A sequence number that no JetStream stream reaches. A publish that names it as the expected last sequence is always
+/// rejected, and the error reveals the actual last sequence.
 const UNREACHABLE_SEQUENCE: u64 = 1 << 62;
 const BARRIER_ATTEMPTS_MAX: usize = 100;
 
@@ -71,8 +72,8 @@ impl Cluster {
         self.notes.note(&format!("waits, and tries again: {reason}"));
     }
 
-    /// Returns the NATS subject of a timeline. The stream accepts only one subject at a time, so changing it fences all
-    /// other senders.
+    /// Returns the NATS subject of a timeline (writer epoch). The JetStream stream accepts only one subject at a time,
+    /// so changing that subject fences the senders of all other timelines.
     pub(crate) fn subject(&self, timeline: u64) -> String {
         match timeline {
             0 => format!("loghold.{}", self.stream),
@@ -80,8 +81,8 @@ impl Cluster {
         }
     }
 
-    /// Parses the timeline in a subject. Returns 0 for the subjects of earlier versions, and for records that predate
-    /// timelines.
+    /// Parses the timeline (writer epoch) in a NATS subject. Returns 0 for subjects that earlier Loghold versions
+    /// wrote, and for records that predate timelines.
     pub(crate) fn timeline_of(&self, subject: &str) -> u64 {
         let timeline = subject.strip_prefix(&self.subject(0)).and_then(|rest| rest.strip_prefix('.'));
         timeline.and_then(|timeline| timeline.parse().ok()).unwrap_or(0)
@@ -107,13 +108,14 @@ impl Cluster {
         Ok(common)
     }
 
-    /// Returns the timeline that the stream currently accepts.
+    /// Returns the timeline (writer epoch) whose subject the JetStream stream currently accepts.
     pub(crate) fn accepted_timeline(&self, config: &Config) -> u64 {
         config.subjects.first().map_or(0, |subject| self.timeline_of(subject))
     }
 
-    /// Fences other senders by making the stream accept only this timeline, and returns the stream's last sequence at
-    /// that moment. Messages that other senders have in flight are either stored up to that sequence, or rejected.
+    /// Fences other senders by making the JetStream stream accept only `timeline` (a writer epoch), and returns the
+    /// stream's last sequence at that moment. Messages that other senders have in flight are either stored up to that
+    /// sequence, or rejected.
     pub(crate) async fn fence(
         &self,
         context: &Context,
@@ -139,7 +141,7 @@ impl Cluster {
                         transient(format!("a server does not say where the stream ends: {text}"))
                     });
                 }
-                // Some servers do not know the new subject yet.
+                // Retry, because the stream's change of subject may not have reached all NATS servers yet.
                 Err(_) => tokio::time::sleep(Duration::from_millis(50)).await,
                 Ok(_) => return Err(transient("a server took a message that it had to refuse")),
             }
@@ -187,7 +189,8 @@ impl Cluster {
         let mut unreachable = Vec::new();
         for monitor in &self.monitors {
             match ensure_sync_always(monitor).await {
-                // One server may be down for a long time while the others continue.
+                // The fsync check fails as transient only if all NATS servers are unreachable, because one may be down
+                // for a long time while the others continue.
                 Err(Error::Transient(reason)) => unreachable.push(reason),
                 result => result?,
             }
@@ -209,8 +212,8 @@ impl Cluster {
         Ok(context.build(client))
     }
 
-    /// Returns the stream, after checking its configuration. With `first`, creates a missing stream so that it begins
-    /// at that record.
+    /// Returns the JetStream stream, after checking its configuration. If the stream is missing and `first` is given,
+    /// creates it with `first` as its first record id.
     pub(crate) async fn stream(&self, context: &Context, first: Option<Place>) -> Result<Stream, Error> {
         let Some(first) = first else {
             let stream = context.get_stream(&self.stream).await.map_err(transient)?;

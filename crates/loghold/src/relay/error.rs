@@ -9,19 +9,20 @@ pub(crate) enum Error {
     /// The configuration is unusable, or could lose an acknowledged record. The message says what to change.
     #[error("{0}")]
     Unsafe(String),
-    /// The stream and the log have different records with the same id.
+    /// The JetStream stream and the local log have different records with the same id.
     #[error("record {id} of the stream is another one than that of the log ({what}): they are two logs")]
     OtherLog { id: u64, what: String },
-    /// The stream and the log have diverged: they are identical up to record `after`, and differ from there on.
+    /// The JetStream stream and the local log are identical up to record `after`, and differ from there on.
     #[error("the stream and this log are the same up to record {after}, and have others after it")]
     Diverged { after: u64 },
-    /// This relay is fenced: another machine has taken over the stream, and sends its own records after `after`.
+    /// This relay is fenced: another machine has taken over the JetStream stream, and sends its own records after
+    /// `after`.
     #[error("another machine has taken the stream over after record {after}")]
     Fenced { after: u64 },
-    /// Some records are neither in the stream nor in the log any more.
+    /// A range of records cannot be replicated, because neither the JetStream stream nor the local log has it any more.
     #[error("records {first} to {last} are neither in the stream nor in the log any more")]
     Gone { first: u64, last: u64 },
-    /// The servers permanently reject a record, because it is too large.
+    /// The NATS servers permanently reject a record, because it is too large.
     #[error("record {id} cannot be sent: {what}")]
     Rejected { id: u64, what: String },
     /// A transient error, which is retried and never ends a command.

@@ -7,12 +7,12 @@ const TYPE: &str = "Loghold-Type";
 const CRC: &str = "Loghold-Crc32";
 const AFTER: &str = "Loghold-After";
 
-/// Adds the header that links the first record of a timeline to the previous record's timeline.
+/// Adds the header by which the first record of a timeline (writer epoch) names the previous record's timeline.
 pub(crate) fn set_previous_timeline(headers: &mut HeaderMap, timeline: u64) {
     headers.insert(AFTER, timeline.to_string());
 }
 
-/// Reads the header that [`follow`] adds.
+/// Reads the header that [`set_previous_timeline`] adds.
 pub(crate) fn previous_timeline(headers: Option<&HeaderMap>) -> Option<u64> {
     headers?.get(AFTER)?.as_str().parse().ok()
 }

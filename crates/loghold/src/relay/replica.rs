@@ -23,7 +23,7 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Keeps a follower log identical to a JetStream stream. No other program may write to the log.
 #[derive(Debug)]
 pub(crate) struct Replica {
-    /// Opened with [`Log::open_follower`].
+    /// The local copy of the JetStream stream. Must be opened with [`Log::open_follower`].
     pub(crate) log: Log,
     pub(crate) cluster: Cluster,
 }
@@ -35,7 +35,7 @@ impl Replica {
     /// Any permanent error. Transient errors are retried.
     pub(crate) async fn run(&mut self) -> Result<Infallible, Error> {
         loop {
-            // The stream never reaches this sequence, so the call returns only on an error.
+            // No JetStream stream reaches sequence `u64::MAX`, so `receive_up_to` returns only on an error.
             self.receive_up_to(u64::MAX).await?;
         }
     }
@@ -89,7 +89,8 @@ impl Replica {
         if state.first_sequence > last + 1 {
             return Err(Error::Gone { first: last + 1, last: state.first_sequence - 1 });
         }
-        // Begins one record early, to check that this log has the same one.
+        // Start delivery at the local log's last record instead of the next one, to check that the JetStream stream has
+        // the same record there.
         let start_sequence = last.max(state.first_sequence).max(1);
         let config = OrderedConfig {
             deliver_policy: DeliverPolicy::ByStartSequence { start_sequence },
@@ -97,8 +98,8 @@ impl Replica {
         };
         let consumer = stream.create_consumer(config).await.map_err(transient)?;
         self.cluster.log_connected(state.last_sequence);
-        // The timeline of the last local record. The next record must be on the same timeline, or name it as its
-        // predecessor.
+        // The timeline (writer epoch) of the last local record. The next record must be on the same timeline, or name
+        // it as its predecessor.
         let mut timeline = TransId::new(last).map_or(0, |last| self.log.reader().place(last).timeline());
         if last >= end {
             return Ok(());
@@ -106,7 +107,8 @@ impl Replica {
         let mut batches = consumer.messages().await.map_err(transient)?.ready_chunks(BATCH_RECORDS_MAX);
         loop {
             let Ok(next) = tokio::time::timeout(IDLE_TIMEOUT, batches.next()).await else {
-                // The delivering server may have died, which the NATS client is slow to notice.
+                // No message arrived in time. Ask whether the stream has newer records, because the NATS client is slow
+                // to notice that the delivering server has died.
                 if stream.get_info().await.map_err(transient)?.state.last_sequence > last {
                     return Err(transient("the servers send nothing, though they have more records"));
                 }
@@ -155,8 +157,8 @@ impl Replica {
         })
     }
 
-    /// Returns whether the log has the same record as the stream. A record that predates timelines is compared only by
-    /// type and payload.
+    /// Returns whether the local log has the same record as the JetStream stream. A record that carries no timeline
+    /// (writer epoch) is compared only by type and payload.
     fn is_same(&self, id: u64, timeline: u64, type_no: TypeNo, message: &Message) -> Result<bool, Error> {
         let Some(id) = TransId::new(id) else { return Ok(true) };
         let reader = self.log.reader();
@@ -173,7 +175,8 @@ impl Replica {
         Ok(local.is_none_or(|local| local.type_no == type_no && local.bytes == message.payload))
     }
 
-    /// Atomically appends records of one timeline after the record `last`. Returns the id of the new last record.
+    /// Atomically appends records of one timeline (writer epoch) after the record `last`. Returns the id of the new
+    /// last record.
     fn append(&self, last: u64, timeline: u64, records: &[(TypeNo, Message)]) -> Result<u64, Error> {
         if records.is_empty() {
             return Ok(last);

@@ -19,13 +19,14 @@ use crate::relay::cluster::{Cluster, FAILOVER_KEY, IN_FLIGHT_MAX, transient};
 use crate::relay::error::Error;
 use crate::relay::{BACKOFF_MAX, BACKOFF_MIN, message};
 
-/// The number of records read ahead, and how often the idle reader thread checks whether its channel is closed.
+/// How many records the log reader thread reads ahead of publishing, and how often it checks, while idle, whether its
+/// channel is closed.
 const READ_AHEAD: usize = 512;
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// How soon the consumer's position is committed once all records are acknowledged. While records are in flight, it is
-/// committed only every `COMMIT_TICKS_MAX` intervals, because each commit is an fsync, possibly on a disk shared with a
-/// NATS server.
+/// How soon the relay commits its consumer position in the log, once NATS has acknowledged all records. While records
+/// are in flight, it commits only every `COMMIT_TICKS_MAX` intervals, because each commit is an fsync, possibly on a
+/// disk shared with a NATS server.
 const COMMIT_INTERVAL: Duration = Duration::from_millis(100);
 const COMMIT_TICKS_MAX: u32 = 20;
 
@@ -39,7 +40,7 @@ pub(crate) struct Relay {
     /// The JetStream connection, opened on first use.
     context: Option<Context>,
     window: Window,
-    /// The last record that the servers have acknowledged. The consumer's committed position lags behind it.
+    /// The last record that the NATS servers have acknowledged. The relay's committed consumer position lags behind it.
     acked: u64,
 }
 
@@ -128,21 +129,23 @@ impl Relay {
         }
     }
 
-    /// Finds the end of the stream, checks that its last record matches the log, and resets the consumer to it.
+    /// Finds the last record of the JetStream stream, checks that it matches the local log, and resets the relay's
+    /// consumer position to it.
     async fn resume_position(&mut self, stream: &Stream) -> Result<StreamEnd, Error> {
         let info = stream.get_info().await.map_err(transient)?;
         let last = info.state.last_sequence;
         self.log.refresh()?;
         let (first, end) = (self.log.first_id().get(), self.log.next_id().get() - 1);
         let taken_by = self.cluster.accepted_timeline(&info.config);
-        // `TransId::FIRST` is only a placeholder. The check is whether this log ever had the timeline that the stream
-        // now accepts.
+        // This relay is fenced if the local log never had the timeline (writer epoch) that the JetStream stream now
+        // accepts. The record id does not matter for that lookup, so `TransId::FIRST` is a placeholder.
         if taken_by > 0 && self.log.look(Place::new(TransId::FIRST, taken_by))? == Likeness::Other {
             return Err(self.fenced_error(stream, &info.config).await);
         }
         let remote = match stream.get_raw_message(last).await {
             Ok(remote) => Some(remote),
-            // All messages were purged. The stream's configuration still names their timeline.
+            // The JetStream stream was purged, so no last message gives its timeline (writer epoch). The accepted
+            // subject in its configuration gives it instead.
             Err(_) if info.state.messages == 0 => None,
             Err(error) => return Err(transient(error)),
         };
@@ -184,8 +187,8 @@ impl Relay {
         Ok(StreamEnd { last, timeline, accepted_timeline: taken_by })
     }
 
-    /// Builds the error for a stream that accepts another machine's timeline. After a deliberate failover, also fences
-    /// the local log against further appends.
+    /// Builds the error for a JetStream stream that accepts another machine's timeline (writer epoch). After a
+    /// deliberate failover, also fences the local log against further appends.
     async fn fenced_error(&self, stream: &Stream, config: &Config) -> Error {
         let new_primary = config.metadata.get(FAILOVER_KEY).and_then(|timeline| timeline.parse().ok());
         let new_primary = new_primary.map(|timeline| self.log.look(Place::new(TransId::FIRST, timeline)));
@@ -207,9 +210,9 @@ impl Relay {
 /// The state at the end of a JetStream stream.
 struct StreamEnd {
     last: u64,
-    /// The timeline of the last record.
+    /// The timeline (writer epoch) of the stream's last record.
     timeline: u64,
-    /// The timeline that the stream accepts.
+    /// The only timeline whose records the stream currently accepts.
     accepted_timeline: u64,
 }
 

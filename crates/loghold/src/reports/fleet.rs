@@ -61,12 +61,13 @@ pub(crate) struct WorkerReport {
     pub(crate) address: Option<String>,
 }
 
-/// The state of a fleet as read from its store: the latest plan, and the heartbeats of workers and planners.
+/// The state of a fleet as read from its store: the latest placement plan, and the heartbeats of workers and planners.
 pub(crate) struct FleetSnapshot {
     pub(crate) board: Board,
     pub(crate) plan: Plan,
     pub(crate) heartbeats: BTreeMap<String, Sign>,
-    /// The most recent survey of a planner, if any planner has reported yet.
+    /// The fleet's health as a planner (the process that assigns chunks to workers) last reported it. `None` if no
+    /// planner has reported yet.
     outlook: Option<Outlook>,
     /// The heartbeat age at which a worker counts as silent.
     silent_after: Duration,
@@ -102,8 +103,8 @@ impl FleetSnapshot {
         sign.age >= self.silent_after
     }
 
-    /// Returns the name of a worker's state. The age of its heartbeat takes precedence over the plan, which is stale if
-    /// the planner has stopped.
+    /// Returns the name of a worker's state. The age of its heartbeat takes precedence over its state in the placement
+    /// plan, which is stale if the planner has stopped.
     pub(crate) fn state(&self, sign: &Sign, seat: Option<&Seat>) -> &'static str {
         match (seat.map(|seat| seat.state), self.is_silent(sign)) {
             (Some(State::Leaving), _) => "leaving",

@@ -6,7 +6,8 @@ use std::os::unix::fs::MetadataExt;
 use std::os::unix::net::SocketAddr;
 use std::path::Path;
 
-/// The HTTP header with the id of the log's directory. It detects that another log has replaced the expected one.
+/// The HTTP header with the `directory_id` of a single log. A mismatch shows that another log has replaced the one that
+/// the client expects.
 pub(crate) const LOG_ID_HEADER: &str = "x-loghold-log";
 
 /// Returns the id of a directory: its device and inode numbers, which survive a rename.
@@ -21,5 +22,5 @@ pub(crate) fn socket_address(dir: &Path) -> io::Result<SocketAddr> {
     SocketAddr::from_abstract_name(format!("loghold-log-{}", directory_id(dir)?))
 }
 
-/// The maximum size of a record, for appends and reads. `rtrans` allows no more.
+/// The maximum size of a record, for appends and reads. It is the limit of `rtrans`, the write-ahead log crate.
 pub(crate) const RECORD_BYTES_MAX: u32 = 1 << 30;

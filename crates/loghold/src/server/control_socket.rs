@@ -40,7 +40,8 @@ use crate::terminal::notes::Notes;
 /// The limit on concurrent operations. Further requests wait.
 const OPERATIONS_MAX: usize = 64;
 
-/// The size limit for a request: twice the limit for input files, because descriptors are larger as JSON.
+/// The size limit for a request: twice the limit for a command's input files, because the chunk descriptors in them
+/// grow when encoded as JSON.
 const REQUEST_BYTES_MAX: usize = 2 * INPUT_BYTES_MAX;
 
 /// The buffer size for streaming a response.
@@ -86,9 +87,10 @@ impl ControlSocket {
     ) -> Response<impl Body<Data = Bytes, Error = io::Error> + Send> {
         let name = request.uri().path().trim_start_matches('/').to_owned();
         let body = Limited::new(request.into_body(), REQUEST_BYTES_MAX).collect().await;
-        // The semaphore is never closed.
+        // Acquiring a permit cannot fail, because the semaphore is never closed.
         let permit = Arc::clone(&self.permits).acquire_owned().await.ok();
-        // The response body owns the sender, so a client that disconnects cancels the operation.
+        // Dropping `listening` cancels the operation. The response body owns it, so that happens when the client
+        // disconnects.
         let (listening, gone) = watch::channel(());
         let pipe = UnixStream::pair().and_then(|(ours, theirs)| {
             let theirs = theirs.into_std()?;
@@ -101,17 +103,18 @@ impl ControlSocket {
                     Ok(body) => self.dispatch(&name, &body.to_bytes(), &writer, until),
                     Err(_) => Err(CommandError::usage("so much cannot be asked at once: split the input")),
                 };
-                // Persist the pending downloads before responding, so that the result still holds if the server is
-                // killed.
+                // Update the persisted download requests before responding, so that a server that is killed afterwards
+                // does not download chunks again that this operation removed.
                 self.server.current().worker.prune_pending_downloads();
-                // The write fails if the client has disconnected.
+                // Sending the result fails if the client has disconnected, which is ignored.
                 let _gone =
                     writer.send(&result.map_or_else(OperationMessage::Failure, OperationMessage::Report));
                 drop(permit);
             })?;
             Ok(ours)
         });
-        // If the thread could not be started, the response is empty, and the client reports that as an error.
+        // If the operation's thread could not be started, the response is empty, and the client reports that as an
+        // error.
         let lines = unfold((pipe.ok(), listening), |(mut pipe, listening)| async {
             let mut bytes = BytesMut::with_capacity(BUFFER_BYTES);
             match pipe.as_mut()?.read_buf(&mut bytes).await {

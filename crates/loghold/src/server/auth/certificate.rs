@@ -19,7 +19,8 @@ const WARNING_PERIOD: Duration = Duration::from_hours(14 * 24);
 pub(crate) fn read_expiry(file: &Path) -> Option<SystemTime> {
     let certificates = connections::read_certificates(file).ok()?;
     let certificate = ParsedCertificate::try_from(certificates.first()?).ok()?;
-    // Verification at the latest possible time always fails, and the error contains the expiry time.
+    // Get the expiry time from the TLS verifier: verifying the certificate at the latest possible time always fails,
+    // with an error that contains it.
     let far_future = UnixTime::since_unix_epoch(Duration::MAX);
     let checked = verify_server_cert_signed_by_trust_anchor(
         &certificate,

@@ -140,8 +140,8 @@ impl Permissions {
     /// Returns whether a Kafka consumer group has committed offsets, but none on a stream that this client may read.
     /// Blocks the thread.
     ///
-    /// Such a group belongs to other clients. Joining it would lock them out, and a single offset commit would be
-    /// enough to be allowed to join.
+    /// Such a group belongs to other clients, and this client could lock them out by joining it. It must not commit
+    /// offsets for the group either, because one offset on a stream that it may read would allow it to join.
     pub(crate) fn is_foreign_group(&self, streams: &Streams, consumer: &str) -> bool {
         if self.allows_all(Scope::Read) || !streams::is_group_consumer(consumer) {
             return false;
@@ -160,10 +160,11 @@ impl Permissions {
     }
 }
 
-/// Returns whether a secret contains a grant such as `read=`. Its line then lacks a space or the secret itself, and
-/// accepting the line would grant everything instead of the intended subset.
+/// Returns whether a secret from a keys or tokens file contains a grant such as `read=`. That means that its line lacks
+/// a space or the secret itself. A line without grants permits everything, so accepting it would grant more than
+/// intended.
 pub(crate) fn contains_grant(secret: &str) -> bool {
-    // A padded Base64 secret may end with one of these words by chance.
+    // Ignore trailing `=`, because a padded Base64 secret may end in a grant keyword such as `read=` by chance.
     let secret = secret.trim_end_matches('=');
     ["name=", "read=", "append=", "administer="].iter().any(|word| secret.contains(word))
 }

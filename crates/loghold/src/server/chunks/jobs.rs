@@ -1,5 +1,6 @@
-//! Background jobs inside `serve`: followers of a store, and the fleet worker. A job that exits is restarted with
-//! exponential backoff.
+//! Background jobs inside `serve`: followers, which download a store's new chunks into the hold (chunk cache), and the
+//! fleet worker, which downloads the chunks assigned to this server. A job that exits is restarted with exponential
+//! backoff.
 
 use std::net::SocketAddr;
 use std::sync::mpsc::{Receiver, sync_channel};
@@ -33,7 +34,8 @@ use crate::terminal::output::OutputWriter;
 const BACKOFF_MIN: Duration = Duration::from_secs(5);
 const BACKOFF_MAX: Duration = Duration::from_mins(5);
 
-/// A restarted job is reported as failing until it has run this long. Otherwise every retry would clear the alert.
+/// A restarted job is reported as failing until it has run this long. Otherwise every retry would clear the job's
+/// health condition.
 const HEALTHY_AFTER: Duration = Duration::from_secs(5);
 
 /// The timeout after which a follower's store counts as unresponsive. A follower polls it at least every five seconds.
@@ -60,7 +62,7 @@ pub(crate) type FollowerLag = (String, Lag);
 pub(crate) struct JobState {
     config: JobConfig,
     last_error: Mutex<Option<LastError>>,
-    /// How far behind a follower is.
+    /// How far the job lags behind the store that it follows, if it is a follower.
     lag: watch::Sender<Option<Lag>>,
     progress: Mutex<FollowerProgress>,
 }
@@ -78,7 +80,8 @@ struct LastError {
 struct FollowerProgress {
     /// The follower's last lag report, and when it was first seen.
     reported: Option<(Option<Lag>, Duration)>,
-    /// The download counters, and since when they have been unchanged. `None` if no records are missing.
+    /// The download counters, and since when they have been unchanged. `None` if the follower has all records of its
+    /// store.
     stalled: Option<(DownloadCounters, Duration)>,
 }
 

@@ -41,8 +41,8 @@ pub(crate) struct Worker {
 }
 
 impl Worker {
-    /// Opens the hold. It accepts local files as sources, because followers may use them. `chunk get` still requires
-    /// `--allow-files`.
+    /// Opens the hold (chunk cache). It always accepts local files as download sources, because a follower job may
+    /// follow a store in a directory. `chunk get` still requires `--allow-files` for them.
     pub(crate) fn open(
         config: &ServerConfig,
         unmounted: Vec<AwayDir>,
@@ -87,7 +87,8 @@ impl Worker {
         let fingerprint = |config: &ServerConfig| {
             let settings = &config.settings;
             let global = &settings.global;
-            // Fleet workers read each other's buckets with the first access key, so buckets and keys matter too.
+            // A fleet worker reads from its peers' buckets with the first key of `--keys`, so in a fleet a change of
+            // buckets or keys also reopens the hold.
             let peers = config.fleet.as_ref().map(|fleet| (fleet, &config.buckets, &config.auth.keys));
             format!(
                 "{:?}",

@@ -80,7 +80,8 @@ pub(crate) fn read() -> CommandResult<ServerConfig> {
     })
 }
 
-/// Resolves the location, and adds the defaults that it implies to the other arguments. Returns `None` without DIR.
+/// Resolves the data directory, store and namespace of `serve DIR`, and adds the defaults that they imply to the other
+/// arguments. Returns `None` without DIR.
 fn resolve_location(
     arguments: &mut ServeArguments,
     global: &mut GlobalArguments,
@@ -91,7 +92,8 @@ fn resolve_location(
     };
     arguments.stream_defaults(global).validate().map_err(CommandError::usage)?;
     let claim = match Identity::read(&dir) {
-        // A corrupt identity file is ignored if the options supply everything that it contained.
+        // The identity file in DIR remembers the store and the namespace. If it is corrupt, `--take-over` together with
+        // `--store` starts without it.
         Err(streams::Error::Invalid(_)) if arguments.take_over && arguments.store.is_some() => None,
         read => read?.and_then(|identity| identity.claim),
     };
@@ -119,8 +121,9 @@ fn resolve_location(
     }
     arguments.bucket.push(NamedBucket { name: STREAMS_BUCKET.to_owned(), url: location.store_url()? });
     arguments.http.get_or_insert(SocketAddr::from(([127, 0, 0, 1], API_PORT)));
-    // The container image sets the variable to its volume. If that is also DIR, the hold (chunk cache) moves into a
-    // subdirectory, or its lock would conflict with the streams' lock.
+    // The hold (chunk cache) defaults to a subdirectory of DIR. That also applies if `LOGHOLD_DATA_DIR` names DIR
+    // itself, as it can in the container image, because the hold's directory lock would conflict with that of the
+    // streams.
     let is_free = |dirs: OsString| dirs.is_empty() || location.dir == Path::new(&dirs);
     if global.data_dir.is_empty() && std::env::var_os(DATA_DIR_VARIABLE).is_none_or(is_free) {
         global.data_dir.push(location.dir.join(HOLD_DIR));

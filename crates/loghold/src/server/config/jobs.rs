@@ -1,4 +1,5 @@
-//! `JobConfig`: a command that runs inside the server, which is a follower or the fleet's worker.
+//! `JobConfig`: a command that runs inside the server and downloads chunks, either as the follower of a store or as a
+//! fleet worker.
 
 use std::net::SocketAddr;
 

@@ -42,7 +42,8 @@ impl StreamsLocation {
         }
     }
 
-    /// Returns the node configuration. `endpoints` are the addresses that the claim advertises to other servers.
+    /// Returns the configuration of the node that hosts the named streams. `endpoints` are this server's addresses,
+    /// which its ownership claim in the store advertises to other servers.
     pub(crate) fn node_config(
         &self,
         config: &ServerConfig,

@@ -1,4 +1,5 @@
-//! `ServerConfig`: the server's configuration as plain values. Only this folder knows the command line.
+//! `ServerConfig`: the server's configuration as plain values. The rest of the server uses it, and never reads the
+//! command line.
 
 pub(crate) mod command_line;
 pub(crate) mod jobs;
@@ -90,7 +91,7 @@ pub(crate) struct KafkaConfig {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum KafkaListener {
     Off,
-    /// Kafka's default port on loopback, unless another process has it.
+    /// Listen on Kafka's default port on loopback, unless another process already uses that port.
     DefaultIfFree,
     At(SocketAddr),
 }
@@ -170,8 +171,8 @@ impl ServerConfig {
         self.memory.unwrap_or(group.map_or(machine / 2, |limit| limit / 4 * 3).max(Budget::BYTES_MIN))
     }
 
-    /// Returns the journal's settings. Each transfer takes 16 MiB for entries and again for a checkpoint, plus up to half as
-    /// much during compression, so their number follows the memory budget.
+    /// Returns the journal's settings. The number of concurrent bucket transfers scales with the memory budget, because
+    /// each takes 16 MiB for entries and again for a checkpoint, plus up to half as much during compression.
     fn journal_settings(&self) -> JournalSettings {
         let transfers = usize::try_from(self.memory() / Budget::BYTES_MIN).unwrap_or(usize::MAX).clamp(1, 4);
         JournalSettings { ack: self.ack, round_interval: self.round_interval, transfers }

@@ -193,7 +193,8 @@ impl LogConfigs {
             .settings
     }
 
-    /// Adds an output to a log. A plan that is named by both `--plan` and `[[seal]]` becomes a single output.
+    /// Adds an output (a plan with its sealer) to a log. A plan that is named by both `--plan` and `[[seal]]` becomes a
+    /// single output.
     fn add_output(&mut self, log: &Path, output: OutputSettings) {
         let outputs = &mut self.settings_mut(log).outputs;
         match outputs.iter_mut().find(|existing| existing.name == output.name) {

@@ -62,7 +62,8 @@ pub(super) struct PromotedStandby {
 impl PromotedStandby {
     /// Completes the failover: routes the waiting clients to this server's own ports, and stops the proxy's listeners.
     pub(super) fn complete_failover(self) -> StopSignal {
-        // Switch the route first. In the other order, a waiting client could be rejected.
+        // Point the proxy at this server's own ports before stopping its listeners. In the other order, a waiting
+        // client could be rejected.
         self.route.send_replace(ProxyRoute::Forward(self.local_ports));
         drop(self.running);
         self.stop
@@ -79,7 +80,8 @@ pub(super) fn wait_for_ownership(
         return Ok(StartupAction::Start { may_stand_by: false });
     };
     let credentials = Credentials::read(&config.auth)?;
-    // Creates the directory. An error is reported later, when the streams open it.
+    // Create the data directory if it is missing. An error is ignored here, and reported later when the streams open
+    // the directory.
     drop(Disk::open(&location.dir));
     let mut standby = match Standby::choose_role(&location.node_config(config, None)?, &Clock::system())
         .map_err(startup_error)?

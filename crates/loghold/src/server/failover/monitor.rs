@@ -187,8 +187,8 @@ impl FailoverMonitor {
         Ok(())
     }
 
-    /// Deletes the bucket cache and the files of snapshots, which also contain rows, after the data directory was
-    /// emptied.
+    /// Deletes the bucket cache and the local files of Iceberg snapshots. Called after the standby has emptied its data
+    /// directory, so that no copies of rows remain on this machine.
     fn remove_cached_rows(&self) {
         let Some(location) = &self.config.location else { return };
         let Ok(hold) = host::Disk::open_existing(&location.dir.join(HOLD_DIR)) else { return };

@@ -111,7 +111,7 @@ impl HttpApi {
                 locked(&api.history).add(sample);
             }
             if api.events.has_overview_subscribers() {
-                // A failure is ignored, because the next tick retries.
+                // A failure to publish the overview is ignored, because the next tick retries.
                 let _failed =
                     spawn_blocking(move || api.events.publish_overview(&overview::overview(&api))).await;
             }

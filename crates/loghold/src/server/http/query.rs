@@ -41,7 +41,7 @@ pub(super) async fn run_query(
     let (body, _reservation) = read_decompressed(&api, &headers, body, BODY_BYTES_MAX).await?;
     let server = &api.server;
     let tables = QueryTables::new(&server.streams, &server.catalog, now.s3.files(), sender.permissions);
-    // The parsed query replaces the body within the same memory reservation.
+    // The request body is dropped after parsing, so its memory reservation also covers the parsed query.
     let query = parse_query(&body, format)?;
     drop(body);
     let mut frames = server.queries.start(query, tables, server.shutdown_signal());

@@ -43,7 +43,7 @@ const READ_TIMEOUT: Duration = Duration::from_secs(3);
 /// How many peers are tried for an object before falling back to the store.
 const PEERS_PER_OBJECT: usize = 3;
 
-/// How many peers are queried for a cached listing, and the timeout for their responses.
+/// How many peers are asked for their cached copy of a bucket listing, and the timeout for their responses.
 const PEERS_PER_LISTING: usize = 32;
 const LISTING_TIMEOUT: Duration = Duration::from_millis(800);
 
@@ -103,7 +103,8 @@ impl FleetPeers {
             if let Some(plan) = fleet.newest_plan() {
                 let peers = Arc::clone(&self);
                 let board = board.clone();
-                // After an error the next iteration retries. Until then, reads go to the store.
+                // If loading the plan's chunk locations fails, the next iteration retries. Until then, reads go to the
+                // store.
                 let follow =
                     move || peers.holders.follow(&board, &plan, |url| peers.settings.open_store(url));
                 let _later = chunk_store::spawn_store_work(follow).await;
@@ -219,7 +220,8 @@ impl FleetPeers {
             variables.map(|(name, value)| (name.to_owned(), value.to_owned())),
         );
         let access = BucketOptions {
-            // A peer whose machine crashes in the middle of a response never closes the connection.
+            // A read timeout is needed, because a peer whose machine crashes in the middle of a response never closes
+            // the connection.
             read_timeout: Some(READ_TIMEOUT),
             endpoint: Some(address.to_owned()),
             // No retries: the read falls back to the store.

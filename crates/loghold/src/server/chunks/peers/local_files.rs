@@ -17,7 +17,7 @@ use percent_encoding::percent_decode_str;
 use serde::Deserialize;
 use url::Url;
 
-/// The fields of `_chunk.json` that are used here.
+/// The fields that the index needs from `_chunk.json`, the manifest in a downloaded chunk's directory.
 #[derive(Debug, Deserialize)]
 struct ChunkManifest {
     files: Vec<ManifestFile>,
@@ -57,7 +57,8 @@ impl LocalChunkFiles {
         let followed = files.clone();
         let thread = std::thread::Builder::new().name("held-files".to_owned());
         thread.spawn(move || {
-            // Subscribe before the first scan, so that no chunk is missed in between.
+            // Subscribe to the hold's events before scanning its existing chunks, so that no chunk is missed in
+            // between.
             let mut events = followed.hold.watch();
             followed.index_all();
             while let Some(event) = events.wait() {
@@ -79,7 +80,8 @@ impl LocalChunkFiles {
     }
 
     fn index_chunk(&self, id: ChunkId) {
-        // Chunks in the layout of another program have no manifest. Their files are read from the bucket.
+        // Chunks stored in another program's directory layout have no `_chunk.json`. They are not indexed, so their
+        // files are read from the bucket.
         let Some(chunk) = self.hold.get_chunk(id) else { return };
         let Some(manifest) = read_manifest(chunk.path()) else { return };
         let published = UNIX_EPOCH + Duration::from_secs(manifest.published_unix);

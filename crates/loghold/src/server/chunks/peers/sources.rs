@@ -21,7 +21,8 @@ use crate::server::chunks::peers::layered_store::{AnyStore, Layer};
 /// The timeout after which a read from the store falls back to local copies and peers.
 const STORE_TIMEOUT: Duration = Duration::from_millis(800);
 
-/// The same timeout while the store is unresponsive. It is long enough for a hit in the bucket cache.
+/// Replaces `STORE_TIMEOUT` while the store is unresponsive. It is still long enough for a hit in the local bucket
+/// cache.
 const UNRESPONSIVE_STORE_TIMEOUT: Duration = Duration::from_millis(50);
 
 /// How many download requests are remembered in order to detect retries.
@@ -32,7 +33,8 @@ const REQUESTS_MAX: usize = 100_000;
 pub(crate) struct PeerSource {
     peers: Arc<FleetPeers>,
     source: Arc<dyn DataSource>,
-    /// Hashes of past requests. A retry goes to the store, because the peer's copy may be corrupt.
+    /// Hashes of past download requests, to recognize retries. A retry goes to the store, because the first attempt may
+    /// have got a corrupt copy from a peer.
     requests: Mutex<HashSet<u64>>,
     hasher: RandomState,
 }
@@ -91,7 +93,8 @@ impl DataSource for PeerSource {
     }
 }
 
-/// Converts a peer's response into a download response. The validator is echoed, because a chunk has only one version.
+/// Converts a peer's response into a download response. The request's `validator` (the version that the downloader
+/// expects) is echoed, because a chunk has only one version.
 fn to_fetch_response(response: GetResult, address: Arc<str>, validator: Option<Validator>) -> FetchResponse {
     FetchResponse {
         offset: response.range.start,
@@ -118,7 +121,8 @@ impl Layer for PeersFirst {
         if options.head || options.version.is_some() || self.peers.peers_with(&object).is_empty() {
             return store.get_opts(location, options).await;
         }
-        // Unless the request has `If-Match`, get the current version from the store.
+        // A response from a peer must carry the `ETag` of the store's object. Take it from `If-Match`, or else from a
+        // HEAD request to the store.
         let current = match &options.if_match {
             Some(_) => None,
             None => Some(store.head(location).await?),
@@ -154,7 +158,8 @@ impl Layer for StoreFirst {
         let store = Arc::clone(store);
         let path = location.clone();
         let store_options = options.clone();
-        // The request is spawned so that it continues after a fallback, and a store outage is still detected.
+        // Spawn the store request, so that it keeps running after a fallback to a copy. Its result is still needed to
+        // detect a store outage.
         let mut request = tokio::spawn(async move { store.get_opts(&path, store_options).await });
         let timeout = if self.outage.is_silent() { UNRESPONSIVE_STORE_TIMEOUT } else { STORE_TIMEOUT };
         let timed = tokio::time::timeout(timeout, &mut request).await;
@@ -184,7 +189,8 @@ impl StoreFirst {
             Ok(response) => response,
             Err(_) => peers.get(&format!("{address}/{location}"), options).await?.0,
         };
-        // Sealed chunks are immutable, so the requested version is the only one.
+        // Sealed chunks are immutable, so any copy is the version that the client asked for, and may carry that
+        // version's `ETag`.
         let reader = options
             .extensions
             .get::<ReadHints>()

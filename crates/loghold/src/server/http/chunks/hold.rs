@@ -383,7 +383,7 @@ pub(crate) fn assignment(call: &RequestContext, _: NoParams) -> Result<Json<Assi
     Ok(Json(Assigned::of(&call.reloadable.worker.hold)))
 }
 
-/// Replaces the set of wanted chunks with exactly those that the descriptors in the body name.
+/// Applies an assignment: makes the chunks described in the request body the exact set that the hold should keep.
 pub(crate) async fn assign(
     RequestContext { api, reloadable: now, headers, body, .. }: RequestContext,
     AssignParams { name }: AssignParams,

@@ -31,7 +31,8 @@ pub(crate) struct AppendParams {
 }
 
 pub(crate) async fn append(call: RequestContext, params: AppendParams) -> Result<Created<Appended>, Problem> {
-    // The braces drop the other fields now, so that a slow upload does not keep the state from before a reload alive.
+    // `{ call }` moves the request context, so that its unused fields are dropped now. Otherwise a slow upload would
+    // keep the server state from before a configuration reload alive.
     let RequestContext { api, headers, body, client, stream, .. } = { call };
     let AppendParams { type_no, durability, behind, each } = params;
     let appended = async {

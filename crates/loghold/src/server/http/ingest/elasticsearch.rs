@@ -92,8 +92,8 @@ pub(crate) async fn bulk(
     drop(bulk);
     let response =
         [format!(r#"{{"errors":{has_errors},"took":0,"items":["#).as_bytes(), &items, b"]}"].concat();
-    // The documents are already stored, so the response must not fail. If the response pool is exhausted, the response
-    // keeps the request's reservation instead.
+    // The documents are already stored, so the response must not fail for lack of memory. If the memory pool for
+    // responses is exhausted, the response is charged to the request's memory reservation instead.
     let mut response_reservation = Reservation::default();
     reservation.shrink(response.len());
     let is_reserved = api.server.budget.responses.try_grow(&mut response_reservation, response.len());
@@ -134,7 +134,8 @@ async fn ingest(
     }
     let sizes = ESTIMATE_BYTES_MIN.max(EXPANSION_FACTOR * body.len())..CONVERTED_BYTES_MAX;
     let mut bulk = convert(&api, &mut reservation, body, sizes, parse).await?;
-    // The log copies the records, so reserve their size again. The memory counted for the items covers the per-record overhead.
+    // The log copies the records into its write buffer, so reserve their size a second time. The per-record overhead is
+    // already covered by `bulk.memory_bytes`.
     let record_bytes: usize = bulk.batches.iter().map(|batch| batch.lines.len()).sum();
     api.body_pool.grow(&mut reservation, bulk.memory_bytes + record_bytes).await?;
     let appends: Vec<_> =
@@ -220,8 +221,8 @@ pub(crate) fn refresh(_: &RequestContext, _: NoParams) -> Result<Json<Value>, Pr
     Ok(Json(json!({ "_shards": { "total": 1, "successful": 1, "failed": 0 } })))
 }
 
-/// Pretends that any template or ILM policy exists, because shippers send nothing until theirs does. Templates have no
-/// effect.
+/// Pretends that any index template or ILM policy exists, because log shippers send no documents until their own are
+/// installed. Templates have no effect.
 pub(crate) fn template(_: &RequestContext, _: NoParams) -> Result<Json<Value>, Problem> {
     Ok(Json(json!({})))
 }

@@ -71,8 +71,8 @@ async fn authorize_and_read(
         .await
 }
 
-/// Decodes an export request, appends its rows, and returns the response body. A stream without records first gets the
-/// pins (type overrides) of the signal's columns.
+/// Decodes an OTLP export request, appends its rows, and returns the response body. Before a stream's first append,
+/// fixes the types of the OTLP signal's standard columns with pins (overrides of schema inference).
 async fn ingest(
     call: RequestContext,
     signal: Signal,

@@ -42,7 +42,7 @@ const CONSUMERS_MAX: usize = 100;
 /// Microseconds in a second.
 const MICROS_PER_SECOND: f64 = 1e6;
 
-/// Cardinality limit of the per-source series.
+/// Cardinality limit of the series that are labelled by chunk download source.
 const SOURCES_MAX: usize = 64;
 
 pub(crate) const BYTES: Option<&Unit> = Some(&Unit::Bytes);

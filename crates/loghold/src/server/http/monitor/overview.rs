@@ -146,8 +146,8 @@ pub(crate) fn bundle(call: &RequestContext, _: NoParams) -> Result<Json<Bundle>,
     Ok(Json(Bundle::collect(&call.reloadable.worker.hold, &call.api.server.health)))
 }
 
-/// Authorization filter for a token that can read only some streams. Removes the hold's data and the conditions of
-/// other streams, and reduces server-wide conditions to their code.
+/// Filters the status report for a token that can read only some streams. Removes the data of the hold (chunk cache)
+/// and the health conditions of other streams, and reduces server-wide conditions to their code.
 fn redact_status(mut status: StatusReport, permissions: &Permissions) -> StatusReport {
     status.troubles.retain(|condition| {
         condition.stream.as_ref().is_none_or(|stream| permissions.allows(Scope::Read, stream))
@@ -218,7 +218,8 @@ pub(crate) fn events(call: &RequestContext, params: EventsParams) -> Result<Resp
         parse_header(&call.headers, LAST_EVENT_ID, |id| EventId::parse(id).ok_or("no event has such an id"))?;
     let permit = api.event_streams.try_acquire()?;
     if !call.sender.permissions.allows_all(Scope::Read) {
-        // Hold events need read access to all streams. A token for only some streams gets just its filtered overview.
+        // Events of the hold (chunk cache) need read access to all streams. A token for only some streams gets just its
+        // filtered overview.
         if !with_overview {
             call.ensure_scope(Scope::Read)?;
         }

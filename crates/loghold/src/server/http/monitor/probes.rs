@@ -33,7 +33,8 @@ pub(crate) fn live(
     _: ProbeParams,
 ) -> std::future::Ready<Result<Response<Body>, Problem>> {
     let mut response = text("text/plain", "ok\n");
-    // A standby probes with this header, and learns from the owner id whether it has reached the current owner.
+    // A standby marks its liveness probes as forwarded. Respond with the owner id, so that it can tell whether it has
+    // reached the namespace's current owner.
     if call.headers.contains_key(FORWARDED)
         && let Some(owner_id) = call.api.streams().owner_id()
         && let Ok(owner_id) = owner_id.parse()
@@ -49,7 +50,8 @@ pub(crate) fn ready(call: &RequestContext, params: ProbeParams) -> Result<Respon
     let hold = &worker.hold;
     let mut checks = checks(hold.wait_looked(Duration::ZERO), &hold.data_dirs(), &worker.unmounted);
     let mut conditions = call.api.server.health.conditions(hold);
-    // The probe needs no token, and details may reveal stream names, so they require the `monitor` scope.
+    // `/readyz` needs no token, but the details of health conditions may reveal stream names, so they require the
+    // `monitor` scope.
     if !call.sender.permissions.allows_all(Scope::Monitor) {
         conditions.iter_mut().for_each(HealthCondition::redact);
     }

@@ -56,7 +56,7 @@ impl Collector for ProcessMetrics {
             ])?;
         }
         if let Ok(files) = std::fs::read_dir("/proc/self/fd") {
-            // Subtract the descriptor that the listing itself holds open.
+            // Subtract the file descriptor that is open only to list `/proc/self/fd`.
             let open = gauge(files.count().saturating_sub(1) as u64);
             writer.write(&[("open_fds", "Open files and connections", None, &open)])?;
         }

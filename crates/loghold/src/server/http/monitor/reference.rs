@@ -91,7 +91,8 @@ fn codes() -> String {
 }
 
 impl MetricsSnapshot {
-    /// Returns a snapshot with all optional parts, so that every metric appears.
+    /// Returns sample values for a metrics scrape with all optional parts set, so that every metric appears in the
+    /// reference.
     fn with_all_metrics() -> MetricsSnapshot {
         MetricsSnapshot {
             cache: Some(Counters::default()),

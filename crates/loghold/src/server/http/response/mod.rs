@@ -182,7 +182,8 @@ impl Problem {
         if response.status() == StatusCode::SERVICE_UNAVAILABLE {
             response.headers_mut().insert(RETRY_AFTER, HeaderValue::from_static("1"));
         }
-        // The router reads this extension to count rejected appends, and to translate the error for other protocols.
+        // Attach the `Problem` to the response, so that the router can count rejected appends, and translate the error
+        // for OTLP and Elasticsearch clients.
         response.extensions_mut().insert(self.clone());
         response
     }

@@ -97,8 +97,8 @@ impl Protocol {
         Ok(())
     }
 
-    /// Converts a response into the format that the protocol's clients expect. A proxied response that the owner has
-    /// already translated is not translated again.
+    /// Converts a response into the format that the protocol's clients expect. On a standby, a proxied response that
+    /// the namespace's owner has already translated is not translated again.
     pub(crate) fn translate(self, mut response: Response<Body>, version: Version) -> Response<Body> {
         if self == Protocol::Native {
             return response;
@@ -131,7 +131,8 @@ impl Protocol {
                 head.status = StatusCode::OK;
                 body = Body::empty();
             }
-            // gRPC sends the success status as a trailer. Between a standby and the owner (HTTP/1.1) it stays a header.
+            // gRPC over HTTP/2 expects the success status in a trailer. A standby proxies to the namespace's owner over
+            // HTTP/1.1, and on that hop the status stays a header.
             (Protocol::Grpc, None) if version == Version::HTTP_2 && is_success => {
                 let mut trailers = HeaderMap::new();
                 if let Some(status) = head.headers.remove(GRPC_STATUS) {
@@ -144,7 +145,8 @@ impl Protocol {
                 set_header(HeaderName::from_static("x-elastic-product"), "Elasticsearch");
                 if let Some(problem) = problem {
                     set_header(CONTENT_TYPE, JSON);
-                    // libcurl and Java clients send Basic credentials only after this challenge.
+                    // libcurl and Java clients send Basic credentials only after a 401 with a `WWW-Authenticate`
+                    // challenge.
                     if problem.status == 401 {
                         set_header(WWW_AUTHENTICATE, "Basic realm=\"loghold\"");
                     }

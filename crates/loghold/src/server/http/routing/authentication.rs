@@ -19,7 +19,8 @@ pub(crate) fn authenticate(
     tokens: Option<&Tokens>,
     is_public: bool,
 ) -> Result<Arc<Permissions>, Problem> {
-    // Reject duplicate headers, because a proxy may have checked the other value.
+    // Reject a repeated `Host`, `Origin` or `Authorization` header, because a proxy in front may have checked a
+    // different occurrence than this server would use.
     if let Some(name) =
         [HOST, ORIGIN, AUTHORIZATION].iter().find(|name| headers.get_all(*name).iter().count() > 1)
     {
@@ -27,8 +28,8 @@ pub(crate) fn authenticate(
     }
     let host = header(headers, HOST).unwrap_or_default();
     let origin = header(headers, ORIGIN).and_then(|origin| origin.split_once("://"));
-    // Prefer `Sec-Fetch-Site`: browsers send it even without `Origin`, and it is unaffected by a proxy that rewrites
-    // `Host`.
+    // To detect a cross-origin request, prefer `Sec-Fetch-Site` to comparing `Origin` with `Host`: browsers send it
+    // even without `Origin`, and it is unaffected by a proxy that rewrites `Host`.
     let is_cross_origin = match header(headers, "sec-fetch-site") {
         Some("same-origin") => false,
         Some("none") | None => {

@@ -18,7 +18,8 @@ use crate::server::limits::timeouts::{UNRESERVED_PREFIX_BYTES, UploadTimer};
 /// Bodies up to this size are converted inline, without a blocking thread.
 pub(crate) const SMALL_BYTES_MAX: usize = 64 << 10;
 
-/// Copies of a body in memory until it is written: the received bytes, and the log's write buffer.
+/// How many copies of a request body are in memory until it is appended: the received bytes, and the log's write
+/// buffer.
 const COPIES: usize = 2;
 
 /// Timeout for reading the body of a request whose route takes none.
@@ -27,8 +28,8 @@ const UNEXPECTED_BODY_TIMEOUT: Duration = Duration::from_mins(1);
 /// Timeout for draining the rest of a rejected body.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How much is read of a body whose route takes none. A client that can finish sending is sure to see the error
-/// response.
+/// How much of a request body is read on a route that takes none, before rejecting it. Many clients see the error
+/// response only if they can finish sending.
 const UNEXPECTED_BODY_BYTES_MAX: usize = 16 << 10;
 
 /// Reads a whole request body of up to `bytes_max`, and returns it with its reservation from `pool`.
@@ -65,7 +66,7 @@ async fn read_frames(
         (Vec::new(), Reservation::default(), UploadTimer::default());
     // A large body reserves an extra 50 % for per-record overhead.
     let cost = |len: usize| COPIES * len + if len <= SMALL_BYTES_MAX { 0 } else { len / 2 };
-    // A body of known length ends with its last byte. Checking for that here saves one more poll.
+    // `is_end_stream` is true as soon as a body of known length has delivered its last byte, which saves one more poll.
     while !body.is_end_stream() {
         let held_pool = (bytes.len() > UNRESERVED_PREFIX_BYTES).then_some(pool);
         let Some(next) = upload.read(held_pool, body.frame()).await else {
@@ -83,8 +84,8 @@ async fn read_frames(
             return Err(too_large(bytes_max));
         }
         if len > UNRESERVED_PREFIX_BYTES {
-            // The final size of a chunked body is unknown, so once it is no longer small it reserves for 16 MiB in one
-            // step.
+            // With chunked transfer encoding the body's final size is unknown, so once it exceeds `SMALL_BYTES_MAX`,
+            // reserve memory for 16 MiB in one step.
             let expected_len =
                 content_length.unwrap_or(if len <= SMALL_BYTES_MAX { len } else { len.max(16 << 20) });
             pool.grow(&mut reservation, cost(expected_len)).await?;
