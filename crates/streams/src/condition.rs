@@ -15,7 +15,7 @@ pub enum ConditionKind {
     SealerFailing,
     /// The sealer in this process has work, but makes no progress.
     SealerStuck,
-    /// An unsealed record stops every sealer.
+    /// A record in the log cannot be sealed, so no sealer gets past it.
     SealingHalted,
     /// A chunk is due, but no sealer writes it.
     RecordsUnsealed,
@@ -33,9 +33,10 @@ pub enum ConditionKind {
     MaintenanceFailing,
     /// Retention is delayed, because the machine's clock has jumped ahead.
     RetentionDelayed,
-    /// Retention is suspended, because the stream's own limit has gone missing and the default is stricter.
+    /// Retention is suspended, because the stream's own retention setting has gone missing, and the default would
+    /// delete more.
     RetentionSuspended,
-    /// A relay has records to send, but confirms none.
+    /// A relay (which forwards the log to NATS `JetStream`) has records to send, but its position does not advance.
     RelayStuck,
     /// A consumer has records to read, but its position does not advance.
     ConsumerStuck,

@@ -18,7 +18,7 @@ const PARQUET_MAGIC: &[u8] = b"PAR1";
 
 #[derive(Debug, Default)]
 pub(crate) struct FileCheck {
-    /// The number of chunks checked so far, which is the round-robin position.
+    /// The number of chunks checked so far. Checks go round-robin through the chunks, and continue from this count.
     checked: usize,
     missing: BTreeSet<String>,
 }

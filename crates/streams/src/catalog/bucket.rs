@@ -23,18 +23,18 @@ pub struct CatalogBucket {
     /// An uncached client, because the catalog must see the newest objects.
     pub(super) store: Arc<dyn ObjectStore>,
     pub(super) max_staleness: Duration,
-    /// When the bucket was last searched. Locked during a search.
+    /// When the catalog last searched the bucket's folders for sealed stores. Locked during such a search.
     pub(super) searched_at: Arc<AsyncMutex<Option<Duration>>>,
     pub(super) last_search: Mutex<SearchState>,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct SearchState {
-    /// The stores that the last successful search found, or `None` if no search has succeeded yet.
+    /// The sealed stores that the last successful search of the bucket found, or `None` if no search has succeeded yet.
     pub(super) stores: Option<Vec<StoreRef>>,
     /// One error message for each store whose first manifest could not be read.
     pub(super) unreadable: Vec<String>,
-    /// Whether a request timed out waiting for the running search, or the last search failed.
+    /// Whether the last search for sealed stores failed, or a request timed out waiting for the running one.
     pub(super) is_unreachable: bool,
 }
 
@@ -71,7 +71,8 @@ impl CatalogBucket {
         url.as_str().trim_end_matches('/').to_owned()
     }
 
-    /// Returns whether the last search proved that `store` is not in this bucket.
+    /// Returns whether `store` is certainly not in this bucket: the last successful search for sealed stores did not
+    /// find it, and met no unreadable store.
     pub(super) fn is_known_to_lack(&self, store: &StoreRef) -> bool {
         let last_search = locked(&self.last_search);
         last_search.unreadable.is_empty()
@@ -82,12 +83,12 @@ impl CatalogBucket {
         self.url.scheme() == "file"
     }
 
-    /// Returns whether the last successful search found `store`.
+    /// Returns whether the last successful search of this bucket's folders found `store`.
     pub(super) fn contains(&self, store: &StoreRef) -> bool {
         locked(&self.last_search).stores.as_ref().is_some_and(|stores| stores.contains(store))
     }
 
-    /// Records the result of a search. `None` means that the search failed.
+    /// Records the outcome of searching this bucket for sealed stores. `None` means that the search failed.
     pub(super) fn record_search(&self, search: Option<SearchResult>, is_first: bool) {
         let mut last_search = locked(&self.last_search);
         last_search.is_unreachable = search.is_none();

@@ -35,19 +35,20 @@ use crate::output::Output;
 use crate::registry::Streams;
 use crate::stream::Stream;
 
-/// The maximum age of a bucket's search result when all datasets are listed.
+/// A listing of all datasets searches a bucket for sealed stores again if its last search is older than this.
 const SEARCH_MAX_AGE_FOR_LIST: Duration = Duration::from_secs(30);
-/// The maximum age of a bucket's search result when an unknown name is looked up.
+/// A lookup of an unknown name searches a bucket for sealed stores again if its last search is older than this.
 const SEARCH_MAX_AGE_FOR_LOOKUP: Duration = Duration::from_secs(1);
-/// The maximum age of a bucket's search result when no query is waiting for it.
+/// While no query is waiting, a bucket is searched for sealed stores again if its last search is older than this.
 const SEARCH_MAX_AGE_IN_BACKGROUND: Duration = Duration::from_mins(10);
 
-/// How long a request waits for a bucket search. After the timeout, the search continues in the background.
+/// How long a request waits while a bucket is searched for sealed stores. After the timeout, the search continues in
+/// the background.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(3);
-/// The timeout for the first search of a bucket, while no names are known.
+/// How long a request waits for a bucket's first search for sealed stores, while no dataset names are known.
 const FIRST_SEARCH_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// The file that persists the name map across restarts.
+/// The file that persists the `NameMap` (namespace names to stores) across restarts.
 const NAMES_FILE: &str = "names.json";
 const NAMES_BYTES_MAX: u64 = 64 << 20;
 
@@ -60,7 +61,7 @@ struct Shared {
     streams: Streams,
     /// The store of the named streams. Its namespaces shadow datasets of the same name.
     store: Option<SharedStore>,
-    /// The directory that holds the persisted name map. Locked while the map is written.
+    /// The directory that holds the persisted `NameMap` (namespace names to stores). Locked while the map is written.
     disk: Mutex<Option<Disk>>,
     state: Mutex<State>,
 }
@@ -69,7 +70,8 @@ struct Shared {
 struct State {
     buckets: Vec<Arc<CatalogBucket>>,
     names: NameMap,
-    /// Names assigned by an earlier process whose stores no search of this process has confirmed yet.
+    /// Namespace names that were loaded from disk at startup, and whose stores this process has not yet found in a
+    /// bucket.
     inherited: Vec<String>,
     /// A cache of the namespaces requested so far, each with the bucket that it is read from.
     opened: HashMap<String, (Arc<CatalogBucket>, Arc<Namespace>)>,
@@ -176,7 +178,8 @@ impl Catalog {
         })
     }
 
-    /// Returns the owner of `namespace` if that is another server. Only the owner has the unsealed records.
+    /// Returns the server that owns `namespace`, unless it is this one. Only the owner can serve records that are not
+    /// sealed yet.
     ///
     /// # Errors
     /// Fails if the object store does.
@@ -213,8 +216,11 @@ impl Catalog {
         self.open(name, false)?.ok_or_else(|| locked(&self.0.state).not_found_error(name))
     }
 
-    /// Opens the namespace `name`, or returns it from the cache. If `is_before_search`, a name inherited from an
-    /// earlier process is ignored, because its store may no longer exist.
+    /// Opens the namespace `name`, or returns it from the cache.
+    ///
+    /// `is_before_search` means that the caller has not yet searched the buckets for sealed stores. A name that is
+    /// known only from the `NameMap` persisted before a restart then gives `None`, because its store may no longer
+    /// exist.
     fn open(&self, name: &str, is_before_search: bool) -> Result<Option<Arc<Namespace>>, Error> {
         let mut state = locked(&self.0.state);
         let output = self.name_outputs(&mut state).remove(name);
@@ -241,7 +247,7 @@ impl Catalog {
         {
             return Ok(Some(Arc::clone(cached)));
         }
-        // The store reuses the bucket's client. The URL only contributes the path prefix.
+        // All requests go through the bucket's existing client, so `location` only supplies the path prefix.
         let store = Store::of_client(&location, Arc::clone(&bucket.store))?;
         let streams = &self.0.streams;
         let contents = match output {
@@ -254,7 +260,8 @@ impl Catalog {
         Ok(Some(namespace))
     }
 
-    /// Assigns names to the outputs whose stores are in a served bucket, and returns those outputs by name.
+    /// Assigns a namespace name to each `Output` (the dataset that a plan derives from a log) whose store is in a
+    /// served bucket. Returns those outputs by name.
     fn name_outputs(&self, state: &mut State) -> BTreeMap<String, Arc<Output>> {
         let mut live = BTreeMap::new();
         for output in self.0.streams.logs().iter().flat_map(Stream::outputs) {
@@ -273,8 +280,8 @@ impl Catalog {
                     state.names.assign_planned(plan.dataset.clone(), store.clone());
                 }
             }
-            // If the store holds a different dataset than the plan names, queries must fail rather than silently omit
-            // the unsealed records. So that dataset's name is bound to the output too.
+            // The plan's store may hold a dataset with another name than the plan's. That name is bound to this output
+            // too, so that its queries fail rather than silently omit the log's unsealed records.
             let belongs_to_output = |assigned: &StoreRef| {
                 *assigned == store || (assigned.url == store.url && bucket.contains(assigned))
             };
@@ -285,8 +292,8 @@ impl Catalog {
         live
     }
 
-    /// Searches the buckets whose last search is older than `age_max`, and names the newly discovered stores. Names are
-    /// assigned in bucket order.
+    /// Searches for sealed stores in each bucket whose last search is older than `age_max`. New stores get namespace
+    /// names, in bucket order.
     async fn search(&self, age_max: Duration) {
         let buckets = locked(&self.0.state).buckets.clone();
         join_all(buckets.iter().map(|bucket| self.search_bucket(bucket, age_max))).await;
@@ -413,7 +420,8 @@ impl Catalog {
 }
 
 impl State {
-    /// Returns the bucket that contains the store called `name`, unless a search proved that the store is gone.
+    /// Returns the bucket that contains the store of the namespace `name`, unless searching that bucket proved that the
+    /// store is gone.
     fn bucket_of(&self, name: &str) -> Option<&Arc<CatalogBucket>> {
         let store = self.names.0.get(name)?;
         self.buckets
@@ -421,8 +429,8 @@ impl State {
             .find(|bucket| bucket.path_of(&store.url).is_some() && !bucket.is_known_to_lack(store))
     }
 
-    /// Assigns names to the stores that searches have discovered. An inherited name is released if its store is gone or
-    /// no longer served.
+    /// Assigns namespace names to the sealed stores found in the buckets. A name that was persisted before a restart is
+    /// released if its store is gone or no longer served.
     fn name_found_stores(&mut self) {
         for name in std::mem::take(&mut self.inherited) {
             match self.bucket_of(&name).map(|bucket| locked(&bucket.last_search).stores.is_some()) {

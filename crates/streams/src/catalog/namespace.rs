@@ -59,7 +59,8 @@ pub struct OpenTable {
     cache: Arc<TableMetadataCache>,
 }
 
-/// Converts an opened table into the result of a load. Runs on the blocking thread that opened the table.
+/// Converts an opened table into the form that the caller of a table load asked for. Runs on the blocking thread that
+/// opened the table.
 type ConvertTable<T> = fn(&Namespace, OpenTable) -> Result<Option<T>, Error>;
 
 impl OpenTable {
@@ -182,7 +183,8 @@ impl Namespace {
         }
         let described = Arc::clone(locked(&self.table_caches).entry(name.clone()).or_default());
         self.objects.keep_head(&self.location, &dataset);
-        // Finding the missing footers visits every chunk, so loads skip it while a footer read is in progress.
+        // Listing the uncached Parquet footers visits every chunk, so it is skipped while a task is already reading
+        // footers.
         if let Ok(reading) = Arc::clone(&described.footer_lock).try_lock_owned() {
             let missing = locked(&described.manifests).footers.missing(&name, &dataset);
             if !missing.is_empty() {
@@ -190,7 +192,8 @@ impl Namespace {
                 let cache = Arc::clone(&described);
                 let name = name.clone();
                 let dataset = dataset.clone();
-                // Queries do not wait for the footers. After an error, the next query restarts the read.
+                // Parquet footers are read in the background, so that queries do not wait for them. After an error, the
+                // next query restarts the read.
                 tokio::spawn(async move {
                     let _reading = reading;
                     cache.read_footers(&store, name, dataset, &missing).await
@@ -211,8 +214,8 @@ impl Namespace {
         Ok(table)
     }
 
-    /// Returns the store to read footers from. For a local directory, the output's own store reads directly, whereas
-    /// the bucket's client switches threads for each read.
+    /// Returns the store to read Parquet footers from. For a live dataset in a local directory, that is the `Store` of
+    /// its `Output`, which reads files directly, whereas the bucket's client switches threads for each read.
     fn footer_store(&self) -> Store {
         match &self.contents {
             Contents::Live(output)
@@ -253,7 +256,8 @@ impl TableMetadataCache {
             for footers in try_join_all(readers).await? {
                 locked(&self.manifests).footers.add(footers);
             }
-            // The manifests are rebuilt after each batch, so the batch size doubles to limit the rebuilds.
+            // The Iceberg manifests are rebuilt after each batch of footers, so the batch size doubles to limit the
+            // rebuilds.
             rest = after;
             batch_len *= 2;
         }

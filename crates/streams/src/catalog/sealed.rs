@@ -91,7 +91,7 @@ impl SealedDataset {
         blocking(move || Ok(refresh_tables(&mut tables, &last, &clock)?)).await
     }
 
-    /// Starts a refresh on a background thread, unless one is already running.
+    /// Starts reloading the tables from the store on a background thread, unless a reload is already running.
     fn refresh_in_background(&self) {
         if let Ok(mut tables) = Arc::clone(&self.tables).try_lock_owned() {
             let last = Arc::clone(&self.state);
@@ -128,13 +128,13 @@ impl SealedDataset {
         });
     }
 
-    /// Returns the files that the last check did not find.
+    /// Returns the data files that the last background check found missing from the store.
     pub(super) fn missing_files(&self) -> Vec<String> {
         locked(&self.state).missing_files.clone()
     }
 
-    /// Returns the error of the last refresh. A transient error is reported only if there are no cached tables to
-    /// serve.
+    /// Returns the error of the last attempt to reload the tables from the store. A transient error is reported only if
+    /// there are no cached tables to serve.
     pub(super) fn failure(&self) -> Option<sealer::Error> {
         let last = locked(&self.state);
         last.failure.clone().filter(|error| !error.is_transient() || last.cached.is_none())

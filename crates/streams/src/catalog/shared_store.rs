@@ -20,7 +20,7 @@ use crate::node::Node;
 use crate::registry::Streams;
 use crate::task::blocking;
 
-/// How long a cached listing or owner stays fresh.
+/// How long a cached listing of tables or namespaces, or the cached owner of a namespace, stays fresh.
 const CACHE_TTL: Duration = Duration::from_secs(1);
 /// How long a request waits for the store before it falls back to the cached listing or owner.
 const STORE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -175,7 +175,7 @@ impl SharedStore {
         Ok(Some(dataset))
     }
 
-    /// Returns the requested tables of other servers that cannot be loaded, each with its error.
+    /// Returns the tables of other servers that an engine has requested but that cannot be loaded, each with its error.
     pub(super) fn failures(&self) -> Vec<(String, sealer::Error)> {
         let opened = locked(&self.opened);
         opened
@@ -214,7 +214,8 @@ impl SharedStore {
             }
             blocking(move || {
                 let requested_at = clock.monotonic();
-                // The guard moves into this thread, so it stays held if the request times out.
+                // The blocking thread keeps `refresh_lock`, so that no second listing starts if this request times out
+                // first.
                 let _guard = guard;
                 let names = list_names(&node, namespace.as_deref())?;
                 *locked(&task_cache.cached) = Some((Arc::new(names), requested_at));

@@ -29,10 +29,11 @@ pub enum Error {
     /// The request exceeds a limit, such as the number of records in one append.
     #[error(transparent)]
     TooLarge(#[from] Limit),
-    /// The request refers to a different log.
+    /// The request refers to records of another log than the one that the stream has now.
     #[error(transparent)]
     WrongLog(#[from] WrongLog),
-    /// A record id without a timeline is ambiguous, because records were rolled back.
+    /// A plain record id is ambiguous, because a rollback may have given it to another record. An id with its timeline
+    /// is unique.
     #[error(transparent)]
     AmbiguousId(#[from] AmbiguousId),
     /// A different append has already used this idempotency key.
@@ -73,22 +74,22 @@ pub enum Error {
         stream: String,
         /// The size of the table in bytes.
         needed: u64,
-        /// The free bytes beyond the reserve.
+        /// The free bytes on the store's disk, minus the space that is kept in reserve.
         free: u64,
     },
     /// There is no consumer of this name.
     #[error("there is no consumer {0}")]
     NoConsumer(String),
-    /// A trim was to follow the consumers, but the log has none.
+    /// A trim was asked to delete only records that all consumers have read, but the log has no consumers.
     #[error("the log has no consumers, so that nothing was seen by all")]
     NoConsumers,
-    /// A consumer has not read the records yet. Only a forced change deletes them.
+    /// The change would delete records that a consumer has not read yet. Only a forced change does that.
     #[error(transparent)]
     Unconsumed(#[from] Unconsumed),
-    /// The records are sealed. Only a forced change deletes them.
+    /// The rollback would delete records that are already sealed into chunks. Only a forced change does that.
     #[error("sealed records would be removed: {0}")]
     Sealed(String),
-    /// A plan cannot be read, so nothing may be trimmed.
+    /// A plan cannot be read. It is therefore unknown which records its sealer still needs, and nothing may be trimmed.
     #[error("nobody knows which records {plan} needs: {cause}")]
     PlanUnreadable {
         /// The name of the plan.
@@ -103,15 +104,17 @@ pub enum Error {
     /// No stream has this name.
     #[error(transparent)]
     NoStream(#[from] NoStream),
-    /// The stream was removed according to the store, and the directory predates that removal.
+    /// The store says that the stream was removed, but the data directory still has it, because it predates the
+    /// removal.
     #[error(transparent)]
     Superseded(#[from] Superseded),
-    /// This name maps to the table of another stream, whose name the caller may not be authorized to see.
+    /// The requested stream name maps to the same table as an existing stream, whose name the caller may not be
+    /// authorized to see.
     #[error("the stream {stream} would have the table {table}, which another stream has")]
     NameTaken {
         /// The requested name.
         stream: String,
-        /// The table that both names map to.
+        /// The table that both the requested name and the existing stream map to.
         table: String,
     },
     /// The limit on the number of streams is reached.

@@ -123,19 +123,20 @@ pub enum NoStream {
     NoNode,
 }
 
-/// Where it was found that a data directory predates the removal of one of its streams.
+/// The data directory is outdated: it has a stream that has since been removed. Each variant names the operation that
+/// noticed.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum Superseded {
-    /// In a request for this stream.
+    /// Noticed by a request for the named stream.
     #[error("the stream {0} was removed, and its directory is from before that")]
     Request(String),
-    /// In merging this stream's metadata with the store's.
+    /// Noticed while merging the stream's local metadata with the store's.
     #[error("the store has a later stream in the place of {0}")]
     Merge(String),
-    /// In backing up this stream.
+    /// Noticed while backing up the stream.
     #[error("the stream {0} of this directory was removed from its store")]
     Backup(String),
-    /// In recovering a diverged log.
+    /// Noticed while recovering a diverged log (local records that the journal lacked after a failover).
     #[error("it was removed after this directory was copied")]
     DivergedLog,
 }
@@ -156,7 +157,7 @@ pub enum NotOwner {
     Backup {
         /// The data directory.
         dir: PathBuf,
-        /// The namespace of the original.
+        /// The namespace of the server from which the backup was taken.
         namespace: String,
     },
     /// The namespace has a later claim, which fences this server.

@@ -1,7 +1,7 @@
-//! `Capture`: the difference between the data directory and its image in the journal.
+//! `Capture`: the difference between the data directory and its `Image`, the state that the journal has replicated.
 //!
-//! A stream's small files are read before its log is *cut* (synced, and its durable bytes listed). So every record that
-//! those files refer to is included in the cut.
+//! A stream's small files (metadata, consumer positions) are read before its log is *cut* (synced, and its durable
+//! bytes listed). So every record that those files refer to is included in the cut.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -18,10 +18,11 @@ use crate::log::journal_link::LogVersion;
 use crate::log::stream_log::StreamLog;
 use crate::metadata::dir::{METADATA_FILE, REMOVED, STREAMS};
 
-/// The changes that one round has found.
+/// The changes to the data directory that one replication round has found, and has to upload.
 #[derive(Debug, Default)]
 pub(super) struct Capture {
-    /// The edits of the next entry. Their data files get extents only when the ranges are uploaded.
+    /// The edits of the next journal entry. Their data files get extents (locations in the bucket) only when `ranges`
+    /// are uploaded.
     pub(super) edits: Vec<Edit>,
     pub(super) ranges: Vec<PendingRange>,
     pub(super) logs: Vec<CapturedLog>,
@@ -30,7 +31,7 @@ pub(super) struct Capture {
 /// New bytes of a data file, which have to be uploaded.
 #[derive(Clone, Debug)]
 pub(super) struct PendingRange {
-    /// The index in [`Capture::edits`] of the edit that gets the extent.
+    /// The index in [`Capture::edits`] of the edit that will record where this range was uploaded.
     pub(super) edit_index: usize,
     /// The number of the data file in its log.
     pub(super) file_number: u64,
@@ -49,25 +50,25 @@ pub(super) struct CapturedLog {
     pub(super) next_id: TransId,
 }
 
-/// How much of a stream a round compares with the image. Each level includes the previous one.
+/// How much of a stream a replication round compares with the replicated `Image`. Each level includes the previous one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum ScanDepth {
     /// Only the log has changed.
     LogOnly,
-    /// The small files may have changed too.
+    /// The stream's small files (metadata, consumer positions) may have changed too.
     WithSmallFiles,
-    /// This process has not compared the log with the image yet, so the two may have diverged.
+    /// This process has not compared the local log with the replicated one yet, so the two may have diverged.
     Full,
 }
 
-/// How the data files of a log differ from the image.
+/// How the local data files of a log differ from the replicated ones.
 #[derive(Debug, Default)]
 struct LogDiff {
-    /// The numbers of the image's files that were trimmed, rolled back or replaced.
+    /// The numbers of the replicated data files that were trimmed, rolled back or replaced locally.
     gone: Vec<u64>,
     /// The files with new bytes, in the order of their numbers.
     grown: Vec<GrownFile>,
-    /// Whether the log is new, or its file `tail` has changed.
+    /// Whether the log is new, or its file `tail` (which records how far the log is durable) has changed.
     has_new_tail: bool,
 }
 
@@ -85,7 +86,7 @@ impl PendingRange {
 }
 
 impl Capture {
-    /// Captures the small files at the root of the directory.
+    /// Captures the files at the root of the data directory, which belong to no stream.
     pub(super) fn add_root(&mut self, shared: &JournalContext) -> Result<(), Error> {
         self.edits.extend(small_files_edit(shared, ROOT_FOLDER)?);
         Ok(())
@@ -94,7 +95,8 @@ impl Capture {
     /// Captures the removal of a table that has no open log. Returns false if the stream's folder still exists, because
     /// the stream cannot be opened or its removal has only just begun.
     pub(super) fn add_closed(&mut self, shared: &JournalContext, table: &str) -> Result<bool, Error> {
-        // A removal moves the folder from `streams` to `removed`, so checking in this order cannot miss it.
+        // Removing a stream moves its folder from `streams` to `removed`. Checking `streams` first therefore cannot
+        // miss a folder that moves concurrently.
         let folder = format!("{STREAMS}/{table}");
         if if_there(shared.dir.disk().stat(Path::new(&folder)))?.is_some() {
             return Ok(false);
@@ -114,7 +116,8 @@ impl Capture {
         depth: ScanDepth,
     ) -> Result<(), Error> {
         let folder = format!("{STREAMS}/{table}");
-        // Two logs are never mixed up: a log is closed before another takes its folder, and a closed log cannot be cut.
+        // If the stream is replaced concurrently, the capture cannot mix the files of both logs: the old log is closed
+        // before the new one takes its folder, and `Log::cut` fails on a closed log.
         let (writer, generation) = log.writer_and_generation()?;
         let mut edits = Vec::new();
         if depth > ScanDepth::LogOnly {
@@ -162,7 +165,8 @@ impl Capture {
     }
 }
 
-/// Compares a cut with the replicated log. Replicated files after `last_common` belong to another history.
+/// Compares the durable local data files (`cut`) with the replicated log. Replicated files numbered above `last_common`
+/// no longer match the local log, and count as deleted.
 fn diff_log(replicated: Option<&LogImage>, cut: &Cut, last_common: Option<u64>) -> LogDiff {
     let is_still_valid = |number: u64, file: &DataFile| {
         let index = cut.files.binary_search_by_key(&number, |cut_file| cut_file.number).ok();
@@ -203,10 +207,11 @@ fn diff_log(replicated: Option<&LogImage>, cut: &Cut, last_common: Option<u64>) 
     diff
 }
 
-/// Cuts a log. Also returns the number of the last data file that the log and the image have in common.
+/// Syncs a log and lists its durable bytes (a `Cut`). Also returns the number of the last data file that the local and
+/// the replicated log have in common.
 ///
-/// The image's last files may have been rolled back or replaced, so the search goes backwards until a file matches. If
-/// no file matches, the whole log is new.
+/// The last replicated files may have been rolled back or replaced locally, so the files are compared from newest to
+/// oldest until one matches. If none matches, the whole log is new.
 fn cut_log(
     shared: &JournalContext,
     folder: &str,
@@ -228,7 +233,8 @@ fn cut_log(
         let Some(cut_file) = cut.files.iter().rev().find(|cut_file| cut_file.number <= number) else {
             return Ok((cut, None));
         };
-        // The first scan also compares contents, unless the file exists only in the bucket.
+        // Files are normally matched by their first bytes. A process's first scan also compares the last replicated
+        // bytes, unless the file exists only in the bucket.
         let must_compare_contents = depth == ScanDepth::Full && cut_file.written.is_some();
         if cut_file.head == head.0 && (!must_compare_contents || disk_continues_file(number)) {
             return Ok((cut, Some(number)));
@@ -238,7 +244,8 @@ fn cut_log(
     Ok((log.cut(0)?, None))
 }
 
-/// Returns the edit that updates a folder's small files in the image, if any have changed.
+/// Returns the edit that brings a folder's replicated small files (all but the log's data files and `tail`) up to date,
+/// if any have changed.
 fn small_files_edit(shared: &JournalContext, folder: &str) -> Result<Option<Edit>, Error> {
     let replicated_metadata = locked(&shared.image)
         .0

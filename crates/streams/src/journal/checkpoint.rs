@@ -1,5 +1,6 @@
-//! Checkpoints: compact the shared extents into dedicated objects per data file, write the whole image, and delete the
-//! objects that are no longer needed.
+//! Journal checkpoints. A checkpoint copies the extents (byte ranges of data files) that share an object into dedicated
+//! objects per data file, writes the whole replicated state (`Image`), and deletes the objects that are no longer
+//! needed.
 //!
 //! Checkpoints limit the size of the journal and the duration of a failover. They also remove erased records from the
 //! bucket.
@@ -21,7 +22,8 @@ struct FragmentedFile {
     file: DataFile,
 }
 
-/// Runs a full checkpoint. `checkpoint` has the image as of its entry. Later rounds may run concurrently.
+/// Compacts the extents of `checkpoint.image` (the replicated state as of one entry), stores the checkpoint, and
+/// deletes the objects that it makes obsolete. Later replication rounds may run concurrently.
 pub(super) fn run(shared: &JournalContext, mut checkpoint: Checkpoint) -> Result<(), Error> {
     let position = checkpoint.position();
     let fragmented: Vec<FragmentedFile> = checkpoint
@@ -47,11 +49,13 @@ pub(super) fn run(shared: &JournalContext, mut checkpoint: Checkpoint) -> Result
 
     apply_compaction(&mut checkpoint.image);
     shared.store.put(ObjectName::Checkpoint(position), &ObjectBuilder::new(0).finish(&checkpoint))?;
-    // Fencing: a successor that has not seen this checkpoint still needs the older objects.
+    // Fencing check before deleting objects: a new owner that loaded the journal before this checkpoint still needs
+    // them.
     shared.ensure_owner()?;
     {
         let mut image = locked(&shared.image);
-        // A handover object may have been written with the uncompacted image, which also needs the older objects.
+        // Delete nothing once replication has stopped: a shutdown may have written a handover object that still refers
+        // to the uncompacted extents.
         shared.progress.ensure_running()?;
         apply_compaction(&mut image);
     }
@@ -62,7 +66,8 @@ fn bytes_to_rewrite(file: &DataFile) -> u64 {
     file.extents.iter().skip(file.extents_to_keep()).map(|extent| extent.len).sum()
 }
 
-/// Rewrites the trailing extents of a file as dedicated parts. Returns the file's complete new list of extents.
+/// Merges the trailing extents of a data file into objects of its own (dedicated parts). Returns the file's complete
+/// new list of extents.
 fn compact_file(
     shared: &JournalContext,
     position: JournalPosition,

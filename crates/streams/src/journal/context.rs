@@ -19,7 +19,7 @@ use crate::metadata::ownership::{Ack, Ownership};
 #[derive(Debug)]
 pub(super) struct JournalContext {
     pub(super) settings: JournalSettings,
-    /// The position that the directory had when this process opened it.
+    /// How far the data directory had advanced in the journal when this process opened it.
     pub(super) position_at_open: LocalPosition,
     pub(super) store: JournalStore,
     pub(super) dir: Arc<StreamsDir>,
@@ -30,7 +30,7 @@ pub(super) struct JournalContext {
     pub(super) progress: RoundProgress,
     /// The logs to replicate, by table.
     pub(super) logs: Mutex<BTreeMap<String, Weak<StreamLog>>>,
-    /// How many part numbers this process has allocated.
+    /// How many numbers this process has allocated for parts (journal objects with bytes of data files).
     pub(super) parts_allocated: AtomicU64,
 }
 
@@ -40,7 +40,8 @@ impl JournalContext {
         self.ownership.ensure_owner_via(&self.store.bucket)
     }
 
-    /// Allocates a part number that is unique within this claim, so that a delayed request cannot hit a newer object.
+    /// Allocates a number for a part (a journal object with bytes of data files). Numbers are unique within this claim,
+    /// so that a delayed request cannot hit a newer object.
     pub(super) fn next_part(&self) -> u64 {
         self.parts_allocated.fetch_add(1, Ordering::Relaxed) + 1
     }
@@ -60,8 +61,8 @@ impl JournalContext {
         open
     }
 
-    /// With `--ack bucket`, a disk failure stops replication for good, because a failover loses nothing. Returns the
-    /// error for the caller to propagate.
+    /// Handles a failure of the local disk, and returns `error` for the caller to propagate. With `--ack bucket`,
+    /// replication stops for good, so that a standby takes over: the bucket has every acknowledged change.
     pub(super) fn on_disk_failure(&self, error: Error) -> Error {
         if self.settings.ack == Ack::Bucket {
             self.progress.update(|state| state.stop(error.clone()));

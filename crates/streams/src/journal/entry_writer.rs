@@ -23,8 +23,9 @@ pub(super) struct EntryWriter {
     pending: Option<PendingEntry>,
     /// When the last successful upload started.
     last_write_at: Duration,
-    /// The flag to save in the `LocalPosition` before each entry. `None` until the directory is reconciled with the
-    /// journal, so that heartbeats during a restore do not advance the local position.
+    /// The value of `LocalPosition::is_covered` (the journal has every acknowledged change) to save before each entry.
+    /// `None` until the data directory is reconciled with the journal, so that heartbeats during a restore do not
+    /// advance the local position.
     pub(super) is_covered: Option<bool>,
     /// Whether the bucket has a checkpoint of this claim.
     pub(super) has_checkpoint: bool,
@@ -33,7 +34,7 @@ pub(super) struct EntryWriter {
 #[derive(Debug)]
 struct PendingEntry {
     bytes: Bytes,
-    /// Applied to the image once the upload has succeeded.
+    /// The entry's changes, which are applied to the in-memory `Image` once its upload has succeeded.
     edits: Vec<Edit>,
 }
 
@@ -63,7 +64,8 @@ impl EntryWriter {
         ObjectId { position: self.next_position(), part }
     }
 
-    /// Uploads the pending entry, if there is one. On success, the image matches the bucket.
+    /// Uploads the entry that is encoded but not known to be in the bucket, if there is one. On success, the in-memory
+    /// `Image` matches the bucket.
     pub(super) fn flush_pending(&mut self) -> Result<(), Error> {
         let Some(pending) = &self.pending else { return Ok(()) };
         let started_at = self.shared.clock.monotonic();
@@ -85,7 +87,8 @@ impl EntryWriter {
         let position = self.next_position();
         let entry =
             Entry { claim: position.claim, number: position.number, is_listed: self.has_checkpoint, edits };
-        // The local position is saved first, so that after a crash the directory never seems older than its own entry.
+        // The entry's position is saved locally before the upload. Otherwise, after a crash in between, the data
+        // directory would seem to be behind the journal that it wrote itself.
         if let Some(is_covered) = self.is_covered {
             LocalPosition { end: position, is_covered }.save(self.shared.dir.disk())?;
         }
@@ -93,7 +96,7 @@ impl EntryWriter {
         self.flush_pending()
     }
 
-    /// Returns whether an entry is pending, or the heartbeat interval has passed.
+    /// Returns whether an entry has to be written: the last upload failed, or the heartbeat interval has passed.
     pub(super) fn is_heartbeat_due(&self) -> bool {
         self.pending.is_some()
             || self.shared.clock.monotonic().saturating_sub(self.last_write_at) >= HEARTBEAT_INTERVAL

@@ -11,7 +11,7 @@ use crate::metadata::dir::ChangeScope;
 /// The stored key of the directory's root in an [`Image`].
 pub(crate) const ROOT_FOLDER: &str = "";
 
-/// A transfer below this size is dominated by latency, so more of them run in parallel.
+/// A bucket transfer below this size is dominated by latency, so such transfers run with a higher concurrency.
 pub(crate) const SMALL_TRANSFER_BYTES: u64 = 2 << 20;
 
 /// The replicated folders by path: `streams/<table>`, `removed/<table>` or [`ROOT_FOLDER`].
@@ -42,7 +42,8 @@ pub(crate) struct DataFile {
     pub(crate) head: HexBytes,
     /// The length on disk, including preallocated space.
     pub(crate) len: u64,
-    /// The CRC of the last [`EDGE_BYTES`] replicated bytes. It shows whether a local file has the same history.
+    /// The CRC of the last [`EDGE_BYTES`] replicated bytes. A local file that has the same bytes there is taken to
+    /// continue the replicated one.
     pub(crate) edge: u32,
     /// The replicated bytes, contiguous from offset 0.
     pub(crate) extents: Vec<Extent>,
@@ -127,7 +128,7 @@ impl JournalPosition {
 }
 
 impl ObjectId {
-    /// The part number that stands for the entry itself.
+    /// The part number of an `ObjectId` that refers to a journal entry itself, rather than to a separate part object.
     pub(crate) const ENTRY_PART: u64 = 0;
 }
 
@@ -229,8 +230,10 @@ impl Extent {
 }
 
 impl LogImage {
-    /// Returns whether a restore may leave a file in the bucket, to be fetched on demand. Opening a log reads its last
-    /// file, and each file before a gap in the numbers. Files with shared extents are always restored too.
+    /// Returns whether a restore may leave a data file in the bucket, to be fetched on demand.
+    ///
+    /// It may not if opening the log reads the file, which holds for the last file and for each one before a gap in the
+    /// file numbers. Files with extents in shared objects are always restored too.
     pub(crate) fn can_fetch_lazily(&self, number: u64, file: &DataFile) -> bool {
         self.files.contains_key(&(number + 1)) && !file.extents.iter().any(|extent| extent.shared)
     }

@@ -32,7 +32,7 @@ pub(crate) fn find_last_entry<E>(
 mod tests {
     use super::*;
 
-    /// Returns the end that is found, and the number of requests.
+    /// Runs `find_last_entry` on a journal that ends at `end`. Returns its result, and the number of `exists` calls.
     fn search(last: u64, expected: u64, end: u64) -> (u64, u32) {
         let mut requests = 0;
         let exists = |number| {

@@ -1,4 +1,4 @@
-//! Reads the local files that the journal replicates, and compares them with the image.
+//! Reads the local files that the journal replicates, and compares them with their replicated state (`Image`).
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -74,7 +74,8 @@ pub(super) fn path_of(folder: &str, file: &DataFile) -> PathBuf {
     [folder, LOG, &file.path].into_iter().collect()
 }
 
-/// Opens a data file, and checks its identity. Fails if the file was trimmed, or its log was replaced by another.
+/// Opens a local data file, and checks by its first bytes that it is the expected one. Fails if the file was trimmed,
+/// or its log was replaced by another.
 pub(super) fn open_data_file(disk: &Disk, folder: &str, file: &DataFile) -> Result<File, Error> {
     let path = path_of(folder, file);
     let opened = disk.open_file(&path)?;

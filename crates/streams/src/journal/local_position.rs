@@ -27,8 +27,8 @@ impl LocalPosition {
     /// The position of a directory without records.
     pub(crate) const EMPTY: LocalPosition = LocalPosition { end: JournalPosition::ZERO, is_covered: true };
 
-    /// Reads the position. A missing or torn file gives the safest result: position zero, and covered only if the
-    /// directory has no streams.
+    /// Reads the position from the file `journal`. A missing or torn file gives the safest result: position zero, and
+    /// `is_covered` (safe to discard) only if the data directory has no streams.
     pub(crate) fn read(dir: &StreamsDir) -> Result<LocalPosition, Error> {
         let mut bytes = [0; 32];
         if let Some(file) = if_there(dir.disk().open_file(Path::new(FILE)))? {
@@ -37,7 +37,8 @@ impl LocalPosition {
         let [_, claim, number, [flag, ..]] = bytes.as_chunks::<8>().0 else { return Err(Error::Interrupted) };
         let end = JournalPosition { claim: u64::from_le_bytes(*claim), number: u64::from_le_bytes(*number) };
         let decoded = LocalPosition { end, is_covered: *flag == 1 };
-        // Encoding it again verifies both the magic number and the checksum.
+        // Re-encoding the decoded position and comparing it with the file verifies both the magic number and the
+        // checksum.
         if decoded.encode() == bytes {
             return Ok(decoded);
         }

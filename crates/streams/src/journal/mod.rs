@@ -68,7 +68,7 @@ const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a query waits for the fencing check after this server has stalled.
 const FENCING_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Tells a client whose change timed out that the outcome is unknown.
+/// The error text for a change that timed out waiting for its commit in the bucket, and so may or may not be stored.
 const OUTCOME_UNKNOWN: &str = "the change may still appear";
 
 /// Configuration of the journal.
@@ -90,15 +90,17 @@ pub(crate) struct Journal {
     remote_files: RemoteFiles,
     /// Set once the replication thread runs. Until then, and in simulations, a caller that waits for a round runs it.
     thread_started: OnceLock<()>,
-    /// Unfinished calls of [`Journal::purge`] by table, so that a retry keeps waiting for the same checkpoint.
+    /// Unfinished calls of [`Journal::purge`] by table. A call that timed out and is retried keeps waiting for the same
+    /// checkpoint.
     purges: Mutex<BTreeMap<String, PendingPurge>>,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct PendingPurge {
-    /// Chosen by the caller, to tell a retry from a new purge.
+    /// Chosen by the caller of `Journal::purge`, to tell a retry from a new call.
     purge_id: u64,
-    /// The purge is done when a checkpoint of this round or a later one has finished.
+    /// The deleted files are gone from the journal once a checkpoint of this replication round or a later one has
+    /// finished.
     round: u64,
 }
 
@@ -111,20 +113,22 @@ enum CheckpointMode {
 }
 
 impl JournalSettings {
-    /// Returns the guarantee that this server publishes in its claim.
+    /// Returns what this server's ownership claim tells standbys: its `--ack` mode, and whether the journal has every
+    /// change that it acknowledged.
     pub(crate) fn guarantee(self, dir: &StreamsDir) -> Result<JournalGuarantee, Error> {
         let is_covered = self.ack == Ack::Bucket && LocalPosition::read(dir)?.is_covered;
         Ok(JournalGuarantee { ack: self.ack, is_covered })
     }
 }
 
-/// Returns whether the directory has been reconciled with the journal since it wrote the given claim.
+/// Returns whether a process that held `claim`, or a later one, has reconciled the data directory with the journal.
 pub(crate) fn is_reconciled(dir: &StreamsDir, claim: u64) -> Result<bool, Error> {
     Ok(LocalPosition::read(dir)?.end.claim >= claim)
 }
 
 impl Journal {
-    /// Reads the directory's local position. Sends no request to the bucket.
+    /// Creates the journal of a data directory, and reads its `LocalPosition` from disk. Sends no request to the
+    /// bucket.
     pub(crate) fn open(
         settings: JournalSettings,
         dir: &Arc<StreamsDir>,
@@ -271,7 +275,7 @@ impl Journal {
         }
     }
 
-    /// Waits until `poll` returns a value for the state of the rounds. Returns `None` on timeout.
+    /// Waits until `poll`, which is called with the current `RoundState`, returns a value. Returns `None` on timeout.
     async fn wait_until<T>(
         &self,
         time_limit: Duration,
@@ -306,7 +310,7 @@ impl Journal {
         let progress = &self.shared.progress;
         let round = self.round_for_purge(table, purge_id);
         progress.update(|state| state.checkpoint_requested = state.checkpoint_requested.max(round));
-        // A checkpoint only starts at the end of a round.
+        // Request a replication round, because a checkpoint only starts at the end of one.
         progress.request_round();
         let outcome =
             |state: &RoundState| state.outcome(&state.checkpointed, round, ChangeScope::Table(table));
@@ -317,7 +321,8 @@ impl Journal {
         result
     }
 
-    /// Returns the round whose checkpoint completes a purge. A retry gets the same round as the first attempt.
+    /// Returns the replication round whose checkpoint `Journal::purge` has to wait for. A retry with the same
+    /// `purge_id` gets the same round.
     fn round_for_purge(&self, table: &str, purge_id: u64) -> u64 {
         let mut purges = locked(&self.purges);
         if let Some(pending) = purges.get(table)
@@ -338,7 +343,7 @@ impl Journal {
     ) -> Result<(), Error> {
         let progress = &self.shared.progress;
         if !self.is_started() {
-            // A failure stays in the state of the rounds, and is reported below.
+            // The round's error can be dropped: `RoundState` keeps it, and the wait below reports it.
             drop(self.run_round());
         }
         let time_limit = if self.is_started() { time_limit } else { Duration::ZERO };
@@ -356,7 +361,8 @@ impl Journal {
         if !self.acks_from_bucket() {
             return Ok(());
         }
-        // Each round checks for a later claim, and no standby takes over within the failover timeout.
+        // A round that ended within `FAILOVER_TIMEOUT` makes a new fencing check unnecessary: each round checks for a
+        // later claim, and a standby waits that long before it takes over.
         let recent_round =
             |state: &RoundState| (now.saturating_sub(state.ended_at) < FAILOVER_TIMEOUT).then_some(());
         if self.is_started() && progress.read(recent_round).is_none() {
@@ -496,7 +502,7 @@ fn spawn_checkpoint(shared: &Arc<JournalContext>, due: DueCheckpoint) {
     }
 }
 
-/// Writes a checkpoint, and publishes the outcome to the callers that wait for a purge.
+/// Writes a checkpoint, and publishes the outcome to the callers that wait for it in `Journal::purge`.
 fn run_checkpoint(shared: &JournalContext, due: DueCheckpoint) {
     let result = catch_panic(|| checkpoint::run(shared, due.checkpoint));
     shared.progress.update(|state| {

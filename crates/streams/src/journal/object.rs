@@ -30,7 +30,7 @@ pub(crate) enum ObjectName {
     Checkpoint(JournalPosition),
     /// The whole image at the clean shutdown of the owner with this claim. The stored name ends in `farewell`.
     Handover(u64),
-    /// Extents that are stored outside their entry.
+    /// An object with only extents (bytes of data files), which an entry or a checkpoint refers to.
     Part(ObjectId),
 }
 
@@ -39,13 +39,15 @@ pub(crate) enum ObjectName {
 pub(crate) struct Entry {
     pub(crate) claim: u64,
     pub(crate) number: u64,
-    /// Whether the claim had written a checkpoint before this entry. Recovery detects a lost checkpoint by this flag.
+    /// Whether this entry's writer had already written a checkpoint under the same claim. Recovery detects a lost
+    /// checkpoint by this flag.
     #[serde(default)]
     pub(crate) is_listed: bool,
     pub(crate) edits: Vec<Edit>,
 }
 
-/// The whole image as of one entry. A handover object has the same contents.
+/// The whole replicated state (`Image`) as of one journal entry. The handover object of a clean shutdown has the same
+/// contents.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Checkpoint {
@@ -81,7 +83,7 @@ impl ObjectName {
     /// The store's folder for entries, checkpoints and handover objects. No namespace can have this name.
     pub(crate) const JOURNAL_FOLDER: &str = "_journal";
 
-    /// The store's folder for parts. No namespace can have this name.
+    /// The store's folder for parts (objects with only bytes of data files). No namespace can have this name.
     pub(crate) const PARTS_FOLDER: &str = "_logs";
 
     pub(crate) fn from_id(id: ObjectId) -> ObjectName {
@@ -102,7 +104,7 @@ impl ObjectName {
         }
     }
 
-    /// Parses a name without its folder. Returns `None` for a foreign object.
+    /// Parses an object name without its folder. Returns `None` if it is not the name of a journal object.
     pub(crate) fn parse(name: &str) -> Option<ObjectName> {
         let parse_position = |claim: &str, number: &str| {
             Some(JournalPosition { claim: claim.parse().ok()?, number: number.parse().ok()? })

@@ -14,7 +14,7 @@ use tokio::sync::Notify;
 use crate::error::Error;
 use crate::metadata::dir::ChangeScope;
 
-/// A backlog of this size starts a round at once, regardless of the configured interval.
+/// Once this many bytes await replication, a round starts at once, regardless of the configured interval.
 const EAGER_BYTES: usize = 8 << 20;
 
 /// The tables that a round could not replicate, each with its error.
@@ -89,7 +89,8 @@ impl RoundState {
         self.requested > self.committed.number
     }
 
-    /// Returns the result for a caller that waits until `reached` is at least `round`, or `None` to keep waiting.
+    /// Returns the result for a caller that waits for the round numbered `round`, or `None` to keep waiting. `reached`
+    /// is the last round that was committed, or checkpointed if the caller waits for that.
     pub(super) fn outcome(
         &self,
         reached: &CommittedRound,

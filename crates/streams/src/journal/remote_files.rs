@@ -13,7 +13,7 @@ use crate::journal::image::Image;
 use crate::journal::store::JournalStore;
 use crate::metadata::dir::STREAMS;
 
-/// Access to the data files of all logs in the journal's image.
+/// Reads the replicated data files of any log from the journal in the bucket.
 #[derive(Clone, Debug)]
 pub(crate) struct RemoteFiles {
     store: JournalStore,
@@ -57,7 +57,8 @@ impl RemoteFiles {
         Ok(RemoteFiles::new(store, Arc::new(Mutex::new(journal.image))))
     }
 
-    /// Describes a failed fetch of a damaged file, if the file is still part of its log. Does not block.
+    /// Describes a data file that could not be fetched because a journal object is damaged, if the file is still part
+    /// of its log. Does not block.
     pub(super) fn describe_damage(&self) -> Option<String> {
         let damaged = locked(&self.damaged).clone();
         for (FileKey { folder, number }, Damage { head, error }) in damaged {

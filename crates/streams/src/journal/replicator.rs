@@ -24,14 +24,16 @@ use crate::metadata::ownership::Ack;
 /// A checkpoint is due after this many entries.
 const CHECKPOINT_ENTRIES: u64 = 1200;
 
-/// A checkpoint is also due once it has to rewrite this many bytes of shared extents.
+/// A checkpoint is due once this many bytes were uploaded in objects that several data files share, because it has to
+/// rewrite them all.
 const CHECKPOINT_SHARED_BYTES: u64 = 256 << 20;
 
 /// The first full checkpoint of a process is due after this many entries, so that a server which restarts often still
 /// cleans up its journal. A failed checkpoint is retried after the same number.
 const FIRST_CHECKPOINT_ENTRIES: u64 = 20;
 
-/// While a stream's log changes, its small files are read again this often, because other programs may write them.
+/// While a stream's log changes, its small files (metadata, consumer positions) are read again this often, because
+/// other programs may write them.
 const SMALL_FILES_INTERVAL: Duration = Duration::from_secs(5);
 
 /// How often the owner checks that its last checkpoint still exists in the bucket.
@@ -60,13 +62,13 @@ pub(super) struct Replicator {
 
 #[derive(Debug)]
 struct ReplicatedLog {
-    /// The version of the log that the image contains.
+    /// The version of the log that was last replicated.
     version: LogVersion,
     /// When the small files of the stream were last read.
     files_read_at: Duration,
 }
 
-/// The result of comparing the directory with the image.
+/// The result of comparing the data directory with its replicated state (`Image`).
 #[derive(Debug, Default)]
 struct DirectoryScan {
     capture: Capture,
@@ -76,7 +78,7 @@ struct DirectoryScan {
     files_read: BTreeSet<String>,
 }
 
-/// What a round leaves for its caller to do.
+/// The result of a replication round, which tells its caller whether to run a checkpoint.
 #[derive(Debug)]
 pub(super) enum RoundReport {
     /// The round had nothing to write.
@@ -155,7 +157,7 @@ impl Replicator {
             None => Image::default(),
         };
 
-        // The first round compares every folder of the image with the directory.
+        // Mark all replicated folders dirty, so that the first round compares each with the data directory.
         self.mark_root_and_removals_dirty()?;
         for folder in image.0.keys() {
             self.dirty.insert(scope_of_folder(folder));
@@ -164,7 +166,8 @@ impl Replicator {
 
         let mut writer = locked(&writer);
         let is_covered = local.is_covered && shared.settings.ack == Ack::Bucket;
-        // The next start must not restore the directory again, because it may have acknowledged records by then.
+        // Save a position beyond the loaded journal at once. Otherwise the next start would restore the data directory
+        // again, and discard the records acknowledged in between.
         LocalPosition { end: writer.next_position(), is_covered }.save(shared.dir.disk())?;
         writer.is_covered = Some(is_covered);
         self.is_reconciled = true;
@@ -182,8 +185,8 @@ impl Replicator {
             Ok(journal) => return Ok(journal),
             Err(error) => error,
         };
-        // A successor's checkpoint deletes objects, which looks like damage. So a failed fencing check takes
-        // precedence.
+        // If another server has taken over, its checkpoint may have deleted objects during the load, which looks like
+        // damage. So a failed fencing check takes precedence over the load error.
         let error = match self.shared.ensure_owner() {
             Ok(()) => load_error,
             Err(fencing_error) => fencing_error,
@@ -206,8 +209,9 @@ impl Replicator {
         heartbeat: &(dyn Fn() + Sync),
     ) -> Result<Option<LoadedJournal>, Error> {
         let Some(journal) = self.shared.store.load(claim, heartbeat)? else { return Ok(None) };
-        // A gap in the claims means that other starts have failed, perhaps on damage that only this directory can
-        // repair.
+        // Claims between the journal's last entry and our own are starts that wrote nothing, perhaps because a damaged
+        // object failed their restore. This directory is up to date and can replace such a journal, so check for
+        // damage.
         if local.end >= journal.end && claim > journal.end.claim + 1 {
             self.shared.store.verify(&journal, heartbeat)?;
         }
@@ -233,7 +237,8 @@ impl Replicator {
         let dir = &self.shared.dir;
         let store = &self.shared.store;
         if local.end < journal.end {
-            // The directory is new or an old copy, or another server has owned the namespace since.
+            // The data directory is behind the journal: it is new or an old copy, or another server has owned the
+            // namespace since it was last used.
             if if_behind == IfBehind::GiveUp {
                 return Err(self.give_up_ownership());
             }
@@ -246,7 +251,7 @@ impl Replicator {
             return restore::restore_all(dir, store, journal, heartbeat);
         }
 
-        // The directory's position is up to date, but single logs may be lost or damaged.
+        // The data directory has reached the journal's last entry, but individual logs in it may be lost or damaged.
         let is_covered = local.is_covered && if_behind == IfBehind::Restore;
         let tables = restore::tables_to_restore(dir, &journal.image, is_covered)?;
         if tables.is_empty() {
@@ -271,7 +276,8 @@ impl Replicator {
         })
     }
 
-    /// Schedules a scan of the parts of the directory that have no open log to announce their changes.
+    /// Makes the next round scan the data directory's root files and unfinished stream removals, which have no open log
+    /// to announce their changes.
     fn mark_root_and_removals_dirty(&mut self) -> Result<(), Error> {
         self.dirty.tables.extend(self.shared.dir.pending_removals()?);
         self.dirty.insert(ChangeScope::Root);
@@ -309,7 +315,8 @@ impl Replicator {
         let writer = self.writer()?;
         self.reset_if_journal_deleted(&writer)?;
 
-        // After a failed round, its entry may be in the bucket. It needs a fencing check even if nothing is new.
+        // A failed round may have left an uncommitted entry in the bucket. Committing it takes a fencing check, so this
+        // round writes an entry even if nothing is new.
         let must_commit = shared.progress.read(|state| state.has_waiters() || state.round_error.is_some())
             || self.last_checkpoint.is_none();
         locked(&writer).flush_pending()?;
@@ -341,8 +348,8 @@ impl Replicator {
         Ok(needs_entry.then(|| Arc::new(skipped)))
     }
 
-    /// Writes the checkpoint that makes this claim's entries count. Unlike a full checkpoint, it rewrites and deletes
-    /// no objects.
+    /// Writes the first checkpoint of this claim, without which recovery ignores the claim's entries. Unlike a full
+    /// checkpoint, it rewrites and deletes no objects.
     fn write_initial_checkpoint(&mut self, writer: &Mutex<EntryWriter>) -> Result<(), Error> {
         let checkpoint = self.snapshot();
         self.shared
@@ -371,7 +378,8 @@ impl Replicator {
             .store
             .exists(ObjectName::Checkpoint(JournalPosition { claim: writer.claim, number }))?
         {
-            // Fencing first: a successor's checkpoint also deletes this one.
+            // Check fencing before blaming an outside deletion: a new owner's checkpoint would have deleted our
+            // checkpoint too.
             self.shared.ensure_owner()?;
             writer.flush_pending()?;
             tracing::warn!("somebody has removed the journal, so the directory is copied to the bucket anew");
@@ -386,8 +394,8 @@ impl Replicator {
         Ok(())
     }
 
-    /// Compares the directory with the image. A stream that fails is skipped and stays dirty, so that it does not hold
-    /// up the others.
+    /// Compares the data directory with its replicated state (`Image`). A stream that cannot be read is skipped until
+    /// the next round, so that it does not hold up the others.
     fn scan_directory(&mut self, writer: &Mutex<EntryWriter>) -> Result<DirectoryScan, Error> {
         let shared = &*self.shared;
         let now = shared.clock.monotonic();
@@ -491,13 +499,15 @@ impl Replicator {
         let outcome = self.replicate().map(Option::unwrap_or_default);
         shared.progress.end_round(round, outcome.clone());
         let skipped = outcome?;
-        // With `--ack disk`, a skipped stream may have acknowledged records that a successor would lose.
+        // With `--ack disk`, a stream that the final round failed to replicate may have acknowledged records that the
+        // next owner would lose. So the handover fails.
         if shared.settings.ack == Ack::Disk
             && let Some(error) = skipped.values().find(|error| !matches!(error, Error::NoStream(_)))
         {
             return Err(error.clone());
         }
-        // From here on no checkpoint changes the image.
+        // Stop replication before copying the `Image`, so that a running checkpoint cannot compact it and delete
+        // objects that the handover object refers to.
         shared.progress.update(|state| {
             state.stop_reason = Some(Error::unavailable("the daemon is stopping"));
         });

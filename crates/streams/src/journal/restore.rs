@@ -26,13 +26,14 @@ const STAGING: &str = "restoring";
 /// With more files than this, one sync of the file system is faster than an fsync per file.
 const SYNCS_MAX: usize = 512;
 
-/// The most records that fit into a file's edge, the last bytes that startup compares with the journal.
+/// An upper bound on the records in the last `EDGE_BYTES` of a data file, which startup compares with the journal.
 const EDGE_RECORDS: u64 = 1024;
 
-/// Returns the tables of the image whose local logs are missing, damaged or older than the journal.
+/// Returns the replicated tables whose local logs are missing, damaged or older than the journal.
 ///
-/// If the journal covers the directory, a restore cannot lose anything, so any difference counts. Otherwise a log may
-/// have been trimmed or replaced since the last entry, and is kept if it is intact and has reached the same record.
+/// If `is_covered`, the journal has every acknowledged change, so a restore loses nothing and any difference counts.
+/// Otherwise a log may have been trimmed or replaced since the last entry, and is kept if it is intact and has reached
+/// the journal's last record.
 pub(crate) fn tables_to_restore(
     dir: &StreamsDir,
     image: &Image,
@@ -69,7 +70,7 @@ fn is_readable_up_to(dir: &StreamsDir, table: &str, next: u64) -> bool {
     reader.next_id().get() >= next && reader.scan(first..).all(|record| record.is_ok())
 }
 
-/// Returns the table and the folder of each live stream in the image.
+/// Returns the table and the folder of each replicated stream that is not being removed.
 pub(crate) fn live_tables(image: &Image) -> impl Iterator<Item = (&str, &str)> {
     image.0.keys().filter_map(|folder| {
         let table = folder.strip_prefix(STREAMS)?.strip_prefix('/')?;
@@ -77,8 +78,8 @@ pub(crate) fn live_tables(image: &Image) -> impl Iterator<Item = (&str, &str)> {
     })
 }
 
-/// Deletes all streams of a directory that the journal covers. An unreadable stream may never have been replicated, so
-/// it is set aside instead.
+/// Deletes all local streams. The journal must have every change acknowledged in this directory. An unreadable stream
+/// may never have been replicated, so it is set aside instead.
 pub(crate) fn delete_local_streams(dir: &StreamsDir) -> Result<(), Error> {
     for table in dir.tables()? {
         if matches!(dir.metadata(&table), Ok(Some(_)))
@@ -105,7 +106,8 @@ fn delete_staging(dir: &StreamsDir) -> Result<(), Error> {
     dir.delete(Path::new(STAGING), OwnNames(&[]))
 }
 
-/// Restores everything in the journal. Local streams that this replaces are kept as diverged logs.
+/// Restores everything in the journal. A local stream that this replaces is set aside as a *diverged log*, because it
+/// may have records that the journal lacks.
 pub(crate) fn restore_all(
     dir: &StreamsDir,
     store: &JournalStore,
@@ -141,7 +143,7 @@ fn restore_root_files(dir: &StreamsDir, image: &Image, heartbeat: &dyn Fn()) -> 
     Ok(())
 }
 
-/// Restores the given folders of the image.
+/// Downloads the given folders from the journal into a staging directory, and renames them into the data directory.
 pub(crate) fn restore_folders(
     dir: &StreamsDir,
     store: &JournalStore,

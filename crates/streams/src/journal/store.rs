@@ -15,7 +15,8 @@ use crate::journal::object::{
 use crate::metadata::ownership;
 use crate::threads::parallel_map;
 
-/// A slower request is retried. The timeout has to be well below the failover timeout.
+/// A bucket request that takes longer than this is retried. It has to be well below the failover timeout, so that one
+/// slow request does not make a standby take over.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// A sanity limit for reads: Loghold writes no larger object.
@@ -40,7 +41,8 @@ pub(crate) struct LoadedJournal {
     /// The position of the last entry.
     pub(crate) end: JournalPosition,
     pub(crate) image: Image,
-    /// Entries that were downloaded for the replay, up to [`CACHED_BYTES_MAX`].
+    /// Entries that were downloaded to replay them onto the checkpoint, up to [`CACHED_BYTES_MAX`]. A restore reuses
+    /// them.
     pub(crate) cached_entries: BTreeMap<ObjectId, Bytes>,
 }
 
@@ -179,7 +181,8 @@ impl JournalStore {
             return Err(self.damage_error(base, "it says that it is another list"));
         }
         let mut end = listing.last_position_of(base_claim).max(checkpoint.position());
-        // Listings of a clustered store may be stale, so probe for more entries. None can follow a handover.
+        // A clustered object store may omit the newest entries from a listing, so probe for them by name. A claim that
+        // ended with a handover has no later entries.
         if base != ObjectName::Handover(base_claim) {
             while self.exists(ObjectName::Entry(end.next()))? {
                 end = end.next();

@@ -1,4 +1,5 @@
-//! Uploads a capture: first the *parts* (objects with bytes of data files), and then the entry that refers to them.
+//! Uploads the changes of one replication round (a `Capture`): first the *parts* (objects with bytes of data files),
+//! and then the journal entry that refers to them.
 
 use std::collections::HashMap;
 use std::ops::Range;
@@ -14,14 +15,15 @@ use crate::journal::object::{EXTENT_BYTES_MAX, ObjectBuilder, ObjectName, Sharin
 use crate::journal::{JournalContext, local};
 use crate::threads::parallel_map;
 
-/// A range of at least this size gets dedicated objects, which no checkpoint has to rewrite.
+/// A data file's new bytes get objects of their own from this size on. Unlike objects that files share, a checkpoint
+/// need not rewrite those.
 const DEDICATED_BYTES_MIN: u64 = 4 << 20;
 
 /// The limit for the data in an object that several files share.
 const SHARED_BYTES_MAX: u64 = 8 << 20;
 
-/// Dedicated parts that are in the bucket, but in no entry yet. The retry of a failed round reuses them, so that the
-/// upload of a large log makes progress although requests fail.
+/// Parts (objects) with bytes of a single data file that are in the bucket, but in no entry yet. The retry of a failed
+/// round reuses them, so that the upload of a large log makes progress although requests fail.
 pub(super) type UploadedParts = Mutex<HashMap<RangeKey, Extent>>;
 
 /// Identifies a byte range of a data file across rounds.
@@ -31,7 +33,7 @@ pub(super) struct RangeKey {
     bytes: Range<u64>,
 }
 
-/// The assignment of a capture's ranges to objects. The ranges of each file stay in order.
+/// The assignment of a round's new byte ranges to journal objects. The ranges of each data file stay in order.
 #[derive(Debug, Default)]
 struct UploadPlan {
     /// Large ranges, each of which becomes one part.
@@ -98,13 +100,14 @@ pub(super) fn upload(
         upload_part(shared, writer, batch, Sharing::Shared)
     })?;
 
-    // The lock is held from here on, so that no heartbeat takes the entry number that the inline extents refer to.
+    // The `EntryWriter` stays locked until the entry is written. Extents stored in the entry itself refer to its
+    // number, which a heartbeat must not take.
     let mut writer = locked(writer);
     writer.flush_pending()?;
     let (builder, inline_extents) =
         read_ranges(shared, &plan.inline, writer.object_id(ObjectId::ENTRY_PART), Sharing::Shared)?;
 
-    // Both sequences have the same order: dedicated parts, batches, inline ranges.
+    // `ranges` and `extents` pair up, because both are ordered as dedicated parts, batches, inline ranges.
     let ranges = plan.dedicated.iter().chain(plan.small_ranges());
     let extents = dedicated_extents.into_iter().chain(batch_extents).flatten().chain(inline_extents);
     for (range, extent) in ranges.zip(extents) {

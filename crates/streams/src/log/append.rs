@@ -27,7 +27,7 @@ pub struct Append {
     pub key: Option<String>,
     /// The sequence number of an idempotent producer. If set, deduplication uses it instead of `key`.
     pub sequence: Option<BatchSequence>,
-    /// The target partition, if the records are envelopes with space reserved for a stamp (partition and offset).
+    /// The target partition, if the records are Kafka envelopes with space reserved for their partition and offset.
     pub partition: Option<u32>,
     /// The records.
     pub body: Bytes,

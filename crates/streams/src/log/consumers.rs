@@ -11,8 +11,8 @@ use crate::error::{AmbiguousId, Error};
 use crate::log::read::StartPosition;
 use crate::log::record_ref::RecordRef;
 
-/// A plain record id is ambiguous if the log was rolled back within this window. Applies to consumers that have not
-/// read from this process.
+/// A commit of a record id without a timeline is rejected as ambiguous if a rollback within this window may have reused
+/// the id. Applies to consumers that have not read from this process, so that the time of their read is unknown.
 const ROLLBACK_WINDOW: Duration = Duration::from_hours(1);
 
 /// For each consumer of one log, the log's state when the consumer last started reading from this process. Commits use
@@ -64,7 +64,8 @@ impl ConsumerSessions {
         let mut consumer = match log.consumer(name) {
             Ok(consumer) => consumer,
             Err(error) => {
-                // Invalid names must not accumulate in the map.
+                // Remove the session that `entry` created above, so that invalid consumer names do not accumulate in
+                // memory.
                 if matches!(error, rtrans::Error::BadName { .. }) {
                     locked(&self.0).remove(name);
                 }

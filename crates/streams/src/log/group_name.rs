@@ -13,9 +13,10 @@ const VERBATIM_PREFIX: &str = "kafka.";
 /// The prefix for a group name that had to be sanitized or shortened.
 const SANITIZED_PREFIX: &str = "kafka_";
 
-/// A consumer name may have 64 bytes, of which this many remain after the prefix.
+/// The longest group name that fits into a consumer name, which has at most 64 bytes including the prefix `kafka.`.
 const NAME_BYTES_MAX: usize = 58;
-/// The bytes that remain after the prefix and the hash suffix (a hyphen and 16 hex digits).
+/// How many bytes of a sanitized group name fit between the prefix `kafka_` and the hash suffix (a hyphen and 16 hex
+/// digits).
 const SHORTENED_BYTES_MAX: usize = 41;
 
 /// Returns the consumer name for a Kafka group. Any group name is accepted, and different groups get different
@@ -43,7 +44,8 @@ pub fn is_group_consumer(consumer: &str) -> bool {
     consumer.starts_with(VERBATIM_PREFIX) || consumer.starts_with(SANITIZED_PREFIX)
 }
 
-/// Fails if Kafka clients use the log. A rollback reassigns offsets to other records, and not all clients detect that.
+/// Fails if Kafka clients use the log. Guards rollbacks, which reassign offsets to other records without all clients
+/// noticing.
 pub(crate) fn ensure_not_used_by_kafka(log: &Reader) -> Result<(), Error> {
     let is_produced = log.tail(1).flatten().any(|last| Envelope::is_type(last.type_no));
     if is_produced || log.consumers()?.iter().any(|consumer| is_group_consumer(&consumer.name)) {

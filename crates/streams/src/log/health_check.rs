@@ -92,7 +92,7 @@ fn unresolved_failure(log: &StreamLog) -> Option<Error> {
 }
 
 /// Returns the conditions for stalled relays and consumers. Sealers are excluded, because a sealer may be waiting for a
-/// chunk to fill. Its output reports whether it is stuck.
+/// chunk to fill. A stuck sealer is reported by its `Output` instead.
 fn stall_conditions(
     log: &StreamLog,
     opened: &OpenLog,

@@ -14,8 +14,8 @@ use tokio::sync::OnceCell;
 use crate::error::Error;
 use crate::log::append::Appended;
 
-/// The range for the number of keys cached per log. The minimum is the number that the log itself persists across
-/// restarts.
+/// The lower and upper limit on the idempotency keys cached per log. The lower one is the number that the log itself
+/// persists across restarts.
 const CACHED_KEYS: RangeInclusive<usize> = 1024..=100_000;
 
 /// The approximate memory use of one cached key.
@@ -52,7 +52,8 @@ pub(crate) struct IdempotencyCache {
     entries: HashMap<[u8; 16], CachedAppend>,
     /// The keys in insertion order, for FIFO eviction.
     order: VecDeque<[u8; 16]>,
-    /// Set once the cache has outgrown the minimum number of keys.
+    /// The log's share of the process-wide key pool. Set once the cache has outgrown the minimum that every log may
+    /// keep.
     quota: Option<KeyQuota>,
 }
 
@@ -75,8 +76,8 @@ impl KeyQuota {
             .clamp(*CACHED_KEYS.start(), *CACHED_KEYS.end())
     }
 
-    /// Resizes the reservation for `keys` keys, and returns how many the log may keep. The minimum number needs no
-    /// reservation.
+    /// Resizes this log's memory reservation to `keys` idempotency keys, and returns how many it may keep. The minimum
+    /// that every log may keep needs no reservation.
     fn resize(&mut self, keys: usize) -> usize {
         let wanted = keys.min(self.keys_max());
         let bytes = wanted.saturating_sub(*CACHED_KEYS.start()) * KEY_BYTES;
@@ -213,7 +214,8 @@ mod tests {
             (0..60_000).for_each(|number| drop(keys.get_or_insert(key(number), &pools)));
             all.push(keys);
         }
-        // A log reaches its quota only after the others have released their excess.
+        // Logs that filled first hold more than an equal share of the pool. The others reach theirs only after that is
+        // evicted.
         all.iter_mut().for_each(IdempotencyCache::evict_excess);
         for keys in &mut all {
             (60_000..120_000).for_each(|number| drop(keys.get_or_insert(key(number), &pools)));

@@ -13,7 +13,8 @@ pub struct IndexEntry {
     id: TransId,
     /// The next offsets of the partitions from 1 on. A partition without an element has had no record.
     other_offsets: Vec<u64>,
-    /// The sum of those offsets. All remaining records belong to partition 0.
+    /// The sum of the next offsets of the partitions from 1 on. All other records belong to partition 0, whose offset
+    /// is derived from this sum.
     other_records: u64,
 }
 

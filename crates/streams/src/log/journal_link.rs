@@ -18,7 +18,7 @@ use crate::log::stream_log::StreamLog;
 /// a failover the new owner can deduplicate every retry.
 const KEYED_IN_FLIGHT_MAX: usize = 512;
 
-/// How long a keyed append waits for a permit when that limit is reached.
+/// How long an append with an idempotency key waits while `KEYED_IN_FLIGHT_MAX` others await replication.
 const KEYED_PERMIT_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
@@ -30,8 +30,8 @@ pub(super) struct JournalLink {
 
 #[derive(Debug)]
 struct ReplicationGate {
-    /// The high watermark: the first record id that is hidden from readers. It is 0 until the log is opened. All
-    /// records that exist at that point are replicated before any client is served.
+    /// The high watermark: the first record id that is hidden from readers. It is 0 until the log is opened, and then
+    /// starts at the log's end, because existing records are replicated before any client is served.
     high_watermark: AtomicU64,
     keyed_permits: Arc<Semaphore>,
 }
@@ -53,13 +53,14 @@ impl JournalLink {
             log.hide_from(Some(first));
         }
         match log.fetch_from(Arc::clone(&self.old_files)) {
-            // The journal itself reports a log that does not support fetching.
+            // A log in format 1 cannot fetch files. It may still open: replicating it fails too, and the journal
+            // reports that.
             Err(rtrans::Error::Unsupported { .. }) => Ok(()),
             result => result,
         }
     }
 
-    /// Resets the high watermark, because the next writer belongs to a different log.
+    /// Resets the high watermark when the log is replaced, because it is a record id of the old log.
     pub(super) fn reset_watermark(&self) {
         if let Some(gate) = &self.gate {
             gate.high_watermark.store(0, Ordering::Release);
@@ -97,7 +98,8 @@ impl StreamLog {
             && let Some(log) = &opened.writer
             && gate.high_watermark.load(Ordering::Acquire) < next.get()
         {
-            // Readers must see the records first, because an append may be acknowledged as soon as the watermark moves.
+            // Reveal the records to readers before storing the watermark. An append may be acknowledged as soon as the
+            // watermark moves, and its client must then be able to read it.
             log.hide_from(Some(next));
             self.changes.send_replace(());
             gate.high_watermark.store(next.get(), Ordering::Release);

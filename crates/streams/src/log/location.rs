@@ -58,7 +58,7 @@ impl LogLocation {
             LogLocation::Simulated(disk) | LogLocation::Named { simulated: Some(disk), .. } => {
                 Log::open_on(disk, clock, Options { threads: Threads::None, ..options })
             }
-            // `Log::open` has the better error message for a missing directory.
+            // `Log::open` is used because it reports a missing directory more clearly than `Disk::open_existing`.
             LogLocation::Dir(dir) | LogLocation::Named { dir, .. } if create == Create::Never => {
                 Log::open(dir, options)
             }
@@ -66,7 +66,8 @@ impl LogLocation {
                 Log::open_on(&Disk::open_existing(dir)?, clock, options)
             }
         }?;
-        // A recycled data file keeps old records in its unwritten part, where erasure would not find them.
+        // Named streams support erasure, so their data files are not recycled: a recycled file keeps old records beyond
+        // its write position, where erasure would not find them.
         if matches!(self, LogLocation::Named { .. }) {
             log.never_reuse_files()?;
         }

@@ -19,7 +19,7 @@ use crate::log::producers::{Producer, SharedCompletion};
 /// Assigns the offsets of one topic. Locked while a batch is being enqueued.
 #[derive(Debug)]
 pub(crate) struct OffsetAssigner {
-    /// The next offset of each partition after all enqueued batches. The entry's record id is unused.
+    /// The next offset of each partition after all enqueued batches. The record id of this `IndexEntry` is unused.
     next: IndexEntry,
     /// The enqueued batches whose outcome is not known yet.
     queued: VecDeque<QueuedBatch>,
@@ -37,8 +37,8 @@ impl OffsetAssigner {
         OffsetAssigner { next: end, queued: VecDeque::new() }
     }
 
-    /// Stamps offsets into an append and enqueues it. For a producer's retry, returns the completion of the original
-    /// batch instead.
+    /// Writes partition offsets into the records of an append, and enqueues it in the log. For an idempotent producer's
+    /// retry, returns the completion of the original batch instead.
     pub(crate) async fn enqueue(
         &mut self,
         log: &Log,
@@ -66,8 +66,9 @@ impl OffsetAssigner {
             }
             let Some(previous) = self.queued.back() else { break (log.enqueue(&batch).await?, first) };
             match log.enqueue(&batch.expect_last(previous.last)).await {
-                // Unstamped records came in between, or the previous batch has failed. Waits for its outcome, and
-                // retries.
+                // This batch would not directly follow the previous one, which has either failed or been followed by
+                // records without partition offsets. Wait for the previous batch to finish, and assign the offsets
+                // again.
                 Err(rtrans::Error::Conflict { .. }) => drop(previous.completion.clone().await),
                 queued => break (queued?, first),
             }
@@ -104,7 +105,7 @@ impl OffsetAssigner {
     }
 }
 
-/// Writes a stamp into each length-prefixed record of `frames`.
+/// Writes a stamp (partition and offset) into each length-prefixed record of `frames`, starting with `stamp`.
 fn stamp_all(mut frames: &mut [u8], mut stamp: Stamp) {
     while let Some((len, rest)) = frames.split_first_chunk_mut() {
         let Some((record, rest)) = rest.split_at_mut_checked(u32::from_le_bytes(*len) as usize) else {

@@ -15,11 +15,11 @@ use crate::log::index_entry::IndexEntry;
 /// The bytes of records between two index entries.
 const SPACING_BYTES: usize = 256 << 10;
 
-/// The approximate limit on the offsets in all entries of an index together, in memory.
+/// The approximate limit on the offsets that an index keeps in memory. Each entry has one offset per partition.
 const OFFSETS_MAX: usize = 16 << 10;
-/// The approximate limit on the offsets in the index file.
+/// The approximate limit on the partition offsets in the index file, summed over its entries.
 const STORED_OFFSETS_MAX: usize = 2 << 10;
-/// The number of entries that those limits allow is clamped to this range.
+/// The range to which the entry limit, derived from `OFFSETS_MAX` or `STORED_OFFSETS_MAX`, is clamped.
 const ENTRIES_MIN: usize = 32;
 const ENTRIES_MAX: usize = 1024;
 
@@ -34,7 +34,7 @@ pub(crate) struct OffsetIndex {
     pub(crate) end: Arc<IndexEntry>,
     /// The entries between `start` and `end`, ordered by record id.
     entries: Vec<Arc<IndexEntry>>,
-    /// The bytes of records since the last of those entries was added.
+    /// The bytes of records indexed since the last element of `entries` was added.
     unindexed_bytes: usize,
     cursors: VecDeque<Arc<IndexEntry>>,
 }
@@ -48,7 +48,8 @@ pub(crate) struct StoredIndex {
 #[derive(Debug, Serialize, Deserialize)]
 struct StoredEntry {
     id: u64,
-    /// The timeline of the preceding record, which shows whether the log is unchanged up to this entry.
+    /// The timeline (which changes with each rollback) of the record before this entry. It shows whether the log is
+    /// unchanged up to this entry.
     timeline: u64,
     others: Vec<u64>,
 }

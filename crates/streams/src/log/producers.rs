@@ -22,7 +22,7 @@ const PRODUCERS_MAX: usize = 4096;
 
 /// The number of producers tracked per log even if the memory pool is exhausted.
 const PRODUCERS_MIN: usize = 32;
-/// The memory reserved for each further producer.
+/// The memory reserved for each producer beyond the number that a log may always track.
 const PRODUCER_BYTES: usize = 2 << 10;
 
 /// How many recent batches are tracked per producer. Kafka clients have at most five in flight.
@@ -153,12 +153,13 @@ impl Producer {
             else {
                 break log.enqueue(&batch).await?;
             };
-            // If the previous batch fails, for example on a full disk, this one must fail too. So the append is
-            // conditional on directly following that batch.
+            // The producer's previous batch is still in flight. If it fails, for example on a full disk, this one must
+            // fail too, or the sequence would have a gap. So the append is conditional on directly following that
+            // batch.
             let unconditional = batch.clone();
             match log.enqueue(&batch.expect_last(previous.last_id)).await {
-                // Another producer's records came in between, or the previous batch has failed. Waits for its outcome,
-                // and retries.
+                // This batch would not directly follow the producer's previous one, which has either failed or been
+                // followed by another producer's records. Wait for the previous batch to finish, and retry.
                 Err(rtrans::Error::Conflict { .. }) => drop(previous.completion.clone().await),
                 queued => break queued?,
             }

@@ -55,7 +55,8 @@ impl ReadSpec {
 
 impl StartPosition {
     pub(crate) fn resolve(self, log: &Reader) -> Result<ResolvedStart, Error> {
-        // The end is read before the timestamp lookup, so that records appended in between are not skipped.
+        // The log's end is the fallback if no record has the requested time. It is read before that lookup, so that
+        // records appended in between are not skipped.
         let next = log.next_id();
         Ok(match self {
             StartPosition::First => (log.first_id(), None),

@@ -16,7 +16,7 @@ use crate::log::location::LogLocation;
 /// The target size of each append to the new log. A keyed append is never split, so it may be larger.
 const BATCH_BYTES: usize = 1 << 20;
 
-/// The constant difference between two numberings, given by the ids of one record in both.
+/// The constant difference between the record ids of the old and the new log, given by one record's id in each.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct IdShift {
     pub(crate) old: TransId,
@@ -80,8 +80,9 @@ impl RenumberedLog {
         let changed = || Error::unavailable("the table has changed while its records were read");
         let mut earlier = earlier.peekable();
         let oldest = earlier.peek().cloned().ok_or_else(changed)??;
-        // These records get a timeline older than any they had before. Their leader epoch therefore does not increase,
-        // and a Kafka client that has read them need not rewind.
+        // Backdate the clock, so that the `earlier` records get a timeline (a timestamp, from which Kafka leader epochs
+        // are derived) older than any they had before. Their leader epoch then does not increase, and a client that has
+        // read them need not rewind.
         let time = Arc::new(ReplayClock { clock: clock.clone(), micros: AtomicU64::new(0) });
         time.set(oldest.appended_at.and_then(|at| at.checked_sub(TIMELINE_SKEW_MAX)));
         let writer = || location.create_writer(&Clock::custom(Arc::<ReplayClock>::clone(&time)));
@@ -103,7 +104,8 @@ impl RenumberedLog {
         Ok(RenumberedLog { log: writer()?, clock: Arc::clone(&time), shift, first, next: first })
     }
 
-    /// Returns whether the new log starts with records restored from the table.
+    /// Returns whether the new log starts with records restored from the stream's table, before those copied from the
+    /// old log.
     pub(crate) fn has_restored_prefix(&self) -> bool {
         self.log.first_id().get() < self.shift.apply(self.first.get())
     }
@@ -180,7 +182,8 @@ impl RenumberedLog {
                 _ => Role::Follower,
             };
             let next = TransId::after(status.position);
-            // The follower's position is among the records restored from the table, which keep their ids.
+            // An ordinary consumer may be positioned before the first copied record, among the records restored from
+            // the stream's table. Those keep their ids, so its position is not shifted.
             let next = if self.has_restored_prefix() && role == Role::Follower && next <= self.first {
                 next.max(self.log.first_id()).get().min(self.shift.apply(self.first.get()))
             } else {
@@ -189,7 +192,8 @@ impl RenumberedLog {
             open_consumer(self.log.reader(), &status.name, role)?
                 .reset(TransId::new(next.saturating_sub(1)))?;
         }
-        // Keeps finalized records final, so that the id of a record that is being erased is never reused.
+        // Carry over the mark up to which the log may never be rolled back, so that the id of a record that is being
+        // erased is never reused.
         if let Some(last) = old.finalized()?
             && last >= self.first
         {
