@@ -288,7 +288,7 @@ mod tests {
 
     #[test]
     fn an_unreadable_stream_is_set_aside_even_if_warnings_are_disabled() {
-        let disk = SimDisk::new().disk();
+        let disk = SimDisk::new(1).disk();
         let dir = StreamsDir::open_on(disk.clone(), None).unwrap();
         disk.create_dir_all(Path::new("streams/a")).unwrap();
         delete_local_streams(&dir).unwrap();
