@@ -89,12 +89,12 @@ pub struct ResultColumn {
 pub enum EngineRequest {
     /// The names of the tables that the client may read, as a JSON array.
     Names,
-    /// A [`Table`] by its namespace and name. The query sees the same snapshot of it until the end.
+    /// A [`TableSnapshot`] by its namespace and name. The query sees the same snapshot of it until the end.
     Table(Option<String>, String),
     /// The [`DataFile`]s of the table with this handle, oldest first, with min/max bounds for the columns with these field
     /// ids.
     Files(usize, Vec<u32>),
-    /// A byte range of a file that [`Ask::Files`] has listed.
+    /// A byte range of a file that [`EngineRequest::Files`] has listed.
     Read(String, Range<u64>),
 }
 
