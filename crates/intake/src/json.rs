@@ -22,7 +22,7 @@ pub(crate) struct JsonReader {
     has_non_object_element: bool,
     /// The end of the previous top-level value.
     previous_end: Option<ValueEnd>,
-    /// The first line with invalid UTF-8. The record keeps those bytes unchanged.
+    /// The number of the first input line with invalid UTF-8. Such bytes are kept in their record unchanged.
     pub(crate) first_invalid_utf8_line: Option<u64>,
     closers: Vec<u8>,
     minified: Vec<u8>,
@@ -31,7 +31,7 @@ pub(crate) struct JsonReader {
 #[derive(Clone, Copy, Debug)]
 struct ValueEnd {
     line: u64,
-    /// Whether the value ended with `}` or `]`.
+    /// Whether the top-level JSON value ended with `}` or `]`.
     has_bracket: bool,
 }
 
@@ -84,7 +84,7 @@ impl JsonReader {
             match (self.state, next) {
                 (ParserState::TopLevel, None) => return Ok(false),
                 (ParserState::TopLevel, Some(RECORD_SEPARATOR)) => window.advance(1),
-                // Concatenated files may have a byte order mark at the start of each part.
+                // The input may be several concatenated files, each of which may start with a byte order mark.
                 (ParserState::TopLevel, Some(0xef))
                     if window.fill_until(|ahead| ahead.len() >= 3).starts_with(BYTE_ORDER_MARK) =>
                 {

@@ -2,10 +2,11 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-/// Runs a step that works on a store. A panic prints its message as usual, and becomes a non-transient store error.
+/// Runs one iteration of background work on a store, such as sealing. A panic prints its message as usual, and becomes
+/// a non-transient store error.
 ///
 /// # Errors
-/// The step's own errors, or its panic.
+/// The errors of `step`, or its panic.
 pub fn catch_panic<T, E: From<sealer::Error>>(step: impl FnOnce() -> Result<T, E>) -> Result<T, E> {
     catch_unwind(AssertUnwindSafe(step)).unwrap_or_else(|_| {
         let message =
@@ -14,7 +15,7 @@ pub fn catch_panic<T, E: From<sealer::Error>>(step: impl FnOnce() -> Result<T, E
     })
 }
 
-/// Runs a step that records its own failures. Returns an error only if the step panics.
+/// Runs one iteration of a background task that records its own failures. Returns an error only if `step` panics.
 pub(crate) fn panic_error_of(step: impl FnOnce()) -> Option<crate::Error> {
     catch_unwind(AssertUnwindSafe(step)).err().map(|_| crate::Error::Interrupted)
 }

@@ -25,8 +25,8 @@ pub(super) struct RecordLimit {
 }
 
 impl RecordLimit {
-    /// Drops the files that contain none of the selected rows. Returns a predicate on `_record` that matches all
-    /// selected rows, and few others.
+    /// Drops the files that contain none of the rows that `ORDER BY _record LIMIT n` returns. Returns a predicate on
+    /// `_record` that matches all of those rows, and few others.
     pub(super) fn prune(self, files: &mut Vec<DataFile>) -> Option<Expr> {
         if self.is_newest {
             files.reverse();
@@ -38,7 +38,7 @@ impl RecordLimit {
         predicate
     }
 
-    /// Like `prune`, but `files` must be ordered starting from the selected end of the table.
+    /// Like `prune`, but `files` must be in the query's sort order: newest first if it asks for the newest rows.
     fn truncate(self, files: &mut Vec<DataFile>) -> Option<Expr> {
         let mut rows = 0;
         let last = files.iter().position(|file| {
@@ -47,8 +47,9 @@ impl RecordLimit {
         })?;
         files.truncate(last + 1);
         let bounds = files.last()?.bounds.iter().find(|bounds| bounds.column == RECORD_FIELD_ID)?;
-        // The kept files have `surplus` more rows than the limit, so the predicate excludes that many record ids of the
-        // last file. That excludes at most `surplus` rows, even if erased records have left gaps in the ids.
+        // The files that remain to be scanned have `surplus` more rows than the `LIMIT`, so the returned predicate
+        // excludes that many record ids of the last file. That excludes at most `surplus` rows, even if erased records
+        // have left gaps in the ids.
         let surplus = i64::try_from(rows - self.rows).ok()?;
         Some(if self.is_newest {
             col(RECORD_COLUMN).gt_eq(lit(bounds.least.checked_add(surplus)?))

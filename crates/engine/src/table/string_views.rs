@@ -17,7 +17,8 @@ use datafusion::logical_expr::{
 
 use crate::table::ServerTable;
 
-/// The aggregate functions that retain no view of their input: they keep either nothing or a copy.
+/// The aggregate functions that keep either nothing or a copy of their input strings, and so do not retain the Parquet
+/// pages that a `Utf8View` points into.
 const VIEW_SAFE_AGGREGATES: [&str; 5] = ["count", "sum", "avg", "min", "max"];
 
 /// Rewrites eligible aggregates to scan string views. The output schema stays the same. The plan must not be optimised

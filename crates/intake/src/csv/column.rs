@@ -15,7 +15,7 @@ const SHOWN_CHARS_MAX: usize = 40;
 #[derive(Clone, Debug)]
 pub(crate) struct Column {
     pub(super) name: String,
-    /// A bit set of the cell kinds seen in this column.
+    /// A bit set of the `CellKind`s (integer, boolean, missing and so on) seen in this column.
     seen_kinds: u16,
     /// The line number and text of the first cell that is not a plain number.
     first_irregular: Option<(u64, String)>,
@@ -53,7 +53,8 @@ impl Column {
         Column { name, seen_kinds: 0, first_irregular: None }
     }
 
-    /// Records the kind of a cell. Returns whether that kind is new to this column.
+    /// Records the syntactic kind of a cell, such as integer or boolean. Returns whether that kind is new to this
+    /// column.
     pub(super) fn observe(&mut self, text: &str, line: u64) -> bool {
         let cell = CellKind::classify(text);
         let is_new = !self.has(cell);

@@ -117,7 +117,8 @@ pub(crate) fn hold_conditions(
             let message = format!("downloads into {path} wait: {reason}");
             add("disk_failed", message, "Restart the program. If this happens again, replace the disk.");
         } else {
-            // The message omits the byte counts, because the data directory's status report has them.
+            // The `disk_full` message omits the disk's byte counts, because `loghold status` reports them for each data
+            // directory.
             let message = format!("the disk of {path} is full for downloads");
             add("disk_full", message, "Make room on it. The downloads continue by themselves.");
         }

@@ -20,7 +20,7 @@ pub enum Error {
     /// The log failed, or rejected the call.
     #[error(transparent)]
     Log(#[from] rtrans::Error),
-    /// A plan is invalid, or its store failed.
+    /// A sealing plan (the file that defines a log's tables) is invalid, or the store of those tables failed.
     #[error(transparent)]
     Tables(#[from] sealer::Error),
     /// The request is invalid.
@@ -29,7 +29,7 @@ pub enum Error {
     /// The request exceeds a limit, such as the number of records in one append.
     #[error(transparent)]
     TooLarge(#[from] Limit),
-    /// The request refers to records of another log than the one that the stream has now.
+    /// The request refers to records of a different log than the stream's current one.
     #[error(transparent)]
     WrongLog(#[from] WrongLog),
     /// A plain record id is ambiguous, because a rollback may have given it to another record. An id with its timeline
@@ -58,16 +58,16 @@ pub enum Error {
     Unconfirmed {
         /// The name of the stream.
         stream: String,
-        /// An upper limit for the number of rows.
+        /// The maximum number of rows that the change would delete.
         rows: u64,
     },
     /// A pin (type override) had started, and was rolled back.
     #[error("the pin was taken back, and the table is as before: {reason}")]
     PinRolledBack {
-        /// Why the pin was aborted.
+        /// Why the pin (type override) was rolled back.
         reason: String,
     },
-    /// The store's disk has no space for the second copy of a table that a pin writes.
+    /// A pin (type override) must rewrite the whole table, and the store's disk has no space for the second copy.
     #[error("this pin writes the {} of {stream} again, and the disk of the store has {} to spare", show_bytes(*needed), show_bytes(*free))]
     DiskFull {
         /// The name of the stream.
@@ -132,7 +132,7 @@ pub enum Error {
     /// The contents of the data directory are corrupt, incomplete, or from a newer version.
     #[error(transparent)]
     DataDir(MessageWithSource),
-    /// The work has panicked, or the process is shutting down.
+    /// The task that ran the call has panicked, or the process is shutting down.
     #[error("the work was interrupted, by a fault of the program or by its end")]
     Interrupted,
 }

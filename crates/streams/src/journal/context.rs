@@ -19,13 +19,14 @@ use crate::metadata::ownership::{Ack, Ownership};
 #[derive(Debug)]
 pub(super) struct JournalContext {
     pub(super) settings: JournalSettings,
-    /// How far the data directory had advanced in the journal when this process opened it.
+    /// As of this process's start: the last journal entry whose upload the data directory had begun, and whether the
+    /// journal had all of the directory's acknowledged changes.
     pub(super) position_at_open: LocalPosition,
     pub(super) store: JournalStore,
     pub(super) dir: Arc<StreamsDir>,
     pub(super) ownership: Arc<Ownership>,
     pub(super) clock: Clock,
-    /// The state of the directory that the bucket is known to have.
+    /// The state of the data directory that has been replicated to the bucket so far.
     pub(super) image: Arc<Mutex<Image>>,
     pub(super) progress: RoundProgress,
     /// The logs to replicate, by table.

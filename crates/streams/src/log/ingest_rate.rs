@@ -15,11 +15,12 @@ pub(crate) struct IngestRate {
     bytes: u64,
     /// The number of unsealed records after the sealer's last step.
     pub(crate) unsealed: u64,
-    /// An estimate of the unsealed bytes, including later appends. Used for backpressure.
+    /// An estimate of the unsealed bytes, including those appended since the sealer's last step. Used for backpressure.
     pub(crate) unsealed_bytes: u64,
 }
 
-/// The recent time slots that had appends, as pairs of slot number and record count.
+/// Record counts for the last 60 time slots (seconds or minutes), as pairs of slot number and count. Slots without
+/// appends are omitted.
 #[derive(Debug, Default)]
 struct SlidingWindow(VecDeque<(u64, u64)>);
 
@@ -60,7 +61,7 @@ impl SlidingWindow {
         while self.0.pop_front_if(|(slot, _)| *slot + WINDOW_SLOTS <= now).is_some() {}
     }
 
-    /// Returns the record count of each slot, oldest first.
+    /// Returns the record count of each of the last 60 seconds or minutes, oldest first.
     fn counts(&self, now: u64) -> Vec<u64> {
         let mut slots = self.0.iter().skip_while(|(slot, _)| slot + WINDOW_SLOTS <= now).peekable();
         let count = |ago| slots.next_if(|(slot, _)| slot + ago <= now).map_or(0, |(_, count)| *count);

@@ -24,7 +24,8 @@ const KEYED_PERMIT_TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(Debug)]
 pub(super) struct JournalLink {
     old_files: Arc<dyn AbsentFiles>,
-    /// `None` unless acknowledgements and readers wait for replication to the bucket.
+    /// The high watermark that holds back acknowledgements and readers until records are replicated. `None` without
+    /// `--ack bucket`.
     gate: Option<ReplicationGate>,
 }
 
@@ -53,8 +54,8 @@ impl JournalLink {
             log.hide_from(Some(first));
         }
         match log.fetch_from(Arc::clone(&self.old_files)) {
-            // A log in format 1 cannot fetch files. It may still open: replicating it fails too, and the journal
-            // reports that.
+            // A log in format 1 (the original program's layout) cannot fetch old data files from the bucket. Open it
+            // anyway: it cannot be replicated either, and the journal reports that error.
             Err(rtrans::Error::Unsupported { .. }) => Ok(()),
             result => result,
         }
@@ -83,7 +84,8 @@ impl StreamLog {
         self.journal.get()?.gate.as_ref()
     }
 
-    /// Returns the version of the log's files, or `None` if the log is not open for writing. Does not block.
+    /// Returns a value that changes whenever the log is written or replaced, or `None` if the log is not open for
+    /// writing. Does not block.
     pub(crate) fn version(&self) -> Option<LogVersion> {
         let opened = self.last_opened()?;
         Some(LogVersion { generation: opened.generation, batches: opened.writer.as_ref()?.batches_written() })
@@ -111,8 +113,8 @@ impl StreamLog {
         self.replication_gate().is_some_and(|gate| id < gate.high_watermark.load(Ordering::Acquire))
     }
 
-    /// Acquires a permit for one more keyed append to await replication. Returns `None` if appends do not wait for the
-    /// bucket.
+    /// Acquires one of the `KEYED_IN_FLIGHT_MAX` permits that an append with an idempotency key needs while it awaits
+    /// replication. Returns `None` if appends do not wait for the bucket.
     pub(crate) async fn acquire_keyed_permit(&self) -> Result<Option<OwnedSemaphorePermit>, Error> {
         let Some(gate) = self.replication_gate() else { return Ok(None) };
         match Box::pin(timeout(KEYED_PERMIT_TIMEOUT, Arc::clone(&gate.keyed_permits).acquire_owned())).await {

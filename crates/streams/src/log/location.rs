@@ -17,7 +17,7 @@ pub enum LogLocation {
     /// The directory of a named stream, which only this process writes. The log is opened for writing immediately,
     /// because only a writer can release its file handles while idle.
     Named {
-        /// The directory.
+        /// The directory that contains the log.
         dir: PathBuf,
         /// The name of the stream.
         stream: String,

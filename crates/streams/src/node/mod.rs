@@ -45,7 +45,8 @@ pub struct NodeConfig {
     pub machine: String,
     /// How other servers reach this one.
     pub endpoints: Option<Endpoints>,
-    /// `None` for a store on a local disk, where a journal would be lost together with the machine.
+    /// The settings for replicating the logs to the bucket. `None` for a store on a local disk, where a journal would
+    /// be lost together with the machine.
     pub journal: Option<JournalSettings>,
 }
 
@@ -61,7 +62,8 @@ pub(crate) struct Node {
     pub(crate) cache: TableCacheHandle,
     pub(crate) clock: Clock,
     pub(crate) defaults: Mutex<Arc<StreamDefaults>>,
-    /// Whether the store may have tables that the local logs do not continue. Startup then requires the store.
+    /// Whether this server is taking over the namespace, so the store's tables may have records from another server's
+    /// logs. Startup then needs the store to be reachable.
     pub(crate) is_taking_over: bool,
     /// Whether the namespace has a later claim than this directory's, by another directory or a newer copy of this one.
     pub(crate) has_later_claim: bool,
@@ -75,7 +77,8 @@ impl NodeConfig {
         MetadataStore { store: self.store.clone(), namespace: namespace.to_owned() }
     }
 
-    /// Opens the node, and determines which claim this process succeeds. Does not write the new claim yet.
+    /// Opens the node (the state that all named streams share), and determines which ownership claim in the store this
+    /// process succeeds. Does not write the new claim yet.
     pub(crate) fn open(
         self,
         dir: StreamsDir,
@@ -86,8 +89,8 @@ impl NodeConfig {
         let takes_over = self.if_claimed == IfClaimed::TakeOver;
         let identity = match Identity::read_from_disk(dir.disk()) {
             Ok(identity) => identity.unwrap_or_default(),
-            // The identity file is damaged. A takeover with an external store does not need it, because the options
-            // name the store and the namespace.
+            // The file that binds the data directory to its store and namespace is damaged. A takeover with an external
+            // store does not need that file, because the options name both.
             Err(Error::Invalid(_)) if takes_over && store_url.is_some() => Identity::default(),
             Err(error) => return Err(error),
         };
@@ -114,7 +117,8 @@ impl NodeConfig {
                     "no daemon has had it, so there is nothing to take over"
                 );
             }
-            // Abandon unfinished removals: another server has owned these tables since, and may have added rows.
+            // Abandon the stream removals that this data directory left unfinished: another server has owned the
+            // namespace since, and may have added rows to those tables.
             for table in dir.pending_removals()? {
                 dir.end_removal(&table)?;
             }
@@ -207,7 +211,8 @@ impl Node {
         }
     }
 
-    /// Blocks until a checkpoint has deleted the files that the table's log no longer has. See [`Journal::purge`].
+    /// Blocks until a checkpoint has removed the journal's copies of the data files that were deleted from the table's
+    /// log. See [`Journal::purge`].
     pub(crate) fn purge_journal(&self, table: &str, purge_id: u64) -> Result<(), Error> {
         match &self.journal {
             Some(journal) => journal.purge(table, purge_id),
@@ -215,7 +220,7 @@ impl Node {
         }
     }
 
-    /// Fencing for reads. See [`Journal::ensure_current`].
+    /// Fencing for reads: with `--ack bucket`, fails if another server has taken over. See [`Journal::ensure_current`].
     pub(crate) async fn ensure_current(&self) -> Result<(), Error> {
         match &self.journal {
             Some(journal) => Box::pin(journal.ensure_current()).await,
@@ -249,7 +254,7 @@ impl Node {
         Some(self.store_space()?.spare)
     }
 
-    /// Returns `None` unless the store is on a local disk.
+    /// Returns the free space on the store's disk, or `None` unless the store is on a local disk.
     pub(crate) fn store_space(&self) -> Option<StoreSpace> {
         Some(store_space(self.store_disk()?.space().ok()?, self.defaults().keep_free))
     }

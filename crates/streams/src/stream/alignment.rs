@@ -22,13 +22,13 @@ use crate::stream::erasure_requests::{ErasureRequest, JoinPoint};
 use crate::stream::loss::corrupt_ranges;
 use crate::stream::{NamedStream, refill};
 
-/// How often the sealer retries a failed alignment.
+/// How often the sealer retries aligning the log's record ids with the table's after a failure.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
 pub(super) struct IdAlignment {
-    /// The generation of the log whose ids are known to match the table's. Work that relies on the match holds the read
-    /// lock.
+    /// The generation (count of replacements) of the log whose record ids are known to match the table's. Work that
+    /// relies on the match holds the read lock.
     aligned: RwLock<Option<u64>>,
     tried_at: Mutex<Option<Duration>>,
     /// The error of the last attempt to renumber the log.
@@ -48,8 +48,8 @@ impl IdAlignment {
         }
     }
 
-    /// Invalidates the alignment, so that the ids are compared again. Waits for work that relies on the alignment, and
-    /// blocks such work until the guard is dropped.
+    /// Forgets that the log's record ids match the table's, so that they are compared again. Waits for work that relies
+    /// on the match, and blocks such work until the returned guard is dropped.
     pub(super) fn invalidate(&self) -> RwLockWriteGuard<'_, Option<u64>> {
         let mut aligned = self.aligned.write().unwrap_or_else(PoisonError::into_inner);
         *aligned = None;
@@ -57,7 +57,8 @@ impl IdAlignment {
         aligned
     }
 
-    /// Returns a read guard if the log of `generation` is aligned.
+    /// Returns a read guard if the log's record ids are known to match the table's. `generation` counts how often the
+    /// log has been replaced.
     fn guard_if_aligned(&self, generation: u64) -> Option<RwLockReadGuard<'_, Option<u64>>> {
         let aligned = self.aligned.read().unwrap_or_else(PoisonError::into_inner);
         if *aligned == Some(generation) { Some(aligned) } else { None }
@@ -92,7 +93,8 @@ impl NamedStream {
             let mut aligned = self.state.alignment.aligned.write().unwrap_or_else(PoisonError::into_inner);
             if *aligned != Some(self.log().opened()?.generation) {
                 let generation = self.align(None);
-                // After a permanent error, such as a damaged table, making clients wait does not help.
+                // Clients are rejected while record ids may still change. After a permanent error, such as a damaged
+                // table, waiting does not help, so they are admitted again.
                 if let Err(error) = &generation
                     && self.state.is_current()
                     && !error.clone().into_sealer_error().is_transient()
@@ -133,7 +135,8 @@ impl NamedStream {
         }
     }
 
-    /// Makes the log continue the table, even if the table has records from other logs.
+    /// Makes the log's unsealed records follow the table's last record, even if the table has records from other logs.
+    /// Renumbers the log if necessary.
     pub(crate) fn continue_table(&self) -> Result<(), Error> {
         let NamedStream { state, output, .. } = self;
         let mut aligned = state.alignment.invalidate();
@@ -179,8 +182,8 @@ impl NamedStream {
         })
     }
 
-    /// Aligns the ids, by renumbering the log if necessary, and returns the generation of the aligned log. The caller
-    /// must hold the write lock of the alignment.
+    /// Makes the log's record ids match the table's, by renumbering the log if necessary. Returns the log's generation
+    /// (how often it has been replaced). The caller must hold the write lock of `IdAlignment::aligned`.
     fn align(&self, joint: Option<JoinPoint>) -> Result<u64, Error> {
         let state = &self.state;
         self.join_table()?;
@@ -205,7 +208,7 @@ impl NamedStream {
         }
         *locked(&state.alignment.failure) = None;
         state.alignment.may_renumber.store(false, Ordering::Relaxed);
-        // A crash may have left an unfinished renumbered log behind.
+        // Delete any partial copy of the log that a crash during renumbering has left behind.
         state.node.dir.remove_next_log(&state.table)?;
         Ok(self.log().opened()?.generation)
     }
@@ -217,7 +220,7 @@ impl NamedStream {
         let outlook = output.outlook().ok_or_else(unjoined)?;
         let in_log = outlook.first_unsealed.ok_or_else(unjoined)?;
         let sealed = outlook.dataset.last_sealed();
-        // A table without chunks adopts the ids of its log.
+        // A table without chunks has no record ids yet, so the log keeps its ids.
         let shift = IdShift { old: in_log, new: TransId::new(sealed).map_or(in_log, TransId::next) };
         let start = if shift.is_zero() {
             in_log
@@ -268,15 +271,16 @@ impl NamedStream {
             Ok(new)
         };
         let mut new = match copy(first) {
-            // The full copy may not fit on the disk. Falls back to the records that some consumer has not read yet.
+            // A copy of the whole log may not fit on the disk. Fall back to copying only the records that some consumer
+            // has not read yet.
             Err(_) if unread > first => copy(unread)?,
             result => result?,
         };
         drop(old);
         output.without_sealer(|| {
             self.log().replace(|old| {
-                // Copy the few records that were appended during the bulk copy. They are already acknowledged, so they
-                // bypass the disk space check.
+                // Copy the few records that were appended to the old log while its renumbered copy was being written.
+                // They are already acknowledged, so they bypass the disk space check.
                 new.catch_up(&old, &|_| Ok(()))?;
                 let mut erasures = state.erasures.all()?;
                 renumber_erasures(&mut erasures, joint, old.reader(), new.log().reader())?;
@@ -298,23 +302,26 @@ impl NamedStream {
         })
     }
 
-    /// Returns the ids of the table's records that a renumbered log is refilled with. They precede the id `end`, where
-    /// the old log's records begin. The range is empty unless the cleanup policy is `compact`.
+    /// Returns the ids of the records that are copied from the table back into a renumbered log, so that a compacted
+    /// topic keeps its state. They precede the id `end`, where the old log's records begin. The range is empty unless
+    /// the cleanup policy is `compact`.
     fn ids_to_restore(&self, end: u64) -> Result<Range<u64>, Error> {
         let state = &self.state;
         let Some(before) = TransId::new(end) else { return Ok(end..end) };
         if state.settings().cleanup != CleanupPolicy::Compact {
             return Ok(end..end);
         }
-        // A record that is being erased must not be restored.
+        // A record with an erasure request must not be copied from the table back into the log, so start after the last
+        // such record.
         let erased =
             state.erasures.all()?.iter().flat_map(ErasureRequest::record_ids).filter(|id| *id < end).max();
         let first = refill::first_without_hole(&state.table_store(), before)?.get();
         Ok(first.max(erased.map_or(0, |id| id + 1))..end)
     }
 
-    /// Records in the store that a renumbered log continues the table, and adopts that log's renumbered erasure
-    /// requests. Does nothing if no such log is waiting.
+    /// Finishes replacing the log with a renumbered copy: registers the copy in the store as the source of the table's
+    /// next chunks, and switches the erasure requests to the new record ids. Does nothing if no replacement is
+    /// unfinished.
     fn join_table(&self) -> Result<(), Error> {
         let NamedStream { state, output, .. } = self;
         let Some(erasures) = state.erasures.joining_requests()? else { return Ok(()) };

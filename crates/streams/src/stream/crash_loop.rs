@@ -21,9 +21,10 @@ pub(crate) struct CrashLoopGuard {
     dir: Arc<StreamsDir>,
     table: String,
     name: String,
-    /// The crash count of each job. Never locked during disk I/O.
+    /// How often the process has crashed during each background job. Never locked during disk I/O.
     crash_counts: Mutex<BTreeMap<String, u32>>,
-    /// The marker files of the running jobs. `None` once a clean shutdown has begun.
+    /// The empty files that show the next start which background jobs were running at a crash. `None` once a clean
+    /// shutdown has begun.
     running: Mutex<Option<Vec<String>>>,
 }
 
@@ -71,8 +72,8 @@ impl CrashLoopGuard {
         is_paused
     }
 
-    /// Removes the markers at a clean shutdown, so that running jobs do not count as crashes. A paused table stays
-    /// paused.
+    /// At a clean shutdown, deletes the files that mark background jobs as running, so that the next start does not
+    /// count them as crashes. A paused table stays paused.
     pub(crate) fn close(&self) {
         let mut markers = locked(&self.running).take().unwrap_or_default();
         if self.pause_reason().is_none() && !locked(&self.crash_counts).is_empty() {

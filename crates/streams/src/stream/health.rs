@@ -141,9 +141,9 @@ impl NamedStream {
         if let Err(error) = state.ensure_not_superseded() {
             return vec![labelled(ConditionKind::StreamUnreadable.with_message(error.to_string()), true)];
         }
-        // An unavailable log causes all other conditions of the stream, whose advice would mislead, so they are
-        // dropped. It is reported as `TableFailing`, because `LogUnavailable` would take the whole server out of
-        // service.
+        // If the log is unavailable, the stream's other health conditions are only symptoms whose advice would mislead,
+        // so they are dropped. Report it as `TableFailing`, because `LogUnavailable` would fail the readiness of the
+        // whole server.
         if let Some(unreachable) =
             conditions.iter().find(|condition| condition.kind == ConditionKind::LogUnavailable)
         {

@@ -54,8 +54,8 @@ impl NamedStream {
 
     fn loss_in_store(&self) -> Result<Loss, Error> {
         let NamedStream { state, output, .. } = self;
-        // The sealer's position is read before the store, so that a running sealer does not appear to be ahead of the
-        // store.
+        // Read the sealer's position before examining the store. In the other order, a chunk that is published in
+        // between would put the position ahead of the manifests that were read, which looks like a loss.
         let sealed = self.reader()?.consumer_status(SEALER)?.and_then(|sealer| sealer.position);
         let mut loss = Loss::of(&state.table_store())?;
         if loss.broken_chain.is_some() || state.erasures.joining_requests()?.is_some() {
@@ -65,8 +65,8 @@ impl NamedStream {
             Err(
                 error @ (Damaged { .. } | Halted(Halt::StoreBehind { .. } | Halt::TrimmedUnsealed { .. })),
             ) => {
-                // If chunks are lost, they explain the failed refresh, so it is not also reported as a broken chain of
-                // manifests.
+                // Lost chunks also make reloading the table fail. Report a broken chain of manifests only if no chunk
+                // is lost.
                 loss.chunks.is_empty().then(|| error.to_string())
             }
             Err(Halted(Halt::LogDiffers { .. })) if loss.is_empty() => {
@@ -76,7 +76,8 @@ impl NamedStream {
                     state.name
                 )));
             }
-            // Corrupt log records are no loss in the store: `corrupt_ranges` reports them.
+            // Corruption in the log does not mean that the store has lost data. `find_losses` reports it separately, in
+            // `Losses::damaged`.
             Err(sealer::Error::Log(rtrans::Error::Corrupt(_))) => None,
             Err(error) => return Err(error.into()),
             Ok(()) => {
@@ -101,19 +102,21 @@ impl NamedStream {
         if !losses.store.is_empty() {
             state.invalidate_stored();
             state.erasures.require_table_check()?;
-            // The repair may bring erased rows back. Maintenance is woken first, so that it removes them even if the
-            // repair fails halfway.
+            // Rebuilding chunks from the log may bring erased rows back. Wake the keeper (compactor) first, so that it
+            // erases them again even if the rebuild fails halfway.
             output.wake_keeper();
             losses.rows_in_log = output.without_sealer(|| self.repair_store(&losses.store))?;
             output.invalidate_tables();
-            // A rebuilt file may have the same name as a damaged one, so the cached copies are evicted.
+            // A chunk file that was rebuilt from the log may have the same name as the damaged one, so evict the
+            // table's files from the bucket cache.
             let _checked_by_the_cache = state.node.cache.evict(&state.metadata().folder(), Duration::MAX);
         }
         drop(alignment_guard);
         output.wake();
         self.prepare_sealing()?;
         if output.refresh().is_err() {
-            // If the loss affected the rewrite for a pin (a type override), the sealer has to redo that rewrite.
+            // The table cannot be loaded yet. If a pin (a type override) was rewriting it when the data was lost, the
+            // sealer has to redo that rewrite first.
             output.seal()?;
             output.refresh()?;
         }

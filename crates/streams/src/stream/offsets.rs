@@ -55,7 +55,7 @@ pub enum GroupPosition {
 /// The result of an offset commit.
 #[derive(Debug)]
 pub struct GroupCommitted {
-    /// The outcome of each offset.
+    /// Whether each partition's offset was committed.
     pub outcomes: Vec<Result<(), Error>>,
     /// Whether the group had a position in the stream before the commit.
     pub had_position: bool,
@@ -154,8 +154,8 @@ impl NamedStream {
             return Err(AmbiguousId::BeyondEnd { offset, end }.into());
         }
         let next = topic.floor_entry(commit.partition, offset).id();
-        // A commit without a leader epoch does not say whether the client read its offset before a rollback, so the log
-        // is checked for one.
+        // Without a leader epoch, the committed offset may date from before a rollback, and now name another record.
+        // Unless this server has delivered the records up to it since, check the log for such a rollback.
         if commit.leader_epoch.is_none() && offset > offsets.start && !self.was_delivered(next) {
             let opened = self.log().opened()?;
             if let Some(last) = next.previous() {
@@ -219,7 +219,8 @@ impl NamedStream {
         Ok(())
     }
 
-    /// Deletes a group's offsets file, so that its offsets are derived from the consumer's position.
+    /// Deletes the file with a Kafka group's per-partition offsets. The offsets are then derived from the position of
+    /// the group's consumer in the log.
     pub(crate) fn delete_offsets_file(&self, consumer: &str) -> Result<(), Error> {
         if is_group_consumer(consumer) {
             self.state.node.dir.save_offsets(&self.state.table, consumer, None::<&StoredOffsets>)?;

@@ -20,7 +20,7 @@ const READER_IDLE_TIMEOUT: Duration = Duration::from_mins(5);
 /// The position of one connection in one partition.
 #[derive(Debug)]
 struct FetchPosition {
-    /// Dangles once the connection is closed.
+    /// A weak reference to a token that the Kafka connection owns. It dangles once the connection is closed.
     connection: Weak<()>,
     next: TransId,
     fetched_at: Duration,
@@ -28,14 +28,16 @@ struct FetchPosition {
 
 #[derive(Debug, Default)]
 pub(super) struct ActiveReaders {
-    /// Keyed by the address of `FetchPosition::connection`, which identifies the connection, and by partition.
+    /// The fetch positions, keyed by connection (the address of `FetchPosition::connection`) and partition.
     positions: HashMap<(usize, u32), FetchPosition>,
-    /// The number of positions left after the last pruning. The map is pruned again when it has doubled.
+    /// The size of `positions` after closed and idle connections were last pruned. It is pruned again when it has
+    /// doubled.
     len_after_prune: usize,
     /// The earliest leader epoch that no rollback has affected, and the id after the last record delivered to any
     /// client since that epoch began.
     delivered: Option<(i32, TransId)>,
-    /// The deadline for clients that were reading before a restart to reconnect.
+    /// Until this time, Kafka clients that were reading before the server restarted still count as readers, so that
+    /// they can reconnect.
     reconnect_deadline: Option<Duration>,
 }
 

@@ -9,7 +9,7 @@ use crate::process::exit::{CommandError, CommandResult, Exit};
 use crate::terminal::output::print_rows;
 use quantity::{counted, show_bytes};
 
-/// A finding of the check, in its output format.
+/// One problem that `loghold log check` has found, in the form in which it is printed.
 #[derive(Debug, Serialize)]
 struct FindingReport {
     severity: &'static str,

@@ -68,7 +68,7 @@ impl LogContext {
     /// requested priority, for the log's own threads.
     fn apply_scheduling(&self, requested: Scheduling) -> Scheduling {
         let granted = requested.apply_here();
-        // Older kernels do not support the default priority, so only warn if a higher one was requested.
+        // Older kernels do not support the default of `--scheduling`, so only warn if a higher priority was requested.
         if granted < requested && requested > Options::default().scheduling {
             self.notes.note(&format!(
                 "--scheduling {} is not permitted: {}",

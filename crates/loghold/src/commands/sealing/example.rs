@@ -9,7 +9,7 @@ use url::Url;
 
 use crate::process::exit::{CommandError, CommandResult};
 
-/// The number of records that are sampled to propose a plan.
+/// How many of the log's records are sampled to propose a sealing plan.
 const SAMPLE_RECORDS: usize = 4;
 
 /// Returns an example plan as TOML. Its store is the directory `store` in the working directory.
@@ -54,7 +54,7 @@ fn first_records(log: &Path) -> CommandResult<Vec<Record>> {
         Err(Error::NotALog { .. }) => return Ok(Vec::new()),
         reader => reader?,
     };
-    // Skip corrupt and trimmed records. The sealer reports them later.
+    // Leave corrupt and trimmed records out of the sample. The sealer reports them when it runs.
     let records = reader.scan(reader.first_id()..).take(SAMPLE_RECORDS);
     let records = records.filter(|record| !matches!(record, Err(Error::Corrupt(_) | Error::Trimmed { .. })));
     Ok(records.collect::<Result<_, _>>()?)

@@ -26,7 +26,7 @@ const NAME_END_MAX: usize = 16;
 const MINUTES_PER_BAR: usize = 5;
 const BARS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
 
-/// Prints the status. `download_rate` is shown in the section about the hold.
+/// Prints the output of `loghold status`. `download_rate` is shown in the section about the hold (chunk cache).
 pub(super) fn print_status(
     format: OutputFormat,
     snapshot: &StatusSnapshot,

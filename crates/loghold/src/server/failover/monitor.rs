@@ -37,8 +37,8 @@ pub(crate) struct FailoverMonitor {
     config: Arc<ServerConfig>,
     endpoints: Endpoints,
     route: watch::Sender<ProxyRoute>,
-    /// Whether this server has ever reached an owner, or been one. If not, it may be misconfigured, and must not wait
-    /// forever.
+    /// Whether this server has ever reached an owner, or been one. If not, it may be misconfigured, so it exits rather
+    /// than wait forever for an unreachable owner.
     has_joined: bool,
     /// The error of the last poll of the bucket, if it failed.
     bucket_error: Option<String>,

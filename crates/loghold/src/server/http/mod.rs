@@ -39,7 +39,7 @@ use crate::server::http::state::history;
 use crate::server::s3::IcebergRest;
 use crate::server::state::ServerState;
 
-/// How often the web UI gets a new overview.
+/// How often the web UI is sent the server's state (the body of `/v1/overview`).
 const OVERVIEW_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The HTTP API: shared state and router. Cloning is cheap.
@@ -97,8 +97,8 @@ impl HttpApi {
         self.api.events.publish_hold_events(hold)
     }
 
-    /// Background task that samples `/v1/history`, and publishes the overview while there are subscribers. Never
-    /// returns.
+    /// Background task that records the samples for `/v1/history`, and sends the server's state (the body of
+    /// `/v1/overview`) to its subscribers on `/v1/events`, if any. Never returns.
     pub(super) async fn run_sampler(self) {
         let mut ticker = tokio::time::interval(OVERVIEW_INTERVAL);
         ticker.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -111,7 +111,8 @@ impl HttpApi {
                 locked(&api.history).add(sample);
             }
             if api.events.has_overview_subscribers() {
-                // A failure to publish the overview is ignored, because the next tick retries.
+                // Ignore a panic while sending the server's state to the subscribers of `/v1/events`: the next tick
+                // sends it again.
                 let _failed =
                     spawn_blocking(move || api.events.publish_overview(&overview::overview(&api))).await;
             }

@@ -41,7 +41,7 @@ const RETENTION_BYTES_MAX: u64 = 1 << 50;
 pub(super) const REPLICATION_UNSUPPORTED: &str =
     "a daemon has one disk, so more than one replica needs --ack bucket, or else --kafka-accept-replicas";
 
-/// The requested value of a config that sets a limit.
+/// The value that a client requests for a topic config that sets a limit, such as `retention.ms`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Limit {
     Default,
@@ -56,7 +56,7 @@ pub(super) struct ConfigUpdate<'w> {
     default_retention: &'w [LogRetention],
     pub(super) partitions: u32,
     accepts_replicas: bool,
-    /// The requested values. `None` means that the request does not change the config.
+    /// This and the next three fields are the topic configs that the client requested. `None` means unchanged.
     cleanup_policy: Option<String>,
     retention_ms: Option<Limit>,
     retention_bytes: Option<Limit>,
@@ -217,7 +217,7 @@ impl<'w> ConfigUpdate<'w> {
         Ok(())
     }
 
-    /// Returns the stream settings to store for the collected changes.
+    /// Converts the requested changes of topic configs into the stream settings to store.
     pub(super) fn to_settings(&self) -> KafkaResult<Vec<Setting>> {
         let format_size = |limit: Limit| {
             if let Limit::Value(bytes) = limit { format!("{bytes}B") } else { "default".to_owned() }

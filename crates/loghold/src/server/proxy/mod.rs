@@ -23,7 +23,7 @@ const OWNER_WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 /// The delay before retrying to connect to the owner, or to accept a client.
 const RETRY_DELAY: Duration = Duration::from_millis(50);
 
-/// The proxy clients for an owner's ports.
+/// The clients with which a standby forwards traffic to each of the owner's ports.
 #[derive(Debug)]
 pub(crate) struct OwnerPorts(PerPort<Upstream>);
 

@@ -16,7 +16,8 @@ use crate::server::chunks::peers::layered_store::AnyStore;
 use crate::server::config::location;
 use crate::terminal::notes::{Notes, WarningDeduplicator};
 
-/// The probe interval, and the timeout after which a second request checks whether the bucket responds at all.
+/// The interval between health probes of a bucket, and how long a probe may take before a second request checks whether
+/// the bucket responds at all.
 const PROBE_INTERVAL: Duration = Duration::from_secs(8);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -38,7 +39,8 @@ pub(super) struct BucketHealth {
 
 impl BucketHealth {
     pub(super) fn new(name: &str, url: &Url, outage: Arc<Outage>) -> BucketHealth {
-        // Show the URL for the streams' store, because the user did not choose its bucket name.
+        // Messages name the store of the named streams by its URL, because the S3 port serves it under a built-in
+        // bucket name that the user did not choose.
         let label = if name == location::STREAMS_BUCKET {
             format!("the store {}", redact_urls(url.as_str()))
         } else {

@@ -85,8 +85,8 @@ impl IcebergRest {
         self.responses.each_ref().map(|count| count.load(Ordering::Relaxed))
     }
 
-    /// Returns whether the access key behind the request's bearer token may read everything, including other
-    /// namespaces.
+    /// Returns whether the access key behind the request's bearer token may read all tables, including those of other
+    /// servers' namespaces.
     pub(super) fn may_read_all(&self, headers: &HeaderMap) -> bool {
         self.authenticate(headers).is_ok_and(|(_, permissions)| permissions.allows_all(Scope::Read))
     }

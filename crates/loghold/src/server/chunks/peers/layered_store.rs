@@ -1,5 +1,5 @@
-//! `LayeredStore`: an object store wrapper whose layer intercepts GET requests. All other requests go to the inner
-//! store.
+//! `LayeredStore`: an object store wrapper that passes GET requests to a `Layer`, which may serve them from elsewhere,
+//! such as a peer. All other requests go to the inner store.
 
 use std::fmt;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use object_store::{
 pub(crate) type AnyStore = Arc<dyn ObjectStore>;
 
 pub(crate) trait Layer: fmt::Debug + Send + Sync + 'static {
-    /// Reads an object, either from the layer's own source or from `store`.
+    /// Serves a GET request, either by forwarding it to the wrapped `store` or from elsewhere, such as a peer.
     fn get(
         &self,
         store: &AnyStore,

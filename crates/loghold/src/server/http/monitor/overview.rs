@@ -167,7 +167,7 @@ fn redact_status(mut status: StatusReport, permissions: &Permissions) -> StatusR
     }
 }
 
-/// Returns the overview, without the parts that the caller is not authorized to read.
+/// Returns the body of `/v1/overview`, without the fields that the caller is not authorized to read.
 fn authorized_overview(api: &ApiState, permissions: &Permissions) -> Overview {
     let full = overview(api);
     if permissions.allows_all(Scope::Read) {
@@ -218,8 +218,8 @@ pub(crate) fn events(call: &RequestContext, params: EventsParams) -> Result<Resp
         parse_header(&call.headers, LAST_EVENT_ID, |id| EventId::parse(id).ok_or("no event has such an id"))?;
     let permit = api.event_streams.try_acquire()?;
     if !call.sender.permissions.allows_all(Scope::Read) {
-        // Events of the hold (chunk cache) need read access to all streams. A token for only some streams gets just its
-        // filtered overview.
+        // Events of the hold (chunk cache) need read access to all streams. A token for only some streams gets just the
+        // periodic `/v1/overview` body, filtered by its permissions.
         if !with_overview {
             call.ensure_scope(Scope::Read)?;
         }
@@ -305,7 +305,7 @@ pub(crate) fn overview(api: &ApiState) -> Overview {
         fetched_bytes: hold.totals().fetched_bytes,
         cache,
         leases: hold.leases().iter().map(LeaseReport::new).collect(),
-        // A log that cannot be read is omitted here. `/v1/log` reports the error.
+        // If the single log cannot be read, `/v1/overview` omits it. `/v1/log` reports the error.
         log: current
             .logs
             .appendable

@@ -273,7 +273,8 @@ impl Route {
         Ok(Box::pin(async move {
             ensure_empty(body).await?;
             let response = (route.handler)(call, raw_params).await;
-            // Re-check authorization even if the handler failed, because error messages may quote data.
+            // A config reload may have revoked the token while the handler ran. Check it again even if the handler
+            // failed, because error messages may quote data.
             if is_allowed.as_ref().is_some_and(|is_allowed| !is_allowed()) {
                 return Err(Problem::new(
                     "no_scope",
