@@ -43,7 +43,8 @@ impl ObjectHeaders {
         let mut non_ascii = Vec::new();
         for (name, value) in &*headers {
             let Some(s3_name) = s3_header_name(name) else { continue };
-            // Copy the value, because a clone would keep the connection's buffer alive.
+            // Copy the header value's bytes, because a cloned `HeaderValue` would share the connection's buffer and
+            // keep it alive.
             if let Ok(value) = HeaderValue::from_bytes(value.as_bytes()) {
                 stored.push((s3_name, value));
             }
@@ -89,7 +90,7 @@ impl ObjectHeaders {
     }
 }
 
-/// Skips pairs that are not valid HTTP headers.
+/// Collects pairs of name and value, and skips those that are not valid HTTP headers.
 impl FromIterator<(String, Vec<u8>)> for ObjectHeaders {
     fn from_iter<I: IntoIterator<Item = (String, Vec<u8>)>>(pairs: I) -> ObjectHeaders {
         let header = |(name, value): (String, Vec<u8>)| name.try_into().ok().zip(value.try_into().ok());

@@ -204,8 +204,8 @@ impl Outage {
         if let Some(quick) = &self.probe_client
             && tokio::time::timeout(SILENT_AFTER, probe(&**quick)).await.is_err()
         {
-            // The store counts as silent for `RETRY_INTERVAL`. That is longer than `PROBE_TIMEOUT`, so by then a probe
-            // has decided whether the store is unreachable.
+            // Mark the store as silent (unresponsive, but not yet known to be down) for `RETRY_INTERVAL`. That is
+            // longer than `PROBE_TIMEOUT`, so by then a probe has decided whether the store is unreachable.
             *self.silent_until() = Some(Instant::now() + RETRY_INTERVAL);
             return;
         }

@@ -68,8 +68,9 @@ pub(crate) fn settings(variables: &[(String, String)]) -> Result<Vec<(String, St
             return Err(format!("there is no profile {profile:?} in the files of `aws configure`"));
         }
     }
-    // Never mix the keys of two identities. The region is stored under the name with the lowest precedence, so that
-    // both `AWS_REGION` and `AWS_DEFAULT_REGION` override it.
+    // Drop the profile's keys if the environment has credentials, so that the keys of two identities are never mixed.
+    // The region is stored under the name with the lowest precedence, so that both `AWS_REGION` and
+    // `AWS_DEFAULT_REGION` override it.
     let setting = |(name, value): (String, String)| match name.as_str() {
         "aws_access_key_id" | "aws_secret_access_key" | "aws_session_token" => {
             (!has_env_credentials).then_some((name, value))

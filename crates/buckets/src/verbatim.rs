@@ -18,7 +18,8 @@ use crate::object_headers::ObjectHeaders;
 pub static VIA_HEADER: LazyLock<String> =
     LazyLock::new(|| format!("1.1 loghold-{:016x}", getrandom::u64().expect("Linux provides random bytes")));
 
-/// As a request extension, asks for all entries of a listing page. As a response extension, contains them.
+/// All entries of one page of a bucket listing, including those whose keys `object_store` would reject. As a request
+/// extension it asks for them, and as a response extension it contains them.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ListEntries(pub(crate) Vec<ListEntry>);
 
@@ -35,7 +36,8 @@ impl VerbatimClient {
         VerbatimClient { client, has_warned: AtomicBool::new(false) }
     }
 
-    /// Splits a listing page into the XML that `object_store` should parse, and all parsed entries.
+    /// Takes one page of a bucket listing, and returns its XML without the keys that `object_store` would reject,
+    /// together with all of its entries, parsed.
     fn split_listing(&self, page: Bytes, wants_entries: bool) -> (Bytes, ListEntries) {
         // Pass invalid UTF-8 through, so that `object_store` reports the error.
         let Ok(text) = str::from_utf8(&page) else { return (page, ListEntries::default()) };

@@ -29,8 +29,8 @@ pub struct Timeouts {
     pub has_waiters: Option<Arc<dyn Fn() -> bool + Send + Sync>>,
 }
 
-/// A socket wrapper that enforces the header and write timeouts, and records the connection's last activity in its
-/// `Slot`.
+/// A socket wrapper that enforces the header and write timeouts. It also records the connection's last activity in
+/// `slot`, from which the server decides which connection to evict at its connection limit.
 #[derive(Debug)]
 pub struct TimeoutSocket<S> {
     socket: S,
@@ -52,8 +52,8 @@ struct BlockedWrite {
 
 #[derive(Clone, Copy, Debug)]
 struct PartialHeaders {
-    /// When the connection became idle before these headers began. A different idle time means that a new request has
-    /// begun, so the header timeout restarts.
+    /// When the connection became idle before this request's headers began to arrive. If the connection later reports a
+    /// different time, a new request has begun, so the header timeout restarts.
     idle_since: Instant,
     first_byte_at: Instant,
 }

@@ -226,8 +226,8 @@ impl ActionLine {
                 .to_owned()
         };
         let line = parse_single_object(line).map_err(|_| malformed())?;
-        // The action is the one entry whose value is an object. Other entries are ignored, because
-        // winston-elasticsearch adds an `attempts` number to the action line.
+        // In the JSON object of an action line, the action is the one member whose value is an object. Other members
+        // are ignored, because winston-elasticsearch adds an `attempts` number to the line.
         let mut objects = entries(&line).filter(|entry| entry.value.starts_with(b"{"));
         let entry = objects.next().ok_or_else(malformed)?;
         if objects.next().is_some() {

@@ -6,8 +6,8 @@ use crate::window::Window;
 /// A JSON syntax error: describes the token that was expected at the current position in the input.
 pub(crate) type Expected = &'static str;
 
-/// Validates one value, and advances the window past it. `closers` is scratch space for the stack of open brackets, and
-/// grows by at most one byte for each byte of the record.
+/// Validates one JSON value, and advances the input buffer `window` past it. `closers` is scratch space for the stack
+/// of open brackets, and grows by at most one byte for each byte of the record.
 pub(crate) fn skip_value(window: &mut Window<'_>, closers: &mut Vec<u8>) -> Result<(), Expected> {
     closers.clear();
     loop {

@@ -29,7 +29,7 @@ impl Field {
         Field { number, json_key }
     }
 
-    /// Returns whether a JSON entry has this field's key, in lower camel case or in snake case.
+    /// Returns whether a member of a JSON object has this field's key, in lower camel case or in snake case.
     pub(crate) fn matches(self, entry: &raw_json::Entry<'_>) -> bool {
         entry.has_key(self.json_key) || (entry.key.contains(&b'_') && entry.has_key(&self.snake_case_key()))
     }

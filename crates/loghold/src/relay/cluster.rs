@@ -99,7 +99,8 @@ impl Cluster {
             let remote = stream.get_raw_message(middle).await.map_err(transient)?;
             let Some(id) = TransId::new(middle) else { return Ok(0) };
             let is_same = match self.timeline_of(&remote.subject) {
-                // The message has no timeline, so only its payload can be compared.
+                // The JetStream message's subject names no timeline (writer epoch), so only its payload can be compared
+                // with the local record.
                 0 => log.read(id)?.is_some_and(|local| local.bytes == remote.payload),
                 timeline => log.look(Place::new(id, timeline))? == Likeness::Same,
             };
@@ -141,7 +142,8 @@ impl Cluster {
                         transient(format!("a server does not say where the stream ends: {text}"))
                     });
                 }
-                // Retry, because the stream's change of subject may not have reached all NATS servers yet.
+                // Retry, because the JetStream stream was just reconfigured to accept another subject, and that may not
+                // have reached all NATS servers yet.
                 Err(_) => tokio::time::sleep(Duration::from_millis(50)).await,
                 Ok(_) => return Err(transient("a server took a message that it had to refuse")),
             }

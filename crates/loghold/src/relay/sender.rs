@@ -31,7 +31,7 @@ const COMMIT_INTERVAL: Duration = Duration::from_millis(100);
 const COMMIT_TICKS_MAX: u32 = 20;
 
 /// Publishes the records of a log to a JetStream stream. The relay is a consumer of the log, and its committed position
-/// says which records the servers have.
+/// says which records the NATS servers have.
 #[derive(Debug)]
 pub(crate) struct Relay {
     log: Reader,
@@ -45,8 +45,8 @@ pub(crate) struct Relay {
 }
 
 impl Relay {
-    /// Opens the relay of an existing log, which another process may write. From now on, records that the servers do
-    /// not have yet are neither trimmed nor sealed.
+    /// Opens the relay of an existing log, which another process may write. From now on, records that the NATS servers
+    /// do not have yet are neither trimmed nor sealed.
     ///
     /// # Errors
     /// The errors of [`Reader::open`] and [`Reader::consumer`].
@@ -144,8 +144,8 @@ impl Relay {
         }
         let remote = match stream.get_raw_message(last).await {
             Ok(remote) => Some(remote),
-            // The JetStream stream was purged, so no last message gives its timeline (writer epoch). The accepted
-            // subject in its configuration gives it instead.
+            // The JetStream stream was purged, so it has no last message from which to read the timeline (writer
+            // epoch). The subject that the stream is configured to accept names the timeline instead.
             Err(_) if info.state.messages == 0 => None,
             Err(error) => return Err(transient(error)),
         };
@@ -227,7 +227,8 @@ impl Window {
     fn on_ack(&mut self, ack: Result<u64, (u64, PublishError)>) -> Result<u64, Error> {
         match ack {
             Ok(id) => {
-                // Slow start: one more record per acknowledgement, so the window doubles with each round trip.
+                // As in TCP's slow start, each acknowledgement allows one more record in flight, so the limit doubles
+                // with each round trip.
                 self.0 = (self.0 + 1).min(IN_FLIGHT_MAX);
                 Ok(id)
             }

@@ -34,7 +34,8 @@ pub(super) struct SearchState {
     pub(super) stores: Option<Vec<StoreRef>>,
     /// One error message for each store whose first manifest could not be read.
     pub(super) unreadable: Vec<String>,
-    /// Whether the last search for sealed stores failed, or a request timed out waiting for the running one.
+    /// Whether the last search of the bucket for sealed stores failed, or a catalog request timed out while it waited
+    /// for a search in progress.
     pub(super) is_unreachable: bool,
 }
 

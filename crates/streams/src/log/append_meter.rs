@@ -17,7 +17,7 @@ pub(crate) struct AppendMeter {
 }
 
 impl AppendMeter {
-    /// Returns the completion of a queued append. The append is counted when it succeeds.
+    /// Returns the future result of a queued append, which adds the append to the stream's ingest rate on success.
     pub(crate) fn track(self, ticket: rtrans::Ticket) -> Completion<Appended> {
         let outcome = async move {
             let appended = ticket.await?;

@@ -12,27 +12,31 @@ use serde::{Deserialize, Serialize};
 
 use crate::log::index_entry::IndexEntry;
 
-/// The bytes of records between two index entries.
+/// The spacing of the sparse offset index: a new index entry is added after about this many bytes of records.
 const SPACING_BYTES: usize = 256 << 10;
 
-/// The approximate limit on the offsets that an index keeps in memory. Each entry has one offset per partition.
+/// The approximate limit on the partition offsets that an index keeps in memory. Each index entry has one offset per
+/// partition.
 const OFFSETS_MAX: usize = 16 << 10;
 /// The approximate limit on the partition offsets in the index file, summed over its entries.
 const STORED_OFFSETS_MAX: usize = 2 << 10;
-/// The range to which the entry limit, derived from `OFFSETS_MAX` or `STORED_OFFSETS_MAX`, is clamped.
+/// Bounds on an index's maximum number of entries, which is otherwise `OFFSETS_MAX` or `STORED_OFFSETS_MAX` divided by
+/// the partition count.
 const ENTRIES_MIN: usize = 32;
 const ENTRIES_MAX: usize = 1024;
 
-/// How many positions at which readers stopped are cached.
+/// How many positions at which readers stopped are cached as extra index entries, so that their next offset lookup
+/// needs no scan.
 const CURSORS_MAX: usize = 64;
 
 #[derive(Clone, Debug)]
 pub(crate) struct OffsetIndex {
-    /// The entry before the first record of the log.
+    /// The index entry at the log start: each partition's next offset before the log's first record.
     pub(crate) start: Arc<IndexEntry>,
-    /// The entry after the last record of the log.
+    /// The index entry at the log end: each partition's next offset.
     pub(crate) end: Arc<IndexEntry>,
-    /// The entries between `start` and `end`, ordered by record id.
+    /// The index entries between `start` and `end`, ordered by record id. Each has every partition's next offset at its
+    /// position in the log.
     entries: Vec<Arc<IndexEntry>>,
     /// The bytes of records indexed since the last element of `entries` was added.
     unindexed_bytes: usize,
@@ -48,8 +52,8 @@ pub(crate) struct StoredIndex {
 #[derive(Debug, Serialize, Deserialize)]
 struct StoredEntry {
     id: u64,
-    /// The timeline (which changes with each rollback) of the record before this entry. It shows whether the log is
-    /// unchanged up to this entry.
+    /// The timeline (which changes with each rollback) of the record before this index entry's position. If that record
+    /// still has it, the log is unchanged up to there, and the index entry is still valid.
     timeline: u64,
     others: Vec<u64>,
 }
@@ -138,8 +142,8 @@ impl OffsetIndex {
     fn add_entry(&mut self, entry: IndexEntry) {
         self.unindexed_bytes = 0;
         self.entries.push(Arc::new(entry));
-        // The newest quarter of the entries stays, because most readers are near the end. Among the rest, evicts the
-        // entry whose removal leaves the smallest gap.
+        // If the index is full, evict the index entry whose removal leaves the smallest gap in record ids. The newest
+        // quarter is exempt, because most readers are near the log end.
         if self.entries.len() > self.entry_limit(OFFSETS_MAX) {
             let gaps =
                 self.entries.array_windows().map(|[before, _, after]| after.id().get() - before.id().get());
@@ -161,8 +165,8 @@ impl OffsetIndex {
         }
     }
 
-    /// Returns the last entry that satisfies `passes` and the first that does not. `passes` must hold for a prefix of
-    /// the log only.
+    /// Returns the last index entry that satisfies the predicate `passes` and the first that does not. As for a binary
+    /// search, `passes` must hold for a prefix of the log only.
     fn bracket(&self, passes: impl Fn(&IndexEntry) -> bool) -> (&Arc<IndexEntry>, &Arc<IndexEntry>) {
         let at = self.entries.partition_point(|entry| passes(entry));
         let near = || {
@@ -178,7 +182,8 @@ impl OffsetIndex {
         (before.unwrap_or(&self.start), after.unwrap_or(&self.end))
     }
 
-    /// Returns an entry from which a forward scan reaches the record at `offset` of `partition`, or the next later one.
+    /// Returns a position in the log from which a forward scan reaches the record at `offset` of `partition`, or that
+    /// partition's next later record.
     pub(crate) fn floor_entry(&self, partition: u32, offset: u64) -> Arc<IndexEntry> {
         let (before, after) = self.bracket(|entry| entry.offset(partition) <= offset);
         let ahead = offset.saturating_sub(before.offset(partition));
@@ -190,7 +195,7 @@ impl OffsetIndex {
         Arc::new(IndexEntry::new(id, before.other_offsets().to_vec()))
     }
 
-    /// Returns the exact entry before the record `id`. May read the log.
+    /// Returns each partition's next offset just before the record `id`. May scan the log, because the index is sparse.
     pub(crate) fn entry_at(&self, log: &Reader, id: TransId) -> Result<IndexEntry, Error> {
         let (before, after) = self.bracket(|entry| entry.id() <= id);
         let after = if before.id() == id { before } else { after };
@@ -198,8 +203,9 @@ impl OffsetIndex {
     }
 }
 
-/// Computes the entry before the records `ids` from the entry `after` them, by scanning for each partition's first
-/// record. An `earlier` entry shows which partitions have no record in the range, which shortens the scan.
+/// Computes each partition's next offset at the start of the records `ids`, given the offsets `after` them, by scanning
+/// for each partition's first record. The offsets at an `earlier` position show which partitions have no record in the
+/// range, which shortens the scan.
 pub(crate) fn derive_entry_before(
     log: &Reader,
     ids: Range<TransId>,

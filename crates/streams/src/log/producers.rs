@@ -22,7 +22,7 @@ const PRODUCERS_MAX: usize = 4096;
 
 /// The number of producers tracked per log even if the memory pool is exhausted.
 const PRODUCERS_MIN: usize = 32;
-/// The memory reserved for each producer beyond the number that a log may always track.
+/// The memory reserved for each producer that a log tracks beyond `PRODUCERS_MIN`.
 const PRODUCER_BYTES: usize = 2 << 10;
 
 /// How many recent batches are tracked per producer. Kafka clients have at most five in flight.
@@ -42,7 +42,7 @@ pub struct BatchSequence {
     pub first: u32,
 }
 
-/// The completion of a queued or finished append, which retries of that append share.
+/// The future result of a queued or finished append, which retries of that append share.
 pub(crate) type SharedCompletion = Shared<Completion<Appended>>;
 
 /// The idempotent producers of one log, by producer id.
@@ -135,7 +135,8 @@ impl Producers {
 }
 
 impl Producer {
-    /// Enqueues a batch of `count` records. For a retry, returns the completion of the original batch instead.
+    /// Enqueues a batch of `count` records. For a retry, returns the future result of the original batch's append
+    /// instead.
     pub(crate) async fn enqueue(
         &mut self,
         log: &Log,
@@ -171,8 +172,8 @@ impl Producer {
         Ok(completion)
     }
 
-    /// Checks a batch's sequence number. Returns the original completion for a duplicate, and `None` for the expected
-    /// next batch.
+    /// Checks a batch's sequence number. For a duplicate, returns the future result of the original batch's append. For
+    /// the expected next batch, returns `None`.
     pub(super) fn check_sequence(
         &mut self,
         sequence: BatchSequence,

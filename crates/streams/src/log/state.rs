@@ -13,7 +13,7 @@ pub struct LogState {
     pub first: Option<TransId>,
     /// The id of the next record. Known even if all records were trimmed.
     pub next: TransId,
-    /// The requested consumers.
+    /// The position and lag of each consumer that the caller asked about.
     pub consumers: Vec<ConsumerState>,
     /// The log retention rules in effect.
     pub retention: Vec<LogRetention>,
@@ -42,7 +42,8 @@ impl ConsumerState {
         let waits = if status.lag == 0 {
             None
         } else if log.is_absent(next) {
-            // A status report must not wait for an old data file to be fetched from the bucket.
+            // The oldest unread record is only in the bucket, and a status report must not wait for a download. Use the
+            // time for which the consumer has not moved as the record's age.
             Some(stalled_for)
         } else {
             let appended_at = log.peek(next).and_then(|record| record.appended_at);

@@ -62,8 +62,8 @@ impl Trim {
 pub fn trim(log: &Log, params: &Trim) -> Result<Trimmed, Error> {
     let first = first_retained(log, params)?;
     let mut notes = Vec::new();
-    // A consumer's position may be before records that are already gone. That must not block a trim that removes
-    // nothing.
+    // Check for lagging consumers only if the trim removes records. A consumer whose position is before the log start
+    // would otherwise block even a trim that removes nothing.
     let blockers = if first > log.first_id() { log.who_blocks(first)? } else { Vec::new() };
     if !blockers.is_empty() {
         let behind: Vec<String> = blockers
@@ -154,8 +154,8 @@ pub fn truncate(log: &Log, params: Truncate) -> Result<Trimmed, Error> {
 /// `None`, all retained records count.
 fn describe_sealed_after(log: &Log, last: Option<TransId>) -> Result<Option<String>, Error> {
     let first_removed = last.map_or_else(|| log.first_id(), TransId::next);
-    // The log itself rejects a rollback into trimmed or finalized records. Let it report that, because an error about
-    // sealed records would suggest `force`, which cannot help.
+    // `Log` itself rejects a rollback into records that are trimmed or marked as final. Let it report that, because an
+    // error about sealed records would suggest `force`, which cannot help.
     if first_removed < log.first_id() || log.finalized()?.is_some_and(|upto| first_removed <= upto) {
         return Ok(None);
     }

@@ -46,7 +46,7 @@ pub(crate) struct StreamMetadata {
     /// The ids of the removed streams that had the same table name, oldest first.
     earlier: Vec<String>,
     pub(crate) is_removed: bool,
-    /// Keyed by column path.
+    /// The pins (type overrides), keyed by column path.
     pins: BTreeMap<String, Timestamped<Pin>>,
     settings: BTreeMap<String, Timestamped<String>>,
     /// The highest record id that was ever erased.
@@ -99,7 +99,8 @@ impl StreamMetadata {
         }
     }
 
-    /// Reconstructs metadata from the name of a table's folder. Returns `None` if the stream cannot have that folder.
+    /// Reconstructs the metadata of the stream `name` from the name of its table's folder in the store, which may
+    /// contain the stream id. Returns `None` if the folder name is not valid for that stream.
     pub(crate) fn from_folder(name: &str, folder: &str) -> Option<StreamMetadata> {
         let mut metadata = StreamMetadata::with_name(name);
         if let Some((_, id)) = folder.split_once('-') {
@@ -180,14 +181,15 @@ impl StreamMetadata {
         let completed =
             || StreamMetadata { id: Some(id.clone()), folder: Some(self.folder()), ..self.clone() };
         let Some(stored) = stored else { return Some(completed()) };
-        // Both describe the same stream. A stream without an id is the first of its name.
+        // The local and the stored metadata describe the same stream. Local metadata without an id belongs to the first
+        // stream that had this name.
         if stored.id == self.id || (self.id.is_none() && stored.earlier.is_empty()) {
             if stored.is_removed {
                 return None;
             }
             return Some(stored.with_updates_from(self));
         }
-        // The store has a later stream of this name.
+        // If the stored metadata belongs to a later stream of the same name, the local stream has been removed.
         let predates_history = stored.earlier.len() >= EARLIER_IDS_MAX && self.made_ms < stored.made_ms;
         if self.id.is_none() || stored.earlier.contains(&id) || predates_history {
             return None;
@@ -201,7 +203,8 @@ impl StreamMetadata {
             // stream by name, so adopt the stored one.
             return Some(stored.with_updates_from(self));
         }
-        // This stream succeeds a removed one, and gets a new folder.
+        // The store has the tombstone of a removed stream of the same name. The local stream is its successor, and gets
+        // a new table folder.
         let mut earlier: Vec<String> = stored.earlier.iter().chain(&stored.id).cloned().collect();
         earlier.drain(..earlier.len().saturating_sub(EARLIER_IDS_MAX));
         let folder = Some(folder_with_id(&table_of(&self.name), &id));

@@ -83,7 +83,8 @@ impl Streams {
         if is_taking_over {
             self.for_each_parallel(&streams, |stream| stream.run_step(continue_table).unwrap_or(Ok(())))?;
         }
-        // Align record ids with the tables now. Otherwise the sealers do it later, and clients have to wait.
+        // Make each log's record ids match those in its table now. Otherwise the stream's sealer does it later, and
+        // clients have to wait until the ids are final.
         if is_store_reachable {
             let unaligned: Vec<_> =
                 streams.iter().filter(|stream| stream.ensure_ids_final().is_err()).collect();
@@ -139,7 +140,8 @@ impl Streams {
 
     fn start_journal(&self, journal: &Journal) -> Result<(), Error> {
         journal.prepare_for_writes()?;
-        // The logs may end with unacknowledged records, which no reader may see before they are replicated.
+        // With `--ack bucket`, replicate before serving: the logs may end with unacknowledged records, which no reader
+        // may see until the journal has them.
         if journal.acks_from_bucket() {
             let mut attempt = 1;
             while let Err(error) = journal.run_round() {
@@ -155,8 +157,8 @@ impl Streams {
         Ok(())
     }
 
-    /// Tries to write the claim within [`CLAIM_TIMEOUT`], and returns whether that succeeded. If not, the claim is
-    /// written later. Fails only if another server turns out to own the namespace.
+    /// Tries to write this server's claim to the namespace within [`CLAIM_TIMEOUT`], and returns whether that
+    /// succeeded. If not, the claim is written later. Fails only if another server turns out to own the namespace.
     fn claim_with_timeout(&self, node: &Arc<Node>) -> Result<bool, Error> {
         let node_for_thread = Arc::clone(node);
         let (sender, receiver) = sync_channel(1);
@@ -210,8 +212,9 @@ impl Streams {
     }
 }
 
-/// Moves the records that only a diverged log has into its restored stream. If that is impossible, the diverged log is
-/// set aside, because it may have the only copy.
+/// Appends the records of a diverged log (a former owner's local log, with records that the journal lacks) to the
+/// stream as restored from the journal. If that is impossible, the diverged log is set aside, because it may have the
+/// only copy of those records.
 fn merge_diverged_log(node: &Node, table: &str, streams: &[NamedStream]) -> Result<(), Error> {
     let result = match streams.iter().find(|stream| table_of(stream.name()) == table) {
         Some(stream) => stream.unless_removed(NamedStream::recover_diverged_log),
@@ -290,15 +293,16 @@ pub(super) fn metadata_from_store(node: &Node, table: &str) -> Result<Option<Str
     let stored = node.metadata_store.read_or_reconstruct(table)?;
     let Some(mut metadata) = stored.metadata.filter(|metadata| !metadata.is_removed) else { return Ok(None) };
     if stored.is_damaged {
-        // The newest metadata version is damaged, and may have set a longer retention than this older one. So no rows
-        // may expire until an operator sets the retention.
+        // The newest metadata version in the store is damaged, so an older one was read. The damaged one may have set a
+        // longer retention, so no rows may expire until an operator sets the retention.
         suspend_retention(&mut metadata, node.now_ms());
     }
     Ok(Some(metadata))
 }
 
-/// Makes a stream's log continue its table. Fails only if ownership is lost or cannot be verified: one damaged table
-/// must not block the others, and its health conditions report it.
+/// After a failover, makes a stream's log the source of further rows for the previous owner's table. Fails only if
+/// ownership is lost or cannot be verified: one damaged table must not block the others, and its health conditions
+/// report it.
 fn continue_table(stream: &NamedStream) -> Result<(), Error> {
     let Err(error) = stream.continue_table() else { return Ok(()) };
     let must_abort = match &error {

@@ -49,7 +49,7 @@ pub(super) struct ErasureRequest {
 pub(super) struct Erasures {
     dir: Arc<StreamsDir>,
     table: String,
-    /// `None` until the requests are loaded. Locked while they are written.
+    /// The unfinished erasure requests, or `None` until they are loaded from disk. Locked while they are written.
     requests: Mutex<Option<Vec<ErasureRequest>>>,
     pub(super) obstacles: Mutex<ErasureObstacles>,
     /// Whether erased rows may have reappeared in the table. Snapshots fail while this is set.
@@ -57,16 +57,16 @@ pub(super) struct Erasures {
     erased_cache: Mutex<ErasedCache>,
 }
 
-/// Caches the erased ids that readers of the log skip. Each change to the requests installs a new cell, so a stale
-/// result can only fill a cell that is no longer used.
+/// Caches the ids of erased records, which readers of the log skip. Each change to the erasure requests installs a new
+/// `OnceLock`, so ids computed from the old requests can only fill one that is no longer used.
 type ErasedCache = Arc<OnceLock<Arc<[u64]>>>;
 
-/// What kept the erasures from finishing at the last step.
+/// What kept a stream's erasure requests from finishing at the latest attempt.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ErasureObstacles {
     pub(super) failure: Option<String>,
     pub(super) log_blocked_by: Option<String>,
-    /// The monotonic time at which the last replaced file will be deleted.
+    /// The monotonic time at which the last chunk file that still contains erased rows will be deleted.
     pub(super) files_deleted_at: Option<Duration>,
 }
 
@@ -75,27 +75,30 @@ pub(super) struct ErasureObstacles {
 pub(super) struct ErasedIds {
     /// The ids in the unfinished requests, sorted.
     pub(super) ids: Vec<u64>,
-    /// Any record up to this id may have been erased too, by a request that a restored data directory has lost. 0 if
-    /// there is no such request.
+    /// Any record up to this id may have been erased too: the data directory was restored from a backup, and lacks the
+    /// erasure request that listed the ids. 0 if no request was lost.
     pub(super) unknown_upto: u64,
 }
 
-/// The point at which a log continues a table, and the mapping between their record ids.
+/// The point from which a log's records are sealed into a table that already exists, as after a failover, and the
+/// mapping between the record ids of log and table.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct JoinPoint {
     /// From this record on, the table has the log's records under shifted ids. Earlier records have the same ids in
     /// both.
     pub(super) start: TransId,
     pub(super) shift: IdShift,
-    /// The table's last record id at the time when the log began to continue the table.
+    /// The table's last record id at the time when the log joined the table, that is, became the source of its further
+    /// rows.
     pub(super) sealed: u64,
-    /// Whether the log has only just been allowed to continue the table. `false` if it already did, and the join point
-    /// was derived from the table's chunks.
+    /// Whether the log is only now becoming the source of the table's rows. `false` if it already was, and the join
+    /// point was derived from the table's chunks.
     pub(super) is_new: bool,
 }
 
 impl JoinPoint {
-    /// Creates the join point for a log that continues a table from now on. The record `in_log` gets the id `in_table`.
+    /// Creates the join point for a log whose records are sealed into an existing table from now on. The record
+    /// `in_log` gets the id `in_table`.
     pub(super) fn new(in_log: TransId, in_table: TransId) -> JoinPoint {
         let shift = IdShift { old: in_log, new: in_table };
         JoinPoint { start: in_log, shift, sealed: in_table.get() - 1, is_new: true }
@@ -155,7 +158,8 @@ impl Erasures {
         })
     }
 
-    /// Adds a request to trim all records up to `last` from the log, because it is unknown which of them were erased.
+    /// Adds a request to trim all records up to `last` from the log. Used if the data directory was restored from a
+    /// backup that predates an erasure, so that it is unknown which of those records were erased.
     pub(super) fn purge_log_upto(&self, last: u64) -> Result<(), Error> {
         self.update(|requests| {
             requests.push(ErasureRequest { last_in_log: Some(last), ..ErasureRequest::default() });
@@ -163,8 +167,8 @@ impl Erasures {
         })
     }
 
-    /// Makes the erasures recheck the table, because records are about to be sealed a second time. If erased rows could
-    /// reappear, snapshots fail until the check is done.
+    /// Requires the table to be checked again for erased rows, because records are about to be sealed a second time. If
+    /// erased rows could reappear that way, table snapshots fail until the check is done.
     pub(super) fn require_table_check(&self) -> Result<(), Error> {
         self.update(|requests| {
             for request in requests {
@@ -179,7 +183,8 @@ impl Erasures {
         self.rows_may_have_reappeared.store(false, Ordering::SeqCst);
     }
 
-    /// Fails while erased rows may have reappeared in the table. Does not block.
+    /// Fails while records that were sealed a second time may have brought erased rows back into the table. Does not
+    /// block.
     pub(super) fn ensure_table_checked(&self) -> Result<(), Error> {
         if self.rows_may_have_reappeared.load(Ordering::SeqCst) {
             return Err(Error::unavailable(
@@ -189,13 +194,14 @@ impl Erasures {
         Ok(())
     }
 
-    /// Returns the records that must never get a row again.
+    /// Returns the ids of the erased records, which must never be sealed into the table again.
     pub(super) fn erased_ids(&self) -> Result<ErasedIds, Error> {
         Ok(collect_erased_ids(&self.all()?))
     }
 
-    /// Like [`Erasures::erased_ids`], but in the numbering of the log that readers currently see. That may be a
-    /// renumbered copy that is not registered in the store yet.
+    /// Like [`Erasures::erased_ids`], but in the numbering of the log that readers currently see. The log may just have
+    /// been replaced by a copy whose record ids are shifted to match the table's, and which the store has not yet
+    /// recorded as the table's log.
     pub(super) fn erased_ids_in_current_log(&self) -> Result<ErasedIds, Error> {
         let requests = match self.joining_requests()? {
             Some(requests) => requests,
@@ -212,13 +218,13 @@ impl Erasures {
         *locked(&self.erased_cache) = ErasedCache::default();
     }
 
-    /// Returns the requests with translated ids, if a renumbered copy has replaced the stream's log and is still
-    /// joining the table: the store may not have registered that copy yet.
+    /// Returns the erasure requests with shifted record ids, if the stream's log has just been replaced by a copy whose
+    /// ids are shifted to match the table's. The store may not have recorded that copy as the table's log yet.
     pub(super) fn joining_requests(&self) -> Result<Option<Vec<ErasureRequest>>, Error> {
         self.dir.replacement_erasures(&self.table)
     }
 
-    /// Returns the error of the last erasure step. Does not block.
+    /// Returns the error of the latest attempt to carry out the erasure requests. Does not block.
     pub(super) fn failure(&self) -> Option<String> {
         locked(&self.obstacles).failure.clone()
     }
@@ -252,8 +258,9 @@ impl ErasureRequest {
         self.timeline = self.record_ids().max().and_then(TransId::new).map(|last| log.place(last).timeline());
     }
 
-    /// Translates the request's ids from the `old` log to the table's numbering. A record that is in neither the log
-    /// nor the table is dropped, because its id will be reused for another record.
+    /// Translates the request's record ids from the numbering of the `old` log to the table's, when the log is
+    /// renumbered to match its table. A record that is in neither the log nor the table is dropped, because its id will
+    /// be reused for another record.
     pub(super) fn renumber(&mut self, old: &Reader, joint: JoinPoint) -> Result<(), Error> {
         let last = self.record_ids().max().and_then(TransId::new);
         let end = old.next_id().get() - 1;

@@ -10,8 +10,8 @@ use sealer::{Line, Reading};
 
 use crate::error::Error;
 
-/// Returns the lowest id from which the table has every record before `end`. A log cannot have holes, so a restored log
-/// cannot start earlier.
+/// Returns the lowest record id from which the table has every record before `end`. A log cannot have holes, so a log
+/// that is rebuilt from the table cannot start earlier.
 pub(super) fn first_without_hole(store: &Store, end: TransId) -> Result<TransId, Error> {
     let mut chain = ManifestChain::of(store);
     let mut first = end.get();

@@ -70,7 +70,8 @@ impl StatusSource {
         };
         let result = current_thread_runtime()?.block_on(async {
             let Overview { mut seen, has_streams } = match get(client, "overview", &[]).await {
-                // A token with only the `monitor` scope may read the health status, but not the overview.
+                // A token with only the `monitor` scope may not read the full report at `/v1/overview`, so fall back to
+                // the health status at `/v1/status`.
                 Err(error) if client.has_connected() && error.message.contains("scope") => {
                     let status = get(client, "status", &[]).await.map_err(|_| error)?;
                     return Ok(StatusSnapshot {

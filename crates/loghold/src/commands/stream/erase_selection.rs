@@ -107,7 +107,8 @@ pub(super) async fn by_condition(client: &ApiClient, name: &str, condition: &str
     if condition.trim().is_empty() {
         return Err(reject("the condition is empty"));
     }
-    // SQL treats every nonzero number as true, so a forgotten comparison would erase nearly everything.
+    // Require a boolean condition. SQL treats every nonzero number as true, so a forgotten comparison would erase
+    // nearly everything.
     let sql = format!("SELECT arrow_typeof(\n{condition}\n) FROM \"{name}\" LIMIT 1");
     let (_, types) = query_rows(client, &sql).await.map_err(condition_error)?;
     if types.iter().flatten().flatten().any(|name| name != "Boolean") {
@@ -154,8 +155,9 @@ async fn select(client: &ApiClient, name: &str, condition: &str, filter: &str) -
     record_ids::parse(&String::from_utf8_lossy(&csv)).map_err(|reason| client.unexpected_response(&reason))
 }
 
-/// Fails if `condition` selects a row with a misfit (a value of the wrong type) in a column that it mentions, because
-/// it saw NULL there instead of the record's value. Only warns if such rows exist and none is selected.
+/// Fails if `condition` selects a row with a misfit (a value of the wrong type) in a column that the condition
+/// mentions. The table has NULL in place of a misfit, so the condition did not see the record's value. Only warns if
+/// such rows exist and none is selected.
 async fn ensure_no_misfit_selected(
     client: &ApiClient,
     name: &str,

@@ -27,7 +27,7 @@ pub(super) struct StreamDetails {
     #[serde(default)]
     pub(super) notes: Vec<String>,
     pub(super) expire: Vec<String>,
-    /// Older servers send neither `id` nor `settings`.
+    /// The stream's id. Servers of older Loghold versions send neither this nor `settings`.
     pub(super) id: Option<String>,
     #[serde(default)]
     pub(super) settings: Vec<SettingReport>,
@@ -48,7 +48,7 @@ pub(super) struct ErasureStatus {
     pub(super) others_leaving_log: Option<u64>,
     #[serde(default)]
     pub(super) keys_reverted: u64,
-    /// Older servers send neither `as_of` nor `opened_ms`.
+    /// Servers of older Loghold versions omit `as_of` and `opened_ms` from the erasure status.
     pub(super) as_of: Option<String>,
     pub(super) opened_ms: Option<u64>,
     pub(super) failure: Option<String>,

@@ -92,8 +92,8 @@ fn resolve_location(
     };
     arguments.stream_defaults(global).validate().map_err(CommandError::usage)?;
     let claim = match Identity::read(&dir) {
-        // The identity file in DIR remembers the store and the namespace. If it is corrupt, `--take-over` together with
-        // `--store` starts without it.
+        // The identity file in the data directory records its store and namespace. If that file is corrupt,
+        // `--take-over` together with `--store` lets the server start without it.
         Err(streams::Error::Invalid(_)) if arguments.take_over && arguments.store.is_some() => None,
         read => read?.and_then(|identity| identity.claim),
     };
@@ -113,7 +113,8 @@ fn resolve_location(
             "give a new DIR a bucket with --store s3://BUCKET/PREFIX, or leave out --ack and LOGHOLD_ACK",
         ));
     }
-    // A fenced server ignores `--take-over`. Otherwise two servers with that option would fence each other forever.
+    // A server that restarts after being fenced ignores `--take-over`. Otherwise two servers with that option would
+    // fence each other forever.
     arguments.take_over &= !was_fenced();
     if arguments.bucket.iter().any(|bucket| bucket.name == STREAMS_BUCKET) {
         let message = format!("the bucket {STREAMS_BUCKET} has the tables of the streams");
@@ -144,8 +145,8 @@ fn resolve_plan(arguments: &mut ServeArguments) -> CommandResult<Option<ServedPl
     let log =
         log.ok_or_else(|| CommandError::usage("no log is named").hint("give --log DIR, or set LOGHOLD_LOG"))?;
     Reader::open(&log).map_err(sealer::Error::from)?;
-    // With `--http` the server accepts appends, so it becomes the log's writer. Otherwise a log that only `LOGHOLD_LOG`
-    // names is left to other writers.
+    // With `--http` the server accepts appends, so it opens the plan's log as its writer. Without `--http` or `--log`,
+    // it only reads the log in `LOGHOLD_LOG`, which another process may then write.
     if arguments.log.is_none() && arguments.http.is_some() {
         arguments.log = Some(log.clone());
     }

@@ -202,7 +202,8 @@ impl ServerConfig {
         QueryLimits { concurrency: self.query_concurrency, memory, timeout: self.query_timeout }
     }
 
-    /// Returns the warnings about options that cover less than their names suggest.
+    /// Returns warnings about options that cover less than their names suggest, such as `--http-token`, which does not
+    /// protect the S3 port.
     pub(crate) fn warnings(&self) -> Vec<String> {
         let mut warnings = Vec::new();
         let buckets = &self.buckets;

@@ -255,7 +255,7 @@ fn elasticsearch_routes() -> Vec<Route> {
             ["/_bulk", "/{index}/_bulk"]
                 .map(|path| shipper_route(method, path).async_handler(elasticsearch::bulk).consumes(NDJSON)),
         );
-        // `events` is the document type that rsyslog sends by default.
+        // rsyslog posts to `/{index}/events`, because `events` is its default Elasticsearch document type.
         let document_paths =
             ["/{index}/_doc", "/{index}/_doc/{id}", "/{index}/_create/{id}", "/{index}/events"];
         routes.extend(

@@ -178,7 +178,8 @@ fn parse_commit(
         ..EARLIEST => return Err(ErrorCode::OffsetOutOfRange.with_message(format!("{offset} is no offset"))),
         offset => GroupPosition::Offset(offset.unsigned_abs()),
     };
-    // No record has leader epoch 0, and some clients send 0 for "unknown".
+    // Treat a committed leader epoch of 0 as absent: no record in Loghold has that epoch, and some clients send 0 for
+    // "unknown".
     Ok(OffsetCommit { partition, position, leader_epoch: epoch.filter(|epoch| *epoch > 0), metadata: text })
 }
 

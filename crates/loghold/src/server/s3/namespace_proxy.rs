@@ -43,8 +43,8 @@ enum ResourceKind {
     /// Loading a table. Does not fall back to the store if the namespace's owner is unreachable, because only the owner
     /// has the newest rows.
     Table,
-    /// Listing tables or checking that one exists. Falls back to the store, as `File` does, so that one unreachable
-    /// owner does not fail a listing of all tables.
+    /// Listing tables or checking that one exists. If the namespace's owner is unreachable, this server answers from
+    /// the store, as for `File`, so that one unreachable owner does not fail a listing of all tables.
     Names,
     File,
 }

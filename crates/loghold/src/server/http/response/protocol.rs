@@ -50,7 +50,8 @@ impl Protocol {
             if otlp_signal(path).is_none() {
                 return Protocol::Native;
             }
-            // An unknown media type falls back to JSON, so that someone who tries the path with curl can read the error.
+            // An OTLP request with an unknown media type gets its error as JSON, so that someone who tries the path
+            // with curl can read it.
             return Protocol::Otlp(Encoding::parse(content_type()).unwrap_or(Encoding::Json));
         }
         if content_type().starts_with(GRPC) {

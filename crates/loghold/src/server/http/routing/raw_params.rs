@@ -10,7 +10,8 @@ use url::form_urlencoded;
 
 use crate::server::http::response::Problem;
 
-/// Each name appears once. Its value is a string, or an array of strings for a repeatable parameter.
+/// A request's query and path parameters. Each name appears once. Its value is a string, or an array of strings for a
+/// repeatable parameter.
 #[derive(Debug, Default)]
 pub(crate) struct RawParams(Vec<(String, Value)>);
 

@@ -186,9 +186,9 @@ fn method_not_allowed(methods: &str, path: &str, method: &Method) -> Problem {
     Problem::method_not_allowed(methods, format!("{path} takes {methods}, and not {method}"))
 }
 
-/// Checks a request's HTTP version. If the request has `LOG_ID_HEADER`, also checks that the single log's directory
-/// still has that id, and so has not been replaced. Returns `file`, the static UI file that the path names (if any),
-/// which is served without a route.
+/// Checks a request's HTTP version. If the request has `LOG_ID_HEADER`, also checks that the directory of the single
+/// log (the log served besides named streams) still has that id, and so has not been replaced. Returns `file`, the
+/// static UI file that the path names (if any), which is served without a route.
 fn admit(
     api: &ApiState,
     request: &Request<Incoming>,

@@ -63,7 +63,8 @@ impl ApiState {
         let followers = limit(READERS_MAX, 4);
         let semaphores = [&event_streams, &readers, &followers].map(|limit| Arc::clone(&limit.0));
         let response_pool = budget.responses.clone();
-        // Under backpressure, clients that stop reading are disconnected, which frees their memory and permits.
+        // While requests wait for response memory, or a concurrency limit is reached, clients that stop reading are
+        // disconnected. That frees their memory and their semaphore permits.
         let has_waiters = move || {
             response_pool.waiters() > 0
                 || semaphores.iter().any(|semaphore| semaphore.available_permits() == 0)
