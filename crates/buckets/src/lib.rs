@@ -70,7 +70,7 @@ const REQUEST_TIMEOUT: &str = "1day";
 /// The settings for all buckets: endpoints, regions and credentials. Cloning is cheap.
 #[derive(Clone)]
 pub struct Settings {
-    /// Pairs of lowercase name and value. The values may be secrets.
+    /// The object store settings, as pairs of lowercase name and value. The values may be secrets.
     variables: Arc<[(String, String)]>,
 }
 

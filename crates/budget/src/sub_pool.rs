@@ -72,7 +72,8 @@ impl SubPool {
             }
             let preempted =
                 async { queue.wait_for(|queue| queue.first() != Some(&entry.priority)).await.is_ok() };
-            // A preempted waiter drops its acquire future, which passes the permits collected so far to the next waiter.
+            // If a higher-priority waiter arrives, this one drops its semaphore future, which passes the permits (units
+            // of memory) that it has collected so far to the next waiter.
             let acquire = Arc::clone(&self.free).acquire_many_owned(missing_units);
             if let Either::Left((granted, _)) = select(pin!(acquire), pin!(preempted)).await {
                 return granted.ok();

@@ -34,7 +34,8 @@ impl ThreadAffinity {
         let _best_effort = sched_setaffinity(None, &state.cores);
     }
 
-    /// Must be called before a thread exits, because another process may reuse its thread id.
+    /// Stops managing the calling thread's CPU affinity. Must be called before the thread exits, because another
+    /// process may reuse its thread id.
     pub(crate) fn unregister_current_thread(&self) {
         locked(&self.state).threads.retain(|thread| *thread != gettid());
     }

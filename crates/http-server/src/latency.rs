@@ -38,7 +38,7 @@ impl LatencyHistogram {
         self.0.sum_micros.fetch_add(micros, Ordering::Relaxed);
     }
 
-    /// Returns the current values.
+    /// Returns the histogram's current bucket counts and sum.
     pub fn snapshot(&self) -> LatencySnapshot {
         let load = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         LatencySnapshot { buckets: self.0.buckets.each_ref().map(load), sum_micros: load(&self.0.sum_micros) }

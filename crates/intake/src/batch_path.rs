@@ -10,7 +10,7 @@ use crate::raw_json::{self, entries};
 /// records.
 const WRAPPER_KEY: &[u8] = br#""_wrapper":"#;
 
-/// The maximum number of keys in a path, and of keys listed in an error message.
+/// The maximum number of JSON keys in the path to a batch's array of records, and of keys listed in an error message.
 const KEYS_MAX: usize = 8;
 
 /// The path to the array of records within a wrapper object, such as `Records` or `data.items`. A key that contains a
@@ -24,10 +24,11 @@ pub struct BatchPath(Vec<String>);
 pub(crate) struct Unwrapper {
     path: BatchPath,
     record_bytes_max: usize,
-    /// The current wrapper's array, and the number of its bytes that are still unread.
+    /// The array of records from the JSON object that is being unwrapped, and the number of its bytes that are still
+    /// unread.
     array: Vec<u8>,
     unread_bytes: usize,
-    /// The current wrapper without its array. Empty if the wrapper has no other fields.
+    /// The JSON object that is being unwrapped, without its array of records. Empty if it has no other fields.
     other_fields: Vec<u8>,
     record: Vec<u8>,
 }
@@ -38,7 +39,7 @@ impl FromStr for BatchPath {
     fn from_str(text: &str) -> Result<BatchPath, String> {
         let invalid =
             || format!("it is no path of up to {KEYS_MAX} keys, such as Records, data.items or \"a.b\"");
-        // Accept jq syntax too, as in `.items[]`.
+        // Accept a path in jq syntax too, as in `.items[]`.
         let text = text.strip_prefix('.').unwrap_or(text);
         let mut keys = Vec::new();
         let mut rest = text.strip_suffix("[]").unwrap_or(text);
@@ -88,7 +89,8 @@ impl Unwrapper {
         Ok(())
     }
 
-    /// Builds the next record of the current wrapper. Returns `false` when its array is exhausted.
+    /// Builds a record from the next array element of the JSON object that is being unwrapped. Returns `false` when the
+    /// array is exhausted.
     pub(crate) fn advance(&mut self) -> Result<bool, Error> {
         let mut rest = self.array.get(self.array.len() - self.unread_bytes..).unwrap_or_default();
         let Some(element) = raw_json::next_item(&mut rest) else { return Ok(false) };

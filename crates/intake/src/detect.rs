@@ -19,8 +19,8 @@ const UNSUPPORTED_FORMATS: [(&[u8], &str); 9] = [
     (b"<?xml", "XML: convert it to JSON"),
 ];
 
-/// How many bytes are checked for binary content. Input counts as binary if its first line has a NUL, or if these bytes
-/// have more than two. Text may have a stray NUL.
+/// How many leading bytes of the input are checked for binary content. Input counts as binary if its first line has a
+/// NUL, or if these bytes have more than two. Text may have a stray NUL.
 const BINARY_CHECK_BYTES: usize = 512;
 
 /// Returns the encoding that a byte order mark names, or UTF-16 if every second byte is zero.
@@ -67,7 +67,8 @@ pub(crate) fn is_json(head: &[u8]) -> bool {
                 match json.next(&mut window) {
                     Ok(Some(_)) => {}
                     Ok(None) => return true,
-                    // An error at the very end of the line means that the array continues on the next line.
+                    // A parse error at the very end of the first line only means that the JSON array continues on the
+                    // next line, so the input still counts as JSON.
                     Err(_) => return window.peek().is_none(),
                 }
             }

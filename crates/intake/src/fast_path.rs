@@ -63,7 +63,7 @@ pub(crate) fn object_len(bytes: &[u8]) -> Option<usize> {
     }
 }
 
-/// Returns the index after the next key and its colon.
+/// Skips a JSON object's key and its colon, and returns the index after them.
 #[expect(clippy::inline_always, reason = "the call overhead would equal the time to scan a typical key")]
 #[inline(always)]
 fn key_end(bytes: &[u8], mut start: usize) -> Option<usize> {

@@ -18,7 +18,7 @@ use crate::window::Window;
 /// The number of bytes needed to detect the compression and the encoding.
 const MAGIC_BYTES: usize = 4;
 
-/// The size of the first read.
+/// The size of the first read from the input, whose bytes are used to detect the compression and the encoding.
 const HEAD_BYTES: usize = 1 << 10;
 
 /// A streaming reader of records. Its memory use is bounded by the longest record.

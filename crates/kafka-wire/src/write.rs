@@ -121,7 +121,7 @@ impl Writer {
         self.nullable_string(result.as_ref().err().map(|error| error.message.as_str()))
     }
 
-    /// Writes fields that were added in `version`. Does nothing for older versions.
+    /// Writes fields that were added in API version `version`. Does nothing if the response has an older version.
     pub(crate) fn since_version(
         &mut self,
         version: i16,

@@ -55,7 +55,7 @@ pub(crate) struct ListRequest {
 }
 
 impl ListRequest {
-    /// Returns the equivalent query for the store.
+    /// Converts this S3 list request into the query for one page of the underlying store's listing.
     pub(crate) fn query(&self) -> PageQuery {
         let (after, token) = self.position().unwrap_or_else(|| (self.after.clone(), None));
         PageQuery {
@@ -82,7 +82,8 @@ impl ListRequest {
         }
     }
 
-    /// Returns the digest of all previous pages from the continuation token, or an empty string if it has none.
+    /// Returns the digest of the keys and `ETag`s on all earlier pages of this listing, which the continuation token
+    /// carries and the listing cache uses in its key. Empty if the token has none.
     pub(crate) fn previous_digest(&self) -> &str {
         self.token
             .as_deref()
@@ -217,8 +218,8 @@ impl QueryParams {
             ("response-cache-control", "cache-control"),
             ("response-expires", "expires"),
         ];
-        // Without authentication, only `Content-Disposition` can be overridden. Anyone could craft a URL that renders
-        // an object as HTML, and that page could read all buckets.
+        // Without authentication, `response-*` parameters can override only `Content-Disposition`. Otherwise anyone
+        // could craft a URL that renders an object as HTML, and that web page could read all buckets.
         let headers = headers.into_iter().take(if is_signed { usize::MAX } else { 1 });
         let overrides =
             headers.filter_map(|(parameter, header)| Some((header, self.get(parameter)?.to_owned())));
@@ -263,8 +264,8 @@ impl QueryParams {
             Some("2") => false,
             Some(_) => return Err(S3Error::BAD_ARGUMENT),
         };
-        // Each API version has its own pagination parameters. Those of the other version are rejected, because ignoring
-        // them would return the first page forever.
+        // Versions 1 and 2 of `ListObjects` have different pagination parameters. Those of the other version are
+        // rejected, because ignoring them would return the first page forever.
         let (start_parameter, forbidden): (_, &[_]) = if is_first_version {
             ("marker", &["start-after", "continuation-token"])
         } else {
@@ -291,8 +292,8 @@ impl QueryParams {
     }
 }
 
-/// Builds a continuation token from the page's last key, the store's own token, and the digest of all entries so far.
-/// The token is alphanumeric, because some engines URL-encode it twice.
+/// Builds the continuation token of a listing from the page's last key, the underlying store's own token, and a digest
+/// of the keys and `ETag`s listed so far. The token is alphanumeric, because some engines URL-encode it twice.
 pub(crate) fn continuation_token(key: &str, store_token: &str, digest: &str) -> String {
     format!("{}{TOKEN_SEPARATOR}{}{TOKEN_SEPARATOR}{digest}", hex::encode(key), hex::encode(store_token))
 }

@@ -65,8 +65,9 @@ impl ExprPlanner for DialectPlanner {
             Divide, DuckIntegerDivide, Eq, Gt, GtEq, Lt, LtEq, Minus, Modulo, Multiply, NotEq, Plus,
         };
         let compares = matches!(raw.op, Eq | NotEq | Lt | LtEq | Gt | GtEq);
-        // Return before inferring types for other operators, such as `AND`. Inference walks the whole expression, which
-        // would be slow for a predicate with thousands of terms.
+        // Leave operators other than comparisons and arithmetic, such as `AND`, unchanged without inferring their
+        // operand types. Inference walks the whole expression, which would be slow for a predicate with thousands of
+        // terms.
         if !compares && !matches!(raw.op, Plus | Minus | Multiply | Divide | DuckIntegerDivide | Modulo) {
             return Ok(PlannerResult::Original(raw));
         }

@@ -51,7 +51,7 @@ impl SelectRewriter<'_> {
 
     fn translate(&mut self, body: &mut SetExpr, order: &mut Option<OrderBy>) -> Result<()> {
         match body {
-            // `DataFusion` miscounts duplicate rows in `INTERSECT ALL` and `EXCEPT ALL`.
+            // Reject `INTERSECT ALL` and `EXCEPT ALL`, because `DataFusion` miscounts duplicate rows in them.
             SetExpr::SetOperation { op, set_quantifier: SetQuantifier::All, .. }
                 if *op != SetOperator::Union =>
             {
@@ -132,7 +132,8 @@ impl SelectRewriter<'_> {
                 }
                 _ => (last_field(expr).map_or_else(|| expr.to_string(), |name| name.value.clone()), false),
             };
-            // A `*` in the select list may expand to a column with this item's name, so treat the name as taken.
+            // A `*` in the select list may expand to a column with the same name as this select item. Treat the name as
+            // taken, so that the item gets a different one.
             if has_wildcard
                 && self.names.definition_count(&name) > usize::from(last_field(expr).is_some())
                 && !matches!(expr, Expr::CompoundIdentifier(_) if is_column)

@@ -100,7 +100,8 @@ impl<F: Fn(&Expr, bool) -> Option<Expr>> Visitor for Replacer<F> {
 
 struct Adapter<'v>(&'v mut dyn Visitor);
 
-/// The error is boxed to keep the stack frames of the recursion small.
+/// Whether a traversal continues, or stops with an error. The error is boxed to keep the stack frames of the recursion
+/// small.
 type Flow = ControlFlow<Box<DataFusionError>>;
 
 fn flow(result: Result<()>) -> Flow {

@@ -1,4 +1,5 @@
-//! An LRU cache of byte ranges of files, which saves later queries from fetching them through the pipe again.
+//! An LRU cache of byte ranges of files, which saves later queries from fetching them again through the pipe between
+//! the engine process and the server.
 //!
 //! Entries never become stale, because files are immutable and their names are never reused. All clients can share the
 //! cache, because a query learns only the names of the files that it is authorized to read.

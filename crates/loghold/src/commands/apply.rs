@@ -14,7 +14,8 @@ pub(crate) fn run(mut arguments: ApplyArguments, settings: &Settings) -> Command
     arguments.log = arguments.log.map(|log| std::path::absolute(&log).unwrap_or(log));
     let context = Context::new(settings.clone());
     let access = context.access(|context| {
-        // Open the store first, so that a missing store fails before a hold is created.
+        // Open the store before the hold (the local chunk cache), so that a missing store does not leave a new, empty
+        // hold behind.
         open(&arguments, settings)?;
         context.open_for_store(&arguments.from)
     })?;

@@ -19,7 +19,7 @@ pub(crate) struct FleetObservation {
     /// The summary of the fleet's state that a planner last published, and its age.
     pub(crate) outlook: Option<Outlook>,
     pub(crate) newest_plan: Option<Arc<Plan>>,
-    /// A store that has lost the manifests of this worker's chunks.
+    /// The store that this worker follows, if it has lost the manifests of the worker's chunks.
     pub(crate) lost_store: Option<String>,
 }
 
@@ -27,7 +27,7 @@ pub(crate) struct FleetObservation {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct FleetView(Arc<Mutex<FleetObservation>>);
 
-/// A guard that clears the published fleet state when the worker exits.
+/// A guard that clears the fleet state shown in the status and the metrics when this process's worker exits.
 pub(crate) struct FleetViewGuard(pub(crate) FleetView);
 
 impl FleetView {
@@ -48,7 +48,7 @@ impl FleetView {
         Some(HealthCondition::new("fleet_store_gone", message, advice))
     }
 
-    /// Returns the newest plan that the worker has read.
+    /// Returns the newest placement (which worker holds which chunks) that this process's worker has read.
     pub(crate) fn newest_plan(&self) -> Option<Arc<Plan>> {
         locked(&self.0).newest_plan.clone()
     }
@@ -65,7 +65,7 @@ pub(crate) fn fleet_conditions(outlook: &Outlook) -> Vec<HealthCondition> {
     let mut add = |code, message, advice| conditions.push(HealthCondition::new(code, message, advice));
     let survey = &outlook.survey;
     if outlook.is_stopped() {
-        // Truncated to whole seconds, so that the message changes less often.
+        // Truncate the planner's idle time to whole seconds, so that the health message changes less often.
         let quiet = show_duration(Duration::from_secs(outlook.quiet_for.as_secs()));
         let message = format!("no planner has looked at the fleet for {quiet}");
         add(

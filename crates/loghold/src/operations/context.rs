@@ -64,8 +64,8 @@ impl Context {
         self.open_or_create()
     }
 
-    /// Opens the hold for a read-only command. Falls back to a view without a lock if another process has the lock, if
-    /// the disk is not writable, or if another program created the directory.
+    /// Opens the hold for a read-only command. Falls back to reading the data directories without locking them if
+    /// another process has the lock, if the disk is not writable, or if another program created the directory.
     pub(crate) fn open_for_reading(&self) -> CommandResult<Hold> {
         ensure_data_dirs(&self.settings)?;
         let options = self.settings.hold_options()?;
@@ -104,7 +104,8 @@ impl Context {
     }
 }
 
-/// Opens a hold, creates missing data directories, and removes the file lists that killed processes have left.
+/// Opens a hold, and creates missing data directories. Also removes the temporary lists of chunk files that killed
+/// `loghold with` processes have left.
 pub(crate) fn open_or_create_hold(
     settings: &Settings,
     options: Options,
@@ -116,8 +117,8 @@ pub(crate) fn open_or_create_hold(
     Ok(hold)
 }
 
-/// Returns whether opening failed because the data directory is locked by another process or is not writable. A
-/// read-only view may still work.
+/// Returns whether opening the hold failed because the data directory is locked by another process or is not writable.
+/// Reading it without a lock may still work.
 fn is_locked_or_read_only(error: &Error) -> bool {
     use std::io::ErrorKind::{PermissionDenied, ReadOnlyFilesystem};
     let cause = error.source().and_then(|cause| cause.downcast_ref::<std::io::Error>());

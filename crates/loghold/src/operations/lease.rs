@@ -59,7 +59,7 @@ impl Operation for LeaseCommand {
     }
 }
 
-/// A new lease, and the files that it protects.
+/// A new lease, and the chunk files that it protects from removal.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct AcquiredLease {
     pub(crate) lease: LeaseReport,
@@ -93,7 +93,8 @@ pub(crate) fn acquire(
 /// Returns the chunks of a range. Fails early, before their files are checked, if they are too many for one lease.
 fn chunks_to_lease(hold: &Hold, query: FileQuery<'_>) -> CommandResult<Vec<ChunkId>> {
     let chunks = chunks_of(hold, query.dataset.id, query.blocks);
-    // With a table filter, the limit applies to the filtered chunks, which are not known yet.
+    // If the lease names tables, `LEASE_CHUNKS_MAX` counts only the chunks that have one of them. Those are not known
+    // yet, so the limit cannot be checked here.
     if query.tables.is_empty() && chunks.len() > LEASE_CHUNKS_MAX {
         let count = chunks.len();
         return Err(CommandError::usage(format!(
@@ -105,7 +106,7 @@ fn chunks_to_lease(hold: &Hold, query: FileQuery<'_>) -> CommandResult<Vec<Chunk
 
 fn break_all(hold: &Hold, notes: &Notes, arguments: &LeaseBreakArguments) -> CommandResult<Vec<LeaseReport>> {
     let names: BTreeSet<&String> = arguments.names.iter().collect();
-    // Resolves all names first, so that an unknown name breaks no lease.
+    // Look up all leases before breaking any, so that an unknown name leaves them all in place.
     let statuses =
         names.iter().map(|name| find_lease(hold, name)).collect::<CommandResult<Vec<LeaseStatus>>>()?;
     for status in &statuses {

@@ -31,7 +31,8 @@ pub(crate) struct SealProgressReport {
     reason: String,
 }
 
-/// Reports the sealing progress of a plan, with a dry run on the next records.
+/// Reports how far the log is sealed under `plan`. Also tries the next unsealed records without writing anything, to
+/// count those that would be rejected.
 pub(crate) fn seal_progress(plan: &Plan, log: &Reader, store: &Store) -> CommandResult<SealProgressReport> {
     let diagnosis = sealer::why(plan, log, store, &Clock::system())?;
     let (state, reason) = match &diagnosis.state {

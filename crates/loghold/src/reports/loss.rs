@@ -158,7 +158,7 @@ impl LossReport {
 }
 
 impl LostChunk {
-    /// Returns whether the chunk cannot be fully resealed from the log.
+    /// Returns whether some rows of this missing or damaged chunk cannot be sealed again from the log.
     fn has_lost_rows(&self) -> bool {
         self.rows_mended == 0 || self.rows_mended < self.rows
     }

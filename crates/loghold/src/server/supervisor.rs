@@ -42,7 +42,7 @@ pub(super) struct Supervisor {
     s3_service: S3Service,
     runtime: Handle,
     jobs: Vec<Job>,
-    /// `None` while the hold (chunk cache) is closed.
+    /// The background tasks that use the hold (chunk cache). `None` while the hold is closed.
     worker_tasks: Option<WorkerTasks>,
     log_socket: Option<LogSocket>,
 }
@@ -60,7 +60,7 @@ struct WorkerTasks {
 #[derive(Debug)]
 struct LogSocket {
     log_dir: PathBuf,
-    /// Dropping this sender closes the socket.
+    /// Dropping this sender closes the Unix socket through which local commands write to the log.
     _running: watch::Sender<()>,
 }
 
@@ -213,7 +213,7 @@ impl Supervisor {
             worker.hold.close();
         }
         let buckets = buckets?;
-        // Limits that were set through the HTTP API stay in effect until the config file changes them.
+        // Download limits that were set through the HTTP API stay in effect until the config file changes them.
         if keeps_worker && options.limits != previous.config.settings.source_options().limits {
             worker.hold.set_limits(options.limits)?;
         }
@@ -224,7 +224,8 @@ impl Supervisor {
         self.start_background_tasks(jobs)
     }
 
-    /// Starts or updates the components that need the `ServerState`: the Unix sockets for local commands, and the jobs.
+    /// Starts or updates the components that need the `ServerState`: the Unix sockets for local commands, and the
+    /// background jobs (`[[seal]]` and `[[apply]]` in the config file).
     fn start_background_tasks(&mut self, mut jobs: Vec<JobState>) -> CommandResult<()> {
         let current = self.server.current();
         let runtime = self.runtime.clone();
@@ -253,8 +254,8 @@ impl Supervisor {
                 Some(LogSocket { log_dir, _running: running })
             });
         }
-        // No job runs while a disk of the hold (chunk cache) is unmounted, because a job would download that disk's
-        // chunks again.
+        // Run no `[[seal]]` or `[[apply]]` job while a disk of the hold (chunk cache) is unmounted, because a job would
+        // download that disk's chunks again.
         if !worker.unmounted.is_empty() {
             jobs.clear();
         }

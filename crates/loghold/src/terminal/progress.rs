@@ -42,7 +42,7 @@ pub(crate) struct DownloadProgress {
     next_line_at: Duration,
     rate: SmoothedRate,
     notes: Notes,
-    /// How many failures of chunks were reported.
+    /// How many failed chunk downloads have been reported so far.
     failures_reported: usize,
 }
 
@@ -109,7 +109,7 @@ impl DownloadProgress {
         }
     }
 
-    /// Prints a note above the bars.
+    /// Prints a message above the progress bars.
     pub(crate) fn note(&self, text: &str) {
         if self.bars.is_hidden() {
             self.notes.note(text);
@@ -124,7 +124,7 @@ impl DownloadProgress {
         self.bars.suspend(print)
     }
 
-    /// Removes the bars.
+    /// Removes the progress bars from the terminal.
     pub(crate) fn finish(self) {
         for bar in self.chunk_bars.values().chain([&self.total]) {
             bar.finish_and_clear();

@@ -22,14 +22,15 @@ use crate::task::blocking;
 
 /// How long a cached listing of tables or namespaces, or the cached owner of a namespace, stays fresh.
 const CACHE_TTL: Duration = Duration::from_secs(1);
-/// How long a request waits for the store before it falls back to the cached listing or owner.
+/// How long a request waits for the store before it falls back to the cached list of tables or namespaces, or to the
+/// cached owner of a namespace.
 const STORE_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Debug)]
 pub(super) struct SharedStore {
     node: Arc<Node>,
     streams: Streams,
-    /// The name of the store's bucket, as engines see it.
+    /// The bucket name under which Iceberg engines see the store.
     bucket: String,
     max_staleness: Duration,
     /// Cached table listings by namespace. The key `None` holds the listing of namespaces.
@@ -45,14 +46,15 @@ type FolderMap = Arc<BTreeMap<String, String>>;
 
 #[derive(Debug, Default)]
 struct ListingCache {
-    /// The last listing, and the time at which it was requested.
+    /// The last listing of tables or namespaces, and the time at which it was requested from the store.
     cached: Mutex<Option<(FolderMap, Duration)>>,
-    /// Held during a listing, so that concurrent requests share one result.
+    /// Held while tables or namespaces are listed in the store, so that concurrent requests share one result.
     refresh_lock: Arc<AsyncMutex<()>>,
 }
 
 impl SharedStore {
-    /// Returns `None` if the server has no named streams.
+    /// Creates the catalog's access to the store of the named streams. Returns `None` if the server has no named
+    /// streams.
     pub(super) fn new(streams: &Streams, bucket: &str, stale_max: Duration) -> Option<SharedStore> {
         let node = Arc::clone(streams.node().ok()?);
         Some(SharedStore {
@@ -184,7 +186,8 @@ impl SharedStore {
             .collect()
     }
 
-    /// Evicts the tables of removed streams from the cache, and rechecks the failing tables of other servers.
+    /// Evicts the tables of removed streams from the cache, and checks in the background whether other servers' tables
+    /// that failed to load have recovered.
     pub(super) fn recheck(&self) {
         let mut opened = locked(&self.opened);
         opened.retain(|key, dataset| match (&dataset.contents, key.split_once('.')) {

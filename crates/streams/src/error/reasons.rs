@@ -54,13 +54,13 @@ pub enum Limit {
     PendingErasures(usize),
 }
 
-/// How a request refers to a different log.
+/// Why a request's record ids do not apply to the log that it addresses.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum WrongLog {
-    /// The record's timeline does not belong to this log.
+    /// The request names a record whose timeline does not belong to the addressed log.
     #[error("{0} is a record of another log, or of a copy that was appended to by itself")]
     Record(Place),
-    /// The named stream's log has lost records, or was replaced, since the client chose its record ids.
+    /// The log of the stream with this name has lost records, or was replaced, since the client chose its record ids.
     #[error(
         "the stream {0} has lost records or was replaced since these numbers were chosen, so they may mean other rows now: choose them again"
     )]
@@ -70,10 +70,10 @@ pub enum WrongLog {
 /// Why a record id or an offset may no longer mean the record that the client has read.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum AmbiguousId {
-    /// Another process has replaced the log.
+    /// Another process has replaced the log from which the client got the record id.
     #[error("another log is in the place of the one that this id is of")]
     LogReplaced,
-    /// The record was rolled back.
+    /// A rollback of the log has removed the record that the client read.
     #[error("{0}")]
     RolledBack(#[source] rtrans::Error),
     /// A committed offset is beyond the end of its partition or leader epoch.
@@ -81,7 +81,7 @@ pub enum AmbiguousId {
     BeyondEnd {
         /// The committed offset.
         offset: u64,
-        /// The end offset.
+        /// The end offset of the partition or leader epoch.
         end: u64,
     },
 }
@@ -89,13 +89,13 @@ pub enum AmbiguousId {
 /// Who still needs the records that a change would delete.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum Unconsumed {
-    /// Consumers that have not read them. The message names these consumers.
+    /// Consumers have not read the records that would be deleted. The message names these consumers.
     #[error("{0}")]
     Consumers(String),
-    /// Kafka clients, which may not notice a rollback.
+    /// Kafka clients use the stream, and may not notice a rollback of its log.
     #[error("Kafka's clients use this stream, and some would not notice that its last records are replaced")]
     KafkaClients,
-    /// The applications that keep their state in this compacted topic.
+    /// The stream with this name is a compacted Kafka topic, so applications keep their state in its log.
     #[error("the stream {0} has the cleanup-policy compact, so applications keep their state in its log")]
     CompactedTopic(String),
 }
@@ -103,16 +103,16 @@ pub enum Unconsumed {
 /// Why a stream was not found. The first field is the requested name.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum NoStream {
-    /// No stream has this name.
+    /// No stream has the requested name.
     #[error("there is no stream {0}")]
     Unknown(String),
-    /// No stream has this name, but one has the similar name in the second field.
+    /// No stream has the requested name (the first field), but one has a similar name (the second field).
     #[error("there is no stream {0}, but there is {1}")]
     Misspelled(String, String),
     /// The stream was removed while the request was running.
     #[error("the stream {0} was removed")]
     Removed(String),
-    /// The name now belongs to a stream with a different id.
+    /// The requested name now belongs to a stream whose id differs from the one in the request.
     #[error("there is no stream {0} with this id: it is another one by now")]
     Recreated(String),
     /// The stream is in the data directory, but has not been opened.
@@ -127,16 +127,17 @@ pub enum NoStream {
 /// noticed.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum Superseded {
-    /// Noticed by a request for the named stream.
+    /// A request addressed the removed stream, whose name is the field.
     #[error("the stream {0} was removed, and its directory is from before that")]
     Request(String),
-    /// Noticed while merging the stream's local metadata with the store's.
+    /// The stream's removal was noticed while its local metadata was merged with the store's.
     #[error("the store has a later stream in the place of {0}")]
     Merge(String),
-    /// Noticed while backing up the stream.
+    /// The stream's removal was noticed while the stream was backed up.
     #[error("the stream {0} of this directory was removed from its store")]
     Backup(String),
-    /// Noticed while recovering a diverged log (local records that the journal lacked after a failover).
+    /// The stream's removal was noticed while its diverged log (local records that the journal lacked after a failover)
+    /// was recovered.
     #[error("it was removed after this directory was copied")]
     DivergedLog,
 }
@@ -149,7 +150,7 @@ pub enum NotOwner {
     DirectoryLocked {
         /// The data directory.
         dir: PathBuf,
-        /// Names the holder of the lock.
+        /// The error from locking the data directory, which names the process that holds the lock.
         source: Arc<host::LockError>,
     },
     /// The data directory is a backup, and its original may still be running.
@@ -163,11 +164,11 @@ pub enum NotOwner {
     /// The namespace has a later claim, which fences this server.
     #[error("the namespace {namespace} of {store} belongs to {owner}")]
     Fenced {
-        /// The namespace.
+        /// The namespace that this server no longer owns.
         namespace: String,
         /// The URL of the store.
         store: String,
-        /// A description of the new owner.
+        /// A description of the server that now owns the namespace.
         owner: String,
     },
     /// The journal is ahead of the data directory, so the server has fenced itself.

@@ -21,20 +21,21 @@ pub(super) struct EntryWriter {
     /// The next entry, if its upload has failed. The request may still arrive, so the entry number cannot be reused,
     /// and the entry has to be retried with the same bytes.
     pending: Option<PendingEntry>,
-    /// When the last successful upload started.
+    /// When the last successful upload of a journal entry started. The next heartbeat is timed from it.
     last_write_at: Duration,
     /// The value of `LocalPosition::is_covered` (the journal has every acknowledged change) to save before each entry.
     /// `None` until the data directory is reconciled with the journal, so that heartbeats during a restore do not
     /// advance the local position.
     pub(super) is_covered: Option<bool>,
-    /// Whether the bucket has a checkpoint of this claim.
+    /// Whether the bucket has a checkpoint that was written under this server's current ownership claim.
     pub(super) has_checkpoint: bool,
 }
 
 #[derive(Debug)]
 struct PendingEntry {
     bytes: Bytes,
-    /// The entry's changes, which are applied to the in-memory `Image` once its upload has succeeded.
+    /// The journal entry's changes. Once it is uploaded, they are applied to `Image`, the in-memory description of the
+    /// replicated files.
     edits: Vec<Edit>,
 }
 
@@ -59,13 +60,14 @@ impl EntryWriter {
         self.last_position().next()
     }
 
-    /// Returns the id of a part of the next entry.
+    /// Returns the id of a numbered part of the next journal entry. A part is a separate object with only bytes of data
+    /// files.
     pub(super) fn object_id(&self, part: u64) -> ObjectId {
         ObjectId { position: self.next_position(), part }
     }
 
-    /// Uploads the entry that is encoded but not known to be in the bucket, if there is one. On success, the in-memory
-    /// `Image` matches the bucket.
+    /// Uploads the journal entry that is encoded but not known to be in the bucket, if there is one. On success,
+    /// `Image` (the in-memory description of the replicated files) matches the bucket.
     pub(super) fn flush_pending(&mut self) -> Result<(), Error> {
         let Some(pending) = &self.pending else { return Ok(()) };
         let started_at = self.shared.clock.monotonic();
@@ -81,7 +83,7 @@ impl EntryWriter {
         Ok(())
     }
 
-    /// Writes the next entry. No earlier entry may be pending.
+    /// Writes the next journal entry. If the previous upload failed, `flush_pending` must have succeeded first.
     pub(super) fn write(&mut self, builder: ObjectBuilder, edits: Vec<Edit>) -> Result<(), Error> {
         assert!(self.pending.is_none(), "an entry is settled before the next one is made");
         let position = self.next_position();

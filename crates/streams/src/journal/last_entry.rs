@@ -8,7 +8,7 @@ pub(crate) fn find_last_entry<E>(
     expected: u64,
     mut exists: impl FnMut(u64) -> Result<bool, E>,
 ) -> Result<u64, E> {
-    // Invariant: `last` exists, and `missing` does not.
+    // Invariant: the journal has the entry numbered `last`, and not the one numbered `missing`.
     let mut missing = u64::MAX;
     let mut probe = last.saturating_add(expected.max(1));
     let mut step = 1_u64;

@@ -56,10 +56,11 @@ use crate::panic_guard::catch_panic;
 /// An idle owner writes a heartbeat (an empty entry) this often.
 pub(crate) const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(3);
 
-/// A standby starts a failover after this long without an entry, which is three missed heartbeats.
+/// A standby starts a failover after this long without a new journal entry, which is three missed heartbeats.
 pub(crate) const FAILOVER_TIMEOUT: Duration = Duration::from_secs(9);
 
-/// Backpressure for `--ack bucket`: new changes are rejected once rounds have failed to commit for this long.
+/// Backpressure for `--ack bucket`: new changes are rejected once replication rounds have failed to commit for this
+/// long.
 const BACKPRESSURE_THRESHOLD: Duration = Duration::from_secs(5);
 
 /// How long an accepted change waits for its commit in the bucket.
@@ -74,9 +75,9 @@ const OUTCOME_UNKNOWN: &str = "the change may still appear";
 /// Configuration of the journal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct JournalSettings {
-    /// When a change is acknowledged.
+    /// Whether a change is acknowledged once it is on the local disk, or only after its commit in the bucket.
     pub ack: Ack,
-    /// The minimum interval between the starts of two rounds. A backlog of 8 MiB starts a round at once.
+    /// The minimum interval between the starts of two replication rounds. A backlog of 8 MiB starts a round at once.
     pub round_interval: Duration,
     /// How many 16 MiB transfers may be in flight. Rounds and checkpoints each have this limit.
     pub transfers: usize,
@@ -99,14 +100,14 @@ pub(crate) struct Journal {
 struct PendingPurge {
     /// Chosen by the caller of `Journal::purge`, to tell a retry from a new call.
     purge_id: u64,
-    /// The deleted files are gone from the journal once a checkpoint of this replication round or a later one has
-    /// finished.
+    /// The log files to purge, which are already deleted locally, are gone from the journal too once a checkpoint of
+    /// this replication round or a later one has finished.
     round: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum CheckpointMode {
-    /// The checkpoint runs in the thread of the round.
+    /// The checkpoint runs in the same thread as the replication round that precedes it.
     Inline,
     /// The checkpoint runs in its own thread, while rounds continue.
     Background,
@@ -167,12 +168,14 @@ impl Journal {
         self.shared.settings.ack == Ack::Bucket
     }
 
-    /// Returns whether the directory was in use before this start. If not, only the journal knows which streams exist.
+    /// Returns whether the data directory was in use before this process started. If not, only the journal knows which
+    /// streams exist.
     pub(crate) fn was_used_before(&self) -> bool {
         self.shared.position_at_open != LocalPosition::EMPTY
     }
 
-    /// Claims the namespace, and restores from the journal whatever the directory lacks. No stream may be open yet.
+    /// Claims the namespace, and restores from the journal whatever the data directory lacks. No stream may be open
+    /// yet.
     pub(crate) fn reconcile(&self) -> Result<(), Error> {
         locked(&self.replicator).reconcile(self.shared.position_at_open, IfBehind::Restore)
     }
@@ -189,8 +192,8 @@ impl Journal {
         self.shared.dir.mark_dirty(ChangeScope::Table(table));
     }
 
-    /// Must be called before the first change is accepted. With `--ack disk`, records durably that the directory may
-    /// from now on have acknowledged changes that the journal lacks.
+    /// With `--ack disk`, records durably that the data directory may from now on have acknowledged changes that the
+    /// journal lacks. Must be called before the server accepts its first change.
     pub(crate) fn prepare_for_writes(&self) -> Result<(), Error> {
         let position = LocalPosition::read(&self.shared.dir)?;
         if position.is_covered && !self.acks_from_bucket() {
@@ -343,7 +346,8 @@ impl Journal {
     ) -> Result<(), Error> {
         let progress = &self.shared.progress;
         if !self.is_started() {
-            // The round's error can be dropped: `RoundState` keeps it, and the wait below reports it.
+            // Ignore the replication round's error here: `RoundState` keeps it, and `progress.wait` returns it through
+            // `outcome`.
             drop(self.run_round());
         }
         let time_limit = if self.is_started() { time_limit } else { Duration::ZERO };
@@ -383,7 +387,8 @@ impl Journal {
         }
     }
 
-    /// See [`Replicator::hand_over`].
+    /// Hands the namespace over to a standby, which then need not wait for the failover timeout. See
+    /// [`Replicator::hand_over`].
     pub(crate) fn hand_over(&self) -> Result<(), Error> {
         locked(&self.replicator).hand_over()
     }

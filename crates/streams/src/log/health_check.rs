@@ -17,7 +17,7 @@ use crate::stall_tracker::StallTracker;
 /// How long a relay with unsent records, or a consumer that blocks retention, may stall before it is reported.
 const STALL_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long any other consumer with unread records may stall before it is reported.
+/// How long a consumer that has unread records, but does not block retention, may stall before it is reported.
 const CONSUMER_STALL_TIMEOUT: Duration = Duration::from_mins(5);
 
 /// The maximum number of stalled consumers reported per log.
@@ -52,7 +52,8 @@ pub(crate) fn check(
     let mut failure = opened.writer.as_ref().and_then(Log::failure);
     if failure.is_none() {
         failure = match opened.reader.expect_first() {
-            // A replica rejects appends by design, which is a failure only if this process has opened it for writing.
+            // A replica's log rejects appends by design. That counts as a failure only if this process has opened the
+            // log for writing.
             Err(error) if log.was_written() => Some(error),
             _ => unresolved_failure(log),
         };

@@ -52,10 +52,10 @@ pub(crate) struct NamedState {
     pub(crate) table: String,
     pub(crate) node: Arc<Node>,
     pub(super) opened_ms: u64,
-    /// Never locked during I/O.
+    /// The stream's metadata and effective settings. Never locked during I/O, so that reading them does not block.
     current: Mutex<CurrentMetadata>,
     revision: AtomicU64,
-    /// Held while the metadata is changed and saved.
+    /// Serializes updates of the stream metadata: held while it is changed and saved.
     update_lock: Mutex<()>,
     /// The store's copy of the metadata, or `None` while it is unknown. Locked during requests to the store.
     stored: Mutex<Option<StoredMetadata>>,
@@ -118,8 +118,8 @@ impl NamedState {
         Arc::clone(&locked(&self.current).settings)
     }
 
-    /// Returns the store of the stream's table. The location is provisional until the metadata has been merged with the
-    /// store's.
+    /// Returns the store of the stream's table. Its folder is provisional until the local stream metadata has been
+    /// merged with the copy in the store.
     pub(crate) fn table_store(&self) -> Store {
         self.node.metadata_store.store_in(&self.metadata().folder())
     }
@@ -166,12 +166,13 @@ impl NamedState {
         self.revision.fetch_add(1, Ordering::Release);
     }
 
-    /// Returns whether the metadata has been merged with the store's. Does not block.
+    /// Returns whether the local stream metadata has been merged with the copy in the store. Does not block.
     pub(crate) fn is_current(&self) -> bool {
         self.is_current.get() == Some(&true)
     }
 
-    /// Fails if the store is known to record a later removal of this stream. Does not block.
+    /// Fails if the store is known to record that this stream was removed, which makes its local directory outdated.
+    /// Does not block.
     pub(crate) fn ensure_not_superseded(&self) -> Result<(), Error> {
         if self.is_current.get() != Some(&false) {
             return Ok(());
@@ -211,8 +212,8 @@ impl NamedState {
                     self.node.now_ms(),
                 );
             }
-            // If the store knows of an erasure that the data directory lacks, the directory is an older backup, and its
-            // log may contain erased values.
+            // If the store's metadata records an erasure that the local metadata lacks, the data directory is an older
+            // backup. Its log may still contain the erased values, so purge them.
             if merged.erased_upto > local.erased_upto {
                 self.erasures.purge_log_upto(merged.erased_upto)?;
             }
@@ -255,7 +256,8 @@ impl NamedState {
             if stored.metadata.as_ref() == Some(&*metadata) && !stored.is_damaged {
                 return Ok(());
             }
-            // The cache is cleared first, because a write that returns an error may still have been applied.
+            // Clear the cached copy of the store's metadata before writing, because a write that returns an error may
+            // still have been applied.
             *cached = None;
             *cached = self.node.metadata_store.write(&metadata, &stored)?;
         }
@@ -356,7 +358,8 @@ impl PlanSource for NamedState {
                 | OutputEvent::MaintenanceFailed(sealer::Error::Log(rtrans::Error::Closed))
         );
         match event {
-            // Nothing is logged during shutdown, or for a paused table, whose health condition says more.
+            // Do not log the sealer's events during shutdown, or while the table is paused after repeated crashes: the
+            // pause has its own, more detailed health condition.
             _ if is_closing || self.crash_guard.pause_reason().is_some() => {}
             OutputEvent::Sealed(chunk, _) => {
                 tracing::debug!(stream, last = chunk.last_transid, "records were sealed");

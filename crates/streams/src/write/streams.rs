@@ -39,7 +39,7 @@ impl Change for Create {
     }
 
     fn begin(self, _: WritePermit) -> impl Future<Output = Result<Completion<()>, Error>> + Send {
-        // The write path has already created the stream.
+        // Nothing is left to do: admission creates a missing stream before it calls `begin`.
         ready(Ok(ready(Ok(())).boxed()))
     }
 }

@@ -109,8 +109,8 @@ fn wait_until_drained(board: &Board, name: &str, notes: &Notes) -> CommandResult
     })
 }
 
-/// Returns how many chunks a draining worker still has to hand over, or `None` if the latest plan does not reflect the
-/// drain request yet.
+/// Returns how many chunks a draining worker still has to hand over, or `None` if the latest placement (which worker
+/// holds which chunks) does not reflect the drain request yet.
 fn remaining_chunks(board: &Board, name: &str) -> CommandResult<Option<u64>> {
     let Some(plan) = board.newer_plan(0)? else { return Ok(None) };
     // The planner drops a worker that was declared lost and then drained. Such a worker has no chunks to hand over.

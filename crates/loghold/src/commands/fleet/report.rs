@@ -25,7 +25,7 @@ const CHUNK_HEADINGS: [&str; 6] = ["WORKER", "STATE", "ROLE", "HERE", "ADDRESS",
 struct RoleReport {
     name: String,
     state: &'static str,
-    /// `keeps`, `hands over` to others, or `none`.
+    /// What the placement tells the worker to do with the chunk: `keeps`, `hands over` (to other workers), or `none`.
     role: &'static str,
     /// Whether the worker has the chunk.
     is_here: bool,

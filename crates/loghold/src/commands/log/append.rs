@@ -45,7 +45,8 @@ pub(crate) fn run(context: &LogContext, arguments: AppendArguments) -> CommandRe
     let _retention = start_retention(&log, arguments.keep.clone(), context.notes.clone())?;
     let (sender, events) = sync_channel(IN_FLIGHT_MAX);
     let on_stop = sender.clone();
-    // A stop signal uses the same bounded channel as the append events, so it waits behind those that are pending.
+    // A stop signal reaches the thread that prints the ids through the same bounded channel as the appends, so the ids
+    // of earlier appends are printed first.
     let stop = StopFlag::listen(move |exit| drop(on_stop.send(Event::Ended(Ok(exit)))))?;
     let writer = log.clone();
     let notes = context.notes.clone();
@@ -117,7 +118,7 @@ struct Appended {
 
 impl IdPrinter {
     pub(super) fn new(format: OutputFormat, notes: &Notes) -> IdPrinter {
-        // On a terminal, the printed ids already show the progress.
+        // Show no separate progress on a terminal, where the printed record ids already show it.
         let meter = (!io::stdout().is_terminal()).then(|| ProgressMeter::new(notes, "appended"));
         IdPrinter { out: OutputWriter::new(format), meter, bytes: 0 }
     }

@@ -19,7 +19,7 @@ use quantity::counted;
 /// The name of the marker file in the target log's directory. It exists while an import is unfinished.
 const MARKER_FILE: &str = "importing";
 
-/// The size limit of the marker file, which holds only a path and a record id.
+/// The size limit of the file that marks an unfinished import. It holds only a path and a record id.
 const MARKER_BYTES_MAX: usize = 64 << 10;
 
 /// A summary of the import.
@@ -31,7 +31,7 @@ struct ImportReport {
     /// The first and the last id of the imported records in the target log.
     first: Option<u64>,
     last: Option<u64>,
-    /// Records that could not be read.
+    /// The number of records of the source log that could not be read.
     lost: u64,
 }
 
@@ -192,7 +192,8 @@ impl ImportMarker {
         Some(ImportMarker { after: after.parse().ok()?, from: from.to_owned() })
     }
 
-    /// Writes the marker file durably. Must be called before the first record is appended.
+    /// Durably writes the file that marks an unfinished import, so that a later run can resume it. Must be called
+    /// before the first record is appended.
     fn write(&self, disk: &Disk) -> CommandResult<()> {
         let text = format!("after {}\nfrom {}\n", self.after, self.from);
         disk.publish_file(Path::new(MARKER_FILE), text.as_bytes()).map_err(|error| Error::from(error).into())

@@ -23,7 +23,7 @@ const HEADINGS: [&str; 4] = ["BLOCK", "PLACE", "RECORDS", "PATH"];
 #[derive(Debug, Serialize)]
 struct BlockLocation {
     block: u64,
-    /// `chunk` or `head`.
+    /// Where the block's records are: `chunk` if they are sealed, or `head` if they are only in the log.
     place: &'static str,
     chunk: Option<String>,
     path: Option<String>,

@@ -146,7 +146,8 @@ impl Caller {
         })
     }
 
-    /// Applies a change through the write path, while holding a permit for a blocking thread.
+    /// Applies a change through the write path. Holds one of the permits that limit how many Kafka requests use
+    /// blocking threads.
     pub(super) async fn change<C: Change>(
         &self,
         target: Target<'_>,

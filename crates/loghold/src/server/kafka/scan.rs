@@ -16,7 +16,8 @@ use crate::server::kafka::broker::to_kafka_error;
 /// The approximate size of one read from the log. A larger record is read whole.
 const READ_BYTES: usize = 256 << 10;
 
-/// Once a response has records, the scan stops after skipping this many bytes of unrequested or erased records.
+/// Once a Fetch response has records, reading the log stops after skipping this many bytes of unrequested or erased
+/// records.
 const SKIPPED_BYTES_MAX: usize = 32 << 20;
 
 /// Tracks the size and the memory of a Fetch response while it is being built.
@@ -26,7 +27,7 @@ pub(super) struct FetchProgress {
     bytes_max: usize,
     pub(super) written: usize,
     skipped: usize,
-    /// The size of a memory reservation that failed and thereby ended the scan.
+    /// The size of the memory reservation whose failure stopped reading the log for this Fetch response, if one failed.
     pub(super) memory_needed: Option<usize>,
     /// Whether available records were left out, in which case the fetch should not wait for more.
     pub(super) is_truncated: bool,
@@ -145,7 +146,8 @@ impl PartitionCursor {
     }
 }
 
-/// Reads records into the cursors, and leaves each cursor at the position where it stopped. Blocks the thread.
+/// Reads records from the topic's log into each partition's `PartitionCursor`, and leaves each cursor at the position
+/// where reading stopped. Blocks the thread.
 pub(super) fn scan(
     topic: &Topic,
     erased: &ErasedRecords,
@@ -193,7 +195,8 @@ fn is_concurrent_change(error: &Error) -> bool {
     matches!(error, Error::Trimmed { .. } | Error::RolledBack { .. } | Error::BeyondEnd { .. })
 }
 
-/// Reads the log sequentially from `position`, for as long as an open cursor needs the next record.
+/// Reads the log sequentially from `position`, for as long as a requested partition that can take more records needs
+/// the next one.
 fn read_from(
     topic: &Topic,
     erased: &ErasedRecords,

@@ -20,7 +20,7 @@ const QUIET_AFTER: Duration = Duration::from_secs(1);
 pub(super) struct CpuAffinity<'s> {
     restricted: Option<Range<usize>>,
     streams: &'s Streams,
-    /// The streams' change counter at the last poll, and when it last increased.
+    /// The counter of writes to all streams as it was last polled, and when it last increased.
     changes: u64,
     changed_at: Option<Instant>,
     is_restricted: bool,
@@ -54,7 +54,8 @@ impl CpuAffinity<'_> {
         }
     }
 
-    /// Waits until the query must give up a core or gets it back, and returns the new range. `None` means all cores.
+    /// Waits until the query must give up a core because streams are being written, or gets it back. Returns the cores
+    /// that the query may now use, where `None` means all.
     pub(super) async fn next_change(&mut self) -> Option<Range<usize>> {
         loop {
             sleep(POLL_INTERVAL).await;

@@ -18,7 +18,7 @@ use crate::server::s3::directory::{Directory, is_missing, is_safe_key, listing_m
 /// serve many pages.
 const READ_AHEAD_ENTRIES: usize = 32_000;
 
-/// The minimum number of names that one scan of a folder keeps.
+/// The minimum number of file names that a listing keeps in memory from one read of a folder.
 const NAMES_MIN: usize = 1_000;
 
 impl Walk for Directory {
@@ -99,8 +99,8 @@ impl DirectoryWalker {
         Ok(true)
     }
 
-    /// Adds a folder marker to the listing of an empty folder. The parent's listing shows that folder, so clients
-    /// expect it to exist.
+    /// Lists an empty folder as a zero-byte object whose key is the folder's (an S3 folder marker). The parent's
+    /// listing shows that folder, so clients expect it to exist.
     fn mark_if_empty(&mut self, folder: &str) -> io::Result<()> {
         if self.entries.is_empty()
             && self.query.start_after.is_empty()
@@ -155,8 +155,8 @@ impl DirectoryWalker {
         Ok(())
     }
 
-    /// Returns a folder's first `limit` keys after `from` that are relevant to the query. Keys of subfolders end with a
-    /// slash.
+    /// Returns a folder's first `limit` keys after `from` that are relevant to the S3 list request. Keys of subfolders
+    /// end with a slash.
     #[expect(
         clippy::disallowed_methods,
         reason = "`host::Disk` does not follow symlinks, and returns all names at once"

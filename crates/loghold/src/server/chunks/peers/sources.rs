@@ -107,7 +107,8 @@ fn to_fetch_response(response: GetResult, address: Arc<str>, validator: Option<V
     }
 }
 
-/// A layer that tries the fleet's peers before the store.
+/// An object store layer that reads an object from other workers of the fleet if they have it, and otherwise from the
+/// store.
 #[derive(Clone, Debug)]
 pub(crate) struct PeersFirst {
     pub(crate) peers: Arc<FleetPeers>,
@@ -141,8 +142,8 @@ impl Layer for PeersFirst {
     }
 }
 
-/// A layer that tries the store first. If the store fails or times out, it falls back to local copies, and then to the
-/// peers.
+/// An object store layer that reads from the store first. If the store fails or times out, it falls back to local
+/// copies of chunks, and then to other workers of the fleet.
 #[derive(Debug)]
 pub(crate) struct StoreFirst {
     pub(crate) outage: Arc<Outage>,

@@ -1,4 +1,4 @@
-//! The monitoring routes: metrics, health probes and the status overview.
+//! The monitoring routes: metrics, health probes and the server's status report.
 
 pub(crate) mod memory_metrics;
 pub(crate) mod metrics;
