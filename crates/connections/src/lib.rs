@@ -173,8 +173,8 @@ pub fn server_config(certificates: &Path, key: &Path) -> Result<ServerConfig> {
         .with_safe_default_protocol_versions()
         .map_err(mismatch)?;
     let mut config = builder.with_no_client_auth().with_single_cert(chain, private_key).map_err(mismatch)?;
-    // ALPN selects the first entry that the client offers, so only clients without HTTP/1 (such as gRPC clients) get
-    // HTTP/2.
+    // ALPN selects the first protocol in this list that the client offers, so only clients without HTTP/1 (such as gRPC
+    // clients) get HTTP/2.
     config.alpn_protocols = ["http/1.1", "http/1.0", "h2"].map(Vec::from).into();
     Ok(config)
 }
@@ -233,7 +233,7 @@ pub struct Proxies {
     hosts: Arc<[String]>,
 }
 
-/// Omits the proxies, because their URLs may contain passwords.
+/// The debug output omits the proxy URLs, because they may contain passwords.
 impl fmt::Debug for Proxies {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Proxies").finish_non_exhaustive()
@@ -271,7 +271,7 @@ impl Proxies {
             if is_cgi && name == "HTTP_PROXY" {
                 continue;
             }
-            // The value may contain a password, so the error message omits it.
+            // A proxy variable's value may contain a password, so the error message omits it.
             let invalid_url =
                 || Error::new(ErrorKind::InvalidData, format!("the variable {name} is not a proxy's URL"));
             let url = parse_proxy(&text).ok_or_else(invalid_url)?;

@@ -32,8 +32,8 @@ pub(crate) struct Pipes {
 #[derive(Clone, Debug)]
 pub(crate) struct ServerLink {
     pending: Arc<Mutex<PendingRequests>>,
-    /// Whether the query's `End` message was sent. The lock is held while a frame is written, so frames never
-    /// interleave.
+    /// Whether the query's `End` message was sent. This mutex is held while a frame is written to the server, so frames
+    /// never interleave.
     has_ended: Arc<Mutex<bool>>,
     server_error: Arc<Mutex<Option<QueryError>>>,
 }

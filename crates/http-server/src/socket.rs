@@ -19,8 +19,8 @@ const FORCE_WRITE_AFTER: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub struct Socket {
     stream: TcpStream,
-    /// When writes began to wait for a readiness event. Stays set after a successful forced write, or each small write
-    /// would wait for `FORCE_WRITE_AFTER` again.
+    /// When writes began to wait for the socket to become writable. After `FORCE_WRITE_AFTER`, a write is attempted
+    /// anyway. Stays set if that write succeeds, or each small write would wait that long again.
     blocked_since: Option<Instant>,
 }
 

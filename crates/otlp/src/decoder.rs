@@ -18,7 +18,7 @@ use crate::signal::Signal;
 const ITEM_BYTES_MAX: usize = 4 << 20;
 pub(crate) const VALUES_MAX: usize = 100_000;
 
-/// Longer rows are rejected, because the sealer would not parse them into columns.
+/// The size limit of a JSON row. Longer rows are rejected, because the sealer would not parse them into columns.
 const ROW_BYTES_MAX: usize = 16 << 20;
 
 /// Worst-case memory estimates: the bytes per decoded value, and the factor by which an input byte grows as a number or
@@ -134,7 +134,8 @@ impl RequestDecoder {
         })
     }
 
-    /// Decodes the resource or scope in a wrapper message, and the wrapper's own fields.
+    /// Decodes the resource or scope in a wrapper message such as `ResourceLogs` or `ScopeLogs`, and the wrapper's own
+    /// fields.
     fn decode_header<T: Message + Default + DeserializeOwned>(
         &mut self,
         message: &Bytes,

@@ -75,7 +75,8 @@ impl ObjectWriter<'_> {
         nanos % 1000
     }
 
-    /// Writes the row's `time` and `nanos` columns.
+    /// Writes a timestamp as two columns: `time` in microseconds, and `nanos` with the remainder. A zero timestamp is
+    /// omitted.
     pub(crate) fn row_timestamp(&mut self, nanos: u64) {
         if nanos > 0 {
             let rest = self.timestamp_micros("time", nanos);
@@ -123,7 +124,8 @@ pub(crate) fn write_scalar(out: &mut Vec<u8>, value: impl Serialize) {
     serde_json::to_writer(out, &value).expect("a number can be written to memory");
 }
 
-/// Writes a float. JSON cannot represent non-finite values, so they use Python's spelling, which streams accept.
+/// Writes a float. JSON cannot represent non-finite values, so they are written as `NaN`, `Infinity` and `-Infinity`,
+/// as Python does. Loghold's streams accept that spelling.
 pub(crate) fn write_double(out: &mut Vec<u8>, number: f64) {
     if number.is_finite() {
         write_scalar(out, number);

@@ -173,8 +173,8 @@ impl Bucket {
         Ok(response)
     }
 
-    /// Handles `GetBucketVersioning`. The store's setting cannot be queried, so versioning is reported as off unless
-    /// the first object has a version id.
+    /// Handles `GetBucketVersioning`. The backing store's setting cannot be queried, so versioning is reported as off.
+    /// If the first listed object has a version id, the request fails instead.
     async fn versioning(&self, name: &str) -> S3Result {
         if self.listings.is_some() {
             let (page, _) =

@@ -18,7 +18,7 @@ use crate::error::external_error;
 #[derive(Clone)]
 pub(super) struct Operand {
     pub(super) expr: Expr,
-    /// `Null` if type inference fails. `DataFusion` reports that error later.
+    /// The expression's type, or `Null` if type inference fails. `DataFusion` reports that error later.
     pub(super) data_type: DataType,
 }
 
@@ -34,8 +34,8 @@ enum TypeFamily {
 }
 
 impl TypeFamily {
-    /// Returns a type's family. `None` for strings, which are parsed as the other operand's type, and for NULL and
-    /// nested types.
+    /// Returns a type's family (group of mutually comparable types). `None` for strings, which are parsed as the other
+    /// operand's type, and for NULL and nested types.
     fn of(data_type: &DataType) -> Option<TypeFamily> {
         match data_type {
             DataType::Date32 | DataType::Date64 | DataType::Timestamp(..) => Some(TypeFamily::DateTime),
@@ -146,8 +146,8 @@ pub(super) fn common_nested_type(left: &Operand, right: &Operand) -> Option<Data
     comparison_coercion(&left.data_type, &right.data_type)
 }
 
-/// If two types cannot be compared, returns the family that the user probably meant, which selects the error's hint.
-/// For a date and a number, that is `DateTime`.
+/// If two types cannot be compared, returns the family (group of comparable types) that the user probably meant, which
+/// selects the error's hint. For a date and a number, that is `DateTime`.
 fn conflicting_family(left: &DataType, right: &DataType) -> Option<TypeFamily> {
     match (left, right) {
         (DataType::List(left), DataType::List(right)) => {

@@ -11,22 +11,22 @@ const GROUP_SEPARATORS: [char; 4] = [' ', '\u{a0}', '\u{202f}', '\''];
 pub(super) enum CellKind {
     Missing,
     Boolean,
-    /// An integer from 1900 to 2099, which may also be a column name.
+    /// An integer from 1900 to 2099. It may be a year in a header row, and so does not prove that its row is data.
     Year,
     Integer,
-    /// `19.99`, `1e3`, `1,234.50` or `(7.25)`.
+    /// A number whose decimal separator is a point: `19.99`, `1e3`, `1,234.50` or `(7.25)`.
     DecimalPoint,
-    /// `19,99` or `1.234,50`.
+    /// A number whose decimal separator is a comma: `19,99` or `1.234,50`.
     DecimalComma,
     /// `1.234`, which is an integer if the decimal separator is a comma.
     PointOrThousands,
     /// `1,234`, which is an integer if the decimal separator is a point.
     CommaOrThousands,
-    /// `1.234.567`, which could also be an address or a version.
+    /// An integer grouped by points, such as `1.234.567`, which could also be an address or a version.
     PointGroups,
-    /// `1,234,567`, which could also be a list.
+    /// An integer grouped by commas, such as `1,234,567`, which could also be a list.
     CommaGroups,
-    /// `1 200`, `(5)` or `5-`, which could also be a telephone number or a footnote.
+    /// An integer such as `1 200`, `(5)` or `5-`, which could also be a telephone number or a footnote.
     DecoratedInteger,
     /// Digits with other symbols, such as `12 %` or `$5`.
     Formatted,
@@ -49,7 +49,7 @@ impl CellKind {
                 CellKind::Boolean
             }
             None if is_digits(text.strip_prefix('+').unwrap_or(text)) => CellKind::DigitString,
-            // Dates and versions have several points or dashes.
+            // A cell with several points or dashes is probably a date or a version, and not a formatted number.
             None if text.chars().any(char::is_numeric)
                 && text.chars().all(|ch| ch.is_numeric() || is_symbol(ch))
                 && text.matches(['.', '-']).count() < 2 =>

@@ -59,7 +59,8 @@ pub(crate) fn run(arguments: &WithArguments, settings: &Settings) -> CommandResu
     })
 }
 
-/// Acquires the lease. Waits up to `--wait` while another process has locked the data directory.
+/// Acquires the lease that protects the command's chunk files from deletion. Waits up to `--wait` while another process
+/// has locked the data directory.
 async fn acquire_lease(
     context: &Context,
     arguments: &WithArguments,
@@ -121,7 +122,7 @@ where
     }
 }
 
-/// Renews and releases the lease.
+/// Renews and releases the lease that protects the child command's chunk files from deletion.
 struct LeaseHolder {
     context: Context,
     lease: LeaseReport,

@@ -19,7 +19,7 @@ impl From<Condition> for HealthCondition {
     }
 }
 
-/// Returns the code of a condition, and the advice that applies unless there is one specific to named streams.
+/// Returns a health condition's code and its default advice, which `advice_for_stream` may override for a named stream.
 fn general_advice(kind: ConditionKind) -> (&'static str, &'static str) {
     match kind {
         ConditionKind::LogUnavailable => {
@@ -107,7 +107,8 @@ fn general_advice(kind: ConditionKind) -> (&'static str, &'static str) {
 }
 
 fn advice_for_stream(kind: ConditionKind, name: &str, consumer: Option<&str>) -> Option<String> {
-    // In the suggested command, a name that begins with a dash would be parsed as an option.
+    // The advice quotes a command line. A stream or consumer name that begins with a dash needs `--` before it, or it
+    // would be parsed as an option.
     let name = if name.starts_with('-') || consumer.is_some_and(|consumer| consumer.starts_with('-')) {
         format!("-- {name}")
     } else {

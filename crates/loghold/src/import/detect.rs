@@ -13,11 +13,12 @@ pub(crate) enum ImportFormat {
     Manifest,
 }
 
-/// An uncompressed assignment begins with offsets, so it has a zero among this many first bytes.
+/// An uncompressed SQD assignment (a `FlatBuffers` list of each worker's chunks) begins with offsets, so it has a zero
+/// byte within this many bytes. Text has none.
 const OFFSETS_BYTES: usize = 16;
 
-/// Returns the format of a file: any text counts as a manifest, even an invalid one, and anything binary as an
-/// assignment.
+/// Returns the format of a chunk list: any text counts as a JSON manifest, even if it is invalid, and anything binary
+/// as an SQD assignment of chunks to workers.
 pub(crate) fn detect(bytes: &[u8]) -> ImportFormat {
     let is_binary = bytes.is_empty()
         || bytes.starts_with(&[0x1f, 0x8b])
@@ -35,7 +36,7 @@ mod tests {
         assert_eq!(detect(b" \n{\"files\": []}"), ImportFormat::Manifest);
         assert_eq!(detect(b"\xef\xbb\xbf[]"), ImportFormat::Manifest);
         assert_eq!(detect(&[0x1f, 0x8b, 8, 0]), ImportFormat::Assignment);
-        // A FlatBuffer may begin with a byte that looks like a brace: its offsets are not text.
+        // A `FlatBuffers` file may begin with the byte of `{`, and must still be detected as binary.
         assert_eq!(detect(&[b'{', 0, 0, 0xff, 0xfe]), ImportFormat::Assignment);
         assert_eq!(detect(b""), ImportFormat::Assignment);
     }

@@ -41,7 +41,7 @@ impl<'a> Table<'a> {
         Ok(Table { buffer, at, vtable })
     }
 
-    /// Returns the position of the field in `slot`, or `None` if the table leaves it out.
+    /// Returns the buffer position of the field with vtable index `slot`, or `None` if the table omits that field.
     fn field(&self, slot: usize) -> Option<usize> {
         let offset = u16::from_le_bytes(*self.vtable.get(4 + 2 * slot..)?.first_chunk()?);
         (offset > 0).then(|| self.at + usize::from(offset))

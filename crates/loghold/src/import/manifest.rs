@@ -21,7 +21,7 @@ pub(crate) const MANIFEST_BYTES_MAX: usize = 64 << 20;
 /// The contents of a manifest.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Manifest {
-    /// Sorted by first block.
+    /// One chunk descriptor for each file of the manifest, sorted by first block.
     pub(crate) chunks: Vec<Descriptor>,
     /// How many files have a digest that cannot be checked, because it is MD5.
     pub(crate) unchecked_digests: usize,

@@ -5,12 +5,12 @@
 /// The bytes before the 32-byte key: the header of a 36-byte identity multihash that holds an ed25519 public key.
 const PREFIX: [u8; 6] = [0x00, 0x24, 0x08, 0x01, 0x12, 0x20];
 
-/// The id of a worker in an assignment.
+/// The libp2p peer id of a worker in the SQD network.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct PeerId(pub(crate) [u8; 38]);
 
 impl PeerId {
-    /// Parses `12D3KooW...`.
+    /// Parses a peer id in base58, such as `12D3KooW...`.
     pub(crate) fn parse(text: &str) -> Result<PeerId, String> {
         let mut bytes = [0; 38];
         let is_id = bs58::decode(text).onto(&mut bytes[..]) == Ok(bytes.len()) && bytes.starts_with(&PREFIX);
@@ -32,7 +32,7 @@ impl PeerId {
 pub(crate) mod tests {
     use super::*;
 
-    /// Returns a worker's id with a key that consists only of `byte`.
+    /// Returns a peer id for tests, whose public key is `byte` repeated.
     pub(crate) fn peer_of(byte: u8) -> PeerId {
         let mut bytes = [byte; 38];
         bytes[..6].copy_from_slice(&PREFIX);

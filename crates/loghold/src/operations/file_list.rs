@@ -25,7 +25,7 @@ const LISTS_DIR: &str = ".lists";
 #[derive(Debug)]
 pub(crate) struct FileList {
     disk: Disk,
-    /// Relative to the data directory.
+    /// The path of the list's JSON file, relative to the data directory.
     path: PathBuf,
     /// The value of `LOGHOLD_FILES`: one path per line. `None` if that is too long, or if a path contains a line feed.
     pub(crate) lines: Option<OsString>,

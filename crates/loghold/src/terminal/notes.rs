@@ -47,7 +47,8 @@ impl Notes {
         Notes { destination: Destination::ServerLog(name.into()), ..Notes::new(settings) }
     }
 
-    /// Returns an instance that forwards messages to the client of an operation, at the client's verbosity.
+    /// Returns an instance for an operation that the server runs on behalf of a CLI process. It forwards messages to
+    /// that process, at that process's verbosity.
     pub(crate) fn for_client<O>(request: &OperationRequest<O>, response: &ResponseWriter) -> Notes {
         Notes {
             is_quiet: request.is_quiet,

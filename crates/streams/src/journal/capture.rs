@@ -31,7 +31,8 @@ pub(super) struct Capture {
 /// New bytes of a data file, which have to be uploaded.
 #[derive(Clone, Debug)]
 pub(super) struct PendingRange {
-    /// The index in [`Capture::edits`] of the edit that will record where this range was uploaded.
+    /// The index in [`Capture::edits`] of the journal edit that will record where in the bucket these bytes were
+    /// uploaded.
     pub(super) edit_index: usize,
     /// The number of the data file in its log.
     pub(super) file_number: u64,
@@ -40,7 +41,7 @@ pub(super) struct PendingRange {
     pub(super) bytes: Range<u64>,
 }
 
-/// How much of a log the capture includes.
+/// How far a replication round has read one log.
 #[derive(Debug)]
 pub(super) struct CapturedLog {
     pub(super) table: String,
@@ -53,7 +54,7 @@ pub(super) struct CapturedLog {
 /// How much of a stream a replication round compares with the replicated `Image`. Each level includes the previous one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum ScanDepth {
-    /// Only the log has changed.
+    /// Only the stream's log is compared, because its other files are unchanged.
     LogOnly,
     /// The stream's small files (metadata, consumer positions) may have changed too.
     WithSmallFiles,
@@ -66,7 +67,7 @@ pub(super) enum ScanDepth {
 struct LogDiff {
     /// The numbers of the replicated data files that were trimmed, rolled back or replaced locally.
     gone: Vec<u64>,
-    /// The files with new bytes, in the order of their numbers.
+    /// The data files with bytes that are not replicated yet, in the order of their numbers.
     grown: Vec<GrownFile>,
     /// Whether the log is new, or its file `tail` (which records how far the log is durable) has changed.
     has_new_tail: bool,
@@ -107,7 +108,7 @@ impl Capture {
         Ok(true)
     }
 
-    /// Captures a stream with an open log. On an error, the capture is left unchanged.
+    /// Adds the unreplicated changes of a stream whose log is open. On an error, nothing is added.
     pub(super) fn add_stream(
         &mut self,
         shared: &JournalContext,
@@ -233,8 +234,8 @@ fn cut_log(
         let Some(cut_file) = cut.files.iter().rev().find(|cut_file| cut_file.number <= number) else {
             return Ok((cut, None));
         };
-        // Files are normally matched by their first bytes. A process's first scan also compares the last replicated
-        // bytes, unless the file exists only in the bucket.
+        // A local data file is normally matched to a replicated one by its first bytes. The first comparison after a
+        // process starts also checks the last replicated bytes, unless the file exists only in the bucket.
         let must_compare_contents = depth == ScanDepth::Full && cut_file.written.is_some();
         if cut_file.head == head.0 && (!must_compare_contents || disk_continues_file(number)) {
             return Ok((cut, Some(number)));
@@ -255,7 +256,8 @@ fn small_files_edit(shared: &JournalContext, folder: &str) -> Result<Option<Edit
     Ok(locked(&shared.image).diff_small_files(folder, files))
 }
 
-/// Returns the edit for a folder in `removed`, which exists only while the removal of its stream is unfinished.
+/// Returns the journal edit that replicates a stream's folder under `removed/`, or its disappearance. Such a folder
+/// exists only while the stream's removal is unfinished.
 fn removed_folder_edit(shared: &JournalContext, folder: String) -> Result<Option<Edit>, Error> {
     match if_there(shared.dir.disk().stat(Path::new(&folder)))? {
         Some(_) => small_files_edit(shared, &folder),
@@ -263,7 +265,8 @@ fn removed_folder_edit(shared: &JournalContext, folder: String) -> Result<Option
     }
 }
 
-/// Returns the edit that drops a folder from the image, if the image has it.
+/// Returns the journal edit that deletes a folder from the replicated state (`Image`), or `None` if the folder is not
+/// replicated.
 fn drop_edit(shared: &JournalContext, folder: String) -> Option<Edit> {
     let is_replicated = locked(&shared.image).0.contains_key(&folder);
     is_replicated.then_some(Edit::Drop { folder })

@@ -15,7 +15,7 @@ use crate::journal::object::{Checkpoint, EXTENT_BYTES_MAX, ObjectBuilder, Object
 use crate::journal::{JournalContext, local};
 use crate::threads::parallel_map;
 
-/// A data file with extents to compact.
+/// A log data file whose replicated byte ranges (extents) the checkpoint will merge into fewer objects.
 struct FragmentedFile {
     folder: String,
     number: u64,
@@ -54,8 +54,8 @@ pub(super) fn run(shared: &JournalContext, mut checkpoint: Checkpoint) -> Result
     shared.ensure_owner()?;
     {
         let mut image = locked(&shared.image);
-        // Delete nothing once replication has stopped: a shutdown may have written a handover object that still refers
-        // to the uncompacted extents.
+        // Delete nothing once replication has stopped: a shutdown may have written a handover object for the next
+        // owner, which still refers to the objects that this checkpoint replaces.
         shared.progress.ensure_running()?;
         apply_compaction(&mut image);
     }
@@ -66,8 +66,8 @@ fn bytes_to_rewrite(file: &DataFile) -> u64 {
     file.extents.iter().skip(file.extents_to_keep()).map(|extent| extent.len).sum()
 }
 
-/// Merges the trailing extents of a data file into objects of its own (dedicated parts). Returns the file's complete
-/// new list of extents.
+/// Merges the trailing extents (replicated byte ranges) of a data file into objects that hold only this file's bytes.
+/// Returns the file's complete new list of extents.
 fn compact_file(
     shared: &JournalContext,
     position: JournalPosition,
@@ -79,7 +79,8 @@ fn compact_file(
     let mut extents: Vec<Extent> = file.extents.iter().take(kept).copied().collect();
     let mut remaining = file.placed_extents().skip(kept).peekable();
     while remaining.peek().is_some() {
-        // Each part takes as many extents as fit, and at least one.
+        // Each new object takes as many extents (replicated byte ranges) as fit into `EXTENT_BYTES_MAX`, and at least
+        // one.
         let mut inputs = Vec::new();
         let mut len = 0;
         while let Some(input) =
@@ -97,8 +98,8 @@ fn compact_file(
     Ok(extents)
 }
 
-/// Fills `buffer` with consecutive extents. Prefers the local file, and falls back to the bucket if the file was
-/// trimmed or is damaged.
+/// Fills `buffer` with consecutive extents (replicated byte ranges) of a data file. Prefers the local file, and falls
+/// back to the bucket if the file was trimmed or is damaged.
 fn read_extents(
     shared: &JournalContext,
     local_file: Option<&host::File>,

@@ -16,11 +16,12 @@ use crate::metadata::dir::{
 const LOG_SMALL_FILES: [&str; 6] =
     ["metadata", "joining.json", "follows", "transid", "transid.first", "transid.role"];
 
-/// A sanity limit for reads: Loghold writes no larger small file.
+/// The read limit for a replicated file other than a log's data files, such as stream metadata. Loghold writes none
+/// that is larger.
 const FILE_BYTES_MAX: u64 = 64 << 20;
 
-/// Reads the small files of a folder. If the local stream metadata is missing or damaged, `replicated_metadata` takes
-/// its place, so that the journal keeps the good copy.
+/// Reads a folder's small files (metadata, consumer positions), which the journal replicates whole. If the local stream
+/// metadata is missing or damaged, `replicated_metadata` takes its place, so that the journal keeps the good copy.
 pub(super) fn small_files(
     disk: &Disk,
     folder: &str,
@@ -101,7 +102,7 @@ pub(super) fn matches_edge(disk: &Disk, folder: &str, file: &DataFile) -> bool {
     edge_crc(&opened, file.replicated_len()).is_ok_and(|crc| crc == file.edge)
 }
 
-/// Returns whether the local file matches the checksum of every replicated extent.
+/// Returns whether a local data file matches the checksum of every byte range that the journal has replicated from it.
 pub(super) fn matches_all_extents(disk: &Disk, folder: &str, file: &DataFile) -> bool {
     let Ok(opened) = open_data_file(disk, folder, file) else { return false };
     file.placed_extents().all(|PlacedExtent { file_offset, extent }| {

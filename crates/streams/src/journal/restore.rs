@@ -121,7 +121,7 @@ pub(crate) fn restore_all(
     restore_root_files(dir, &journal.image, heartbeat)
 }
 
-/// Replaces the files of the consumer groups, which are at the root of the directory.
+/// Restores the files of the Kafka consumer groups, which are at the root of the data directory.
 fn restore_root_files(dir: &StreamsDir, image: &Image, heartbeat: &dyn Fn()) -> Result<(), Error> {
     let no_files = BTreeMap::new();
     let files = image.0.get(ROOT_FOLDER).map_or(&no_files, |root| &root.files);
@@ -186,16 +186,17 @@ pub(crate) fn restore_folders(
     Ok(())
 }
 
-/// The directories and files that a restore has created, and the extents that it still has to download.
+/// The directories and files that a restore has created, and the extents (byte ranges of data files) that it still has
+/// to download.
 struct Staging<'a> {
     disk: &'a Disk,
     dirs: BTreeSet<PathBuf>,
     files: Vec<PathBuf>,
-    /// Grouped by object, so that each object is downloaded once.
+    /// The byte ranges to download, grouped by bucket object so that each object is downloaded once.
     downloads: BTreeMap<ObjectId, Vec<ExtentTarget>>,
 }
 
-/// An extent, and where to write it.
+/// A byte range to download from the bucket, and the local file and offset to write it to.
 struct ExtentTarget {
     path: PathBuf,
     file_offset: u64,
@@ -238,7 +239,8 @@ impl Staging<'_> {
         Ok(())
     }
 
-    /// Downloads all queued extents into their files. Small objects go first, with a higher concurrency.
+    /// Downloads all queued extents (byte ranges of data files) into their local files. Small bucket objects go first,
+    /// with a higher concurrency.
     fn download(
         &self,
         store: &JournalStore,

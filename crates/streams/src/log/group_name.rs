@@ -8,9 +8,9 @@ use sha2::{Digest, Sha256};
 
 use crate::error::{Error, Unconsumed};
 
-/// The prefix that separates a group's consumer from other consumers, such as the sealer.
+/// The prefix of a Kafka group's consumer name, which separates it from other consumers of the log, such as the sealer.
 const VERBATIM_PREFIX: &str = "kafka.";
-/// The prefix for a group name that had to be sanitized or shortened.
+/// The prefix of a Kafka group's consumer name if the group's name had to be sanitized or shortened.
 const SANITIZED_PREFIX: &str = "kafka_";
 
 /// The longest group name that fits into a consumer name, which has at most 64 bytes including the prefix `kafka.`.

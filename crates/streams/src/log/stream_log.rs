@@ -70,7 +70,7 @@ pub(crate) struct OpenLog {
 #[derive(Debug)]
 pub(crate) struct FailedAppend {
     pub(crate) error: rtrans::Error,
-    /// If the disk was full: the free bytes at which the append is expected to succeed.
+    /// If the append failed on a full disk: the free bytes at which a retry is expected to succeed.
     pub(crate) free_bytes_min: Option<u64>,
 }
 
@@ -128,7 +128,8 @@ impl StreamLog {
         let writer =
             if matches!(self.location, LogLocation::Named { .. }) { self.open_writer().ok() } else { None };
         let reader = if let Some(log) = &writer {
-            // Releases the file handles until the first write. A failure only leaves them open.
+            // Release the log's file handles until its first write. A failure is ignored, because it only leaves them
+            // open.
             let _ignored = log.rest();
             log.reader().clone()
         } else {
@@ -171,7 +172,7 @@ impl StreamLog {
         if let Some(opened) = self.last_opened()
             && let Some(writer) = &opened.writer
         {
-            // The log remembers a failure, and the next health check or append reports it.
+            // A failed sync is ignored here: the log remembers it, and the next health check or append reports it.
             let _reported = writer.rest();
         }
     }
@@ -286,7 +287,7 @@ impl StreamLog {
             Some(writer) => writer.clone().close(),
             None => Ok(()),
         };
-        // An error must not return early, because the log has to be reopened in any case.
+        // A failure to close or swap the log must not return early, because the log has to be reopened in any case.
         let replaced = match closed.and_then(|()| self.open_writer()) {
             Ok(log) => {
                 log.hide_from(None);
@@ -349,8 +350,8 @@ impl StreamLog {
         };
         let is_ordered = append.format == BodyFormat::Envelopes;
         let queued = match self.enqueue(&opened, &append).await {
-            // The server builds envelopes (wrapped records) for producers that rely on ordering. Such a producer must
-            // see a failure before it sends its next batch, so there is no retry.
+            // Envelopes (records with a key, headers and a timestamp) come from producers that rely on ordering. Such a
+            // producer must see a failure before it sends its next batch, so the append is not retried.
             Err(error) if is_ordered => return Err(self.record_failure(error, bytes)),
             queued => queued,
         };
@@ -411,7 +412,7 @@ impl StreamLog {
         if self.changes.receiver_count() > 0 {
             self.changes.send_replace(());
         }
-        // Loads before storing, so that successful appends do not contend for this cache line.
+        // Clear `last_failure` only if it is set, so that successful appends do not contend for its cache line.
         if self.last_failure.load().is_some() {
             self.last_failure.store(None);
         }
@@ -451,7 +452,7 @@ impl StreamLog {
             return Ok(opened);
         }
         let log = Arc::clone(self);
-        // Opening the log may scan a large part of it.
+        // Open the log on a blocking thread, because that may scan a large part of it.
         blocking(move || Ok(log.opened_for_writing()?)).await
     }
 

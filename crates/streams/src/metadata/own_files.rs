@@ -78,8 +78,8 @@ pub fn ensure_no_foreign_entries(dir: &Path, has_store: bool) -> Result<(), Erro
     }
 }
 
-/// The leftovers of a failed first start are not foreign, nor are the streams of a directory that has lost its identity
-/// file.
+/// Returns the entries of a data directory that Loghold did not create, but whose names it needs. The leftovers of a
+/// failed first start do not count, nor do the streams of a directory that has lost its identity file.
 fn foreign_entries(disk: &Disk, has_store: bool) -> Result<Vec<PathBuf>, Error> {
     let exists = |name: &str| if_there(disk.stat(Path::new(name))).map(|stat| stat.is_some());
     if exists(IDENTITY)? {
@@ -100,7 +100,7 @@ fn foreign_entries(disk: &Disk, has_store: bool) -> Result<Vec<PathBuf>, Error> 
         }
     }
     if has_store {
-        // The store may be a mount point or a symbolic link.
+        // Open the store's directory separately, because it may be a mount point or a symbolic link.
         if let Some(store) = if_there(Disk::open_existing(&disk.root().join(STORE)))? {
             foreign.extend(foreign_in_store(&store)?.iter().map(|path| Path::new(STORE).join(path)));
         }

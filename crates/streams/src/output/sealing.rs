@@ -25,11 +25,11 @@ const PIN_BYTES_PER_CHUNK: u64 = 4 << 20;
 /// When a background task should run its next step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum NextStep {
-    /// Immediately: a chunk was sealed, and another may be due.
+    /// Run the next step immediately: a chunk was sealed, and another may be due.
     Now,
-    /// When the task is woken, for example by a change of the log, or at its regular interval.
+    /// Run the next step when the task is woken, for example by a change of the log, or at its regular interval.
     WhenWoken,
-    /// After this delay.
+    /// Run the next step after this delay.
     After(Duration),
 }
 
@@ -47,7 +47,7 @@ impl NextStep {
 pub(super) struct SealerState {
     sealer: Option<RunningSealer>,
     last_backoff: Option<Duration>,
-    /// The first record of the last reported run of unplaced records (records that name no block).
+    /// The first of the consecutive records that were last reported as unplaced (they have no block number).
     unplaced: Option<TransId>,
 }
 
@@ -103,8 +103,9 @@ impl Output {
             step = Some(started.sealer.step()?);
             started.has_stepped = true;
             if rewritten > 0 {
-                // Refresh the manifests now, because queries on an idle table would otherwise keep reading the chunks
-                // from before the rewrite. If this fails, the next poll reports the error.
+                // The sealer has rewritten chunks for a pin (a type override). Refresh the cached manifests now, or
+                // queries on an idle table would keep reading the old chunks. If this fails, the next poll of the store
+                // reports the error.
                 drop(started.tables.live.refresh(&log));
             }
         }

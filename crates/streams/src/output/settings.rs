@@ -20,7 +20,8 @@ pub trait PlanSource: fmt::Debug + Send + Sync {
         0
     }
 
-    /// Called before the store is read, to confirm that the plan is current. The call may change the plan.
+    /// Called before an output reads its store, to confirm that its sealing plan is up to date. The call may change the
+    /// plan.
     ///
     /// # Errors
     /// Fails if the plan cannot be confirmed.
@@ -28,7 +29,7 @@ pub trait PlanSource: fmt::Debug + Send + Sync {
         Ok(())
     }
 
-    /// Called before and after each snapshot.
+    /// Called before and after an output takes a snapshot of its tables for a query.
     ///
     /// # Errors
     /// Fails if the tables must not be served at the moment.
@@ -36,7 +37,8 @@ pub trait PlanSource: fmt::Debug + Send + Sync {
         Ok(())
     }
 
-    /// Returns the free space of the store, if it is a directory whose disk maintenance must not fill.
+    /// Returns the free space of the store's disk, so that maintenance does not fill it. `None` if there is no such
+    /// limit, as for a bucket.
     fn store_space(&self) -> Option<StoreSpace> {
         None
     }
@@ -95,11 +97,11 @@ pub enum OutputEvent<'a> {
     LostRace,
     /// Some unsealed records have no block number, so they cannot be assigned to a chunk.
     Unplaced(&'a Misfits),
-    /// A sealer step failed with a new transient error, and will be retried.
+    /// A sealer step failed with a transient error that differs from the last one reported, and will be retried.
     Retrying(&'a sealer::Error),
     /// The sealer has failed, and restarts after this backoff.
     Failed(&'a sealer::Error, Duration),
-    /// Maintenance failed with a new error, and will be retried.
+    /// Maintenance failed with an error that differs from the last one reported, and will be retried.
     MaintenanceFailed(&'a sealer::Error),
 }
 
@@ -110,16 +112,16 @@ pub enum SealingMode {
     External,
     /// This process seals the dataset, but fails if most records of the first chunk are rejected.
     Local,
-    /// This process seals the dataset, without checking the first chunk.
+    /// This process seals the dataset, even if most records of the first chunk are rejected.
     Forced,
 }
 
-/// How a stream becomes a dataset.
+/// The configuration of an output, which seals a stream's records into one dataset as a plan specifies.
 #[derive(Clone, Debug)]
 pub struct OutputSettings {
     /// The name of the plan, such as its file path. The name identifies the output across reloads.
     pub name: String,
-    /// The source of the plan.
+    /// Supplies the output's sealing plan, and receives its sealer's events.
     pub source: Arc<dyn PlanSource>,
     /// Whether this process seals the dataset.
     pub sealing: SealingMode,
@@ -128,7 +130,7 @@ pub struct OutputSettings {
 /// The free space on the disk of a store.
 #[derive(Clone, Copy, Debug)]
 pub struct StoreSpace {
-    /// The bytes that can be written before appends are rejected.
+    /// The bytes that can be written to the store's disk before appends are rejected for lack of space.
     pub(crate) spare: u64,
     /// The bytes that an erasure may use to rewrite one chunk. Includes half of the disk space that appends must leave
     /// free, so that erasure works on a full disk.

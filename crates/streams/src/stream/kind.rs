@@ -51,12 +51,12 @@ impl NamedStream {
         NamedStream { stream, state, output }
     }
 
-    /// Like [`Stream::run_step`].
+    /// Like [`Stream::run_step`]: runs `work`, or returns `None` if the stream has ended.
     pub(crate) fn run_step<T>(&self, work: impl FnOnce(&NamedStream) -> T) -> Option<T> {
         self.stream.run_step(|_| work(self))
     }
 
-    /// Like [`Stream::unless_removed`].
+    /// Like [`Stream::unless_removed`]: runs `work`, or fails if the stream was removed.
     pub(crate) fn unless_removed<T>(
         &self,
         work: impl FnOnce(&NamedStream) -> Result<T, Error>,
@@ -146,7 +146,8 @@ impl Stream {
         }
     }
 
-    /// Returns the records that readers must skip. The first call after a change may block on the disk and the store.
+    /// Returns the erased records that are still in the log, which readers must skip. The first call after a change may
+    /// block on the disk and the store.
     ///
     /// # Errors
     /// Those of the disk and the store. The caller must not serve any record after an error.
@@ -204,7 +205,8 @@ impl Stream {
         }
     }
 
-    /// Tells the crash loop guard that the shutdown is orderly.
+    /// Marks the shutdown as orderly, so that it does not count as a crash. `CrashLoopGuard` pauses a table after
+    /// repeated crashes.
     pub(super) fn before_close(&self) {
         if let Some(state) = self.named_state() {
             state.crash_guard.close();

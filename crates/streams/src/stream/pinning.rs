@@ -11,13 +11,13 @@ use crate::error::Error;
 use crate::node::Node;
 use crate::stream::NamedStream;
 
-/// Lets the pending pins of one stream be aborted.
+/// Lets a stream's pending pins (column type overrides that its table does not have yet) be aborted.
 #[derive(Debug)]
 pub(super) struct PinControl {
     node: Arc<Node>,
     /// Why the pending pins must be rolled back. Cleared once the rollback is done.
     abort: Mutex<Option<String>>,
-    /// The reason for the last rollback.
+    /// Why pending pins (column type overrides) were last rolled back.
     last_rollback_reason: Mutex<String>,
 }
 
@@ -151,14 +151,14 @@ impl NamedStream {
             let Some(reason) = locked(&state.pin_control.abort).clone() else { return Ok(()) };
             state.node.ownership.ensure_owner()?;
             state.merge_with_store()?;
-            // The files of the unfinished rewrite are deleted first, because the disk may be too full to save the
-            // metadata.
+            // Delete the files of the aborted table rewrite before updating the stream metadata, because the disk may
+            // be too full to save the metadata.
             abandon_pin(&state.table_store(), &state.node.clock)?;
             let schema = match self.sealed_schema() {
                 Ok(schema) => schema,
                 Err(error) => {
-                    // After data loss the table may have no readable schema. Only the sealer can repair that, and a
-                    // pending abort would block it, so the abort is cleared.
+                    // After data loss the table may have no readable schema. Only the sealer can repair that, and it is
+                    // blocked while a request to abort the pins is pending, so clear that request.
                     *locked(&state.pin_control.abort) = None;
                     return Err(error);
                 }

@@ -138,7 +138,7 @@ impl ListLocation {
         }
     }
 
-    /// Returns the location for use in messages, without credentials.
+    /// Returns the chunk list's path or URL for use in messages, without credentials.
     fn display_name(&self) -> String {
         match self {
             ListLocation::File(file) => display_name(Path::new(file)),
@@ -146,7 +146,7 @@ impl ListLocation {
         }
     }
 
-    /// Returns the last segment of the path.
+    /// Returns the last segment of the chunk list's path or URL.
     fn file_name(&self) -> Option<&str> {
         match self {
             ListLocation::File(file) => Path::new(file).file_name()?.to_str(),

@@ -96,7 +96,8 @@ fn build_planner(
 pub(super) fn plan(arguments: &PlanArguments, settings: &Settings) -> CommandResult<Exit> {
     let PlanningArguments { meeting, copies, .. } = &arguments.planning;
     if !arguments.dry_run && !copies.is_empty() {
-        // Persist the replication rules, so that other planners use them too.
+        // Save the `--copies` rules (how many workers should have each chunk) in the store, so that other planners use
+        // them too.
         open_board(meeting, settings)?.set_wishes(copies)?;
     }
     let planner = build_planner(&arguments.planning, Patience::default(), settings)?;
@@ -121,7 +122,8 @@ pub(super) fn plan(arguments: &PlanArguments, settings: &Settings) -> CommandRes
     Ok(if round.copies_short > 0 { Exit::Incomplete } else { Exit::Done })
 }
 
-/// Runs one planning round. Also returns the URL of a store whose manifests have disappeared, if there is one.
+/// Runs the planner once, to assign chunks to workers. Also returns the URL of a store whose manifests have
+/// disappeared, as after its stream's removal, if there is one.
 fn run_round(planner: &mut Planner) -> Result<(Round, Option<String>), chunk_store::Error> {
     let round = planner.round()?;
     Ok((round, planner.lost_store()?))

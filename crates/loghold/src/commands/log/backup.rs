@@ -67,7 +67,8 @@ pub(crate) fn run(context: &LogContext, to: &Path) -> CommandResult<Exit> {
         .hint("run `loghold log check` on both; older backups may be whole"))
 }
 
-/// Converts a backup error. A partial copy is never a valid log, because the log's parameters are written last.
+/// Converts a backup error, and adds a hint to remove a partial copy. Such a copy is never a valid log, because the
+/// log's parameters are written last.
 fn backup_error(error: rtrans::Error, to: &Path) -> CommandError {
     match error {
         rtrans::Error::Exists { path } => CommandError::usage(format!("{} is not empty", path.display()))

@@ -124,7 +124,8 @@ impl LogTail<'_> {
             self.print_existing(from..next, None)?;
             return Ok(Exit::Done);
         }
-        // Create the follower before reading anything, so that it also reports rollbacks that happen during the scan.
+        // Start following the log before printing its existing records, so that a rollback during the printing is
+        // reported too.
         let mut follow = self.reader.follow(from.max(next));
         let stop = StopFlag::listen_with_stdout(|_| {})?;
         self.print_existing(from..next, Some(&stop))?;
@@ -198,7 +199,7 @@ impl LogTail<'_> {
                 if !follow {
                     return Ok(Exit::Done);
                 }
-                // Ignore a flush error: the stop flag also detects a closed stdout, and ends the loop.
+                // Ignore a failure to flush stdout: `StopFlag` also detects a closed stdout, and ends the loop.
                 drop(self.out.flush());
             }
             let count_before = self.count;
@@ -273,13 +274,13 @@ fn exec(
         .spawn()
         .map_err(|error| CommandError::io("running `sh`", &error))?;
     if let Some(stdin) = child.stdin.take() {
-        // The table format is meant for humans, so the command gets raw records instead.
+        // The table format is meant for humans, so the `--exec` command gets raw records instead.
         let format = if format == OutputFormat::Table { OutputFormat::Raw } else { format };
         let mut out = OutputWriter::with_writer(stdin, format);
         let mut records = records.iter();
         let written = records.try_for_each(|record| print_record(&mut out, record, print, false));
         let written = written.and_then(|()| out.finish());
-        // The command need not read all records. Only its exit code counts.
+        // A closed pipe is no error: the `--exec` command need not read all records, and only its exit code counts.
         if let Err(failure) = written
             && failure.exit != Exit::PipeClosed
         {

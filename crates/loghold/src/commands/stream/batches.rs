@@ -30,7 +30,7 @@ pub(super) struct Batch {
 #[derive(Debug, Default)]
 struct QueueState {
     batch: Batch,
-    /// The reader's result, once it has finished.
+    /// The result of the thread that reads the input, once it has finished.
     result: Option<CommandResult<()>>,
 }
 

@@ -56,7 +56,8 @@ impl Tail<'_> {
         let first = first.unwrap_or(next);
         let lines = lines.unwrap_or(if consumer.is_some() { u64::MAX } else { DEFAULT_LINES });
         let from = next.saturating_sub(lines).max(first);
-        // An existing consumer resumes at its committed position, which sending `from` would override.
+        // An existing consumer must resume at its committed position, so the request omits the parameter `from`, which
+        // would override it.
         let consumer_exists = consumers.iter().any(|existing| Some(&existing.name) == consumer.as_ref());
         let limit = (next - if consumer_exists { first } else { from }).to_string();
         let from = from.to_string();

@@ -18,11 +18,12 @@ use tokio::time::Instant;
 
 use crate::server::auth::permissions::Permissions;
 
-/// Trims and stream deletions send no change notification, so a request never starts with cache entries older than
-/// this.
+/// The cache is cleared before a request once it is this old, because trims and stream deletions send no change
+/// notification that would invalidate it.
 const CACHE_TTL: Duration = Duration::from_secs(1);
 
-/// The maximum number of partitions that stay cached between requests. A single waiting request can use as much memory.
+/// The maximum number of partitions that stay cached between requests. The cache then takes no more memory than a
+/// single long-polling fetch can.
 const PARTITIONS_MAX: usize = 16_384;
 
 #[derive(Debug, Default)]

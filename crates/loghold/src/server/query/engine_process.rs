@@ -30,8 +30,8 @@ const STDERR_BYTES_MAX: u64 = 4096;
 /// One item of a streamed query result. The last item is `Ok(None)` or an error.
 pub(in crate::server) type ResultPiece = Result<Option<Bytes>, QueryError>;
 
-/// The destination of a query result. Each piece shares the query's memory reservation, so the results buffered for a
-/// slow client stay within the memory budget.
+/// The destination of a streamed query result. Each buffered piece of it keeps the query's memory reservation alive, so
+/// the results buffered for a slow client stay within the memory budget.
 pub(super) struct ResultSink<'s> {
     pub(super) sender: &'s mpsc::Sender<ResultPiece>,
     pub(super) memory: Arc<Reservation>,
@@ -108,8 +108,8 @@ async fn drain_stderr<T>(errors: &mut Option<ChildStderr>, stderr_text: &mut Vec
     std::future::pending().await
 }
 
-/// Sends the engine each change of its CPU affinity. Never returns. Cancel-safe, because such a short frame is written
-/// to a pipe atomically.
+/// Sends the engine each change of its CPU affinity. Never returns. Cancel-safe, because each message is short enough
+/// to be written to the pipe atomically.
 async fn send_affinity_updates<T>(input: &Mutex<ChildStdin>, mut cores: CpuAffinity<'_>) -> T {
     loop {
         let _noticed_by_reader = send(input, &ToEngine::Cores(cores.next_change().await), &[]).await;

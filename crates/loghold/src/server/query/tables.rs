@@ -32,7 +32,7 @@ pub(in crate::server) struct QueryTables {
     buckets: TableFiles,
     permissions: Arc<Permissions>,
     open: Mutex<Vec<(TableKey, Arc<OpenTable>)>>,
-    /// The URL of each listed file, by the opaque name that the engine uses.
+    /// The URL of each file that this query may read, by the opaque name that the engine gets instead of the URL.
     files: Mutex<HashMap<String, String>>,
 }
 

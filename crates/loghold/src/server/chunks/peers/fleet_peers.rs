@@ -103,8 +103,8 @@ impl FleetPeers {
             if let Some(plan) = fleet.newest_plan() {
                 let peers = Arc::clone(&self);
                 let board = board.clone();
-                // If loading the plan's chunk locations fails, the next iteration retries. Until then, reads go to the
-                // store.
+                // If loading the placement plan's chunk locations fails, the next iteration retries. Until then, reads
+                // go to the store instead of peers.
                 let follow =
                     move || peers.holders.follow(&board, &plan, |url| peers.settings.open_store(url));
                 let _later = chunk_store::spawn_store_work(follow).await;
@@ -224,7 +224,7 @@ impl FleetPeers {
             // the connection.
             read_timeout: Some(READ_TIMEOUT),
             endpoint: Some(address.to_owned()),
-            // No retries: the read falls back to the store.
+            // Requests to a peer are not retried, because a failed read falls back to the object store.
             retry: RetryConfig { max_retries: 0, ..RetryConfig::default() },
             connector: BucketConnector::from_pem_files(&self.settings.source_options().ca_files).ok()?,
         };

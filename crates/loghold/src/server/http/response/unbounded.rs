@@ -62,7 +62,7 @@ impl ItemBoundary {
     }
 
     /// Returns how many bytes of `frame` to forward: all of them or, during shutdown, only the rest of the current
-    /// item.
+    /// NDJSON line or server-sent event.
     fn advance(&mut self, frame: &[u8], is_stopping: bool) -> usize {
         let first = if is_stopping { 0 } else { frame.len().saturating_sub(self.newlines_needed) };
         if first > 0 {

@@ -30,7 +30,7 @@ pub(crate) struct RequestContext {
     pub(crate) stream: Option<String>,
     pub(crate) method: Method,
     pub(crate) headers: HeaderMap,
-    /// Empty unless the route takes a body.
+    /// The request body. Empty unless the route takes one.
     pub(crate) body: Body,
     pub(crate) client: ClientKind,
     pub(crate) sender: ClientInfo,
