@@ -54,8 +54,8 @@ impl BucketLister {
         let prefix = if prefix.is_empty() { None } else { Some(prefix.as_str()) };
         let mut response = self.store.list_paginated(prefix, options).await?;
         let ListEntries(mut lines) = response.result.extensions.remove().unwrap_or_default();
-        // `VerbatimClient` has moved every entry that it could parse from the XML into `ListEntries`. Add the remaining
-        // ones, which `object_store` has parsed.
+        // Our HTTP client wrapper, `VerbatimClient`, has moved every entry that it could parse from the response's XML
+        // into `ListEntries`. Add the remaining ones, which `object_store` has parsed.
         lines.extend(response.result.objects.into_iter().map(ListEntry::from));
         let strip_root = |entry: ListEntry| {
             Some(ListEntry { key: entry.key.strip_prefix(&*self.root)?.to_owned(), ..entry })

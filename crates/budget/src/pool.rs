@@ -14,8 +14,8 @@ use crate::sub_pool::SubPool;
 /// How long a request waits for memory before it is rejected.
 const RESERVE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long a request that `MemoryPool` rejected without waiting still counts as a waiter, so that slow clients are
-/// evicted before it retries.
+/// How long a request that `MemoryPool` rejected without waiting still counts as waiting for memory. While anything
+/// waits, slow clients that hold memory are disconnected, so the request's retry finds it free.
 const REJECTION_WINDOW: Duration = Duration::from_secs(2);
 
 /// Granularity of reservations in bytes. One unit is one semaphore permit.
@@ -51,7 +51,8 @@ pub struct PoolExhaustedError;
 struct WaiterGuard<'r>(&'r AtomicUsize);
 
 impl MemoryPool {
-    /// Creates a pool in which reservations of up to `small_bytes_max` count as small.
+    /// Creates a pool of `bytes`. A tenth of it is set aside for reservations of up to `small_bytes_max`, so that they
+    /// do not queue behind large ones.
     pub fn new(bytes: u64, small_bytes_max: usize) -> MemoryPool {
         let total = bytes_to_units(usize::try_from(bytes).unwrap_or(usize::MAX));
         let tenth = total / 10;
@@ -63,7 +64,7 @@ impl MemoryPool {
         )
     }
 
-    /// Creates a pool without small and spare sub-pools, for callers that never wait.
+    /// Creates a pool that sets no memory aside for small or medium reservations, for callers that never wait.
     pub fn undivided(bytes: u64) -> MemoryPool {
         MemoryPool::with_sub_pools(0, 0, bytes_to_units(usize::try_from(bytes).unwrap_or(usize::MAX)), 0)
     }
@@ -100,8 +101,8 @@ impl MemoryPool {
         false
     }
 
-    /// Like [`MemoryPool::try_grow`], for a request that is rejected on failure. The request then counts as a waiter for a
-    /// short time, so that slow clients are evicted and its retry finds free memory.
+    /// Like [`MemoryPool::try_grow`], for a request that is rejected on failure. The request then counts as waiting for
+    /// memory for a short time, so that slow clients that hold memory are disconnected and its retry succeeds.
     ///
     /// # Errors
     /// Fails if the memory is not free. The reservation is unchanged.
@@ -125,7 +126,7 @@ impl MemoryPool {
         if self.try_grow(reservation, bytes) {
             return Ok(());
         }
-        // The slow path is rare, and is boxed so that it does not enlarge the future of every caller.
+        // Waiting for memory is rare, so its future is boxed and does not enlarge the future of every caller.
         Box::pin(timeout(RESERVE_TIMEOUT, self.grow_slow(reservation, bytes)))
             .await
             .unwrap_or(Err(PoolExhaustedError))
@@ -232,8 +233,8 @@ impl Reservation {
         if self.is_in(sub_pool) { units - self.units() } else { units }
     }
 
-    /// Adds a permit. A reservation lives in a single sub-pool, so a permit from another sub-pool replaces the current
-    /// one.
+    /// Adds the memory of a semaphore permit to the reservation. A reservation lives in a single sub-pool, so a permit
+    /// from another sub-pool replaces the current one.
     fn add(&mut self, permit: OwnedSemaphorePermit) {
         match &mut self.0 {
             Some(held) if Arc::ptr_eq(held.semaphore(), permit.semaphore()) => held.merge(permit),

@@ -160,7 +160,8 @@ fn needs_record_order(plan: &LogicalPlan) -> Result<bool> {
     Ok(recursion != TreeNodeRecursion::Stop)
 }
 
-/// Returns whether any limit is too large for top-k aggregation. A limit that is not a literal counts as large.
+/// Returns whether any `LIMIT` is too large for `DataFusion`'s top-k aggregation, which allocates memory for all its
+/// rows up front. A limit that is not a literal counts as large.
 fn has_large_limit(plan: &LogicalPlan) -> Result<bool> {
     let recursion = plan.apply_with_subqueries(|node| {
         let LogicalPlan::Limit(limit) = node else { return Ok(TreeNodeRecursion::Continue) };

@@ -50,14 +50,15 @@ fn is_plain_ndjson(body: &[u8], declared: DeclaredFormat) -> bool {
 }
 
 fn split_records(body: &[u8], declared: DeclaredFormat, bytes_max: usize) -> Result<Vec<u8>, Error> {
-    // The body is already decompressed. If it has another layer of compression, `RecordReader` would decompress that
+    // The body is already decompressed. Reject a second layer of compression, which `RecordReader` would decompress
     // without a size limit.
     if Compression::detect(body).is_some() {
         return Err(Error::Unsupported("the input is compressed twice: compress it only once".to_owned()));
     }
     let mut records = RecordReader::open(body, declared, bytes_max)?;
     if records.format() == Format::Csv {
-        // A first pass infers the column types from all rows.
+        // Read CSV twice: the first pass only infers the column types from all rows, and the second converts the rows
+        // with those types.
         collect_lines(&mut records, 0, bytes_max)?;
         records = RecordReader::open(body, declared, bytes_max)?.with_column_types(records.column_types());
     }

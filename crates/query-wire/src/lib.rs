@@ -91,8 +91,8 @@ pub enum EngineRequest {
     Names,
     /// A [`TableSnapshot`] by its namespace and name. The query sees the same snapshot of it until the end.
     Table(Option<String>, String),
-    /// The [`DataFile`]s of the table with this handle, oldest first, with min/max bounds for the columns with these field
-    /// ids.
+    /// Requests the [`DataFile`]s of a table, oldest first. Holds the table's handle from its `TableSnapshot`, and the
+    /// field ids of the columns whose min/max bounds are wanted.
     Files(usize, Vec<u32>),
     /// A byte range of a file that [`EngineRequest::Files`] has listed.
     Read(String, Range<u64>),
@@ -116,7 +116,7 @@ pub struct DataFile {
     pub bytes: u64,
     /// The row count.
     pub rows: u64,
-    /// The bounds of the requested columns, where known.
+    /// The file's min/max values for the columns that the engine asked about, where known.
     pub bounds: Vec<ColumnBounds>,
 }
 
@@ -125,9 +125,9 @@ pub struct DataFile {
 pub struct ColumnBounds {
     /// The field id of the column.
     pub column: u32,
-    /// The lower bound.
+    /// The inclusive lower bound of the column's values in the file.
     pub least: i64,
-    /// The upper bound.
+    /// The inclusive upper bound of the column's values in the file.
     pub greatest: i64,
 }
 

@@ -39,7 +39,8 @@ pub trait Walk: fmt::Debug + Send + Sync + 'static {
 #[derive(Debug)]
 pub struct Paginator<W> {
     walk: W,
-    /// The read-ahead buffers, oldest first, each with the query that continues it.
+    /// The entries that were read ahead for unfinished listings, oldest first, each with the query for that listing's
+    /// next page.
     buffers: Mutex<VecDeque<(ListQuery, ReadAhead)>>,
     clock: Clock,
 }

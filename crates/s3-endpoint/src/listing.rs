@@ -19,8 +19,8 @@ use crate::request::{ListRequest, continuation_token};
 const XML_DECLARATION: &str = "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n";
 const NAMESPACE: &str = "http://s3.amazonaws.com/doc/2006-03-01/";
 
-/// A listing whose response is cut off is retried until this long after its first attempt began. An unresponsive store
-/// is thus not retried, because one attempt already takes longer.
+/// If the store's response to a listing request is cut off, the request is retried until this long after its first
+/// attempt began. An unresponsive store is thus not retried, because one attempt already takes longer.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The XML element that marks a page's keys as URL-encoded.

@@ -22,8 +22,8 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// younger than this.
 const RECENT_MAX: Duration = Duration::from_mins(2);
 
-/// The refresh interval of a listing in use, and the number of refreshes after its last use (one hour). If the store
-/// becomes unresponsive, clients get a listing that is nearly current.
+/// How often a cached listing is refreshed in the background, and how many times after a client last requested it (for
+/// one hour). If the store becomes unresponsive, clients thus get a listing that is nearly current.
 pub(crate) const REFRESH_INTERVAL: Duration = Duration::from_secs(100);
 pub(crate) const REFRESHES_MAX: u32 = 36;
 
@@ -168,7 +168,8 @@ impl ListingCache {
         Some(encode_page(self.age(&cached).saturating_add(TRANSFER_MARGIN), &cached.page))
     }
 
-    /// Probes the store in the background, so that an outage is detected even though no client is waiting.
+    /// Probes the store in the background. A client that gets a stale listing no longer waits for the store, so its own
+    /// request cannot detect the outage.
     fn probe_in_background(&self) {
         let outage = Arc::clone(&self.outage);
         let source = Arc::clone(&self.source);
@@ -188,7 +189,7 @@ impl ListingCache {
         (listing::with_request_token(cached.page, list), Some(StaleResponse { age }))
     }
 
-    /// Returns the `ETag` that an object had in the stale listings that were served.
+    /// Returns the `ETag` that an object had in the cached listings that were served during a store outage.
     pub(crate) fn version(&self, key: &str) -> Option<String> {
         locked(&self.versions).get(key).cloned()
     }
@@ -250,8 +251,8 @@ impl std::fmt::Debug for ListingCache {
     }
 }
 
-/// Returns a page's cache key, which is also the name that peers request. The hashed string is part of the stored
-/// format.
+/// Returns the cache key of one page of a listing. Other servers of the same bucket request the page by this key, and
+/// the hashed string is part of the stored format.
 ///
 /// A store may issue a different continuation token each time, so a later page is identified by the digest of the
 /// entries before it. A cached page therefore never continues a listing that has changed since.

@@ -19,7 +19,7 @@ struct JoinKey {
     /// The joined tables that have this `USING` column. `SELECT *` lists it once, among the columns of the first of
     /// them.
     tables: Vec<Ident>,
-    /// The SQL expression for the key's value.
+    /// The SQL expression for the value of the `USING` column in the join's result.
     value: String,
 }
 
@@ -121,8 +121,8 @@ fn require_name(factor: &TableFactor) -> Result<&Ident> {
     visible_name(factor).ok_or_else(|| invalid_query("each table of a join with USING needs a name"))
 }
 
-/// Creates a join key from the only table that has the column. If no table is known to have it, uses the only one whose
-/// columns are still unknown, such as a subquery.
+/// Resolves the `USING` column `name` to the only one of `tables` that has it. If no table is known to have it, uses
+/// the only one whose columns are still unknown, such as a subquery.
 fn resolve_key(tables: &[&TableFactor], name: &Ident, names: &NameResolver) -> Result<JoinKey> {
     let tables_where =
         |has| tables.iter().filter(move |table| names.has_column(table, name) == has).collect::<Vec<_>>();

@@ -147,7 +147,8 @@ fn unknown_column_error(
     position: Option<(u64, u64)>,
     sql: &str,
 ) -> QueryError {
-    // In `custmer.city`, the qualifier is the misspelled name, unless it is a known table.
+    // For an unknown column such as `custmer.city`, treat the qualifier as the misspelled name, unless it is a known
+    // table.
     let is_table = valid_fields.iter().any(|column| column.relation == field.relation);
     let name = match &field.relation {
         Some(qualifier) if !is_table => qualifier.table(),

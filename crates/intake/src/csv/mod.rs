@@ -30,8 +30,8 @@ pub(crate) struct CsvReader {
     /// files.
     header: Vec<String>,
     columns: Vec<Column>,
-    /// The decimal separators that `columns` use. Cached so that the cost of a short row does not depend on the number
-    /// of columns.
+    /// The decimal separators that `columns` use. Cached so that converting a row with few cells does not scan all
+    /// columns.
     decimals: DecimalSeparators,
     charset: Charset,
     title_rows: usize,
@@ -39,7 +39,8 @@ pub(crate) struct CsvReader {
     first_short_line: Option<u64>,
     first_repeated_header_line: Option<u64>,
     first_invalid_utf8_line: Option<u64>,
-    /// The line number of the most recent row, if its first cell is a totals label.
+    /// The line number of the most recent row, if its first cell is a label that spreadsheets use for a final totals
+    /// row.
     total_line: Option<u64>,
     /// Whether the header has a space after each delimiter. If so, values are trimmed.
     is_padded: bool,
@@ -119,7 +120,8 @@ impl CsvReader {
         &self.columns
     }
 
-    /// Adopts the column types that an earlier pass inferred, if that pass found the same column names.
+    /// Adopts the column types that an earlier read of the same input inferred, if that read found the same column
+    /// names.
     pub(crate) fn adopt_column_types(&mut self, columns: Vec<Column>) {
         if columns.iter().map(|column| &column.name).eq(self.columns.iter().map(|column| &column.name)) {
             self.decimals = DecimalSeparators::detect(&columns, self.delimiter);

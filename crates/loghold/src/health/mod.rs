@@ -31,7 +31,8 @@ pub(crate) trait ServerComponents: fmt::Debug + Send + Sync {
 /// A handle for querying the health of this process. Cloning is cheap.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Health {
-    /// `None` in a standalone command, which runs outside `serve`.
+    /// The server's components, whose health is reported too. `None` in a standalone command, which runs outside
+    /// `serve`.
     components: Option<Weak<dyn ServerComponents>>,
     pub(crate) fleet: FleetView,
     /// When each active condition code was first seen, in monotonic milliseconds. Tracked only in a server, which is

@@ -26,7 +26,8 @@ use std::os::fd::AsRawFd;
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::{Path, PathBuf};
 
-/// The name of the socket in the first data directory. Earlier versions used another name and another protocol.
+/// The file name of the server's control socket, in the first data directory. Earlier versions used another name and
+/// another protocol.
 pub(crate) const SOCKET: &str = ".ask";
 
 const LEGACY_SOCKET: &str = ".serve";
@@ -125,8 +126,8 @@ pub(crate) fn version_mismatch_error(error: &serde_json::Error) -> CommandError 
     CommandError::new(Exit::Error, message).hint("restart it")
 }
 
-/// Binds the socket in a data directory that this process has locked. An existing socket is therefore stale, and is
-/// removed.
+/// Binds the server's control socket in a data directory that this process has locked. An existing socket is therefore
+/// stale, and is removed.
 pub(crate) fn listen(dir: &Path) -> io::Result<UnixListener> {
     let disk = host::Disk::open(dir)?;
     for name in [SOCKET, LEGACY_SOCKET] {
@@ -147,8 +148,8 @@ fn connect(dir: &Path) -> io::Result<UnixStream> {
     with_short_path(dir, |path| UnixStream::connect(path))
 }
 
-/// Calls `call` with a path to the socket through `/proc/self/fd`. A socket path is limited to 107 bytes, and the
-/// directory's own path may be longer.
+/// Calls `call` with a path to the control socket in `dir` that goes through `/proc/self/fd`. A socket path is limited
+/// to 107 bytes, and the directory's own path may be longer.
 fn with_short_path<T>(dir: &Path, call: impl FnOnce(&Path) -> io::Result<T>) -> io::Result<T> {
     #[expect(clippy::disallowed_methods, reason = "the directory's handle stands for its path")]
     let directory = File::open(dir)?;

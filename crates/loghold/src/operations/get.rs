@@ -76,7 +76,8 @@ pub(crate) fn is_in_bucket(url: &str) -> bool {
     has_scheme(url, &["s3", "gs", "az", "abfs", "azure"])
 }
 
-/// Parses the scheme as the hold (chunk cache) does, which accepts leading whitespace and uppercase.
+/// Returns whether `url` has one of `schemes`. Parses it as the hold (chunk cache) does, which accepts leading
+/// whitespace and uppercase.
 fn has_scheme(url: &str, schemes: &[&str]) -> bool {
     Url::parse(url).is_ok_and(|url| schemes.contains(&url.scheme()))
 }
@@ -97,7 +98,7 @@ pub(crate) fn ensure_no_local_files(descriptors: &[Descriptor]) -> CommandResult
 }
 
 fn request_downloads(hold: &Hold, descriptors: &[Descriptor]) -> CommandResult<()> {
-    // All chunks are checked before the first download begins.
+    // Validate all descriptors first, so that no download begins if one of them is invalid.
     for descriptor in descriptors {
         hold.check_chunk(descriptor.chunk()).map_err(|error| chunk_error(descriptor, error))?;
     }
@@ -125,8 +126,8 @@ fn ensure_all_ready(
     reports: &[ChunkReport],
     is_quiet: bool,
 ) -> CommandResult<()> {
-    // Count the ready chunks from `reports`, because downloads may have finished after the last event that `settling`
-    // saw.
+    // Count the ready chunks from `reports`, which are newer than the download tracker `settling`: downloads may have
+    // finished after the last event that it saw.
     let ready = reports.iter().filter(|report| report.state == "ready").count();
     let total = settling.wanted_len();
     let staged: u64 =
@@ -144,7 +145,8 @@ fn ensure_all_ready(
             if !reports.iter().any(|report| report.last_failure.as_deref() == Some(DISK_FULL_FAILURE)) {
                 let exit = if ready > 0 { Exit::Incomplete } else { Exit::SourceFails };
                 let message = format!("{so_far}; {} could not be had", settling.given_up().len());
-                // Each failure was already printed when it happened, unless the command is quiet.
+                // Name a failed chunk only if the command is quiet. Otherwise each download failure was printed when it
+                // happened.
                 let hint = is_quiet.then(|| format!("chunk {}: {reason}", hex_id(id)));
                 return Err(CommandError { exit, message, hint });
             }

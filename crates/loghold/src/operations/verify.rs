@@ -136,8 +136,8 @@ fn wait_for_repairs(
             Wanted { chunks: ids.iter().map(|id| (*id, None)).collect(), patience: Patience::Time(PATIENCE) };
         let fetched_bytes = hold.totals().fetched_bytes;
         let (settling, end) = wait_for_downloads(work, wanted, Some(PATIENCE), || Ok(()))?;
-        // On a disk that accepts no more writes, downloads neither fail nor finish. So the wait ends after a timeout in
-        // which no bytes arrived.
+        // On a disk that accepts no more writes, downloads neither fail nor finish. So stop waiting for them once a
+        // whole timeout has passed without any downloaded bytes.
         if end != DownloadEnd::TimedOut || hold.totals().fetched_bytes == fetched_bytes {
             return Ok((settling, end));
         }

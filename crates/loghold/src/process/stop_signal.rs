@@ -20,7 +20,8 @@ impl Cancellation {
         Cancellation(receivers.into())
     }
 
-    /// Returns whether the token can never fire, which means that the command runs in its own process.
+    /// Returns whether this cancellation token can never fire, which means that the command runs in its own process and
+    /// not inside `serve`.
     pub(crate) fn is_never(&self) -> bool {
         self.0.is_empty()
     }

@@ -87,8 +87,8 @@ pub(crate) fn read_snapshot(board: Board) -> CommandResult<FleetSnapshot> {
 }
 
 impl FleetSnapshot {
-    /// Returns the codes of a worker's health conditions: those in its heartbeat, plus `stalled` if the planner sees no
-    /// download progress.
+    /// Returns the codes of a worker's health conditions: those in its heartbeat, plus `stalled` if the planner (the
+    /// process that assigns chunks to workers) sees no download progress.
     pub(crate) fn conditions(&self, heartbeat: &Beat) -> Vec<String> {
         let mut codes = heartbeat.conditions.clone();
         if let Some(outlook) = &self.outlook

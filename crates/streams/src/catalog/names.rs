@@ -1,4 +1,5 @@
-//! `NameMap`: maps namespace names to stores. A name is never reassigned while its store exists. Pure.
+//! `NameMap`: maps the names of the catalog's table namespaces to sealed stores. A name is never reassigned while its
+//! store exists. Pure.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +14,7 @@ pub(super) struct FoundStore {
     pub(super) store: StoreRef,
 }
 
-/// The store and dataset that a namespace name refers to.
+/// The store and dataset that a table namespace of the catalog refers to.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct StoreRef {
     /// The URL of the store, without a trailing slash.
@@ -21,13 +22,13 @@ pub(super) struct StoreRef {
     pub(super) dataset: String,
 }
 
-/// The namespace names assigned so far.
+/// The names of the catalog's table namespaces, each with the store that it refers to.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct NameMap(pub(super) BTreeMap<String, StoreRef>);
 
 impl NameMap {
-    /// Assigns `name` to the store of a plan. The user chose this name explicitly, so it overrides any earlier
-    /// assignment.
+    /// Assigns the namespace name `name` to a store that a plan file specifies. The user chose this name explicitly, so
+    /// it overrides any earlier assignment.
     pub(super) fn assign_planned(&mut self, name: String, store: StoreRef) {
         self.0.insert(name, store);
     }

@@ -18,10 +18,10 @@ pub(super) const FOLDERS_MAX: usize = 1_000;
 
 const FIRST_MANIFEST: &str = "00000000000000000001.json";
 
-/// A larger object cannot be a manifest.
+/// The size limit for an object that is read as a manifest. A larger one is assumed not to be a manifest.
 const MANIFEST_BYTES_MAX: u64 = 64 << 20;
 
-/// The result of a search.
+/// The sealed stores that were found in one bucket.
 #[derive(Debug, Default)]
 pub(super) struct SearchResult {
     /// The folder of each store, with its dataset name or the error that prevented reading the name.
@@ -74,7 +74,8 @@ async fn read_dataset_name(
 }
 
 /// Reads the dataset name of a store whose first manifest is missing, for example because of a bucket lifecycle rule.
-/// Such a store keeps its name, and is still readable if it has epochs (checkpoints of the manifest chain).
+/// Such a store keeps its name in the catalog, and is still readable if it has epochs (checkpoints of the manifest
+/// chain).
 async fn read_dataset_name_from_chain(
     bucket: &Arc<dyn ObjectStore>,
     folder: &Path,

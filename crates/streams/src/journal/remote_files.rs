@@ -18,9 +18,10 @@ use crate::metadata::dir::STREAMS;
 pub(crate) struct RemoteFiles {
     store: JournalStore,
     image: Arc<Mutex<Image>>,
-    /// Held while an extent is in memory, so that concurrent readers together buffer only one extent.
+    /// Held while a downloaded byte range of a data file is in memory, so that concurrent readers together buffer only
+    /// one range.
     buffer_lock: Arc<Mutex<()>>,
-    /// The files whose last fetch failed on a damaged object.
+    /// The log data files whose last fetch failed because a journal object is damaged.
     damaged: Arc<Mutex<BTreeMap<FileKey, Damage>>>,
 }
 
@@ -32,7 +33,8 @@ struct FileKey {
 
 #[derive(Clone, Debug)]
 struct Damage {
-    /// The first bytes of the file, which distinguish it from a file of a later stream in the same folder.
+    /// The first bytes of the data file that could not be fetched. They distinguish it from a file with the same name
+    /// in a recreated stream.
     head: Vec<u8>,
     error: Error,
 }

@@ -22,7 +22,8 @@ use crate::metadata::identity::{BackupState, ClaimedNamespace, Identity, STORE};
 use crate::metadata::name::SEALER;
 use crate::metadata::store::MetadataStore;
 
-/// How often the copy of a stream is attempted. A retry is needed if the log is trimmed beyond the copied table.
+/// How often the copy of a stream is attempted. A retry is needed if the log drops records that were sealed after the
+/// table was copied, because the backup would lack them.
 const ATTEMPTS_MAX: usize = 16;
 
 /// The result of backing up one stream.
@@ -31,7 +32,7 @@ const ATTEMPTS_MAX: usize = 16;
 pub struct BackupReport {
     /// The name of the stream.
     pub name: String,
-    /// The id of the last record, or 0.
+    /// The id of the last record in the copied log, or 0 if it never had one.
     pub last_record: u64,
     /// The total size of the log and the table.
     pub bytes: u64,
@@ -42,13 +43,13 @@ pub struct BackupReport {
 struct BackupJob {
     from: StreamsDir,
     to: StreamsDir,
-    /// `None` if the backup includes no tables.
+    /// The stores to copy the tables from and to. `None` if the backup includes no tables.
     tables: Option<TableStores>,
 }
 
 struct TableStores {
     source: MetadataStore,
-    /// The store inside the backup.
+    /// The store inside the backup directory, into which the tables are copied.
     target: MetadataStore,
 }
 
@@ -150,7 +151,7 @@ fn open_empty(to: &Path, original: &Path, has_tables: bool) -> Result<StreamsDir
         return Err(Error::Invalid(format!("{} is within the directory that is to be copied", to.display())));
     }
     let disk = host::Disk::open(to)?;
-    // The root of a new file system has this folder.
+    // `lost+found` does not count as content, because the root of a new file system has it.
     if disk.list(Path::new(""))?.iter().any(|entry| entry.name != "lost+found") {
         return Err(Error::Invalid(format!("{} is not empty, and a backup replaces nothing", to.display())));
     }
@@ -158,7 +159,8 @@ fn open_empty(to: &Path, original: &Path, has_tables: bool) -> Result<StreamsDir
         disk.create_dir_all(Path::new(STORE))?;
     }
     let backup = StreamsDir::open_on(disk, None)?;
-    // The target may be a mount point of another user, so the folders with records are restricted too.
+    // Give the backup the permissions of the original. Its root may be a mount point of another user, whose permissions
+    // cannot be changed, so do the same for the subfolders that contain records.
     for (folder, template) in [("", ""), (STREAMS, STREAMS), (STORE, STREAMS)] {
         let path = to.join(folder);
         if let Err(error) = host::if_there(host::restrict_like(&path, &original.join(template))) {
@@ -198,7 +200,8 @@ impl BackupJob {
         for _ in 0..ATTEMPTS_MAX {
             let Some(before) = self.merged_metadata(table)? else { return Ok(None) };
             let attempt = self.try_copy_stream(table, &before);
-            // Read the metadata last, so that it includes every pin (type override) that the copied table has.
+            // Read the stream's metadata after copying its table, so that it includes every pin (type override) that
+            // the copy has.
             let Some(metadata) =
                 self.merged_metadata(table)?.filter(|after| after.folder() == before.folder())
             else {
@@ -237,7 +240,8 @@ impl BackupJob {
         }
     }
 
-    /// Copies a stream's table and then its log. Returns `None` if the log was trimmed beyond the copied table.
+    /// Copies a stream's table and then its log. Returns `None` if the copy has a gap, because the log was meanwhile
+    /// trimmed past the end of the copied table.
     fn try_copy_stream(&self, table: &str, metadata: &StreamMetadata) -> Result<Option<BackupReport>, Error> {
         let folder = metadata.folder();
         let mut chain = None;
@@ -306,8 +310,8 @@ fn fetch_remote_files(location: &LogLocation, source: &MetadataStore, table: &st
     }
     let log = location.open_writer(&Clock::system())?;
     log.fetch_from(RemoteFiles::load(&source.store, &source.namespace)?.fetcher_for(table))?;
-    // A concurrent journal checkpoint may have moved the log's files in the bucket, so the error is reported as
-    // retryable.
+    // A failed download is reported as retryable, because a concurrent journal checkpoint may have moved the log's
+    // files in the bucket.
     log.fetch_all().map_err(|error| Error::unavailable_because(error.to_string(), error))?;
     Ok(log.close()?)
 }
@@ -320,8 +324,8 @@ fn align_sealer_with_table(log: &Reader, store: &Store) -> Result<bool, Error> {
     let next = match Origin::default().join(&mut chain, log) {
         Ok(Join::At(_)) if chain.head().is_none() => TransId::FIRST,
         Ok(Join::At(next)) => next,
-        // The log does not continue the table in the source either, so copying again would not help. Both the source
-        // and the backup need `--take-over`.
+        // The original log does not continue its table either, so copying again would not help. Both the original and
+        // the backup need `serve --take-over` to continue the table.
         Ok(Join::Behind) | Err(sealer::Error::Halted(_)) => return Ok(true),
         Err(error) => return Err(error.into()),
     };

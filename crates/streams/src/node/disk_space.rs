@@ -6,14 +6,16 @@ use host::Space;
 
 use crate::output::StoreSpace;
 
-/// Appends leave a reserve free: a tenth of the disk within these limits, but at most a third of the disk. Sealing and
-/// trimming need the reserve to free space again, and logs need it for their next files.
+/// The limits of the reserve: the disk space that appends must leave free. It is a tenth of the disk within these
+/// limits, but at most a third of the disk. Sealing and trimming need it to free space again, and logs need it for
+/// their next files.
 const RESERVE_BYTES_MIN: u64 = 128 << 20;
 const RESERVE_BYTES_MAX: u64 = 1 << 30;
 
 #[derive(Debug)]
 pub(crate) struct DiskSpace {
-    /// The free bytes beyond the reserve at the last check, minus the bytes appended since.
+    /// The bytes that appends may still use: the free space at the last measurement, minus the space that must stay
+    /// free and the bytes appended since.
     available: AtomicI64,
     reserve: AtomicI64,
 }
@@ -39,15 +41,17 @@ impl Default for DiskSpace {
 }
 
 impl DiskSpace {
-    /// Records a new measurement. `keep_free` (`--keep-free`) replaces the reserve if it is larger. `unsealed_bytes` is
-    /// the size of the records that have yet to be sealed onto this disk.
+    /// Records a new measurement of the disk's free space. `keep_free` (`--keep-free`) raises the space that appends
+    /// must leave free, if it exceeds the default. `unsealed_bytes` is the size of the records that have yet to be
+    /// sealed onto this disk.
     pub(crate) fn update(&self, space: Space, keep_free: u64, unsealed_bytes: u64) {
         let reserve = saturating_i64(reserve_of(space));
         let free = saturating_i64(space.free);
         let mut available = free - reserve.max(saturating_i64(keep_free));
         if reserve_of(space) < RESERVE_BYTES_MIN {
-            // On a small disk, the reserve may be smaller than one chunk. So keep room for a second copy of every
-            // unsealed byte, or the sealer could never write the chunk that lets the log be trimmed.
+            // On a small disk, the space that appends leave free may be smaller than one chunk. So keep room for a
+            // second copy of every unsealed byte, or the sealer could never write the chunk that lets the log be
+            // trimmed.
             available = available.min((free - saturating_i64(unsealed_bytes) - reserve / 8) / 2);
         }
         self.reserve.store(reserve, Ordering::Relaxed);

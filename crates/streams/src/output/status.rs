@@ -1,5 +1,5 @@
-//! `OutputStatus`: the observations from an output's polls, sealer steps and maintenance steps, and the health
-//! conditions derived from them. Pure.
+//! `OutputStatus`: what the background tasks of an output (a sealed dataset) last observed, and the health conditions
+//! derived from that. The tasks poll the store and the log, seal chunks, and run compaction and retention. Pure.
 
 use std::time::Duration;
 
@@ -11,22 +11,24 @@ use crate::condition::{Condition, ConditionKind};
 use crate::file_check;
 use crate::output::SealingMode;
 
-/// How long a chunk may be overdue, or a store unresponsive, before a condition is raised.
+/// How long a chunk may be overdue for sealing, or a store unresponsive, before a health condition is raised.
 const STALL_TIMEOUT: Duration = Duration::from_secs(8);
-/// The slowest sealing throughput that counts as healthy. A large chunk gets correspondingly more time.
+/// The slowest sealing throughput that counts as healthy. It gives a large chunk more time before the sealer counts as
+/// stalled.
 const BYTES_PER_SECOND_MIN: u64 = 4 << 20;
 
-/// How long maintenance may fail with transient errors before a condition is raised. No data is lost meanwhile.
+/// How long compaction and retention may fail with transient errors before a health condition is raised. No data is
+/// lost meanwhile.
 const MAINTENANCE_FAILURE_TIMEOUT: Duration = Duration::from_mins(10);
 
-/// How long the condition for rejected records lasts after the last rejection.
+/// How long a health condition stays raised after the sealer last rejected a record that fits no table.
 const REJECTION_CONDITION_TTL: Duration = Duration::from_mins(10);
 
 /// A chunk that is due but not sealed yet.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct PendingChunk {
     pub(super) since: Duration,
-    /// The estimated size of the work.
+    /// The estimated number of bytes to seal.
     pub(super) bytes: u64,
 }
 
@@ -41,24 +43,25 @@ pub(super) struct NextChunk {
 /// The observed state of an output. All timestamps are from the monotonic clock.
 #[derive(Debug, Default)]
 pub(super) struct OutputStatus {
-    /// The error of the last poll.
+    /// The error of the last background poll of the store and the log.
     pub(super) poll_failure: Option<Error>,
-    /// The error of the last snapshot.
+    /// The error of the last attempt to take a table snapshot for a query.
     pub(super) snapshot_failure: Option<Error>,
-    /// Set while a poll or a query is waiting for the store.
+    /// When a background poll or a query began to wait for the store. `None` while neither waits.
     pub(super) waiting_since: Option<Duration>,
     pub(super) refreshed_at: Option<Duration>,
-    /// Whether a snapshot was taken since the last refresh.
+    /// Whether a query has taken a snapshot since the cached manifests were last refreshed. If so, the next refresh
+    /// comes sooner.
     pub(super) is_queried: bool,
-    /// The version of the store at the last poll.
+    /// The dataset's version at the last background poll: a number that changes with each manifest in the store.
     pub(super) version: Option<u64>,
     pub(super) missing_files: Vec<String>,
     pub(super) rejected: Option<u64>,
     pub(super) misfits: u64,
     pub(super) sealed_bytes: u64,
-    /// When a rejected record was last observed.
+    /// When a newly rejected record (one that fits no table) was last observed.
     rejected_at: Option<Duration>,
-    /// Why one of the recent records was rejected.
+    /// Why one of the recently rejected records fits no table, as an example for the health message.
     rejection_reason: Option<String>,
     halt: Option<Halt>,
     pub(super) pending_chunk: Option<PendingChunk>,
@@ -74,7 +77,8 @@ pub(super) struct OutputStatus {
 }
 
 impl OutputStatus {
-    /// Records the result of a poll. `next_chunk` is set only for a dataset that another process seals.
+    /// Records the result of a background poll of the store and the log. `next_chunk` is set only for a dataset that
+    /// another process seals.
     pub(super) fn record_poll(
         &mut self,
         outlook: Option<&Outlook>,
@@ -135,7 +139,8 @@ impl OutputStatus {
         self.sealed_at.is_some_and(|at| now.saturating_sub(at) < STALL_TIMEOUT)
     }
 
-    /// Derives the health conditions. `needs_store` says whether the next snapshot has to contact the store.
+    /// Derives the output's health conditions. `needs_store` says whether the next query has to contact the store,
+    /// because the cached manifests and the log do not cover all records.
     pub(super) fn conditions(
         &self,
         dataset: &str,
@@ -195,8 +200,8 @@ impl OutputStatus {
         if let Some((error, since)) = &self.maintenance_failure
             && (!error.is_transient() || now.saturating_sub(*since) > MAINTENANCE_FAILURE_TIMEOUT)
         {
-            // Compaction verifies every byte of its input files, but engines do not. So queries on a damaged chunk may
-            // return wrong values.
+            // Compaction verifies every byte of its input files, but query engines do not, and may return wrong values
+            // from a damaged chunk. So report such a chunk like a missing file, and not as a mere maintenance failure.
             if let Error::Damaged { name, .. } = error
                 && name.starts_with("chunks/")
             {

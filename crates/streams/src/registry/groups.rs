@@ -1,7 +1,7 @@
 //! Kafka consumer groups and their expiry. A group's position in a stream is stored as a consumer of that stream's log.
 //!
-//! The directory only records each group's name and idle time. Idle time accrues only while the server runs, so neither
-//! a clock jump nor a long downtime expires a group.
+//! A list in the data directory records only each group's name and idle time. Idle time accrues only while the server
+//! runs, so neither a clock jump nor a long downtime expires a group.
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Mutex;
@@ -20,11 +20,13 @@ const GROUPS_MAX: usize = 10_000;
 
 #[derive(Debug, Default)]
 pub(super) struct Groups {
-    /// The idle time of each group in milliseconds. Locked while the list is saved, and while a group is removed.
+    /// The idle time of each consumer group in milliseconds. Locked while this map is saved to disk, and while a group
+    /// is removed.
     idle_ms: Mutex<BTreeMap<String, u64>>,
     /// The groups that were used since the idle times were last updated.
     used: Mutex<HashSet<String>>,
-    /// Whether the directory had no list of groups, so that the list must be rebuilt from the consumers of the logs.
+    /// Whether the data directory had no list of consumer groups at startup, so that the list must be rebuilt from the
+    /// consumers of the logs.
     needs_rebuild: AtomicBool,
 }
 
@@ -53,7 +55,8 @@ impl Streams {
         }
     }
 
-    /// Persists a group before its first commit, so that a crash cannot leave a consumer that never expires.
+    /// Adds a consumer group to the persisted list before its first offset commit. Only listed groups expire, so in the
+    /// other order a crash could leave offsets that are never removed.
     pub(crate) fn register_group(&self, group: &str) -> Result<(), Error> {
         let node = self.node()?;
         let mut idle = locked(&self.0.groups.idle_ms);
@@ -155,7 +158,8 @@ impl Streams {
             for consumer in opened.reader.consumers()? {
                 if consumers.contains(&consumer.name) {
                     let result = stream.remove_consumer(&consumer.name);
-                    // Even a failed removal may have changed files.
+                    // Mark the stream's files for replication before checking the result: even a failed removal of the
+                    // consumer may have changed them.
                     stream.state.node.dir.mark_dirty(ChangeScope::Table(&stream.state.table));
                     result?;
                 }

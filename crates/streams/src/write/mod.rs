@@ -81,8 +81,8 @@ pub struct Preconditions {
     creates_stream: bool,
     /// For an append, the disk space to reserve. `None` for all other changes.
     append_bytes: Option<usize>,
-    /// The change writes to the store, so it needs a fresh fencing check. Other changes rely on the last check's
-    /// result.
+    /// The change writes to the store, so the store is first checked for a newer ownership claim (fencing). Other
+    /// changes rely on the last check's result.
     writes_to_store: bool,
     /// The change removes its stream. That is allowed even if the disk is full, or the store already records a later
     /// removal of the stream.
@@ -154,7 +154,8 @@ impl Streams {
                 self.check_fencing(stream.as_ref(), preconditions).await?;
                 stream
             }
-            // A client that retries a removal treats "not found" as success, so the removal must be replicated first.
+            // A client that retries a stream's removal treats "not found" as success. So wait until the earlier removal
+            // is replicated, or a failover could bring the stream back.
             (Err(not_found @ Error::NoStream(_)), Target::Name(name)) if preconditions.removes_stream => {
                 Box::pin(self.wait_for_replication(ChangeScope::Table(&table_of(name)), || false)).await?;
                 return Err(not_found);
@@ -269,8 +270,8 @@ impl Streams {
             if !preconditions.removes_stream {
                 stream.state.ensure_not_superseded()?;
             }
-            // The log may be about to be renumbered to match its table. Changes that write to the store use no record
-            // ids, so only the others are rejected meanwhile.
+            // Reject the change while the log's record ids may still be renumbered to match those in its table. Changes
+            // that write to the store are exempt, because they use no record ids.
             if !preconditions.writes_to_store {
                 stream.ensure_ids_final()?;
             }

@@ -1,7 +1,7 @@
 //! `loghold log ls`: shows a log's parameters, id range and size. `loghold log init` creates a log, and prints the same
-//! overview.
+//! summary.
 //!
-//! No records are read: the overview needs only a file listing and the first and last ids.
+//! No records are read: the summary needs only a file listing and the first and last ids.
 
 use std::path::Path;
 

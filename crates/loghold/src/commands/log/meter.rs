@@ -17,15 +17,15 @@ use quantity::{show_bytes, show_duration};
 /// On a terminal, progress is first shown after this delay, so short operations show none.
 const TERMINAL_DELAY: Duration = Duration::from_secs(1);
 
-/// The delay before the first plain line. The interval then doubles with each line, up to a day, so that a long run
-/// does not flood a service's log.
+/// If stderr is not a terminal, the delay before the first progress line. The interval then doubles with each line, up
+/// to a day, so that a long run does not flood a service's log.
 const FIRST_LINE_DELAY: Duration = Duration::from_secs(5);
 const LINE_INTERVAL_MAX: Duration = Duration::from_hours(24);
 
-/// How often the line on a terminal is redrawn.
+/// How often the progress line on a terminal is redrawn.
 const REDRAW_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Shows the progress of one operation. Dropping it clears the line on the terminal.
+/// Shows the progress of one operation. Dropping it clears the progress line on the terminal.
 #[derive(Debug)]
 pub(crate) struct ProgressMeter {
     verb: &'static str,

@@ -50,9 +50,9 @@ pub(super) struct PromotedStandby {
     pub(super) sockets: Option<Sockets>,
     /// Buffers a stop signal that arrives during the failover.
     pub(super) stop: StopSignal,
-    /// Whether the startup report has been printed.
+    /// Whether the standby has already printed the server's startup message.
     pub(super) has_reported: bool,
-    /// Whether the sockets came from systemd, which then also restarts the server.
+    /// Whether the listening sockets came from systemd (socket activation), which then also restarts the server.
     is_socket_activated: bool,
     local_ports: Arc<OwnerPorts>,
     route: watch::Sender<ProxyRoute>,
@@ -217,7 +217,8 @@ async fn run_standby(
             () = reloads => None,
         };
     if let Some(exit) = stopped {
-        // `monitor` is no longer polled, but must stay alive: it owns the proxy connections of the in-flight requests.
+        // `monitor`, the future that watches the owner, is no longer polled but must stay alive: it owns the proxy
+        // connections of the in-flight requests.
         drop(running);
         sockets.stop_listening();
         drop(http_proxy.await);

@@ -84,7 +84,8 @@ fn error_trailer(format: Format, error: &QueryError) -> Bytes {
         Some(hint) => [error.what.as_str(), hint].join("; "),
         None => error.what.clone(),
     };
-    // For Arrow IPC, announce a message that is longer than the bytes that follow.
+    // Make an Arrow IPC response unparseable by announcing a message that is longer than the bytes that follow. The
+    // client then cannot mistake the failed query's result for a complete one.
     let prefix: &[u8] = if format == Format::Arrow { b"\xff\xff\xff\xff\0\0\x01\0" } else { b"" };
     [prefix, ABORT_MARKER.as_bytes(), reason.replace(['"', '\n'], "'").as_bytes()].concat().into()
 }

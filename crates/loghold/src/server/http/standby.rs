@@ -36,7 +36,7 @@ pub(in crate::server) async fn handle_request(
             handle_locally(path, &request, &credentials, &route.borrow())
         }
         _ if let Err(problem) = protocol.ensure_http_version(version) => Err(problem),
-        // Never proxy a request twice, which could create a forwarding loop.
+        // Reject a request that another server has already proxied, because forwarding it again could create a loop.
         _ if request.headers().contains_key(FORWARDED) => {
             Err(Problem::new("busy", "another daemon has taken this one for the owner"))
         }

@@ -17,7 +17,8 @@ use percent_encoding::percent_decode_str;
 use serde::Deserialize;
 use url::Url;
 
-/// The fields that the index needs from `_chunk.json`, the manifest in a downloaded chunk's directory.
+/// The fields of `_chunk.json`, the manifest in a downloaded chunk's directory, that are needed to index the chunk's
+/// files by source URL.
 #[derive(Debug, Deserialize)]
 struct ChunkManifest {
     files: Vec<ManifestFile>,
@@ -96,7 +97,7 @@ impl LocalChunkFiles {
         }
     }
 
-    /// Returns a view of the files that were downloaded from `bucket`.
+    /// Returns a handle for reading the local copies of the objects of `bucket`.
     pub(crate) fn for_bucket(&self, bucket: &Url) -> LocalObjects {
         let prefix = normalize_url(bucket).unwrap_or_default();
         LocalObjects { files: self.clone(), prefix: format!("{}/", prefix.trim_end_matches('/')) }

@@ -49,9 +49,9 @@ const FILES_MAX: usize = 100_000;
 
 /// Default page size of `/v1/chunks`.
 const DEFAULT_PAGE_SIZE: u32 = 1000;
-/// Default number of intervals of `/v1/coverage`.
+/// Into how many intervals `/v1/coverage` divides a block range by default.
 const DEFAULT_INTERVALS: u32 = 1024;
-/// Default duration of a lease.
+/// Default duration of a lease, which protects a client's chunks from removal.
 const DEFAULT_LEASE_DURATION: Duration = Duration::from_mins(10);
 
 #[derive(Debug, Serialize, JsonSchema)]
@@ -411,7 +411,8 @@ pub(crate) async fn assign(
             .collect();
         hold.apply(Assignment { id: name.unwrap_or_default(), chunks, ..Assignment::default() })
             .map_err(CommandError::from)?;
-        // Persist the descriptors of chunks that are still to be downloaded, and prune those of earlier assignments.
+        // Persist the descriptors of chunks that are still to be downloaded, so that the downloads resume after a
+        // restart. Prune those of chunks that are no longer wanted.
         let io_error = |error| CommandError::io("noting what is asked for", &error);
         wishes.add(&descriptors).map_err(io_error)?;
         wishes.prune(hold).map_err(io_error)?;

@@ -35,7 +35,7 @@ const VERSION: &str = "8.17.0";
 
 /// Initial memory estimate for a decoded request, as a multiple of its body size.
 const EXPANSION_FACTOR: usize = 4;
-/// Lower limit of the initial memory estimate.
+/// The least memory that is initially reserved for decoding a request, however small its body is.
 const ESTIMATE_BYTES_MIN: usize = 16 << 10;
 
 /// How many streams of one bulk request are appended to concurrently.
@@ -51,7 +51,8 @@ pub(crate) struct IndexParams {
     pipeline: Option<String>,
 }
 
-/// The id of the first record of an appended batch, or the error that prevented the append.
+/// The id of the first record of an appended batch (a bulk request's documents for one stream), or the error that
+/// prevented the append.
 type AppendResult = Result<u64, Problem>;
 
 pub(crate) async fn bulk(
@@ -63,7 +64,8 @@ pub(crate) async fn bulk(
     let sender = call.sender.clone();
     let (bulk, results, mut reservation) =
         ingest(call, pipeline, parse).await.map_err(Problem::into_retryable)?;
-    // Some shippers check only the HTTP status, so the whole request fails if every batch failed with 503.
+    // Some log shippers check only the HTTP status, so the whole bulk request fails if the append to each of its
+    // streams failed with 503.
     if let Some(Err(problem)) = results.first()
         && results.iter().all(|result| result.as_ref().is_err_and(|problem| problem.status == 503))
     {
@@ -74,7 +76,8 @@ pub(crate) async fn bulk(
     let mut has_errors = false;
     for item in &bulk.items {
         let outcome = item_result(item, &results);
-        // A shipper may drop rejected documents silently, so the server reports the rejection, once per batch.
+        // A log shipper may drop rejected documents silently, so the server reports the rejection itself, once for each
+        // stream in the request.
         if let Err(problem) = &outcome
             && let Some(batch) = bulk.batches.get(item.batch)
             && let Some(is_reported) = reported_batches.get_mut(item.batch)
@@ -148,7 +151,8 @@ async fn ingest(
     Ok((bulk, results, reservation))
 }
 
-/// Appends one batch. Authorization is checked per batch, because a bulk request can name several streams.
+/// Appends a bulk request's documents for one stream. Authorization is checked here, because one request can name
+/// several streams.
 async fn append_batch(
     api: &ApiState,
     headers: &HeaderMap,
@@ -167,7 +171,7 @@ async fn append_batch(
     Ok(appended.first.map_or(0, rtrans::TransId::get))
 }
 
-/// Returns the record id of a bulk item, or the error of the item or its batch.
+/// Returns the record id of a bulk item, or an error: the item's own, or that of the append to its stream.
 fn item_result(item: &BulkItem, results: &[AppendResult]) -> AppendResult {
     let offset = item.record.as_ref().map_err(Problem::invalid)?;
     Ok(results.get(item.batch).expect("each batch has an outcome").clone()? + offset)

@@ -19,13 +19,15 @@ use crate::server::limits::reserved_bytes::with_reservation;
 /// Output is flushed when it reaches this size, or when no further record is available yet.
 const BATCH_BYTES: usize = 64 << 10;
 
-/// Backpressure: how many flushed batches may queue for one client before the reading thread blocks.
+/// Backpressure: how many buffers of response bytes may queue for one client before the thread that reads the log
+/// blocks.
 pub(crate) const QUEUED_BATCHES_MAX: usize = 4;
 
-/// How often an idle follower checks whether its client is still connected.
+/// How often a response that tails an idle log checks whether its client is still connected.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A keep-alive is sent after this many consecutive polls without a record.
+/// A response that tails the log sends a keep-alive after this many consecutive waits of `POLL_INTERVAL` without a
+/// record.
 const POLLS_PER_KEEP_ALIVE: u32 = 15;
 
 /// Which records to send, and in which format.
@@ -157,7 +159,7 @@ impl RecordStream {
         if !self.options.types.is_empty() && !self.options.types.contains(&record.type_no.0) {
             return true;
         }
-        // Checked for every record, because an erasure may begin while this response is open.
+        // Look up the erased records anew for every record, because an erasure may begin while this response is open.
         match self.stream.erased_records() {
             Ok(erased) if erased.contains(record.id) => return true,
             Ok(_) => {}
@@ -172,7 +174,8 @@ impl RecordStream {
         self.out.write_json(sse_fields.as_deref(), &json).is_ok()
     }
 
-    /// Sends an in-band error in place of the affected records. Returns whether the client is still connected.
+    /// Writes an error into the response body, in place of the records that could not be read. Returns whether the
+    /// client is still connected.
     fn send_error(&mut self, error: &Error) -> bool {
         self.send_problem(&error.clone().into())
     }

@@ -13,7 +13,8 @@ use crate::server::kafka::membership::{ClientInfo, Group, GroupState, MemberStat
 #[derive(Debug, Serialize, Deserialize)]
 pub(in crate::server::kafka) struct StoredGroup {
     generation: i32,
-    /// If false, the restored group starts with a rebalance.
+    /// Whether the group was in Kafka's `Stable` state when it was saved. If not, it starts with a rebalance when it is
+    /// restored.
     is_stable: bool,
     kind: String,
     protocol: String,
