@@ -105,6 +105,7 @@ impl ClassifiedError {
         };
         let is_transient = match status {
             // S3 returns 400 for an upload that was too slow, and 409 for one of two concurrent conditional writes.
+            // Both are worth a retry.
             Some(_) if matches!(code, Some("RequestTimeout" | "ConditionalRequestConflict")) => true,
             Some(status) => matches!(status, 408 | 425 | 429 | 500 | 502..=504 | 506..),
             // An error code without a status comes from a 200 response whose body reports a failure.

@@ -73,7 +73,7 @@ pub struct ListPage {
 pub struct ListEntry {
     /// The object's key, or the common prefix.
     pub key: String,
-    /// `None` for a common prefix.
+    /// The object's metadata. `None` if the listing entry is a common prefix.
     pub object: Option<ListedObject>,
 }
 

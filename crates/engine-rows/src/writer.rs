@@ -40,7 +40,8 @@ enum Output {
 impl ResultWriter {
     /// Creates a writer for a result with this schema.
     pub fn new(format: Format, schema: &Schema) -> Result<ResultWriter> {
-        // A batch may differ from its plan in nullability, so every column is declared nullable.
+        // The nullability of a record batch may differ from that in the query plan's schema, so every column is
+        // declared nullable.
         let nullable = |field: &Arc<Field>| Field::new(field.name(), without_views(field.data_type()), true);
         let schema = Arc::new(Schema::new(schema.fields().iter().map(nullable).collect::<Vec<_>>()));
         let output = match format {

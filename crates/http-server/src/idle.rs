@@ -23,7 +23,7 @@ pub(crate) const IDLE_TIMEOUT: Duration = Duration::from_mins(5);
 #[derive(Clone, Debug)]
 pub(crate) struct IdleTimer {
     created_at: Instant,
-    /// The latest deadline, in nanoseconds after the timer was created.
+    /// The idle deadline that hyper set last, in nanoseconds after the timer was created.
     deadline: Arc<AtomicU64>,
     slot: Slot,
 }

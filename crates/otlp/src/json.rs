@@ -17,7 +17,8 @@ pub(crate) struct RawString(pub(crate) Bytes);
 /// A number that may be quoted.
 pub(crate) struct Number<T>(pub(crate) T);
 
-/// An `intValue`. JavaScript exporters also send integers beyond 64 bits, which are kept as `Err(f64)`.
+/// The `intValue` of an OTLP `AnyValue`. JavaScript exporters also send integers beyond 64 bits, which are kept as
+/// `Err(f64)`.
 pub(crate) struct IntValue(pub(crate) Result<i64, f64>);
 
 /// The decoded bytes of a Base64 string.

@@ -51,8 +51,8 @@ impl Keys {
         self.0.store(other.0.load_full());
     }
 
-    /// Issues a bearer token, which clients of another protocol can send instead of signatures. Returns `None` if the
-    /// key is unknown or the secret is wrong.
+    /// Issues a bearer token for an access key, which clients that do not speak S3, such as those of an Iceberg REST
+    /// catalog, can send instead of signatures. Returns `None` if the key is unknown or the secret is wrong.
     pub fn issue_token(&self, key: &str, secret: &str) -> Option<String> {
         let secrets = self.0.load();
         let expected_secret = secrets.get(key)?;
@@ -246,7 +246,7 @@ impl<'a> Signature<'a> {
         query: &[(String, String)],
         proxy: Option<&Proxy>,
     ) -> Option<String> {
-        // The host can select the bucket, so it must be signed.
+        // The `Host` header can select the bucket, so the signature must cover it.
         if !self.headers.split(';').any(|name| name == "host") {
             return None;
         }

@@ -141,7 +141,7 @@ fn has_effect(arg: &Arg, path: &str) -> bool {
     match arg.get_id().as_str() {
         "data_dir" => is_in(&WITH_DATA_DIR),
         "output" | "json" => !is_in(&WITHOUT_RESULTS),
-        // `chunk import` may download a listing or an assignment over HTTP.
+        // `chunk import` may download its input, a third-party list of chunks, over HTTP.
         "allow_private" => is_in_or_above(&WITH_DOWNLOADS) || is_in(&["chunk import"]),
         "ca_file" => {
             is_in_or_above(&WITH_DOWNLOADS)

@@ -134,7 +134,8 @@ impl Settings {
         options.into_iter().filter(|(_, is_given)| *is_given).map(|(name, _)| name)
     }
 
-    /// Returns the components for opening the hold. With `--allow-files`, they include the `file://` source.
+    /// Returns the `Parts` (overrides of default components) for opening the hold. With `--allow-files`, they add the
+    /// download source for `file://` URLs.
     pub(crate) fn hold_parts(&self) -> Parts {
         if self.global.allow_files { Settings::hold_parts_with_files() } else { Parts::default() }
     }

@@ -28,7 +28,8 @@ fn descriptor(
 }
 
 /// Derives the id of an imported chunk: the SHA-256 of its dataset's name, a zero byte, and its path in the dataset. A
-/// chunk therefore gets the same id from a listing and from an assignment.
+/// chunk therefore gets the same id whether it is imported from a listing of the dataset's files or from an SQD network
+/// assignment (a list of chunks and their workers).
 pub(crate) fn chunk_id(dataset: &str, path: &str) -> ChunkId {
     Sha256::new()
         .chain_update(dataset.as_bytes())

@@ -13,8 +13,8 @@ use std::time::Duration;
 /// How long a command waits for the hold's startup scan of its data directories.
 pub(crate) const SCAN_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The number of chunks whose files can be checked within a second. With more chunks, a command shows the result of the
-/// last scan.
+/// The most chunks whose files a command rechecks on disk, which takes up to a second. With more chunks, it shows the
+/// result of the hold's last scan of its data directories.
 pub(crate) const RESCAN_CHUNKS_MAX: usize = 10_000;
 
 /// Waits for the hold's startup scan, which finds files that were added or removed manually since the last run. Inside
@@ -31,8 +31,8 @@ pub(crate) fn wait_for_scan_within(
     let is_scanned = hold.wait_looked(timeout);
     let chunks = if wishes.is_some() { hold.list_chunks() } else { Vec::new() };
     if chunks.len() <= RESCAN_CHUNKS_MAX {
-        // Recheck the chunks' files. An error is ignored, because it means that the hold is closed and has nothing to
-        // check.
+        // Recheck the chunks' files on disk. An error is ignored, because it means that the hold (chunk cache) is
+        // closed and has nothing to check.
         drop(service::look(hold, chunks));
     }
     if !is_scanned {

@@ -22,9 +22,9 @@ use data_manager::suggestion::nearest;
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct FileQuery<'a> {
     pub(crate) dataset: &'a Dataset,
-    /// All blocks if `None`.
+    /// The block range to select. `None` selects all blocks.
     pub(crate) blocks: Option<&'a std::ops::Range<u64>>,
-    /// All tables if empty.
+    /// The names of the tables to select. An empty list selects all tables.
     pub(crate) tables: &'a [String],
 }
 
@@ -49,8 +49,8 @@ pub(crate) struct FileSelection {
 }
 
 impl FileSelection {
-    /// Finds the files, and pins their chunks. Fails if the dataset has no local chunks, or if no chunk in the range
-    /// has any of the tables.
+    /// Finds the chunk files that match a `FileQuery`, and pins their chunks. Fails if the dataset has no local chunks,
+    /// or if no chunk in the block range has any of the requested tables.
     pub(crate) fn find(hold: &Hold, query: FileQuery<'_>) -> CommandResult<FileSelection> {
         let FileQuery { dataset, blocks, tables } = query;
         let view = hold.find_range(dataset.id, blocks.cloned().unwrap_or(0..u64::MAX));
@@ -82,7 +82,7 @@ impl FileSelection {
         Ok(selection)
     }
 
-    /// Fails if some blocks of the range are missing.
+    /// Fails if the selected chunks do not cover every block of the requested range.
     pub(crate) fn ensure_no_gaps(&self, dataset: &Dataset) -> CommandResult<()> {
         if self.gaps.is_empty() {
             return Ok(());
@@ -91,7 +91,8 @@ impl FileSelection {
         Err(CommandError::new(Exit::Incomplete, format!("blocks {shown} of {dataset} are not here")))
     }
 
-    /// Acquires a lease on the selected chunks, and records its name in each file's report.
+    /// Acquires a lease, which keeps the selected chunks on disk for `lifetime`, and records its name in each
+    /// `FileReport`.
     pub(crate) fn lease(
         &mut self,
         hold: &Hold,
@@ -139,26 +140,28 @@ pub(crate) fn wait_for_freed(hold: &Hold, lease: &Lease) {
         if hold.status(*id).is_some_and(|status| is_freed(&status))
             && hold.wait_gone(*id, REMOVAL_TIME_MAX).is_err()
         {
-            // Stop waiting. Freed chunks that are still on disk are removed when the hold (chunk cache) is next opened.
+            // A chunk's removal has timed out, so stop waiting. Chunks that the ended lease leaves on disk are removed
+            // when the hold (chunk cache) is next opened.
             return;
         }
     }
 }
 
-/// Generates a unique lease name from `purpose`, the process id and the time.
+/// Generates a unique name for a lease (a time-limited pin on chunks) from `purpose`, the process id and the time.
 pub(crate) fn generate_lease_name(purpose: &str) -> String {
     let since = Clock::system().wall().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
     format!("{purpose}-{}-{:x}", std::process::id(), since.as_millis())
 }
 
-/// Sanitizes the owner of a lease: replaces control characters, and truncates it to the length limit.
+/// Sanitizes the text that names the owner of a lease (a time-limited pin on chunks): replaces control characters, and
+/// truncates it to `LEASE_OWNER_BYTES_MAX`.
 pub(crate) fn sanitize_owner(text: &str) -> String {
     let mut owner = text.replace(char::is_control, " ");
     owner.truncate(owner.floor_char_boundary(LEASE_OWNER_BYTES_MAX));
     owner
 }
 
-/// Returns the lease with this name, or an error that suggests a similar name.
+/// Returns the lease (a time-limited pin on chunks) with this name, or an error that suggests a similar name.
 pub(crate) fn find_lease(hold: &Hold, name: &str) -> CommandResult<LeaseStatus> {
     let statuses = hold.leases();
     let names: Vec<String> = statuses.iter().map(|status| status.lease.name.clone()).collect();

@@ -18,7 +18,8 @@ pub(crate) fn restart() -> CommandError {
     restart_with_env(&[])
 }
 
-/// Restarts the program, and marks the new instance as fenced. Returns only on failure.
+/// Restarts the program with an environment variable that makes `was_fenced` return true in the new instance. Returns
+/// only on failure.
 pub(crate) fn restart_as_fenced() -> CommandError {
     restart_with_env(&[(FENCED_VARIABLE, "1")])
 }

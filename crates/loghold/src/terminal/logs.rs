@@ -27,7 +27,7 @@ pub(crate) fn init(arguments: &GlobalArguments) {
     let _already_installed = tracing_subscriber::registry().with(StderrLayer.with_filter(targets)).try_init();
 }
 
-/// A `tracing` layer that prints each event like the program's other messages, as a note or a JSON line.
+/// A `tracing` layer that prints each event on stderr like the program's other messages, as text or as a JSON line.
 struct StderrLayer;
 
 impl<S: Subscriber> Layer<S> for StderrLayer {

@@ -16,7 +16,7 @@ use crate::task::blocking;
 
 /// How many Parquet footers are read in the first batch. Queries can use the footers after each batch.
 const FIRST_FOOTER_BATCH: usize = 256;
-/// How many threads read footers from an object store.
+/// How many threads read Parquet footers from an object store.
 const FOOTER_READERS: usize = 8;
 
 /// The limit on concurrent loads of one dataset. Further loads wait without a thread, and then reuse the cached work.
@@ -45,7 +45,7 @@ pub(super) enum Contents {
 #[derive(Debug, Default)]
 struct TableMetadataCache {
     manifests: Mutex<IcebergManifests>,
-    /// Held while footers are read.
+    /// Held by the background task that reads the table's Parquet footers, so that only one such task runs at a time.
     footer_lock: Arc<AsyncMutex<()>>,
 }
 
@@ -102,7 +102,7 @@ impl Namespace {
         &self.location
     }
 
-    /// Returns the sealed dataset, or `None` if this process has the dataset's log.
+    /// Returns the dataset if it is read from sealed chunks alone, or `None` if this process also has its log.
     pub(super) fn sealed(&self) -> Option<&SealedDataset> {
         if let Contents::Sealed(sealed) = &self.contents { Some(sealed) } else { None }
     }
@@ -132,7 +132,8 @@ impl Namespace {
         self.with_table(name, Namespace::to_iceberg).await
     }
 
-    /// Like [`Namespace::load`], for an engine that needs no manifests.
+    /// Like [`Namespace::load`], for an engine that needs only the table's schema and data files, and no Iceberg
+    /// manifests.
     pub(super) async fn open(self: &Arc<Self>, name: &str) -> Result<Option<OpenTable>, Error> {
         self.with_table(name, |_, table| Ok(Some(table))).await
     }
@@ -152,7 +153,8 @@ impl Namespace {
         }
     }
 
-    /// Opens a table on a blocking thread. `sealed` is used only for a dataset whose log is not in this process.
+    /// Opens a table on a blocking thread. If this process has the dataset's log, it takes a new snapshot and ignores
+    /// `sealed`. Otherwise it opens the table in `sealed`.
     async fn with_table_of<T: Send + 'static>(
         self: &Arc<Self>,
         sealed: Dataset,
@@ -240,7 +242,8 @@ impl TableMetadataCache {
         let shared = Arc::new((table, dataset));
         let mut rest = missing;
         let mut batch_len = FIRST_FOOTER_BATCH;
-        // A local directory has no request latency to hide, so more threads would only take CPU from queries.
+        // Read Parquet footers from a local directory on one thread: there is no request latency to hide, so more
+        // threads would only take CPU from queries.
         let threads = if store.url().starts_with("file:") { 1 } else { FOOTER_READERS };
         while !rest.is_empty() {
             let (batch, after) = rest.split_at(batch_len.min(rest.len()));

@@ -22,7 +22,8 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
 /// A sanity limit for reads: Loghold writes no larger object.
 const OBJECT_BYTES_MAX: u64 = 1 << 30;
 
-/// How many bytes of replayed entries stay in memory, so that a restore need not download them again.
+/// How many bytes of downloaded journal entries stay in memory after the journal is loaded, so that restoring the logs
+/// need not download them again.
 const CACHED_BYTES_MAX: usize = 32 << 20;
 
 #[derive(Clone, Debug)]
@@ -46,7 +47,8 @@ pub(crate) struct LoadedJournal {
     pub(crate) cached_entries: BTreeMap<ObjectId, Bytes>,
 }
 
-/// The names of all entries, checkpoints and handover objects.
+/// The names of a journal's objects in the bucket: entries, checkpoints, and handovers, which an owner writes when it
+/// gives up the namespace.
 #[derive(Debug)]
 pub(crate) struct Listing(BTreeSet<ObjectName>);
 
@@ -66,7 +68,8 @@ impl Listing {
         self.base().map_or(0, |base| base.position().claim)
     }
 
-    /// Returns the position of a claim's last entry. Its number is 0 if the claim has no entries.
+    /// Returns the position of the last journal entry written under `claim`. The position's entry number is 0 if there
+    /// is none.
     pub(crate) fn last_position_of(&self, claim: u64) -> JournalPosition {
         self.0
             .iter()
@@ -114,7 +117,7 @@ impl JournalStore {
         object.ok_or_else(|| self.damage_error(name, "it is missing"))
     }
 
-    /// Returns a whole object, from the loaded journal's cache if possible.
+    /// Returns a whole journal object. Downloads it unless it was kept in memory when `journal` was loaded.
     pub(crate) fn get_cached(&self, journal: &LoadedJournal, id: ObjectId) -> Result<Bytes, Error> {
         match journal.cached_entries.get(&id) {
             Some(object) => Ok(object.clone()),
@@ -122,7 +125,8 @@ impl JournalStore {
         }
     }
 
-    /// Downloads one extent with a range request, decompresses it, and verifies its checksum.
+    /// Downloads one extent (a byte range of a log's data file, stored inside a journal object) with a range request,
+    /// decompresses it, and verifies its checksum.
     pub(crate) fn get_extent(&self, extent: Extent) -> Result<Bytes, Error> {
         let name = ObjectName::from_id(extent.source);
         let stored = self.bucket.place().get_part(&name.path(&self.namespace), extent.range_in_object())?;
@@ -248,7 +252,8 @@ impl JournalStore {
         Ok(Some(base_claim))
     }
 
-    /// Verifies the checksum of every extent that a restore into an empty directory would download.
+    /// Verifies the checksum of every extent (replicated byte range of a log's data file) that a restore into an empty
+    /// directory would download.
     pub(crate) fn verify(&self, journal: &LoadedJournal, heartbeat: &(dyn Fn() + Sync)) -> Result<(), Error> {
         let mut extents_by_object: BTreeMap<ObjectId, Vec<Extent>> = BTreeMap::new();
         for log in journal.image.0.values().filter_map(|folder| folder.log.as_ref()) {

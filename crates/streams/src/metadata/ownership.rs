@@ -25,10 +25,10 @@ pub(crate) struct Claim {
     pub(crate) owner: String,
     /// The owner's directory and machine, for messages.
     pub(crate) place: String,
-    /// `None` if the owner keeps no journal.
+    /// The durability guarantee of the owner's journal. `None` if the owner keeps no journal.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) journal: Option<JournalGuarantee>,
-    /// The owner's endpoints. The name of this field is a stored key.
+    /// The owner's network endpoints. The field is named `door` because that is its key in stored claims.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) door: Option<Endpoints>,
 }
@@ -46,9 +46,9 @@ pub(crate) struct JournalGuarantee {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Ack {
-    /// On the server's disk.
+    /// A change is acknowledged once it is durable on the server's disk.
     Disk,
-    /// On the disk, and in the journal in the bucket.
+    /// A change is acknowledged once it is durable both on the server's disk and in the journal in the bucket.
     Bucket,
 }
 
@@ -80,7 +80,7 @@ pub struct Owner {
     pub id: String,
     /// The owner's directory and machine, for messages.
     pub location: String,
-    /// `None` for an older version of Loghold.
+    /// How to reach the owner. `None` if it runs an older version of Loghold, whose claims have no endpoints.
     pub endpoints: Option<Endpoints>,
     pub(crate) claim_number: u64,
     pub(crate) guarantee: Option<JournalGuarantee>,
@@ -118,7 +118,7 @@ impl Owner {
 /// What to do if another server owns the namespace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum IfClaimed {
-    /// Fail to start.
+    /// Fail to start if another server owns the namespace.
     Fail,
     /// Fence the owner, and continue its tables with this server's logs.
     TakeOver,
@@ -129,7 +129,7 @@ pub enum IfClaimed {
 pub(crate) struct Ownership {
     store: Store,
     dir: Arc<StreamsDir>,
-    /// The contents of this process's claim, except for the id.
+    /// The claim that this process writes to the store. Its random id is filled in when it is written.
     claim: Claim,
     /// Locked while the claim is written.
     state: Mutex<ClaimState>,
@@ -144,7 +144,8 @@ pub(crate) struct Ownership {
 struct ClaimState {
     /// The latest known claim. A new claim gets the next number.
     latest: ClaimedNamespace,
-    /// The contents of the directory's identity file.
+    /// The contents of the data directory's identity file, which names the store, namespace and claim that the
+    /// directory belongs to.
     identity: Identity,
 }
 
@@ -260,8 +261,8 @@ impl Ownership {
             self.dir.save_identity(&identity)?;
             state.latest.number = number;
             state.identity = identity;
-            // The stored claim has this directory's id, but a previous run may have written it with other guarantees or
-            // endpoints. In that case the loop writes the next claim.
+            // The claim read back from the store has the id that this data directory saved, but a previous run may have
+            // written it with other guarantees or endpoints. In that case the loop writes the next claim.
             if stored == claim {
                 self.written.get_or_init(|| WrittenClaim { number, id: claim.owner });
             }
@@ -279,7 +280,8 @@ impl Ownership {
         self.fence_self(fenced(&self.namespace, &self.store, format!("{owner} {}", successor.place)))
     }
 
-    /// Fences this process, so that all further changes fail. The first reason stays.
+    /// Fences this process, so that all further changes fail. If it is already fenced, the earlier error message is
+    /// kept.
     pub(crate) fn fence_self(&self, reason: NotOwner) -> Error {
         Error::NotOwner(self.fenced_by.get_or_init(|| reason).clone())
     }

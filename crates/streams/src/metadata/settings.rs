@@ -64,9 +64,10 @@ pub struct EffectiveSettings {
 pub enum CleanupPolicy {
     /// Old records may be deleted from the log.
     Delete,
-    /// Every record stays in the log.
+    /// Kafka's `compact`. Loghold does not compact by key, so every record stays in the log.
     Compact,
-    /// Records are deleted from the log only by the limits of `keep`.
+    /// Kafka's `compact,delete`. Records are deleted from the log only by the limits of the `keep` setting (log
+    /// retention).
     CompactAndDelete,
 }
 
@@ -80,7 +81,7 @@ impl CleanupPolicy {
         }
     }
 
-    /// Returns the policy as users write it.
+    /// Returns the cleanup policy as users write it.
     pub fn name(self) -> &'static str {
         match self {
             CleanupPolicy::Delete => "delete",
@@ -99,7 +100,7 @@ pub struct SettingView {
     pub value: String,
     /// Where the effective value comes from.
     pub source: SettingSource,
-    /// The stream's own value, even if it is overridden.
+    /// The value that is stored in the stream's metadata, even if a server option overrides it.
     pub stored: Option<String>,
 }
 
@@ -110,7 +111,7 @@ pub enum SettingSource {
     Default,
     /// The stream's own setting.
     Stream,
-    /// A server option that names this stream.
+    /// A command-line option of the server that applies to this stream by name, such as `--expire NAME=…`.
     Option,
     /// Retention is suspended until an operator sets it explicitly.
     Suspended,

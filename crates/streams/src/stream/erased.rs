@@ -85,7 +85,7 @@ impl NamedStream {
         let log = self.reader()?;
         let already_erased = self.erased_records()?;
         let chosen = ErasedRecords::new(records.to_vec());
-        // Keys can be long, so only their digests are kept.
+        // Only the digests of record keys are kept in memory, because keys can be long.
         let mut keys = HashMap::new();
         for id in records.iter().filter_map(|id| TransId::new(*id)) {
             if let Ok(Some(record)) = log.read(id)
@@ -94,7 +94,7 @@ impl NamedStream {
                 keys.insert(Sha256::digest(key), Key::default());
             }
         }
-        // Corrupt batches are skipped, because consumers cannot read them either.
+        // The scan for each key's latest value skips corrupt batches, because consumers cannot read them either.
         for batch in log.batches(log.first_id()..log.next_id()).flatten() {
             for record in batch.records().filter(|record| !already_erased.contains(record.id)) {
                 let Some(Envelope { key: Some(key), value, .. }) =

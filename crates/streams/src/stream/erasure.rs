@@ -38,16 +38,16 @@ pub struct ErasureProgress {
     pub in_table: u64,
     /// Records whose values may still be in replaced files of the store, or in cached copies of those files.
     pub in_files: u64,
-    /// The time until the replaced files are deleted.
+    /// The time until the chunk files that erasures have replaced are deleted from the store.
     pub remaining_grace: Option<Duration>,
     /// Records that may still be in a data file of the log.
     pub in_log: u64,
     /// What prevents the removal of erased records from the log, such as the names of consumers that have not read
     /// them.
     pub log_blocked_by: Option<String>,
-    /// Whether the cleanup policy keeps the records in the log until the log's own retention removes them.
+    /// Whether the stream is a compacted topic, whose erased records stay in the log until log retention removes them.
     pub is_log_kept: bool,
-    /// The error of the last step, which will be retried.
+    /// The error of the last attempt to advance the erasures. The attempt will be retried.
     pub failure: Option<String>,
     /// When the server opened the stream, in Unix milliseconds. An erasure requested before that time may have been
     /// lost in a failover or a restore.
@@ -196,8 +196,8 @@ impl NamedStream {
             }
             let _aligned = self.lock_aligned()?;
             self.record_erased_upto()?;
-            // Every step runs even if an earlier one fails, so that the log, the table and the caches do not block each
-            // other.
+            // Every erasure step runs even if an earlier one fails, so that a failure in the log, the table or the
+            // caches does not block erasing from the others.
             let steps = [
                 catch_panic(|| self.erase_from_log()),
                 catch_panic(|| self.erase_from_table()),
@@ -262,16 +262,16 @@ impl NamedStream {
             Some(last) => log.end_file_of(last)?,
             None => TransId::FIRST,
         };
-        // With `--ack bucket`, unreplicated records are hidden from readers, including the sealer. The data file to
-        // trim ends with such records, so they are replicated first.
+        // With `--ack bucket`, unreplicated records are hidden from readers, including the sealer. If the data file to
+        // trim ends with such records, replicate them first, so that they can be sealed before the trim.
         if end > log.next_id() {
             state.node.flush_journal(&state.table)?;
         }
         if log.who_blocks(end)?.iter().any(|blocker| chunk_store::is_sealer(log.reader(), &blocker.consumer))
         {
             output.seal_now()?;
-            // Queries read the records just sealed from the log until the output reloads its manifests, so that must
-            // precede the trim.
+            // Queries keep reading the newly sealed records from the log until the `Output` reloads its manifests. So
+            // reload them before the log is trimmed.
             output.refresh()?;
         }
         self.advance_consumers_past_erased(&log, end)?;
@@ -318,11 +318,11 @@ impl NamedStream {
         let mut records: Vec<u64> = requests.iter().flat_map(|request| &request.records).copied().collect();
         records.sort_unstable();
         let Some(&last) = records.last() else { return Ok(()) };
-        // The request must be replicated before the table changes. Otherwise the log of a new owner would keep the
-        // values after a failover.
+        // The journal must replicate the erasure request before the table changes. Otherwise a failover could lose the
+        // request, and the new owner's log would keep the erased values.
         self.state.node.flush_journal(&self.state.table)?;
-        // The metadata must cover every id that is erased below, and a new request may have arrived since
-        // `advance_erasures` saved the highest one.
+        // `erased_upto` in the stream metadata must cover every id that is about to be erased from the table. A new
+        // request may have arrived since `advance_erasures` saved it.
         self.record_erased_upto()?;
         output.seal_now()?;
         let erased = output.erase(&records).map_err(|error| match error {

@@ -11,9 +11,9 @@ use crate::stream::NamedStream;
 /// Whether the user has confirmed settings that would delete rows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Confirmation {
-    /// Not confirmed: such settings are rejected.
+    /// The user has not confirmed, so settings that would delete rows are rejected.
     Missing,
-    /// Confirmed: such settings are applied.
+    /// The user has confirmed, so settings are applied even if they delete rows.
     Given,
     /// Applies nothing, and only counts the rows that would be deleted.
     DryRun,
@@ -56,7 +56,8 @@ impl NamedStream {
         }
         state.update_metadata(|metadata, now_ms| {
             let before = EffectiveSettings::resolve(metadata, &state.node.defaults()).partitions;
-            // A concurrent request may have raised the partition count in the meantime.
+            // Never lower the partition count: a concurrent request may have raised it since this request was
+            // validated.
             let accepted =
                 settings.iter().filter(|setting| setting.name != PARTITIONS || partitions >= before);
             for setting in accepted {

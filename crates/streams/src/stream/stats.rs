@@ -34,7 +34,7 @@ pub struct StreamStats {
     pub dead_bytes: Option<u64>,
     /// The number of chunks in the table.
     pub chunks: usize,
-    /// The number of misfits (type mismatches): values that fit no column.
+    /// The number of misfits: values whose type fits no column of the table.
     pub misfits: u64,
     /// The number of consumers, not counting the sealer.
     pub consumers: usize,

@@ -54,7 +54,8 @@ impl NamedStream {
         blocking(move || Ok(table.newest_rows_within(&scratch, &store, count)?)).await
     }
 
-    /// Returns the table's folder within the namespace. Merges the metadata with the store's first, if necessary.
+    /// Returns the table's folder within the namespace. The stream metadata determines the folder, so the local
+    /// metadata is first merged with the store's copy, if necessary.
     pub(crate) async fn folder(&self) -> Result<String, Error> {
         let state = &self.state;
         if !state.is_current() {
@@ -72,7 +73,8 @@ impl NamedStream {
         output.fail_fast_if_unresponsive(blocking(move || Ok(work(&task_output)?))).await
     }
 
-    /// Resumes a table that the crash loop guard has paused. Returns whether the table was paused.
+    /// Resumes sealing and maintenance of a table that was paused after repeated crashes. Returns whether the table was
+    /// paused.
     pub(crate) fn resume(&self) -> bool {
         let NamedStream { state, output, .. } = self;
         let was_paused = state.crash_guard.resume();

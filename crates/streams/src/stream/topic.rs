@@ -44,7 +44,7 @@ pub(crate) struct AssignerState {
 /// A snapshot of a stream as Kafka clients see it.
 #[derive(Clone, Debug)]
 pub struct Topic {
-    /// A reader of the log, which may have changed since the snapshot.
+    /// A reader of the live log, which may have grown or been trimmed since this `Topic` was created.
     pub log: Reader,
     /// The number of partitions.
     pub partitions: u32,
@@ -64,7 +64,8 @@ impl Topic {
         self.index.ids()
     }
 
-    /// Returns an index entry from which a forward scan reaches `offset` of `partition`. Does no I/O.
+    /// Returns an entry of the offset index (a record id with each partition's next offset there) from which a forward
+    /// scan of the log reaches `offset` of `partition`. Does no I/O.
     pub fn floor_entry(&self, partition: u32, offset: u64) -> Arc<IndexEntry> {
         self.index.floor_entry(partition, offset)
     }
@@ -92,7 +93,8 @@ impl Topic {
     }
 }
 
-/// Makes the errors of a concurrent trim or rollback retryable, because they say nothing about the requested offset.
+/// Makes a log read error retryable if a concurrent trim or rollback caused it. Such an error does not mean that the
+/// client's offset is invalid.
 fn into_retryable(error: rtrans::Error) -> Error {
     match error {
         rtrans::Error::Trimmed { .. }
@@ -233,7 +235,8 @@ impl NamedStream {
         Arc::clone(&self.state.partitions.assigner).lock_owned().await
     }
 
-    /// Runs `roll_back` while no scan for the offset index is in progress, and marks the saved index as outdated.
+    /// Runs `roll_back`, a rollback of the log, while no thread scans the log to build the offset index. Marks the
+    /// index that is saved on disk as outdated.
     pub(crate) fn with_index_locked<T>(&self, roll_back: impl FnOnce() -> T) -> T {
         let mut stored = locked(&self.state.partitions.index_lock);
         *stored = None;
@@ -257,8 +260,8 @@ impl NamedStream {
             let stream = self.clone();
             let writer = opened.writer.clone();
             let end = blocking(move || {
-                // A new assigner starts from the offsets at the end of the log. Appends in flight already have offsets,
-                // so they must be written before that end is read.
+                // A new `OffsetAssigner` starts from the partition offsets at the end of the log. Appends in flight
+                // already have offsets, so they must be written before that end is read.
                 if let Some(writer) = &writer {
                     writer.sync()?;
                 }

@@ -9,12 +9,13 @@ use crate::stream::erasure::ErasureProgress;
 use crate::stream::loss::Losses;
 use crate::write::{Change, Preconditions, WritePermit};
 
-/// Cancels the pins that have not been applied to the table yet, and deletes their files. The response lists them.
+/// Cancels the pins (type overrides) that have not been applied to the table yet, and deletes the files written for
+/// them. The response lists the cancelled pins.
 #[derive(Clone, Copy, Debug)]
 pub struct CancelPins;
 
-/// Creates the stream if necessary, and sets these pins unless the stream has ever had a record. Existing pins stay. No
-/// rows are ever rewritten, so the change works without the store.
+/// Creates the stream if necessary, and sets these pins (type overrides) unless the stream has ever had a record.
+/// Existing pins stay. No rows are ever rewritten, so the change works without the store.
 #[derive(Clone, Debug)]
 pub struct EnsureSchema(pub Vec<Pin>);
 
@@ -47,7 +48,7 @@ impl Change for Resume {
     }
 }
 
-/// A pin completes when the table has the new type.
+/// A pin (type override) completes when the table's column has the new type.
 impl Change for Pin {
     type Response = ();
 

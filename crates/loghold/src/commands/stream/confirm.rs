@@ -9,7 +9,8 @@ use crate::process::exit::{CommandError, CommandResult, Exit};
 use crate::process::runtime::current_thread_runtime;
 use crate::terminal::confirm::confirm;
 
-/// Asks the user to confirm the operation that `action` describes. Returns the stream that was confirmed.
+/// Asks the user to confirm the operation on a stream that `action` describes, and returns the stream's details. Fails
+/// if another stream took its name while the prompt was open.
 pub(super) fn confirm_for_stream(
     name: &str,
     action: impl FnOnce(&StreamDetails) -> String,

@@ -64,7 +64,8 @@ pub(super) async fn fetch(
             && let Some(needed) = progress.memory_needed
         {
             drop(progress);
-            // Wait for memory. If none becomes available, respond without records, and the consumer fetches again.
+            // Wait until the fetch's memory reservation can grow to fit the records. If it cannot, respond without
+            // records, and the consumer fetches again.
             match pool.grow(reservation, needed).await {
                 Ok(()) => continue,
                 Err(_) => break responses,
@@ -115,7 +116,8 @@ async fn read_topics(
             responses.push(response);
         } else {
             unread.push((index, name.to_owned(), fetch));
-            // A placeholder that keeps the topics in request order. It is replaced once the topic's log has been read.
+            // A placeholder response that keeps the topics in request order. It is replaced once the topic's log has
+            // been read.
             responses.push(Arc::default());
         }
     }

@@ -60,7 +60,7 @@ pub(super) fn list_offsets(
         };
         let Some(OffsetMatch { timestamp, offset, id }) = found else { return Ok(ListedOffset::NONE) };
         // Clients treat the returned leader epoch as that of the last record they consumed, so use the epoch of the
-        // record before the match.
+        // record before the returned offset.
         let leader_epoch = id.previous().map_or(0, |previous| topic.epochs().epoch_of(previous));
         Ok(ListedOffset { timestamp, offset: offset.cast_signed(), leader_epoch })
     })

@@ -21,8 +21,8 @@ pub(super) const BATCH_BYTES_MAX: usize = 16 << 20;
 /// so that small batches reserve little memory.
 const DECOMPRESSION_LIMITS: [usize; 3] = [128 << 10, 2 << 20, BATCH_BYTES_MAX];
 
-/// Larger batches are processed on a blocking thread, because they would stall an async worker for more than a few
-/// milliseconds.
+/// Record batches above this size are processed on a blocking thread, because they would stall an async worker for more
+/// than a few milliseconds.
 const INLINE_BYTES_MAX: usize = 1 << 20;
 
 /// The most bytes that an envelope (the log's format for a Kafka record) adds to a record, not counting headers.
@@ -42,12 +42,13 @@ const PRODUCER_ID_MULTIPLIER: u64 = 0x9e37_79b9_7f4a_7c15;
 /// could deadlock waiting for memory that it holds itself.
 struct RequestMemory {
     reservation: Reservation,
-    /// The bytes used by the request itself and by the batches that are already queued.
+    /// The part of the memory reservation that is used by the Produce request itself and by its batches that are
+    /// already queued.
     used: usize,
 }
 
 impl RequestMemory {
-    /// Grows the reservation to cover `bytes` for the current batch.
+    /// Grows the Produce request's memory reservation to cover `bytes` for the current batch.
     async fn reserve(&mut self, caller: &Caller, bytes: usize) -> KafkaResult<()> {
         caller
             .broker

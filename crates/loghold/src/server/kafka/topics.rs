@@ -84,7 +84,8 @@ pub(super) async fn metadata(
                 .code
             {
                 ErrorCode::UnknownTopicOrPartition => error,
-                // Clients retry on `LeaderNotAvailable`, but give up on other errors.
+                // Report a storage error as `LeaderNotAvailable`: clients retry `Metadata` on that code, but give up on
+                // other errors.
                 ErrorCode::KafkaStorageError => {
                     caller.log_error(ErrorCode::LeaderNotAvailable.with_message(error.message))
                 }
@@ -139,7 +140,7 @@ async fn create_topic(caller: &Caller, topic: &NewTopic, is_dry_run: bool) -> Ka
         .await
         .map_err(to_kafka_error)
         .map_err(log_error)?;
-    // Another client may have created the topic concurrently, with different settings.
+    // Read the topic's settings back, because another client may have created it concurrently with different ones.
     let created = effective_settings(caller, &topic.name)?;
     let is_stored = |setting: &Setting| {
         let stored = created

@@ -17,8 +17,9 @@ pub(crate) const UNRESERVED_PREFIX_BYTES: usize = 16 << 10;
 /// The timeout for receiving a whole request.
 const UPLOAD_TIMEOUT: Duration = Duration::from_mins(1);
 
-/// The minimum upload rate under memory pressure: a request with a reservation must deliver this many bytes per window.
-/// The window allows for a busy client or packet loss, which can cause a pause of a second.
+/// The minimum upload rate under memory pressure: a request with a memory reservation must deliver this many bytes in
+/// every `WINDOW_DURATION`. That period is long enough for a busy client or packet loss, which can cause a pause of a
+/// second.
 const WINDOW_BYTES_MIN: usize = 96 << 10;
 const WINDOW_DURATION: Duration = Duration::from_secs(3);
 

@@ -37,7 +37,8 @@ const RESERVATION_BYTES: usize = (ENGINE_REQUESTS_MAX + 6) * PAYLOAD_BYTES_MAX;
 pub(super) struct QueryPool {
     limits: QueryLimits,
     memory: MemoryPool,
-    /// The range of cores that the engines share while streams are being written.
+    /// The CPU cores to which all engine processes are confined while streams are being written. `None` if only one
+    /// core is usable.
     restricted_cores: Option<Range<usize>>,
     /// One permit for each running query.
     run_permits: Semaphore,
@@ -51,12 +52,12 @@ pub(super) struct QueryPool {
 #[derive(Clone, Copy, Debug, Default)]
 struct OutcomeCounts {
     succeeded: u64,
-    /// Bad SQL, or an unknown table.
+    /// Queries with bad SQL or an unknown table.
     invalid: u64,
-    /// Stopped by the memory limit, the timeout or admission control.
+    /// Queries stopped by the memory limit, the timeout or admission control.
     limited: u64,
     failed: u64,
-    /// Cancelled by a client disconnect or by shutdown.
+    /// Queries cancelled by a client disconnect or by shutdown.
     cancelled: u64,
 }
 

@@ -55,8 +55,8 @@ impl DiskQuota for ListingQuota {
 #[derive(Debug)]
 pub(super) struct RemoteLister {
     lists: BucketLister,
-    /// The fallback for a store with unordered listings. It reads the whole folder for queries that the store cannot
-    /// serve.
+    /// The fallback lister for a store that lists keys unordered. If the store cannot serve a listing request directly,
+    /// this lists the whole folder.
     unordered: Option<Paginator<WholeFolder>>,
     /// Whether the store only accepts prefixes that end with a slash.
     needs_folders: bool,
@@ -106,8 +106,8 @@ impl<L: Lister> Lister for CacheConsistentLister<L> {
         Box::pin(async move {
             let started_at = Clock::system().monotonic();
             let mut page = self.lister.page(query).await?;
-            // The bucket cache needs to know how old the listed versions may be. A continuation page may consist of
-            // entries that were read ahead for an earlier page, up to `FRESH` ago.
+            // The bucket cache needs to know how old the object versions in a listing may be. A continuation page of a
+            // listing may consist of objects that were read ahead for an earlier page, up to `FRESH` ago.
             let buffered_for =
                 if query.token.as_deref().is_some_and(is_paginator_token) { FRESH } else { Duration::ZERO };
             let (objects, metas): (Vec<&mut ListedObject>, _) = (page.entries.iter_mut())
@@ -130,7 +130,8 @@ impl<L: Lister> Lister for CacheConsistentLister<L> {
     }
 }
 
-/// Lists the bucket that contains the dataset of `--plan`. Listings that overlap the dataset come from a snapshot.
+/// Lists the bucket that contains the dataset of `--plan`. A listing that overlaps the dataset's folder is served from
+/// a snapshot of the dataset, which includes its unsealed records.
 #[derive(Debug)]
 pub(super) struct LiveLister {
     pub(super) live: Paginator<WholeFolder>,

@@ -54,7 +54,7 @@ pub(super) struct S3Service {
     streams: Streams,
     proxy: Option<Proxy>,
     server: Server,
-    /// `None` if the S3 port is not open.
+    /// The address of the S3 port. `None` if the port is not open.
     address: Option<SocketAddr>,
 }
 
@@ -62,11 +62,12 @@ pub(super) struct S3Service {
 #[derive(Debug, Default)]
 pub(super) struct OpenBuckets {
     open: Vec<Arc<OpenBucket>>,
-    /// Whether one bucket is the streams' store, which the catalog does not search for datasets.
+    /// Whether one of the buckets is the store of the named streams. The catalog does not search that bucket for
+    /// datasets.
     has_streams: bool,
     /// An error message for each configured bucket that could not be opened.
     skipped: Vec<String>,
-    /// `None` if the S3 port is not open.
+    /// The bucket cache. `None` if the S3 port is not open.
     cache: Option<BucketCache>,
     /// The `Worker` (the open chunk cache) that the buckets were opened with. A reload reuses the buckets only if it
     /// keeps that `Worker`.
@@ -80,7 +81,7 @@ pub(super) struct OpenBuckets {
 struct BucketCache {
     cache: Cache,
     dir: PathBuf,
-    /// The size limit, including the cached listings.
+    /// The size limit of the bucket cache, including the cached listings.
     bytes_max: u64,
 }
 
@@ -158,7 +159,7 @@ impl S3Service {
                 continue;
             }
             match open_store(&bucket.url, address, config) {
-                // A missing directory does not prevent the other buckets from being served.
+                // Skip a bucket whose local directory is missing, so that the other buckets are still served.
                 Err(error) if config.buckets.len() > 1 && missing_dir(bucket.url.as_str()).is_some() => {
                     skipped.push(format!("the bucket {} is not served: {}", bucket.name, error.message));
                 }

@@ -40,7 +40,7 @@ type MissingRange = (Range<u64>, Part);
 struct Interval {
     blocks: Range<u64>,
     readable_count: u64,
-    /// The worst state among the interval's missing blocks.
+    /// The worst state among the interval's blocks that are wanted but not readable. Failed is worse than downloading.
     worst: Part,
 }
 

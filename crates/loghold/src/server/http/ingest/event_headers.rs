@@ -8,12 +8,12 @@ use sealer::Envelope;
 
 const GITHUB_HEADERS: [&str; 2] = ["x-github-event", "x-github-delivery"];
 
-/// Event header names and values, in request order.
+/// The names and values of a request's `CloudEvent` and GitHub webhook headers, in request order.
 #[derive(Debug)]
 pub(crate) struct EventHeaders(Vec<(String, Vec<u8>)>);
 
 impl EventHeaders {
-    /// Extracts the event headers. Returns `None` if the request has none.
+    /// Extracts the `CloudEvent` and GitHub webhook headers. Returns `None` if the request has none.
     pub(crate) fn extract(headers: &HeaderMap) -> Option<EventHeaders> {
         if !headers
             .keys()
@@ -70,8 +70,8 @@ impl EventHeaders {
     }
 }
 
-/// Decodes the form field `payload`. Returns `None` for any other body, such as JSON that curl sent with its default
-/// form media type.
+/// Decodes a form body with the field `payload`, as GitHub webhooks send it. Returns `None` for any other body, such as
+/// JSON that curl sent with its default form media type.
 pub(crate) fn form_payload(form: &[u8]) -> Option<Vec<u8>> {
     let spaced: Vec<u8> =
         form.strip_prefix(b"payload=")?.iter().map(|byte| if *byte == b'+' { b' ' } else { *byte }).collect();

@@ -41,8 +41,8 @@ pub(crate) async fn read_records(
         MediaType::LengthPrefixed => return Ok((BodyFormat::Frames, body, reservation)),
         MediaType::Text(declared) => declared,
     };
-    // The expected size of the records. Uncompressed JSON and plain lines do not grow when they are split, so `convert`
-    // need not retry them with a larger buffer.
+    // The expected size of the body once it is split into records. Uncompressed JSON and plain lines do not grow when
+    // they are split, so for them the first output buffer is large enough.
     let expected =
         if Compression::detect(&body).is_some() { EXPANSION_FACTOR * body.len() } else { body.len() };
     let split = move |body: &Bytes, limit| match intake::lines(body, declared, limit)? {

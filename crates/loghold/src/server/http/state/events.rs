@@ -100,7 +100,7 @@ impl EventBus {
         });
     }
 
-    /// Returns whether any client subscribes to the periodic `overview` events.
+    /// Returns whether any client subscribes to the periodic `overview` events, which summarize the server's state.
     pub(crate) fn has_overview_subscribers(&self) -> bool {
         self.overview.receiver_count() > 0
     }
@@ -124,7 +124,8 @@ impl EventBus {
         if let Some(after) = after.filter(can_resume) {
             return Subscription { snapshot: None, last: after.number, buffer };
         }
-        // Events that occur while the snapshot is built are sent after it, so none is lost.
+        // Events that occur while a new subscriber's state snapshot is built are sent after that snapshot, so none is
+        // lost.
         let snapshot = snapshot(&format!("id: {}.{newest}\n", self.started_ms));
         Subscription { snapshot: Some(snapshot), last: newest, buffer }
     }

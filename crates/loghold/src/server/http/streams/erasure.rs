@@ -106,8 +106,8 @@ pub(crate) async fn erase(
     let name = stream.unwrap_or_default();
     let stream = api.streams().get(&name);
     let record_ids = records.clone();
-    // Count the other records that the log would lose, because it deletes whole files. A failure to count them fails
-    // only a dry run: a real erasure proceeds without the count.
+    // The log is trimmed by whole data files, so count the unerased records that it would lose together with the erased
+    // ones. A failure to count them fails only a dry run: a real erasure proceeds without the count.
     let others_leaving_log: Result<_, Problem> =
         blocking(move || Ok(stream?.other_records_trimmed_by(&record_ids)?)).await;
     let as_of = as_of.map(|at| at.0);

@@ -195,7 +195,8 @@ pub(crate) async fn read(call: RequestContext, params: ReadParams) -> Result<Res
         && let Some(name) = read.consumer.clone()
     {
         authorize_group(call.api.streams(), &call.sender.permissions, &name).await?;
-        // An existing consumer bypasses the write path, so that it can still read from a fenced server.
+        // Only the creation of a consumer goes through the write path, which a fenced server rejects. So an existing
+        // consumer can still read from a fenced server.
         let exists = {
             let stream = stream.clone();
             let name = name.clone();
@@ -213,7 +214,8 @@ pub(crate) async fn read(call: RequestContext, params: ReadParams) -> Result<Res
     let is_named = call.stream.is_some();
     let opened = blocking(move || {
         let (follow, rollback) = stream.read(&read)?;
-        // If the erased records cannot be determined, fail now with an error status rather than in mid-response.
+        // The response must skip erased records. If their ids cannot be loaded, fail now with an error status rather
+        // than in mid-response.
         stream.erased_records()?;
         let named_log = if is_named { Some(stream.reader()?) } else { None };
         Ok::<_, Problem>((follow, rollback, named_log, stream))
@@ -224,8 +226,8 @@ pub(crate) async fn read(call: RequestContext, params: ReadParams) -> Result<Res
         let _permit = permit;
         RecordStream::new(stream, follow, named_log, options, sender, pool).send(rollback.as_ref(), &running)
     });
-    // An incomplete read aborts the connection, so that it cannot look complete. A followed read just ends: it never
-    // implies completeness, and its client reconnects.
+    // If a read without `follow` stops early, abort the connection, so that the truncated response cannot look
+    // complete. A read with `follow` just ends: it never implies completeness, and its client reconnects.
     let end = once(async move {
         if follows || sending.await.unwrap_or(false) { None } else { Some(Err(abort_error().await)) }
     });
@@ -275,8 +277,8 @@ pub(crate) async fn append(
     params: LogAppendParams,
 ) -> Result<Created<Appended>, Problem> {
     let stream = target_stream(&call);
-    // `{ call }` moves the context, and so drops its unused fields now. Otherwise a slow upload would keep the server
-    // state from before a reload alive.
+    // `{ call }` moves the whole `RequestContext`, and so drops its unused fields now. Otherwise they would keep the
+    // server state from before a config reload alive during a slow upload.
     let RequestContext { api, headers, body, client, .. } = { call };
     let form = body_form(&headers)?;
     let key = single_header(&headers, IDEMPOTENCY_KEY)?.map(str::to_owned);
@@ -314,7 +316,7 @@ impl LogAppendParams {
         Ok(append)
     }
 
-    /// Builds the append for a caller that has already reserved its memory.
+    /// Builds an `Append` from a request body, for a caller that has already reserved the memory for it.
     pub(crate) fn build(self, form: BodyFormat, body: Bytes, key: Option<String>) -> Append {
         Append {
             type_no: self.type_no.map_or(0, |type_no| type_no.0),
