@@ -39,8 +39,8 @@ pub fn sql_type_name(data_type: &DataType) -> String {
     name.to_owned()
 }
 
-/// Replaces string and binary view types with plain ones, at every depth. Older Arrow readers do not support views, and
-/// serializing a view would send the whole page that it points into.
+/// Replaces Arrow's string and binary view types with plain ones, at every depth. Older Arrow readers do not support
+/// views, and serializing a view would send the whole Parquet page that it points into.
 pub(crate) fn without_views(data_type: &DataType) -> DataType {
     let convert_field =
         |field: &FieldRef| Arc::new(Field::clone(field).with_data_type(without_views(field.data_type())));

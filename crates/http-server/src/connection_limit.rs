@@ -46,8 +46,8 @@ impl ConnectionLimit {
         self.count_max
     }
 
-    /// Returns whether a slot is free, evicting a connection if necessary. Idle connections are evicted first. A busy
-    /// connection is evicted only after it has transferred nothing for `inactivity_min`.
+    /// Returns whether the limit allows another connection, evicting one if necessary. Idle connections are evicted
+    /// first. A busy connection is evicted only after it has transferred nothing for `inactivity_min`.
     pub fn try_free_slot(&mut self, inactivity_min: Duration) -> bool {
         while let Some(ended) = self.tasks.try_join_next_with_id() {
             self.slots.remove(&ended.map_or_else(|error| error.id(), |(id, ())| id));
@@ -70,7 +70,7 @@ impl ConnectionLimit {
         true
     }
 
-    /// Spawns the task of a connection, which occupies a slot until it ends.
+    /// Spawns the task of a connection, which counts against the connection limit until it ends.
     pub fn spawn(&mut self, slot: Slot, connection: impl Future<Output = ()> + Send + 'static) {
         let task = self.tasks.spawn(connection);
         self.slots.insert(task.id(), (slot, task));

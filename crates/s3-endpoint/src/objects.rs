@@ -113,7 +113,8 @@ fn requested_byte_range(request: &ObjectRequest, headers: &HeaderMap) -> Result<
     Ok(if request.is_first_part { Some(GetRange::Offset(0)) } else { parse_range(header(headers, RANGE)) })
 }
 
-/// Checks the preconditions and the range against the store's result, and builds the response.
+/// Checks the request's conditional headers and byte range against the object that the store returned, and builds the
+/// response.
 async fn conditional_response(
     result: GetResult,
     requested_range: Option<GetRange>,

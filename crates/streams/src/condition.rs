@@ -23,7 +23,7 @@ pub enum ConditionKind {
     RecordsRejected,
     /// The tables cannot be loaded, or their store cannot be read.
     TableFailing,
-    /// The process has crashed twice while working on a table, so that work is paused.
+    /// The process has crashed twice in the same background job of a table, so the table's background work is paused.
     TablePaused,
     /// A named stream cannot be opened, so it accepts no records and its table cannot be loaded.
     StreamUnreadable,

@@ -54,7 +54,7 @@ impl FileCheck {
     }
 }
 
-/// Returns the condition for the missing files of a dataset, if there are any.
+/// Returns the health condition for the missing data files of a dataset, if there are any.
 pub(crate) fn missing_files_condition(dataset: &str, missing: &[String]) -> Option<Condition> {
     if missing.is_empty() {
         return None;

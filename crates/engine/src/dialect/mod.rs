@@ -69,7 +69,7 @@ pub(crate) fn translate(
         Vec::new()
     };
     let translated = TranslationInfo { aliases, has_sorted_subquery: selects.has_sorted_subquery };
-    // Collect the names again, because `SelectRewriter` has added aliases.
+    // Collect the statement's names only now, so that they include the aliases that `SelectRewriter` has added.
     let mut names = NameResolver::collect(statement, columns)?;
     walk::walk(statement, &mut names)?;
     parameters::bind(statement, parameters)?;

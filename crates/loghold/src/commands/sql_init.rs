@@ -17,7 +17,8 @@ const DATAFUSION: &str = include_str!("sql_init/datafusion.py");
 const ATTACH: &str = include_str!("sql_init/attach.sql");
 const ATTACH_IN_PYTHON: &str = include_str!("sql_init/attach.py");
 
-/// The environment variable in which `loghold with` passes the path of its file list.
+/// The environment variable in which `loghold with` passes its child process the path of the list of leased chunk
+/// files.
 const FILES_VARIABLE: &str = "LOGHOLD_FILES_JSON";
 
 /// The Hive-style partition directories between a dataset's directory and a table's file.
@@ -70,7 +71,8 @@ fn duckdb_script(dirs: &[String], files: Option<&str>) -> String {
         })
         .collect();
     let hidden: Vec<String> = dirs.iter().map(|dir| sql_literal(&format!("{dir}/.hidden/*"))).collect();
-    // The macros have one chunk glob per data directory. `DuckDB` fails unless at least one of them matches a file.
+    // The generated SQL macros have one chunk glob per data directory. `DuckDB` fails unless at least one of the globs
+    // matches a file.
     let text = DUCKDB.replace("@GLOBS@", &sql_list(&globs)).replace("@HIDDEN@", &sql_list(&hidden));
     let Some(files) = files else { return text };
     let list = sql_literal(files);

@@ -17,15 +17,17 @@ use super::sqd::parse_chunk_path;
 use data_manager::dataset::Dataset;
 use data_manager::descriptor::{Descriptor, FILES_MAX, check_file_name};
 
-/// The size limit of a decompressed assignment. An assignment of 500,000 chunks has 80 MB.
+/// The size limit of a decompressed assignment, the SQD network's file that maps chunks to workers. One with 500,000
+/// chunks has 80 MB.
 pub(crate) const ASSIGNMENT_BYTES_MAX: u64 = 1 << 30;
 
-/// Limits the total number of worker indexes read. Chunks may share one list, so the file size does not limit the work.
+/// The limit on the total length of the per-chunk worker lists that are read. In a `FlatBuffer` many chunks may point
+/// to the same list, so the file size does not limit the work.
 const WORKER_INDEXES_MAX: usize = 1 << 29;
 
 const STRING_BYTES_MAX: usize = 1_024;
 
-/// The positions of the fields in the format's schema.
+/// The vtable positions of the fields in the `FlatBuffers` schema of SQD's assignment files.
 mod slot {
     pub(super) const DATASETS: usize = 0;
     pub(super) const WORKERS: usize = 1;
@@ -43,7 +45,7 @@ mod slot {
     pub(super) const WORKER_ID: usize = 0;
 }
 
-/// Decompresses a gzipped assignment. Uncompressed input is returned unchanged.
+/// Decompresses a gzipped SQD assignment file. Uncompressed input is returned unchanged.
 pub(crate) fn decompress(bytes: Vec<u8>) -> Result<Vec<u8>, String> {
     if !bytes.starts_with(&[0x1f, 0x8b]) {
         return Ok(bytes);
@@ -74,14 +76,14 @@ pub(crate) fn verify_digest_in_name(name: &str, published: &[u8]) -> Option<Resu
     })
 }
 
-/// A zero-copy view of an assignment.
+/// A zero-copy reader of an assignment, the SQD network's file that maps chunks to workers.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Assignment<'a> {
     datasets: Vector<'a>,
     workers: Option<Vector<'a>>,
 }
 
-/// A filter on the chunks of an assignment.
+/// Selects which chunks are read from an SQD assignment file.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct ChunkFilter {
     /// Only chunks of this dataset.
@@ -202,7 +204,7 @@ fn file_urls(chunk: Table<'_>) -> ReadResult<BTreeMap<String, String>> {
         let name = required_string(file, slot::FILE_NAME, "a file's name")?;
         check_file_name(name)?;
         let url = join_url(base.as_str(), required_string(file, slot::FILE_URL, "a file's URL")?)?;
-        // An assignment is untrusted input, so it must not make this machine read local files.
+        // An SQD assignment file is untrusted input, so its chunk URLs must not make this machine read local files.
         if !matches!(url.scheme(), "http" | "https" | "s3" | "gs" | "az") {
             return Err(format!(
                 "{name}: addresses of the kind {}: are not taken from an assignment",

@@ -16,10 +16,10 @@ use data_manager::descriptor::{CHUNKS_MAX, Descriptor, FILES_MAX, check_file_nam
 /// A chunk is complete if it has this file.
 const LAST_FILE: &str = "blocks.parquet";
 
-/// The contents of a listing.
+/// The chunks found in the object listing of one SQD dataset, and the anomalies in that listing.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Listing {
-    /// Sorted by first block.
+    /// The complete chunks, sorted by first block.
     pub(crate) chunks: Vec<Descriptor>,
     /// Paths of chunks without `blocks.parquet`.
     pub(crate) incomplete: Vec<String>,

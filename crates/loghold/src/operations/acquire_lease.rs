@@ -1,4 +1,4 @@
-//! The operation that acquires the lease of `loghold with`.
+//! Acquires the lease of `loghold with`, which keeps chunks of the hold on disk while a child process reads them.
 
 use crate::args::lease::LeaseNewArguments;
 use crate::operations::lease;

@@ -37,9 +37,10 @@ pub(crate) struct StatusJson<'a> {
 /// The status operation, and how thoroughly it examines the hold.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum StatusOperation {
-    /// First waits for the scan of the data directories, but only briefly if there are many chunks.
+    /// Waits for the hold's startup scan of its data directories before reporting, but only briefly if there are many
+    /// chunks.
     Through,
-    /// Reports only the state in memory.
+    /// Reports the hold's in-memory state, without waiting for the startup scan of its data directories.
     Quickly,
 }
 

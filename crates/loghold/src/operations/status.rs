@@ -12,7 +12,7 @@ use crate::health::condition::HealthCondition;
 use crate::reports::chunk::{BlocksReport, ChunkReport, sort_key};
 use crate::reports::path::PathReport;
 
-/// The maximum length of each list in the report. The count beside a list includes the omitted rows.
+/// The maximum length of each list in `StatusReport`. The count beside a list includes the omitted rows.
 const ROWS_MAX: usize = 1000;
 
 /// The state of the chunks, disks and sources. Later versions may add fields, and keep the meaning of these.

@@ -103,8 +103,9 @@ impl ControlSocket {
                     Ok(body) => self.dispatch(&name, &body.to_bytes(), &writer, until),
                     Err(_) => Err(CommandError::usage("so much cannot be asked at once: split the input")),
                 };
-                // Update the persisted download requests before responding, so that a server that is killed afterwards
-                // does not download chunks again that this operation removed.
+                // Remove the chunks that the hold no longer wants from the persisted list of pending downloads before
+                // responding. Otherwise a server that is killed afterwards would download chunks again that this
+                // operation removed.
                 self.server.current().worker.prune_pending_downloads();
                 // Sending the result fails if the client has disconnected, which is ignored.
                 let _gone =

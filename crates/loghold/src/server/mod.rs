@@ -72,7 +72,7 @@ const S3_STALL_TIMEOUT: Duration = Duration::from_mins(1);
 /// The startup report, printed once clients can connect. Its fields are a stable interface.
 #[derive(Debug, Serialize)]
 struct StartupReport {
-    /// `None` if no bucket is served.
+    /// The URL of the S3 port. `None` if no bucket is served.
     s3: Option<String>,
     /// The URL of the HTTP API port.
     http: Option<String>,
@@ -121,7 +121,8 @@ fn start(runtime: &Runtime) -> CommandResult<Exit> {
     let is_socket_activated = sockets.is_socket_activated;
     let result = runtime.block_on(async {
         let has_reported = promoted.as_ref().is_some_and(|promoted| promoted.has_reported);
-        // Install the signal handlers first: a caller may send a signal as soon as it sees the startup report.
+        // Install the signal handlers first: the parent process may send a signal as soon as the server has printed its
+        // addresses.
         let hangups = Signals::listen(&[Signal::HUP])?;
         let stop = match promoted {
             Some(promoted) => promoted.complete_failover(),
@@ -277,8 +278,8 @@ fn report_startup(config: &ServerConfig, sockets: &Sockets) -> CommandResult<()>
     // Under socket activation, the S3 socket exists even if no bucket is served.
     let s3 = if config.buckets.is_empty() { None } else { s3.map(url) };
     let serving = StartupReport { s3, http: http.map(url), kafka, buckets: served.collect() };
-    // A server that restarted after being fenced prints nothing: the reader of the first report may have closed the
-    // pipe.
+    // A server that restarted after being fenced does not print its addresses again: the process that read them from
+    // stdout at the first start may have closed the pipe.
     if !was_fenced() {
         print_object(settings.format, &serving, || {
             let buckets =

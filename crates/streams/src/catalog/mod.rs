@@ -157,7 +157,8 @@ impl Catalog {
         Ok(dataset.load(table).await?.map(|table| (table, dataset.location().to_owned())))
     }
 
-    /// Like [`Catalog::load`], for an engine that needs no manifests.
+    /// Like [`Catalog::load`], but returns the table's snapshot itself, for a query engine that needs no Iceberg
+    /// manifests.
     ///
     /// # Errors
     /// Those of [`Catalog::load`].
@@ -280,8 +281,8 @@ impl Catalog {
                     state.names.assign_planned(plan.dataset.clone(), store.clone());
                 }
             }
-            // The plan's store may hold a dataset with another name than the plan's. That name is bound to this output
-            // too, so that its queries fail rather than silently omit the log's unsealed records.
+            // The plan's store may hold a dataset whose name differs from the one in the plan. Bind that name to the
+            // plan's `Output` too, so that queries under it fail rather than silently omit the log's unsealed records.
             let belongs_to_output = |assigned: &StoreRef| {
                 *assigned == store || (assigned.url == store.url && bucket.contains(assigned))
             };
@@ -393,7 +394,8 @@ impl Catalog {
         if let Some(name) = name()
             && let Ok(Some(namespace)) = self.open(&name, false)
         {
-            // A failure is reported as a health condition, and the load is retried later.
+            // Ignore a failure to preload the tables: it is reported as a health condition, and the load is retried
+            // later.
             drop(namespace.tables().await);
         }
     }
@@ -420,8 +422,8 @@ impl Catalog {
 }
 
 impl State {
-    /// Returns the bucket that contains the store of the namespace `name`, unless searching that bucket proved that the
-    /// store is gone.
+    /// Returns the bucket that contains the store of the namespace `name`, unless the last scan of that bucket for
+    /// sealed stores proved that the store is gone.
     fn bucket_of(&self, name: &str) -> Option<&Arc<CatalogBucket>> {
         let store = self.names.0.get(name)?;
         self.buckets

@@ -12,19 +12,20 @@ use crate::error::Error;
 use crate::file_check::FileCheck;
 use crate::task::blocking;
 
-/// How long a load waits for the store before it falls back to the cached tables.
+/// How long loading a table waits for the store before it falls back to the cached table metadata.
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The interval between background checks of the manifest chain and some data files, for a healthy dataset in a bucket.
 const BUCKET_CHECK_INTERVAL: Duration = Duration::from_mins(1);
-/// The interval between background checks for a local directory or a failing dataset.
+/// The interval between background checks of the manifest chain and some data files, for a dataset that is in a local
+/// directory or is failing.
 const FAST_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
 pub(super) struct SealedDataset {
     store: Store,
     is_directory: bool,
-    /// Locked for the duration of a file check.
+    /// The state of the background check that the chunks' data files exist. Locked while a check runs.
     files: Arc<AsyncMutex<FileCheck>>,
     /// Locked during a refresh from the store. The lock is async, so waiters do not occupy threads.
     tables: Arc<AsyncMutex<SealedTables>>,
@@ -34,14 +35,14 @@ pub(super) struct SealedDataset {
 
 #[derive(Debug, Default)]
 struct RefreshState {
-    /// The result and the time of the last successful refresh.
+    /// The dataset as last read from the store successfully, and the time of that read.
     cached: Option<(Dataset, Duration)>,
-    /// The error of the last refresh, if it failed.
+    /// The error of the last attempt to reload the tables from the store, if it failed.
     failure: Option<sealer::Error>,
     is_slow: bool,
-    /// When the last background check started.
+    /// When the last background check of the manifest chain and the data files started.
     checked_at: Duration,
-    /// The files that the last background check found missing.
+    /// The data files that the last background check found missing from the store.
     missing_files: Vec<String>,
 }
 
@@ -121,7 +122,7 @@ impl SealedDataset {
         let is_directory = self.is_directory;
         let last = Arc::clone(&self.state);
         chunk_store::spawn_store_work(move || {
-            // Errors are ignored here, because an unreachable store has its own health condition.
+            // Ignore a failure to check the data files, because an unreachable store has its own health condition.
             if let Ok(missing) = files.check(&store, is_directory, dataset.chunks()) {
                 locked(&last).missing_files = missing;
             }

@@ -24,7 +24,7 @@ pub(crate) struct LocalPosition {
 }
 
 impl LocalPosition {
-    /// The position of a directory without records.
+    /// The journal position of a data directory without records.
     pub(crate) const EMPTY: LocalPosition = LocalPosition { end: JournalPosition::ZERO, is_covered: true };
 
     /// Reads the position from the file `journal`. A missing or torn file gives the safest result: position zero, and

@@ -12,10 +12,10 @@ use crate::journal::image::{Edit, Extent, Image, JournalPosition, ObjectId};
 /// The first bytes of every journal object. The last character is the format version.
 pub(crate) const MAGIC: &[u8; 8] = b"LOGHJRN1";
 
-/// The size limit of an extent.
+/// The size limit of an extent: one byte range of a log data file, stored in a journal object.
 pub(crate) const EXTENT_BYTES_MAX: u64 = 16 << 20;
 
-/// Shorter extents are not worth compressing.
+/// Shorter byte ranges of log data files are not worth compressing.
 const COMPRESS_BYTES_MIN: usize = 4 << 10;
 
 /// At this Zstandard level, compressing JSON takes less time than hashing and sending the bytes that it saves.
@@ -26,9 +26,10 @@ const ZSTD_LEVEL: i32 = 1;
 pub(crate) enum ObjectName {
     /// The changes since the previous entry. An entry without changes is a heartbeat.
     Entry(JournalPosition),
-    /// The whole image as of an entry. The stored name ends in `list`.
+    /// A checkpoint: the whole replicated state as of one journal entry. The stored name ends in `list`.
     Checkpoint(JournalPosition),
-    /// The whole image at the clean shutdown of the owner with this claim. The stored name ends in `farewell`.
+    /// A handover: the whole replicated state at the clean shutdown of the owner with this claim. The stored name ends
+    /// in `farewell`.
     Handover(u64),
     /// An object with only extents (bytes of data files), which an entry or a checkpoint refers to.
     Part(ObjectId),
@@ -56,11 +57,11 @@ pub(crate) struct Checkpoint {
     pub(crate) image: Image,
 }
 
-/// Builds an object: the magic number, any number of extents, and a JSON footer.
+/// Builds a journal object: the magic number, any number of extents (byte ranges of log data files), and a JSON footer.
 #[derive(Debug)]
 pub(crate) struct ObjectBuilder(Vec<u8>);
 
-/// Whether an object may contain extents of several files.
+/// Whether a journal object may contain bytes of several log data files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Sharing {
     Shared,
@@ -133,15 +134,15 @@ impl ObjectName {
 }
 
 impl ObjectBuilder {
-    /// Starts an object, with capacity for `extent_bytes` of extents.
+    /// Starts a journal object, with capacity for `extent_bytes` of log data.
     pub(crate) fn new(extent_bytes: u64) -> ObjectBuilder {
         let mut buffer = Vec::with_capacity(usize::try_from(extent_bytes).unwrap_or(0) + 1024);
         buffer.extend(MAGIC);
         ObjectBuilder(buffer)
     }
 
-    /// Appends an extent of `len` bytes, which `fill` has to write, and compresses it if that pays off. `id` is the id
-    /// under which the object will be stored.
+    /// Appends an extent (a byte range of a log data file) of `len` bytes, which `fill` has to write, and compresses it
+    /// if that pays off. `id` is the id under which the object will be stored.
     pub(crate) fn add_extent(
         &mut self,
         id: ObjectId,
@@ -177,7 +178,7 @@ impl ObjectBuilder {
         self.0.extend(&json);
         self.0.extend((json.len() as u64).to_le_bytes());
         self.0.extend(crc32fast::hash(&json).to_le_bytes());
-        // Free the capacity that the uncompressed extents needed, so that the upload does not hold it.
+        // Free the capacity that the log data needed before compression, so that it is not held during the upload.
         self.0.shrink_to_fit();
         self.0.into()
     }
@@ -194,7 +195,8 @@ fn compress(bytes: &[u8]) -> Option<Vec<u8>> {
     Some(compressed)
 }
 
-/// Verifies and decodes the JSON footer of an object. Extents have their own checksums.
+/// Verifies and decodes the JSON footer of a journal object. The log data before the footer has its own checksums, and
+/// is not verified here.
 pub(crate) fn decode_footer<T: DeserializeOwned>(object: &[u8]) -> Result<T, String> {
     let Some(rest) = object.strip_prefix(MAGIC) else {
         return Err("it is not of version 1 of the journal".to_owned());
@@ -212,14 +214,16 @@ fn verified_footer(object: &[u8]) -> Option<&[u8]> {
     (crc32fast::hash(json) == u32::from_le_bytes(*crc)).then_some(json)
 }
 
-/// Extracts an extent from its whole object. Returns `None` if the extent is damaged.
+/// Extracts an extent (a byte range of a log data file) from the whole journal object that stores it. Returns `None` if
+/// the extent is damaged.
 pub(crate) fn extract_extent(extent: Extent, object: &Bytes) -> Option<Bytes> {
     let Range { start, end } = extent.range_in_object();
     let stored = object.get(usize::try_from(start).ok()?..usize::try_from(end).ok()?)?;
     decode_extent(extent, object.slice_ref(stored))
 }
 
-/// Decompresses the stored bytes of an extent if necessary, and verifies them. Returns `None` if they are damaged.
+/// Decompresses the stored bytes of an extent (a byte range of a log data file) if necessary, and verifies them.
+/// Returns `None` if they are damaged.
 pub(crate) fn decode_extent(extent: Extent, stored: Bytes) -> Option<Bytes> {
     let len = usize::try_from(extent.len.min(EXTENT_BYTES_MAX)).ok()?;
     let bytes =
@@ -233,7 +237,7 @@ mod tests {
 
     use super::*;
 
-    /// Returns an entry that contains these byte strings, and their extents.
+    /// Returns an encoded journal entry that contains these byte strings, and the location of each in it.
     fn entry_of(contents: &[&[u8]]) -> (Bytes, Vec<Extent>) {
         let mut builder = ObjectBuilder::new(0);
         let mut extents = Vec::new();

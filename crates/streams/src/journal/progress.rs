@@ -126,7 +126,8 @@ impl RoundProgress {
         read(&locked(&self.state))
     }
 
-    /// Modifies the state, and wakes all waiters.
+    /// Modifies the `RoundState` under its lock, and wakes the replication thread and all callers that wait for a
+    /// round.
     pub(super) fn update<T>(&self, modify: impl FnOnce(&mut RoundState) -> T) -> T {
         let result = modify(&mut locked(&self.state));
         self.work_available.notify_all();
@@ -135,8 +136,8 @@ impl RoundProgress {
         result
     }
 
-    /// Counts a change that is on the disk. Takes the lock only for the first change since the last round began, and
-    /// when the backlog crosses [`EAGER_BYTES`].
+    /// Adds a change that was written to the local disk to the replication backlog. Takes the state lock only for the
+    /// first change since the last round began, and when the backlog crosses [`EAGER_BYTES`].
     pub(super) fn record_change(&self, bytes: usize) {
         let backlog = self.backlog_bytes.fetch_add(bytes.max(1), Ordering::AcqRel);
         if backlog == 0 || (backlog < EAGER_BYTES && backlog + bytes >= EAGER_BYTES) {

@@ -15,11 +15,11 @@ use crate::journal::object::{EXTENT_BYTES_MAX, ObjectBuilder, ObjectName, Sharin
 use crate::journal::{JournalContext, local};
 use crate::threads::parallel_map;
 
-/// A data file's new bytes get objects of their own from this size on. Unlike objects that files share, a checkpoint
-/// need not rewrite those.
+/// From this size on, the new bytes of a log data file are uploaded as objects of their own. A checkpoint need not
+/// rewrite such objects, unlike those that hold bytes of several files.
 const DEDICATED_BYTES_MIN: u64 = 4 << 20;
 
-/// The limit for the data in an object that several files share.
+/// The size limit for the log bytes in a journal object that holds ranges of several data files.
 const SHARED_BYTES_MAX: u64 = 8 << 20;
 
 /// Parts (objects) with bytes of a single data file that are in the bucket, but in no entry yet. The retry of a failed
@@ -36,11 +36,11 @@ pub(super) struct RangeKey {
 /// The assignment of a round's new byte ranges to journal objects. The ranges of each data file stay in order.
 #[derive(Debug, Default)]
 struct UploadPlan {
-    /// Large ranges, each of which becomes one part.
+    /// Large byte ranges of log data files, each of which is uploaded as an object of its own.
     dedicated: Vec<PendingRange>,
-    /// Batches of small ranges, each of which becomes one part.
+    /// Batches of small byte ranges of log data files. Each batch is uploaded as one object.
     batches: Vec<Vec<PendingRange>>,
-    /// The last batch of small ranges, which is stored in the entry itself.
+    /// The last batch of small byte ranges, which is stored inside the journal entry instead of a separate object.
     inline: Vec<PendingRange>,
 }
 
@@ -80,7 +80,8 @@ fn split_evenly(range: &PendingRange, concurrency: usize) -> Vec<PendingRange> {
         .collect()
 }
 
-/// Writes the capture as the next entry. Returns the number of bytes that went into shared objects.
+/// Uploads `capture`, the changes of one replication round, as the next journal entry. Returns the number of bytes that
+/// went into objects that several data files share.
 pub(super) fn upload(
     shared: &JournalContext,
     writer: &Mutex<EntryWriter>,
@@ -91,7 +92,7 @@ pub(super) fn upload(
     let plan = UploadPlan::new(std::mem::take(&mut capture.ranges), concurrency);
     let shared_bytes = plan.small_ranges().map(PendingRange::size).sum();
 
-    // The memory budget allows `concurrency` parts of the maximum size, so smaller parts can use more threads.
+    // The memory budget allows `concurrency` uploads of the maximum size, so smaller uploads can use more threads.
     let longest = plan.dedicated.iter().map(PendingRange::size).max().unwrap_or(1);
     let threads = usize::try_from(concurrency as u64 * EXTENT_BYTES_MAX / longest).unwrap_or(1);
     let dedicated_extents =
@@ -100,14 +101,15 @@ pub(super) fn upload(
         upload_part(shared, writer, batch, Sharing::Shared)
     })?;
 
-    // The `EntryWriter` stays locked until the entry is written. Extents stored in the entry itself refer to its
-    // number, which a heartbeat must not take.
+    // The `EntryWriter` stays locked until the journal entry is written. Byte ranges stored inside the entry are
+    // addressed by the entry's number, so a heartbeat must not take that number meanwhile.
     let mut writer = locked(writer);
     writer.flush_pending()?;
     let (builder, inline_extents) =
         read_ranges(shared, &plan.inline, writer.object_id(ObjectId::ENTRY_PART), Sharing::Shared)?;
 
-    // `ranges` and `extents` pair up, because both are ordered as dedicated parts, batches, inline ranges.
+    // `ranges` and `extents` (their locations in the bucket) pair up, because both follow the order of `UploadPlan`:
+    // `dedicated`, `batches`, `inline`.
     let ranges = plan.dedicated.iter().chain(plan.small_ranges());
     let extents = dedicated_extents.into_iter().chain(batch_extents).flatten().chain(inline_extents);
     for (range, extent) in ranges.zip(extents) {
@@ -122,7 +124,8 @@ pub(super) fn upload(
     Ok(shared_bytes)
 }
 
-/// Uploads a large range as its own part, unless a failed round has done so already.
+/// Uploads a large byte range of a data file as an object of its own, unless a failed replication round has done so
+/// already.
 fn upload_dedicated(
     shared: &JournalContext,
     writer: &Mutex<EntryWriter>,
@@ -140,7 +143,8 @@ fn upload_dedicated(
     Ok(extents)
 }
 
-/// Uploads ranges as one part, after a heartbeat if one is due. Returns an extent for each range.
+/// Uploads byte ranges of data files as one object, after a heartbeat if one is due. Returns each range's location in
+/// the bucket.
 fn upload_part(
     shared: &JournalContext,
     writer: &Mutex<EntryWriter>,
@@ -157,7 +161,8 @@ fn upload_part(
     Ok(extents)
 }
 
-/// Reads ranges from the disk into a new object. Returns an extent for each range.
+/// Reads byte ranges of data files into a new journal object in memory. Also returns each range's location in that
+/// object.
 fn read_ranges(
     shared: &JournalContext,
     ranges: &[PendingRange],

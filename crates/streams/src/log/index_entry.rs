@@ -4,7 +4,8 @@
 use rtrans::{RecordRef, TransId};
 use sealer::Stamp;
 
-/// The maximum number of partitions in a topic. Every index entry stores one offset per partition.
+/// The maximum number of partitions in a topic. It bounds the size of an entry of the offset index, which stores one
+/// offset per partition.
 pub const PARTITIONS_MAX: u32 = 256;
 
 /// A position between two records, with the next offset of each partition at that position.

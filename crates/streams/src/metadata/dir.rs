@@ -37,7 +37,8 @@ pub(crate) const NEXT_LOG: &str = "log.next";
 /// continues the stream's table, and lists the pending erasures with the new log's record ids.
 const REPLACEMENT_MARKER: &str = "joining.json";
 
-/// The prefix of the marker files that exist while a heavy job runs. `CrashLoopGuard` finds them after a crash.
+/// The name prefix of the empty files that exist while a memory-heavy background job of a stream runs. `CrashLoopGuard`
+/// counts one that it finds at startup as a crash of that job.
 const WORK_MARKER_PREFIX: &str = "working.";
 
 /// The size limit for reading a small file, such as a stream's metadata. Loghold never writes a larger one.
@@ -93,7 +94,7 @@ pub(crate) struct StreamsDir {
     is_real: bool,
     /// What has changed since the journal's last round. `None` without a journal.
     dirty: Mutex<Option<DirtySet>>,
-    /// `None` if the directory is opened read-only.
+    /// The exclusive lock on the data directory. `None` if the directory is opened read-only.
     _lock: Option<DirLock>,
 }
 
@@ -101,7 +102,7 @@ pub(crate) struct StreamsDir {
 #[derive(Clone, Debug)]
 pub(crate) struct MetadataLoadError {
     pub(crate) source: Error,
-    /// Whether the file is missing or damaged, so that the store's copy may replace it.
+    /// Whether the local metadata file is missing or damaged, so that the store's copy may replace it.
     pub(crate) is_lost: bool,
 }
 
@@ -196,7 +197,8 @@ impl StreamsDir {
         locked(&self.dirty).as_mut().map(std::mem::take).unwrap_or_default()
     }
 
-    /// Marks `scope` as dirty, and returns the result of a write. Even a failed write may have changed the file.
+    /// Schedules the files of `scope` for replication by the journal, and returns `result`, the outcome of a write to
+    /// them. Even a failed write may have changed a file.
     pub(crate) fn mark_dirty_after(
         &self,
         scope: ChangeScope<'_>,
@@ -338,7 +340,8 @@ impl StreamsDir {
         self.read_erasures(&stream_path(table, LOG).join(REPLACEMENT_MARKER))
     }
 
-    /// Finishes a log replacement: deletes the old log, which may contain erased records, and then the marker file.
+    /// Finishes a log replacement: deletes the old log, which may contain erased records, and then the file that marks
+    /// the replacement as unfinished.
     pub(crate) fn finish_log_replacement(&self, table: &str) -> Result<(), Error> {
         self.remove_next_log(table)?;
         self.disk.remove_file(&stream_path(table, LOG).join(REPLACEMENT_MARKER))?;
@@ -376,13 +379,14 @@ impl StreamsDir {
         Ok(Some(requests))
     }
 
-    /// The file has a checksum, because a damaged record id would erase the wrong row.
+    /// Writes a stream's pending erasure requests to `path`. The file has a checksum, because a damaged record id would
+    /// erase the wrong row.
     fn write_erasures(&self, path: &Path, requests: &[impl Serialize]) -> io::Result<()> {
         self.disk.publish_file(path, &checksum::add(&to_json(&ErasuresFile::Keyed { requests })?))
     }
 
-    /// Returns the names of the marker files that a stream's heavy jobs keep while they run. Markers are only hints for
-    /// detecting a crash loop, so the methods for them ignore errors.
+    /// Returns the names of the marker files that a stream's memory-heavy background jobs keep while they run. Markers
+    /// are only hints for detecting a crash loop, so listing, creating and deleting them ignores errors.
     pub(crate) fn work_markers(&self, table: &str) -> Vec<String> {
         let entries = self.disk.list(&stream_folder(table)).unwrap_or_default();
         let names =
@@ -438,8 +442,8 @@ impl StreamsDir {
         Ok(tables)
     }
 
-    /// Deletes the log of a removed stream, and returns its metadata. On a full disk, this frees the space that the
-    /// remaining steps need.
+    /// Deletes the log of a removed stream, and returns the stream's metadata. On a full disk, this frees the space
+    /// that the rest of the removal needs.
     pub(crate) fn delete_removed_log(&self, table: &str) -> Result<Option<StreamMetadata>, Error> {
         let folder = Path::new(REMOVED).join(table);
         self.disk.remove_own(&folder.join(LOG), LOG_FILES)?;
@@ -452,11 +456,12 @@ impl StreamsDir {
 
     pub(crate) fn end_removal(&self, table: &str) -> Result<(), Error> {
         self.delete_stream_folder(&Path::new(REMOVED).join(table))?;
-        // Without the sync, the folder could reappear after a power cut, and block a new stream of this name.
+        // Sync the parent directory. Otherwise the removed stream's folder could reappear after a power cut, and block
+        // a new stream of the same name.
         self.mark_dirty_after(ChangeScope::Table(table), self.disk.sync_dir(Path::new(REMOVED)))
     }
 
-    /// Moves a stream to `set-aside` without deleting its log, and returns the new path.
+    /// Moves a stream's folder into the `set-aside` folder without deleting its log, and returns the new path.
     pub(crate) fn set_aside(&self, table: &str) -> Result<PathBuf, Error> {
         self.set_aside_from(STREAMS, table)
     }
@@ -475,7 +480,8 @@ impl StreamsDir {
         Ok(())
     }
 
-    /// Durably renames `from/table` to `to/new_name`. Whatever has that name already is set aside.
+    /// Durably renames `from/table` to `to/new_name`. Whatever has that name already is moved into the `set-aside`
+    /// folder.
     fn move_stream(&self, from: &str, table: &str, to: &str, new_name: &str) -> Result<(), Error> {
         let target = Path::new(to).join(new_name);
         if if_there(self.disk.stat(&target))?.is_some() {
@@ -500,7 +506,7 @@ impl StreamsDir {
         self.delete(folder, STREAM_FILES)
     }
 
-    /// Removes a folder. Loghold's own files are deleted, and foreign files are set aside.
+    /// Removes a folder. Loghold's own files are deleted, and any other files are moved into the `set-aside` folder.
     pub(crate) fn delete(&self, folder: &Path, names: OwnNames) -> Result<(), Error> {
         if !self.disk.remove_own(folder, names)? {
             self.set_foreign_aside(folder)?;
@@ -520,8 +526,8 @@ impl StreamsDir {
         Ok(self.disk.sync_dir(Path::new(SET_ASIDE))?)
     }
 
-    /// Returns the folders that Loghold created: those with matching metadata, or with only the leftovers of an
-    /// interrupted deletion.
+    /// Returns the subfolders of `dir` that Loghold created: those whose stream metadata matches the folder's name, or
+    /// that have only the leftovers of an interrupted deletion.
     fn own_folders(&self, dir: &str) -> Result<Vec<String>, Error> {
         let mut tables = Vec::new();
         for table in self.folders(dir)? {
@@ -573,7 +579,8 @@ impl StreamsDir {
         self.own_folders(DIVERGED)
     }
 
-    /// Returns the metadata, the pending erasures and the location of a diverged log.
+    /// Returns the metadata, the pending erasures and the location of a diverged log: a local stream that a restore
+    /// from the journal has replaced.
     pub(crate) fn open_diverged<T: DeserializeOwned>(
         &self,
         table: &str,

@@ -28,7 +28,7 @@ pub struct Identity {
     pub(crate) claiming: Option<String>,
     /// Set once the namespace is claimed. From then on, neither the namespace nor the store can change.
     pub claim: Option<ClaimedNamespace>,
-    /// Set in a backup, until a server has started in it.
+    /// Set if the data directory is a backup copy, until a server has started in it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) backup: Option<BackupState>,
 }
@@ -100,8 +100,8 @@ impl Identity {
         }
     }
 
-    /// Rebuilds the identity from the store inside the directory. That works only if the store has exactly one
-    /// namespace.
+    /// Rebuilds the contents of `loghold.json` from the default store, which is inside the data directory. That works
+    /// only if the store has exactly one namespace.
     fn rebuild_from_store(disk: &Disk) -> Result<Option<Identity>, Error> {
         let store = Store::on_disk("", disk)?.below(STORE);
         let Ok([namespace]) = <[String; 1]>::try_from(namespaces(&store)?) else { return Ok(None) };

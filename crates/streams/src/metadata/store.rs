@@ -24,11 +24,11 @@ pub(crate) struct MetadataStore {
 /// The metadata that the store has for a table.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct StoredMetadata {
-    /// The highest version number, or 0.
+    /// The highest version number of the table's metadata objects, or 0 if there are none.
     version: u64,
-    /// The newest readable version.
+    /// The newest readable version of the stream's metadata.
     pub(crate) metadata: Option<StreamMetadata>,
-    /// Whether a newer version exists, but is damaged.
+    /// Whether the store has a newer version than `metadata`, but it is damaged.
     pub(crate) is_damaged: bool,
 }
 
@@ -81,7 +81,8 @@ impl MetadataStore {
         Ok(stored)
     }
 
-    /// Writes the version after `previous`, as a compare-and-swap. Returns `None` if another writer was first.
+    /// Writes `metadata` as the version after `previous`, with a conditional put. Returns `None` if another writer has
+    /// created that version first.
     pub(crate) fn write(
         &self,
         metadata: &StreamMetadata,
@@ -98,7 +99,8 @@ impl MetadataStore {
         {
             return Ok(None);
         }
-        // The previous version stays as a fallback against damage, unless the stream was removed.
+        // Delete old metadata versions. The previous one stays as a fallback against damage, unless the stream was
+        // removed.
         let versions_kept = usize::from(!metadata.is_removed);
         for old in (1..number).rev().take(2).skip(versions_kept) {
             let _best_effort = objects.remove(&self.object_name(&table, old));

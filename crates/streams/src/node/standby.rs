@@ -42,22 +42,24 @@ pub struct Standby {
 /// The role in which a server starts.
 #[derive(Debug)]
 pub enum StartRole {
-    /// The server opens its node, and fails if another server owns the namespace.
+    /// The server opens its data directory as the owner, and fails if another server owns the namespace.
     Standalone,
-    /// The server opens its node, and can become a standby if another server wins the claim.
+    /// The server tries to open its data directory as the owner, and can become a standby if another server wins the
+    /// claim.
     Candidate,
     /// Another server owns the namespace, and this one waits for a failover.
     Standby(Box<Standby>),
 }
 
-/// The result of a standby's poll.
+/// What a standby learnt about the owner from one poll of the bucket.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum OwnerStatus {
     /// The owner has written an entry or a heartbeat since the last poll, or there is a new owner.
     Alive,
-    /// The poll found nothing new.
+    /// The poll of the bucket found no new journal entry, heartbeat or owner.
     Silent,
-    /// This server has claimed the namespace. The caller must drop the standby, and open its node.
+    /// This server has claimed the namespace. The caller must drop the `Standby`, and open the data directory as the
+    /// owner.
     Claimed,
 }
 
@@ -109,7 +111,8 @@ impl Standby {
         let Some(owner) = Owner::current(&store.bucket, &config.namespace)? else {
             return Ok(StartRole::Candidate);
         };
-        // This directory may have written the last claim itself, and crashed before it recorded the success.
+        // This server may have written the last claim itself, and crashed before it recorded the success in its data
+        // directory.
         if Some(&owner.id) == identity.claiming.as_ref() && owner.claim_number <= next_claim {
             return Ok(StartRole::Candidate);
         }
@@ -256,14 +259,16 @@ impl Standby {
         if matches!(base, Some(ObjectName::Handover(_))) {
             return Ok(true);
         }
-        // Producers rely on `--ack bucket`, so a server with a weaker guarantee must not take over by itself.
+        // Producers rely on the owner's `--ack bucket`, so a standby with a weaker guarantee must not take over
+        // automatically.
         if !self.config.journal.is_some_and(|settings| settings.ack == Ack::Bucket) {
             return Ok(false);
         }
         if base.is_some() {
             Ok(self.guarantee_of(base_claim)?.is_some_and(|guarantee| guarantee.ack == Ack::Bucket))
         } else {
-            // Tables without a journal mean that somebody has deleted the journal.
+            // The bucket has no journal to restore from. Taking over is safe only if the namespace has no tables
+            // either: otherwise somebody has deleted the journal.
             Ok(self.config.metadata_store(&self.config.namespace).tables()?.is_empty())
         }
     }
@@ -273,7 +278,7 @@ impl Standby {
         Ok(claim.and_then(|claim| claim.journal))
     }
 
-    /// Switches to the newest owner. Returns whether the owner has changed.
+    /// Makes the standby watch the owner with the highest claim. Returns whether the owner has changed.
     fn follow_claims(&mut self) -> Result<bool, Error> {
         let Some(successor) = self.owner.successor(&self.store.bucket, &self.config.namespace)? else {
             return Ok(false);
@@ -287,8 +292,8 @@ impl Standby {
     /// normally, and writes another claim.
     fn claim(&mut self) -> Result<OwnerStatus, Error> {
         let config = &self.config;
-        // Discard the claim id that an earlier attempt has saved. It may be in another claim by now, and ids must be
-        // unique.
+        // Discard the claim id that an earlier attempt to claim the namespace has saved in `loghold.json`. A stored
+        // claim may have that id by now, and ids must be unique.
         let identity =
             Identity { claiming: None, ..Identity::read_from_disk(self.dir.disk())?.unwrap_or_default() };
         let previous = ClaimedNamespace {

@@ -63,10 +63,11 @@ pub struct Output {
     log: Arc<StreamLog>,
     scratch: Scratch,
     settings: Mutex<OutputSettings>,
-    /// The plan that the tables and the sealer share, with the revision of its source. `None` until the plan has been
-    /// read.
+    /// The sealing plan that queries and the sealer share, with the revision number that its source (a plan file or the
+    /// stream's metadata) had when it was read. `None` until the plan has been read.
     plan: Mutex<Option<(Arc<Plan>, u64)>>,
-    /// Locked while the store is opened, which needs no network request.
+    /// The open tables, or `None` before their first use. Locked while the store is opened, which needs no network
+    /// request.
     tables: Mutex<Option<Arc<Tables>>>,
     /// Locked for a whole step of the sealer.
     sealer: Mutex<SealerState>,
@@ -79,12 +80,12 @@ pub struct Output {
     pub(crate) configured: Notify,
     /// Notifies waiters that a chunk was sealed.
     pub(crate) sealed: Notify,
-    /// Locked while the store's data files are being checked.
+    /// The state of the periodic check that the chunks' data files exist in the store. Locked while a check runs.
     file_check: Mutex<FileCheck>,
     status: Mutex<OutputStatus>,
 }
 
-/// The tables of one plan and one log.
+/// The queryable state (sealed chunks and unsealed records) of an `Output`. It is valid for one plan and one log.
 #[derive(Debug)]
 struct Tables {
     plan: Arc<Plan>,
@@ -121,8 +122,8 @@ impl Output {
     /// Applies new settings, and reloads the plan. An unchanged plan does not interrupt the sealer or the keeper.
     pub(crate) fn configure(&self, settings: OutputSettings) {
         *locked(&self.settings) = settings;
-        // On failure the previous plan stays in use. An output without any plan reports the error as a health
-        // condition.
+        // If the plan cannot be reloaded, the previous one stays in use. An output without any plan reports the error
+        // as a health condition.
         let _reported = self.read_plan();
         self.wake();
     }
@@ -152,7 +153,8 @@ impl Output {
         let newer = LiveTables::new(plan, &store, &self.scratch, &self.log.clock);
         newer.refresh(&log)?;
         let is_empty = |outlook: &Outlook| outlook.dataset.chunks().is_empty();
-        // The current tables may not have seen a first chunk that was sealed a moment ago, so they are refreshed.
+        // The tables of the old plan may not have seen a first chunk that was sealed a moment ago, so refresh them
+        // before concluding that nothing has been sealed.
         let has_sealed = || {
             !is_empty(&current)
                 || (tables.live.refresh(&log).is_ok()
@@ -167,7 +169,8 @@ impl Output {
 
     fn read_plan(&self) -> Result<Arc<Plan>, sealer::Error> {
         let source = self.source();
-        // The revision is read first, so that a concurrent change causes another reload.
+        // Read the source's revision number before its plan. If the plan changes in between, the cached revision is
+        // outdated, which causes another reload.
         let revision = source.revision();
         let loaded = source.plan()?;
         let maintenance = source.maintenance()?;
@@ -198,8 +201,8 @@ impl Output {
         }
     }
 
-    /// Returns the plan in use, and reloads it if its source has changed. Returns `None`, without retrying, if the plan
-    /// has never been readable.
+    /// Returns the sealing plan in use, and reloads it if its source (a plan file or the stream's metadata) has
+    /// changed. Returns `None`, without retrying, if the plan has never been readable.
     pub fn known_plan(&self) -> Option<Arc<Plan>> {
         let (plan, revision) = locked(&self.plan).clone()?;
         Some(if revision == self.source().revision() { plan } else { self.read_plan().unwrap_or(plan) })
@@ -259,8 +262,9 @@ impl Output {
     ) -> Result<T, sealer::Error> {
         let (tables, _) = self.tables()?;
         self.ensure_store_responsive()?;
-        // Record when this query began to wait for the store, so that a hung store is detected. The background poll
-        // would record that too, but its concurrency limit may still hold it back.
+        // Record when this query began to wait for the store, so that a hung store is detected. The background poll for
+        // new manifests records its own wait too, but it may still be queued behind the concurrency limit for
+        // background tasks.
         let starts_wait = tables.live.needs_store() && locked(&self.status).waiting_since.is_none();
         if starts_wait {
             locked(&self.status).waiting_since = Some(self.now());
@@ -319,7 +323,7 @@ impl Output {
         Ok(names.into_iter().collect())
     }
 
-    /// Returns each table's name and row count as of the last poll. Does not contact the store.
+    /// Returns each table's name and row count as of the last poll for new manifests. Does not contact the store.
     pub fn row_counts(&self) -> Vec<(String, Option<u64>)> {
         let cached = self.outlook().map(|outlook| outlook.dataset);
         let with_rows = |name: String| {
@@ -413,12 +417,13 @@ impl Output {
         &self.scratch
     }
 
-    /// Returns the total size of the chunks as of the last poll. Does not block.
+    /// Returns the total size of the chunks as of the last poll for new manifests. Does not block.
     pub(crate) fn sealed_bytes(&self) -> u64 {
         locked(&self.status).sealed_bytes
     }
 
-    /// Clears the recorded failures. The next steps record again any failure that persists.
+    /// Clears the failures recorded for the health report. The background tasks and queries record again any failure
+    /// that persists.
     pub(crate) fn clear_failures(&self) {
         let mut status = locked(&self.status);
         status.poll_failure = None;
@@ -440,13 +445,15 @@ impl Output {
         tables.live.refresh(&log)
     }
 
-    /// Returns the cached view of the tables. Does not contact the store.
+    /// Returns what is cached about the dataset besides its rows, such as its chunks and its first unsealed record.
+    /// Does not contact the store.
     pub(crate) fn outlook(&self) -> Option<Outlook> {
         let (tables, log) = self.tables().ok()?;
         tables.live.outlook(&log)
     }
 
-    /// Returns whether the last poll and the last snapshot found no problem.
+    /// Returns whether the last poll for new manifests and the last query snapshot succeeded, and no data file is known
+    /// to be missing.
     pub(crate) fn is_healthy(&self) -> bool {
         let status = locked(&self.status);
         status.poll_failure.is_none() && status.snapshot_failure.is_none() && status.missing_files.is_empty()
@@ -470,7 +477,8 @@ impl Output {
         locked(&self.status).rejected.unwrap_or(0)
     }
 
-    /// Returns the health conditions recorded by the last polls and steps. Does not block.
+    /// Returns the health conditions that the manifest poll, the sealer and the compactor last recorded. Does not
+    /// block.
     pub(crate) fn conditions(&self) -> Vec<Condition> {
         let settings = self.settings();
         let plan = self.known_plan();

@@ -78,7 +78,8 @@ impl Streams {
             if state.named_count >= streams_max {
                 return Err(Error::TooManyStreams(streams_max));
             }
-            // Reserve a slot, so that concurrent creations cannot exceed the limit.
+            // Count the stream before creating it, so that concurrent creations cannot exceed the limit on the number
+            // of streams.
             state.named_count += 1;
         }
         let mut metadata = StreamMetadata::new(name, node.now_ms());
@@ -89,7 +90,8 @@ impl Streams {
         if result.is_ok() {
             self.register_named(&self.new_named_stream(metadata, node));
         }
-        // Release the reservation. A registered stream has been counted separately.
+        // Undo the provisional increment that enforced the stream limit. If the creation succeeded, `register_named`
+        // has counted the stream itself.
         locked(&self.0.state).named_count -= 1;
         result
     }
@@ -109,7 +111,8 @@ impl Streams {
         blocking(move || {
             let node = streams.node()?;
             let _table_lock = table_lock;
-            // While this call waited for the lock, the stream may have been removed and its name reused.
+            // While this removal waited for the table's lock, another one may have removed the stream, and its name may
+            // have been reused.
             stream.unless_removed(|_| node.dir.ensure_in_place())?;
             {
                 let mut state = locked(&streams.0.state);
@@ -118,8 +121,8 @@ impl Streams {
             }
             stream.end();
             if let Err(error) = node.dir.begin_removal(&table) {
-                // The failed rename may or may not have committed the removal. Only the next start can tell, so the
-                // stream counts as unreadable until then.
+                // Renaming the stream's folder commits the removal, and a failed rename may still have taken effect.
+                // Only the next start can tell, so the stream counts as unreadable until then.
                 locked(&streams.0.state)
                     .unreadable
                     .insert(table, UnreadableStream { error: error.clone(), lacks_metadata: false });
@@ -135,8 +138,8 @@ impl Streams {
         .await
     }
 
-    /// Deletes a removed stream from the disk, the store, the cache and the journal. Idempotent. The caller must hold
-    /// the table's lock.
+    /// Deletes a removed stream from the disk, the store, the bucket cache and the journal. Idempotent. The caller must
+    /// hold the lock from `lock_table`.
     pub(super) fn finish_removal(&self, table: &str) -> Result<(), Error> {
         let node = self.node()?;
         if !locked(&self.0.state).pending_removals.contains(table) {

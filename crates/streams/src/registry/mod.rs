@@ -41,7 +41,8 @@ use crate::task::Task;
 /// write.
 const ACTIVE_STREAMS_MAX: usize = 64;
 
-/// With more active streams than this, a log frees its buffers after an append above [`BUFFERED_BYTES_MAX`].
+/// If more streams than this keep their log files open, a log frees its write buffers after an append above
+/// [`BUFFERED_BYTES_MAX`].
 const BUFFERED_STREAMS_MAX: usize = 8;
 const BUFFERED_BYTES_MAX: usize = 128 << 10;
 
@@ -62,9 +63,9 @@ struct Registry {
     clock: Clock,
     objects: Objects,
     key_memory: DedupPools,
-    /// Limits the background work of single logs.
+    /// The intervals and concurrency limits of the background tasks of single logs.
     single_log_schedule: Arc<TaskSchedule>,
-    /// Limits the background work of named streams.
+    /// The intervals and concurrency limits of the background tasks of named streams.
     named_schedule: Arc<TaskSchedule>,
     node: OnceLock<Arc<Node>>,
     groups: Groups,
@@ -84,7 +85,8 @@ struct RegistryState {
     pending_removals: BTreeSet<String>,
     /// The tables whose streams cannot be opened.
     unreadable: BTreeMap<String, UnreadableStream>,
-    /// The tables of the active streams, in the order of their activation. The first is evicted first.
+    /// The tables of the active streams (those that keep their log files open), in the order of their activation. The
+    /// first is evicted first.
     active: VecDeque<String>,
     /// Set if the data directory was moved or unmounted, with the error message.
     dir_error: Option<String>,
@@ -159,7 +161,8 @@ impl Streams {
         let stream = self
             .log(path)
             .unwrap_or_else(|| Stream::single_log(self.new_log(location), self.0.objects.scratch()));
-        // Configure before the tasks start, so that no trim runs before the consumers exist.
+        // Apply the settings, which register the log's consumers, before the background tasks start. Otherwise
+        // retention could trim records that those consumers need.
         stream.configure(settings);
         self.register(StreamKey::Log(path.to_owned()), &stream);
         stream
@@ -203,7 +206,7 @@ impl Streams {
     /// Stops the background tasks of a single log, and closes it. May block on the disk, but not on a store.
     pub fn close_log(&self, path: &str) {
         let removed = locked(&self.0.state).entries.remove(&StreamKey::Log(path.to_owned()));
-        // Dropping the entry aborts its tasks before the log is closed.
+        // Dropping the registry entry aborts the stream's background tasks before the log is closed.
         if let Some(stream) = removed.map(|entry| entry.stream) {
             stream.close_quietly();
         }
@@ -234,7 +237,7 @@ impl Streams {
         self.all().iter().filter_map(Stream::as_named).collect()
     }
 
-    /// Returns a named stream, and marks it as active. Does not block.
+    /// Returns a named stream, and marks it as active, so that it keeps its log files open. Does not block.
     ///
     /// # Errors
     /// [`Error::NoStream`]; [`Error::Invalid`] if the name is invalid.
@@ -298,7 +301,7 @@ impl Streams {
         candidates.into_iter().find(owns_folder).map(|stream| stream.name().to_owned())
     }
 
-    /// Counts a change that has appended `bytes`, and marks its stream as active.
+    /// Counts a change that has appended `bytes`, and marks its stream as active, so that it keeps its log files open.
     pub(crate) fn record_change(&self, stream: &Stream, bytes: usize) {
         self.0.change_count.fetch_add(1, Ordering::Relaxed);
         self.mark_active(stream);
@@ -316,7 +319,8 @@ impl Streams {
         self.0.change_count.load(Ordering::Relaxed)
     }
 
-    /// Marks a stream as active. Above the limit, evicts the stream that was activated first, which closes its files.
+    /// Marks a stream as active, so that it keeps its log files open. If too many streams are active, evicts the one
+    /// that was activated first, which closes its files.
     fn mark_active(&self, stream: &Stream) {
         let is_active = stream.is_active();
         if is_active.load(Ordering::Relaxed) || is_active.swap(true, Ordering::Relaxed) {
@@ -337,7 +341,7 @@ impl Streams {
         }
     }
 
-    /// Returns the node's configuration, or `None` if this server has no named streams.
+    /// Returns the configuration that all named streams share, or `None` if this server has no named streams.
     pub fn node_config(&self) -> Option<&NodeConfig> {
         self.0.node.get().map(|node| &node.config)
     }
@@ -379,7 +383,8 @@ impl Streams {
         }
     }
 
-    /// Returns the files of the snapshots of all streams.
+    /// Returns the temporary files of all streams' query snapshots: Iceberg metadata, and Parquet parts with unsealed
+    /// records.
     pub fn objects(&self) -> &Objects {
         &self.0.objects
     }
@@ -450,7 +455,8 @@ impl Streams {
     pub fn close(&self) {
         let entries = std::mem::take(&mut locked(&self.0.state).entries);
         let mut streams: Vec<Stream> = entries.into_values().map(|entry| entry.stream).collect();
-        // Close active streams first: only they can have unsynced records, and the shutdown may be cut short.
+        // Close the active streams (those with open log files) first: only they can have unsynced records, and the
+        // shutdown may be cut short.
         streams.sort_by_key(|stream| !stream.is_active().load(Ordering::Relaxed));
         streams.iter().for_each(Stream::close_quietly);
     }

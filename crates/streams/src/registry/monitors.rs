@@ -1,4 +1,5 @@
-//! The node's background tasks: they monitor disk space, poll the store for fencing, and expire consumer groups.
+//! Background tasks that all named streams share: they monitor disk space, poll the store for fencing, and expire
+//! consumer groups.
 
 use std::collections::BTreeSet;
 use std::sync::Weak;
@@ -19,10 +20,10 @@ const DISK_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// How often the fencing check runs.
 const FENCING_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The longest interval between two checks for expired groups.
+/// The longest interval between two checks for expired consumer groups.
 const GROUP_CHECK_INTERVAL_MAX: Duration = Duration::from_mins(10);
 
-/// How often the files of old snapshots are removed.
+/// How often the temporary files of expired query snapshots are removed.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The hint at the end of an error message about a log and a table that do not belong together.
@@ -61,7 +62,8 @@ async fn monitor_disk_space(registry: &Weak<Registry>) {
     }
 }
 
-/// Expires consumer groups. Each check saves the idle times, so checks are rare unless the expiry is short.
+/// Periodically expires idle consumer groups. Each check writes the groups' idle times to disk, so checks are rare
+/// unless the expiry time is short.
 async fn monitor_groups(registry: &Weak<Registry>) {
     let mut elapsed = Duration::ZERO;
     while let Some(streams) = registry.upgrade().map(Streams) {
@@ -83,12 +85,12 @@ async fn monitor_store(registry: &Weak<Registry>) {
                 tracing::warn!("{reason}: this one takes no more records, and seals none");
                 return;
             }
-            // Other errors are ignored here, because the health conditions of the sealers already report a failing
+            // Ignore errors other than fencing, because the health conditions of the sealers already report a failing
             // store.
             Err(_) => {}
         }
-        // Finishing a stream's removal needs the table cache, which may not be open yet at the first poll. So the
-        // second poll follows soon.
+        // Finishing a stream's removal evicts its files from the bucket cache, which may not be open yet at the first
+        // poll of the store. So the second poll follows soon if a removal is pending.
         let should_retry_soon = is_first_poll && !locked(&streams.0.state).pending_removals.is_empty();
         let pause = if should_retry_soon { DISK_CHECK_INTERVAL } else { FENCING_CHECK_INTERVAL };
         drop(streams);
@@ -123,7 +125,8 @@ impl Streams {
         let node = std::sync::Arc::clone(self.node()?);
         let checked = blocking(move || {
             node.ownership.ensure_owner()?;
-            // A failed listing is reported only after the removals have been attempted.
+            // Defer an error from listing the store's tables, so that interrupted stream removals are still attempted
+            // first.
             Ok(if are_tables_compared { Ok(BTreeSet::new()) } else { node.metadata_store.tables() })
         });
         let tables_to_compare = match checked.await {

@@ -13,7 +13,7 @@ use crate::stream::Stream;
 use crate::stream::named::CHUNK_BYTES;
 use crate::write::{Change, Preconditions, WritePermit};
 
-/// Backpressure from the sealer: above this backlog, each append waits for the next sealed chunk.
+/// Backpressure from the sealer: while more bytes than this are unsealed, each append waits for the next sealed chunk.
 const UNSEALED_BYTES_MAX: u64 = 4 * CHUNK_BYTES;
 
 /// The longest delay that backpressure from the sealer adds to one append.

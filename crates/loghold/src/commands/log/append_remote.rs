@@ -31,7 +31,7 @@ struct InputBuffer {
 
 #[derive(Default)]
 struct BufferState {
-    /// Length-prefixed records.
+    /// The records that were read from the input and not sent yet, each with a length prefix.
     frames: Vec<u8>,
     /// The last record, length-prefixed, if the input ended without a line feed.
     unterminated_line: Vec<u8>,
@@ -45,7 +45,7 @@ enum NextInput {
     Records(Vec<u8>),
     /// A final line without a line feed, as one length-prefixed record.
     UnterminatedLine(Vec<u8>),
-    /// The input has ended with this result, and the buffer is empty.
+    /// The input has ended with this result, and no records are left to send.
     End(CommandResult<Exit>),
 }
 

@@ -30,7 +30,7 @@ pub(super) struct Input {
     path: PathBuf,
     format: Format,
     each: Option<BatchPath>,
-    /// `None` for a pipe, which can be read only once.
+    /// The result of validating the whole file up front. `None` for a pipe, which can be read only once.
     validated: Option<ValidatedFile>,
 }
 
@@ -141,7 +141,8 @@ impl Input {
         Ok(())
     }
 
-    /// Validates the prefix of a pipe. If the pipe has not ended, the last record of the prefix may be incomplete.
+    /// Validates the first bytes read from a pipe. If the pipe has not ended, the last record in them may be
+    /// incomplete.
     fn validate_prefix(&self, prefix: &[u8], has_ended: bool) -> CommandResult<ColumnTypes> {
         let bytes = prefix.chain(PendingInput.take(u64::from(!has_ended)));
         let mut survey = ColumnTypes::default();
@@ -243,12 +244,13 @@ impl Read for PendingInput {
     }
 }
 
-/// A record has to fit into a request together with its length.
+/// Returns the size limit of a record, which has to fit into an append request together with its length prefix.
 fn record_bytes_max() -> usize {
     rtrans::Options::default().record_bytes_max as usize - LENGTH_PREFIX_BYTES
 }
 
-/// Reads the prefix of a pipe. Also returns whether the pipe has ended.
+/// Reads the first bytes of a pipe, so that they can be validated before anything is appended. Also returns whether the
+/// pipe has ended.
 fn read_prefix(pipe: &mut File) -> io::Result<(Vec<u8>, bool)> {
     let clock = Clock::system();
     let mut prefix = Vec::new();

@@ -8,7 +8,8 @@ use super::*;
 use crate::import::chunk_id;
 use crate::import::peer_id::tests::peer_of;
 
-/// Generated from the schema with Google's `FlatBuffers` library for Python: two datasets and three workers.
+/// An SQD assignment file with two datasets and three workers, generated from SQD's schema with Google's `FlatBuffers`
+/// library for Python.
 const SAMPLE: &[u8] = include_bytes!("../../../tests/fixtures/assignment-v1.fb");
 const FIRST: &str = "0002720101/0004031655-0004045270-8304ceb8";
 
@@ -64,7 +65,8 @@ fn truncating_the_sample_never_panics() {
     for len in 0..SAMPLE.len() {
         let cut = read_chunks(&SAMPLE[..len], &ChunkFilter { worker: Some(0), dataset: None });
         assert!(cut.map_or(true, |chunks| chunks.len() <= whole.len()), "cut at {len}");
-        // The file ends with zero padding after its last string, so cutting only that changes nothing.
+        // The sample file ends with zero padding after its last string, so truncating only the padding does not change
+        // the parsed chunks.
         if SAMPLE[len..].iter().any(|&byte| byte != 0) {
             assert_ne!(
                 read_chunks(&SAMPLE[..len], &ChunkFilter::default()).as_ref(),

@@ -117,8 +117,8 @@ impl Session {
                 }
                 Response::Fetch(fetch::fetch(&self.caller, &mut self.fetch_cache, request, &mut memory).await)
             }
-            // Release the request's memory reservation before waiting for the other group members. The group has its
-            // own reservation.
+            // Release the request's memory reservation before waiting for the other members of the consumer group. The
+            // group's state has its own reservation.
             request @ (Request::JoinGroup(_) | Request::SyncGroup { .. }) => {
                 drop(request_memory);
                 Box::pin(dispatch(&self.caller, request)).await?

@@ -13,7 +13,8 @@ use tokio::task::spawn_blocking;
 
 use crate::server::chunks::peers::layered_store::AnyStore;
 
-/// How often the cache is compared with a bucket. Each comparison costs one LIST per dataset that has cached files.
+/// How often the bucket cache is checked for chunks that were deleted from their bucket. Each check costs one LIST per
+/// dataset that has cached files.
 const EVICTION_INTERVAL: Duration = Duration::from_hours(1);
 
 /// This server's cached copies of its streams' table files.
