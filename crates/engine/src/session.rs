@@ -16,7 +16,7 @@ use crate::ipc::ServerLink;
 use crate::table::{RangeCache, RecordLimitPushdown, STORE_URL, ServerStore};
 
 const SETTINGS: [(&str, &str); 8] = [
-    // `dialect` has already normalized the case of each identifier.
+    // The `dialect` module has already resolved the case of each identifier, so `DataFusion` must not lowercase it.
     ("sql_parser.enable_ident_normalization", "false"),
     ("sql_parser.collect_spans", "true"),
     ("sql_parser.default_null_ordering", "nulls_last"),

@@ -112,9 +112,9 @@ pub struct FetchedPartition {
 pub struct ListedOffset {
     /// The timestamp of the record at the offset, or -1.
     pub timestamp: i64,
-    /// The offset, or -1.
+    /// The offset that `ListOffsets` found, or -1 if no record matches.
     pub offset: i64,
-    /// The leader epoch, or -1.
+    /// The leader epoch of the offset that `ListOffsets` found, or -1 if it is unknown.
     pub leader_epoch: i32,
 }
 
@@ -126,14 +126,14 @@ impl ListedOffset {
 /// One partition of an `OffsetForLeaderEpoch` response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EpochEndOffset {
-    /// The leader epoch, or -1.
+    /// The leader epoch that `end_offset` belongs to, or -1 if the requested epoch is undefined.
     pub leader_epoch: i32,
-    /// The offset at which the epoch ended, or -1.
+    /// The offset at which `leader_epoch` ended, or -1 if the requested epoch is undefined.
     pub end_offset: i64,
 }
 
 impl EpochEndOffset {
-    /// The result for an undefined epoch.
+    /// The `OffsetForLeaderEpoch` result for an undefined leader epoch.
     pub const NONE: EpochEndOffset = EpochEndOffset { leader_epoch: NONE, end_offset: -1 };
 }
 

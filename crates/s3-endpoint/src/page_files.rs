@@ -12,10 +12,10 @@ use host::{Disk, locked};
 const BLOCK_BYTES: u64 = 4096;
 const FILE_OVERHEAD_BYTES: u64 = 384;
 
-/// The limit on the number of cached pages.
+/// The limit on the number of cached listing pages (responses to S3 list requests).
 const FILES_MAX: usize = 50_000;
 
-/// The maximum size of a page: 1,000 keys of 1 KiB each, with every byte escaped.
+/// The maximum size of one response to an S3 list request: 1,000 keys of 1 KiB each, with every byte escaped.
 const PAGE_BYTES_MAX: u64 = 8 << 20;
 
 /// The disk quota for a bucket's cached listings.
@@ -50,16 +50,17 @@ struct PageIndex {
 struct PageFile {
     disk_bytes: u64,
     fetched_at: SystemTime,
-    /// Whether this page is not the first of its listing. Such pages are evicted first, so that one long listing does
-    /// not displace many short ones. Always false for files found at startup.
+    /// Whether this is a second or later page of a paginated S3 listing. Such pages are evicted first, so that one long
+    /// listing does not displace many short ones. Always false for files found at startup.
     is_continuation: bool,
-    /// The checksum of the cached page, to avoid rewriting an unchanged page. `None` if the file was found at startup,
-    /// or if writing it failed.
+    /// The checksum of the listing response in this file, to avoid rewriting an unchanged one. `None` if the file was
+    /// found at startup, or if writing it failed.
     checksum: Option<String>,
 }
 
 impl PageFiles {
-    /// Indexes the page files that are already on `disk`. Blocks the thread, like all methods of `PageFiles`.
+    /// Indexes the cached listing responses that are already on `disk`. Blocks the thread, like all methods of
+    /// `PageFiles`.
     pub(crate) fn open(disk: Disk, quota: impl DiskQuota) -> PageFiles {
         let found = disk.measure(Path::new("")).unwrap_or_default().into_iter().filter_map(|(name, stat)| {
             let fetched_at = stat.modified.unwrap_or(UNIX_EPOCH);
@@ -89,14 +90,15 @@ impl PageFiles {
         Some(CachedPage { page: page.to_owned(), fetched_at: UNIX_EPOCH.checked_add(since_epoch)? })
     }
 
-    /// Caches a page. Errors are ignored: the page is then merely unavailable during an outage.
+    /// Caches one page of an S3 listing on disk. Errors are ignored: the page is then merely unavailable during an
+    /// outage of the store.
     pub(crate) fn write(&self, name: &str, cached: &CachedPage, is_continuation: bool) {
         let CachedPage { page, fetched_at } = cached;
         let path = Path::new(name);
         let checksum = checksum_of(page);
         let time = fetched_at.duration_since(UNIX_EPOCH).unwrap_or_default();
         let mut index = locked(&self.index);
-        // If the page is unchanged, only its timestamp is rewritten.
+        // If the file already has this listing response, rewrite only the fetch time at its start.
         if let Some(file) = index.by_name.get_mut(name)
             && file.checksum.as_ref() == Some(&checksum)
         {
@@ -167,12 +169,14 @@ fn disk_usage(len: u64) -> u64 {
     FILE_OVERHEAD_BYTES + len.next_multiple_of(BLOCK_BYTES)
 }
 
-/// Prefixes a page with a time in seconds and its checksum. This format is used on disk and between peers.
+/// Prefixes one page of an S3 listing with a header line: `time` in seconds, and the page's checksum. This format is
+/// used on disk and between fleet peers.
 pub(crate) fn encode_page(time: Duration, page: &str) -> String {
     format!("{} {}\n{page}", time.as_secs(), checksum_of(page))
 }
 
-/// Parses an encoded page into its time and content. Returns `None` if it is corrupt, for example after a power cut.
+/// Parses the output of `encode_page` into the time in its header and the page of an S3 listing. Returns `None` if it
+/// is corrupt, for example after a power cut.
 pub(crate) fn decode_page(text: &str) -> Option<(Duration, &str)> {
     let (head, page) = text.split_once('\n')?;
     let (time, checksum) = head.split_once(' ')?;

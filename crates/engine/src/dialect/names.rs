@@ -131,8 +131,8 @@ fn add_alias(spellings: &mut HashMap<String, Vec<String>>, name: &Ident) {
     variants.push(variants.first().unwrap_or(&name.value).clone());
 }
 
-/// Rewrites `name` to its first known spelling, unless it already matches one exactly. Returns whether the name is
-/// known.
+/// Rewrites the identifier `name` to the first of its case variants in `spellings`, unless it already matches one
+/// exactly. Returns whether `spellings` has the name.
 fn normalize_case(spellings: &HashMap<String, Vec<String>>, name: &mut Ident) -> bool {
     let Some(variants) = spellings.get(&name.value.to_lowercase()) else { return false };
     if !variants.contains(&name.value)
@@ -179,8 +179,8 @@ impl NameResolver {
         self.tables.contains_key(&name.value.to_lowercase())
     }
 
-    /// Normalizes the case of the table and column at the start of a path. Struct fields are left to the planner, which
-    /// knows their types.
+    /// Normalizes the case of the table and column names at the start of a compound identifier such as
+    /// `t.customer.city`. Struct fields are left to the planner, which knows their types.
     fn normalize_path<'i>(&self, mut path: impl Iterator<Item = &'i mut Ident>) {
         let Some(first) = path.next() else { return };
         match path.next() {

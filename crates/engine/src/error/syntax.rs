@@ -55,7 +55,8 @@ fn suggest_keyword(tokens: &[TokenWithSpan], reported: usize) -> Option<String> 
         }
         let is_near = |keyword: &&str| keyword.len() > 2 && strsim::osa_distance(&typed, keyword) == 1;
         let near = KEYWORDS.split(' ').filter(is_near);
-        // Prefer a keyword with the same first letter, which people rarely mistype.
+        // Suggest a keyword that starts like the misspelled word if there is one, because people rarely mistype the
+        // first letter.
         let keyword = near.min_by_key(|keyword| keyword.chars().next() != typed.chars().next())?;
         Some(format!("did you mean {keyword} for {word}?"))
     })

@@ -47,7 +47,7 @@ pub(crate) struct Config {
 /// A background job that runs for as long as `serve` does: a `[[seal]]` or `[[apply]]` table.
 #[derive(Clone, Debug)]
 pub(crate) struct Job<A> {
-    /// The equivalent standalone command line, for display.
+    /// The command line that would run this background job outside of `serve`, for display.
     pub(crate) command_line: String,
     pub(crate) arguments: A,
     pub(crate) global: GlobalArguments,

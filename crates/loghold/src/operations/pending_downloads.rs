@@ -19,7 +19,7 @@ const FILE: &str = ".wanted";
 #[derive(Debug)]
 pub(crate) struct PendingDownloads {
     disk: Disk,
-    /// Serializes the read-modify-write cycles of the file.
+    /// Serializes the read-modify-write cycles of the file of pending downloads.
     file_lock: Mutex<()>,
 }
 
@@ -38,13 +38,14 @@ impl PendingDownloads {
         })
     }
 
-    /// Requests the downloads that were pending at the last shutdown. A chunk that the hold now rejects is dropped from
-    /// the file.
+    /// Requests the downloads that were pending at the last shutdown. A chunk that the hold (chunk cache) now rejects
+    /// is no longer kept as pending.
     pub(crate) fn resume(&self, hold: &Hold) -> io::Result<()> {
         for entry in self.read()? {
             hold.note_dataset(entry.dataset.text());
             match hold.download_with(entry.chunk(), Priority(entry.priority)) {
-                // A disk error says nothing about the chunk, so its entry must stay in the file.
+                // A disk error does not mean that the chunk is invalid. Return before `prune`, so that its download
+                // stays pending.
                 Err(error) if error.kind() == data_manager::ErrorKind::Io => {
                     return Err(io::Error::other(error));
                 }
@@ -55,7 +56,7 @@ impl PendingDownloads {
         self.prune(hold)
     }
 
-    /// Removes the entries of chunks that are ready or no longer desired.
+    /// Removes the pending downloads whose chunks are ready or no longer wanted.
     pub(crate) fn prune(&self, hold: &Hold) -> io::Result<()> {
         let is_pending = |entry: &Descriptor| {
             hold.status(entry.id).is_some_and(|status| status.is_wanted && status.state != ChunkState::Ready)

@@ -1,6 +1,8 @@
-//! The errors of a relay and of a replica.
+//! The errors of a relay, which sends a log's records to NATS `JetStream`, and of a replica, which copies them from
+//! there.
 
-/// An error of a relay or a replica. Transient errors are retried, and all others end the command.
+/// An error while replicating a log to or from NATS `JetStream`. Transient errors are retried, and all others end the
+/// command.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
     /// An operation on the local log failed.

@@ -1,4 +1,4 @@
-//! The reports on stream settings.
+//! The JSON and text output that shows a stream's settings, and the result of changing them.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

@@ -221,7 +221,8 @@ fn listen(
     has_authentication: bool,
     exposure: Exposure,
 ) -> CommandResult<Socket> {
-    // An inherited socket may be bound to a different address than the option names.
+    // A socket inherited from systemd may be bound to a different address than the command line names, so check its
+    // actual address.
     let bound = match &inherited {
         Some(socket) => {
             socket.local_addr().map_err(|error| CommandError::io("looking at the socket", &error))?

@@ -8,7 +8,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::metadata::dir::ChangeScope;
 
-/// The stored key of the directory's root in an [`Image`].
+/// The key of the data directory's root folder in an [`Image`], the directory's replicated state.
 pub(crate) const ROOT_FOLDER: &str = "";
 
 /// A bucket transfer below this size is dominated by latency, so such transfers run with a higher concurrency.
@@ -36,7 +36,7 @@ pub(crate) struct LogImage {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct DataFile {
-    /// Relative to the log's directory.
+    /// The data file's path, relative to the log's directory.
     pub(crate) path: String,
     /// The first bytes of the file, which identify it uniquely.
     pub(crate) head: HexBytes,
@@ -45,7 +45,7 @@ pub(crate) struct DataFile {
     /// The CRC of the last [`EDGE_BYTES`] replicated bytes. A local file that has the same bytes there is taken to
     /// continue the replicated one.
     pub(crate) edge: u32,
-    /// The replicated bytes, contiguous from offset 0.
+    /// Where the bucket stores the file's replicated bytes, as contiguous ranges from file offset 0.
     pub(crate) extents: Vec<Extent>,
 }
 
@@ -56,21 +56,21 @@ pub(crate) const EDGE_BYTES: u64 = 4 << 10;
 pub(crate) struct Extent {
     #[serde(rename = "in")]
     pub(crate) source: ObjectId,
-    /// The offset in the object.
+    /// The offset of this byte range in the bucket object `source`.
     pub(crate) at: u64,
-    /// The uncompressed length.
+    /// The length of this byte range in the data file, before compression.
     pub(crate) len: u64,
     /// The CRC of the uncompressed bytes.
     pub(crate) crc: u32,
-    /// The compressed length in the object. `None` if the extent is stored uncompressed.
+    /// The compressed length of this byte range in its bucket object. `None` if it is stored uncompressed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) packed: Option<u64>,
-    /// Whether the object may also contain bytes of other files. A checkpoint rewrites shared extents, so that their
-    /// objects can be deleted.
+    /// Whether the bucket object that holds this byte range may also contain bytes of other data files. A checkpoint
+    /// rewrites such ranges, so that their objects can be deleted.
     pub(crate) shared: bool,
 }
 
-/// An extent with its offset in the data file.
+/// An extent (a replicated byte range of a log's data file) with its offset in that file.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PlacedExtent {
     pub(crate) file_offset: u64,
@@ -80,13 +80,14 @@ pub(crate) struct PlacedExtent {
 /// The position of an entry in the journal. Positions are ordered by claim first, like an epoch and a sequence number.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct JournalPosition {
-    /// The number of the writer's claim.
+    /// The number of the ownership claim under which the journal entry was written.
     pub(crate) claim: u64,
-    /// The number of the entry, which starts at 1 in each claim.
+    /// The number of the journal entry, which starts at 1 in each ownership claim.
     pub(crate) number: u64,
 }
 
-/// Identifies an object that contains extents: an entry, or one of its parts. Stored as `[claim, number, part]`.
+/// Identifies a bucket object that contains bytes of log data files: a journal entry, or a separate part object that
+/// was uploaded for one. Stored as `[claim, number, part]`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(from = "[u64; 3]", into = "[u64; 3]")]
 pub(crate) struct ObjectId {
@@ -103,13 +104,14 @@ pub(crate) struct HexBytes(pub(super) Vec<u8>);
 pub(crate) enum Edit {
     /// Deletes a folder.
     Drop { folder: String },
-    /// Replaces small files. `None` deletes a file.
+    /// Replaces a folder's small files, such as metadata and consumer positions. `None` deletes a file.
     Files { folder: String, files: BTreeMap<String, Option<HexBytes>> },
-    /// Deletes the data files in `gone`. Then appends the extents in `grown` to their files, creating files as needed.
+    /// Deletes the log data files in `gone`. Then appends the extents (uploaded byte ranges) in `grown` to their files,
+    /// creating files as needed.
     Log { folder: String, next: u64, tail: HexBytes, gone: Vec<u64>, grown: BTreeMap<u64, DataFile> },
 }
 
-/// Returns what a folder of the image belongs to.
+/// Returns whether a replicated folder is the data directory's root, or else the table that it belongs to.
 pub(crate) fn scope_of_folder(folder: &str) -> ChangeScope<'_> {
     match folder.split_once('/') {
         Some((_, table)) => ChangeScope::Table(table),
@@ -176,7 +178,8 @@ impl Image {
         }
     }
 
-    /// Returns the edit that makes a folder's small files equal to `current`, or `None` if they are equal already.
+    /// Returns the edit that makes a folder's replicated small files (metadata, consumer positions) equal to `current`,
+    /// or `None` if they are equal already.
     pub(crate) fn diff_small_files(&self, folder: &str, current: BTreeMap<String, HexBytes>) -> Option<Edit> {
         let no_files = BTreeMap::new();
         let replicated = self.0.get(folder).map_or(&no_files, |folder| &folder.files);
@@ -204,13 +207,13 @@ impl Image {
         logs.flat_map(|(name, log)| log.files.iter().map(move |(number, file)| (name, *number, file)))
     }
 
-    /// Returns the objects that the image's extents refer to.
+    /// Returns the bucket objects that hold bytes of any replicated data file.
     pub(crate) fn referenced_objects(&self) -> BTreeSet<ObjectId> {
         self.data_files().flat_map(|(.., file)| &file.extents).map(|extent| extent.source).collect()
     }
 
-    /// Replaces the leading extents `old` of a file by their compacted form `new`. Does nothing if the file has been
-    /// deleted or replaced meanwhile.
+    /// Replaces the leading extents (uploaded byte ranges) `old` of a data file by `new`, into which a checkpoint has
+    /// compacted them. Does nothing if the file has been deleted or replaced meanwhile.
     pub(crate) fn replace_extents(&mut self, folder: &str, number: u64, old: &[Extent], new: &[Extent]) {
         if let Some(folder) = self.0.get_mut(folder)
             && let Some(log) = &mut folder.log
@@ -223,7 +226,7 @@ impl Image {
 }
 
 impl Extent {
-    /// Returns the byte range that the extent occupies in its object.
+    /// Returns the byte range that this piece of a data file occupies in its bucket object.
     pub(crate) fn range_in_object(self) -> Range<u64> {
         self.at..self.at.saturating_add(self.packed.unwrap_or(self.len))
     }
@@ -233,7 +236,8 @@ impl LogImage {
     /// Returns whether a restore may leave a data file in the bucket, to be fetched on demand.
     ///
     /// It may not if opening the log reads the file, which holds for the last file and for each one before a gap in the
-    /// file numbers. Files with extents in shared objects are always restored too.
+    /// file numbers. A file is also always restored if some of its bytes are in a bucket object shared with other
+    /// files.
     pub(crate) fn can_fetch_lazily(&self, number: u64, file: &DataFile) -> bool {
         self.files.contains_key(&(number + 1)) && !file.extents.iter().any(|extent| extent.shared)
     }
@@ -254,9 +258,10 @@ impl DataFile {
         })
     }
 
-    /// Returns how many leading extents a checkpoint keeps. The compaction is size-tiered: it merges the shared
-    /// extents, and each preceding extent that is at most twice as long as the merged result. So a slow stream has few
-    /// objects, and each byte is rewritten only a few times.
+    /// Returns how many of the file's leading extents (uploaded byte ranges) a checkpoint leaves as they are. Its
+    /// compaction is size-tiered: it merges the extents in objects shared with other files, and each preceding extent
+    /// that is at most twice as long as the merged result. So a slow stream has few objects, and each byte is rewritten
+    /// only a few times.
     pub(crate) fn extents_to_keep(&self) -> usize {
         let Some(mut kept) = self.extents.iter().position(|extent| extent.shared) else {
             return self.extents.len();

@@ -24,8 +24,8 @@ use crate::metadata::ownership::Ack;
 /// A checkpoint is due after this many entries.
 const CHECKPOINT_ENTRIES: u64 = 1200;
 
-/// A checkpoint is due once this many bytes were uploaded in objects that several data files share, because it has to
-/// rewrite them all.
+/// A checkpoint is due once this many bytes were uploaded in bucket objects that several log data files share, because
+/// the checkpoint has to rewrite all those bytes.
 const CHECKPOINT_SHARED_BYTES: u64 = 256 << 20;
 
 /// The first full checkpoint of a process is due after this many entries, so that a server which restarts often still
@@ -42,16 +42,18 @@ const CHECKPOINT_CHECK_INTERVAL: Duration = Duration::from_mins(1);
 #[derive(Debug)]
 pub(super) struct Replicator {
     shared: Arc<JournalContext>,
-    /// `None` until the namespace is claimed.
+    /// Writes the journal entries. `None` until the namespace is claimed.
     writer: Option<Arc<Mutex<EntryWriter>>>,
-    /// Whether the directory is known to contain everything that the journal has.
+    /// Whether the local data directory is known to contain everything that the journal has.
     is_reconciled: bool,
-    /// The entry number of this claim's last checkpoint. Recovery ignores the entries of a claim without a checkpoint.
+    /// The journal entry number of the last checkpoint under this process's ownership claim. Recovery ignores the
+    /// entries of a claim without a checkpoint.
     last_checkpoint: Option<u64>,
     checkpoint_verified_at: Duration,
     /// The entry number at which the next checkpoint is due.
     next_checkpoint_at: u64,
-    /// The bytes uploaded as shared extents since the last checkpoint. The next checkpoint has to rewrite them.
+    /// The bytes uploaded since the last checkpoint in bucket objects that several log data files share. The next
+    /// checkpoint has to rewrite them.
     shared_bytes: u64,
     /// How far each open log is replicated, by table.
     replicated: BTreeMap<String, ReplicatedLog>,
@@ -64,7 +66,7 @@ pub(super) struct Replicator {
 struct ReplicatedLog {
     /// The version of the log that was last replicated.
     version: LogVersion,
-    /// When the small files of the stream were last read.
+    /// When the stream's small files (metadata, consumer positions) were last read for replication.
     files_read_at: Duration,
 }
 
@@ -72,9 +74,9 @@ struct ReplicatedLog {
 #[derive(Debug, Default)]
 struct DirectoryScan {
     capture: Capture,
-    /// The tables that could not be captured, each with its error.
+    /// The streams whose changes could not be read from disk, by table name, each with its error.
     skipped: BTreeMap<String, Error>,
-    /// The tables whose small files were read.
+    /// The table names of the streams whose small files (metadata, consumer positions) this scan has read.
     files_read: BTreeSet<String>,
 }
 
@@ -92,15 +94,16 @@ pub(super) enum RoundReport {
 #[derive(Debug)]
 pub(super) struct DueCheckpoint {
     pub(super) checkpoint: Checkpoint,
-    /// The last round that the checkpoint includes.
+    /// The last replication round whose changes the checkpoint includes.
     pub(super) round: CommittedRound,
 }
 
-/// What to do if the journal has data that the directory lacks.
+/// What to do if the journal has data that the local data directory lacks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum IfBehind {
     Restore,
-    /// Give up ownership. Nothing can be restored, because the streams are open already.
+    /// Give up ownership of the namespace. The missing data cannot be restored from the journal, because the streams
+    /// are open already.
     GiveUp,
 }
 
@@ -120,7 +123,8 @@ impl Replicator {
         }
     }
 
-    /// Returns the entry writer. The first call claims the namespace, unless that has been done.
+    /// Returns the writer of journal entries. The first call claims the namespace, unless this process has claimed it
+    /// already.
     fn writer(&mut self) -> Result<Arc<Mutex<EntryWriter>>, Error> {
         if let Some(writer) = &self.writer {
             return Ok(Arc::clone(writer));
@@ -138,8 +142,8 @@ impl Replicator {
         }
     }
 
-    /// Claims the namespace, loads the journal, and ensures that the directory contains everything in the journal.
-    /// `local` is the position that the directory had when this process opened it.
+    /// Claims the namespace, loads the journal, and ensures that the data directory contains everything in the journal.
+    /// `local` is the journal position that the data directory had reached when this process opened it.
     pub(super) fn reconcile(&mut self, local: LocalPosition, if_behind: IfBehind) -> Result<(), Error> {
         if self.is_reconciled {
             return Ok(());
@@ -166,15 +170,16 @@ impl Replicator {
 
         let mut writer = locked(&writer);
         let is_covered = local.is_covered && shared.settings.ack == Ack::Bucket;
-        // Save a position beyond the loaded journal at once. Otherwise the next start would restore the data directory
-        // again, and discard the records acknowledged in between.
+        // Record at once in the data directory that it is ahead of the loaded journal. Otherwise the next start would
+        // restore the directory again, and discard the records acknowledged in between.
         LocalPosition { end: writer.next_position(), is_covered }.save(shared.dir.disk())?;
         writer.is_covered = Some(is_covered);
         self.is_reconciled = true;
         Ok(())
     }
 
-    /// Loads the journal. Returns `None` if there is none, or if it is damaged and this directory can replace it.
+    /// Loads the journal. Returns `None` if there is none, or if it is damaged and the local data directory is recent
+    /// enough to be uploaded in its place.
     fn load_or_discard(
         &self,
         local: LocalPosition,
@@ -209,24 +214,24 @@ impl Replicator {
         heartbeat: &(dyn Fn() + Sync),
     ) -> Result<Option<LoadedJournal>, Error> {
         let Some(journal) = self.shared.store.load(claim, heartbeat)? else { return Ok(None) };
-        // Claims between the journal's last entry and our own are starts that wrote nothing, perhaps because a damaged
-        // object failed their restore. This directory is up to date and can replace such a journal, so check for
-        // damage.
+        // An ownership claim between that of the journal's last entry and our own belongs to a server start that wrote
+        // nothing, perhaps because a damaged journal object failed its restore. The local data directory is up to date
+        // and could replace a damaged journal, so check for damage.
         if local.end >= journal.end && claim > journal.end.claim + 1 {
             self.shared.store.verify(&journal, heartbeat)?;
         }
         Ok(Some(journal))
     }
 
-    /// Returns whether the directory has reached the last entry of the last claim that wrote a checkpoint. If so,
-    /// discarding the journal loses nothing.
+    /// Returns whether the data directory has reached the last journal entry of the last ownership claim that wrote a
+    /// checkpoint. If so, discarding the journal loses nothing.
     fn can_replace_journal(&self, local: LocalPosition, own_claim: u64) -> Result<bool, Error> {
         let listing = self.shared.store.list()?;
         let claim = self.shared.store.last_checkpointed_claim(&listing, own_claim)?.unwrap_or(0);
         Ok(claim < own_claim && local.end >= listing.last_position_of(claim))
     }
 
-    /// Restores whatever the journal has and the directory lacks, or gives up ownership if `if_behind` says so.
+    /// Restores whatever the journal has and the data directory lacks, or gives up ownership if `if_behind` says so.
     fn catch_up(
         &self,
         journal: &LoadedJournal,
@@ -305,8 +310,8 @@ impl Replicator {
         }
     }
 
-    /// Captures, uploads and commits the directory's changes. Returns the tables that had to be skipped, or `None` if
-    /// no entry was needed.
+    /// Reads the data directory's changes, uploads them as a journal entry, and commits it. Returns the streams that
+    /// had to be skipped, by table name, or `None` if no entry was needed.
     fn replicate(&mut self) -> Result<Option<SkippedTables>, Error> {
         let shared = Arc::clone(&self.shared);
         shared.progress.ensure_running()?;
@@ -327,12 +332,13 @@ impl Replicator {
             if self.last_checkpoint.is_none() {
                 self.write_initial_checkpoint(&writer)?;
             }
-            // This fencing check is the commit point: a successor claims first, and reads the journal afterwards.
+            // This fencing check is the commit point of the journal entry. A successor claims the namespace before it
+            // reads the journal, so if no later claim exists yet, every successor will see the entry.
             shared.ensure_owner()?;
             locked(&writer).is_covered = Some(shared.settings.ack == Ack::Bucket);
         }
 
-        // The bucket has everything that was captured, so readers may now see those records.
+        // The bucket now has all records that this round read from the logs, so readers may see them.
         let now = shared.clock.monotonic();
         for captured in capture.logs {
             captured.log.advance_watermark(captured.next_id, captured.version);
@@ -348,8 +354,8 @@ impl Replicator {
         Ok(needs_entry.then(|| Arc::new(skipped)))
     }
 
-    /// Writes the first checkpoint of this claim, without which recovery ignores the claim's entries. Unlike a full
-    /// checkpoint, it rewrites and deletes no objects.
+    /// Writes the first checkpoint under this process's ownership claim, without which recovery ignores the claim's
+    /// journal entries. Unlike a full checkpoint, it rewrites and deletes no objects.
     fn write_initial_checkpoint(&mut self, writer: &Mutex<EntryWriter>) -> Result<(), Error> {
         let checkpoint = self.snapshot();
         self.shared
@@ -455,7 +461,8 @@ impl Replicator {
         Some(ScanDepth::LogOnly)
     }
 
-    /// Returns a copy of the image as of the last entry written.
+    /// Returns a checkpoint with a copy of the data directory's replicated state (`Image`), as of the last journal
+    /// entry written.
     fn snapshot(&self) -> Checkpoint {
         let position = match &self.writer {
             Some(writer) => locked(writer).last_position(),
@@ -478,7 +485,8 @@ impl Replicator {
                 last_entry >= self.next_checkpoint_at || self.shared_bytes >= CHECKPOINT_SHARED_BYTES;
             !state.is_checkpointing && (is_requested || is_retry_due || is_journal_long)
         });
-        // A checkpoint is named after its entry, so there can be only one per entry.
+        // A checkpoint's object is named after the last journal entry that it covers, so there can be only one
+        // checkpoint per entry.
         if !is_due || self.last_checkpoint == Some(last_entry) {
             return None;
         }

@@ -15,7 +15,7 @@ pub const RECORDS_MAX: usize = 2 << 20;
 /// A request to append records to a log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Append {
-    /// The type number of all records in the body.
+    /// The record type, a number that the log stores with each record of this append.
     pub type_no: u32,
     /// The durability that the records must reach before the append is acknowledged.
     pub level: Level,
@@ -50,7 +50,7 @@ pub enum BodyFormat {
 /// The result of an append.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Appended {
-    /// The id of the first record; `None` if there was none.
+    /// The id of the first appended record. `None` if the append had no records.
     pub first: Option<TransId>,
     /// The number of records.
     pub records: u64,

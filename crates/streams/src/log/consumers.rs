@@ -64,8 +64,8 @@ impl ConsumerSessions {
         let mut consumer = match log.consumer(name) {
             Ok(consumer) => consumer,
             Err(error) => {
-                // Remove the session that `entry` created above, so that invalid consumer names do not accumulate in
-                // memory.
+                // Remove the in-memory state that `self.entry` has just created for this consumer, so that invalid
+                // consumer names do not accumulate.
                 if matches!(error, rtrans::Error::BadName { .. }) {
                     locked(&self.0).remove(name);
                 }
@@ -96,7 +96,7 @@ impl ConsumerSessions {
             return Ok(());
         };
         match log.consumer(name) {
-            // Another process has the consumer open, and commits its own position.
+            // Another process has the consumer open and commits its position itself, so leave the position unchanged.
             Err(rtrans::Error::Locked { .. }) => Ok(()),
             consumer => Ok(consumer?.reset(Some(last))?),
         }

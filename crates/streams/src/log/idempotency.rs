@@ -110,8 +110,8 @@ impl IdempotencyCache {
         keys
     }
 
-    /// Drops the keys of appends that a truncation removed in whole or in part. The cache is filtered rather than
-    /// rebuilt, because `in_log` has only the newest keys.
+    /// Drops the idempotency keys of appends that a truncation removed in whole or in part. The cache is filtered
+    /// rather than rebuilt from `in_log`, the keys that the log has persisted, because those are only the newest.
     pub(crate) fn roll_back(&mut self, last_kept: Option<TransId>, in_log: Vec<KeyedAppend>) {
         let end = TransId::after(last_kept).get();
         let is_kept =
@@ -123,7 +123,7 @@ impl IdempotencyCache {
 
     fn add_from_log(&mut self, appends: impl IntoIterator<Item = KeyedAppend>) {
         for append in appends.into_iter().filter(|append| append.key.series().is_none()) {
-            // Records that were there when the log was opened are durable.
+            // Appends whose idempotency keys are read back from the log count as durable.
             let appended = Appended {
                 first: Some(append.first),
                 records: append.count.into(),
@@ -134,8 +134,8 @@ impl IdempotencyCache {
         }
     }
 
-    /// Returns the cell for the outcome of the append with this key. The cell is empty for a new key. Fails if the key
-    /// was already used with different content.
+    /// Returns the cell in which an append and its retries share their outcome, by idempotency key. The cell is empty
+    /// for a new key. Fails if the key was already used with different content.
     pub(crate) fn get_or_insert(
         &mut self,
         key: AppendKey,
@@ -214,8 +214,8 @@ mod tests {
             (0..60_000).for_each(|number| drop(keys.get_or_insert(key(number), &pools)));
             all.push(keys);
         }
-        // Logs that filled first hold more than an equal share of the pool. The others reach theirs only after that is
-        // evicted.
+        // The caches that were filled first hold more than an equal share of the memory pool. Evict their excess keys,
+        // so that the other caches can grow to their share.
         all.iter_mut().for_each(IdempotencyCache::evict_excess);
         for keys in &mut all {
             (60_000..120_000).for_each(|number| drop(keys.get_or_insert(key(number), &pools)));

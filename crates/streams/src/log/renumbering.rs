@@ -38,7 +38,7 @@ pub(crate) struct RenumberedLog {
 #[derive(Debug)]
 struct ReplayClock {
     clock: Clock,
-    /// Microseconds since the Unix epoch, or 0 to use the real time.
+    /// The time that this clock reports, in microseconds since the Unix epoch, or 0 to use the real time.
     micros: AtomicU64,
 }
 
@@ -192,8 +192,8 @@ impl RenumberedLog {
             open_consumer(self.log.reader(), &status.name, role)?
                 .reset(TransId::new(next.saturating_sub(1)))?;
         }
-        // Carry over the mark up to which the log may never be rolled back, so that the id of a record that is being
-        // erased is never reused.
+        // Carry over the last finalized record id, up to which the log may never be rolled back, so that the id of a
+        // record that is being erased is never reused.
         if let Some(last) = old.finalized()?
             && last >= self.first
         {

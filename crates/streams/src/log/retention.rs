@@ -12,7 +12,7 @@ use rtrans::{Consumers, Error, Log, Retention, TransId};
 pub struct LogRetention {
     /// The rule as the user wrote it.
     text: String,
-    /// `None` keeps everything.
+    /// The limits that this rule sets. `None` keeps all records.
     policy: Option<Retention>,
 }
 
@@ -52,7 +52,8 @@ impl LogRetention {
         self.policy.is_none()
     }
 
-    /// Returns the strictest age limit and size limit among `rules`. `unseen` counts as an age of zero.
+    /// Returns the strictest age limit and size limit among `rules`. The rule `unseen` (keep only unread records)
+    /// counts as an age of zero.
     pub fn limits(rules: &[LogRetention]) -> (Option<Duration>, Option<u64>) {
         let policies = || rules.iter().filter_map(|rule| rule.policy);
         let age = |policy: Retention| policy.age_max.or(policy.records_max.map(|_| Duration::ZERO));
@@ -66,7 +67,8 @@ impl LogRetention {
     pub fn apply(rules: &[LogRetention], log: &Log) -> Result<(), Error> {
         let mut first = None;
         for policy in rules.iter().filter_map(|rule| rule.policy) {
-            // `unseen` trims nothing from a log without consumers, because no record counts as read there.
+            // The rule `unseen` (keep only unread records) trims nothing from a log without consumers, because no
+            // record counts as read there.
             if policy.records_max.is_none() || !log.consumers()?.is_empty() {
                 first = first.max(log.first_kept(&policy)?);
             }

@@ -34,7 +34,7 @@ pub struct StreamDefaults {
 pub struct TableRetentionRule {
     /// The table that the rule applies to. `None` for all streams.
     table: Option<String>,
-    /// `None` keeps all rows.
+    /// The retention limit of this `--expire` rule. `None` keeps all rows.
     limit: Option<Expiry>,
 }
 
@@ -71,7 +71,7 @@ impl fmt::Display for TableRetentionRule {
 }
 
 impl StreamDefaults {
-    /// Checks that no stream has both `never` and a retention limit.
+    /// Checks that the `--expire` rules give no stream both `never` and a retention limit.
     ///
     /// # Errors
     /// A message that names the conflict.

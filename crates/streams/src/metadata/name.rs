@@ -8,8 +8,8 @@ pub const SEALER: &str = "sealer";
 /// The name of a stream's table within its folder in the store.
 pub(crate) const RECORDS: &str = "records";
 
-/// In a folder name with an id, the table name is truncated to this length, because file names are limited to 255
-/// bytes.
+/// The store folder of a recreated stream is named `{table}-{id}`. The table name in it is truncated to this length,
+/// because file names are limited to 255 bytes.
 const STEM_BYTES_MAX: usize = 200;
 
 /// Kafka's limit for the length of a topic name.
@@ -34,7 +34,7 @@ pub(crate) fn stem_of(table_or_folder: &str) -> &str {
     table.get(..STEM_BYTES_MAX).unwrap_or(table)
 }
 
-/// Returns the table of a folder, or `None` if the table name may have been truncated.
+/// Returns the table name in the name of a stream's store folder, or `None` if it may have been truncated there.
 pub(crate) fn table_of_folder(folder: &str) -> Option<&str> {
     match folder.split_once('-') {
         None => Some(folder),

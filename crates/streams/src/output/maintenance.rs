@@ -19,7 +19,8 @@ const BACKOFF_MAX: Duration = Duration::from_mins(5);
 /// The grace period for dead files (those that a table no longer references) while the store's disk is nearly full.
 const LOW_DISK_GRACE: Duration = Duration::from_secs(2);
 
-/// The number of writers that share the spare disk space: appends and two concurrent keepers.
+/// The number of writers that share the store's spare disk space: appends, and two keepers (compactors) that run
+/// concurrently.
 const WRITERS: u64 = 3;
 
 /// A keeper (the compactor), and the tables that it was started with.
@@ -54,8 +55,8 @@ impl Output {
         Ok(())
     }
 
-    /// Runs `work` with the keeper, and then refreshes the tables so that snapshots see the changes. Returns `None` if
-    /// this process does not maintain the store.
+    /// Runs `work` with the keeper (the compactor), and then refreshes the tables so that snapshots see the changes.
+    /// Returns `None` if this process does not maintain the store.
     pub(crate) fn with_keeper<T>(
         &self,
         work: impl FnOnce(&mut Keeper) -> Result<T, Error>,
@@ -64,7 +65,8 @@ impl Output {
         let mut running = locked(&self.keeper);
         let is_enabled = settings.sealing != SealingMode::External && locked(&self.maintenance).is_some();
         let maintenance = if is_enabled {
-            // `ensure_writable` may change the retention limits of the plan's source, so the plan is reloaded after it.
+            // `ensure_writable` may change the table retention limits that `settings.source` puts into the sealing
+            // plan, so reload the plan afterwards.
             settings.source.ensure_writable()?;
             self.plan()?;
             locked(&self.maintenance).clone()
@@ -91,11 +93,12 @@ impl Output {
         keeper.configure(&maintenance);
         let result = work(keeper);
         locked(&self.status).expires_late_by = keeper.expires_late_by();
-        // Snapshots must stop referencing a replaced chunk before its grace period ends.
+        // Refresh the cached list of chunks if compaction has moved past it: snapshots must stop referencing a replaced
+        // chunk before its grace period ends and it is deleted.
         let is_up_to_date =
             tables.live.outlook(&log).is_some_and(|outlook| outlook.dataset.version() >= keeper.version());
         let refreshed = if is_up_to_date { Ok(()) } else { tables.live.refresh(&log) };
-        // The error of `work` takes precedence.
+        // If both `work` and the refresh of the tables failed, return the error of `work`.
         let value = result?;
         refreshed?;
         Ok(Some(value))

@@ -34,9 +34,9 @@ pub(crate) struct TaskSchedule {
     log: Interval,
     table: Interval,
     seal: Interval,
-    /// Whether an append triggers the next poll of the table early.
+    /// Whether an append triggers the next background refresh (poll) of the stream's table early.
     polls_after_appends: bool,
-    /// The concurrency limit for each kind of step. Steps that write files also wait for the memory budget.
+    /// The concurrency limit for each kind of background task. Tasks that write files also wait for the memory budget.
     log_permits: Semaphore,
     table_permits: Semaphore,
     sealer_permits: Semaphore,
@@ -131,8 +131,8 @@ async fn poll_loop(stream: &Stream, output: &Arc<Output>, schedule: &TaskSchedul
         let sealed = output.sealed.notified();
         let task_output = Arc::clone(output);
         run_step(stream, &schedule.table_permits, move |_| task_output.poll_catching_panic()).await;
-        // A new chunk lets the head drop its records, but a fast sealer produces many chunks, so polls are
-        // rate-limited.
+        // A poll after each new chunk frees that chunk's records from the head (the table's unsealed part). A fast
+        // sealer produces many chunks, so this sleep rate-limits the polls.
         sleep(schedule.table.min).await;
         if output.is_healthy() || !schedule.polls_after_appends {
             tokio::select! {
@@ -151,7 +151,8 @@ async fn seal_loop(stream: &Stream, output: &Arc<Output>, schedule: &TaskSchedul
         let task_output = Arc::clone(output);
         let work = move |stream: &Stream| {
             let next_step = stream.run_sealer_step(&task_output);
-            // Appends need the ingest rate's lock, so release it before `due_in`, which may wait for the sealer's lock.
+            // Every append locks `ingest_rate`, so release that lock before calling `due_in`, which may wait for the
+            // sealer's lock.
             let has_records = locked(stream.log().ingest_rate()).unsealed > 0;
             (next_step, has_records, task_output.due_in())
         };
@@ -200,7 +201,8 @@ async fn wait_for_appends(
     let mut previous = initial;
     sleep(pause).await;
     while changes.changed().await.is_ok() && bytes_min > 0 {
-        // An append's bytes may be counted shortly after its change notification.
+        // An append's bytes may be added to `unsealed_bytes` shortly after its change notification, so wait before
+        // reading that counter.
         sleep(pause).await;
         changes.mark_unchanged();
         let current = unsealed();

@@ -54,7 +54,7 @@ const ROLLBACK_RETRIES_MAX: usize = 16;
 pub struct SingleLogConfig {
     /// The log retention rules. Without any rule, the log keeps all records.
     pub retention: Vec<LogRetention>,
-    /// The datasets.
+    /// The settings of each dataset that is sealed from the log.
     pub outputs: Vec<OutputSettings>,
     /// The consumer names under which this process follows the log. They are registered in the log, so that retention
     /// keeps their unread records.
@@ -208,7 +208,8 @@ impl Stream {
     /// Overrides the log retention rules until the stream settings next change, and applies them immediately.
     pub(crate) fn override_log_retention(&self, rules: Vec<LogRetention>) -> Result<(), Error> {
         self.ensure_not_compacted()?;
-        // Adopts the current settings first, so that they are not later mistaken for a change that ends the override.
+        // `log_retention` adopts any pending change of the stream's retention settings. Call it first, because adopting
+        // that change later would end the override.
         self.log_retention();
         LogRetention::apply(&rules, &self.writer_for_trim()?)?;
         locked(&self.0.config).retention = rules;
@@ -216,8 +217,8 @@ impl Stream {
         Ok(())
     }
 
-    /// Returns the writer for a trim, after registering all sealers and followers as consumers. Registration is
-    /// repeated before each trim, because the log may have been replaced.
+    /// Returns the log's writer for a trim. First registers this process's sealers and followers as consumers, so that
+    /// retention keeps their unread records. That is repeated before each trim, because the log may have been replaced.
     pub(crate) fn writer_for_trim(&self) -> Result<Log, Error> {
         let writer = self.0.log.writer()?;
         self.register_consumers(writer.reader())?;
@@ -305,7 +306,7 @@ impl Stream {
         Ok(self.state_with(&log, consumers))
     }
 
-    /// Returns the state of the log, with one consumer.
+    /// Returns the state of the log, in which `consumer` is the only consumer listed.
     ///
     /// # Errors
     /// Those of the log.
@@ -324,7 +325,8 @@ impl Stream {
             let stalled_for = locked(&self.0.stalls).stalled_for(&status, clock.monotonic());
             ConsumerState::new(log, status, clock.wall(), stalled_for)
         };
-        // `next_id` refreshes the reader, so it must be called before `first`.
+        // `next_id` refreshes the reader's cached state of the log. Call it before `first`, which would otherwise be
+        // stale.
         let next = log.next_id();
         let first = log.first().filter(|first| *first < next);
         let retention = self.log_retention();

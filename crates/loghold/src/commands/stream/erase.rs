@@ -39,7 +39,7 @@ pub(super) fn run(arguments: &EraseArguments, settings: &Settings) -> CommandRes
         None => erase_selection::from_stdin()?,
     };
     let as_of = current_thread_runtime()?.block_on(validate_ids(&connect()?, name, &records, before))?;
-    // With --yes no row is printed, because the output of a script may be logged.
+    // With `--yes`, skip the preview of the rows to erase, because the output of a script may be logged.
     if *dry_run || !yes {
         let preview = current_thread_runtime()?.block_on(Preview::fetch(
             &connect()?,
@@ -60,8 +60,8 @@ pub(super) fn run(arguments: &EraseArguments, settings: &Settings) -> CommandRes
     current_thread_runtime()?.block_on(erase(&connect()?, name, &records, as_of, settings))
 }
 
-/// Validates the ids with dry runs, and warns about side effects on the log. Returns the log position as of which the
-/// ids are valid.
+/// Validates the record ids to erase with dry runs, and warns about side effects on the log. Returns the log position
+/// as of which the ids are valid.
 async fn validate_ids(
     client: &ApiClient,
     name: &str,
@@ -77,8 +77,9 @@ async fn validate_ids(
         others_leaving = response.others_leaving_log.unwrap_or(0).saturating_sub((index * ERASED_MAX) as u64);
         keys_reverted += response.keys_reverted;
     }
-    // The server checks for reassigned ids only up to `before`, the log's end before the selection. If a failover or
-    // rollback has since started a new timeline (a branch of the log's history), higher ids may name other records.
+    // The server detects reassigned record ids only up to `before`, the log's end before the records to erase were
+    // selected. If a failover or rollback has since started a new timeline (a branch of the log's history), higher ids
+    // may name other records.
     if let Some((before, after)) = before.zip(as_of)
         && before.timeline() != after.timeline()
         && records.iter().any(|record| *record > before.id.get())
@@ -135,7 +136,8 @@ async fn dry_run_erasure(
     as_of: Option<Place>,
 ) -> CommandResult<Option<ErasureStatus>> {
     match post_erasure(client, name, records, as_of, &[("dry-run", "true")]).await {
-        // Older servers reject `dry-run`. Any other usage error will occur again in the real request.
+        // Older servers reject `dry-run` with a usage error. Ignoring all usage errors here is safe, because any other
+        // one will occur again in the real erasure request.
         Err(failure) if failure.exit == Exit::Usage => Ok(None),
         response => response.map(Some),
     }

@@ -21,7 +21,7 @@ pub(super) fn run(name: &str, server: &ServerArguments, settings: &Settings) -> 
     remove(name, None, server, settings)
 }
 
-/// Asks for confirmation first. Without a terminal, fails and removes nothing.
+/// Removes a stream after the user has confirmed it. Without a terminal, fails and removes nothing.
 pub(super) fn run_if_confirmed(
     name: &str,
     server: &ServerArguments,
@@ -69,8 +69,9 @@ async fn fetch_stream_id(client: &ApiClient, name: &str) -> CommandResult<Option
         .await
     {
         Ok(response) => Ok(response.get("id").and_then(Value::as_str).map(str::to_owned)),
-        // Do not report a missing stream from the dry run. The real DELETE reports it too, but only once an earlier
-        // removal of the stream is durable in the bucket.
+        // Send the real DELETE even if the dry run finds no stream. An earlier removal may not be durable in the bucket
+        // yet, so a failover could still undo it, and only the real DELETE waits for that durability before it responds
+        // "not found".
         Err(failure) if failure.exit == Exit::NotFound => Ok(Some(NO_ID.to_owned())),
         Err(failure) if failure.exit == Exit::Usage => Ok(None),
         Err(failure) => Err(failure),

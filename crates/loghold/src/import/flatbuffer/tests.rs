@@ -4,7 +4,8 @@
 
 use super::*;
 
-/// Returns a root table with one field in slot 0. Its offset leads to `len`, followed by `body`.
+/// Returns a `FlatBuffers` buffer whose root table has one field, in vtable slot 0. The field points to a vector: the
+/// length `len`, followed by `body`.
 fn with_vector(len: u32, body: &[u8]) -> Vec<u8> {
     let mut bytes = Vec::new();
     bytes.extend(10u32.to_le_bytes());

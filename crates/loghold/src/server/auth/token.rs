@@ -11,7 +11,7 @@ use sha2::{Digest, Sha256};
 
 use crate::server::auth::permissions::{Permissions, contains_grant};
 
-/// A shorter token could be guessed.
+/// The minimum length of a token. A shorter one could be guessed.
 const TOKEN_BYTES_MIN: usize = 16;
 
 /// The SHA-256 digests of the valid tokens, with their permissions. Clones share their state, so a reload updates all

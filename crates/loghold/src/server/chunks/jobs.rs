@@ -38,10 +38,11 @@ const BACKOFF_MAX: Duration = Duration::from_mins(5);
 /// health condition.
 const HEALTHY_AFTER: Duration = Duration::from_secs(5);
 
-/// The timeout after which a follower's store counts as unresponsive. A follower polls it at least every five seconds.
+/// The timeout after which a store counts as unresponsive. A follower (a job that downloads the store's new chunks)
+/// polls it at least every five seconds.
 const STORE_TIMEOUT: Duration = Duration::from_secs(12);
 
-/// The timeout after which a follower that lacks chunks and downloads nothing counts as stuck.
+/// The timeout after which a job that follows a store counts as stuck, if it lacks chunks and downloads nothing.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A command that runs inside `serve`. Its fields are stable.
@@ -54,7 +55,7 @@ pub(crate) struct JobReport {
     pub(crate) failed_with: Option<u8>,
 }
 
-/// The URL of a follower's store, and how far behind the follower is.
+/// The URL of the store whose chunks a job downloads, and how far the job lags behind it.
 pub(crate) type FollowerLag = (String, Lag);
 
 /// A job's definition and progress.
@@ -75,17 +76,17 @@ struct LastError {
     retried_at: Option<Duration>,
 }
 
-/// When a follower last made progress, on the monotonic clock.
+/// When a follower (a job that downloads a store's new chunks) last made progress, on the monotonic clock.
 #[derive(Debug, Default)]
 struct FollowerProgress {
-    /// The follower's last lag report, and when it was first seen.
+    /// The lag behind its store that the job last published, and when the server first saw that value.
     reported: Option<(Option<Lag>, Duration)>,
-    /// The download counters, and since when they have been unchanged. `None` if the follower has all records of its
-    /// store.
+    /// The job's download counters, and since when they have been unchanged. `None` if the job has all records of the
+    /// store that it follows.
     stalled: Option<(DownloadCounters, Duration)>,
 }
 
-/// The counters that change while a follower is catching up.
+/// The counters that change while a job is catching up with the store that it follows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct DownloadCounters {
     missing_records: u64,
@@ -136,8 +137,8 @@ impl JobState {
         }
     }
 
-    /// Returns a follower's lag. A follower sends no report while its store hangs, so the age of the last report is
-    /// added.
+    /// Returns how far this job lags behind the store that it follows, if any. The job publishes no new lag while the
+    /// store hangs, so the age of the last value is added to the time since the store last responded.
     pub(crate) fn lag(&self) -> Option<FollowerLag> {
         let store = self.config.followed_store()?;
         let mut lag = (*self.lag.borrow())?;
@@ -153,7 +154,8 @@ impl JobState {
         now.saturating_sub(reported.get_or_insert((lag, now)).1)
     }
 
-    /// Samples a follower's progress. `fetched_bytes` is the total that the hold (chunk cache) has downloaded.
+    /// Samples the download progress of a job that follows a store, to detect a stall. `fetched_bytes` is the total
+    /// that the hold (chunk cache) has downloaded.
     pub(crate) fn sample_progress(&self, fetched_bytes: u64) {
         let missing_records = self.lag().map_or(0, |(_, lag)| lag.records);
         self.report_age();

@@ -39,7 +39,8 @@ impl ServerConfig {
         if let Some(fleet) = &self.fleet {
             let mut arguments = JoinArguments::from_env(fleet.clone()).map_err(CommandError::usage)?;
             let mut command_line = format!("fleet join --fleet {fleet}");
-            // Other workers cannot connect to an unspecified address, such as 0.0.0.0.
+            // Advertise the S3 port to the fleet only if its IP address is specific: other workers cannot connect to
+            // 0.0.0.0.
             if let Some(address) = address
                 && !address.ip().is_unspecified()
                 && arguments.address.is_none()
@@ -59,7 +60,7 @@ impl ServerConfig {
 }
 
 impl JobConfig {
-    /// Returns the URL of the store that a follower follows, or `None` for the fleet's worker.
+    /// Returns the URL of the store whose new chunks this job downloads, or `None` if the job is a fleet worker.
     pub(crate) fn followed_store(&self) -> Option<&Url> {
         match &self.command {
             JobCommand::Follow(arguments) => Some(&arguments.from),

@@ -24,7 +24,7 @@ const OUTAGE_HINT: &str = "start it again when the store answers";
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct StreamsLocation {
     pub(crate) dir: PathBuf,
-    /// `None` for the default store inside the data directory.
+    /// The URL of the streams' store. `None` for the default store inside the data directory.
     pub(super) store: Option<Url>,
     pub(crate) namespace: String,
 }

@@ -42,7 +42,7 @@ pub(crate) struct SingleLogs {
     pub(crate) appendable: Option<Stream>,
     /// The dataset of `--plan`.
     pub(crate) served: Option<Arc<Output>>,
-    /// The `[[seal]]` tables, each with its dataset.
+    /// The `[[seal]]` sections of the config file, each with the dataset that it seals.
     pub(crate) sealers: Vec<(Job<SealJobConfig>, Arc<Output>)>,
 }
 
@@ -56,7 +56,7 @@ struct LogConfig {
     settings: SingleLogConfig,
 }
 
-/// A plan that is read from a file. Also prints the events of the plan's sealer.
+/// A source of a sealing plan that reads it from a file. Also prints the events of the plan's sealer.
 struct PlanFile {
     path: PathBuf,
     config: Arc<ServerConfig>,

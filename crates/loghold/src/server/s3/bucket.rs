@@ -47,12 +47,12 @@ pub(super) struct OpenBucket {
     /// `store` together with its listings, as the S3 endpoint serves it.
     s3_bucket: Bucket,
     lister: Arc<dyn Lister>,
-    /// The disk quota for cached listings. `None` for a directory.
+    /// The disk quota for cached listings. `None` if the served bucket is a local directory.
     pub(super) listing_quota: Option<ListingQuota>,
     /// The bucket name under which other workers of the fleet read this bucket, and a view of it that serves only this
     /// server's local copies.
     for_peers: Option<(String, Bucket)>,
-    /// The bucket's name in the bucket cache. `None` for a directory.
+    /// The bucket's name in the bucket cache. `None` if the served bucket is a local directory.
     pub(super) cache_name: Option<String>,
     pub(super) cached: CachedStore,
     _tasks: Option<[Task; 2]>,
