@@ -69,7 +69,7 @@ pub(crate) fn translate(
         Vec::new()
     };
     let translated = TranslationInfo { aliases, has_sorted_subquery: selects.has_sorted_subquery };
-    // Collect the statement's names only now, so that they include the aliases that `SelectRewriter` has added.
+    // Rebuild the `NameResolver`, because `SelectRewriter` has added aliases to the statement.
     let mut names = NameResolver::collect(statement, columns)?;
     walk::walk(statement, &mut names)?;
     parameters::bind(statement, parameters)?;
