@@ -181,9 +181,9 @@ def files(binary: pathlib.Path, tmp_path_factory: pytest.TempPathFactory) -> Ite
     (place / "plan.toml").write_text(PLAN.format(place=place, rows=ROWS, columns=columns))
     sealer = Hold(binary, place / "unused").start("seal", "--log", str(log.directory), "--plan", str(place / "plan.toml"), "-o", "json")
     # A debug build on a busy machine exceeds the usual timeout.
-    output, errors = sealer.communicate(timeout=600)
-    assert sealer.returncode == 0, errors
-    assert [chunk["rejected"] for chunk in json.loads(output)] == [0], output
+    done = sealer.ended(600)
+    assert done.code == 0, done
+    assert [chunk["rejected"] for chunk in done.json()] == [0], done
     yield {path.stem: str(path) for path in (place / "store").glob("chunks/*/*.parquet")}
     shutil.rmtree(place)
 
