@@ -54,7 +54,7 @@ pub(super) struct CapturedLog {
 /// How much of a stream a replication round compares with the replicated `Image`. Each level includes the previous one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum ScanDepth {
-    /// Only the stream's log is compared, because its other files are unchanged.
+    /// Only the log is compared with its replica in the journal, because nothing has marked the other files dirty.
     LogOnly,
     /// The stream's small files (metadata, consumer positions) may have changed too.
     WithSmallFiles,

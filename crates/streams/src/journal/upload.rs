@@ -40,7 +40,8 @@ struct UploadPlan {
     dedicated: Vec<PendingRange>,
     /// Batches of small byte ranges of log data files. Each batch is uploaded as one object.
     batches: Vec<Vec<PendingRange>>,
-    /// The last batch of small byte ranges, which is stored inside the journal entry instead of a separate object.
+    /// The log data that is left over after the round has uploaded its other objects. It is stored inside the journal
+    /// entry, which saves a request.
     inline: Vec<PendingRange>,
 }
 
