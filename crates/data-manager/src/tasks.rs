@@ -243,9 +243,13 @@ async fn run(work: LoopWork, publishers: Vec<Publisher>, stop: Cancel) {
 fn read_space(work: &LoopWork) {
     for target in &work.targets {
         let (data_dir, catalogue) = (&target.data_dir, &work.shared.catalogue);
+        let allocated_before = catalogue.read(|state| state.disks.allocated_total(data_dir.dir));
         match blocking(|| data_dir.disk.space()) {
             Ok(space) => {
-                catalogue.change(|state, effects| state.disks.set_free(data_dir.dir, space.free, effects));
+                catalogue.change(|state, effects| {
+                    let free = state.disks.corrected_free(data_dir.dir, space.free, allocated_before);
+                    state.disks.set_free(data_dir.dir, free, effects);
+                });
             }
             Err(error) => tracing::warn!(%error, "the free space is not known"),
         }

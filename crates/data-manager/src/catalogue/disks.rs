@@ -37,8 +37,10 @@ pub(crate) struct Room {
     ready_bytes: u64,
     /// Bytes of staged parts.
     staged_bytes: u64,
-    /// Free bytes that the file system last reported, or `u64::MAX` if it does not report them.
+    /// Free bytes that the file system last reported, minus later allocations. `u64::MAX` if it does not report them.
     free_bytes: u64,
+    /// A wrapping count of all bytes that downloads have allocated.
+    allocated_total: u64,
     /// The size of the file system.
     total_bytes: u64,
     /// Bytes that must stay free.
@@ -111,6 +113,16 @@ impl Disks {
         if room.paused.as_ref().is_some_and(|(_, wanted)| room.available() >= *wanted) {
             room.resume(effects);
         }
+    }
+
+    /// Returns a count of the allocated bytes, to be read before the free space is measured.
+    pub(crate) fn allocated_total(&self, dir: u16) -> u64 {
+        self.rooms.get(usize::from(dir)).map_or(0, |room| room.allocated_total)
+    }
+
+    /// Subtracts from a measurement the allocations that it may have missed, because they raced with it.
+    pub(crate) fn corrected_free(&self, dir: u16, free_bytes: u64, allocated_before: u64) -> u64 {
+        without(free_bytes, self.allocated_total(dir).wrapping_sub(allocated_before))
     }
 
     /// Returns whether downloads wait for space in any directory.
@@ -260,6 +272,9 @@ impl Disks {
             && let Some(room) = self.rooms.get_mut(usize::from(reservation.dir))
         {
             room.reserved_bytes = room.reserved_bytes.saturating_sub(reservation.bytes);
+            // The last measurement may predate the allocation, and another download must not get the same bytes.
+            room.free_bytes = without(room.free_bytes, reservation.bytes);
+            room.allocated_total = room.allocated_total.wrapping_add(reservation.bytes);
         }
     }
 
@@ -287,6 +302,11 @@ impl Disks {
             room.staged_bytes = room.staged_bytes.saturating_add(after).saturating_sub(before);
         }
     }
+}
+
+/// Subtracts from free bytes, unless they are unknown.
+fn without(free_bytes: u64, bytes: u64) -> u64 {
+    if free_bytes == u64::MAX { free_bytes } else { free_bytes.saturating_sub(bytes) }
 }
 
 /// Formats bytes for people, such as `1.5 GiB`.
@@ -329,6 +349,20 @@ mod tests {
         assert_eq!(chosen(&[(100 << 20, 1 << 30)], FREE_BYTES_MIN), None);
         assert_eq!(chosen(&small, 500 << 20), None);
         assert_eq!(chosen(&small, 1 << 30), None, "this is somebody's choice, and not the default");
+    }
+
+    #[test]
+    fn allocated_space_is_not_given_to_another_download_before_it_is_measured() {
+        let effects = &mut Effects::default();
+        let mut disks = Disks::new(vec![Room::new("/data".into(), None, 300, 1000)], 0);
+        let allocated_before = disks.allocated_total(0);
+        disks.reserve(0, 1, 200);
+        disks.allocated(1);
+        assert!(disks.choose(None, 200, effects).is_err());
+        // A measurement from before the allocation arrives late.
+        disks.set_free(0, disks.corrected_free(0, 300, allocated_before), effects);
+        assert!(disks.choose(None, 200, effects).is_err());
+        assert_eq!(disks.choose(None, 100, effects), Ok(0));
     }
 
     #[test]

@@ -121,10 +121,13 @@ impl Job {
 
     /// Checks that the disk has space for this many more bytes, for a body of unknown length.
     pub(crate) fn expect_room(&self, bytes: u64) -> Result<()> {
-        let free_bytes = self.staging.disk.space()?.free;
         let catalogue = &self.shared.catalogue;
-        let there = catalogue
-            .change(|state, effects| state.disks.expect_room(self.order.task, (free_bytes, bytes), effects));
+        let allocated_before = catalogue.read(|state| state.disks.allocated_total(self.order.dir));
+        let measured = self.staging.disk.space()?.free;
+        let there = catalogue.change(|state, effects| {
+            let free_bytes = state.disks.corrected_free(self.order.dir, measured, allocated_before);
+            state.disks.expect_room(self.order.task, (free_bytes, bytes), effects)
+        });
         there.map_err(|reason| DownloadError::new(DownloadErrorKind::NoRoom, reason))
     }
 
