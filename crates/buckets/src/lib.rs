@@ -4,8 +4,8 @@
 //! ```
 //! let variables = [("AWS_ENDPOINT", "http://127.0.0.1:9000"), ("AWS_ALLOW_HTTP", "true"), ("AWS_SKIP_SIGNATURE", "true")];
 //! let settings = buckets::Settings::from_variables(variables.map(|(name, value)| (name.to_owned(), value.to_owned())));
-//! let bucket = settings.open("s3", "data", buckets::Access::default())?;
-//! # Ok::<(), buckets::WrongSettings>(())
+//! let bucket = settings.open("s3", "data", buckets::BucketOptions::default())?;
+//! # Ok::<(), buckets::InvalidSettingsError>(())
 //! ```
 
 mod connector;

@@ -5,7 +5,7 @@
 //! itself.
 //!
 //! ```
-//! let authorities = connections::Authorities::read::<&str>(&[])?;
+//! let authorities = connections::CertificateAuthorities::read::<&str>(&[])?;
 //! let config = authorities.client_config(&["http/1.1"])?;
 //! assert_eq!(config.alpn_protocols, [b"http/1.1"]);
 //! assert!(rustls::crypto::CryptoProvider::get_default().is_none());
