@@ -15,6 +15,8 @@ services:
     build: {context: ../.., dockerfile: packaging/container/Containerfile}
     depends_on: [minio]
     restart: unless-stopped
+    # The journal makes records durable, so sealing can wait, which saves requests to the bucket.
+    command: [/data, --seal-after, 15m, --kafka, "0.0.0.0:9092", --keys, /run/secrets/keys, --http-token, /run/secrets/token]
     environment:
       LOGHOLD_STREAMS_STORE: s3://lake/tables
       LOGHOLD_ACK: bucket

@@ -21,7 +21,13 @@ spec:
       # Otherwise the service's name makes variables that begin with LOGHOLD_.
       enableServiceLinks: false
       automountServiceAccountToken: false
-      securityContext: {runAsNonRoot: true, runAsUser: 65534, runAsGroup: 65534, fsGroup: 65534}
+      # With the container's securityContext, this meets the Pod Security Standard `restricted`.
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 65534
+        runAsGroup: 65534
+        fsGroup: 65534
+        seccompProfile: {type: RuntimeDefault}
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname
@@ -31,8 +37,29 @@ spec:
       containers:
         - name: loghold
           image: loghold
-          # The volume belongs to root, so the daemon makes a directory of its own in it.
-          args: [/data/loghold, --kafka, "0.0.0.0:9092", --kafka-advertised, "loghold:9092", --keys, /secrets/keys, --http-token, /secrets/token]
+          # A pod with an IPv6 address listens on [::], which accepts IPv4 too. Other pods may lack IPv6 altogether.
+          command:
+            - sh
+            - -c
+            - |
+              case "$POD_IPS" in *:*) any='[::]' ;; *) any=0.0.0.0 ;; esac
+              exec /usr/bin/loghold serve --s3 "$any:9000" --kafka "$any:9092" --http "$any:9700" "$@"
+            - sh
+          args:
+            # The volume belongs to root, so the daemon makes a directory of its own in it.
+            - /data/loghold
+            # Kafka clients connect to this name, which resolves in every Kubernetes namespace.
+            - --kafka-advertised
+            - loghold.$(POD_NAMESPACE).svc:9092
+            # The journal makes records durable, so sealing can wait, which saves requests to the bucket.
+            - --seal-after
+            - 15m
+            - --cache-size
+            - 4GiB
+            - --keys
+            - /secrets/keys
+            - --http-token
+            - /secrets/token
           env:
             - {name: LOGHOLD_STREAMS_STORE, value: "s3://lake/tables"}
             - {name: LOGHOLD_ACK, value: bucket}
@@ -40,6 +67,12 @@ spec:
             - name: LOGHOLD_ADVERTISE
               valueFrom:
                 fieldRef: {fieldPath: status.podIP}
+            - name: POD_IPS
+              valueFrom:
+                fieldRef: {fieldPath: status.podIPs}
+            - name: POD_NAMESPACE
+              valueFrom:
+                fieldRef: {fieldPath: metadata.namespace}
           envFrom:
             - secretRef: {name: loghold-bucket}
           ports:
@@ -61,7 +94,9 @@ spec:
             preStop:
               exec: {command: [sleep, "3"]}
           resources:
-            requests: {cpu: "1", memory: 2Gi}
+            # The storage is for the cache and the logs, which keep seven days unless you set --keep. A node that runs short
+            # of disk space first evicts the pods that exceed their request, so raise it to fit your streams.
+            requests: {cpu: "1", memory: 2Gi, ephemeral-storage: 10Gi}
             limits: {memory: 2Gi}
           securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
           volumeMounts:
@@ -77,8 +112,19 @@ kind: Service
 metadata:
   name: loghold
 spec:
+  ipFamilyPolicy: PreferDualStack
   selector: {app: loghold}
   ports:
     - {name: engines, port: 9000}
     - {name: kafka, port: 9092}
     - {name: http, port: 9700}
+---
+# Draining nodes evicts one pod at a time, so the other one can take over.
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: loghold
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {app: loghold}

@@ -8,11 +8,13 @@ import re
 import shutil
 import subprocess
 import tempfile
+import typing
 from collections.abc import Iterator
 
 import pytest
 import yaml
 from confluent_kafka import Producer
+from confluent_kafka.admin import AdminClient
 
 from hold import IS_ROOT, until
 from own_network import loopback_alone
@@ -24,13 +26,17 @@ PACKAGING = pathlib.Path(__file__).parents[2] / "packaging"
 IMAGE = dict(line.split(" ", 1) for line in (PACKAGING / "container/Containerfile").read_text().splitlines() if line[:1].isupper())
 TOKEN = "0123456789abcdef"
 BEARER = {"Authorization": f"Bearer {TOKEN}"}
+LOGIN = {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "PLAIN", "sasl.username": "any", "sasl.password": TOKEN}
+MANIFEST = {one["kind"]: one for one in yaml.safe_load_all((PACKAGING / "kubernetes/loghold.yaml").read_text())}
+POD = MANIFEST["Deployment"]["spec"]["template"]
+[POD_CONTAINER] = POD["spec"]["containers"]
 
 
 class Container(Operator):
     """Its absolute paths lie in a directory of its own, and its ports are moved by a number."""
 
-    def __init__(self, binary: pathlib.Path, moved_by: int, variables: dict[str, str], words: list[str] | None = None) -> None:
-        self.root, self.address = pathlib.Path(tempfile.mkdtemp()), f"127.0.0.1:{9700 + moved_by}"
+    def __init__(self, binary: pathlib.Path, moved_by: int, variables: dict[str, str], command: list[str], host: str = "127.0.0.1") -> None:
+        self.root, self.address = pathlib.Path(tempfile.mkdtemp()), f"{host}:{9700 + moved_by}"
         self.root.chmod(0o755)
         user = int(IMAGE["USER"].split(":")[0]) if IS_ROOT else os.geteuid()
         for folder in ("usr/bin", "data", "secrets", "run/secrets"):
@@ -42,11 +48,10 @@ class Container(Operator):
         shutil.copy(binary, self.root / "usr/bin/loghold")
 
         def here(text: str) -> str:
-            moved = re.sub(r"(?<=0\.0\.0\.0:)\d+", lambda port: str(int(port[0]) + moved_by), text)
-            return f"{self.root}{text}" if text.startswith("/") else moved
+            moved = re.sub(r"(0\.0\.0\.0|\$any):(\d+)", lambda address: f"{address[1]}:{int(address[2]) + moved_by}", text)
+            return re.sub(r"(?<!\S)/", f"{self.root}/", moved)
 
         variables = dict(pair.split("=") for pair in IMAGE["ENV"].split()) | variables
-        command = json.loads(IMAGE["ENTRYPOINT"]) + (words or json.loads(IMAGE["CMD"]))
         self.process = subprocess.Popen(list(map(here, command)), env={name: here(value) for name, value in variables.items()}, user=user, cwd=self.root)
 
     def passes(self, probe: str) -> bool:
@@ -58,6 +63,9 @@ class Container(Operator):
     def append(self) -> tuple[int, str]:
         answer = self.ask("/v1/streams/orders/records", 201, "POST", "{}", **BEARER)
         return answer["first"], answer["durability"]
+
+    def seal_after(self) -> str:
+        return {one["name"]: one["value"] for one in self.ask("/v1/streams/orders", **BEARER)["settings"]}["seal-after"]
 
     def stop(self) -> None:
         self.process.terminate()
@@ -82,9 +90,8 @@ def ready(ending: contextlib.ExitStack, container: Container, probe: str = "/rea
 
 
 def test_the_image_serves_streams_as_it_is(binary: pathlib.Path, ending: contextlib.ExitStack) -> None:
-    container = ready(ending, Container(binary, 0, {}))
-    login = {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "PLAIN", "sasl.username": "any", "sasl.password": TOKEN}
-    producer = Producer({"bootstrap.servers": "127.0.0.2:9092"} | login)
+    container = ready(ending, Container(binary, 0, {}, json.loads(IMAGE["ENTRYPOINT"]) + json.loads(IMAGE["CMD"])))
+    producer = Producer({"bootstrap.servers": "127.0.0.2:9092"} | LOGIN)
     producer.produce("orders", b"{}")
     assert producer.flush(20) == 0 and container.append() == (2, "disk")
     container.stop()
@@ -99,19 +106,67 @@ def test_the_compose_file_keeps_its_streams_without_a_volume(binary: pathlib.Pat
     words = [word.replace("/data", str(place / "lake")) for word in minio["entrypoint"]]
     ending.callback(Process(["env", *variables, *words], 9100, place / "minio.log").close)
     for number in (1, 2):
-        container = ready(ending, Container(binary, 0, loghold["environment"]))
-        assert container.append() == (number, "bucket")
+        container = ready(ending, Container(binary, 0, loghold["environment"], json.loads(IMAGE["ENTRYPOINT"]) + loghold["command"]))
+        assert container.append() == (number, "bucket") and container.seal_after() == "15m"
         container.stop()
 
 
-def test_the_deployment_takes_records_through_a_rolling_update(binary: pathlib.Path, place: pathlib.Path, ending: contextlib.ExitStack) -> None:
-    deployment, service = yaml.safe_load_all((PACKAGING / "kubernetes/loghold.yaml").read_text())
-    [pod], minio = deployment["spec"]["template"]["spec"]["containers"], ending.enter_context(contextlib.closing(Minio(place / "minio")))
-    assert {port["port"] for port in service["spec"]["ports"]} == {port["containerPort"] for port in pod["ports"]} == set(map(int, IMAGE["EXPOSE"].split()))
+def start_pod(binary: pathlib.Path, moved_by: int, secrets: dict[str, str], addresses: list[str]) -> Container:
+    """Does what the kubelet does: fills in the pod's fields, and expands `$(NAME)` in the command."""
+    fields = {"status.podIP": addresses[0], "status.podIPs": ",".join(addresses), "metadata.namespace": "shop"}
+    variables = {one["name"]: one["value"] if "value" in one else fields[one["valueFrom"]["fieldRef"]["fieldPath"]] for one in POD_CONTAINER["env"]}
+    command = [re.sub(r"\$\((\w+)\)", lambda name: variables[name[1]], word) for word in POD_CONTAINER["command"] + POD_CONTAINER["args"]]
+    # A probe may use any of the pod's addresses. The last one tells whether a dual-stack pod listens in both families.
+    return Container(binary, moved_by, secrets | variables, command, f"[{addresses[-1]}]" if ":" in addresses[-1] else addresses[-1])
+
+
+@pytest.mark.parametrize("addresses", [["127.0.0.1"], ["::1"], ["::1", "127.0.0.1"], ["127.0.0.1", "::1"]], ids=",".join)
+def test_the_deployment_takes_records_through_a_rolling_update(
+    binary: pathlib.Path, place: pathlib.Path, ending: contextlib.ExitStack, addresses: list[str]
+) -> None:
+    ipv6_switch = pathlib.Path("/proc/sys/net/ipv6/conf/lo/disable_ipv6")
+    if "::1" in addresses and not ipv6_switch.exists():
+        pytest.skip("the kernel has no IPv6")
+    if ipv6_switch.exists():
+        # This concerns only the test's own network namespace.
+        ipv6_switch.write_text("0" if "::1" in addresses else "1")
+    minio = ending.enter_context(contextlib.closing(Minio(place / "minio")))
     minio.client().create_bucket(Bucket="lake")
-    variables, pods = minio.variables() | {one["name"]: one.get("value", "127.0.0.1") for one in pod["env"]}, list[Container]()
-    for number in range(2 * deployment["spec"]["replicas"]):
-        pods.append(ready(ending, Container(binary, number, variables, pod["args"]), pod["readinessProbe"]["httpGet"]["path"]))
-        if len(pods) > deployment["spec"]["replicas"]:
+    replicas, pods = MANIFEST["Deployment"]["spec"]["replicas"], list[Container]()
+    for number in range(2 * replicas):
+        pods.append(ready(ending, start_pod(binary, number, minio.variables(), addresses), POD_CONTAINER["readinessProbe"]["httpGet"]["path"]))
+        if len(pods) > replicas:
             pods.pop(0).stop()
-        assert pods[-1].append() == (number + 1, "bucket") and all(one.passes(pod["livenessProbe"]["httpGet"]["path"]) for one in pods)
+        assert pods[-1].append() == (number + 1, "bucket") and all(one.passes(POD_CONTAINER["livenessProbe"]["httpGet"]["path"]) for one in pods)
+    assert pods[-1].seal_after() == "15m"
+    host = pods[-1].address.rpartition(":")[0]
+    [broker] = AdminClient({"bootstrap.servers": f"{host}:{9092 + number}"} | LOGIN).list_topics(timeout=20).brokers.values()
+    assert (broker.host, broker.port) == (f"{MANIFEST['Service']['metadata']['name']}.shop.svc", 9092)
+
+
+def test_the_service_has_the_ports_of_the_pod_and_the_image() -> None:
+    ports = {port["port"] for port in MANIFEST["Service"]["spec"]["ports"]}
+    assert ports == {port["containerPort"] for port in POD_CONTAINER["ports"]} == set(map(int, IMAGE["EXPOSE"].split()))
+    assert MANIFEST["Service"]["spec"]["selector"] == POD["metadata"]["labels"]
+
+
+def test_the_pod_meets_the_restricted_pod_security_standard() -> None:
+    spec = POD["spec"]
+    context: dict[str, typing.Any] = spec["securityContext"] | POD_CONTAINER["securityContext"]
+    assert context["runAsNonRoot"] is True and context["runAsUser"] != 0 and context["allowPrivilegeEscalation"] is False
+    assert context["seccompProfile"] == {"type": "RuntimeDefault"} and context["capabilities"] == {"drop": ["ALL"]}
+    assert not context.keys() & {"privileged", "procMount", "sysctls", "seLinuxOptions", "appArmorProfile", "windowsOptions"}
+    assert not spec.keys() & {"hostNetwork", "hostPID", "hostIPC", "initContainers"} and not any("hostPort" in port for port in POD_CONTAINER["ports"])
+    allowed_volumes = {"configMap", "csi", "downwardAPI", "emptyDir", "ephemeral", "persistentVolumeClaim", "projected", "secret"}
+    assert all(volume.keys() - {"name"} <= allowed_volumes for volume in spec["volumes"])
+
+
+def test_a_drain_leaves_one_pod() -> None:
+    budget = MANIFEST["PodDisruptionBudget"]["spec"]
+    assert budget["selector"] == {"matchLabels": POD["metadata"]["labels"]}
+    assert 0 < budget["maxUnavailable"] < MANIFEST["Deployment"]["spec"]["replicas"]
+
+
+def test_the_storage_request_has_room_for_logs_beside_the_cache() -> None:
+    cache = POD_CONTAINER["args"][POD_CONTAINER["args"].index("--cache-size") + 1]
+    assert int(POD_CONTAINER["resources"]["requests"]["ephemeral-storage"].removesuffix("Gi")) >= 2 * int(cache.removesuffix("GiB"))
