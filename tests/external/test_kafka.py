@@ -7,14 +7,19 @@ import socket
 import struct
 import subprocess
 import sys
+import typing
 
 import pytest
 from confluent_kafka import KafkaError, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, ConfigResource, NewPartitions, NewTopic
+from kafka.admin import KafkaAdminClient
+from kafka.protocol.admin import DescribeClusterRequest
+from kafka.protocol.old.group import HeartbeatRequest, JoinGroupRequest, SyncGroupRequest
 from kafka.record.default_records import DefaultRecordBatchBuilder
 
 from hold import RUN_SECONDS_MAX, until
 from kafka_client import BROKER, member, positions, refused, send, take
+from kafka_requests import ask_broker
 from stream_daemon import Daemon, idle_daemon, running_daemon  # noqa: F401 - fixtures
 from stream_steps import column, sealed
 
@@ -94,6 +99,41 @@ def test_a_member_takes_over_from_one_that_leaves_and_from_one_that_is_killed(da
         assert [one.value() for one in take(second, 1)] == [b"3"]
     send("t", {"value": b"4"})
     assert "kafka.g is 1 record behind" in daemon.run("status").stdout
+
+
+def join_group(member_id: str = "", instance_id: str | None = None) -> dict[str, typing.Any]:
+    return ask_broker(JoinGroupRequest[5]("g", 60_000, 60_000, member_id, instance_id, "consumer", [("range", b"")]))
+
+
+def test_a_new_member_gets_its_id_first_and_joins_with_it(daemon: Daemon) -> None:
+    admin = AdminClient(BROKER)
+    state = lambda: admin.describe_consumer_groups(["g"])["g"].result(RUN_SECONDS_MAX).state.name  # noqa: E731
+    assert state() == "DEAD"
+    first = join_group()
+    assert (first["error_code"], state()) == (KafkaError.MEMBER_ID_REQUIRED, "EMPTY")
+    joined = join_group(first["member_id"])
+    assert (joined["error_code"], joined["member_id"], state()) == (0, first["member_id"], "COMPLETING_REBALANCING")
+    assert "was refused" not in said(daemon)
+
+
+def test_a_kill_does_not_fence_a_static_member_that_has_just_got_a_new_id(daemon: Daemon) -> None:
+    old = join_group(instance_id="one")["member_id"]
+    assert ask_broker(SyncGroupRequest[3]("g", 1, old, "one", []))["error_code"] == 0
+    new = join_group(instance_id="one")["member_id"]
+    assert new.startswith("one-")
+    daemon.kill()
+    daemon.serve()
+    assert [ask_broker(HeartbeatRequest[3]("g", 1, own, "one"))["error_code"] for own in (new, old)] == [0, KafkaError.FENCED_INSTANCE_ID]
+
+
+def test_the_cluster_is_described_with_its_one_broker(daemon: Daemon) -> None:
+    cluster = ask_broker(DescribeClusterRequest[0](include_cluster_authorized_operations=False))
+    assert (cluster["error_code"], cluster["cluster_id"], cluster["controller_id"]) == (0, "loghold", 1)
+    controllers = ask_broker(DescribeClusterRequest[1](include_cluster_authorized_operations=False, endpoint_type=2))
+    assert (controllers["error_code"], controllers["brokers"]) == (114, [])
+    with contextlib.closing(KafkaAdminClient(bootstrap_servers="127.0.0.1:9092")) as admin:
+        for described in (cluster, admin.describe_cluster()):
+            assert [(one["broker_id"], one["host"], one["port"]) for one in described["brokers"]] == [(1, "127.0.0.1", 9092)]
 
 
 def test_a_group_without_members_expires_and_one_with_a_member_stays(idle: Daemon) -> None:

@@ -36,13 +36,15 @@ pub enum ApiKey {
     DeleteGroups = 42,
     IncrementalAlterConfigs = 44,
     OffsetDelete = 47,
+    DescribeCluster = 60,
 }
 
 /// Each supported API with its minimum and maximum version.
 ///
 /// Clients infer features from these ranges. librdkafka sends an old message format unless Fetch v4 is supported. It
-/// silently disables compression unless Produce v0, Fetch v10 and `FindCoordinator` v0 are.
-pub(crate) const SUPPORTED_VERSIONS: [(ApiKey, i16, i16); 26] = [
+/// silently disables compression unless Produce v0, Fetch v10 and `FindCoordinator` v0 are. kafka-python fails
+/// on a `DescribeCluster` response before v1.
+pub(crate) const SUPPORTED_VERSIONS: [(ApiKey, i16, i16); 27] = [
     (ApiKey::Produce, 0, 8),
     (ApiKey::Fetch, 4, 11),
     (ApiKey::ListOffsets, 1, 5),
@@ -69,7 +71,11 @@ pub(crate) const SUPPORTED_VERSIONS: [(ApiKey, i16, i16); 26] = [
     (ApiKey::DeleteGroups, 0, 1),
     (ApiKey::IncrementalAlterConfigs, 0, 0),
     (ApiKey::OffsetDelete, 0, 0),
+    (ApiKey::DescribeCluster, 0, 1),
 ];
+
+/// The `endpoint_type` of `DescribeCluster` that stands for brokers.
+pub(crate) const BROKER_ENDPOINT_TYPE: i8 = 1;
 
 /// A request header.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -47,10 +47,12 @@ pub enum ErrorCode {
     GroupIdNotFound = 69,
     FencedLeaderEpoch = 74,
     UnsupportedCompressionType = 76,
+    MemberIdRequired = 79,
     GroupMaxSizeReached = 81,
     FencedInstanceId = 82,
     GroupSubscribedToTopic = 86,
     InvalidRecord = 87,
+    MismatchedEndpointType = 114,
 }
 
 /// The error for a request, or for one topic or partition in it.

@@ -7,9 +7,10 @@
 //! | [`Batch`], [`BatchWriter`] | decoding produced record batches, and encoding fetched ones |
 //! | [`ErrorCode`], [`KafkaError`] | error codes and messages |
 //!
-//! Only non-flexible versions (without tagged fields) are supported, which all current clients accept. The exception is
-//! `Metadata` v9, without which clients ignore leader epochs. Lengths and counts from the wire are checked against the
-//! remaining input before any memory is allocated for them.
+//! Only non-flexible versions (without tagged fields) are supported, which all current clients accept. The exceptions are
+//! `Metadata` v9, without which clients ignore leader epochs, and `DescribeCluster`, which sarama sends even if the broker
+//! does not list it. Lengths and counts from the wire are checked against the remaining input before any memory is
+//! allocated for them.
 
 mod api;
 mod batch;
@@ -34,8 +35,8 @@ pub use request::{
 };
 pub use response::{
     BrokerAddress, CommittedOffset, ConfigEntry, DescribedGroup, DescribedMember, EpochEndOffset,
-    FetchedPartition, FetchedTopic, JoinGroupMember, JoinGroupResponse, ListedOffset, Response,
-    TopicMetadata,
+    FetchedPartition, FetchedTopic, JoinGroupError, JoinGroupMember, JoinGroupResponse, LeftMember,
+    ListedOffset, Response, TopicMetadata,
 };
 pub use subscription::{CONSUMER_PROTOCOL_TYPE, subscribed_topics};
 

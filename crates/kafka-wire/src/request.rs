@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 
+use crate::api::BROKER_ENDPOINT_TYPE;
 use crate::fetch::{FetchRequest, read_fetch_request};
 use crate::read::Reader;
 use crate::{ApiKey, ErrorCode, KafkaResult, PerPartition};
@@ -21,6 +22,10 @@ pub enum Request {
     Metadata {
         topics: Option<Vec<String>>,
         allow_auto_create: bool,
+    },
+    /// `is_for_brokers` is false if the client requests another endpoint type, such as the controllers.
+    DescribeCluster {
+        is_for_brokers: bool,
     },
     CreateTopics {
         topics: Vec<NewTopic>,
@@ -184,6 +189,8 @@ pub struct MemberIdentity {
 pub struct JoinGroupRequest {
     /// The joining member.
     pub member: MemberIdentity,
+    /// Whether the client handles [`ErrorCode::MemberIdRequired`], which it does from version 4 on.
+    pub requires_member_id: bool,
     /// The session timeout: the member is removed after this long without a heartbeat.
     pub session_timeout_ms: i32,
     /// The rebalance timeout: how long the coordinator waits for the member to rejoin.
@@ -207,6 +214,7 @@ impl Request {
             ApiKey::SaslHandshake => Request::SaslHandshake { mechanism: reader.string()? },
             ApiKey::SaslAuthenticate => Request::SaslAuthenticate { message: reader.bytes()? },
             ApiKey::Metadata => read_metadata(reader)?,
+            ApiKey::DescribeCluster => read_describe_cluster(reader)?,
             ApiKey::CreateTopics => {
                 let topics = reader.array(read_new_topic)?;
                 let _timeout_ms = reader.i32()?;
@@ -303,6 +311,13 @@ fn read_metadata(reader: &mut Reader) -> KafkaResult<Request> {
         topics,
         allow_auto_create: reader.since_version(4, Reader::bool)?.unwrap_or(true),
     })
+}
+
+fn read_describe_cluster(reader: &mut Reader) -> KafkaResult<Request> {
+    reader.enable_flexible()?;
+    let _include_authorized_operations = reader.bool()?;
+    let endpoint_type = reader.since_version(1, Reader::i8)?.unwrap_or(BROKER_ENDPOINT_TYPE);
+    Ok(Request::DescribeCluster { is_for_brokers: endpoint_type == BROKER_ENDPOINT_TYPE })
 }
 
 fn read_create_partitions(reader: &mut Reader) -> KafkaResult<Request> {
@@ -408,6 +423,7 @@ fn read_join_group(reader: &mut Reader) -> KafkaResult<JoinGroupRequest> {
     let member = MemberIdentity { group_id: group, generation: -1, id, instance_id: instance };
     Ok(JoinGroupRequest {
         member,
+        requires_member_id: reader.version() >= 4,
         session_timeout_ms: session_ms,
         rebalance_timeout_ms: rebalance_ms,
         protocol_type: reader.string()?,

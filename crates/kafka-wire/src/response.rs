@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::api::SUPPORTED_VERSIONS;
+use crate::api::{BROKER_ENDPOINT_TYPE, SUPPORTED_VERSIONS};
 use crate::write::Writer;
-use crate::{ConfigResource, KafkaResult, PerPartition};
+use crate::{ConfigResource, ErrorCode, KafkaResult, PerPartition};
 
 /// The node id of the only broker, and the cluster id.
 const BROKER_ID: i32 = 1;
@@ -29,6 +29,7 @@ pub enum Response {
         node: BrokerAddress,
         topics: Vec<(String, KafkaResult<TopicMetadata>)>,
     },
+    DescribeCluster(KafkaResult<BrokerAddress>),
     CreateTopics(Vec<(String, KafkaResult<()>)>),
     CreatePartitions(Vec<(String, KafkaResult<()>)>),
     DeleteTopics(Vec<(String, KafkaResult<()>)>),
@@ -46,12 +47,12 @@ pub enum Response {
     Fetch(Vec<Arc<FetchedTopic>>),
     ListOffsets(PerPartition<KafkaResult<ListedOffset>>),
     FindCoordinator(KafkaResult<BrokerAddress>),
-    JoinGroup(KafkaResult<JoinGroupResponse>),
+    JoinGroup(Result<JoinGroupResponse, JoinGroupError>),
     /// The partition assignment of the group member that sent the request.
     SyncGroup(KafkaResult<Bytes>),
     Heartbeat(KafkaResult<()>),
-    /// One result per leaving member, with its member id and its `group.instance.id`.
-    LeaveGroup(Vec<(String, Option<String>, KafkaResult<()>)>),
+    /// The outer error concerns the whole group.
+    LeaveGroup(KafkaResult<Vec<LeftMember>>),
     OffsetCommit(PerPartition<KafkaResult<()>>),
     /// `status` is the group-level error code.
     OffsetFetch {
@@ -161,6 +162,18 @@ pub struct JoinGroupResponse {
     pub members: Vec<JoinGroupMember>,
 }
 
+/// A failed `JoinGroup` response.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct JoinGroupError {
+    /// The error code.
+    pub code: ErrorCode,
+    /// The member id of the request, or with [`ErrorCode::MemberIdRequired`] the id to join with.
+    pub member_id: String,
+}
+
+/// One member of a `LeaveGroup` response: its member id, its `group.instance.id`, and its result.
+pub type LeftMember = (String, Option<String>, KafkaResult<()>);
+
 /// One member in the group leader's `JoinGroup` response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JoinGroupMember {
@@ -219,6 +232,7 @@ impl Response {
                 out.error_code(result).error_message(result).bytes(b"").since_version(1, |out| out.i64(0))
             }
             Response::Metadata { node, topics } => write_metadata(out, node, topics),
+            Response::DescribeCluster(result) => write_describe_cluster(out, result),
             Response::CreateTopics(topics) => {
                 out.throttle_time_since(2).array(topics, |out, (name, result)| {
                     out.string(name).error_code(result).since_version(1, |out| out.error_message(result))
@@ -301,11 +315,7 @@ fn write_metadata<'w>(
 ) -> &'w mut Writer {
     out.since_version(9, Writer::enable_flexible).throttle_time_since(3);
     out.array(&[node], |out, node| {
-        out.i32(BROKER_ID)
-            .string(&node.host)
-            .i32(node.port.into())
-            .since_version(1, |out| out.nullable_string(None))
-            .empty_tags()
+        write_broker(out, node).since_version(1, |out| out.nullable_string(None)).empty_tags()
     });
     out.since_version(2, |out| out.string(CLUSTER_ID)).since_version(1, |out| out.i32(BROKER_ID));
     out.array(topics, |out, (name, result)| {
@@ -329,6 +339,20 @@ fn write_metadata<'w>(
     };
     out.since_version(8, |out| out.i32(AUTHORIZED_OPERATIONS_OMITTED))
         .padding_tag(topics.iter().map(|topic| 48 + 16 * partitions(topic)).sum())
+}
+
+fn write_describe_cluster<'w>(out: &'w mut Writer, result: &KafkaResult<BrokerAddress>) -> &'w mut Writer {
+    out.enable_flexible().throttle_time_since(0).error_code(result).error_message(result);
+    out.since_version(1, |out| out.i8(BROKER_ENDPOINT_TYPE));
+    // The only broker is also the controller, and has no rack.
+    out.string(CLUSTER_ID).i32(BROKER_ID).array(result.as_ref().ok().as_slice(), |out, node| {
+        write_broker(out, node).nullable_string(None).empty_tags()
+    });
+    out.i32(AUTHORIZED_OPERATIONS_OMITTED).empty_tags()
+}
+
+fn write_broker<'w>(out: &'w mut Writer, node: &BrokerAddress) -> &'w mut Writer {
+    out.i32(BROKER_ID).string(&node.host).i32(node.port.into())
 }
 
 fn write_resource_configs<'w>(
@@ -406,24 +430,29 @@ fn write_fetched_partition<'w>(
         .bytes(&partition.records)
 }
 
-fn write_join_group<'w>(out: &'w mut Writer, result: &KafkaResult<JoinGroupResponse>) -> &'w mut Writer {
-    let none = JoinGroupResponse { generation: NONE, ..JoinGroupResponse::default() };
-    let JoinGroupResponse { generation, protocol, leader, member_id: member, members } =
-        result.as_ref().unwrap_or(&none);
-    out.error_code(result).i32(*generation).string(protocol).string(leader).string(member);
+fn write_join_group<'w>(
+    out: &'w mut Writer,
+    result: &Result<JoinGroupResponse, JoinGroupError>,
+) -> &'w mut Writer {
+    let JoinGroupResponse { generation, protocol, leader, member_id, members } = match result {
+        Ok(response) => response,
+        Err(JoinGroupError { code, member_id }) => {
+            return out.i16(*code as i16).i32(NONE).string("").string("").string(member_id).empty_array();
+        }
+    };
+    out.i16(0).i32(*generation).string(protocol).string(leader).string(member_id);
     out.array(members, |out, JoinGroupMember { id, instance_id, metadata }| {
         out.string(id).since_version(5, |out| out.nullable_string(instance_id.as_deref())).bytes(metadata)
     })
 }
 
-fn write_leave_group<'w>(
-    out: &'w mut Writer,
-    members: &[(String, Option<String>, KafkaResult<()>)],
-) -> &'w mut Writer {
-    match members {
+fn write_leave_group<'w>(out: &'w mut Writer, result: &KafkaResult<Vec<LeftMember>>) -> &'w mut Writer {
+    match result.as_deref().unwrap_or_default() {
         [(.., result)] if out.is_before_version(3) => out.error_code(result),
-        _ => out.i16(0).array(members, |out, (id, instance, result)| {
-            out.string(id).nullable_string(instance.as_deref()).error_code(result)
+        members => out.error_code(result).since_version(3, |out| {
+            out.array(members, |out, (id, instance, result)| {
+                out.string(id).nullable_string(instance.as_deref()).error_code(result)
+            })
         }),
     }
 }

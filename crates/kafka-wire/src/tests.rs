@@ -155,6 +155,33 @@ fn each_version_of_a_fetch_gives_its_topics_and_no_shorter_request_is_read() {
     }
 }
 
+#[test]
+fn a_join_requires_a_member_id_from_version_4_and_the_error_carries_it() {
+    for version in 0..=5 {
+        let Ok(Request::JoinGroup(request)) = Request::decode(ApiKey::JoinGroup, version, vec![0; 20].into())
+        else {
+            unreachable!("version {version} is offered");
+        };
+        assert_eq!(request.requires_member_id, version >= 4);
+    }
+    let error = JoinGroupError { code: ErrorCode::MemberIdRequired, member_id: "m".to_owned() };
+    assert_eq!(
+        &Response::JoinGroup(Err(error)).encode(0, 4)[12..],
+        b"\0\x4f\xff\xff\xff\xff\0\0\0\0\0\x01m\0\0\0\0"
+    );
+}
+
+#[test]
+fn a_leave_reports_a_members_error_at_the_top_only_before_version_3() {
+    let error = ErrorCode::UnknownMemberId.with_message("");
+    let of_member = Response::LeaveGroup(Ok(vec![("m".to_owned(), None, Err(error))]));
+    assert_eq!(&of_member.encode(0, 2)[12..], b"\0\x19");
+    assert_eq!(&of_member.encode(0, 3)[12..], b"\0\0\0\0\0\x01\0\x01m\xff\xff\0\x19");
+    let of_group = Response::LeaveGroup(Err(ErrorCode::InvalidGroupId.with_message("")));
+    assert_eq!(&of_group.encode(0, 2)[12..], b"\0\x18");
+    assert_eq!(&of_group.encode(0, 3)[12..], b"\0\x18\0\0\0\0");
+}
+
 /// Generates mostly small bytes, so that they often form plausible lengths.
 fn noise() -> impl Strategy<Value = Vec<u8>> {
     vec(prop_oneof![6 => Just(0), 3 => 0..4_u8, 1 => any::<u8>()], 0..120)

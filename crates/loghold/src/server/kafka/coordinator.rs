@@ -1,5 +1,5 @@
-//! The group coordinator: tracks all groups that have members. Membership is persisted on change, so a server restart
-//! does not force a rebalance.
+//! The group coordinator: tracks all groups that have members or pending members. Membership is persisted on change,
+//! so a server restart does not force a rebalance.
 
 use std::collections::{BTreeSet, HashMap};
 use std::hash::{BuildHasher, RandomState};
@@ -68,14 +68,14 @@ impl ActiveGroup {
 }
 
 impl CoordinatorState {
-    /// Removes timed-out members, and then the groups that have become empty.
+    /// Removes timed-out members, and then the groups that have become unused.
     fn expire_members(&mut self, now: Duration) {
         self.groups.retain(|name, entry| {
             entry.group.advance(now);
             if entry.group.take_dirty() {
                 self.dirty.insert(name.clone());
             }
-            !entry.group.is_empty()
+            !entry.group.is_unused()
         });
     }
 }
@@ -108,7 +108,7 @@ pub(super) fn ensure_group_capacity(caller: &Caller, name: &str) -> KafkaResult<
 }
 
 /// Runs `work` on a group under the coordinator's lock, after expiring its timed-out members. The group is created on
-/// demand, and dropped if it ends up empty.
+/// demand, and dropped if it ends up unused.
 pub(super) fn with_group<T>(
     caller: &Caller,
     name: &str,
@@ -141,7 +141,7 @@ pub(super) fn with_group_reserving<T>(
         read_patterns: read_patterns(permissions),
         reservation: Reservation::default(),
     };
-    let mut entry = existing.filter(|entry| !entry.group.is_empty()).unwrap_or_else(new_entry);
+    let mut entry = existing.filter(|entry| !entry.group.is_unused()).unwrap_or_else(new_entry);
     let mut try_reserve =
         || bytes == 0 || pool.try_grow(&mut entry.reservation, entry.group.memory_usage() + bytes);
     let mut has_memory = try_reserve();
@@ -165,7 +165,7 @@ pub(super) fn with_group_reserving<T>(
     if entry.group.take_dirty() {
         state.dirty.insert(name.to_owned());
     }
-    if !entry.group.is_empty() {
+    if !entry.group.is_unused() {
         entry.reservation.shrink(entry.group.memory_usage());
         caller.broker.streams.mark_group_used(name);
         state.groups.insert(name.to_owned(), entry);
@@ -178,7 +178,7 @@ pub(super) fn list(caller: &Caller) -> Vec<(String, String)> {
     let mut state = locked(&caller.broker.coordinator.state);
     state.expire_members(Clock::system().monotonic());
     let visible = state.groups.iter().filter(|(_, entry)| entry.is_authorized(&caller.sender.permissions));
-    visible.map(|(name, entry)| (name.clone(), entry.group.describe().protocol_type)).collect()
+    visible.map(|(name, entry)| (name.clone(), entry.group.protocol_type().to_owned())).collect()
 }
 
 /// Persists a group's membership if it has changed. A failed write is retried in the background. The group keeps

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kafka_wire::{
-    CONSUMER_PROTOCOL_TYPE, DescribedGroup, ErrorCode, JoinGroupRequest, JoinGroupResponse, KafkaResult,
-    MemberIdentity,
+    CONSUMER_PROTOCOL_TYPE, DescribedGroup, ErrorCode, JoinGroupError, JoinGroupRequest, JoinGroupResponse,
+    KafkaResult, LeftMember, MemberIdentity,
 };
 use streams::{RemoveGroup, Target};
 use tokio::sync::oneshot::Receiver;
@@ -23,6 +23,9 @@ use crate::server::kafka::offsets::{ensure_not_foreign_group, to_coordinator_err
 
 /// How often a pending `JoinGroup` or `SyncGroup` request checks the group's session and rebalance timeouts.
 const TIMEOUT_CHECK_INTERVAL: Duration = Duration::from_millis(250);
+
+/// How much of a client id or an instance id is kept in a member id.
+const ID_PREFIX_CHARACTERS_MAX: usize = 255;
 
 /// Returns the topics in which a group has committed offsets, including those where the lookup fails. Blocks the
 /// thread.
@@ -63,22 +66,47 @@ async fn await_response<T>(
     }
 }
 
-pub(super) async fn join(caller: &Caller, request: JoinGroupRequest) -> KafkaResult<JoinGroupResponse> {
+pub(super) async fn join(
+    caller: &Caller,
+    request: JoinGroupRequest,
+) -> Result<JoinGroupResponse, JoinGroupError> {
+    let sent_id = request.member.id.clone();
+    // As in Kafka, a static member's id starts with its instance id. A restarted leader can recognize itself by that.
+    let prefix = request.member.instance_id.as_ref().unwrap_or(&caller.client_id);
+    let prefix: String = prefix.chars().take(ID_PREFIX_CHARACTERS_MAX).collect();
+    let new_id = format!("{prefix}-{:016x}", random());
+    try_join(caller, request, new_id.clone()).await.map_err(|error| JoinGroupError {
+        code: error.code,
+        member_id: if error.code == ErrorCode::MemberIdRequired { new_id } else { sent_id },
+    })
+}
+
+async fn try_join(
+    caller: &Caller,
+    request: JoinGroupRequest,
+    new_id: String,
+) -> KafkaResult<JoinGroupResponse> {
     let name = request.member.group_id.clone();
     ensure_group_capacity(caller, &name)?;
     ensure_not_foreign_group(caller, &name).await?;
-    let client_id: String = caller.client_id.chars().take(100).collect();
-    let new_member_id = format!("{client_id}-{:016x}", random());
-    let client = ClientInfo { id: client_id, host: format!("/{}", caller.peer) };
-    let joined = with_group_reserving(caller, &name, member_memory_usage(&request), |group, now| {
-        group.join(request, new_member_id, client, now)
-    });
-    match joined {
-        Ok(receiver) => await_response(caller, &name, receiver).await,
-        // `UnknownMemberId` is not logged, because the client recovers by rejoining without a member id.
-        Err(error) if error.code == ErrorCode::UnknownMemberId => Err(error),
-        Err(error) => Err(caller.log_error(error)),
+    let is_static = request.member.instance_id.is_some();
+    let client =
+        ClientInfo { id: caller.client_id.chars().take(100).collect(), host: format!("/{}", caller.peer) };
+    let bytes = member_memory_usage(&request) + 2 * new_id.len();
+    let joined =
+        with_group_reserving(caller, &name, bytes, |group, now| group.join(request, new_id, client, now));
+    let receiver = joined.map_err(|error| match error.code {
+        // These are steps of the protocol, after which the client joins again.
+        ErrorCode::MemberIdRequired | ErrorCode::UnknownMemberId => error,
+        _ => caller.log_error(error),
+    })?;
+    let response = await_response(caller, &name, receiver).await?;
+    if is_static {
+        // Persist a replaced member id before the client learns it. Otherwise a restart would restore the old id and
+        // fence the new one, which is fatal to a consumer.
+        persist_group(&caller.broker, &name).await;
     }
+    Ok(response)
 }
 
 pub(super) async fn sync(
@@ -103,25 +131,30 @@ pub(super) async fn leave(
     caller: &Caller,
     name: &str,
     members: Vec<(String, Option<String>)>,
-) -> Vec<(String, Option<String>, KafkaResult<()>)> {
-    let leave = |(id, instance)| {
-        let member = MemberIdentity { id, instance_id: instance, ..MemberIdentity::default() };
-        let result = with_group(caller, name, |group, now| group.leave(&member, now));
-        (member.id, member.instance_id, result)
-    };
-    let results = members.into_iter().map(leave).collect();
+) -> KafkaResult<Vec<LeftMember>> {
+    let members: Vec<_> = members
+        .into_iter()
+        .map(|(id, instance_id)| MemberIdentity { id, instance_id, ..MemberIdentity::default() })
+        .collect();
+    let results = with_group(caller, name, |group, now| Ok(group.leave(&members, now)))?;
     persist_group(&caller.broker, name).await;
-    results
+    Ok(members
+        .into_iter()
+        .zip(results)
+        .map(|(member, result)| (member.id, member.instance_id, result))
+        .collect())
 }
 
 /// Returns the id and protocol type of each group that the client is authorized to see. Blocks the thread.
 pub(super) fn list(caller: &Caller) -> KafkaResult<Vec<(String, String)>> {
     caller.authorize(Scope::Read, ErrorCode::GroupAuthorizationFailed)?;
-    let mut groups: BTreeMap<_, _> = groups_with_offsets(caller)
-        .into_iter()
-        .map(|name| (name, CONSUMER_PROTOCOL_TYPE.to_owned()))
-        .collect();
-    groups.extend(coordinator::list(caller));
+    let mut groups: BTreeMap<_, _> = coordinator::list(caller).into_iter().collect();
+    for name in groups_with_offsets(caller) {
+        let protocol_type = groups.entry(name).or_default();
+        if protocol_type.is_empty() {
+            CONSUMER_PROTOCOL_TYPE.clone_into(protocol_type);
+        }
+    }
     Ok(groups.into_iter().collect())
 }
 
@@ -132,16 +165,16 @@ pub(super) fn describe(
 ) -> Vec<(String, KafkaResult<DescribedGroup>)> {
     let stored = groups_with_offsets(caller);
     let describe = |name: String| {
-        let without_members = match stored.binary_search(&name) {
-            Ok(_) => DescribedGroup {
-                state: "Empty",
-                protocol_type: CONSUMER_PROTOCOL_TYPE.to_owned(),
-                ..DescribedGroup::default()
-            },
-            Err(_) => DescribedGroup { state: "Dead", ..DescribedGroup::default() },
-        };
+        let has_offsets = stored.binary_search(&name).is_ok();
         let described = with_group(caller, &name, |group, _| {
-            Ok(if group.is_empty() { without_members } else { group.describe() })
+            let mut described = group.describe();
+            if has_offsets && described.protocol_type.is_empty() {
+                CONSUMER_PROTOCOL_TYPE.clone_into(&mut described.protocol_type);
+            }
+            if !has_offsets && group.is_unused() {
+                described.state = "Dead";
+            }
+            Ok(described)
         });
         (name, described)
     };
@@ -172,14 +205,12 @@ async fn delete_group(caller: &Caller, name: &str) -> KafkaResult<()> {
             ));
         }
     }
-    if !with_group(caller, name, |group, _| Ok(group.is_empty()))? {
-        return Err(ErrorCode::NonEmptyGroup.with_message("the group has members"));
-    }
-    let existed = caller
+    let had_pending_members = with_group(caller, name, |group, _| group.delete())?;
+    let had_offsets = caller
         .change(Target::All, RemoveGroup(name.to_owned()))
         .await
         .map_err(|error| to_coordinator_error(caller, error))?;
-    if !existed {
+    if !had_offsets && !had_pending_members {
         return Err(ErrorCode::GroupIdNotFound.with_message("there is no such group"));
     }
     caller.log_deletion(&format!("the group {name:?}"));

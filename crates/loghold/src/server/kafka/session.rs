@@ -186,6 +186,11 @@ async fn dispatch(caller: &Caller, request: Request) -> KafkaResult<Response> {
             node: advertised_address(caller),
             topics: topics::metadata(caller, topics, may_create).await,
         },
+        Request::DescribeCluster { is_for_brokers } => Response::DescribeCluster(if is_for_brokers {
+            Ok(advertised_address(caller))
+        } else {
+            Err(ErrorCode::MismatchedEndpointType.with_message("this endpoint is a broker"))
+        }),
         Request::CreateTopics { topics, is_dry_run } => {
             Response::CreateTopics(topics::create(caller, topics, is_dry_run).await)
         }

@@ -8,7 +8,8 @@ use bytes::Bytes;
 use kafka_wire::{JoinGroupRequest, MemberIdentity};
 use serde::{Deserialize, Serialize};
 
-use crate::server::kafka::membership::{ClientInfo, Group, GroupState, MemberState};
+use crate::server::kafka::membership::member::{ClientInfo, MemberState};
+use crate::server::kafka::membership::{Group, GroupState};
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(in crate::server::kafka) struct StoredGroup {
@@ -64,14 +65,15 @@ impl Group {
     pub(in crate::server::kafka) fn from_stored(name: &str, stored: StoredGroup, now: Duration) -> Group {
         let StoredGroup { generation, is_stable, kind, protocol, members } = stored;
         let decode = |text: String| Bytes::from(BASE64.decode(text).unwrap_or_default());
-        let restore_member = |member: StoredMember| MemberState {
-            join_request: JoinGroupRequest {
+        let restore_member = |member: StoredMember| {
+            let request = JoinGroupRequest {
                 member: MemberIdentity {
                     group_id: name.to_owned(),
                     generation,
                     id: member.id,
                     instance_id: member.instance,
                 },
+                requires_member_id: false,
                 session_timeout_ms: member.session_ms,
                 rebalance_timeout_ms: member.rebalance_ms,
                 protocol_type: kind.clone(),
@@ -80,12 +82,9 @@ impl Group {
                     .into_iter()
                     .map(|(name, metadata)| (name, decode(metadata)))
                     .collect(),
-            },
-            client: ClientInfo { id: member.client, host: member.host },
-            last_heartbeat: now,
-            assignment: decode(member.assignment),
-            pending_join: None,
-            pending_sync: None,
+            };
+            let client = ClientInfo { id: member.client, host: member.host };
+            MemberState { assignment: decode(member.assignment), ..MemberState::new(request, client, now) }
         };
         let members = members.into_iter().map(restore_member).collect();
         let mut group = Group {
@@ -94,7 +93,7 @@ impl Group {
             protocol_type: kind,
             protocol,
             members,
-            is_dirty: false,
+            ..Group::default()
         };
         if !is_stable {
             group.prepare_rebalance(now);
