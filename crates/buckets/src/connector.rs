@@ -9,6 +9,7 @@ use object_store::{Certificate, ClientConfigKey, ClientOptions, Result};
 use reqwest::redirect::Policy;
 use reqwest::{Client, ClientBuilder, NoProxy, Proxy};
 
+use crate::progress::ProgressClient;
 use crate::verbatim::VerbatimClient;
 
 /// An HTTP connector that applies a bucket's client options, and trusts additional certificate authorities besides the
@@ -74,7 +75,8 @@ impl HttpConnector for BucketConnector {
         if self.is_fail_fast {
             builder = builder.tcp_user_timeout(TCP_USER_TIMEOUT);
         }
-        Ok(HttpClient::new(VerbatimClient::new(HttpClient::new(builder.build().map_err(config_error)?))))
+        let client = ProgressClient(builder.build().map_err(config_error)?);
+        Ok(HttpClient::new(VerbatimClient::new(HttpClient::new(client))))
     }
 }
 

@@ -27,14 +27,17 @@ const CODE_MESSAGES: [(&[&str], &str); 8] = [
         &["PermanentRedirect", "AuthorizationHeaderMalformed", "IllegalLocationConstraintException"],
         WRONG_REGION,
     ),
-    (
-        &["ExpiredToken", "TokenRefreshRequired", "RequestExpired"],
-        "the credentials have expired: get new ones",
-    ),
+    (&["ExpiredToken", "ExpiredTokenException", "TokenRefreshRequired", "RequestExpired"], EXPIRED),
     (&["RequestTimeTooSkewed"], "the clock of this machine is wrong"),
     (
-        &["InvalidAccessKeyId", "SignatureDoesNotMatch", "InvalidToken", "AuthenticationFailed"],
-        "the credentials are not accepted",
+        &[
+            "InvalidAccessKeyId",
+            "SignatureDoesNotMatch",
+            "InvalidToken",
+            "InvalidIdentityToken",
+            "AuthenticationFailed",
+        ],
+        NOT_ACCEPTED,
     ),
     (&["AccessDenied", "AuthorizationFailure"], FORBIDDEN),
 ];
@@ -52,6 +55,10 @@ const CREDENTIALS_HINT: &str =
 const PLAIN_HTTP: &str =
     "the endpoint is not https; allow it with AWS_ALLOW_HTTP=true (or its like for Google and Azure)";
 const FORBIDDEN: &str = "the credentials do not permit it";
+const NOT_ACCEPTED: &str = "the credentials are not accepted";
+const EXPIRED: &str = "the credentials have expired: get new ones";
+/// The OAuth error codes with which the token services of Google and Azure reject a key, with status 400.
+const OAUTH_REJECTIONS: [&str; 2] = ["invalid_grant", "invalid_client"];
 
 impl ClassifiedError {
     /// Classifies an `object_store` error.
@@ -59,17 +66,20 @@ impl ClassifiedError {
         use object_store::Error as Store;
         let text = error.to_string();
         // `object_store` exposes the HTTP status and the error code only in its message.
-        let status = between(&text, "status code: ", " ").and_then(|status| status.parse().ok());
+        let key_code = code_of_key(&text).filter(|_| !matches!(error, Store::NotFound { .. }));
+        let status = between(&text, "status code: ", " ").or(key_code).and_then(|status| status.parse().ok());
         let is_code = |code: &&str| code.len() <= 64 && code.bytes().all(|byte| byte.is_ascii_alphanumeric());
-        let code = between(&text, "<Code>", "</Code>").filter(is_code);
+        let code =
+            between(&text, "<Code>", "</Code>").or(key_code.filter(|_| status.is_none())).filter(is_code);
         let known_code = code.and_then(|code| CODE_MESSAGES.iter().find(|(codes, _)| codes.contains(&code)));
         let message = match (known_code, status, error) {
             (Some((_, message)), ..) => (*message).to_owned(),
             (None, Some(301 | 307 | 308), _) => WRONG_REGION.to_owned(),
             _ if let Some(message) = outage_message(error) => message,
             _ if text.contains("redirect without LOCATION") => WRONG_REGION.to_owned(),
-            (None, Some(401), _) | (.., Store::Unauthenticated { .. }) => {
-                "the credentials are not accepted".to_owned()
+            (None, Some(401), _) | (.., Store::Unauthenticated { .. }) => NOT_ACCEPTED.to_owned(),
+            (None, Some(400), _) if OAUTH_REJECTIONS.iter().any(|code| text.contains(code)) => {
+                NOT_ACCEPTED.to_owned()
             }
             (None, Some(403), _) | (.., Store::PermissionDenied { .. }) => FORBIDDEN.to_owned(),
             (None, Some(404), _) | (.., Store::NotFound { .. }) => {
@@ -85,8 +95,8 @@ impl ClassifiedError {
             {
                 MALFORMED_RESPONSE.to_owned()
             }
-            (None, Some(_), _) => "the store fails".to_owned(),
-            (None, None, _) => match root_cause(error) {
+            _ if status.is_some() || code.is_some() => "the store fails".to_owned(),
+            _ => match root_cause(error) {
                 // The failed request may have gone to a credential provider instead of the store. `object_store`'s
                 // message contains the request's URL, and every provider's URL contains one of these strings.
                 Some(cause)
@@ -111,7 +121,7 @@ impl ClassifiedError {
             // An error code without a status comes from a 200 response whose body reports a failure.
             None => {
                 matches!(error, Store::Generic { .. })
-                    && ![WRONG_REGION, PLAIN_HTTP, MALFORMED_RESPONSE, RANGE_IGNORED]
+                    && ![WRONG_REGION, PLAIN_HTTP, MALFORMED_RESPONSE, RANGE_IGNORED, FORBIDDEN]
                         .contains(&message.as_str())
             }
         };
@@ -131,6 +141,22 @@ impl ClassifiedError {
     /// Returns whether a retry may succeed without operator intervention.
     pub fn is_transient(&self) -> bool {
         self.is_transient
+    }
+
+    /// Returns whether the credentials are valid, and lack a permission.
+    pub fn is_forbidden(&self) -> bool {
+        self.message == FORBIDDEN
+    }
+
+    /// Returns whether the credentials are unknown, wrong or expired.
+    pub fn is_unauthenticated(&self) -> bool {
+        [NOT_ACCEPTED, EXPIRED].contains(&self.message.as_str())
+    }
+
+    /// Returns whether the store works, and limits the rate of requests: by status 429, or inside a successful response
+    /// to a bulk delete.
+    pub fn is_rate_limited(&self) -> bool {
+        matches!((self.status, self.code()), (Some(429), _) | (None, Some("SlowDown")))
     }
 }
 
@@ -155,6 +181,13 @@ fn outage_message(error: &object_store::Error) -> Option<String> {
 fn is_plain_http(error: &object_store::Error) -> bool {
     std::iter::successors(error.source(), |cause| (*cause).source())
         .any(|cause| cause.to_string() == "URL scheme is not allowed")
+}
+
+/// Returns the error for one key of a bulk delete, whose response is otherwise successful. S3 sends an error code, and
+/// Azure an HTTP status.
+fn code_of_key(text: &str) -> Option<&str> {
+    let (_, rest) = text.split_once("request failed for key ")?;
+    rest.rsplit_once("(code: ")?.1.strip_suffix(')')
 }
 
 fn between<'a>(text: &'a str, before: &str, after: &str) -> Option<&'a str> {
@@ -206,6 +239,24 @@ mod tests {
             assert!(found.to_string().starts_with(what), "{found}");
             assert!(!found.is_transient() && !found.to_string().contains("secret"), "{found}");
         }
+    }
+
+    #[test]
+    fn the_error_of_one_key_in_a_bulk_delete_is_understood() {
+        let of_key =
+            |code: &str| reason(&format!("DeleteObjects request failed for key a: no (code: {code})"));
+        assert!(of_key("AccessDenied").is_forbidden() && !of_key("AccessDenied").is_transient());
+        assert!(of_key("403").is_forbidden() && !of_key("403").is_transient());
+        assert!(of_key("SlowDown").is_rate_limited() && of_key("503").is_transient());
+        assert_eq!(of_key("InternalError").to_string(), "the store fails (InternalError)");
+    }
+
+    #[test]
+    fn a_key_that_a_token_service_rejects_is_not_accepted() {
+        assert!(reason(r#"status code: 400 Bad Request: {"error":"invalid_grant"}"#).is_unauthenticated());
+        assert!(
+            reason("status code: 400 Bad Request: <Code>ExpiredTokenException</Code>").is_unauthenticated()
+        );
     }
 
     #[test]

@@ -16,6 +16,8 @@ mod listing;
 mod object_headers;
 mod outage;
 mod profile;
+mod progress;
+mod rotation;
 mod verbatim;
 
 use std::fmt;
@@ -27,6 +29,7 @@ use object_store::aws::AmazonS3Builder;
 use object_store::azure::MicrosoftAzureBuilder;
 use object_store::client::HttpConnector;
 use object_store::gcp::GoogleCloudStorageBuilder;
+use object_store::list::PaginatedListStore;
 use object_store::{ObjectStore, RetryConfig};
 use url::Url;
 
@@ -37,6 +40,7 @@ pub use lister::BucketLister;
 pub use listing::{ListEntry, ListPage, ListQuery, ListedObject, filter_listing, key_to_path};
 pub use object_headers::ObjectHeaders;
 pub use outage::{Outage, probe};
+pub use progress::Progress;
 pub use verbatim::VIA_HEADER;
 
 /// The URL schemes of the supported object stores.
@@ -127,7 +131,8 @@ impl Settings {
         }
     }
 
-    /// Creates a client for a bucket. The client connects lazily, on its first request.
+    /// Creates a client for a bucket. The client connects lazily, on its first request. If its credentials come from a
+    /// file, it reloads them when that file changes.
     ///
     /// # Errors
     /// Fails if the settings are insufficient for the scheme, or the scheme is not one of [`SCHEMES`].
@@ -177,10 +182,10 @@ impl Settings {
             return Err(InvalidSettingsError(reason));
         }
         Proxies::from_environment().map_err(|error| InvalidSettingsError(error.to_string()))?;
-        macro_rules! open {
+        macro_rules! builder {
             ($builder:ty, $with_bucket:ident, $endpoint:literal) => {{
                 let config_key = |name| if name == ENDPOINT_OVERRIDE { $endpoint } else { name };
-                let builder = settings
+                settings
                     .into_iter()
                     .fold(<$builder>::new(), |builder, (name, value)| match config_key(name).parse() {
                         Ok(key) => builder.with_config(key, value),
@@ -189,15 +194,22 @@ impl Settings {
                     })
                     .$with_bucket(bucket)
                     .with_retry(access.retry)
-                    .with_http_connector(access.connector);
-                let store = builder.build().map(Arc::new).ok();
-                store.map(|store| (Arc::clone(&store) as Arc<dyn ObjectStore>, BucketLister::new(store)))
+                    .with_http_connector(access.connector)
             }};
         }
         let opened = match scheme {
-            "s3" => open!(AmazonS3Builder, with_bucket_name, "aws_endpoint"),
-            "gs" => open!(GoogleCloudStorageBuilder, with_bucket_name, "google_base_url"),
-            "az" | "abfs" => open!(MicrosoftAzureBuilder, with_container_name, "azure_endpoint"),
+            "s3" => {
+                let builder = builder!(AmazonS3Builder, with_bucket_name, "aws_endpoint");
+                rotation::build_s3(builder, &self.variables).ok().map(with_lister)
+            }
+            "gs" => {
+                let builder = builder!(GoogleCloudStorageBuilder, with_bucket_name, "google_base_url");
+                rotation::build_google(builder, &self.variables).ok().map(with_lister)
+            }
+            "az" | "abfs" => {
+                let builder = builder!(MicrosoftAzureBuilder, with_container_name, "azure_endpoint");
+                builder.build().ok().map(with_lister)
+            }
             _ => None,
         };
         opened.ok_or_else(|| {
@@ -206,6 +218,11 @@ impl Settings {
             InvalidSettingsError(message)
         })
     }
+}
+
+fn with_lister(store: impl ObjectStore + PaginatedListStore) -> (Arc<dyn ObjectStore>, BucketLister) {
+    let store = Arc::new(store);
+    (Arc::clone(&store) as Arc<dyn ObjectStore>, BucketLister::new(store))
 }
 
 /// Returns an error message if a setting is invalid. `object_store` does not validate these values, and would panic

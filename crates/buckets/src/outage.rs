@@ -29,7 +29,7 @@ const REACHABILITY_CHECK_DELAY: Duration = Duration::from_millis(800);
 const SILENT_AFTER: Duration = Duration::from_millis(1100);
 
 /// The key that probes request. No such object exists.
-const PROBE_KEY: &str = "loghold/is-the-store-there";
+pub(crate) const PROBE_KEY: &str = "loghold/is-the-store-there";
 
 /// How often `Outage`'s background task probes the store during an outage.
 const BACKGROUND_PROBE_INTERVAL: Duration = Duration::from_secs(2);

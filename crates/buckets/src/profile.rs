@@ -4,6 +4,8 @@
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
+use object_store::aws::AwsCredential;
+
 /// The maximum number of bytes read from a config or credentials file.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
@@ -23,18 +25,10 @@ const CREDENTIALS: [&str; 6] = [
 /// # Errors
 /// Fails if an explicitly named profile is unusable, rather than silently falling back to another identity.
 pub(crate) fn settings(variables: &[(String, String)]) -> Result<Vec<(String, String)>, String> {
-    let variable =
-        |name: &str| variables.iter().find(|(key, _)| key == name).map(|(_, value)| value.as_str());
     let is_false = |value: &str| ["0", "false", "off", "no", "n"].contains(&&*value.to_ascii_lowercase());
     let has_env_credentials =
-        CREDENTIALS.iter().any(|name| variable(name).is_some_and(|value| !is_false(value)));
-    let requested_profile = variable("aws_profile");
-    let home = variable("home").map(PathBuf::from);
-    let file = |name: &str, default_name: &str| {
-        variable(name)
-            .map(PathBuf::from)
-            .or_else(|| home.as_ref().map(|home| home.join(".aws").join(default_name)))
-    };
+        CREDENTIALS.iter().any(|name| variable(variables, name).is_some_and(|value| !is_false(value)));
+    let requested_profile = variable(variables, "aws_profile");
     let profile = requested_profile.unwrap_or("default");
     // Unreadable files are an error only if the credentials of an explicitly named profile are needed.
     let is_needed = requested_profile.is_some() && !has_env_credentials;
@@ -48,8 +42,8 @@ pub(crate) fn settings(variables: &[(String, String)]) -> Result<Vec<(String, St
             Err(_) => Ok(String::new()),
         }
     };
-    let config = read(file("aws_config_file", "config"))?;
-    let credentials = read(file("aws_shared_credentials_file", "credentials"))?;
+    let [config, credentials] = files(variables);
+    let (config, credentials) = (read(config)?, read(credentials)?);
     let headings = [format!("profile {profile}"), profile.to_owned()];
     let sections = [parse_section(&config, &headings), parse_section(&credentials, &headings[1..])];
     let profile_exists = sections.iter().any(Option::is_some);
@@ -82,8 +76,40 @@ pub(crate) fn settings(variables: &[(String, String)]) -> Result<Vec<(String, St
     Ok(entries.into_iter().filter_map(setting).collect())
 }
 
+/// Reads the profile's keys. Returns `None` if they are incomplete or invalid, or if the environment has credentials.
+pub(crate) fn keys(variables: &[(String, String)]) -> Option<AwsCredential> {
+    let settings = settings(variables).ok()?;
+    variable(&settings, "aws_access_key_id")?;
+    if settings.iter().any(|(_, value)| value.chars().any(char::is_control)) {
+        return None;
+    }
+    let value = |wanted: &str| {
+        let (_, value) = settings.iter().chain(variables).rfind(|(name, _)| name == wanted)?;
+        (!value.is_empty()).then(|| value.clone())
+    };
+    Some(AwsCredential {
+        key_id: value("aws_access_key_id")?,
+        secret_key: value("aws_secret_access_key")?,
+        token: value("aws_session_token"),
+    })
+}
+
+/// Returns the paths of the config file and of the credentials file.
+pub(crate) fn files(variables: &[(String, String)]) -> [Option<PathBuf>; 2] {
+    [("aws_config_file", ".aws/config"), ("aws_shared_credentials_file", ".aws/credentials")].map(
+        |(name, default)| {
+            let in_home = || variable(variables, "home").map(|home| Path::new(home).join(default));
+            variable(variables, name).map(PathBuf::from).or_else(in_home)
+        },
+    )
+}
+
+pub(crate) fn variable<'a>(variables: &'a [(String, String)], name: &str) -> Option<&'a str> {
+    variables.iter().find(|(key, _)| key == name).map(|(_, value)| value.as_str())
+}
+
 #[expect(clippy::disallowed_methods, reason = "reads a user's config file, outside any data directory")]
-fn read_limited(path: &Path) -> io::Result<String> {
+pub(crate) fn read_limited(path: &Path) -> io::Result<String> {
     let mut text = String::new();
     std::fs::File::open(path)?.take(FILE_BYTES_MAX).read_to_string(&mut text)?;
     Ok(text)

@@ -45,6 +45,12 @@ impl Answer {
     }
 }
 
+/// Returns whether the store has given no response of its own to a request, and may give one later.
+pub(crate) fn is_outage(error: &Error) -> bool {
+    !matches!(Answer::of(error), Answer::Absent | Answer::BareNotFound | Answer::Exists)
+        && ClassifiedError::classify(error).is_transient()
+}
+
 fn is_cut(error: &Error) -> bool {
     let mut causes = std::iter::successors(error.source(), |cause| (*cause).source());
     // A transparent error hides its own type, but not that of its cause.

@@ -1,20 +1,30 @@
 //! `Insistence`: lets the requests of a long job wait through a short outage of their bucket. Otherwise the job would
-//! begin anew after each outage, and might never end.
+//! begin anew after each outage, and might never end. It also decides whether a denied request is worth a retry.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU8, AtomicUsize, Ordering};
 use std::thread;
 use std::time::Duration;
 
 use host::Clock;
 
+use crate::operation::Operation;
+
 /// How long one request is repeated, and the pause between two tries.
 const WAIT_MAX: Duration = Duration::from_secs(30);
 const PAUSE: Duration = Duration::from_millis(250);
 
-/// How many jobs insist. A store shares it with all that are made from it.
+/// Which failures are retried. A store shares it with all that are made from it.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Insistence(Arc<AtomicUsize>);
+pub(crate) struct Insistence(Arc<Shared>);
+
+#[derive(Debug, Default)]
+struct Shared {
+    /// How many jobs insist.
+    jobs: AtomicUsize,
+    /// A bit for each `Operation` that the credentials are known to permit.
+    permitted: AtomicU8,
+}
 
 /// While this lives, a request whose failure may pass is repeated for half a minute.
 #[derive(Debug)]
@@ -23,8 +33,23 @@ pub struct Insisting(Insistence);
 
 impl Insistence {
     pub(crate) fn begin(&self) -> Insisting {
-        self.0.fetch_add(1, Ordering::Relaxed);
+        self.0.jobs.fetch_add(1, Ordering::Relaxed);
         Insisting(self.clone())
+    }
+
+    /// Records that an operation has succeeded.
+    pub(crate) fn permit(&self, operation: Operation) {
+        self.0.permitted.fetch_or(1 << operation as u8, Ordering::Relaxed);
+    }
+
+    pub(crate) fn permit_all(&self) {
+        self.0.permitted.store(u8::MAX, Ordering::Relaxed);
+    }
+
+    /// Returns whether a denial of this operation is transient. Credentials that never worked are a mistake to report.
+    /// Those that did have expired or were revoked, and their replacement will be loaded.
+    pub(crate) fn was_permitted(&self, operation: Operation) -> bool {
+        self.0.permitted.load(Ordering::Relaxed) & (1 << operation as u8) != 0
     }
 
     /// Returns what one request calls after each failure that may pass. That pauses, and says whether to try again.
@@ -32,7 +57,7 @@ impl Insistence {
         let mut since = None;
         move || {
             let now = Clock::system().monotonic();
-            let goes_on = self.0.load(Ordering::Relaxed) > 0
+            let goes_on = self.0.jobs.load(Ordering::Relaxed) > 0
                 && now.saturating_sub(*since.get_or_insert(now)) < WAIT_MAX;
             if goes_on {
                 thread::park_timeout(PAUSE);
@@ -44,6 +69,6 @@ impl Insistence {
 
 impl Drop for Insisting {
     fn drop(&mut self) {
-        self.0.0.fetch_sub(1, Ordering::Relaxed);
+        self.0.0.jobs.fetch_sub(1, Ordering::Relaxed);
     }
 }

@@ -42,6 +42,7 @@ mod inspection;
 mod ledger;
 mod manifest;
 mod note;
+mod operation;
 mod origin;
 mod place;
 mod remote_place;
@@ -51,6 +52,8 @@ mod salvage;
 mod same_log;
 mod store;
 mod summary;
+mod throttling;
+mod timeouts;
 
 pub use background::spawn_store_work;
 pub use chain::ManifestChain;

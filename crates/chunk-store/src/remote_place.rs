@@ -5,28 +5,30 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{fmt, thread};
 
-use buckets::{BucketConnector, BucketOptions, ClassifiedError, Settings, UnreachableError};
+use buckets::{BucketConnector, BucketOptions, ClassifiedError, Progress, Settings, probe};
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use host::OwnNames;
 use object_store::path::Path;
-use object_store::{ObjectStore, ObjectStoreExt, PutMode, PutPayload, RetryConfig};
+use object_store::{
+    GetOptions, GetResult, GetResultPayload, ObjectMeta, ObjectStore, ObjectStoreExt, PutMode, PutOptions,
+    RetryConfig,
+};
 use url::Url;
 
-use crate::answer::Answer;
+use crate::answer::{Answer, is_outage};
 use crate::background::Background;
 use crate::error::Error;
 use crate::insistence::Insistence;
+use crate::operation::Operation;
 use crate::place::{Created, Dated, Place};
 use crate::store::Reach;
+use crate::throttling::Throttling;
+use crate::timeouts::{DEFAULT_TIMEOUT, Outcome, Timeouts};
 
 /// How often and how long a request is repeated before it fails. The sealer then waits and tries again.
 const TRIES_MAX: usize = 4;
 const TRYING_MAX: Duration = Duration::from_mins(1);
-/// How long a response may take, plus the time for its bytes at the lowest speed. After that the request
-/// fails as transient.
-const ANSWER_MAX: Duration = Duration::from_mins(2);
-const BYTES_PER_SECOND_MIN: u64 = 64 << 10;
 /// How often a request is sent whose connection ends. A server may have closed every idle connection, and each
 /// try uses up one of them.
 const SENDS_MAX: u32 = 20;
@@ -44,7 +46,9 @@ const NAMES_MAX: usize = 10_000_000;
 pub(crate) struct RemotePlace {
     store: Arc<dyn ObjectStore>,
     prefix: Path,
-    answer_max: Duration,
+    /// The scheme of the URL, if the client was opened from it. `None` for a client of the caller.
+    scheme: Option<String>,
+    timeouts: Timeouts,
     insistence: Insistence,
     /// Runs the requests, while the calling thread waits.
     runtime: Background,
@@ -57,7 +61,12 @@ impl fmt::Debug for RemotePlace {
 }
 
 impl RemotePlace {
-    pub(crate) fn open(url: &Url, reach: &Reach, insistence: Insistence) -> Result<RemotePlace, Error> {
+    pub(crate) fn open(
+        url: &Url,
+        settings: &Settings,
+        reach: &Reach,
+        insistence: Insistence,
+    ) -> Result<RemotePlace, Error> {
         let mut shown = url.clone();
         let _has_none = shown.set_password(None);
         let wrong = |what: &str| Error::plan("store", format!("{shown}: {what}"));
@@ -81,9 +90,10 @@ impl RemotePlace {
             },
             connector: BucketConnector::from_pem_files(&reach.ca_files).map_err(|reason| wrong(&reason))?,
         };
-        let store = Settings::from_environment().open(url.scheme(), bucket, access);
+        let store = settings.open(url.scheme(), bucket, access);
         let place = RemotePlace::of(store.map_err(|error| wrong(&error.to_string()))?, url)?;
-        Ok(RemotePlace { answer_max: reach.answer_max.unwrap_or(ANSWER_MAX), insistence, ..place })
+        let timeouts = Timeouts::new(reach.answer_max.unwrap_or(DEFAULT_TIMEOUT));
+        Ok(RemotePlace { scheme: Some(url.scheme().to_owned()), timeouts, insistence, ..place })
     }
 
     /// Returns the place below the path of a URL, with a client that is already open.
@@ -95,7 +105,8 @@ impl RemotePlace {
         Ok(RemotePlace {
             store,
             prefix,
-            answer_max: ANSWER_MAX,
+            scheme: None,
+            timeouts: Timeouts::new(DEFAULT_TIMEOUT),
             insistence: Insistence::default(),
             runtime: Background::shared().map_err(failed)?,
         })
@@ -103,14 +114,15 @@ impl RemotePlace {
 
     fn list_after(&self, directory: &str, after: &str) -> Result<Vec<Dated>, Error> {
         let directory = self.path(directory);
-        let list = async || {
+        let list = async |progress: Progress| {
             let mut names = Vec::new();
             let mut found = if after.is_empty() {
                 self.store.list(Some(&directory))
             } else {
                 self.store.list_with_offset(Some(&directory), &directory.clone().join(after))
             };
-            while let Some(object) = self.bounded(0, found.try_next()).await? {
+            while let Some(object) = found.try_next().await? {
+                progress.advance();
                 let parts = object.location.prefix_match(&directory);
                 let mut parts = parts.into_iter().flatten();
                 if let (Some(name), None) = (parts.next(), parts.next()) {
@@ -122,46 +134,143 @@ impl RemotePlace {
             }
             Ok(names)
         };
-        let mut names = self.ask(list).map_err(|error| failed("list", directory.as_ref(), &error))?;
+        let mut names = self
+            .ask(Operation::List, list)
+            .map_err(|error| self.failed(Operation::List, ("list", directory.as_ref()), &error))?;
         // Some servers do not sort, and some ignore the offset.
         names.retain(|(name, _)| name.as_str() > after);
         names.sort_unstable();
         Ok(names)
     }
 
-    /// Sends a request that does no harm if it arrives twice, and sends it again if its connection ends, or while a job insists.
     fn ask<T: Send, F: Future<Output = object_store::Result<T>> + Send>(
         &self,
-        request: impl Fn() -> F,
+        operation: Operation,
+        request: impl Fn(Progress) -> F + Sync,
     ) -> object_store::Result<T> {
-        let (mut sends, mut waits) = (1, self.insistence.of_request());
+        self.ask_within(operation, self.timeouts, request)
+    }
+
+    /// Sends a request that does no harm if it arrives twice. Retries it if its connection ends, if it is throttled, and
+    /// while a job insists.
+    fn ask_within<T: Send, F: Future<Output = object_store::Result<T>> + Send>(
+        &self,
+        operation: Operation,
+        timeouts: Timeouts,
+        request: impl Fn(Progress) -> F + Sync,
+    ) -> object_store::Result<T> {
+        let (mut sends, mut backs_off) = (1, self.backoff(operation));
         loop {
-            match self.runtime.block_on(request()) {
+            match self.send(operation, timeouts, &request).result {
                 Err(error) if Answer::of(&error) == Answer::Cut && sends < SENDS_MAX => sends += 1,
-                Err(error) if is_outage(&error) && waits() => {}
+                Err(error) if backs_off(&error) => {}
                 answer => return answer,
             }
         }
     }
 
+    fn send<T: Send, F: Future<Output = object_store::Result<T>> + Send>(
+        &self,
+        operation: Operation,
+        timeouts: Timeouts,
+        request: &(impl Fn(Progress) -> F + Sync),
+    ) -> Outcome<T> {
+        let outcome = self.runtime.block_on(timeouts.run(request, || probe(&*self.store)));
+        if matches!(outcome.result, Ok(_) | Err(object_store::Error::NotFound { .. })) {
+            self.insistence.permit(operation);
+        }
+        outcome
+    }
+
+    /// Returns what one request calls after each failure. That pauses, and says whether to try again.
+    fn backoff(&self, operation: Operation) -> impl FnMut(&object_store::Error) -> bool {
+        let mut throttling = Throttling::new(operation, self.timeouts.silence);
+        let mut insists = self.insistence.of_request();
+        move |error: &object_store::Error| {
+            let Some(pause) = throttling.pause_after(&ClassifiedError::classify(error)) else {
+                return is_outage(error) && insists();
+            };
+            self.runtime.block_on(async { tokio::time::sleep(pause).await });
+            true
+        }
+    }
+
+    async fn upload(
+        &self,
+        path: &Path,
+        bytes: &Bytes,
+        mode: PutMode,
+        progress: Progress,
+    ) -> object_store::Result<()> {
+        let mut options = PutOptions::from(mode);
+        options.extensions.insert(progress);
+        self.store.put_opts(path, bytes.clone().into(), options).await.map(drop)
+    }
+
+    /// Reads a range of an object. With an `ETag`, it fails if the object has been replaced.
+    fn download(&self, path: &Path, range: &Range<u64>, e_tag: Option<&str>) -> object_store::Result<Bytes> {
+        self.ask(Operation::Read, async |progress: Progress| {
+            let (range, if_match) = (Some(range.clone().into()), e_tag.map(str::to_owned));
+            let options = GetOptions { range, if_match, ..GetOptions::default() };
+            read_body(self.store.get_opts(path, options).await?, progress).await
+        })
+    }
+
+    /// Hands over the body of a response. If that stalls or breaks off, reads the rest with range requests.
+    fn read_pieces(
+        &self,
+        path: &Path,
+        found: GetResult,
+        take: &mut dyn FnMut(&[u8]),
+    ) -> object_store::Result<()> {
+        let ObjectMeta { size, e_tag, .. } = found.meta.clone();
+        let (mut pieces, mut offset, delay) = (found.into_stream(), 0, self.timeouts.hedge_delay);
+        while let Ok(Ok(Some(piece))) =
+            self.runtime.block_on(async { tokio::time::timeout(delay, pieces.try_next()).await })
+        {
+            take(&piece);
+            offset += piece.len() as u64;
+        }
+        drop(pieces);
+        while offset < size {
+            let end = size.min(offset + WHOLE_BYTES_MAX);
+            let piece = self.download(path, &(offset..end), e_tag.as_deref())?;
+            if piece.len() as u64 != end - offset {
+                return Err(object_store::Error::Generic {
+                    store: "bucket",
+                    source: "a range is incomplete".into(),
+                });
+            }
+            take(&piece);
+            offset = end;
+        }
+        Ok(())
+    }
+
     /// Returns `Ok` if the store itself says that the object is not there.
-    fn expect_absent(&self, (what, name): (&str, &str), error: &object_store::Error) -> Result<(), Error> {
+    fn expect_absent(
+        &self,
+        operation: Operation,
+        (what, name): (&str, &str),
+        error: &object_store::Error,
+    ) -> Result<(), Error> {
         let is_absent = match Answer::of(error) {
             Answer::Absent => true,
             // Some servers send no code. No proxy makes up a list, so that is the store's word too.
             Answer::BareNotFound => self.is_listed(name).is_ok_and(|is_listed| !is_listed),
             _ => false,
         };
-        is_absent.then_some(()).ok_or_else(|| failed(what, name, error))
+        is_absent.then_some(()).ok_or_else(|| self.failed(operation, (what, name), error))
     }
 
     fn is_listed(&self, name: &str) -> object_store::Result<bool> {
         let (path, (directory, file)) = (self.path(name), name.rsplit_once('/').unwrap_or(("", name)));
         let before = file.get(..file.floor_char_boundary(file.len().saturating_sub(1))).unwrap_or_default();
         let directory = self.path(directory);
-        self.ask(async || {
+        self.ask(Operation::List, async |progress: Progress| {
             let mut found = self.store.list_with_offset(Some(&directory), &directory.clone().join(before));
-            while let Some(object) = self.bounded(0, found.try_next()).await? {
+            while let Some(object) = found.try_next().await? {
+                progress.advance();
                 if object.location >= path {
                     return Ok(object.location == path);
                 }
@@ -184,11 +293,10 @@ impl RemotePlace {
     /// Removes the objects that one listing of a folder shows, and returns whether it has shown any.
     fn sweep(&self, directory: &str, own: OwnNames) -> Result<bool, Error> {
         let path = self.path(directory);
-        let list = async || {
+        let list = async |progress: Progress| {
             let (mut names, mut found) = (Vec::new(), self.store.list(Some(&path)));
-            while let Some(object) =
-                self.bounded(0, found.try_next()).await?.filter(|_| names.len() < NAMES_MAX)
-            {
+            while let Some(object) = found.try_next().await?.filter(|_| names.len() < NAMES_MAX) {
+                progress.advance();
                 let relative = object.location.as_ref().strip_prefix(path.as_ref()).unwrap_or_default();
                 if own.has_file(relative.trim_start_matches('/')) {
                     names.push(object.location);
@@ -196,33 +304,45 @@ impl RemotePlace {
             }
             Ok(names)
         };
-        let names = self.ask(list).map_err(|error| failed("remove", directory, &error))?;
-        let remove = async || {
+        let names = self
+            .ask(Operation::List, list)
+            .map_err(|error| self.failed(Operation::List, ("remove", directory), &error))?;
+        let remove = async |progress: Progress| {
             let mut removed = self.store.delete_stream(Box::pin(stream::iter(names.clone()).map(Ok)));
             loop {
-                match self.bounded(0, removed.try_next()).await {
+                match removed.try_next().await {
                     Ok(None) => return Ok(()),
                     // The next listing shows whether it is gone.
-                    Ok(Some(_)) | Err(object_store::Error::NotFound { .. }) => {}
+                    Ok(Some(_)) | Err(object_store::Error::NotFound { .. }) => progress.advance(),
                     Err(error) => return Err(error),
                 }
             }
         };
-        self.ask(remove).map_err(|error| failed("remove", directory, &error))?;
+        self.ask_within(Operation::Delete, self.timeouts.for_delete(), remove)
+            .map_err(|error| self.failed(Operation::Delete, ("remove", directory), &error))?;
         Ok(!names.is_empty())
     }
 
-    /// Waits for the response to a request that transfers this many bytes, for a limited time.
-    async fn bounded<T>(
-        &self,
-        bytes: u64,
-        answer: impl Future<Output = object_store::Result<T>>,
-    ) -> object_store::Result<T> {
-        let time = self.answer_max.saturating_add(Duration::from_secs(bytes / BYTES_PER_SECOND_MIN));
-        tokio::time::timeout(time, answer).await.unwrap_or_else(|_| {
-            let source = Box::new(UnreachableError("nothing came in time".to_owned()));
-            Err(object_store::Error::Generic { store: "bucket", source })
-        })
+    fn failed(&self, operation: Operation, (what, name): (&str, &str), error: &object_store::Error) -> Error {
+        let answer = Answer::of(error);
+        if answer == Answer::BareNotFound {
+            let reason = "something has answered 404, and it is not the store: check the endpoint, and any proxy before it";
+            return Error::Store { what: format!("{what} {name}: {reason}"), is_transient: true };
+        }
+        let (reason, scheme) = (ClassifiedError::classify(error), self.scheme.as_deref());
+        let hint = match scheme.and_then(|scheme| operation.permission(scheme)) {
+            Some(permission) if reason.is_forbidden() => format!("; this needs the permission {permission}"),
+            _ if (scheme, operation) == (Some("s3"), Operation::Delete) && lacks_bulk_delete(&reason) => {
+                "; if the server has no bulk delete, set AWS_DISABLE_BULK_DELETE=true".to_owned()
+            }
+            _ => String::new(),
+        };
+        let is_denied = reason.is_forbidden() || reason.is_unauthenticated();
+        let awaits_credentials = is_denied && scheme.is_some() && self.insistence.was_permitted(operation);
+        Error::Store {
+            what: format!("{what} {name}: {reason}{hint}"),
+            is_transient: reason.is_transient() || answer == Answer::Contended || awaits_credentials,
+        }
     }
 
     fn path(&self, name: &str) -> Path {
@@ -233,90 +353,86 @@ impl RemotePlace {
 impl Place for RemotePlace {
     fn put(&self, name: &str, bytes: Bytes) -> Result<(), Error> {
         let path = self.path(name);
-        let put = || self.bounded(bytes.len() as u64, self.store.put(&path, PutPayload::from(bytes.clone())));
-        self.ask(put).map(drop).map_err(|error| failed("write", name, &error))
+        let put = |progress: Progress| self.upload(&path, &bytes, PutMode::Overwrite, progress);
+        self.ask_within(Operation::Write, self.timeouts.for_upload(bytes.len()), put)
+            .map_err(|error| self.failed(Operation::Write, ("write", name), &error))
     }
 
     fn put_new(&self, name: &str, bytes: Bytes) -> Result<Created, Error> {
-        let (path, mut cuts, mut conflicts) = (self.path(name), 0, 0);
-        let mut waits = self.insistence.of_request();
+        let (path, timeouts) = (self.path(name), self.timeouts.for_upload(bytes.len()));
+        let put = |progress: Progress| self.upload(&path, &bytes, PutMode::Create, progress);
+        let (mut cuts, mut conflicts, mut backs_off) = (0, 0, self.backoff(Operation::Write));
+        // Only a request whose response was not seen can have been the one that won.
+        let mut may_have_won = false;
         loop {
-            let put = self.store.put_opts(&path, PutPayload::from(bytes.clone()), PutMode::Create.into());
-            let Err(error) = self.runtime.block_on(self.bounded(bytes.len() as u64, put)) else {
-                return Ok(Created::Now);
-            };
+            let Outcome { result, was_hedged } = self.send(Operation::Write, timeouts, &put);
+            let Err(error) = result else { return Ok(Created::Now) };
+            may_have_won |= was_hedged;
             match Answer::of(&error) {
-                Answer::Exists if cuts == 0 => return Ok(Created::Before),
-                Answer::Exists | Answer::Cut => cuts += 1,
-                Answer::Contended => {
+                Answer::Exists if !may_have_won => return Ok(Created::Before),
+                Answer::Exists | Answer::Cut => {
+                    cuts += 1;
+                    may_have_won = true;
+                }
+                Answer::Contended if conflicts < CONFLICTS_MAX => {
                     thread::park_timeout(CONFLICT_PAUSE * (1 << conflicts));
                     conflicts += 1;
                 }
                 // The store may have taken it all the same.
-                _ if is_outage(&error) && waits() => cuts = cuts.max(1),
-                _ => return Err(failed("create", name, &error)),
+                _ if backs_off(&error) => {
+                    may_have_won = true;
+                    continue;
+                }
+                _ => return Err(self.failed(Operation::Write, ("create", name), &error)),
             }
-            // Only a request without an answer can have been the one that won.
             if let Some(writer) = self.writer_of(name, &bytes)? {
-                return Ok(if cuts > 0 { writer } else { Created::Before });
+                return Ok(if may_have_won { writer } else { Created::Before });
             }
-            if cuts == SENDS_MAX || conflicts == CONFLICTS_MAX {
-                return Err(failed("create", name, &error));
+            if cuts == SENDS_MAX {
+                return Err(self.failed(Operation::Write, ("create", name), &error));
             }
         }
     }
 
     fn get(&self, name: &str, bytes_max: u64) -> Result<Option<Bytes>, Error> {
         let path = self.path(name);
-        let read = async || {
-            let found = self.bounded(0, self.store.get(&path)).await?;
+        let read = async |progress: Progress| {
+            let found = self.store.get(&path).await?;
             let len = found.meta.size;
             if len > bytes_max {
                 return Ok(Err(len));
             }
-            self.bounded(len, found.bytes()).await.map(Ok)
+            read_body(found, progress).await.map(Ok)
         };
-        match self.ask(read) {
+        match self.ask(Operation::Read, read) {
             Ok(Ok(bytes)) => Ok(Some(bytes)),
             Ok(Err(len)) => Err(Error::damaged(name, format!("{len} bytes are more than {bytes_max}"))),
-            Err(error) => self.expect_absent(("read", name), &error).map(|()| None),
+            Err(error) => self.expect_absent(Operation::Read, ("read", name), &error).map(|()| None),
         }
     }
 
-    /// An answer that breaks off is not asked for again, because its pieces were handed over.
     fn get_pieces(&self, name: &str, bytes_max: u64, take: &mut dyn FnMut(&[u8])) -> Result<bool, Error> {
         if bytes_max <= WHOLE_BYTES_MAX {
             return Ok(self.get(name, bytes_max)?.inspect(|whole| take(whole)).is_some());
         }
         let path = self.path(name);
-        let found = match self.ask(|| self.bounded(0, self.store.get(&path))) {
+        match self.ask(Operation::Read, |_| self.store.get(&path)) {
             Ok(found) if found.meta.size > bytes_max => {
-                return Err(Error::damaged(
-                    name,
-                    format!("{} bytes are more than {bytes_max}", found.meta.size),
-                ));
+                Err(Error::damaged(name, format!("{} bytes are more than {bytes_max}", found.meta.size)))
             }
-            Ok(found) => found,
-            Err(error) => return self.expect_absent(("read", name), &error).map(|()| false),
-        };
-        let mut pieces = found.into_stream();
-        let cut = |error| Error::Store {
-            what: format!("read {name}: {}", ClassifiedError::classify(&error)),
-            is_transient: true,
-        };
-        while let Some(piece) = self.runtime.block_on(self.bounded(0, pieces.try_next())).map_err(cut)? {
-            take(&piece);
+            Ok(found) => self.read_pieces(&path, found, take).map(|()| true).map_err(|error| Error::Store {
+                what: format!("read {name}: {}", ClassifiedError::classify(&error)),
+                is_transient: true,
+            }),
+            Err(error) => self.expect_absent(Operation::Read, ("read", name), &error).map(|()| false),
         }
-        Ok(true)
     }
 
     fn get_part(&self, name: &str, part: Range<u64>) -> Result<Option<Bytes>, Error> {
-        let path = self.path(name);
-        let len = part.end.saturating_sub(part.start);
-        match self.ask(|| self.bounded(len, self.store.get_range(&path, part.clone()))) {
-            Ok(bytes) if bytes.len() as u64 == len => Ok(Some(bytes)),
+        match self.download(&self.path(name), &part, None) {
+            Ok(bytes) if bytes.len() as u64 == part.end.saturating_sub(part.start) => Ok(Some(bytes)),
             Ok(_) => Err(Error::damaged(name, "it is shorter than it was")),
-            Err(error) => self.expect_absent(("read", name), &error).map(|()| None),
+            Err(error) => self.expect_absent(Operation::Read, ("read", name), &error).map(|()| None),
         }
     }
 
@@ -330,14 +446,16 @@ impl Place for RemotePlace {
 
     fn remove(&self, name: &str) -> Result<(), Error> {
         let path = self.path(name);
-        self.ask(|| self.bounded(0, self.store.delete(&path)))
-            .or_else(|error| self.expect_absent(("remove", name), &error))
+        self.ask_within(Operation::Delete, self.timeouts.for_delete(), |_| self.store.delete(&path))
+            .or_else(|error| self.expect_absent(Operation::Delete, ("remove", name), &error))
     }
 
     fn folders(&self, directory: &str) -> Result<Vec<String>, Error> {
         let path = self.path(directory);
-        let listed = self.ask(|| self.bounded(0, self.store.list_with_delimiter(Some(&path))));
-        let folders = listed.map_err(|error| failed("list", directory, &error))?.common_prefixes;
+        let listed = self.ask(Operation::List, |_| self.store.list_with_delimiter(Some(&path)));
+        let folders = listed
+            .map_err(|error| self.failed(Operation::List, ("list", directory), &error))?
+            .common_prefixes;
         let mut names: Vec<String> = folders.iter().filter_map(Path::filename).map(str::to_owned).collect();
         names.sort_unstable();
         Ok(names)
@@ -359,19 +477,21 @@ impl Place for RemotePlace {
     }
 }
 
-/// Returns whether the store has given no answer of its own to a request, and may give one later.
-fn is_outage(error: &object_store::Error) -> bool {
-    !matches!(Answer::of(error), Answer::Absent | Answer::BareNotFound | Answer::Exists)
-        && ClassifiedError::classify(error).is_transient()
+/// Collects the body of a response, and reports each piece as progress.
+async fn read_body(found: GetResult, progress: Progress) -> object_store::Result<Bytes> {
+    if !matches!(found.payload, GetResultPayload::Stream(_)) {
+        return found.bytes().await;
+    }
+    progress.advance();
+    let len = found.range.end.saturating_sub(found.range.start);
+    let pieces = found.into_stream().inspect(move |_| progress.advance()).boxed();
+    object_store::collect_bytes(pieces, Some(len)).await
 }
 
-fn failed(what: &str, name: &str, error: &object_store::Error) -> Error {
-    let reason = ClassifiedError::classify(error);
-    let (reason, is_transient) = match Answer::of(error) {
-        Answer::BareNotFound => {
-            ("something has answered 404, and it is not the store: check the endpoint, and any proxy before it".to_owned(), true)
-        }
-        answer => (reason.to_string(), reason.is_transient() || answer == Answer::Contended),
-    };
-    Error::Store { what: format!("{what} {name}: {reason}"), is_transient }
+/// Returns whether a failed S3 delete looks like the response of a server that does not know `DeleteObjects`.
+fn lacks_bulk_delete(reason: &ClassifiedError) -> bool {
+    matches!(reason.status(), Some(400 | 405 | 501)) && !reason.is_unauthenticated()
 }
+
+#[cfg(test)]
+mod tests;

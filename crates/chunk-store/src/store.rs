@@ -6,6 +6,7 @@ use std::sync::{Arc, RwLock};
 use std::time::Duration;
 use std::{io, thread};
 
+use buckets::Settings;
 use bytes::Bytes;
 use host::{Clock, Disk};
 use object_store::ObjectStore;
@@ -53,7 +54,8 @@ pub struct Reach {
     pub endpoint: Option<String>,
     /// PEM files of certificate authorities to trust, in addition to those of the system.
     pub ca_files: Vec<PathBuf>,
-    /// How long a bucket may take for an answer, besides the time for its bytes. The default is two minutes.
+    /// How long a request may go without progress while the bucket does not respond to a probe either. An upload also
+    /// gets time for its bytes. The default is two minutes.
     pub answer_max: Option<Duration>,
 }
 
@@ -111,7 +113,7 @@ impl Store {
             let failed = |error: io::Error| Error::Store { what: error.to_string(), is_transient: false };
             Arc::new(DiskPlace::new(Disk::open(&path).map_err(failed)?))
         } else {
-            Arc::new(RemotePlace::open(&parsed, reach, insistence.clone())?)
+            Arc::new(RemotePlace::open(&parsed, &Settings::from_environment(), reach, insistence.clone())?)
         };
         Ok(Store { reach: Some(reach.clone()), insistence, ..Store::of(url, place) })
     }
@@ -174,8 +176,8 @@ impl Store {
         }
     }
 
-    /// Returns the same store for a caller who would rather ask again than wait for longer than this. A store that was not
-    /// opened by its URL stays as it is.
+    /// Returns the same store for a caller who would rather retry than wait longer than this for a silent bucket. A
+    /// slow request to a bucket that responds is still awaited. A store that was not opened by its URL stays as it is.
     ///
     /// # Errors
     /// Those of [`Store::open`].
@@ -191,6 +193,15 @@ impl Store {
     /// only on a bucket that was opened by its URL.
     pub fn insist(&self) -> Insisting {
         self.insistence.begin()
+    }
+
+    /// Makes every rejection of the credentials a transient error, also in the stores that were made from this one.
+    /// Otherwise it is transient only after that kind of request has succeeded. This is for servers, which must outlast
+    /// expired credentials.
+    #[must_use]
+    pub fn retrying_denials(self) -> Store {
+        self.insistence.permit_all();
+        self
     }
 
     /// Reads the files of chunks from copies where there are some.
@@ -315,9 +326,7 @@ impl Store {
             let again = self.reach.as_ref().and_then(|reach| Store::open_by(&self.url, reach).ok());
             clients.push(again.unwrap_or_else(|| self.clone()));
         }
-        let clock = Clock::system();
-        let stamp = format!("{:?} {:?} {}", clock.wall(), clock.monotonic(), std::process::id());
-        let stamp: String = hex::encode(blake3::hash(stamp.as_bytes()).as_bytes()).chars().take(16).collect();
+        let stamp = unique_name();
         let mut checked = Checked { races: RACES, writers: WRITERS, winners_max: 0 };
         for race in 0..RACES {
             let name = format!("check/{stamp}-{race}");
@@ -327,6 +336,32 @@ impl Store {
             checked.winners_max = checked.winners_max.max(seen?);
         }
         Ok(checked)
+    }
+
+    /// Checks that objects can be deleted, one at a time and in bulk. Retention, erasure and compaction depend on both.
+    ///
+    /// # Errors
+    /// [`Error::Store`], which names the permission if one is missing. Up to three small objects then stay in `check/`.
+    pub fn check_deletion(&self) -> Result<(), Error> {
+        let folder = format!("check/{}", unique_name());
+        let names = ["a", "b", "c"].map(|name| format!("{folder}/{name}"));
+        for name in &names {
+            self.place.put(name, Bytes::from_static(b"\n"))?;
+        }
+        let [single, ..] = &names;
+        let deleted = self.place.remove(single).and_then(|()| {
+            if self.place.get(single, u64::MAX)?.is_some() {
+                let what = format!("it still has {single} after it has confirmed the deletion");
+                return Err(Error::Store { what, is_transient: false });
+            }
+            self.place.remove_folder(&folder)
+        });
+        deleted.map_err(|error| Error::Store {
+            what: format!(
+                "the store does not delete objects, so expired and erased rows stay in it: {error}"
+            ),
+            is_transient: error.is_transient(),
+        })
     }
 
     /// Runs one race, and returns the number of winners. The first `ways` clients each use another endpoint.
@@ -394,6 +429,13 @@ fn expect_as_sealed(name: &str, entry: &FileEntry, found: Option<(u64, String)>)
         name,
         format!("it has {len} bytes with the BLAKE3 {digest}, and should have {wanted}"),
     ))
+}
+
+/// Returns a name that no other check uses.
+fn unique_name() -> String {
+    let clock = Clock::system();
+    let stamp = format!("{:?} {:?} {}", clock.wall(), clock.monotonic(), std::process::id());
+    hex::encode(blake3::hash(stamp.as_bytes()).as_bytes()).chars().take(16).collect()
 }
 
 /// Returns the content that one writer writes.
