@@ -242,6 +242,13 @@ const TABLE: &[Prerequisite] = &[
         install: Install::Npm(&["@opentelemetry/sdk-node@0.222.0", "@opentelemetry/api@1.9.0"]),
     },
     Prerequisite {
+        what: "Azurite",
+        gate: Gate::External,
+        probe: Probe::NpmPackage("azurite"),
+        // The newest release needs Node.js 22.
+        install: Install::Npm(&["azurite@3.35.0"]),
+    },
+    Prerequisite {
         what: "curl",
         gate: Gate::External,
         probe: Probe::Succeeds(&["curl", "--version"]),
