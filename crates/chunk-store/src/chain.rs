@@ -127,6 +127,25 @@ impl ManifestChain {
         Ok(())
     }
 
+    /// Takes the manifests that another chain of the same store has after this one's, without a request. Returns false
+    /// if only a refresh can tell whether the other chain continues this one.
+    pub fn catch_up_with(&mut self, other: &ManifestChain) -> bool {
+        if self.refreshes.is_none() {
+            return false;
+        }
+        if other.ledger.length <= self.ledger.length {
+            return other.ledger.length < self.ledger.length || other.ledger.digest == self.ledger.digest;
+        }
+        // A ledger keeps no marks, so it cannot prove that a mark follows this chain.
+        let continues =
+            other.numbered(self.next_sequence()).is_some_and(|next| next.previous == self.ledger.digest);
+        if continues {
+            self.ledger.clone_from(&other.ledger);
+            (self.base, self.covered) = (other.base, other.covered);
+        }
+        continues
+    }
+
     /// Like [`ManifestChain::refresh`], and fails unless the last manifest is [intact](Self::is_intact). Readers get by
     /// without the mark of the newest epoch, but no manifest can follow a missing one.
     pub fn refresh_whole(&mut self) -> Result<(), Error> {
@@ -273,7 +292,11 @@ impl ManifestChain {
     fn put(&mut self, name: &str, bytes: Vec<u8>) -> Result<(), Error> {
         let (known, put) = (self.ledger.length, self.store.place().put_new(name, bytes.into()));
         // A response may have been lost, or another writer was first: the stored manifest decides.
-        if self.epoch() == 0 { self.read_next().map(drop) } else { self.read_on() }?;
+        match put {
+            _ if self.epoch() == 0 => self.read_next().map(drop),
+            Ok(Created::Now) => self.read_back(name),
+            _ => self.read_on(),
+        }?;
         match put {
             _ if self.ledger.length > known => Ok(()),
             Err(error) => Err(error),
@@ -283,6 +306,14 @@ impl ManifestChain {
                 let what = format!("create {name}: another writer was in the way, and has written nothing");
                 Err(Error::Store { what, is_transient: true })
             }
+        }
+    }
+
+    /// Reads the manifest that was just written. Like any other, it counts only if no later epoch has begun.
+    fn read_back(&mut self, name: &str) -> Result<(), Error> {
+        match self.store.place().get(name, MANIFEST_BYTES_MAX)? {
+            Some(bytes) if !self.load_newer()? => self.take(&bytes),
+            _ => self.read_on(),
         }
     }
 

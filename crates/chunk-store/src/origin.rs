@@ -72,6 +72,11 @@ impl Origin {
         Err(overtaken())
     }
 
+    /// Returns whether these are the notes of the chain's last chunk, so that they need not be read again.
+    pub fn is_of(&self, chain: &ManifestChain) -> bool {
+        self.is_read && self.missing.is_none() && self.head == id_of(chain.head())
+    }
+
     /// Checks that the store has not lost its newest manifests, as far as the notes show it. Call it before a
     /// manifest is written, which would take the place of a lost one.
     ///
@@ -110,7 +115,7 @@ impl Origin {
     /// # Errors
     /// [`Halt::LogDiffers`] when the log has records of another history; errors of the store and the log.
     pub fn join(&mut self, chain: &mut ManifestChain, log: &Reader) -> Result<Join, Error> {
-        if !self.is_read || self.missing.is_some() || self.head != id_of(chain.head()) {
+        if !self.is_of(chain) {
             *self = Origin::of(chain)?;
         }
         for race in 0..RACES_MAX {

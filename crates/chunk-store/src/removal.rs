@@ -12,6 +12,9 @@ use crate::error::Error;
 use crate::manifest::{CHUNKS, MANIFESTS, manifest_name, sequence_of, split_epoch};
 use crate::store::Store;
 
+/// A dead chunk with more files than this is removed as a folder, which takes fewer requests.
+const NAMED_FILES_MAX: usize = 3;
+
 impl Epoch {
     /// Removes the objects of earlier epochs that this one does not need. Queries that began before it may fail
     /// then. Several processes may do this at once.
@@ -33,14 +36,23 @@ impl Epoch {
         };
         // Some stores go on listing a folder that is empty, so each one is removed once.
         let mut removed = HashSet::new();
+        // In a bucket, removing a folder costs two listings, while deleting an object is free. So the first pass only
+        // deletes the files that a chunk usually has. The next listing shows the folders that had others.
+        let mut by_name = !store.url().starts_with("file:") && self.head.files.len() <= NAMED_FILES_MAX;
         loop {
             let listed = place.folders(CHUNKS)?.into_iter().map(|name| format!("{CHUNKS}/{name}"));
             let dead: Vec<String> = listed.filter(|path| is_dead(path) && !removed.contains(path)).collect();
             if dead.is_empty() {
                 break;
             }
-            dead.iter().try_for_each(|path| place.remove_folder(path))?;
-            removed.extend(dead);
+            if std::mem::take(&mut by_name) {
+                for path in &dead {
+                    self.head.files.keys().try_for_each(|file| place.remove(&format!("{path}/{file}")))?;
+                }
+            } else {
+                dead.iter().try_for_each(|path| place.remove_folder(path))?;
+                removed.extend(dead);
+            }
         }
         let names = place.list(MANIFESTS, &format!("{:020}.json", self.first_mark))?;
         for sequence in

@@ -17,6 +17,7 @@
 //! | [`LiveStore`] | the same as objects, for engines that list files |
 //! | [`Objects`], [`Scratch`] | the files that only this process has, and the room for them |
 //! | [`Keeper`], [`Upkeep`] | merges chunks, lets rows expire, erases rows, and removes dead files |
+//! | [`SharedChain`] | lets the sealer, the keeper and the live tables of one process share what they write |
 //! | [`compact`] | merges small chunks once |
 //! | [`Loss`], [`Mender`], [`accept_loss`] | seals again what somebody else has removed, or gives it up |
 //! | [`PinGuard`], [`abandon_pin`] | stops a pin, and removes what it has written |
@@ -71,6 +72,7 @@ mod read;
 mod rows;
 mod seal;
 mod shape;
+mod sharing;
 mod values;
 
 /// The types of other crates that occur in this one's signatures.
@@ -120,6 +122,7 @@ pub use seal::pinning::{PinGuard, abandon_pin};
 pub use seal::sealer::{Sealer, Source, Step};
 pub use seal::why::{SealState, Why, trial, trial_with_untaken, unplaced, why};
 pub use shape::{Kind, Pin, Shape, ShapedColumn};
+pub use sharing::SharedChain;
 pub use values::column::{Column, ColumnKind, Decimal};
 pub use values::envelope::{Envelope, Stamp};
 pub use values::json_path::JsonPath;

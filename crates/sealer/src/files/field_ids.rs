@@ -108,6 +108,13 @@ impl FieldIds {
         Ok(())
     }
 
+    /// Takes the shape of the chunk with this id if that is the chain's last one, so that it need not be read.
+    pub(crate) fn remember_shape(&mut self, chain: &ManifestChain, chunk: &str, shaped: Option<&Shaped>) {
+        if chain.last_live().is_some_and(|last| last.chunk == chunk) {
+            (self.shaped, self.shaped_by) = (shaped.cloned(), Some(chunk.to_owned()));
+        }
+    }
+
     /// Takes the shape that the next records begin with: that of the store, or a new one with the plan's pins.
     ///
     /// # Errors

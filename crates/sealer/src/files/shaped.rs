@@ -38,6 +38,14 @@ pub(crate) struct Shaped {
 impl Shaped {
     /// Reads the shape of a chunk. `None` if its columns come from a plan.
     pub(crate) fn of(store: &Store, chunk: &Manifest) -> Result<Option<Shaped>, Error> {
+        Shaped::read_with(chunk, |name| store.read_file(chunk, name))
+    }
+
+    /// Like [`Shaped::of`], with a function that returns a file of the chunk by its name.
+    pub(crate) fn read_with(
+        chunk: &Manifest,
+        read_file: impl FnOnce(&str) -> Result<Bytes, Error>,
+    ) -> Result<Option<Shaped>, Error> {
         if chunk.version < VERSION {
             return Ok(None);
         }
@@ -46,7 +54,7 @@ impl Shaped {
             .zip(generation(chunk))
             .ok_or_else(|| Error::damaged(&chunk.path, "it lacks its rows or its shape"))?;
         let name = shape_file(generation);
-        let shape = Shape::decode(&store.read_file(chunk, &name)?);
+        let shape = Shape::decode(&read_file(&name)?);
         let shape = shape.map_err(|what| Error::damaged(chunk.object_name(&name), what))?.into();
         Ok(Some(Shaped { file, generation, shape }))
     }

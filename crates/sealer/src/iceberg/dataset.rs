@@ -169,6 +169,13 @@ impl SealedTables {
         self.chain.refresh().map(|()| is_anew)
     }
 
+    /// Takes the shape of the chunk with this id, so that [`SealedTables::dataset`] need not read it.
+    pub(crate) fn remember_shape(&mut self, chunk: &str, shaped: Option<&Shaped>) {
+        if let Some(field_ids) = &mut self.field_ids {
+            field_ids.remember_shape(&self.chain, chunk, shaped);
+        }
+    }
+
     /// Returns the columns of the last [`SealedTables::dataset`].
     pub(crate) fn field_ids(&self) -> FieldIds {
         self.field_ids.clone().unwrap_or_default()

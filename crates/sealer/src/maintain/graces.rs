@@ -43,7 +43,7 @@ impl Graces {
     ) -> Result<(), Error> {
         chain.finish_epoch(clock)?;
         let epoch = chain.epoch();
-        if epoch <= self.newest.map_or(0, |newest| newest.epoch) {
+        if self.has_noted(epoch) {
             return Ok(());
         }
         let was_stale = renew_iceberg(chain.store(), chain.mark())?;
@@ -68,6 +68,11 @@ impl Graces {
         self.newest = found.back().copied();
         self.waiting.extend(found);
         Ok(())
+    }
+
+    /// Returns whether the grace of this epoch has begun.
+    pub(crate) fn has_noted(&self, epoch: u64) -> bool {
+        epoch <= self.newest.map_or(0, |newest| newest.epoch)
     }
 
     /// Removes the dead files whose grace is over. Returns true if there was such an epoch.

@@ -13,12 +13,13 @@ use crate::maintain::expiry::{Expirer, rows_beyond};
 use crate::maintain::graces::Graces;
 use crate::maintain::limits::{Limits, PARTS_OF_KEPT};
 use crate::maintain::rewrite::{Rewritten, Run, Without, are_alike, rows_in};
-use crate::maintain::tiers::{LAST_TIER, Piece, next_merge};
+use crate::maintain::tiers::{LAST_TIER, Merge, Piece, next_merge};
 use crate::plan::Plan;
 use crate::plan::upkeep::Upkeep;
 use crate::seal::pinning::{abandon, take_back_pin};
 use crate::seal::publishing::RACES_MAX;
 use crate::seal::resume_point::expect_dataset;
+use crate::sharing::{SharedChain, Sharing};
 
 /// The size of a finished chunk at most.
 const CHUNK_BYTES_MAX: u64 = 128 << 20;
@@ -43,6 +44,7 @@ pub struct Keeper {
     plan: Plan,
     upkeep: Upkeep,
     chain: ManifestChain,
+    sharing: Sharing,
     clock: Clock,
     scratch: Scratch,
     /// Whether the store was found to have the plan's dataset, and all its manifests.
@@ -99,6 +101,7 @@ impl Keeper {
             plan,
             upkeep,
             chain,
+            sharing: Sharing::default(),
             clock,
             scratch,
             is_checked,
@@ -118,6 +121,12 @@ impl Keeper {
     #[must_use]
     pub fn with_scratch(self, scratch: &Scratch) -> Keeper {
         Keeper { scratch: scratch.clone(), ..self }
+    }
+
+    /// Shares its manifests with the other users of `shared`, and learns of theirs there. See [`Keeper::skip_step`].
+    #[must_use]
+    pub fn sharing(self, shared: &SharedChain) -> Keeper {
+        Keeper { sharing: Sharing::new(shared), ..self }
     }
 
     /// Takes another grace, or other bounds.
@@ -162,6 +171,20 @@ impl Keeper {
     /// can be repeated.
     pub fn step(&mut self) -> Result<Kept, Error> {
         self.guarded(Keeper::try_step)
+    }
+
+    /// Returns the result of a step that has nothing to do, if the [`SharedChain`] shows that nothing is due. Otherwise
+    /// call [`Keeper::step`]. Never writes to the store.
+    pub fn skip_step(&mut self) -> Option<Kept> {
+        let is_idle = self.is_checked
+            && self.sharing.catch_up(&mut self.chain)
+            && self.graces.has_noted(self.chain.epoch())
+            && self.pin.is_none()
+            && !is_pin_under_way(&self.chain)
+            && matches!(self.due_merge(), Ok(None));
+        let next_at = self.next_epoch_at().into_iter().chain(self.graces.end_of(0, self.upkeep.grace)).min();
+        let next_in = next_at.map(|at| at.saturating_sub(self.clock.monotonic()));
+        (is_idle && next_in != Some(Duration::ZERO)).then(|| Kept { next_in, ..Kept::default() })
     }
 
     /// Takes the rows of some sealed records out of all tables, and begins an epoch. `records` must be in order.
@@ -209,10 +232,14 @@ impl Keeper {
 
     /// Reads the store before some work, and forgets it if it turns out to be damaged or another one.
     fn guarded<T>(&mut self, work: impl FnOnce(&mut Keeper) -> Result<T, Error>) -> Result<T, Error> {
+        // Work that is due always reads the store, even if the shared chain is current: it may delete files.
+        self.sharing.begin(&mut self.chain);
         let done = self.catch_up().and_then(|()| work(self));
+        self.sharing.finish(&self.chain, done.is_ok());
         if matches!(done, Err(Error::Damaged { .. })) && !self.chain.is_intact().unwrap_or(true) {
             let new = Keeper::new(self.plan.clone(), self.upkeep.clone(), self.chain.store(), &self.clock);
-            *self = Keeper { scratch: self.scratch.clone(), write_budget: self.write_budget, ..new };
+            let sharing = std::mem::take(&mut self.sharing);
+            *self = Keeper { sharing, scratch: self.scratch.clone(), write_budget: self.write_budget, ..new };
         }
         done
     }
@@ -330,12 +357,7 @@ impl Keeper {
         Err(overtaken("beginning an epoch"))
     }
 
-    /// Returns `None` if no merge is due, and otherwise the new chunk, unless another writer was first.
-    #[expect(
-        clippy::option_option,
-        reason = "the two mean different things, and one caller takes them apart"
-    )]
-    fn merge(&mut self) -> Result<Option<Option<Manifest>>, Error> {
+    fn due_merge(&mut self) -> Result<Option<Merge>, Error> {
         let limits = Limits::of(&self.upkeep).at_most(CHUNK_BYTES_MAX);
         let (chain, live, mut failure) = (&self.chain, self.chain.live(), None);
         let pieces =
@@ -352,7 +374,17 @@ impl Keeper {
             });
         // Before the first epoch, the result would have no tier.
         let merge = next_merge(pieces, limits).filter(|_| chain.epoch() > 0);
-        let Some(merge) = failure.map_or(Ok(merge), Err)? else { return Ok(None) };
+        failure.map_or(Ok(merge), Err)
+    }
+
+    /// Returns `None` if no merge is due, and otherwise the new chunk, unless another writer was first.
+    #[expect(
+        clippy::option_option,
+        reason = "the two mean different things, and one caller takes them apart"
+    )]
+    fn merge(&mut self) -> Result<Option<Option<Manifest>>, Error> {
+        let Some(merge) = self.due_merge()? else { return Ok(None) };
+        let live = self.chain.live();
         let chunks: Vec<_> =
             live.into_iter().take(merge.places.end).skip(merge.places.start).cloned().collect();
         if !self.take_from_budget(chunks.iter().map(Manifest::bytes).sum()) {

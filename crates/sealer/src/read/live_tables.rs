@@ -15,6 +15,7 @@ use crate::rows::trial::Misfits;
 use crate::seal::resume_point::ResumePoint;
 use crate::seal::scout::{Scout, has_record};
 use crate::seal::sealing::Base;
+use crate::sharing::{SharedChain, Sharing};
 
 /// How often a snapshot begins again because records were sealed and trimmed, or rolled back, while it read them.
 const RACES_MAX: usize = 16;
@@ -35,7 +36,7 @@ pub struct LiveTables {
     scratch: Scratch,
     clock: Clock,
     /// Locked while the store is asked. A thread that holds it may lock `joined`, and never the other way.
-    sealed: Mutex<(SealedTables, Origin)>,
+    sealed: Mutex<Sealed>,
     /// Locked while records are encoded, so that waiting queries share the work.
     joined: Mutex<Option<Joined>>,
 }
@@ -52,6 +53,14 @@ pub struct Outlook {
     pub misfits: Option<Misfits>,
     /// Why a sealer stops within the unsealed records.
     pub halt: Option<Halt>,
+}
+
+/// What is known of the store.
+#[derive(Debug)]
+struct Sealed {
+    tables: SealedTables,
+    origin: Origin,
+    sharing: Sharing,
 }
 
 /// A chain of manifests, and the log that was found to continue it.
@@ -75,9 +84,20 @@ impl LiveTables {
             plan: Arc::new(plan),
             scratch: scratch.clone(),
             clock: clock.clone(),
-            sealed: Mutex::new((SealedTables::of(store), Origin::default())),
+            sealed: Mutex::new(Sealed {
+                tables: SealedTables::of(store),
+                origin: Origin::default(),
+                sharing: Sharing::default(),
+            }),
             joined: Mutex::default(),
         }
+    }
+
+    /// Learns of new chunks from the other users of `shared`, and tells them what a refresh finds in the store.
+    #[must_use]
+    pub fn sharing(self, shared: &SharedChain) -> LiveTables {
+        locked(&self.sealed).sharing = Sharing::new(shared);
+        self
     }
 
     /// Returns the tables with every record that could be read in the log when the call began. A record at which
@@ -131,15 +151,34 @@ impl LiveTables {
     /// # Errors
     /// Those of [`LiveTables::snapshot`]. If only the store has failed, snapshots go on with the known chunks.
     pub fn refresh(&self, log: &Reader) -> Result<(), Error> {
-        let mut sealed = locked(&self.sealed);
-        let (tables, origin) = &mut *sealed;
+        self.update(&mut locked(&self.sealed), log, true)
+    }
+
+    /// Like [`LiveTables::refresh`], but takes the new manifests from the [`SharedChain`] if it can. So it notices
+    /// neither other writers nor damage.
+    ///
+    /// # Errors
+    /// Those of [`LiveTables::refresh`].
+    pub fn catch_up(&self, log: &Reader) -> Result<(), Error> {
+        self.update(&mut locked(&self.sealed), log, false)
+    }
+
+    fn update(&self, sealed: &mut Sealed, log: &Reader, must_poll: bool) -> Result<(), Error> {
+        let is_current = sealed.sharing.begin(&mut sealed.tables.chain);
+        let result = self.rejoin(sealed, log, must_poll || !is_current);
+        sealed.sharing.finish(&sealed.tables.chain, result.is_ok());
+        result
+    }
+
+    /// Joins the log to the chain again, after reading the store's new manifests if `should_poll`.
+    fn rejoin(&self, sealed: &mut Sealed, log: &Reader, should_poll: bool) -> Result<(), Error> {
         let mut races = 0;
         let found = loop {
             let since = log.moment();
-            let found = tables.refresh().and_then(|is_anew| {
-                if is_anew {
-                    *origin = Origin::default();
-                }
+            let polled = if should_poll || races > 0 { sealed.poll() } else { Ok(()) };
+            let found = polled.and_then(|()| {
+                sealed.adopt_last_chunk();
+                let Sealed { tables, origin, .. } = &mut *sealed;
                 let known = tables.chain.next_sequence();
                 let found = self.join(tables, origin, log, since);
                 if matches!(found, Err(Error::Halted(Halt::TrimmedUnsealed { .. }))) {
@@ -287,6 +326,26 @@ impl LiveTables {
             known.scout = Some(scout);
         }
         matches!(found, Ok(Some(_)))
+    }
+}
+
+impl Sealed {
+    /// Reads the store's new manifests, and starts over if it has lost the last known one.
+    fn poll(&mut self) -> Result<(), Error> {
+        if self.tables.refresh()? {
+            self.origin = Origin::default();
+            self.sharing.invalidate();
+        }
+        Ok(())
+    }
+
+    /// Takes the note and the shape of the last chunk from the sealer, if this process has sealed it.
+    fn adopt_last_chunk(&mut self) {
+        let Some(chunk) = self.sharing.last_chunk() else { return };
+        if !self.origin.is_of(&self.tables.chain) && chunk.origin.is_of(&self.tables.chain) {
+            self.origin.clone_from(&chunk.origin);
+        }
+        self.tables.remember_shape(&chunk.id, chunk.shaped.as_ref());
     }
 }
 

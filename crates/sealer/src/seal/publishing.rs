@@ -6,6 +6,7 @@ use chunk_store::{Error, Manifest, ManifestChain, Store, Summary};
 
 use crate::files::front::Front;
 use crate::files::ranges::ranges_of;
+use crate::files::shaped::Shaped;
 use crate::plan::Plan;
 use crate::seal::encoding::Files;
 use crate::seal::sealing::reserve_directory;
@@ -35,6 +36,14 @@ impl Draft {
 
     pub(crate) fn with_front(self, front: Front) -> Draft {
         Draft { front, ..self }
+    }
+
+    /// Returns the shape that a reader of its files would get.
+    pub(crate) fn shaped(&self) -> Result<Option<Shaped>, Error> {
+        Shaped::read_with(&self.manifest, |name| {
+            let file = self.files.iter().find(|(file, _)| file == name);
+            file.map(|(_, bytes)| bytes.clone()).ok_or_else(|| Error::damaged(name, "it was not made"))
+        })
     }
 
     /// Makes it the next manifest of a chain. Writes its files and reads them back, unless that was done in this

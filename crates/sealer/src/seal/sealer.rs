@@ -23,6 +23,7 @@ use crate::seal::publishing::{Draft, RACES_MAX, unix_ms};
 use crate::seal::resume_point::{ResumePoint, check_compatibility};
 use crate::seal::scout::Scout;
 use crate::seal::sealing::{Base, Made, make};
+use crate::sharing::{SealedChunk, SharedChain, Sharing};
 
 /// The longest wait for a record. Nothing wakes the sealer when the mark moves or when a record gets old.
 const WAIT_MAX: Duration = Duration::from_secs(1);
@@ -72,6 +73,7 @@ pub struct Sealer {
     reader: Reader,
     consumer: Consumer,
     chain: ManifestChain,
+    sharing: Sharing,
     clock: Clock,
     /// `None` until the first step.
     field_ids: Option<FieldIds>,
@@ -136,6 +138,7 @@ impl Sealer {
             reader,
             consumer,
             chain,
+            sharing: Sharing::default(),
             clock: clock.clone(),
             field_ids: None,
             scout: None,
@@ -165,6 +168,14 @@ impl Sealer {
     #[must_use]
     pub fn with_scratch(mut self, scratch: &Scratch) -> Sealer {
         self.scratch = scratch.clone();
+        self
+    }
+
+    /// Shares its chunks with the other users of `shared`, and learns of their manifests there instead of polling the
+    /// store.
+    #[must_use]
+    pub fn sharing(mut self, shared: &SharedChain) -> Sealer {
+        self.sharing = Sharing::new(shared);
         self
     }
 
@@ -265,7 +276,34 @@ impl Sealer {
     }
 
     fn try_step(&mut self) -> Result<Step, Error> {
+        let is_current = self.sharing.begin(&mut self.chain);
+        let step = self.seal_next(is_current);
+        // Without a scout, `is_due` would ask for another step only to find that no chunk is due. If this fails, that step
+        // reports the error.
+        if matches!(step, Ok(Step::Sealed(_)))
+            && self.sharing.is_enabled()
+            && self.find_resume_point().is_ok()
+        {
+            self.scout = self.resume.map(|resume| self.new_scout(resume));
+        }
+        self.sharing.finish(&self.chain, step.is_ok());
+        step
+    }
+
+    fn new_scout(&self, resume: ResumePoint) -> Scout {
+        let mut scout = Scout::new(&self.plan, &Base::of(&self.chain, resume));
+        scout.end = self.end;
+        // A writer finalizes records before it makes their chunk, so each of them has to be checked first.
+        scout.may_stride = matches!(self.source, Source::Reader(_));
+        scout
+    }
+
+    /// `is_current` says that the chain needs no refresh.
+    fn seal_next(&mut self, is_current: bool) -> Result<Step, Error> {
         let ahead = self.ahead.take();
+        if !is_current {
+            self.chain.refresh()?;
+        }
         self.catch_up()?;
         // Another machine has sealed more than this log contains.
         let Some(resume) = self.resume else { return Ok(Step::Waiting { records: 0 }) };
@@ -274,15 +312,9 @@ impl Sealer {
         let first = base.next();
         let mark = self.mark()?;
         self.reader.refresh()?;
-        // A writer finalizes records before it makes their chunk, so each of them has to be checked first.
         let is_reader = matches!(self.source, Source::Reader(_));
-        let new = || {
-            let mut scout = Scout::new(&self.plan, &base);
-            (scout.end, scout.may_stride) = (self.end, is_reader);
-            scout
-        };
         let known = self.scout.take().filter(|scout| scout.can_continue(first, &self.reader));
-        let mut scout = known.unwrap_or_else(new);
+        let mut scout = known.unwrap_or_else(|| self.new_scout(resume));
         let found = scout.find_end(&self.plan, &self.reader, mark, &self.clock)?;
         let Some(last) = found else {
             let records = scout.whole.records;
@@ -406,11 +438,12 @@ impl Sealer {
     }
 
     /// Like [`Sealer::is_due`], and also true once a minute while records wait, because another machine may have
-    /// sealed them.
+    /// sealed them. With a [`SharedChain`], that happens only after it was invalidated.
     pub fn wants_step(&mut self) -> bool {
         let is_recent =
             self.stepped_at.is_some_and(|at| self.clock.monotonic().saturating_sub(at) < STEP_EVERY);
-        self.is_due() || (!is_recent && self.scout.as_ref().is_some_and(|scout| scout.whole.records > 0))
+        let should_poll = !is_recent && !self.sharing.is_current();
+        self.is_due() || (should_poll && self.scout.as_ref().is_some_and(|scout| scout.whole.records > 0))
     }
 
     /// Returns true if a step that has failed with this error may succeed later, without any change by a person.
@@ -426,9 +459,8 @@ impl Sealer {
         self.resume.is_some_and(|resume| resume.is_by_block) && sealed == Some(expected)
     }
 
-    /// Reads the newest manifests, and moves the position in the log to their end.
+    /// Moves the position in the log to the end of the chain.
     fn catch_up(&mut self) -> Result<(), Error> {
-        self.chain.refresh()?;
         self.reader.refresh()?;
         self.began = self.reader.moment();
         if self.field_ids.is_none() {
@@ -503,10 +535,25 @@ impl Sealer {
             let _reported_later = self.find_resume_point();
             return Ok(Step::Overtaken);
         };
+        if self.sharing.is_enabled() {
+            // Before the position moves, because that makes live tables look for the chunk.
+            self.share(&draft, &origin)?;
+        }
         // A note that cannot be removed does no harm.
         let _left = std::mem::replace(&mut self.origin, origin).forget(self.chain.store());
         self.advance(Some(last.id))?;
         Ok(Step::Sealed(Box::new(draft.manifest)))
+    }
+
+    /// Shares a published chunk, so that nobody in this process has to read its manifest, its note or its shape.
+    fn share(&mut self, draft: &Draft, origin: &Origin) -> Result<(), Error> {
+        let chunk =
+            SealedChunk { id: draft.manifest.chunk.clone(), origin: origin.clone(), shaped: draft.shaped()? };
+        if let Some(field_ids) = &mut self.field_ids {
+            field_ids.remember_shape(&self.chain, &chunk.id, chunk.shaped.as_ref());
+        }
+        self.sharing.share(&self.chain, Some(chunk));
+        Ok(())
     }
 
     /// Publishes a chunk, also if a merge or an epoch has taken its number. Returns its origin, or `None` if another

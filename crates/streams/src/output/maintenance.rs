@@ -28,6 +28,9 @@ const WRITERS: u64 = 3;
 pub(super) struct RunningKeeper {
     keeper: Keeper,
     tables: Arc<Tables>,
+    /// The revision of the plan's source that the keeper last worked with. `None` if that work failed, or had a
+    /// shortened grace period because the disk was nearly full.
+    revision: Option<u64>,
 }
 
 impl Output {
@@ -37,6 +40,9 @@ impl Output {
     /// # Errors
     /// Those of [`Keeper::step`]. The call can be retried after any error.
     pub fn maintain(&self) -> Result<Option<Kept>, Error> {
+        if let Some(kept) = self.skip_maintenance() {
+            return Ok(Some(kept));
+        }
         let kept = self.with_keeper(Keeper::step)?;
         let source = &self.settings().source;
         if kept.as_ref().is_some_and(|kept| kept.has_swept)
@@ -45,6 +51,19 @@ impl Output {
             source.close_files();
         }
         Ok(kept)
+    }
+
+    /// Returns the result of an idle step if the keeper knows that nothing is due, and nothing has changed around it.
+    /// That needs no fencing check, because nothing is written.
+    fn skip_maintenance(&self) -> Option<Kept> {
+        let source = self.source();
+        let mut running = locked(&self.keeper);
+        let running = running.as_mut().filter(|running| running.tables.shared.is_some())?;
+        // A new revision needs a full step, whose `ensure_writable` also writes a stream's new settings to the store.
+        let is_unchanged = running.revision == Some(source.revision())
+            && self.tables().is_ok_and(|(tables, _)| Arc::ptr_eq(&running.tables, &tables))
+            && !source.store_space().is_some_and(|space| space.is_low);
+        if is_unchanged { running.keeper.skip_step() } else { None }
     }
 
     /// Deletes the files that the tables no longer reference, without waiting for their grace period. A running query
@@ -63,6 +82,10 @@ impl Output {
     ) -> Result<Option<T>, Error> {
         let settings = self.settings();
         let mut running = locked(&self.keeper);
+        if let Some(running) = running.as_mut() {
+            running.revision = None;
+        }
+        let source_revision = settings.source.revision();
         let is_enabled = settings.sealing != SealingMode::External && locked(&self.maintenance).is_some();
         let maintenance = if is_enabled {
             // `ensure_writable` may change the table retention limits that `settings.source` puts into the sealing
@@ -80,13 +103,17 @@ impl Output {
         };
         let (tables, log) = self.tables()?;
         running.take_if(|old| !Arc::ptr_eq(&old.tables, &tables));
-        let RunningKeeper { keeper, tables } = running.get_or_insert_with(|| {
-            let keeper =
+        let RunningKeeper { keeper, tables, revision } = running.get_or_insert_with(|| {
+            let mut keeper =
                 Keeper::new((*tables.plan).clone(), maintenance.clone(), &tables.store, &self.log.clock);
-            RunningKeeper { keeper: keeper.with_scratch(&self.scratch), tables }
+            if let Some(shared) = &tables.shared {
+                keeper = keeper.sharing(shared);
+            }
+            RunningKeeper { keeper: keeper.with_scratch(&self.scratch), tables, revision: None }
         });
         let space = settings.source.store_space();
-        if space.is_some_and(|space| space.is_low) {
+        let is_low = space.is_some_and(|space| space.is_low);
+        if is_low {
             maintenance.grace = maintenance.grace.min(LOW_DISK_GRACE);
         }
         keeper.limit_writes(space.map_or(u64::MAX, |space| space.spare / WRITERS));
@@ -101,6 +128,7 @@ impl Output {
         // If both `work` and the refresh of the tables failed, return the error of `work`.
         let value = result?;
         refreshed?;
+        *revision = (!is_low).then_some(source_revision);
         Ok(Some(value))
     }
 

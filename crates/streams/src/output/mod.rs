@@ -4,6 +4,7 @@
 //! process, the output also owns the sealer and the keeper (the compactor, which also applies retention and erasure).
 
 mod maintenance;
+mod polling;
 mod sealing;
 mod settings;
 mod status;
@@ -15,7 +16,7 @@ use std::time::Duration;
 use chunk_store::{Role, register};
 use host::locked;
 use rtrans::{Reader, TransId};
-use sealer::{Dataset, Halt, LiveTables, Outlook, Plan, Scratch, Store, Upkeep};
+use sealer::{Dataset, Halt, LiveTables, Outlook, Plan, Scratch, SharedChain, Store, Upkeep};
 use tokio::sync::Notify;
 
 use crate::condition::Condition;
@@ -26,14 +27,7 @@ use crate::output::maintenance::RunningKeeper;
 pub(crate) use crate::output::sealing::NextStep;
 use crate::output::sealing::SealerState;
 pub use crate::output::settings::{OutputEvent, OutputSettings, PlanSource, SealingMode, StoreSpace};
-use crate::output::status::{NextChunk, OutputStatus};
-use crate::panic_guard::catch_panic;
-
-/// How often a bucket is polled for new manifests while the tables are being queried, if nothing in this process
-/// suggests a change. A refresh takes up to seven requests. A local directory is refreshed at every poll.
-const QUERIED_REFRESH_INTERVAL: Duration = Duration::from_mins(1);
-/// How often a bucket is polled for new manifests while the tables are not being queried.
-const IDLE_REFRESH_INTERVAL: Duration = Duration::from_mins(10);
+use crate::output::status::OutputStatus;
 
 /// Queries that need the store fail fast once it has been unresponsive for this long, because each waiting query would
 /// occupy a thread.
@@ -93,6 +87,8 @@ struct Tables {
     /// How many times the log had been replaced when these tables were opened. They are reopened if that count changes.
     generation: u64,
     live: LiveTables,
+    /// What the sealer, the keeper and `live` share. `None` unless this process owns the store.
+    shared: Option<SharedChain>,
 }
 
 impl Output {
@@ -224,8 +220,13 @@ impl Output {
             Arc::clone(tables)
         } else {
             let store = self.source().store(&plan)?;
-            let live = LiveTables::new(Plan::clone(&plan), &store, &self.scratch, &self.log.clock);
-            Arc::clone(cached.insert(Arc::new(Tables { plan, store, generation: opened.generation, live })))
+            let shared = self.source().owns_store().then(SharedChain::default);
+            let mut live = LiveTables::new(Plan::clone(&plan), &store, &self.scratch, &self.log.clock);
+            if let Some(shared) = &shared {
+                live = live.sharing(shared);
+            }
+            let tables = Tables { plan, store, generation: opened.generation, live, shared };
+            Arc::clone(cached.insert(Arc::new(tables)))
         };
         Ok((tables, opened.reader.clone()))
     }
@@ -331,86 +332,6 @@ impl Output {
             (name, rows)
         };
         self.table_names().unwrap_or_default().into_iter().map(with_rows).collect()
-    }
-
-    /// Polls the dataset: reads new manifests if necessary, prepares the head, and updates the health status.
-    pub fn poll(&self) {
-        let result = self.try_poll();
-        locked(&self.status).poll_failure = result.err();
-    }
-
-    /// Like [`Output::poll`], and records a panic as a failure.
-    pub(crate) fn poll_catching_panic(&self) {
-        let result = catch_panic(|| self.try_poll());
-        locked(&self.status).poll_failure = result.err();
-    }
-
-    fn try_poll(&self) -> Result<(), sealer::Error> {
-        let needs_store = self.needs_store();
-        if needs_store {
-            locked(&self.status).waiting_since.get_or_insert(self.now());
-        }
-        let current = self.source().ensure_current();
-        if needs_store {
-            locked(&self.status).waiting_since = None;
-        }
-        current?;
-        let (tables, log) = self.tables()?;
-        self.poll_tables(&tables, &log)
-    }
-
-    fn poll_tables(&self, tables: &Tables, log: &Reader) -> Result<(), sealer::Error> {
-        let Tables { plan, store, live, .. } = tables;
-        let sealed = log.consumer_status(&plan.consumer)?.and_then(|sealer| sealer.position);
-        let is_caught_up = live
-            .outlook(log)
-            .is_some_and(|outlook| outlook.first_unsealed.is_none_or(|first| Some(first) > sealed));
-
-        let status = locked(&self.status);
-        let interval = if status.is_queried { QUERIED_REFRESH_INTERVAL } else { IDLE_REFRESH_INTERVAL };
-        let is_healthy = status.poll_failure.is_none() && status.missing_files.is_empty();
-        let is_recent = status.refreshed_at.is_some_and(|at| self.now().saturating_sub(at) < interval);
-        let is_sealing = status.is_sealing(self.now());
-        drop(status);
-
-        let mut refreshed = Ok(());
-        if !(is_caught_up && is_healthy && is_recent) || store.url().starts_with("file:") {
-            locked(&self.status).waiting_since = Some(self.now());
-            refreshed = live.refresh(log).and_then(|()| self.check_files(tables, log));
-            let mut status = locked(&self.status);
-            status.refreshed_at = Some(self.now());
-            status.waiting_since = None;
-            status.is_queried = false;
-        }
-        // Prepare the head (the unsealed records) for the next query. While chunks are being sealed, skip reading new
-        // records ahead: the sealer reads them soon, and reports the rejected ones. Errors are ignored: a sealer may
-        // trim the records concurrently, and a persistent error also fails the next snapshot.
-        let _left_to_snapshots = if is_sealing { live.tend_between_chunks(log) } else { live.tend(log) };
-        if locked(&self.status).snapshot_failure.is_some() {
-            drop(self.snapshot());
-        }
-        let is_elsewhere = self.settings().sealing == SealingMode::External;
-        let next_chunk = is_elsewhere
-            .then(|| NextChunk { is_due: live.is_due(log), bytes: unsealed_bytes(plan, log, sealed) });
-        let outlook = live.outlook(log);
-        locked(&self.status).record_poll(outlook.as_ref(), next_chunk, self.now());
-        // A new dataset version may make maintenance due: another process may have sealed or compacted chunks, or
-        // accepted a data loss.
-        let version = outlook.map(|outlook| outlook.dataset.version());
-        let previous_version = std::mem::replace(&mut locked(&self.status).version, version);
-        if previous_version != version {
-            self.wake_keeper();
-        }
-        refreshed
-    }
-
-    fn check_files(&self, tables: &Tables, log: &Reader) -> Result<(), sealer::Error> {
-        let Some(outlook) = tables.live.outlook(log) else { return Ok(()) };
-        let is_directory = tables.store.url().starts_with("file:");
-        let missing =
-            locked(&self.file_check).check(&tables.store, is_directory, outlook.dataset.chunks())?;
-        locked(&self.status).missing_files = missing;
-        Ok(())
     }
 
     pub(crate) fn scratch(&self) -> &Scratch {

@@ -144,10 +144,15 @@ impl Output {
     }
 
     /// Stops the sealer, and runs `work` while holding the sealer lock. The sealer restarts at its next step.
+    /// `work` may change the store.
     pub(crate) fn without_sealer<T>(&self, work: impl FnOnce() -> T) -> T {
         let mut state = locked(&self.sealer);
         *state = SealerState::default();
-        work()
+        let result = work();
+        if let Some(shared) = locked(&self.tables).as_ref().and_then(|tables| tables.shared.as_ref()) {
+            shared.invalidate();
+        }
+        result
     }
 
     fn start_sealer(&self, tables: Arc<Tables>, sealing: SealingMode) -> Result<RunningSealer, Error> {
@@ -166,6 +171,9 @@ impl Output {
         }
         if source.is_store_trusted() {
             sealer = sealer.trusting_store();
+        }
+        if let Some(shared) = &tables.shared {
+            sealer = sealer.sharing(shared);
         }
         if let Some(guard) = source.pin_guard() {
             sealer = sealer.guarding_pins(guard);

@@ -72,6 +72,12 @@ pub trait PlanSource: fmt::Debug + Send + Sync {
         false
     }
 
+    /// Returns whether this process is the store's only regular writer. Its sealer, keeper and tables then share what
+    /// they write, and a bucket is polled only rarely.
+    fn owns_store(&self) -> bool {
+        false
+    }
+
     /// Called before each step of the sealer or the keeper (the compactor) that may write to the store.
     ///
     /// # Errors

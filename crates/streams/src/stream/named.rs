@@ -346,6 +346,10 @@ impl PlanSource for NamedState {
         true
     }
 
+    fn owns_store(&self) -> bool {
+        true
+    }
+
     fn ensure_writable(&self) -> Result<(), sealer::Error> {
         self.ensure_may_write().map_err(Error::into_sealer_error)
     }

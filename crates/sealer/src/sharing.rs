@@ -1,0 +1,139 @@
+//! `SharedChain`: lets the sealer, the keeper and the live tables of one process tell each other what they have
+//! written, so that none of them polls the store for it.
+//!
+//! Correctness never depends on it. A writer with an outdated chain loses the conditional put of its manifest, and
+//! live tables have the same rows with any chain that the log continues. It only delays the moment at which the process
+//! notices another writer.
+
+use std::sync::{Arc, Mutex};
+
+use chunk_store::{ManifestChain, Origin};
+use host::locked;
+
+use crate::files::shaped::Shaped;
+
+/// The newest state of a store that this process has written or read. Use it if no other process normally writes the
+/// store, and call [`LiveTables::refresh`](crate::LiveTables::refresh) now and then to notice one that does.
+///
+/// Clones share their state. Give them only to users of the same store.
+#[derive(Clone, Debug, Default)]
+pub struct SharedChain(Arc<Mutex<State>>);
+
+#[derive(Clone, Debug, Default)]
+struct State {
+    /// The number of invalidations.
+    generation: u64,
+    /// The longest chain of this generation.
+    chain: Option<Arc<ManifestChain>>,
+    last_chunk: Option<Arc<SealedChunk>>,
+}
+
+/// What the sealer has written for a chunk besides its rows and its manifest.
+#[derive(Debug)]
+pub(crate) struct SealedChunk {
+    pub(crate) id: String,
+    pub(crate) origin: Origin,
+    pub(crate) shaped: Option<Shaped>,
+}
+
+impl SharedChain {
+    /// Forgets the shared state, so that each user reads the store at its next step. Call it after changing the store
+    /// in any other way.
+    pub fn invalidate(&self) {
+        let mut state = locked(&self.0);
+        *state = State { generation: state.generation + 1, ..State::default() };
+    }
+}
+
+/// One user's link to a [`SharedChain`]. The default has none, and is never current.
+///
+/// The user calls [`Sharing::begin`] and [`Sharing::finish`] around all work that may read or write manifests.
+#[derive(Debug, Default)]
+pub(crate) struct Sharing {
+    shared: Option<SharedChain>,
+    /// The generation in which the user's last work began.
+    generation: u64,
+    /// Whether that work has succeeded.
+    has_succeeded: bool,
+    /// The chain's next sequence number when that work began, or was last shared.
+    sequence: u64,
+}
+
+impl Sharing {
+    pub(crate) fn new(shared: &SharedChain) -> Sharing {
+        Sharing { shared: Some(shared.clone()), ..Sharing::default() }
+    }
+
+    pub(crate) fn is_enabled(&self) -> bool {
+        self.shared.is_some()
+    }
+
+    fn state(&self) -> Option<State> {
+        Some(locked(&self.shared.as_ref()?.0).clone())
+    }
+
+    /// Returns whether the user has read the store since the last invalidation.
+    pub(crate) fn is_current(&self) -> bool {
+        self.has_succeeded && self.state().is_some_and(|state| state.generation == self.generation)
+    }
+
+    /// Adds the shared manifests to the user's chain. Returns false if the user has to read the store.
+    pub(crate) fn catch_up(&self, chain: &mut ManifestChain) -> bool {
+        let newest = self.state().and_then(|state| state.chain);
+        newest.is_none_or(|newest| chain.catch_up_with(&newest)) && self.is_current()
+    }
+
+    /// Like [`Sharing::catch_up`], before some work. If it returns false, that work must refresh the chain.
+    pub(crate) fn begin(&mut self, chain: &mut ManifestChain) -> bool {
+        // Read first, so that an invalidation during this call is not taken as seen.
+        let generation = self.state().map_or(0, |state| state.generation);
+        let is_current = self.catch_up(chain);
+        self.generation = generation;
+        self.has_succeeded = false;
+        self.sequence = chain.next_sequence();
+        is_current
+    }
+
+    /// Shares the manifests that the work has added. After a failure nobody knows what the store has, because a failed
+    /// write may have been applied.
+    pub(crate) fn finish(&mut self, chain: &ManifestChain, has_succeeded: bool) {
+        self.has_succeeded = has_succeeded;
+        if has_succeeded {
+            self.share(chain, None);
+        } else {
+            self.invalidate();
+        }
+    }
+
+    /// Shares the chain if it has grown during this work. One that has not may be of a store that was since restored.
+    pub(crate) fn share(&mut self, chain: &ManifestChain, sealed: Option<SealedChunk>) {
+        let sequence = chain.next_sequence();
+        let Some(shared) = self.shared.as_ref().filter(|_| sequence > self.sequence) else { return };
+        self.sequence = sequence;
+        let chain = Arc::new(chain.clone());
+        let mut state = locked(&shared.0);
+        if state.generation != self.generation {
+            // The others may have read the store since the invalidation, but before these manifests were written.
+            drop(state);
+            shared.invalidate();
+            return;
+        }
+        if state.chain.as_ref().is_none_or(|known| known.next_sequence() < sequence) {
+            state.chain = Some(chain);
+        }
+        if let Some(sealed) = sealed {
+            state.last_chunk = Some(Arc::new(sealed));
+        }
+    }
+
+    /// Returns the last chunk that this process has sealed. It need not be the last one of the store.
+    pub(crate) fn last_chunk(&self) -> Option<Arc<SealedChunk>> {
+        self.state()?.last_chunk
+    }
+
+    pub(crate) fn invalidate(&self) {
+        if let Some(shared) = &self.shared {
+            shared.invalidate();
+        }
+    }
+}

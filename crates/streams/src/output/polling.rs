@@ -1,0 +1,108 @@
+//! Polls the tables of an output: follows new manifests, looks for missing files, and prepares the head for queries.
+
+use std::time::Duration;
+
+use host::locked;
+use rtrans::Reader;
+
+use crate::output::status::NextChunk;
+use crate::output::{Output, SealingMode, Tables, unsealed_bytes};
+use crate::panic_guard::catch_panic;
+
+/// How often a bucket that other processes may write is polled while its tables are being queried. A poll takes up to
+/// seven requests. A local directory is read at every poll.
+const QUERIED_REFRESH_INTERVAL: Duration = Duration::from_mins(1);
+/// How often any other bucket is polled. If this process owns the store, the poll only detects lost objects and the
+/// changes of `loghold store` commands.
+const IDLE_REFRESH_INTERVAL: Duration = Duration::from_mins(10);
+
+impl Output {
+    /// Polls the dataset: reads new manifests if necessary, prepares the head, and updates the health status.
+    pub fn poll(&self) {
+        let result = self.try_poll();
+        locked(&self.status).poll_failure = result.err();
+    }
+
+    /// Like [`Output::poll`], and records a panic as a failure.
+    pub(crate) fn poll_catching_panic(&self) {
+        let result = catch_panic(|| self.try_poll());
+        locked(&self.status).poll_failure = result.err();
+    }
+
+    fn try_poll(&self) -> Result<(), sealer::Error> {
+        let needs_store = self.needs_store();
+        if needs_store {
+            locked(&self.status).waiting_since.get_or_insert(self.now());
+        }
+        let current = self.source().ensure_current();
+        if needs_store {
+            locked(&self.status).waiting_since = None;
+        }
+        current?;
+        let (tables, log) = self.tables()?;
+        self.poll_tables(&tables, &log)
+    }
+
+    fn poll_tables(&self, tables: &Tables, log: &Reader) -> Result<(), sealer::Error> {
+        let Tables { plan, store, live, shared, .. } = tables;
+        let sealed = log.consumer_status(&plan.consumer)?.and_then(|sealer| sealer.position);
+        // `None` if the store has to be read first.
+        let lacks_chunks =
+            || Some(live.outlook(log)?.first_unsealed.is_some_and(|first| Some(first) <= sealed));
+
+        let status = locked(&self.status);
+        let interval = if status.is_queried && shared.is_none() {
+            QUERIED_REFRESH_INTERVAL
+        } else {
+            IDLE_REFRESH_INTERVAL
+        };
+        let is_healthy = status.poll_failure.is_none() && status.missing_files.is_empty();
+        let is_recent = status.refreshed_at.is_some_and(|at| self.now().saturating_sub(at) < interval);
+        let is_sealing = status.is_sealing(self.now());
+        drop(status);
+
+        let is_refresh_due = !is_healthy || !is_recent || store.url().starts_with("file:");
+        if !is_refresh_due && shared.is_some() && lacks_chunks() == Some(true) {
+            // After a failure the chunks are still lacking, so the refresh below reports it.
+            drop(live.catch_up(log));
+        }
+        let mut refreshed = Ok(());
+        if is_refresh_due || lacks_chunks() != Some(false) {
+            locked(&self.status).waiting_since = Some(self.now());
+            refreshed = live.refresh(log).and_then(|()| self.check_files(tables, log));
+            let mut status = locked(&self.status);
+            status.refreshed_at = Some(self.now());
+            status.waiting_since = None;
+            status.is_queried = false;
+        }
+        // Prepare the head (the unsealed records) for the next query. While chunks are being sealed, skip reading new
+        // records ahead: the sealer reads them soon, and reports the rejected ones. Errors are ignored: a sealer may
+        // trim the records concurrently, and a persistent error also fails the next snapshot.
+        let _left_to_snapshots = if is_sealing { live.tend_between_chunks(log) } else { live.tend(log) };
+        if locked(&self.status).snapshot_failure.is_some() {
+            drop(self.snapshot());
+        }
+        let is_elsewhere = self.settings().sealing == SealingMode::External;
+        let next_chunk = is_elsewhere
+            .then(|| NextChunk { is_due: live.is_due(log), bytes: unsealed_bytes(plan, log, sealed) });
+        let outlook = live.outlook(log);
+        locked(&self.status).record_poll(outlook.as_ref(), next_chunk, self.now());
+        // A new dataset version may make maintenance due: another process may have sealed or compacted chunks, or
+        // accepted a data loss.
+        let version = outlook.map(|outlook| outlook.dataset.version());
+        let previous_version = std::mem::replace(&mut locked(&self.status).version, version);
+        if previous_version != version {
+            self.wake_keeper();
+        }
+        refreshed
+    }
+
+    fn check_files(&self, tables: &Tables, log: &Reader) -> Result<(), sealer::Error> {
+        let Some(outlook) = tables.live.outlook(log) else { return Ok(()) };
+        let is_directory = tables.store.url().starts_with("file:");
+        let missing =
+            locked(&self.file_check).check(&tables.store, is_directory, outlook.dataset.chunks())?;
+        locked(&self.status).missing_files = missing;
+        Ok(())
+    }
+}
