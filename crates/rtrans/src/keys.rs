@@ -1,20 +1,25 @@
 //! `Keys`: the last appends that had a key. Pure.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 
 use crate::append_key::KeyedAppend;
 
-/// How many keys of each kind are remembered: enough for those that were under way when a server stopped.
+/// How many single keys are remembered: enough for those that were under way when a server stopped.
 const KEYS_MAX: usize = 1024;
+
+/// How many series are remembered. The one whose last append is the oldest is evicted first.
+const SERIES_MAX: usize = 4096;
 
 /// How many appends of one series are remembered. Kafka's clients have five under way at most.
 const OF_SERIES_MAX: usize = 8;
 
-/// Both lists have the oldest append first.
+/// Each list has the oldest append first.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Keys {
     single: VecDeque<KeyedAppend>,
-    in_series: VecDeque<(u64, KeyedAppend)>,
+    /// Shared, because readers clone the state of a log without needing its keys.
+    in_series: Arc<BTreeMap<u64, VecDeque<KeyedAppend>>>,
 }
 
 impl Keys {
@@ -24,12 +29,18 @@ impl Keys {
             self.single.pop_front_if(|_| is_full);
             return self.single.push_back(append);
         };
-        let mut own = self.in_series.iter().enumerate().rev().filter(|(_, (of, _))| *of == series);
-        let oldest = own.nth(OF_SERIES_MAX - 1).map(|(place, _)| place);
-        if let Some(place) = oldest.or((self.in_series.len() == KEYS_MAX).then_some(0)) {
-            self.in_series.remove(place);
+        let in_series = Arc::make_mut(&mut self.in_series);
+        if in_series.len() == SERIES_MAX
+            && !in_series.contains_key(&series)
+            && let Some((&oldest, _)) =
+                in_series.iter().min_by_key(|(_, own)| own.back().map(|last| last.first))
+        {
+            in_series.remove(&oldest);
         }
-        self.in_series.push_back((series, append));
+        let own = in_series.entry(series).or_default();
+        let is_full = own.len() == OF_SERIES_MAX;
+        own.pop_front_if(|_| is_full);
+        own.push_back(append);
     }
 
     /// Forgets each append that loses a record, because its retry must not be acknowledged without that record.
@@ -38,12 +49,15 @@ impl Keys {
             append.first.get().saturating_add(append.count.saturating_sub(1).into()) <= after
         };
         self.single.retain(is_whole);
-        self.in_series.retain(|(_, append)| is_whole(append));
+        Arc::make_mut(&mut self.in_series).retain(|_, own| {
+            own.retain(is_whole);
+            !own.is_empty()
+        });
     }
 
     /// Returns all appends in the order of their records.
     pub(crate) fn all(&self) -> Vec<KeyedAppend> {
-        let of_series = self.in_series.iter().map(|(_, append)| append);
+        let of_series = self.in_series.values().flatten();
         let mut all: Vec<KeyedAppend> = self.single.iter().chain(of_series).copied().collect();
         all.sort_by_key(|append| append.first);
         all
@@ -65,7 +79,7 @@ mod tests {
         (3..3000).for_each(|id| keys.add(append(AppendKey::in_series(8, [0; 6]), id)));
         let firsts = |keys: &Keys| keys.all().iter().map(|append| append.first.get()).collect::<Vec<_>>();
         assert_eq!(firsts(&keys), [1, 2].into_iter().chain(2992..3000).collect::<Vec<_>>());
-        (3000..5000).for_each(|id| keys.add(append(AppendKey::in_series(id, [0; 6]), id)));
-        assert_eq!(firsts(&keys), [1].into_iter().chain(3976..5000).collect::<Vec<_>>());
+        (3000..8000).for_each(|id| keys.add(append(AppendKey::in_series(id, [0; 6]), id)));
+        assert_eq!(firsts(&keys), [1].into_iter().chain(3904..8000).collect::<Vec<_>>());
     }
 }

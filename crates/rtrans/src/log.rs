@@ -392,8 +392,8 @@ impl Log {
         self.inner.commit.ask(|store| store.state().timelines.next(now))
     }
 
-    /// Returns the last appends that had a key, in order: 1,024 of them, and as many
-    /// [of series](crate::AppendKey::in_series).
+    /// Returns the last appends that had a key, in order: 1,024 of them, and the last eight of 4,096
+    /// [series](crate::AppendKey::in_series).
     ///
     /// # Errors
     /// That of [`Log::failure`].
