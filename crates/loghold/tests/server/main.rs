@@ -11,6 +11,8 @@ mod erasure;
 mod foreign_files;
 mod harness;
 mod ingest;
+mod kafka_offsets;
+mod kafka_recovery;
 mod query;
 mod query_limits;
 mod restart;

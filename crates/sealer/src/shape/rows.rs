@@ -39,9 +39,6 @@ const BATCH_ITEMS: usize = 1 << 17;
 /// it is empty.
 const OBJECTS_MAX: usize = 1 << 16;
 
-/// A stamp with a higher partition cannot be one of a topic, and must not make the shape long.
-const PARTITIONS_MAX: usize = 1 << 12;
-
 /// The memory of a cell with its twin, of a value in a document, and of a column in a shape and its schemas.
 const CELL_BYTES: usize = 36;
 const VALUE_BYTES: usize = 64;
@@ -137,6 +134,7 @@ impl Rows {
             self.shape.changes += u32::from(!std::mem::replace(&mut self.shape.has_schema_ids, true));
             self.schema_ids.put_number(self.len, schema_id.into());
         }
+        let may_be_usual = may_be_usual && !(envelope.is_some() && json.is_some_and(begins_with_space));
         let usual = json.filter(|value| may_be_usual && value.len() <= FEW_VALUES_BYTES);
         // A record that may pass a bound goes the general way.
         self.usual.objects_max = OBJECTS_MAX.min((CELLS_MAX - FEW_VALUES_BYTES) / self.leaves.max(1));
@@ -166,17 +164,8 @@ impl Rows {
     }
 
     fn add_stamp(&mut self, stamp: Stamp, id: u64) {
-        self.shape.changes += u32::from(self.shape.partitions.is_none());
-        let (offsets, [partitions, own]) = (self.shape.partitions.get_or_insert_default(), &mut self.placed);
-        if let Some(place) = (stamp.partition as usize).checked_sub(1).filter(|place| *place < PARTITIONS_MAX)
-        {
-            offsets.resize(offsets.len().max(place + 1), 0);
-            offsets
-                .iter_mut()
-                .skip(place)
-                .take(1)
-                .for_each(|next| *next = stamp.count.saturating_add(1).max(*next));
-        }
+        self.shape.note_stamp(stamp);
+        let [partitions, own] = &mut self.placed;
         partitions.put_number(self.len, stamp.partition.into());
         own.put_number(self.len, stamp.offset(id).cast_signed().into());
     }
@@ -210,7 +199,8 @@ impl Rows {
         let mut is_repaired = parsed.is_some() && mended.is_some();
         let (notes, is_odd) = match parsed {
             Some((Json::Map(all), is_odd)) => {
-                (fold.object((root, &mut self.root), self.len, None, all), is_odd)
+                let may_be_binary = has_envelope && json.is_some_and(begins_with_space);
+                (fold.object((root, &mut self.root), self.len, None, all), is_odd || may_be_binary)
             }
             Some((other, is_odd)) => {
                 // A line such as `404` is JSON only by chance.
@@ -218,6 +208,8 @@ impl Rows {
                 if !line.is_some_and(|line| fold.line((root, &mut self.root), self.len, &line)) {
                     root.tally.misfits.add(id);
                 }
+                // A producer's value may be binary, so it must come back byte for byte.
+                let is_odd = is_odd || (has_envelope && value != Some(text_of(&other).as_bytes()));
                 (Notes { rest: Some(other), exact: None }, is_odd)
             }
             None if value.is_none() => (Notes::default(), false),
@@ -321,6 +313,12 @@ impl Rows {
         (self.len, self.bytes, self.items, self.objects) = (0, 0, 0, 0);
         RecordBatch::try_new(self.shape.file_schema(), columns)
     }
+}
+
+/// Returns whether a JSON text may be a binary message by chance. A Protobuf message whose first field holds a JSON object
+/// begins with a line feed, and its length may be another whitespace character.
+fn begins_with_space(json: &[u8]) -> bool {
+    json.first().is_some_and(u8::is_ascii_whitespace)
 }
 
 impl Slot {

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use crate::shape::kind::Kind;
 use crate::shape::pins::{ITEMS, Pin};
 use crate::shape::time::Form;
+use crate::values::envelope::Stamp;
 
 /// The version of the rule for new records.
 const RULE: u32 = 2;
@@ -20,6 +21,9 @@ pub(super) const FIELDS_MAX: usize = 512;
 pub(super) const FIELDS_MAX_OF_RULE_1: usize = 128;
 /// The most levels. A list counts as one.
 pub(super) const DEPTH_MAX: usize = 8;
+
+/// A stamp with a higher partition cannot be one of a topic, and must not make the shape long.
+const PARTITIONS_MAX: usize = 1 << 12;
 
 /// Field ids up to this one are for system columns.
 const SYSTEM_ID_MAX: u32 = 18;
@@ -47,6 +51,10 @@ pub struct Shape {
     /// the table has `_partition` and `_offset`. A log that has lost its records continues with these.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) partitions: Option<Vec<u64>>,
+    /// How many records the partitions from 1 on have had, if lost records have made that differ from the sum of their
+    /// next offsets.
+    #[serde(default, skip_serializing_if = "is_default")]
+    other_records: Option<u64>,
     /// Whether a value was JSON in the frame of a Schema Registry, so that the table has `_schema_id`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) has_schema_ids: bool,
@@ -134,6 +142,7 @@ impl Shape {
             has_types: false,
             has_envelopes: false,
             partitions: None,
+            other_records: None,
             has_schema_ids: false,
             unread: Count::default(),
             repaired: Count::default(),
@@ -187,6 +196,35 @@ impl Shape {
     /// Returns the next offset of each partition from 1 on. A partition that is missing has had no record.
     pub fn next_offsets(&self) -> &[u64] {
         self.partitions.as_deref().unwrap_or_default()
+    }
+
+    /// Returns how many records are not in partition 0, as far as stamps have shown it. The offsets of partition 0 follow
+    /// from this number and the record ids.
+    pub fn other_records(&self) -> u64 {
+        self.other_records.unwrap_or_else(|| self.next_offsets_sum())
+    }
+
+    fn next_offsets_sum(&self) -> u64 {
+        self.next_offsets().iter().fold(0, |sum, next| sum.saturating_add(*next))
+    }
+
+    /// Advances the offsets past a record. A stamp that was seen before changes nothing, because a pin makes rows again.
+    pub(super) fn note_stamp(&mut self, stamp: Stamp) {
+        self.changes += u32::from(self.partitions.is_none());
+        let mut other_records = self.other_records();
+        let offsets = self.partitions.get_or_insert_default();
+        match (stamp.partition as usize).checked_sub(1) {
+            None => other_records = other_records.max(stamp.count),
+            Some(place) if place < PARTITIONS_MAX => {
+                offsets.resize(offsets.len().max(place + 1), 0);
+                if let Some(next) = offsets.get_mut(place).filter(|next| **next <= stamp.count) {
+                    *next = stamp.count.saturating_add(1);
+                    other_records = other_records.saturating_add(1);
+                }
+            }
+            Some(_) => {}
+        }
+        self.other_records = (other_records != self.next_offsets_sum()).then_some(other_records);
     }
 
     /// Returns the types that people have chosen.

@@ -7,10 +7,11 @@ use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
 
-use rtrans::{Error, Likeness, Place, Reader, RecordBatch, TransId};
+use rtrans::{Error, Likeness, Place, Reader, TransId};
 use serde::{Deserialize, Serialize};
 
 use crate::log::index_entry::IndexEntry;
+use crate::log::offset_scan::{ScanLimit, advance, entry_before};
 
 /// The spacing of the sparse offset index: a new index entry is added after about this many bytes of records.
 const SPACING_BYTES: usize = 256 << 10;
@@ -56,6 +57,9 @@ struct StoredEntry {
     /// still has it, the log is unchanged up to there, and the index entry is still valid.
     timeline: u64,
     others: Vec<u64>,
+    /// Missing in files of earlier versions, where it is the sum of `others`.
+    #[serde(default)]
+    other_records: Option<u64>,
 }
 
 impl OffsetIndex {
@@ -91,7 +95,9 @@ impl OffsetIndex {
         for entry in stored.marks {
             match TransId::new(entry.id) {
                 Some(id) if is_valid(id, entry.timeline) => {
-                    entries.push(Arc::new(IndexEntry::new(id, entry.others)));
+                    let restored = IndexEntry::new(id, entry.others);
+                    let other_records = entry.other_records.unwrap_or(restored.other_records());
+                    entries.push(Arc::new(restored.with_other_records(other_records)));
                 }
                 _ => break,
             }
@@ -108,6 +114,7 @@ impl OffsetIndex {
             id: entry.id().get(),
             timeline: entry.id().previous().map_or(0, |last| log.place(last).timeline()),
             others: entry.other_offsets().to_vec(),
+            other_records: Some(entry.other_records()),
         };
         StoredIndex { marks: chosen.map(stored).collect() }
     }
@@ -117,22 +124,27 @@ impl OffsetIndex {
     }
 
     /// Updates the index to cover exactly `ids`. The records after the index's current end must not have been trimmed.
-    pub(crate) fn catch_up(&mut self, log: &Reader, ids: Range<TransId>) -> Result<(), Error> {
+    pub(crate) fn catch_up(
+        &mut self,
+        log: &Reader,
+        ids: Range<TransId>,
+        partitions: u32,
+    ) -> Result<(), Error> {
         let mut end = IndexEntry::clone(&self.end);
-        for batch in intact_batches(log, end.id()..ids.end) {
-            for record in batch?.records() {
-                let (partition, offset) = end.partition_and_offset(record);
-                end.advance_past(record.id, partition, offset);
-                self.unindexed_bytes += record.bytes.len();
-            }
+        advance(log, &mut end, ids.end, ScanLimit::LogEnd { id: ids.end, partitions }, |entry, bytes| {
+            self.unindexed_bytes += bytes;
             if self.unindexed_bytes >= SPACING_BYTES {
-                self.add_entry(end.clone());
+                self.add_entry(entry.clone());
             }
-        }
-        end.move_to(ids.end.max(end.id()));
+        })?;
         self.end = Arc::new(end);
         if ids.start > self.start.id() {
-            self.start = Arc::new(self.entry_at(log, ids.start)?);
+            let (before, after) = self.bracket(|entry| entry.id() <= ids.start);
+            let start = match interpolate(before, after, ids.start) {
+                Some(start) => start,
+                None => entry_before(log, ids.start, after, Some(before))?,
+            };
+            self.start = Arc::new(start);
             self.entries.retain(|entry| entry.id() > ids.start);
             self.cursors.retain(|entry| entry.id() > ids.start);
         }
@@ -192,50 +204,30 @@ impl OffsetIndex {
         }
         let id =
             TransId::new(before.id().get().saturating_add(ahead)).map_or(after.id(), |id| id.min(after.id()));
-        Arc::new(IndexEntry::new(id, before.other_offsets().to_vec()))
+        let mut entry = IndexEntry::clone(before);
+        entry.move_to(id);
+        Arc::new(entry)
     }
 
     /// Returns each partition's next offset just before the record `id`. May scan the log, because the index is sparse.
     pub(crate) fn entry_at(&self, log: &Reader, id: TransId) -> Result<IndexEntry, Error> {
         let (before, after) = self.bracket(|entry| entry.id() <= id);
-        let after = if before.id() == id { before } else { after };
-        derive_entry_before(log, id..after.id(), after, Some(before))
-    }
-}
-
-/// Computes each partition's next offset at the start of the records `ids`, given the offsets `after` them, by scanning
-/// for each partition's first record. The offsets at an `earlier` position show which partitions have no record in the
-/// range, which shortens the scan.
-pub(crate) fn derive_entry_before(
-    log: &Reader,
-    ids: Range<TransId>,
-    after: &IndexEntry,
-    earlier: Option<&IndexEntry>,
-) -> Result<IndexEntry, Error> {
-    let mut entry = IndexEntry::new(ids.start, after.other_offsets().to_vec());
-    let may_have_records =
-        |(partition, next): (u32, &u64)| *next > earlier.map_or(0, |earlier| earlier.offset(partition));
-    let mut pending: Vec<bool> = (1..).zip(after.other_offsets()).map(may_have_records).collect();
-    let mut batches = intact_batches(log, ids);
-    while pending.contains(&true)
-        && let Some(batch) = batches.next()
-    {
-        for (partition, offset) in batch?.records().map(|record| after.partition_and_offset(record)) {
-            if let Some(index) = (partition as usize).checked_sub(1)
-                && let Some(is_pending) = pending.get_mut(index)
-                && *is_pending
-            {
-                *is_pending = false;
-                entry.set_offset(partition, offset);
-            }
+        if let Some(entry) = interpolate(before, after, id) {
+            return Ok(entry);
         }
+        let mut entry = IndexEntry::clone(before);
+        advance(log, &mut entry, id, ScanLimit::Known(after), |_, _| {})?;
+        Ok(entry)
     }
-    Ok(entry)
 }
 
-/// Returns the batches in `ids`, and skips corrupt ones. Corruption is reported to the clients that fetch those
-/// records, and must not break offset lookups for everyone else.
-fn intact_batches(log: &Reader, ids: Range<TransId>) -> impl Iterator<Item = Result<RecordBatch, Error>> {
-    let batches = (!ids.is_empty()).then(|| log.batches(ids).in_passing());
-    batches.into_iter().flatten().filter(|batch| !matches!(batch, Err(Error::Corrupt(_))))
+/// Returns the entry at `id` if it follows from the entries around it without a scan.
+fn interpolate(before: &IndexEntry, after: &IndexEntry, id: TransId) -> Option<IndexEntry> {
+    let has_only_partition_0 =
+        before.other_records() == after.other_records() && before.other_offsets() == after.other_offsets();
+    (before.id() == id || has_only_partition_0).then(|| {
+        let mut entry = before.clone();
+        entry.move_to(id);
+        entry
+    })
 }

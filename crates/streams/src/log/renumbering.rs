@@ -1,5 +1,5 @@
 //! `RenumberedLog`: builds a copy of a log with shifted record ids. Records keep their types, timestamps and
-//! idempotency keys.
+//! idempotency keys. Unsealed records get new partition offsets, because the table may have theirs from another log.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -8,8 +8,10 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use chunk_store::{Role, is_relay, is_sealer, open_consumer};
 use host::{Clock, TimeSource};
 use rtrans::{Batch, KeyedAppend, Level, Log, Record, TransId};
+use sealer::Stamp;
 
 use crate::error::Error;
+use crate::log::index_entry::{IndexEntry, PARTITIONS_MAX};
 use crate::log::leader_epochs::TIMELINE_SKEW_MAX;
 use crate::log::location::LogLocation;
 
@@ -27,7 +29,11 @@ pub(crate) struct IdShift {
 pub(crate) struct RenumberedLog {
     log: Log,
     clock: Arc<ReplayClock>,
-    shift: IdShift,
+    pub(crate) shift: IdShift,
+    /// The partition offsets after the table's last record.
+    pub(crate) table_end: IndexEntry,
+    /// The partition offsets for the next unsealed record.
+    next_offsets: IndexEntry,
     /// The old id of the first record copied from the old log.
     pub(crate) first: TransId,
     /// The old id of the next record to copy.
@@ -52,6 +58,11 @@ impl IdShift {
     pub(crate) fn apply(self, id: u64) -> u64 {
         id.saturating_add(self.new.get()).saturating_sub(self.old.get())
     }
+
+    /// Returns the old id of a record, or the lowest id if it had none.
+    pub(crate) fn revert(self, id: TransId) -> TransId {
+        TransId::new(IdShift { old: self.new, new: self.old }.apply(id.get())).unwrap_or(TransId::FIRST)
+    }
 }
 
 impl RenumberedLog {
@@ -61,11 +72,23 @@ impl RenumberedLog {
         clock: &Clock,
         shift: IdShift,
         first: TransId,
+        table_end: &IndexEntry,
     ) -> Result<RenumberedLog, Error> {
         let time = Arc::new(ReplayClock { clock: clock.clone(), micros: AtomicU64::new(0) });
         let log = location.create_writer(&Clock::custom(Arc::<ReplayClock>::clone(&time)))?;
         log.begin_at(TransId::new(shift.apply(first.get())).unwrap_or(TransId::FIRST))?;
-        Ok(RenumberedLog { log, clock: time, shift, first, next: first })
+        Ok(RenumberedLog::new(log, time, shift, first, table_end))
+    }
+
+    fn new(
+        log: Log,
+        clock: Arc<ReplayClock>,
+        shift: IdShift,
+        first: TransId,
+        table_end: &IndexEntry,
+    ) -> RenumberedLog {
+        let (table_end, next_offsets) = (table_end.clone(), table_end.clone());
+        RenumberedLog { log, clock, shift, table_end, next_offsets, first, next: first }
     }
 
     /// Like [`RenumberedLog::create`], but first writes the `earlier` records, which already have their new ids.
@@ -76,6 +99,7 @@ impl RenumberedLog {
         clock: &Clock,
         shift: IdShift,
         first: TransId,
+        table_end: &IndexEntry,
     ) -> Result<RenumberedLog, Error> {
         let changed = || Error::unavailable("the table has changed while its records were read");
         let mut earlier = earlier.peekable();
@@ -89,8 +113,7 @@ impl RenumberedLog {
         let log = writer()?;
         let identity = IdShift { old: first, new: first };
         log.begin_at(oldest.id)?;
-        let mut filled =
-            RenumberedLog { log, clock: Arc::clone(&time), shift: identity, first, next: oldest.id };
+        let mut filled = RenumberedLog::new(log, Arc::clone(&time), identity, oldest.id, table_end);
         let consecutive = earlier.enumerate().map(|(index, record)| {
             let record = record?;
             if record.id.get() == oldest.id.get() + index as u64 { Ok(record) } else { Err(changed()) }
@@ -101,7 +124,7 @@ impl RenumberedLog {
         }
         filled.log.close()?;
         time.set(None);
-        Ok(RenumberedLog { log: writer()?, clock: Arc::clone(&time), shift, first, next: first })
+        Ok(RenumberedLog::new(writer()?, Arc::clone(&time), shift, first, table_end))
     }
 
     /// Returns whether the new log starts with records restored from the stream's table, before those copied from the
@@ -147,9 +170,28 @@ impl RenumberedLog {
                 run.push(next);
             }
             reserve_space(bytes)?;
+            for record in &mut run {
+                self.restamp(record);
+            }
             self.append(&run, key)?;
         }
         Ok(())
+    }
+
+    /// Gives an unsealed record the next offset of its partition. A sealed record keeps the offset that its row has.
+    fn restamp(&mut self, record: &mut Record) {
+        let Some(id) = TransId::new(self.shift.apply(record.id.get())) else { return };
+        let Some(old) = Stamp::of(record.type_no, &record.bytes) else { return };
+        if id < self.table_end.id() || old.partition >= PARTITIONS_MAX {
+            return;
+        }
+        let mut stamp = self.next_offsets.next_stamp(old.partition);
+        if old.partition > 0 {
+            // The table may lack earlier records of this log, whose offsets clients have seen.
+            stamp.count = stamp.count.max(old.count);
+        }
+        stamp.put_on(&mut record.bytes);
+        self.next_offsets.advance_past(id, stamp.partition, stamp.offset(id.get()));
     }
 
     fn append(&mut self, run: &[Record], key: Option<&KeyedAppend>) -> Result<(), Error> {

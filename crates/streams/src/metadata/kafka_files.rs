@@ -1,16 +1,20 @@
 //! The small files that only the Kafka listener needs: offset indexes, committed offsets, and group membership.
 //!
-//! Each file has a checksum, and a damaged file is treated as missing. The logs provide a fallback for all of them.
+//! Each file has a checksum, and a damaged file is treated as missing. An index is then rebuilt, and a group
+//! continues at the position of its consumer, which is never ahead of its offsets.
 
 use std::io;
 use std::path::Path;
 
 use chunk_store::checksum;
 use host::if_there;
+use rtrans::Place;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::error::Error;
+use crate::log::group_name::is_group_consumer;
+use crate::log::group_offsets::StoredOffsets;
 use crate::metadata::dir::{
     ChangeScope, MEMBERS, OFFSET_INDEX_FILE, OFFSETS, StreamsDir, stream_path, to_json,
 };
@@ -27,11 +31,12 @@ impl StreamsDir {
         self.mark_dirty_after(ChangeScope::Table(table), result)
     }
 
-    pub(crate) fn offsets<T: DeserializeOwned>(
-        &self,
-        table: &str,
-        consumer: &str,
-    ) -> Result<Option<T>, Error> {
+    /// Returns the consumer names of the groups that have an offsets file.
+    pub(crate) fn consumers_with_offsets(&self, table: &str) -> Result<Vec<String>, Error> {
+        Ok(self.consumers_in(&stream_path(table, OFFSETS))?)
+    }
+
+    pub(crate) fn offsets(&self, table: &str, consumer: &str) -> Result<Option<StoredOffsets>, Error> {
         let bytes = self.read_checked(&stream_path(table, OFFSETS).join(format!("{consumer}.json")))?;
         Ok(bytes.and_then(|bytes| serde_json::from_slice(&bytes).ok()))
     }
@@ -41,11 +46,25 @@ impl StreamsDir {
         &self,
         table: &str,
         consumer: &str,
-        offsets: Option<&impl Serialize>,
+        offsets: Option<&StoredOffsets>,
     ) -> Result<(), Error> {
         let bytes = offsets.map(to_json).transpose()?;
         let result = self.put_checked(&stream_path(table, OFFSETS), consumer, bytes.as_deref());
         self.mark_dirty_after(ChangeScope::Table(table), result)
+    }
+
+    /// Copies a group's offsets file, of any version, into a backup. Returns the last record that the log had when the
+    /// file was written.
+    pub(crate) fn copy_offsets(
+        &self,
+        to: &StreamsDir,
+        table: &str,
+        consumer: &str,
+    ) -> Result<Option<Place>, Error> {
+        let folder = stream_path(table, OFFSETS);
+        let bytes = self.read_checked(&folder.join(format!("{consumer}.json")))?;
+        to.put_checked(&folder, consumer, bytes.as_deref())?;
+        Ok(to.offsets(table, consumer)?.and_then(|stored| stored.as_of()))
     }
 
     pub(crate) fn members(&self) -> Vec<Vec<u8>> {
@@ -60,6 +79,21 @@ impl StreamsDir {
             self.create_private_folder(MEMBERS)?;
         }
         self.mark_dirty_after(ChangeScope::Root, self.put_checked(Path::new(MEMBERS), consumer, members))
+    }
+
+    /// Copies the membership state of all groups into a backup.
+    pub(crate) fn copy_members(&self, to: &StreamsDir) -> Result<(), Error> {
+        for consumer in self.consumers_in(Path::new(MEMBERS))? {
+            let members = self.read_checked(&Path::new(MEMBERS).join(format!("{consumer}.json")))?;
+            to.save_members(&consumer, members.as_deref())?;
+        }
+        Ok(())
+    }
+
+    fn consumers_in(&self, folder: &Path) -> io::Result<Vec<String>> {
+        let entries = if_there(self.disk().list(folder))?.unwrap_or_default();
+        let names = entries.iter().filter_map(|entry| entry.name.to_str()?.strip_suffix(".json"));
+        Ok(names.filter(|name| is_group_consumer(name)).map(str::to_owned).collect())
     }
 
     fn read_checked(&self, path: &Path) -> io::Result<Option<Vec<u8>>> {

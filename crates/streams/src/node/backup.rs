@@ -8,7 +8,7 @@ use std::path::Path;
 
 use chunk_store::{Join, ManifestChain, Origin, Role, Store, open_consumer};
 use host::Clock;
-use rtrans::{Reader, TransId};
+use rtrans::{Likeness, Reader, TransId};
 use sealer::copy_table;
 use serde_json::Value;
 
@@ -17,7 +17,7 @@ use crate::journal::is_reconciled;
 use crate::journal::remote_files::RemoteFiles;
 use crate::log::location::LogLocation;
 use crate::metadata::StreamMetadata;
-use crate::metadata::dir::{STREAMS, StreamsDir};
+use crate::metadata::dir::{MEMBERS, STREAMS, StreamsDir};
 use crate::metadata::identity::{BackupState, ClaimedNamespace, Identity, STORE};
 use crate::metadata::name::SEALER;
 use crate::metadata::store::MetadataStore;
@@ -113,6 +113,7 @@ pub fn back_up(
     if let Some(groups) = job.from.groups() {
         job.to.save_groups(&groups)?;
     }
+    job.from.copy_members(&job.to)?;
     let claim = if store.is_some() { ClaimedNamespace { store: None, number: 0, ..claim } } else { claim };
     job.to.save_identity(&Identity {
         claim: Some(claim),
@@ -158,10 +159,11 @@ fn open_empty(to: &Path, original: &Path, has_tables: bool) -> Result<StreamsDir
     if has_tables {
         disk.create_dir_all(Path::new(STORE))?;
     }
+    disk.create_dir_all(Path::new(MEMBERS))?;
     let backup = StreamsDir::open_on(disk, None)?;
     // Give the backup the permissions of the original. Its root may be a mount point of another user, whose permissions
-    // cannot be changed, so do the same for the subfolders that contain records.
-    for (folder, template) in [("", ""), (STREAMS, STREAMS), (STORE, STREAMS)] {
+    // cannot be changed, so do the same for the subfolders that contain records or client data.
+    for (folder, template) in [("", ""), (STREAMS, STREAMS), (STORE, STREAMS), (MEMBERS, STREAMS)] {
         let path = to.join(folder);
         if let Err(error) = host::if_there(host::restrict_like(&path, &original.join(template))) {
             tracing::warn!(path = %path.display(), %error, "it cannot get the permissions of the original");
@@ -240,8 +242,8 @@ impl BackupJob {
         }
     }
 
-    /// Copies a stream's table and then its log. Returns `None` if the copy has a gap, because the log was meanwhile
-    /// trimmed past the end of the copied table.
+    /// Copies a stream's table, then its log, and then its groups' offsets. Returns `None` if the parts do not fit together,
+    /// as when the log was meanwhile trimmed past the end of the copied table.
     fn try_copy_stream(&self, table: &str, metadata: &StreamMetadata) -> Result<Option<BackupReport>, Error> {
         let folder = metadata.folder();
         let mut chain = None;
@@ -264,6 +266,9 @@ impl BackupJob {
             return Err(Error::unavailable(format!("the log of {table} has not joined its table yet")));
         }
         self.to.save_erasures(table, &self.from.erasures::<Value>(table)?)?;
+        if let Some(index) = self.from.offset_index::<Value>(table) {
+            self.to.save_offset_index(table, &index)?;
+        }
         let location = self.to.log_location(table, table);
         let copied = match self.from.log_location(table, table).open_reader() {
             Ok(log) => log.backup(location.path())?,
@@ -278,10 +283,13 @@ impl BackupJob {
             }
         };
         if let Some(stores) = &self.tables {
-            fetch_remote_files(&location, &stores.source, table)?;
+            damage = damage.or(fetch_remote_files(&location, &stores.source, table)?);
         }
 
         let log = location.open_reader()?;
+        if !self.copy_group_offsets(table, &log)? {
+            return Ok(None);
+        }
         let mut bytes = copied.bytes;
         if let Some(stores) = &self.tables
             && let Some(chain) = &chain
@@ -300,20 +308,43 @@ impl BackupJob {
         let last_record = log.next_id().get() - 1;
         Ok(Some(BackupReport { name: metadata.name.clone(), last_record, bytes, damage }))
     }
+
+    /// Copies the offsets of a stream's groups. They are read after the log, so that it has every record that they need.
+    /// A server limits them to the end of the copied log. Returns false if it could not, because the original log has
+    /// begun a timeline that the copy does not know.
+    fn copy_group_offsets(&self, table: &str, copied_log: &Reader) -> Result<bool, Error> {
+        for consumer in self.from.consumers_with_offsets(table)? {
+            let Some(last) = self.from.copy_offsets(&self.to, table, &consumer)? else { continue };
+            if copied_log.look(last)? == Likeness::Other
+                && self.from.log_location(table, table).open_reader()?.look(last)? != Likeness::Other
+            {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
 }
 
 /// After a failover, a log's old files may exist only in the journal. A backup with tables must be self-contained, so
-/// they are downloaded.
-fn fetch_remote_files(location: &LogLocation, source: &MetadataStore, table: &str) -> Result<(), Error> {
+/// they are downloaded. Returns a description of the damage if the journal has lost some of their bytes.
+fn fetch_remote_files(location: &LogLocation, source: &MetadataStore, table: &str) -> Result<Option<String>, Error> {
     if !location.open_reader()?.has_absent_files() {
-        return Ok(());
+        return Ok(None);
     }
     let log = location.open_writer(&Clock::system())?;
-    log.fetch_from(RemoteFiles::load(&source.store, &source.namespace)?.fetcher_for(table))?;
-    // A failed download is reported as retryable, because a concurrent journal checkpoint may have moved the log's
-    // files in the bucket.
+    let files = RemoteFiles::load(&source.store, &source.namespace)?;
+    let _salvage = files.salvage(table);
+    log.fetch_from(files.fetcher_for(table))?;
+    // A failed download is reported as retryable, because a concurrent trim may have removed the file from the journal.
     log.fetch_all().map_err(|error| Error::unavailable_because(error.to_string(), error))?;
-    Ok(log.close()?)
+    log.close()?;
+    let Some(lost) = files.lost_objects().remove(table).and_then(|mut objects| objects.pop_first()) else {
+        return Ok(None);
+    };
+    if !RemoteFiles::load(&source.store, &source.namespace)?.refers_to(&lost) {
+        return Err(Error::unavailable(format!("the log of {table} was trimmed while it was copied")));
+    }
+    Ok(Some(format!("its log is damaged: the journal has lost {lost}")))
 }
 
 /// Rewinds the sealer's position in the copied log to the end of the copied table. Returns false if there is a gap

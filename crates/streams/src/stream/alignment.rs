@@ -92,17 +92,16 @@ impl NamedStream {
             }
             let mut aligned = self.state.alignment.aligned.write().unwrap_or_else(PoisonError::into_inner);
             if *aligned != Some(self.log().opened()?.generation) {
-                let generation = self.align(None);
-                // Clients are rejected while record ids may still change. After a permanent error, such as a damaged
-                // table, waiting does not help, so they are admitted again.
-                if let Err(error) = &generation
-                    && self.state.is_current()
-                    && !error.clone().into_sealer_error().is_transient()
-                {
-                    self.state.alignment.may_renumber.store(false, Ordering::Relaxed);
-                }
-                *aligned = Some(generation?);
+                *aligned = Some(self.align(None).inspect_err(|error| self.admit_clients_after(error))?);
             }
+        }
+    }
+
+    /// Handles a failed alignment. Clients are rejected while record ids may still change. After a permanent error, such as
+    /// a damaged table, waiting does not help, so they are admitted again.
+    fn admit_clients_after(&self, error: &Error) {
+        if self.state.is_current() && !error.clone().into_sealer_error().is_transient() {
+            self.state.alignment.may_renumber.store(false, Ordering::Relaxed);
         }
     }
 
@@ -138,8 +137,14 @@ impl NamedStream {
     /// Makes the log's unsealed records follow the table's last record, even if the table has records from other logs.
     /// Renumbers the log if necessary.
     pub(crate) fn continue_table(&self) -> Result<(), Error> {
+        let mut aligned = self.state.alignment.invalidate();
+        *aligned = Some(self.join_and_align().inspect_err(|error| self.admit_clients_after(error))?);
+        Ok(())
+    }
+
+    /// Does the work of `continue_table`, and returns the log's generation.
+    fn join_and_align(&self) -> Result<u64, Error> {
         let NamedStream { state, output, .. } = self;
-        let mut aligned = state.alignment.invalidate();
         state.node.ownership.ensure_owner()?;
         state.merge_with_store()?;
         self.withdraw_undated_pins()?;
@@ -159,8 +164,7 @@ impl NamedStream {
             }
             Err(error) => return Err(error.into()),
         };
-        *aligned = Some(self.align(joint)?);
-        Ok(())
+        self.align(joint)
     }
 
     /// Finds where a log continues its table after the log's only data file was damaged. That file held the timelines
@@ -198,7 +202,9 @@ impl NamedStream {
             let renumber_log = || -> Result<(), Error> {
                 // Seal everything first. The table then has every record, so the renumbered copy of the log may omit
                 // some, for example to fit on the disk.
-                self.output.seal_now()?;
+                if !self.must_restamp_unsealed(joint)? {
+                    self.output.seal_now()?;
+                }
                 self.replace_log(joint)?;
                 self.join_table()
             };
@@ -211,6 +217,17 @@ impl NamedStream {
         // Delete any partial copy of the log that a crash during renumbering has left behind.
         state.node.dir.remove_next_log(&state.table)?;
         Ok(self.log().opened()?.generation)
+    }
+
+    /// Returns whether the unsealed records must go into the renumbered copy before they are sealed. They carry partition
+    /// offsets that the table may already have, and only the copy gets new ones. That requires a copy that omits none of
+    /// them.
+    fn must_restamp_unsealed(&self, joint: JoinPoint) -> Result<bool, Error> {
+        let log = self.reader()?;
+        let sealed = log.consumer_status(SEALER)?.and_then(|sealer| sealer.position);
+        Ok(self.partitions() > 1
+            && TransId::after(sealed).max(joint.start) == joint.shift.old
+            && log.gaps()?.iter().all(|(_, last)| *last < joint.shift.old))
     }
 
     fn find_join_point(&self) -> Result<JoinPoint, Error> {
@@ -246,13 +263,14 @@ impl NamedStream {
             .min()
             .unwrap_or(first)
             .max(first);
+        let table_end = self.table_end()?;
         let reserve_space = |bytes| state.node.reserve_disk_space(bytes);
         let copy = |first: TransId| -> Result<RenumberedLog, Error> {
             let location = dir.create_next_log_dir(&state.table)?;
             let clock = &state.node.clock;
             let refilled = self.ids_to_restore(joint.shift.apply(first.get()))?;
             let mut new = if refilled.is_empty() {
-                RenumberedLog::create(&location, clock, joint.shift, first)?
+                RenumberedLog::create(&location, clock, joint.shift, first, &table_end)?
             } else {
                 // The new log of this compacted topic is refilled with older records from the table. Reads are rejected
                 // until then, because an application that replayed the old log would restore only part of its state.
@@ -265,6 +283,7 @@ impl NamedStream {
                     clock,
                     joint.shift,
                     first,
+                    &table_end,
                 )?
             };
             new.catch_up(&old, &reserve_space)?;
@@ -278,6 +297,8 @@ impl NamedStream {
         };
         drop(old);
         output.without_sealer(|| {
+            let _commits = self.lock_all_commits();
+            let groups = self.groups_to_renumber(&new)?;
             self.log().replace(|old| {
                 // Copy the few records that were appended to the old log while its renumbered copy was being written.
                 // They are already acknowledged, so they bypass the disk space check.
@@ -293,13 +314,19 @@ impl NamedStream {
                     let message = "its log is made again from its table: a Kafka group whose commits were lost begins where its auto.offset.reset says";
                     tracing::warn!(stream = state.name, "{message}");
                 }
-                new.finish(&old)?;
+                if let Some(groups) = &groups {
+ self.stage_group_offsets(groups, &new)?;
+ }
+ new.finish(&old)?;
                 old.close()?;
                 let joined = dir.commit_log_replacement(&state.table, &erasures);
                 state.erasures.invalidate_erased_cache();
                 joined
             })
-        })
+        })?;
+        // The ids are final now, even if the store cannot register the copy yet.
+        state.alignment.may_renumber.store(false, Ordering::Relaxed);
+        Ok(())
     }
 
     /// Returns the ids of the records that are copied from the table back into a renumbered log, so that a compacted
@@ -344,6 +371,7 @@ impl NamedStream {
             *requests = erasures;
             Ok(())
         })?;
+        self.adopt_staged_offsets()?;
         state.node.dir.finish_log_replacement(&state.table)?;
         output.wake();
         Ok(output.refresh()?)

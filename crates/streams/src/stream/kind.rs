@@ -8,6 +8,8 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
+use rtrans::ConsumerStatus;
+
 use crate::condition::Condition;
 use crate::error::Error;
 use crate::metadata::settings::{CleanupPolicy, EffectiveSettings};
@@ -179,6 +181,13 @@ impl Stream {
         match self.as_named() {
             Some(named) => named.stream_conditions(conditions),
             None => conditions,
+        }
+    }
+
+    /// Makes the lag of each Kafka group count only the records that it has not read. A single log has no groups.
+    pub(super) fn correct_group_lag(&self, consumers: &mut [ConsumerStatus]) {
+        if let Some(named) = self.as_named() {
+            named.count_group_lag(consumers);
         }
     }
 

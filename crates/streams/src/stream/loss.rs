@@ -10,6 +10,7 @@ use sealer::Error::{Damaged, Halted};
 use sealer::{Continuation, Halt, Loss, Mender, abandon_pin, accept_loss, continue_store, skip_lost_numbers};
 
 use crate::error::Error;
+use crate::journal::Journal;
 use crate::metadata::name::SEALER;
 use crate::stream::NamedStream;
 use crate::task::blocking;
@@ -24,10 +25,12 @@ pub struct Losses {
     pub rows_in_log: Vec<u64>,
     /// The corrupt records in the log whose loss has not been accepted yet.
     pub damaged: Vec<RangeInclusive<TransId>>,
+    /// The journal objects with bytes of the log that are missing or damaged. Their records are among `damaged`.
+    pub journal_objects: Vec<String>,
 }
 
 impl NamedStream {
-    /// Scans the whole log and examines the store for lost data. Changes nothing.
+    /// Scans the whole log and examines the store for lost data. Gives up nothing.
     ///
     /// # Errors
     /// Those of the log and the store.
@@ -38,6 +41,9 @@ impl NamedStream {
 
     fn find_losses(&self) -> Result<Losses, Error> {
         self.state.merge_with_store()?;
+        let journal = self.state.node.journal.as_ref().map(Journal::remote_files);
+        // Only a log that has all of its files can say which records are damaged.
+        let _salvage = journal.map(|files| files.salvage(&self.state.table));
         let loss = self.loss_in_store()?;
         let (plan, store, log) = self.output.plan_store_and_log()?;
         let mut rows_in_log = vec![0; loss.chunks.len()];
@@ -49,7 +55,14 @@ impl NamedStream {
             rows_in_log =
                 loss.chunks.iter().map(|(chunk, _)| mender.rows_for(chunk)).collect::<Result<_, _>>()?;
         }
-        Ok(Losses { store: loss, rows_in_log, damaged: corrupt_ranges(&log)? })
+        let damaged = corrupt_ranges(&log)?;
+        let journal_objects = journal.and_then(|files| files.lost_objects().remove(&self.state.table));
+        Ok(Losses {
+            store: loss,
+            rows_in_log,
+            damaged,
+            journal_objects: journal_objects.into_iter().flatten().collect(),
+        })
     }
 
     fn loss_in_store(&self) -> Result<Loss, Error> {
@@ -99,6 +112,9 @@ impl NamedStream {
         for ids in &losses.damaged {
             self.log().writer()?.give_up(*ids.start(), *ids.end())?;
         }
+        if let Some(journal) = &state.node.journal {
+            journal.accept_loss(&state.table);
+        }
         if !losses.store.is_empty() {
             state.invalidate_stored();
             state.erasures.require_table_check()?;
@@ -124,6 +140,12 @@ impl NamedStream {
             self.recheck_repaired_table()?;
         }
         output.poll();
+        if !losses.damaged.is_empty() {
+            self.save_offset_index();
+            if let Err(error) = self.move_groups_past_lost_records() {
+                tracing::warn!(stream = state.name, %error, "its Kafka groups pass the lost records with their next commit");
+            }
+        }
         Ok(losses)
     }
 

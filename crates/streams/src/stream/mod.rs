@@ -14,8 +14,9 @@ pub(crate) mod loss;
 pub(crate) mod named;
 pub(crate) mod offsets;
 mod pinning;
-mod readers;
+pub(crate) mod readers;
 mod refill;
+mod renumbered_groups;
 pub(crate) mod settings;
 pub(crate) mod stats;
 pub(crate) mod table;
@@ -299,6 +300,7 @@ impl Stream {
     pub fn state(&self, consumers_max: usize) -> Result<LogState, Error> {
         let log = self.reader()?;
         let mut consumers = log.consumers()?;
+        self.correct_group_lag(&mut consumers);
         if consumers.len() > consumers_max {
             consumers.sort_unstable_by_key(|status| Reverse(status.lag));
             consumers.truncate(consumers_max);
@@ -312,7 +314,9 @@ impl Stream {
     /// Those of the log.
     pub fn state_for_consumer(&self, consumer: &str) -> Result<LogState, Error> {
         let log = self.reader()?;
-        Ok(self.state_with(&log, log.consumer_status(consumer)?))
+        let mut status = log.consumer_status(consumer)?;
+        self.correct_group_lag(status.as_mut_slice());
+        Ok(self.state_with(&log, status))
     }
 
     pub(crate) fn state_with(

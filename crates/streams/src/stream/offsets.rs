@@ -1,32 +1,27 @@
 //! The committed offsets of Kafka consumer groups.
 //!
-//! Each group is a consumer of the log, whose position says which records the group no longer needs. That suffices for
-//! a topic with one partition and no commit metadata. Otherwise a file holds the offset and metadata string of each
-//! partition.
+//! A group's offsets file is the source of truth. The group is also a consumer of the log, whose position follows from
+//! the offsets, and only tells retention and erasure which records the group no longer needs.
 //!
-//! The file is valid only while the consumer is at the position recorded in it. So a rollback, a backup, or an operator
-//! who moves the consumer need not know about the file: the offsets are then derived from the consumer's position.
+//! A consumer without a usable file is migrated: its position is converted to offsets once. Earlier versions left such
+//! groups, and so does an operator who sets the position of a group's consumer.
 
-use std::collections::BTreeMap;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
-use std::sync::Mutex;
+use std::sync::{Mutex, MutexGuard};
 
 use host::locked;
-use rtrans::TransId;
-use serde::{Deserialize, Serialize};
+use rtrans::{ConsumerStatus, Likeness, Reader, TransId};
 
 use crate::error::{AmbiguousId, Error};
 use crate::log::consumers::ensure_unambiguous;
 use crate::log::group_name::{consumer_for_group, is_group_consumer};
+use crate::log::group_offsets::{GroupOffsets, StoredOffsets};
 use crate::log::record_ref::RecordRef;
 use crate::stream::NamedStream;
 use crate::stream::topic::Topic;
 
-/// Striped locks that serialize the commits of each group.
+/// Striped locks that serialize the changes to each group's offsets.
 pub(super) type CommitLocks = [Mutex<()>; 8];
-
-/// The committed offset and metadata string of each partition.
-pub type GroupOffsets = BTreeMap<u32, (u64, String)>;
 
 /// What a group commits for one partition.
 #[derive(Clone, Debug)]
@@ -50,6 +45,9 @@ pub enum GroupPosition {
     Earliest,
     /// The group has no committed offset.
     Unset,
+    /// A member began to fetch at this offset. This commits nothing. Unless the partition has a committed offset, the
+    /// log need not keep its earlier records for the group.
+    FetchedFrom(u64),
 }
 
 /// The result of an offset commit.
@@ -63,19 +61,13 @@ pub struct GroupCommitted {
     pub has_position: bool,
 }
 
-#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct StoredOffsets {
-    /// The log position of the group's consumer before and after the commit. The offsets file is written before the
-    /// consumer moves, and a crash may come in between, so the file is valid at both positions.
-    positions: [Option<u64>; 2],
-    offsets: GroupOffsets,
-}
-
 /// A group's committed state in one topic.
-struct GroupState {
+pub(super) struct GroupState {
     /// The position of the group's consumer in the log.
     position: u64,
-    offsets: GroupOffsets,
+    pub(super) stored: StoredOffsets,
+    /// Whether the offsets file has exactly `stored`.
+    is_saved: bool,
 }
 
 impl NamedStream {
@@ -86,31 +78,53 @@ impl NamedStream {
     pub fn committed_offsets(&self, group: &str) -> Result<GroupOffsets, Error> {
         let consumer = consumer_for_group(group);
         let _guard = self.lock_commits(&consumer);
-        Ok(self.read_offsets(&self.topic()?, &consumer)?.map(|state| state.offsets).unwrap_or_default())
+        let topic = self.topic()?;
+        let Some(group) = self.load_group(&topic, &consumer)? else { return Ok(GroupOffsets::new()) };
+        if !group.is_saved {
+            // A full disk must not keep a group from reading. The next call computes the offsets again.
+            let _retried = self.save_group(&topic, &consumer, group.stored.clone());
+        }
+        Ok(group.stored.offsets)
     }
 
     /// Returns the committed state of a group's consumer, or `None` if that consumer does not exist.
-    fn read_offsets(&self, topic: &Topic, consumer: &str) -> Result<Option<GroupState>, Error> {
-        let state = &self.state;
+    pub(super) fn load_group(&self, topic: &Topic, consumer: &str) -> Result<Option<GroupState>, Error> {
         let Some(status) = topic.log.consumer_status(consumer)? else { return Ok(None) };
         let position = status.position.map_or(0, TransId::get);
-        let stored: Option<StoredOffsets> = state.node.dir.offsets(&state.table, consumer)?;
-        let offsets = match stored.filter(|stored| stored.positions.contains(&Some(position))) {
-            Some(stored) => stored.offsets,
-            None if topic.partitions == 1 => [(0, (position, String::new()))].into(),
-            None => {
-                let entry = topic.entry_at(TransId::after(status.position))?;
-                // A group that has fallen behind a trim gets offsets that are out of range, so that its next fetch
-                // reports the gap.
-                let missed = (entry.id().get() - 1).saturating_sub(position);
-                (0..topic.partitions)
-                    .map(|partition| {
-                        (partition, (entry.offset(partition).saturating_sub(missed), String::new()))
-                    })
-                    .collect()
-            }
+        let unsaved = |stored| Ok(Some(GroupState { position, stored, is_saved: false }));
+        let Some(mut stored) = self.read_offsets_file(consumer)? else {
+            return unsaved(migrate_position(topic, position)?);
         };
-        Ok(Some(GroupState { position, offsets }))
+        if let Some(positions) = stored.positions.take() {
+            let is_valid = positions.contains(&Some(position));
+            return unsaved(if is_valid { stored } else { migrate_position(topic, position)? });
+        }
+        let Some(last) = stored.as_of() else {
+            return Ok(Some(GroupState { position, stored, is_saved: true }));
+        };
+        let kept_until = match topic.log.look(last)? {
+            Likeness::Same if last.id < topic.ids().end => {
+                return Ok(Some(GroupState { position, stored, is_saved: true }));
+            }
+            // The log is a copy that was taken before the commit.
+            Likeness::Same => topic.ids().end,
+            Likeness::Until(kept) => TransId::after(kept),
+            Likeness::Other => return unsaved(migrate_position(topic, position)?),
+        };
+        // The later offsets belong to other records now, which the group has not read.
+        let kept = topic.entry_at(kept_until)?;
+        stored.map_offsets(|partition, offset| offset.min(kept.offset(partition)));
+        unsaved(stored)
+    }
+
+    /// Reads a group's offsets file, and picks the offsets that are meant for the current log.
+    pub(super) fn read_offsets_file(&self, consumer: &str) -> Result<Option<StoredOffsets>, Error> {
+        let state = &self.state;
+        let Some(mut stored) = state.node.dir.offsets(&state.table, consumer)? else { return Ok(None) };
+        Ok(Some(match stored.renumbered.take() {
+            Some(renumbered) if state.erasures.joining_requests()?.is_some() => *renumbered,
+            _ => stored,
+        }))
     }
 
     pub(crate) fn commit_offsets(
@@ -121,116 +135,252 @@ impl NamedStream {
         let consumer = consumer_for_group(group);
         let _guard = self.lock_commits(&consumer);
         let topic = self.topic()?;
-        let previous = self.read_offsets(&topic, &consumer)?;
-        let mut offsets = previous.as_ref().map(|state| state.offsets.clone()).unwrap_or_default();
-        let apply = |commit: OffsetCommit| {
-            match self.validate_commit(&topic, &commit)? {
-                Some(offset) => offsets.insert(commit.partition, (offset, commit.metadata)),
-                None => offsets.remove(&commit.partition),
-            };
-            Ok(())
+        let previous = self.load_group(&topic, &consumer)?;
+        let mut stored = previous.as_ref().map(|group| group.stored.clone()).unwrap_or_default();
+        let outcomes =
+            commits.into_iter().map(|commit| self.apply_commit(&topic, &mut stored, commit)).collect();
+        let committed = GroupCommitted {
+            outcomes,
+            had_position: previous.is_some(),
+            has_position: !stored.offsets.is_empty(),
         };
-        let outcomes = commits.into_iter().map(apply).collect();
-        let was_known = previous.is_some();
-        let has_position = !offsets.is_empty();
-        self.write_offsets(&topic, &consumer, previous, offsets)?;
-        Ok(GroupCommitted { outcomes, had_position: was_known, has_position })
+        if committed.has_position {
+            self.update_group(&topic, &consumer, previous.as_ref(), stored)?;
+        } else if committed.had_position {
+            self.remove_consumer(&consumer)?;
+        }
+        Ok(committed)
     }
 
-    /// Returns the offset to commit, or `None` to delete the partition's offset. Fails if the offset may refer to a
-    /// rolled-back record.
-    fn validate_commit(&self, topic: &Topic, commit: &OffsetCommit) -> Result<Option<u64>, Error> {
-        let offsets = topic.offsets(commit.partition);
-        let offset = match commit.position {
-            GroupPosition::Offset(offset) => offset,
-            GroupPosition::Earliest => return Ok(Some(offsets.start)),
-            GroupPosition::Unset => return Ok(None),
+    fn apply_commit(
+        &self,
+        topic: &Topic,
+        stored: &mut StoredOffsets,
+        commit: OffsetCommit,
+    ) -> Result<(), Error> {
+        let OffsetCommit { partition, position, leader_epoch, metadata } = commit;
+        let range = topic.offsets(partition);
+        let offset = match position {
+            GroupPosition::Offset(offset) => {
+                self.ensure_not_rolled_back(topic, partition, offset, leader_epoch)?;
+                offset
+            }
+            GroupPosition::Earliest => range.start,
+            GroupPosition::Unset => {
+                stored.offsets.remove(&partition);
+                stored.keep_from.remove(&partition);
+                return Ok(());
+            }
+            GroupPosition::FetchedFrom(offset) => {
+                if !stored.offsets.contains_key(&partition) {
+                    stored.keep_from.insert(partition, offset.min(range.end));
+                }
+                return Ok(());
+            }
         };
-        let end = match commit.leader_epoch {
-            Some(epoch) => topic.end_of_epoch(commit.partition, epoch)?,
-            None => offsets.end,
-        };
-        if offset > end {
-            return Err(AmbiguousId::BeyondEnd { offset, end }.into());
+        if offset > range.end {
+            // Kafka accepts an offset beyond the end. It does not show what the group has read, and the next fetch may
+            // reset the group to the earliest offset, so it releases no record.
+            stored.keep_from.insert(partition, stored.first_needed(partition).unwrap_or(range.start));
+        } else {
+            stored.keep_from.remove(&partition);
         }
-        let next = topic.floor_entry(commit.partition, offset).id();
+        stored.offsets.insert(partition, (offset, metadata));
+        Ok(())
+    }
+
+    /// Fails if the record before `offset` may have been rolled back since the client read it.
+    fn ensure_not_rolled_back(
+        &self,
+        topic: &Topic,
+        partition: u32,
+        offset: u64,
+        leader_epoch: Option<i32>,
+    ) -> Result<(), Error> {
+        if let Some(epoch) = leader_epoch {
+            let end = topic.end_of_epoch(partition, epoch)?;
+            return if offset > end { Err(AmbiguousId::BeyondEnd { offset, end }.into()) } else { Ok(()) };
+        }
+        let range = topic.offsets(partition);
+        let next = if offset > range.end {
+            topic.ids().end.next()
+        } else {
+            topic.floor_entry(partition, offset).id()
+        };
         // Without a leader epoch, the committed offset may date from before a rollback, and now name another record.
         // Unless this server has delivered the records up to it since, check the log for such a rollback.
-        if commit.leader_epoch.is_none() && offset > offsets.start && !self.was_delivered(next) {
-            let opened = self.log().opened()?;
-            if let Some(last) = next.previous() {
+        match next.previous() {
+            Some(last) if offset > range.start && !self.was_delivered(next) => {
+                let opened = self.log().opened()?;
                 ensure_unambiguous(
                     &opened.reader,
                     opened.was_replaced_externally,
                     last,
                     None,
                     &self.log().clock,
-                )?;
+                )
             }
+            _ => Ok(()),
         }
-        Ok(Some(offset))
     }
 
-    fn write_offsets(
+    /// Stores a group's offsets, and moves its consumer accordingly.
+    fn update_group(
         &self,
         topic: &Topic,
         consumer: &str,
-        previous: Option<GroupState>,
-        offsets: GroupOffsets,
+        previous: Option<&GroupState>,
+        mut stored: StoredOffsets,
     ) -> Result<(), Error> {
-        let state = &self.state;
-        let opened = self.log().opened()?;
-        let needed = |(partition, (offset, _)): (&u32, &(u64, String))| {
-            if topic.partitions == 1 {
-                *offset
-            } else {
-                topic.floor_entry(*partition, *offset).id().get() - 1
-            }
-        };
-        let Some(position) = offsets.iter().map(needed).min() else {
-            if previous.is_some() {
-                self.remove_consumer(consumer)?;
-            }
-            return Ok(());
-        };
-        // A partition without a committed offset keeps the group's position in the log from advancing, because the
-        // group may not have read that partition yet.
-        let unread = (0..topic.partitions).filter(|partition| !offsets.contains_key(partition));
-        let position = unread
-            .map(|partition| topic.floor_entry(partition, topic.offsets(partition).start).id().get() - 1)
-            .fold(position, u64::min);
-        let before = previous.as_ref().map(|state| state.position);
-        if previous.is_some_and(|state| state.position == position && state.offsets == offsets) {
-            return Ok(());
+        skip_lost_offsets(topic, &mut stored)?;
+        let position = position_for(topic, &stored);
+        let before = previous.map(|group| group.position);
+        // The consumer moves back before the file is written, and forward afterwards, so that no crash in between lets
+        // the log drop records that the stored offsets still need.
+        if before.is_some_and(|before| position < before) {
+            self.move_consumer(consumer, position)?;
         }
-        let is_plain = topic.partitions == 1 && offsets.values().all(|(_, metadata)| metadata.is_empty());
-        let stored = (!is_plain).then_some(StoredOffsets { positions: [before, Some(position)], offsets });
-        state.node.dir.save_offsets(&state.table, consumer, stored.as_ref())?;
-        if before != Some(position) {
-            opened.consumers.record_read(consumer, opened.reader.moment());
-            opened.consumers.commit(
-                &opened.reader,
-                opened.was_replaced_externally,
-                consumer,
-                RecordRef::Id(position),
-                &self.log().clock,
-            )?;
+        if !previous.is_some_and(|group| group.is_saved && group.stored == stored) {
+            let is_plain = topic.partitions == 1
+                && stored.keep_from.is_empty()
+                && stored.offsets == GroupOffsets::from([(0, (position, String::new()))]);
+            match self.save_group(topic, consumer, stored) {
+                // A position can be written on a full disk, where only a commit lets retention free space. It migrates
+                // to exactly these offsets.
+                Err(_) if is_plain => self.delete_offsets_file(consumer)?,
+                saved => saved?,
+            }
+        }
+        if before.is_none_or(|before| position > before) {
+            self.move_consumer(consumer, position)?;
         }
         Ok(())
     }
 
-    /// Deletes the file with a Kafka group's per-partition offsets. The offsets are then derived from the position of
-    /// the group's consumer in the log.
+    fn save_group(&self, topic: &Topic, consumer: &str, mut stored: StoredOffsets) -> Result<(), Error> {
+        stored.set_as_of(topic.ids().end.previous().map(|last| topic.log.place(last)));
+        self.state.node.dir.save_offsets(&self.state.table, consumer, Some(&stored))
+    }
+
+    fn move_consumer(&self, consumer: &str, position: u64) -> Result<(), Error> {
+        let opened = self.log().opened()?;
+        opened.consumers.record_read(consumer, opened.reader.moment());
+        let is_foreign = opened.was_replaced_externally;
+        opened.consumers.commit(
+            &opened.reader,
+            is_foreign,
+            consumer,
+            RecordRef::Id(position),
+            &self.log().clock,
+        )?;
+        Ok(())
+    }
+
+    /// Moves each group that waits at records which were just given up past them.
+    pub(super) fn move_groups_past_lost_records(&self) -> Result<(), Error> {
+        for consumer in group_consumers(&self.reader()?)? {
+            let _guard = self.lock_commits(&consumer);
+            let topic = self.topic()?;
+            if let Some(group) = self.load_group(&topic, &consumer)? {
+                self.update_group(&topic, &consumer, Some(&group), group.stored.clone())?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Blocks all commits until the returned guard is dropped, so that the log can be rolled back. Groups notice the
+    /// rollback when their offsets are next read. Files of version 1 cannot show it, so they are migrated first.
+    pub(crate) fn prepare_groups_for_rollback(&self) -> Result<impl Sized + use<'_>, Error> {
+        let guards = self.lock_all_commits();
+        for consumer in group_consumers(&self.reader()?)? {
+            if self.read_offsets_file(&consumer)?.is_some_and(|stored| stored.positions.is_some()) {
+                let topic = self.topic()?;
+                if let Some(group) = self.load_group(&topic, &consumer)? {
+                    self.save_group(&topic, &consumer, group.stored)?;
+                }
+            }
+        }
+        Ok(guards)
+    }
+
+    /// Replaces the lag of each group with the number of its unread records. In a topic with several partitions, the
+    /// records after a consumer's position include those that the group has read in other partitions.
+    pub(super) fn count_group_lag(&self, consumers: &mut [ConsumerStatus]) {
+        let is_lagging_group = |status: &ConsumerStatus| status.lag > 0 && is_group_consumer(&status.name);
+        if self.partitions() == 1 || !consumers.iter().any(is_lagging_group) {
+            return;
+        }
+        // After an error, the consumer's own lag remains as an upper bound.
+        let Ok(topic) = self.topic_without_store() else { return };
+        for status in consumers.iter_mut().filter(|status| is_lagging_group(status)) {
+            let Ok(Some(group)) = self.load_group(&topic, &status.name) else { continue };
+            let unread = |partition| {
+                let range = topic.offsets(partition);
+                range.end.saturating_sub(group.stored.first_unread(partition).unwrap_or(0).max(range.start))
+            };
+            status.lag = status.lag.min((0..topic.partitions).map(unread).sum());
+        }
+    }
+
+    /// Deletes a group's offsets file. Does nothing for another consumer.
     pub(crate) fn delete_offsets_file(&self, consumer: &str) -> Result<(), Error> {
         if is_group_consumer(consumer) {
-            self.state.node.dir.save_offsets(&self.state.table, consumer, None::<&StoredOffsets>)?;
+            self.state.node.dir.save_offsets(&self.state.table, consumer, None)?;
         }
         Ok(())
     }
 
-    fn lock_commits(&self, consumer: &str) -> impl Sized + use<'_> {
+    pub(crate) fn lock_commits(&self, consumer: &str) -> Option<MutexGuard<'_, ()>> {
         let locks = &self.state.commit_locks;
         let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one(consumer);
         locks.get(usize::from(hash.to_le_bytes()[0]) % locks.len()).map(locked)
     }
+
+    pub(super) fn lock_all_commits(&self) -> Vec<MutexGuard<'_, ()>> {
+        self.state.commit_locks.iter().map(locked).collect()
+    }
+}
+
+/// Returns the names of the consumers of `log` that belong to Kafka groups.
+pub(super) fn group_consumers(log: &Reader) -> Result<Vec<String>, Error> {
+    Ok(log
+        .consumers()?
+        .into_iter()
+        .map(|status| status.name)
+        .filter(|name| is_group_consumer(name))
+        .collect())
+}
+
+/// Returns the offsets of a group that has only a position in the log: each partition continues after that position.
+fn migrate_position(topic: &Topic, position: u64) -> Result<StoredOffsets, Error> {
+    let entry = topic.entry_at(TransId::after(TransId::new(position)))?;
+    // A group that has fallen behind a trim gets offsets that are out of range, so that its next fetch reports the gap.
+    let missed = (entry.id().get() - 1).saturating_sub(position);
+    let offset = |partition| (partition, (entry.offset(partition).saturating_sub(missed), String::new()));
+    Ok(StoredOffsets::new((0..topic.partitions).map(offset).collect()))
+}
+
+/// Returns the last record up to which the group needs none.
+fn position_for(topic: &Topic, stored: &StoredOffsets) -> u64 {
+    let first_needed = |partition| {
+        let offset = stored.first_needed(partition).unwrap_or(0).max(topic.offsets(partition).start);
+        topic.floor_entry(partition, offset).id()
+    };
+    (0..topic.partitions).map(first_needed).min().unwrap_or(topic.ids().start).get() - 1
+}
+
+/// Moves each offset that is followed by lost records to the partition's next record. Clients commit only after a
+/// record, so a quiet partition would otherwise keep the log forever.
+fn skip_lost_offsets(topic: &Topic, stored: &mut StoredOffsets) -> Result<(), Error> {
+    let mut gaps = topic.log.gaps()?;
+    gaps.sort_unstable();
+    for (first, last) in gaps {
+        if last.get() > position_for(topic, stored) {
+            let (before, after) = (topic.entry_at(first)?, topic.entry_at(last.next())?);
+            stored.map_offsets(|partition, offset| {
+                if offset >= before.offset(partition) { offset.max(after.offset(partition)) } else { offset }
+            });
+        }
+    }
+    Ok(())
 }

@@ -1,9 +1,11 @@
 //! `ActiveReaders`: tracks the fetch positions of Kafka connections, which may have no committed offset or be ahead of
 //! it.
 //!
-//! Erasure uses the positions to avoid trimming records that a connection is still reading.
+//! Erasure uses the positions to avoid trimming records that a connection is still reading. They also show where a
+//! group reads a partition for which it has committed nothing.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -17,11 +19,25 @@ use crate::stream::topic::Topic;
 /// `max.poll.interval.ms`.
 const READER_IDLE_TIMEOUT: Duration = Duration::from_mins(5);
 
+/// Identifies a Kafka client across its connections. A fetch names no group, and uses another connection than a commit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct ClientKey(u64);
+
+impl ClientKey {
+    /// Returns the key of the clients with this client id on this host.
+    pub fn new(client_id: &str, host: &str) -> ClientKey {
+        ClientKey(BuildHasherDefault::<DefaultHasher>::default().hash_one((client_id, host)))
+    }
+}
+
 /// The position of one connection in one partition.
 #[derive(Debug)]
 struct FetchPosition {
     /// A weak reference to a token that the Kafka connection owns. It dangles once the connection is closed.
     connection: Weak<()>,
+    client: ClientKey,
+    /// The lowest offset that the connection has asked for.
+    lowest_offset: u64,
     next: TransId,
     fetched_at: Duration,
 }
@@ -53,16 +69,43 @@ impl ActiveReaders {
 
 /// The tracking of what Kafka connections read. None of these methods blocks.
 impl NamedStream {
-    /// Records that a connection needs the records of `partition` starting at `from`. The position is tracked until
-    /// `alive` is dropped.
-    pub fn record_fetch_position(&self, alive: &Arc<()>, partition: u32, from: TransId) {
+    /// Records that a connection fetches `partition` at `offset`, and so needs the records starting at `from`. The position
+    /// is tracked until `alive` is dropped.
+    pub fn record_fetch_position(
+        &self,
+        alive: &Arc<()>,
+        client: ClientKey,
+        partition: u32,
+        offset: u64,
+        from: TransId,
+    ) {
         let now = self.log().clock.monotonic();
         let mut readers = locked(&self.state.readers);
-        let position = FetchPosition { connection: Arc::downgrade(alive), next: from, fetched_at: now };
-        readers.positions.insert((Arc::as_ptr(alive).addr(), partition), position);
+        let key = (Arc::as_ptr(alive).addr(), partition);
+        let lowest_offset =
+            readers.positions.get(&key).map_or(offset, |known| known.lowest_offset.min(offset));
+        let connection = Arc::downgrade(alive);
+        readers
+            .positions
+            .insert(key, FetchPosition { connection, client, lowest_offset, next: from, fetched_at: now });
         if readers.positions.len() > 2 * readers.len_after_prune {
             readers.prune(now);
         }
+    }
+
+    /// Returns the lowest offset that an open connection of one of `clients` has fetched, for each partition that they
+    /// read.
+    pub fn fetch_starts(&self, clients: &HashSet<ClientKey>) -> BTreeMap<u32, u64> {
+        let mut readers = locked(&self.state.readers);
+        readers.prune(self.log().clock.monotonic());
+        let mut starts = BTreeMap::new();
+        for ((_, partition), position) in &readers.positions {
+            if clients.contains(&position.client) {
+                let start = starts.entry(*partition).or_insert(u64::MAX);
+                *start = position.lowest_offset.min(*start);
+            }
+        }
+        starts
     }
 
     /// Records that the records of `topic` before `next` have been delivered to a client.

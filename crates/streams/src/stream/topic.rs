@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, Weak};
 
 use host::locked;
 use rtrans::{Reader, TransId};
+use sealer::SealedTables;
 use tokio::sync::OwnedMutexGuard;
 
 use crate::error::{Completion, Error};
@@ -12,7 +13,8 @@ use crate::log::append::{Append, Appended};
 use crate::log::index_entry::IndexEntry;
 use crate::log::leader_epochs::LeaderEpochs;
 use crate::log::offset_assigner::OffsetAssigner;
-use crate::log::offset_index::{OffsetIndex, derive_entry_before};
+use crate::log::offset_index::OffsetIndex;
+use crate::log::offset_scan::log_start;
 use crate::log::stream_log::OpenLog;
 use crate::metadata::settings::EffectiveSettings;
 use crate::task::blocking;
@@ -79,6 +81,19 @@ impl Topic {
         self.index.entry_at(&self.log, id.clamp(self.ids().start, self.ids().end)).map_err(into_retryable)
     }
 
+    /// Moves the position of a scan to the record `id`, if the scan has skipped lost records before it. Returns whether it
+    /// has.
+    ///
+    /// # Errors
+    /// Those of the log.
+    pub fn skip_lost(&self, position: &mut IndexEntry, id: TransId) -> Result<bool, rtrans::Error> {
+        let has_skipped = id > position.id();
+        if has_skipped {
+            *position = self.index.entry_at(&self.log, id)?;
+        }
+        Ok(has_skipped)
+    }
+
     /// Returns the first record of each leader epoch.
     pub fn epochs(&self) -> LeaderEpochs {
         LeaderEpochs::from_log(&self.log)
@@ -126,6 +141,20 @@ impl NamedStream {
     /// Those of the log, and those of the table if the offsets can only be recovered from there.
     pub fn topic(&self) -> Result<Topic, Error> {
         self.ensure_ids_final()?;
+        self.load_topic(|| self.table_end())
+    }
+
+    /// Like [`NamedStream::topic`], but fails instead of contacting the store.
+    pub(super) fn topic_without_store(&self) -> Result<Topic, Error> {
+        self.load_topic(|| Err(Error::unavailable("the offset index has not been rebuilt yet")))
+    }
+
+    /// Like [`NamedStream::topic`], even if the log is about to be renumbered. Calls `table_end` if a trimmed log has no
+    /// offset index.
+    pub(super) fn load_topic(
+        &self,
+        table_end: impl FnOnce() -> Result<IndexEntry, Error>,
+    ) -> Result<Topic, Error> {
         let log = self.reader()?;
         if let Some(topic) = self.topic_from_cache(&log) {
             return Ok(topic);
@@ -143,9 +172,15 @@ impl NamedStream {
             || OffsetIndex::from_stored(self.state.node.dir.offset_index(&self.state.table)?, &log);
         let mut index = match cached.or_else(from_disk) {
             Some(index) if index.start.id() <= ids.start && ids.start <= index.end.id() => index,
-            _ => OffsetIndex::starting_at(self.find_start_entry(&log, ids.clone())?),
+            _ if ids.start == TransId::FIRST => {
+                OffsetIndex::starting_at(IndexEntry::new(ids.start, Vec::new()))
+            }
+            _ => {
+                let start = log_start(&log, ids.clone(), &table_end()?, self.partitions());
+                OffsetIndex::starting_at(start.map_err(into_retryable)?)
+            }
         };
-        index.catch_up(&log, ids).map_err(into_retryable)?;
+        index.catch_up(&log, ids, self.partitions()).map_err(into_retryable)?;
         let index = Arc::new(index);
         *locked(&partitions.index) = Some((first_epoch, Arc::clone(&index)));
         Ok(Topic { log, partitions: self.partitions(), first_epoch, index })
@@ -174,18 +209,17 @@ impl NamedStream {
         Some(Topic { log: log.clone(), partitions: self.partitions(), first_epoch, index })
     }
 
-    /// Computes the offset of each partition at the start of the log when there is no usable offset index. The table
-    /// supplies the offsets of partitions that have no record left in the log.
-    fn find_start_entry(&self, log: &Reader, ids: Range<TransId>) -> Result<IndexEntry, Error> {
-        if ids.start == TransId::FIRST {
-            return Ok(IndexEntry::new(ids.start, Vec::new()));
-        }
-        let table = self.output.snapshot()?;
-        let end = IndexEntry::new(
-            ids.end,
-            table.shape().map(|schema| schema.next_offsets().to_vec()).unwrap_or_default(),
-        );
-        derive_entry_before(log, ids, &end, None).map_err(into_retryable)
+    /// Returns each partition's next offset after the last sealed record. Contacts the store.
+    pub(super) fn table_end(&self) -> Result<IndexEntry, Error> {
+        self.state.merge_with_store()?;
+        let table = SealedTables::of(&self.state.table_store()).look()?;
+        let id = TransId::after(TransId::new(table.last_sealed()));
+        Ok(match table.shape() {
+            Some(shape) => {
+                IndexEntry::new(id, shape.next_offsets().to_vec()).with_other_records(shape.other_records())
+            }
+            None => IndexEntry::new(id, Vec::new()),
+        })
     }
 
     /// Caches the positions at which readers of `topic` stopped, so that their next fetch needs no scan. Does not

@@ -5,7 +5,7 @@ use std::future::ready;
 use futures_util::FutureExt;
 
 use crate::error::{Completion, Error};
-use crate::log::group_name::consumer_for_group;
+use crate::log::group_name::{consumer_for_group, is_group_consumer};
 use crate::log::read::StartPosition;
 use crate::log::record_ref::RecordRef;
 use crate::log::state::LogState;
@@ -149,6 +149,9 @@ impl Change for RemoveGroup {
 }
 
 fn commit(stream: &Stream, consumer: &str, position: RecordRef) -> Result<bool, Error> {
+    // For the consumer of a Kafka group, this position replaces the offsets, so no group commit may come in between.
+    let named = stream.as_named().filter(|_| is_group_consumer(consumer));
+    let _guard = named.as_ref().map(|named| named.lock_commits(consumer));
     let opened = stream.log().opened()?;
     let is_new = opened.consumers.commit(
         &opened.reader,

@@ -42,20 +42,11 @@ impl Change for Truncate {
         let roll_back_topic = move |stream: &NamedStream| {
             let writer = stream.log().writer()?;
             let _offset_assignment_lock = offset_assignment_lock;
+            let _commits = stream.prepare_groups_for_rollback()?;
             if !self.force {
                 ensure_not_used_by_kafka(writer.reader())?;
             }
-            let old_next_id = writer.next_id();
-            let consumers = writer.consumers()?;
-            let trimmed = stream.with_index_locked(|| roll_back(stream, &writer, self))?;
-            // After a rollback, a Kafka group's partition offsets may be beyond the end of the log, even if its
-            // consumer position is not.
-            if writer.next_id() < old_next_id {
-                for consumer in &consumers {
-                    stream.delete_offsets_file(&consumer.name)?;
-                }
-            }
-            Ok(trimmed)
+            stream.with_index_locked(|| roll_back(stream, &writer, self))
         };
         permit.run_on_named(roll_back_topic).await
     }

@@ -9,7 +9,7 @@ use kafka_wire::{
     ErrorCode, FetchPartition, FetchRequest, FetchTopic, FetchedPartition, FetchedTopic, KafkaError,
     KafkaResult,
 };
-use streams::{IndexEntry, NamedStream, Topic};
+use streams::{ClientKey, IndexEntry, NamedStream, Topic};
 use tokio::time::{Instant, sleep_until};
 
 use crate::server::kafka::broker::{Caller, to_kafka_error};
@@ -34,6 +34,12 @@ struct TopicFetch {
 /// The results for the partitions of one topic, and for all topics of a request.
 type PartitionResults = Vec<(i32, KafkaResult<FetchedPartition>)>;
 type TopicResponses = Vec<Arc<FetchedTopic>>;
+
+/// Returns the key of the client that sent a request. Id and host have the form in which groups describe their members.
+pub(super) fn client_key(caller: &Caller) -> ClientKey {
+    let client_id: String = caller.client_id.chars().take(100).collect();
+    ClientKey::new(&client_id, &format!("/{}", caller.peer))
+}
 
 fn to_usize(count: i32) -> usize {
     count.try_into().unwrap_or(0)
@@ -187,6 +193,7 @@ impl TopicFetch {
         stream: &NamedStream,
         topic: &Topic,
     ) -> Vec<KafkaResult<PartitionCursor>> {
+        let client = client_key(caller);
         let open_cursor = |(index, request): &(i32, FetchPartition)| {
             let partition = caller.validate_partition(stream, topic.partitions, *index)?;
             // On `FencedLeaderEpoch`, the client sends `OffsetForLeaderEpoch`, and so detects whether records that it
@@ -202,7 +209,7 @@ impl TopicFetch {
                 ErrorCode::OffsetOutOfRange.with_message("the partition has no such offset")
             })?;
             let cursor = PartitionCursor::new(topic, partition, offset, to_usize(request.max_bytes));
-            stream.record_fetch_position(&caller.alive, partition, cursor.position.id());
+            stream.record_fetch_position(&caller.alive, client, partition, offset, cursor.position.id());
             Ok(cursor)
         };
         self.partitions.iter().map(open_cursor).collect()

@@ -1,11 +1,12 @@
 //! Handles `ListOffsets` and `OffsetForLeaderEpoch`.
 
+use std::collections::{BTreeSet, HashMap};
 use std::time::{Duration, UNIX_EPOCH};
 
 use kafka_wire::{EpochEndOffset, ErrorCode, KafkaResult, ListedOffset, PerPartition};
 use rtrans::TransId;
 use sealer::Envelope;
-use streams::{Error, Topic};
+use streams::{Error, IndexEntry, NamedStream, Topic};
 
 use crate::server::kafka::broker::{Caller, map_partitions, to_kafka_error};
 use crate::server::kafka::scan::{batches_skipping_lost, to_kafka_record};
@@ -21,6 +22,7 @@ pub(super) const EARLIEST: i64 = -2;
 const NO_TIMESTAMP: i64 = -1;
 
 /// The result of an offset lookup, with the record id that corresponds to the offset.
+#[derive(Clone, Copy)]
 struct OffsetMatch {
     timestamp: i64,
     offset: u64,
@@ -39,52 +41,96 @@ pub(super) fn list_offsets(
     caller: &Caller,
     timestamps: &PerPartition<i64>,
 ) -> PerPartition<KafkaResult<ListedOffset>> {
-    map_partitions(timestamps, |name, index, timestamp| {
-        let (topic, partition) = resolve_partition(caller, name, index)?;
-        let found = match *timestamp {
-            LATEST => Some(OffsetMatch {
-                timestamp: NO_TIMESTAMP,
-                offset: topic.offsets(partition).end,
-                id: topic.ids().end,
-            }),
-            EARLIEST => Some(OffsetMatch {
-                timestamp: NO_TIMESTAMP,
-                offset: topic.offsets(partition).start,
-                id: topic.ids().start,
-            }),
+    timestamps.iter().map(|(name, requests)| (name.clone(), list_topic(caller, name, requests))).collect()
+}
+
+fn list_topic(caller: &Caller, name: &str, requests: &[(i32, i64)]) -> Vec<(i32, KafkaResult<ListedOffset>)> {
+    let resolved =
+        caller.readable_stream(name).and_then(|stream| Ok((stream.topic().map_err(to_kafka_error)?, stream)));
+    let (topic, stream) = match resolved {
+        Ok(resolved) => resolved,
+        Err(error) => return requests.iter().map(|(index, _)| (*index, Err(error.clone()))).collect(),
+    };
+    let mut search = TimestampSearch::new(&topic, requests);
+    let searched = search.run(&stream, &topic).map_err(to_kafka_error);
+    let epochs = topic.epochs();
+    let list = |index: i32, timestamp: i64| {
+        let partition = caller.validate_partition(&stream, topic.partitions, index)?;
+        let (offsets, ids) = (topic.offsets(partition), topic.ids());
+        let found = match timestamp {
+            LATEST => OffsetMatch { timestamp: NO_TIMESTAMP, offset: offsets.end, id: ids.end },
+            EARLIEST => OffsetMatch { timestamp: NO_TIMESTAMP, offset: offsets.start, id: ids.start },
             ..EARLIEST => {
                 return Err(ErrorCode::UnsupportedVersion
                     .with_message("only the beginning, the end and times can be looked up"));
             }
-            timestamp => search_by_timestamp(&topic, partition, timestamp).map_err(to_kafka_error)?,
+            timestamp => match search.found.get(&(partition, timestamp)) {
+                Some(found) => *found,
+                None => return searched.clone().map(|()| ListedOffset::NONE),
+            },
         };
-        let Some(OffsetMatch { timestamp, offset, id }) = found else { return Ok(ListedOffset::NONE) };
         // Clients treat the returned leader epoch as that of the last record they consumed, so use the epoch of the
         // record before the returned offset.
-        let leader_epoch = id.previous().map_or(0, |previous| topic.epochs().epoch_of(previous));
-        Ok(ListedOffset { timestamp, offset: offset.cast_signed(), leader_epoch })
-    })
+        let leader_epoch = found.id.previous().map_or(0, |previous| epochs.epoch_of(previous));
+        Ok(ListedOffset { timestamp: found.timestamp, offset: found.offset.cast_signed(), leader_epoch })
+    };
+    requests.iter().map(|&(index, timestamp)| (index, list(index, timestamp))).collect()
 }
 
-fn search_by_timestamp(topic: &Topic, partition: u32, timestamp: i64) -> Result<Option<OffsetMatch>, Error> {
-    let earliest_append = UNIX_EPOCH
-        + Duration::from_millis(timestamp.min(Envelope::TIMES.end).unsigned_abs())
-            .saturating_sub(TIMESTAMP_SKEW_MAX);
-    let mut position = topic.entry_at(topic.log.seek_time(earliest_append)?.unwrap_or(topic.ids().end))?;
-    for batch in batches_skipping_lost(&topic.log, position.id()..topic.ids().end) {
-        for record in batch?.records() {
-            let (record_partition, offset) = position.partition_and_offset(record);
-            if record_partition == partition && to_kafka_record(record).timestamp >= timestamp {
-                return Ok(Some(OffsetMatch {
-                    timestamp: to_kafka_record(record).timestamp,
-                    offset,
-                    id: record.id,
-                }));
+/// The searches by timestamp in one topic. Its partitions share a log, so one pass answers them all.
+struct TimestampSearch {
+    /// The timestamps that have no match yet, by partition.
+    pending: Vec<BTreeSet<i64>>,
+    /// The matches, by partition and requested timestamp.
+    found: HashMap<(u32, i64), OffsetMatch>,
+}
+
+impl TimestampSearch {
+    fn new(topic: &Topic, requests: &[(i32, i64)]) -> TimestampSearch {
+        let mut pending = vec![BTreeSet::new(); topic.partitions as usize];
+        for &(index, timestamp) in requests.iter().filter(|(_, timestamp)| *timestamp >= 0) {
+            if let Some(timestamps) = usize::try_from(index).ok().and_then(|index| pending.get_mut(index)) {
+                timestamps.insert(timestamp);
             }
-            position.advance_past(record.id, record_partition, offset);
         }
+        TimestampSearch { pending, found: HashMap::new() }
     }
-    Ok(None)
+
+    fn run(&mut self, stream: &NamedStream, topic: &Topic) -> Result<(), Error> {
+        let Some(&earliest) = self.pending.iter().filter_map(BTreeSet::first).min() else { return Ok(()) };
+        let earliest_append = UNIX_EPOCH
+            + Duration::from_millis(earliest.min(Envelope::TIMES.end).unsigned_abs())
+                .saturating_sub(TIMESTAMP_SKEW_MAX);
+        let erased = stream.erased_records()?;
+        let mut position =
+            topic.entry_at(topic.log.seek_time(earliest_append)?.unwrap_or(topic.ids().end))?;
+        let mut batches = batches_skipping_lost(&topic.log, position.id()..topic.ids().end);
+        while self.needs_records_after(&position, topic)
+            && let Some(batch) = batches.next().transpose()?
+        {
+            topic.skip_lost(&mut position, batch.first())?;
+            for record in batch.records() {
+                let (partition, offset) = position.partition_and_offset(record);
+                position.advance_past(record.id, partition, offset);
+                let Some(pending) = self.pending.get_mut(partition as usize) else { continue };
+                if pending.is_empty() || erased.contains(record.id) {
+                    continue;
+                }
+                let timestamp = to_kafka_record(record).timestamp;
+                while let Some(&wanted) = pending.first().filter(|wanted| **wanted <= timestamp) {
+                    pending.remove(&wanted);
+                    self.found.insert((partition, wanted), OffsetMatch { timestamp, offset, id: record.id });
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn needs_records_after(&self, position: &IndexEntry, topic: &Topic) -> bool {
+        (0..).zip(&self.pending).any(|(partition, pending)| {
+            !pending.is_empty() && position.offset(partition) < topic.offsets(partition).end
+        })
+    }
 }
 
 /// Handles `OffsetForLeaderEpoch`: returns the end offset of each epoch. A consumer that has read beyond that offset

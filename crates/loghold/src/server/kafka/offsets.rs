@@ -1,15 +1,21 @@
 //! Handles `OffsetCommit`, `OffsetFetch` and `OffsetDelete`.
 
+use std::collections::HashSet;
+
 use futures_util::future::join_all;
 use kafka_wire::{
     CommittedOffset, ErrorCode, KafkaError, KafkaResult, MemberIdentity, OffsetCommitPartition, PerPartition,
     Response,
 };
-use streams::{CommitGroup, Error, GroupCommitted, GroupOffsets, GroupPosition, OffsetCommit, Target};
+use streams::{
+    ClientKey, CommitGroup, Error, GroupCommitted, GroupOffsets, GroupPosition, NamedStream, OffsetCommit,
+    Target,
+};
 
 use crate::server::auth::permissions::Scope;
 use crate::server::kafka::broker::{Caller, to_kafka_error};
 use crate::server::kafka::coordinator::{ensure_group_access, with_group};
+use crate::server::kafka::fetch::client_key;
 use crate::server::kafka::list_offsets::EARLIEST;
 
 /// The maximum number of topics of one request that are committed concurrently.
@@ -137,6 +143,9 @@ async fn commit_topic(
     if offsets.is_empty() {
         return (topic, results);
     }
+    if let Ok(stream) = &stream {
+        offsets.extend(fetch_starts(caller, group, stream, &offsets));
+    }
     let submitted = results.iter_mut().map(|(_, result)| result).filter(|result| result.is_ok());
     match caller.change(Target::Name(&topic), CommitGroup { group: group.to_owned(), offsets }).await {
         Ok(GroupCommitted { outcomes: stored, had_position, has_position }) => {
@@ -162,6 +171,30 @@ async fn commit_topic(
         }
     }
     (topic, results)
+}
+
+/// Returns where the group's members began to fetch the partitions that `commits` leaves out. A consumer that starts at
+/// the end commits nothing for a quiet partition, and the log would otherwise keep that partition's old records forever.
+fn fetch_starts(
+    caller: &Caller,
+    group: &str,
+    stream: &NamedStream,
+    commits: &[OffsetCommit],
+) -> Vec<OffsetCommit> {
+    let is_deletion = commits.iter().any(|commit| commit.position == GroupPosition::Unset);
+    if is_deletion || commits.len() >= stream.partitions() as usize {
+        return Vec::new();
+    }
+    let members = with_group(caller, group, |group, _| Ok(group.describe().members)).unwrap_or_default();
+    let members = members.iter().map(|member| ClientKey::new(&member.client_id, &member.client_host));
+    let clients: HashSet<ClientKey> = members.chain([client_key(caller)]).collect();
+    let to_commit = |(partition, offset)| OffsetCommit {
+        partition,
+        position: GroupPosition::FetchedFrom(offset),
+        leader_epoch: None,
+        metadata: String::new(),
+    };
+    stream.fetch_starts(&clients).into_iter().map(to_commit).collect()
 }
 
 fn parse_commit(
@@ -204,7 +237,7 @@ pub(super) fn fetch_committed(caller: &Caller, group: &str, topics: Option<PerPa
     };
     let mut results = Vec::new();
     if let Some(topics) = topics {
-        let mut seen = std::collections::HashSet::new();
+        let mut seen = HashSet::new();
         for (topic, mut partitions) in topics {
             // Deduplicate the partitions, so that a small request cannot amplify into many copies of long metadata.
             partitions.retain(|(index, ())| seen.insert((topic.clone(), *index)));

@@ -144,6 +144,24 @@ impl PartitionCursor {
     fn needs_record(&self, id: TransId) -> bool {
         self.is_open && self.position.id() <= id
     }
+
+    /// Closes the cursor if all its remaining offsets are before `position`, and so belong to lost records. The batch then
+    /// covers them, so that the consumer reaches the end of the partition. Returns false if that has to wait for the next
+    /// fetch.
+    fn skip_lost_tail(&mut self, position: &IndexEntry, epochs: &LeaderEpochs) -> bool {
+        if !self.needs_record(position.id()) || position.offset(self.partition) < self.remaining.end {
+            return true;
+        }
+        self.is_open = false;
+        let epoch = position.id().previous().map_or(0, |last| epochs.epoch_of(last));
+        let is_same_epoch = self.writer.is_empty() || self.writer.leader_epoch == epoch;
+        let is_covered = is_same_epoch && self.writer.skip((self.remaining.end - 1).cast_signed());
+        if is_covered {
+            self.writer.leader_epoch = epoch;
+            self.position = Arc::new(position.clone());
+        }
+        is_covered
+    }
 }
 
 /// Reads records from the topic's log into each partition's `PartitionCursor`, and leaves each cursor at the position
@@ -212,8 +230,14 @@ fn read_from(
         if !progress.try_reserve(len) {
             break;
         }
-        let Some(batch) = batches.next() else { break };
-        for record in batch?.records() {
+        let batch = batches.next().transpose()?;
+        if topic.skip_lost(position, batch.as_ref().map_or(topic.ids().end, RecordBatch::first))? {
+            for cursor in cursors.iter_mut() {
+                progress.is_truncated |= !cursor.skip_lost_tail(position, epochs);
+            }
+        }
+        let Some(batch) = batch else { break };
+        for record in batch.records() {
             let (partition, offset) = position.partition_and_offset(record);
             if let Some(&Some(index)) = cursor_by_partition.get(partition as usize)
                 && let Some(cursor) = cursors.get_mut(index)

@@ -15,6 +15,7 @@ mod api;
 mod command;
 mod files;
 mod http;
+pub(crate) mod kafka;
 pub(crate) mod procfs;
 pub(crate) mod samples;
 
@@ -47,6 +48,7 @@ pub(crate) struct TestServer {
     process: Option<Process>,
     address: String,
     catalog_url: String,
+    kafka_address: String,
     dir: TempDir,
 }
 
@@ -60,7 +62,13 @@ impl TestServer {
     /// Creates only the directory, for tests that prepare files.
     pub(crate) fn stopped() -> TestServer {
         let dir = TempDir::with_prefix("loghold-test-").unwrap();
-        TestServer { process: None, address: NO_ADDRESS.to_owned(), catalog_url: String::new(), dir }
+        TestServer {
+            process: None,
+            address: NO_ADDRESS.to_owned(),
+            catalog_url: String::new(),
+            kafka_address: NO_ADDRESS.to_owned(),
+            dir,
+        }
     }
 
     /// Kills the server if it runs, starts it with these options, and waits until it listens.
@@ -80,6 +88,7 @@ impl TestServer {
         let addresses = addresses.expect("the server starts and prints its addresses");
         text(&addresses["http"]).trim_start_matches("http://").clone_into(&mut self.address);
         text(&addresses["s3"]).clone_into(&mut self.catalog_url);
+        addresses["kafka"].as_str().unwrap_or(NO_ADDRESS).clone_into(&mut self.kafka_address);
         self.process = Some(process);
     }
 
@@ -93,6 +102,7 @@ impl TestServer {
     pub(crate) fn kill(&mut self) {
         self.process = None;
         NO_ADDRESS.clone_into(&mut self.address);
+        NO_ADDRESS.clone_into(&mut self.kafka_address);
     }
 
     /// Sends `SIGTERM`, and expects a clean exit.
