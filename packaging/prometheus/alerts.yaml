@@ -152,7 +152,12 @@ groups:
         expr: loghold_condition{code="journal_damaged"} > 0
         for: 5m
         labels: {severity: page}
-        annotations: {code: journal_damaged, summary: "{{ $labels.instance }} cannot fetch old records from its journal"}
+        annotations: {code: journal_damaged, summary: "{{ $labels.instance }} has lost objects of its journal"}
+      - alert: LogholdStandbyFailing
+        expr: loghold_condition{code="standby_failing"} > 0
+        for: 5m
+        labels: {severity: page}
+        annotations: {code: standby_failing, summary: "{{ $labels.instance }} reports a standby that cannot reach the bucket"}
       - alert: LogholdConsumerStuck
         expr: loghold_stream_condition{code="consumer_stuck"} > 0 or on (job, instance) loghold_condition{code="consumer_stuck"} > 0
         for: 15m

@@ -28,8 +28,8 @@ class Daemon(Operator):
         self.process: subprocess.Popen[str] | None = None
         self.commands: list[subprocess.Popen[bytes]] = []
 
-    def serve(self, *words: object) -> None:
-        command = [self.binary, "serve", self.place / "data", "-o", "json", *map(str, words)]
+    def serve(self, *words: object, directory: str = "data") -> None:
+        command = [self.binary, "serve", self.place / directory, "-o", "json", *map(str, words)]
         with open(self.place / "serve.log", "a") as log:
             self.process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=log, text=True, env=self.environment)
         assert self.process.stdout and "}\n" in self.process.stdout, (self.place / "serve.log").read_text()

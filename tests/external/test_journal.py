@@ -105,6 +105,11 @@ def test_a_stored_journal_opens_and_goes_on(members: list[Member]) -> None:
     expect_filled(members[0])
 
 
+def test_a_stored_journal_with_lineage_opens_and_goes_on(members: list[Member]) -> None:
+    start_on(members[0], "journal-1-lineage")
+    expect_filled(members[0])
+
+
 def test_a_stored_journal_with_compressed_extents_opens(members: list[Member]) -> None:
     start_on(members[0], "journal-1-packed")
     assert [line["text"] for line in members[0].lines("a")] == [json.dumps({"n": n, "text": "long " * 1000}) for n in (1, 2)]
@@ -165,31 +170,6 @@ def test_a_log_that_the_disk_has_lost_or_damaged_comes_back_from_the_journal(mem
     first.join("--ack", ack)
     for stream in harms:
         assert send(first, stream, 3)["first"] == 3 and column(first, f"default.{stream}", "n") == [1, 2, 3]
-
-
-@pytest.mark.parametrize("damaged", ["entry", "part", "list"])
-def test_damage_in_the_journal_stops_a_start_and_the_last_owner_mends_it(members: list[Member], damaged: str) -> None:
-    first, second, _ = members
-    first.join(*HELD)
-    first.stop()
-    first.join(*HELD)
-    first.post("a", b'{"text":"precious"}')
-    if damaged == "part":
-        send(first, "removed", 1)
-        first.ask("/v1/streams/removed", method="DELETE")
-    first.kill()
-    [(name, body)] = [(name, body) for name, body in journal(first).items() if b"precious" in body]
-    if damaged == "list":
-        first.way.minio.client().delete_object(Bucket="shared", Key=max(name for name in journal(first) if name.endswith("-list")))
-    else:
-        first.way.minio.put("shared", name, body.replace(b"precious", b"precioux"))
-    refusal = second.run("serve", second.place / "data", *second.options("--take-over"), code=5).stderr
-    assert ("the list before it is missing" if damaged == "list" else name.removeprefix("tables/")) in refusal
-    first.join(*HELD, "--take-over")
-    first.stop()
-    first.lose()
-    first.join(*HELD)
-    assert column(first, "default.a", "text") == ["precious"]
 
 
 @pytest.mark.waits
@@ -355,8 +335,9 @@ def test_a_standby_with_tls_knows_the_owner_by_its_claim_and_none_opens_a_door_t
     second.join(*HELD, *tokens, *with_certificate(second))
     assert (status(second, "0123456789abcdef"), status(second, "fedcba9876543210")) == (201, 401)
     assert "has --http-token" in third.run("serve", third.place / "data", *third.options(*HELD), code=2).stderr
-    third.join(*HELD, *tokens, "--keys", third.file("keys", b"ann:secret"))
-    assert third.role() is None and "asks for no key" in third.said()
+    assert "has --tls-cert" in third.run("serve", third.place / "data", *third.options(*HELD, *tokens), code=2).stderr
+    third.join(*HELD, *tokens, *with_certificate(third), "--keys", third.file("keys", b"ann:secret"))
+    assert "asks for no key" in third.said()
 
 
 def broken_off(member: Member) -> bytes:

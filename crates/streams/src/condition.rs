@@ -46,7 +46,7 @@ pub enum ConditionKind {
     JournalLagging,
     /// Checkpoints fail, so the journal keeps growing.
     CheckpointFailing,
-    /// An object of the journal is missing or damaged, and a reader needs its records.
+    /// An object of the journal with records of a stream is missing or damaged, and this disk lacks them too.
     JournalDamaged,
 }
 

@@ -31,12 +31,16 @@ mod threads;
 mod write;
 
 pub use crate::journal::JournalSettings;
+pub use crate::journal::check::{JournalGaps, check_journals, journal_gaps};
+pub use crate::journal::load::Damage;
 pub use crate::log::group_name::{consumer_for_group, is_group_consumer};
+pub use crate::metadata::claim::{Ack, Endpoints};
 pub use crate::metadata::defaults::{StreamDefaults, TableRetentionRule};
 pub use crate::metadata::identity::{ClaimedNamespace, Identity};
 pub use crate::metadata::name::{SEALER, ensure_stream_name, parse_namespace, table_of};
 pub use crate::metadata::own_files::ensure_no_foreign_entries;
-pub use crate::metadata::ownership::{Ack, Endpoints, IfClaimed, Owner};
+pub use crate::metadata::owner::{Challenge, Owner};
+pub use crate::metadata::ownership::IfClaimed;
 pub use crate::metadata::settings::{
     CleanupPolicy, EffectiveSettings, Setting, SettingSource, SettingView, parse_partitions,
 };
@@ -50,6 +54,7 @@ pub use error::{
     WrongLog,
 };
 pub use log::append::{Append, Appended, BodyFormat, RECORDS_MAX};
+pub use log::group_offsets::GroupOffsets;
 pub use log::index_entry::{IndexEntry, PARTITIONS_MAX};
 pub use log::leader_epochs::LeaderEpochs;
 pub use log::location::LogLocation;
@@ -67,7 +72,8 @@ pub use panic_guard::catch_panic;
 pub use registry::Streams;
 pub use stream::erasure::{ERASED_MAX, ErasureProgress, PENDING_ERASED_MAX};
 pub use stream::loss::Losses;
-pub use stream::offsets::{GroupCommitted, GroupOffsets, GroupPosition, OffsetCommit};
+pub use stream::offsets::{GroupCommitted, GroupPosition, OffsetCommit};
+pub use stream::readers::ClientKey;
 pub use stream::settings::Confirmation;
 pub use stream::stats::StreamStats;
 pub use stream::table::StreamInfo;

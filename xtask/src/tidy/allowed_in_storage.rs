@@ -17,17 +17,22 @@ pub(super) const ALLOWED_IN_STORAGE: &[Allowed] = &[
     Allowed {
         file: "crates/chunk-store/src/insistence.rs",
         kinds: &[Locks],
-        reason: "how many jobs want the requests of a store to wait through an outage",
+        reason: "how many jobs want the requests of a store to wait through an outage, and which requests have succeeded",
     },
     Allowed {
         file: "crates/chunk-store/src/remote_place.rs",
         kinds: &[Clocks],
-        reason: "how long a store may be silent",
+        reason: "the pause of a throttled request, and how long a download may stall",
     },
     Allowed {
         file: "crates/chunk-store/src/store.rs",
         kinds: &[Spawns, Locks],
         reason: "the race of writers by which a store is tried: threads that start at one moment, and end with the call",
+    },
+    Allowed {
+        file: "crates/chunk-store/src/timeouts.rs",
+        kinds: &[Clocks],
+        reason: "how long a request may go without progress",
     },
     Allowed {
         file: "crates/fleet/src/board.rs",
@@ -280,7 +285,22 @@ pub(super) const ALLOWED_IN_STORAGE: &[Allowed] = &[
     Allowed {
         file: "crates/streams/src/journal/mod.rs",
         kinds: &[Locks, Clocks, Spawns],
-        reason: "the threads of the rounds and of a checkpoint, and the deadline of those who wait",
+        reason: "the thread of the rounds, and the deadline of those who wait",
+    },
+    Allowed {
+        file: "crates/streams/src/journal/rounds.rs",
+        kinds: &[Locks, Spawns],
+        reason: "the replicator, and the thread of an audit or a checkpoint",
+    },
+    Allowed {
+        file: "crates/streams/src/journal/entry_writer.rs",
+        kinds: &[Locks, Spawns],
+        reason: "the thread that writes heartbeats during slow requests",
+    },
+    Allowed {
+        file: "crates/streams/src/journal/store.rs",
+        kinds: &[Locks],
+        reason: "the number of requests in flight, which the heartbeat thread reads",
     },
     Allowed {
         file: "crates/streams/src/journal/context.rs",

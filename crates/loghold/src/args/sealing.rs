@@ -212,11 +212,12 @@ pub(crate) enum StoreCommand {
 
 const CHECK_HELP: &str = "\
 The check names each object that is missing or damaged. Sealers and compactions may run beside it.
-Exit codes: 5 when an object is missing or damaged, 6 when the store fails or overwrites objects.";
+Exit codes: 5 when an object is missing or damaged, 6 when the store fails, overwrites objects or does not delete them.";
 
 const LOSS_HELP: &str = "\
 A chunk goes whole, even if some of its files are there. The store has epochs afterwards, so earlier versions of Loghold \
-refuse it. For a named stream, use `loghold stream accept-loss NAME`.";
+refuse it. For a named stream, use `loghold stream accept-loss NAME`. With the URL of a server's --store, the command \
+accepts the gaps in a journal that keep a server from starting.";
 
 const CONTINUE_HELP: &str = "\
 The sealed records stay as they are. The records that only this log has follow them in the tables, with the next \

@@ -91,11 +91,11 @@ fn general_advice(kind: ConditionKind) -> (&'static str, &'static str) {
         ),
         ConditionKind::CheckpointFailing => (
             "journal_grows",
-            "Let the daemon list and delete the objects in `_journal` and `_logs` of its store. Erasures and removals wait for that.",
+            "Let the daemon list and delete the objects in `_journal` and `_logs` of its store. Erasures, removals and repairs wait for that.",
         ),
         ConditionKind::JournalDamaged => (
             "journal_damaged",
-            "Put the object back from a copy or an earlier version. Otherwise move the consumers past its records, whose rows stay in the table once they are sealed.",
+            "Put the object back from a copy or an earlier version, and restart the daemon. Otherwise give its records up with `loghold stream accept-loss NAME`.",
         ),
         ConditionKind::RelayStuck => {
             ("relay_stuck", "Check that `loghold log relay` runs, and that its servers answer.")
@@ -139,6 +139,9 @@ fn advice_for_stream(kind: ConditionKind, name: &str, consumer: Option<&str>) ->
                 "Remove the cause, and upkeep continues by itself. If a file is missing or damaged, {accept_loss} mends it or gives it up."
             )
         }
+        ConditionKind::JournalDamaged => format!(
+            "Put the object back from a copy or an earlier version, and restart the daemon. Otherwise run {accept_loss}, which names the lost records, and gives them up. Rows that are sealed stay in the table."
+        ),
         ConditionKind::RetentionSuspended => format!(
             "If `--expire` names it, correct that. Otherwise store a bound with `loghold stream set {name} expire=BOUND`. `expire=default` takes the bound for all streams."
         ),

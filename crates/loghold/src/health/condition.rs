@@ -13,8 +13,11 @@ const PAGE: &str = "page";
 /// The alert severity of a condition that can wait until the next day.
 const TICKET: &str = "ticket";
 
+/// The one condition that a standby reports too.
+pub(crate) const STANDBY_FAILING: &str = "standby_failing";
+
 /// Every condition code with its severity. Each code has a metric, even while the condition is inactive.
-pub(crate) const CONDITION_CODES: [(&str, &str); 39] = [
+pub(crate) const CONDITION_CODES: [(&str, &str); 40] = [
     ("disk_full", PAGE),
     ("disk_failed", PAGE),
     ("fetch_failed", TICKET),
@@ -45,6 +48,7 @@ pub(crate) const CONDITION_CODES: [(&str, &str); 39] = [
     ("journal_behind", PAGE),
     ("journal_grows", TICKET),
     ("journal_damaged", PAGE),
+    (STANDBY_FAILING, PAGE),
     ("follower_stuck", PAGE),
     ("settings_refused", TICKET),
     ("certificate_ends", TICKET),

@@ -4,7 +4,7 @@ use quantity::counted;
 use schemars::JsonSchema;
 use sealer::Loss;
 use serde::{Deserialize, Serialize};
-use streams::Losses;
+use streams::{JournalGaps, Losses};
 
 use crate::args::OutputFormat;
 use crate::process::exit::{CommandError, CommandResult, Exit};
@@ -28,6 +28,9 @@ pub(crate) struct LossReport {
     /// The first and the last of each run of damaged records in the log of a stream.
     #[serde(default)]
     damaged_records: Vec<[u64; 2]>,
+    /// The missing or damaged objects of the journal.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    journal_objects: Vec<String>,
 }
 
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -57,11 +60,20 @@ impl LossReport {
             chunks: chunks.collect(),
             chunks_left: loss.chunks_left,
             damaged_records: Vec::new(),
+            journal_objects: Vec::new(),
         }
     }
 
-    pub(crate) fn from_stream(Losses { store, rows_in_log, damaged, .. }: Losses) -> LossReport {
-        let mut report = LossReport::from_store(store);
+    pub(crate) fn from_journals(gaps: &[JournalGaps]) -> LossReport {
+        let objects = gaps.iter().flat_map(|gaps| &gaps.objects);
+        let journal_objects = objects.map(|object| format!("{}: {}", object.name, object.what)).collect();
+        LossReport { journal_objects, ..LossReport::from_store(Loss::default()) }
+    }
+
+    pub(crate) fn from_stream(
+        Losses { store, rows_in_log, damaged, journal_objects, .. }: Losses,
+    ) -> LossReport {
+        let mut report = LossReport { journal_objects, ..LossReport::from_store(store) };
         for (chunk, rows) in report.chunks.iter_mut().zip(rows_in_log) {
             chunk.rows_mended = rows;
         }
@@ -78,7 +90,10 @@ impl LossReport {
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.broken_chain.is_none() && self.chunks.is_empty() && self.damaged_records.is_empty()
+        self.broken_chain.is_none()
+            && self.chunks.is_empty()
+            && self.damaged_records.is_empty()
+            && self.journal_objects.is_empty()
     }
 
     /// Prompts the user to accept the loss. The prompt may stay open for long, so the confirmation counts only if
@@ -89,6 +104,7 @@ impl LossReport {
         if current.broken_chain != self.broken_chain
             || current.chunks != self.chunks
             || current.damaged_records != self.damaged_records
+            || current.journal_objects != self.journal_objects
         {
             return Err(CommandError::new(
                 Exit::Error,
@@ -114,12 +130,19 @@ impl LossReport {
         if damaged > 0 {
             given_up.push(format!("{} of the log", counted(damaged, "damaged record")));
         }
+        if let Some(first) = self.journal_objects.first() {
+            given_up
+                .push(format!("{} of the journal ({first})", counted(self.journal_objects.len(), "object")));
+        }
         let mut steps = Vec::new();
         if repaired > 0 {
             steps.push(format!("seal {} again from the log", counted(repaired, "row")));
         }
         if !given_up.is_empty() {
             steps.push(format!("give up {} for good", given_up.join(", and ")));
+        }
+        if self.chunks_left == 0 && !self.journal_objects.is_empty() {
+            return format!("{}, and keep everything else", steps.join(", "));
         }
         format!("{}, and keep {}", steps.join(", "), counted(self.chunks_left, "chunk"))
     }
@@ -142,7 +165,11 @@ impl LossReport {
                 };
                 lines.push(("damaged", records));
             }
+            lines.extend(
+                self.journal_objects.iter().take(SHOWN_MAX).map(|object| ("journal", object.clone())),
+            );
             let is_repaired = self.broken_chain.is_none()
+                && self.journal_objects.is_empty()
                 && self.damaged_records.is_empty()
                 && self.chunks.iter().all(|chunk| chunk.rows_mended == chunk.rows);
             let state = match (self.is_accepted, is_repaired) {

@@ -3,7 +3,7 @@
 
 use std::net::{SocketAddr, TcpListener as Socket};
 use std::path::Path;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use budget::Budget;
 
@@ -23,6 +23,9 @@ use crate::terminal::notes::Notes;
 
 const KAFKA_PORT: u16 = 9092;
 
+/// How often the certificate's file is checked for a renewal.
+pub(super) const CERTIFICATE_POLL_INTERVAL: Duration = Duration::from_secs(5);
+
 /// The access keys, tokens and TLS certificate. A reload replaces them while the ports stay open.
 #[derive(Debug)]
 pub(super) struct Credentials {
@@ -34,6 +37,8 @@ pub(super) struct Credentials {
     pub(super) tls: Option<Tls>,
     /// When the certificate expires.
     pub(super) certificate_expiry: watch::Sender<Option<SystemTime>>,
+    /// The certificate in use, in hexadecimal.
+    pub(super) certificate: watch::Sender<Option<String>>,
 }
 
 impl Credentials {
@@ -41,11 +46,31 @@ impl Credentials {
         Ok(Credentials {
             keys: auth.keys.as_deref().map(AccessKeys::read).transpose()?,
             tokens: auth.tokens.as_deref().map(read_tokens).transpose()?,
-            tls: read_tls_config(auth)?.map(Tls::new),
-            certificate_expiry: watch::Sender::new(
-                auth.tls_cert.as_deref().and_then(certificate::read_expiry),
-            ),
+            ..Credentials::read_tls(auth)?
         })
+    }
+
+    fn read_tls(auth: &AuthConfig) -> CommandResult<Credentials> {
+        let file = auth.tls_cert.as_deref();
+        // This is read first. If the file changes in between, the next poll sees a difference, and loads it again.
+        let certificate = watch::Sender::new(file.and_then(certificate::read_hex));
+        Ok(Credentials {
+            keys: None,
+            tokens: None,
+            tls: read_tls_config(auth)?.map(Tls::new),
+            certificate_expiry: watch::Sender::new(file.and_then(certificate::read_expiry)),
+            certificate,
+        })
+    }
+
+    /// Loads the certificate and its key if the certificate's file has changed. A pair that does not match is ignored,
+    /// because a renewal replaces the two files one after the other.
+    pub(super) fn load_renewed_certificate(&self, auth: &AuthConfig) {
+        let Some(in_file) = auth.tls_cert.as_deref().and_then(certificate::read_hex) else { return };
+        let is_current = self.certificate.borrow().as_ref() == Some(&in_file);
+        if !is_current && let Ok(newer) = Credentials::read_tls(auth) {
+            self.replace(newer);
+        }
     }
 
     /// Swaps in the credentials that a reload has read.
@@ -60,6 +85,9 @@ impl Credentials {
         if let Some((tls, newer)) = self.tls.as_ref().zip(newer.tls) {
             tls.replace(&newer);
         }
+        let certificate = newer.certificate.borrow().clone();
+        self.certificate
+            .send_if_modified(|current| std::mem::replace(current, certificate.clone()) != certificate);
     }
 
     /// Returns an HTTP server, which uses TLS if a certificate is configured.

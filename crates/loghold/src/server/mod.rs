@@ -45,13 +45,14 @@ use crate::server::config::location;
 use crate::server::failover::StartupAction;
 use crate::server::limits::timeouts;
 use crate::server::listeners::{PerPort, Sockets};
+use crate::server::proxy::peer::notify_predecessor;
 use crate::server::state::ServerState;
 use crate::server::supervisor::Supervisor;
 use crate::terminal::notes::Notes;
 use crate::terminal::output::print_object;
 
 /// The timeout for closing the hold (chunk cache) and the logs at shutdown. In-flight responses get 8 s before that, so
-/// a shutdown takes at most 10 s. Whatever is still open then is left as after a crash, which loses no data.
+/// a shutdown takes at most 10 s, plus up to 3 s for the audit of a journal. Whatever is still open then is left as after a crash, which loses no data.
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// The timeout for writing the handover (which lets a standby take over at once) to the journal, counted from the stop
@@ -112,7 +113,8 @@ fn start(runtime: &Runtime) -> CommandResult<Exit> {
             Ok(StartupAction::Failover(promoted)) => (true, Some(promoted)),
             Ok(StartupAction::Exit(exit)) => return Ok(exit),
         };
-    let sockets = promoted.as_mut().and_then(|promoted| promoted.sockets.take());
+    let sockets =
+        promoted.as_mut().and_then(|promoted| Some((promoted.sockets.take()?, promoted.if_claimed)));
     let (supervisor, sockets) = match Supervisor::start(Arc::clone(&config), sockets, runtime.handle()) {
         Err(error) if may_stand_by && location::is_namespace_conflict(&error) => return Err(restart()),
         Err(error) => return failover::handle_startup_error(error, promoted, &config, runtime),
@@ -163,7 +165,12 @@ async fn serve(
     let proxy = Arc::clone(&supervisor.namespace_proxy);
     tokio::spawn(Arc::clone(&server).run_periodic_checks());
     tokio::spawn(Arc::clone(&server).discover_fleet_tables());
+    tokio::spawn(Arc::clone(&server).follow_certificate());
     tokio::spawn(http.clone().run_sampler());
+    let has_journal = server.streams.replication_lag().is_some();
+    if has_journal {
+        tokio::spawn(notify_predecessor(server.streams.clone(), Arc::clone(&server.current().config)));
+    }
     let supervisor = Arc::new(Mutex::new(supervisor));
     let s3 = async {
         let Some(listener) = s3_listener else { return };
@@ -198,8 +205,16 @@ async fn serve(
         reason = server.streams.wait_for_fatal_error() => Err(reason),
         () = listening.as_mut().then(|()| std::future::pending()) => Ok(Exit::Error),
     };
-    server.stop();
     let stopped_at = Instant::now();
+    if has_journal && result.is_ok() {
+        // Clients are still served during the audit, so it adds nothing to the downtime of a rolling update.
+        let streams = server.streams.clone();
+        tokio::select! {
+            _audited = chunk_store::spawn_store_work(move || streams.audit_journal()) => {}
+            () = listening.as_mut() => {}
+        }
+    }
+    server.stop();
     if server.streams.acks_from_bucket() {
         drop(timeout(BUCKET_ACK_DRAIN_TIMEOUT, listening.as_mut()).await);
     } else {

@@ -10,8 +10,9 @@ use host::locked;
 use http_server::Server;
 use streams::{Catalog, Streams, ensure_stream_name};
 use tokio::sync::watch;
+use tokio::time::{Instant, timeout};
 
-use crate::health::condition::HealthCondition;
+use crate::health::condition::{HealthCondition, STANDBY_FAILING};
 use crate::health::{Health, ServerComponents};
 use crate::operations::operation::OperationContext;
 use crate::process::secrets::redact_urls;
@@ -24,7 +25,7 @@ use crate::server::chunks::worker::Worker;
 use crate::server::config::ServerConfig;
 use crate::server::config::single_logs::SingleLogs;
 use crate::server::limits::rejections::{ClientInfo, RejectionStats};
-use crate::server::listeners::Credentials;
+use crate::server::listeners::{CERTIFICATE_POLL_INTERVAL, Credentials};
 use crate::server::query::QueryPool;
 use crate::server::s3::S3State;
 use crate::terminal::notes::Notes;
@@ -32,6 +33,9 @@ use crate::terminal::notes::Notes;
 /// The interval at which the server samples the progress of its jobs, stops idle query engines, and refreshes the
 /// catalog.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
+
+/// How long a standby's report of its failure counts. It repeats the report with every probe.
+const STANDBY_REPORT_TTL: Duration = Duration::from_secs(5);
 
 /// The shared state that lives as long as the process.
 #[derive(Debug)]
@@ -49,6 +53,8 @@ pub(super) struct ServerState {
     pub(super) s3_server: Server,
     /// Why the last configuration reload was rejected. `None` if it succeeded.
     pub(super) reload_error: Mutex<Option<String>>,
+    /// When a standby last reported that it cannot reach the bucket.
+    pub(super) standby_failed_at: Mutex<Option<Instant>>,
     current: ArcSwap<Reloadable>,
     jobs: Mutex<Vec<Arc<JobState>>>,
     /// Dropping this sender is the shutdown signal for all listeners.
@@ -96,6 +102,7 @@ impl ServerState {
             kafka_address: OnceLock::new(),
             s3_server,
             reload_error: Mutex::default(),
+            standby_failed_at: Mutex::default(),
             jobs: Mutex::default(),
             current: ArcSwap::from_pointee(current),
             shutdown_sender: Mutex::new(Some(sender)),
@@ -160,6 +167,26 @@ impl ServerState {
         }
     }
 
+    /// Loads a renewed TLS certificate, and publishes each new one in the store, because other servers pin it.
+    pub(super) async fn follow_certificate(self: Arc<ServerState>) {
+        if self.credentials.tls.is_none() {
+            return;
+        }
+        let mut renewals = self.credentials.certificate.subscribe();
+        loop {
+            let is_renewed = timeout(CERTIFICATE_POLL_INTERVAL, renewals.changed()).await.is_ok();
+            let server = Arc::clone(&self);
+            let work = move || {
+                let certificate = server.credentials.certificate.borrow().clone();
+                match certificate {
+                    Some(certificate) if is_renewed => server.streams.publish_certificate(certificate),
+                    _ => server.credentials.load_renewed_certificate(&server.current().config.auth),
+                }
+            };
+            drop(chunk_store::spawn_store_work(work).await);
+        }
+    }
+
     /// Periodically registers in the catalog each store that the newest placement plan names, so that this worker can
     /// serve its tables. A placement plan assigns chunks to workers. Never returns.
     pub(super) async fn discover_fleet_tables(self: Arc<ServerState>) {
@@ -211,6 +238,13 @@ impl ServerComponents for ServerState {
             self.streams.health().into_iter().chain(self.catalog.health()).map(HealthCondition::from),
         );
         conditions.extend(self.jobs().iter().filter_map(|job| job.health_condition()));
+        if locked(&self.standby_failed_at).is_some_and(|at| at.elapsed() < STANDBY_REPORT_TTL) {
+            conditions.push(HealthCondition::new(
+                STANDBY_FAILING,
+                "a standby cannot reach the bucket, so it cannot take over".to_owned(),
+                "Check that standby's credentials and its connection to the bucket. Its `/readyz` and its log name the cause.",
+            ));
+        }
         conditions.extend(locked(&self.reload_error).as_ref().map(|reason| {
             let message = format!("the daemon runs with its earlier settings: {reason}");
             HealthCondition::new("settings_refused", message, "Correct the file, and reload the service.")

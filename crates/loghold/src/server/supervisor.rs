@@ -8,7 +8,7 @@ use budget::Budget;
 use data_manager::away_dirs;
 use host::{Clock, Disk, locked};
 use sealer::Scratch;
-use streams::{Catalog, Streams, Task};
+use streams::{Catalog, IfClaimed, Streams, Task};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
@@ -65,11 +65,11 @@ struct LogSocket {
 }
 
 impl Supervisor {
-    /// Starts the server. A standby that takes over passes its listening sockets in `sockets`. Otherwise new ones are
-    /// opened.
+    /// Starts the server. A standby that takes over passes its listening sockets, and how it has won the namespace.
+    /// Otherwise new sockets are opened.
     pub(super) fn start(
         config: Arc<ServerConfig>,
-        sockets: Option<Sockets>,
+        promoted: Option<(Sockets, IfClaimed)>,
         runtime: &Handle,
     ) -> CommandResult<(Supervisor, Sockets)> {
         let credentials = Credentials::read(&config.auth)?;
@@ -81,21 +81,21 @@ impl Supervisor {
         }
         let worker = Arc::new(Worker::open(&config, away_dirs(&config.settings.hold_options()?), runtime)?);
         let hold = worker.hold.clone();
-        Supervisor::start_with(config, credentials, sockets, worker, runtime).inspect_err(|_| hold.close())
+        Supervisor::start_with(config, credentials, promoted, worker, runtime).inspect_err(|_| hold.close())
     }
 
     fn start_with(
         config: Arc<ServerConfig>,
         credentials: Credentials,
-        sockets: Option<Sockets>,
+        promoted: Option<(Sockets, IfClaimed)>,
         worker: Arc<Worker>,
         runtime: &Handle,
     ) -> CommandResult<(Supervisor, Sockets)> {
         // Bind the ports after opening the hold (chunk cache): if another server is running, the hold's lock gives a
         // clearer error than "address in use".
-        let sockets = match sockets {
-            Some(sockets) => sockets,
-            None => Sockets::open(&config, &credentials, &Notes::new(&config.settings))?,
+        let (sockets, after_failover) = match promoted {
+            Some((sockets, if_claimed)) => (sockets, Some(if_claimed)),
+            None => (Sockets::open(&config, &credentials, &Notes::new(&config.settings))?, None),
         };
         SingleLogs::check(&config)?;
         let s3_address = if config.buckets.is_empty() { None } else { sockets.s3_address() };
@@ -104,7 +104,12 @@ impl Supervisor {
         let (scratch, catalog_dir) = open_table_storage(&worker.first_dir, &budget);
         let streams = Streams::new(runtime, &scratch, &budget, &Clock::system());
         if let Some(location) = &config.location {
-            location.open_streams(&config, advertised_endpoints(&config, &sockets), &streams)?;
+            location.open_streams(
+                &config,
+                advertised_endpoints(&config, &sockets),
+                after_failover,
+                &streams,
+            )?;
         }
         let catalog = Catalog::new(&streams, catalog_dir, location::STREAMS_BUCKET, config.stale_max);
         let s3_server = credentials.http_server(&budget);

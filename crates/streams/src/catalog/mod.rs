@@ -30,7 +30,7 @@ use crate::condition::{Condition, ConditionKind};
 use crate::error::Error;
 use crate::file_check;
 use crate::metadata::name::RECORDS;
-use crate::metadata::ownership::Owner;
+use crate::metadata::owner::Owner;
 use crate::output::Output;
 use crate::registry::Streams;
 use crate::stream::Stream;

@@ -14,8 +14,9 @@ use tokio::time::timeout;
 use crate::catalog::namespace::{Contents, Namespace};
 use crate::catalog::sealed::SealedDataset;
 use crate::error::Error;
+use crate::metadata::claim::{Claims, namespaces};
 use crate::metadata::name::table_of;
-use crate::metadata::ownership::{Owner, namespaces};
+use crate::metadata::owner::Owner;
 use crate::node::Node;
 use crate::registry::Streams;
 use crate::task::blocking;
@@ -97,13 +98,15 @@ impl SharedStore {
         {
             return Ok(owner.clone());
         }
-        let store = self.node.config.store.clone();
-        let name = namespace.to_owned();
+        let claims = Claims::new(&self.node.config.store, namespace);
         let last_owner = cached.and_then(|(owner, _)| owner);
         let previous = last_owner.clone();
         let lookup = blocking(move || match previous {
-            Some(previous) => Ok(previous.successor(&store, &name)?.or(Some(previous))),
-            None => Owner::current(&store, &name),
+            // A restore of the store removes or replaces claims, and then only a listing finds the owner.
+            Some(previous) if claims.get(previous.stored.number)?.as_ref() == Some(&previous.stored) => {
+                Ok(previous.successor()?.or(Some(previous)))
+            }
+            _ => Owner::current(&claims),
         });
         let result = timeout(STORE_TIMEOUT, lookup)
             .await

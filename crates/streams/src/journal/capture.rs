@@ -197,6 +197,7 @@ fn diff_log(replicated: Option<&LogImage>, cut: &Cut, last_common: Option<u64>) 
                 len: file_len.max(durable_end),
                 edge: 0,
                 extents: Vec::new(),
+                grows_at: Some(replicated_end),
             };
             diff.grown.push(GrownFile {
                 number: cut_file.number,
@@ -238,7 +239,16 @@ fn cut_log(
         // process starts also checks the last replicated bytes, unless the file exists only in the bucket.
         let must_compare_contents = depth == ScanDepth::Full && cut_file.written.is_some();
         if cut_file.head == head.0 && (!must_compare_contents || disk_continues_file(number)) {
-            return Ok((cut, Some(number)));
+            // Earlier files are taken to be replicated, unless a damaged journal has lost its record of them.
+            let first_unknown = {
+                let image = locked(&shared.image);
+                let is_known = |number| image.log(folder).is_some_and(|log| log.files.contains_key(&number));
+                cut.files.iter().map(|cut_file| cut_file.number).find(|number| !is_known(*number))
+            };
+            return match first_unknown {
+                Some(unknown) if unknown < number => Ok((log.cut(unknown)?, Some(number))),
+                _ => Ok((cut, Some(number))),
+            };
         }
         candidate = number.checked_sub(1).and_then(last_replicated_file);
     }

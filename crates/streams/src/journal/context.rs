@@ -2,19 +2,21 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Mutex, OnceLock, Weak};
 
 use host::{Clock, locked};
 
 use crate::error::Error;
 use crate::journal::JournalSettings;
-use crate::journal::image::Image;
+use crate::journal::audit::WrittenCheckpoint;
+use crate::journal::image::{Image, ObjectId};
 use crate::journal::local_position::LocalPosition;
 use crate::journal::progress::RoundProgress;
 use crate::journal::store::JournalStore;
 use crate::log::stream_log::StreamLog;
+use crate::metadata::claim::Ack;
 use crate::metadata::dir::StreamsDir;
-use crate::metadata::ownership::{Ack, Ownership};
+use crate::metadata::ownership::Ownership;
 
 #[derive(Debug)]
 pub(super) struct JournalContext {
@@ -28,7 +30,12 @@ pub(super) struct JournalContext {
     pub(super) clock: Clock,
     /// The state of the data directory that has been replicated to the bucket so far.
     pub(super) image: Arc<Mutex<Image>>,
+    pub(super) written_checkpoint: Mutex<WrittenCheckpoint>,
+    /// Audits have read back the objects up to this one.
+    pub(super) last_verified: Mutex<Option<ObjectId>>,
     pub(super) progress: RoundProgress,
+    /// Set unless the journal runs in a simulation, where no thread may be started.
+    pub(super) has_threads: OnceLock<()>,
     /// The logs to replicate, by table.
     pub(super) logs: Mutex<BTreeMap<String, Weak<StreamLog>>>,
     /// How many numbers this process has allocated for parts (journal objects with bytes of data files).
@@ -38,7 +45,7 @@ pub(super) struct JournalContext {
 impl JournalContext {
     /// The fencing check: fails if the bucket has a later claim. Uses the journal's client with its short timeout.
     pub(super) fn ensure_owner(&self) -> Result<(), Error> {
-        self.ownership.ensure_owner_via(&self.store.bucket)
+        self.ownership.ensure_owner_via(&self.store.claims)
     }
 
     /// Allocates a number for a part (a journal object with bytes of data files). Numbers are unique within this claim,

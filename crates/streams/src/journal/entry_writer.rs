@@ -1,6 +1,6 @@
 //! `EntryWriter`: writes the journal entries of one claim strictly in order, including heartbeats.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,6 +11,9 @@ use crate::journal::image::{Edit, JournalPosition, ObjectId};
 use crate::journal::local_position::LocalPosition;
 use crate::journal::object::{Entry, ObjectBuilder, ObjectName};
 use crate::journal::{HEARTBEAT_INTERVAL, JournalContext};
+
+/// How often the heartbeat thread checks whether a heartbeat is due.
+const HEARTBEAT_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 #[derive(Debug)]
 pub(super) struct EntryWriter {
@@ -27,6 +30,12 @@ pub(super) struct EntryWriter {
     /// `None` until the data directory is reconciled with the journal, so that heartbeats during a restore do not
     /// advance the local position.
     pub(super) is_covered: Option<bool>,
+    /// The value of `LocalPosition::committed` to save before each entry.
+    committed: u64,
+    /// The number of the last entry with edits.
+    last_change: u64,
+    /// The edits of the last entry, which the next one repeats.
+    last_edits: Vec<Edit>,
     /// Whether the bucket has a checkpoint that was written under this server's current ownership claim.
     pub(super) has_checkpoint: bool,
 }
@@ -48,8 +57,42 @@ impl EntryWriter {
             pending: None,
             last_write_at: shared.clock.monotonic(),
             is_covered: None,
+            committed: 0,
+            last_change: 0,
+            last_edits: Vec::new(),
             has_checkpoint: false,
         }
+    }
+
+    /// Starts a thread that writes heartbeats while a request to the bucket is in flight, so that a slow transfer or
+    /// listing does not cause a failover. A server that hangs on its disk sends no requests, and so falls silent.
+    pub(super) fn spawn_heartbeats(
+        shared: &Arc<JournalContext>,
+        writer: &Arc<Mutex<EntryWriter>>,
+    ) -> Result<(), Error> {
+        let (shared, writer) = (Arc::clone(shared), Arc::clone(writer));
+        std::thread::Builder::new().name("heartbeat".to_owned()).spawn(move || {
+            while shared.progress.wait(HEARTBEAT_CHECK_INTERVAL, |state| state.stop_reason.clone()).is_none()
+            {
+                if shared.store.is_busy() {
+                    locked(&writer).heartbeat();
+                }
+            }
+        })?;
+        Ok(())
+    }
+
+    /// Records in the data directory that the entries up to `entry` are committed. This must precede their
+    /// acknowledgement, so that the directory recognizes a journal that lacks them.
+    pub(super) fn record_commit(&mut self, entry: u64, is_covered: bool) -> Result<(), Error> {
+        self.is_covered = Some(is_covered);
+        if self.committed > 0 && self.last_change <= self.committed {
+            return Ok(());
+        }
+        let end = if self.pending.is_some() { self.next_position() } else { self.last_position() };
+        LocalPosition { end, committed: entry, is_covered }.save(self.shared.dir.disk())?;
+        self.committed = entry;
+        Ok(())
     }
 
     pub(super) fn last_position(&self) -> JournalPosition {
@@ -73,12 +116,14 @@ impl EntryWriter {
         let started_at = self.shared.clock.monotonic();
         self.shared.store.put(ObjectName::Entry(self.next_position()), &pending.bytes)?;
         let mut image = locked(&self.shared.image);
-        if let Some(written) = self.pending.take() {
-            for edit in written.edits {
-                image.apply(edit);
-            }
+        self.last_edits = self.pending.take().map(|written| written.edits).unwrap_or_default();
+        for edit in &self.last_edits {
+            image.apply(edit.clone());
         }
         self.last_entry += 1;
+        if !self.last_edits.is_empty() {
+            self.last_change = self.last_entry;
+        }
         self.last_write_at = started_at;
         Ok(())
     }
@@ -87,14 +132,20 @@ impl EntryWriter {
     pub(super) fn write(&mut self, builder: ObjectBuilder, edits: Vec<Edit>) -> Result<(), Error> {
         assert!(self.pending.is_none(), "an entry is settled before the next one is made");
         let position = self.next_position();
-        let entry =
-            Entry { claim: position.claim, number: position.number, is_listed: self.has_checkpoint, edits };
+        let entry = Entry {
+            claim: position.claim,
+            number: position.number,
+            is_listed: self.has_checkpoint,
+            edits,
+            previous_edits: Some(self.last_edits.clone()),
+        };
         // The entry's position is saved locally before the upload. Otherwise, after a crash in between, the data
         // directory would seem to be behind the journal that it wrote itself.
         if let Some(is_covered) = self.is_covered {
-            LocalPosition { end: position, is_covered }.save(self.shared.dir.disk())?;
+            LocalPosition { end: position, committed: self.committed, is_covered }
+                .save(self.shared.dir.disk())?;
         }
-        self.pending = Some(PendingEntry { bytes: builder.finish(&entry), edits: entry.edits });
+        self.pending = Some(PendingEntry { bytes: entry.encode(builder), edits: entry.edits });
         self.flush_pending()
     }
 
@@ -107,7 +158,8 @@ impl EntryWriter {
     /// Writes a heartbeat during long operations, so that no standby starts a failover. Errors are ignored, because the
     /// next round retries the entry.
     pub(super) fn heartbeat(&mut self) {
-        if !self.is_heartbeat_due() {
+        // No entry may follow a handover.
+        if !self.is_heartbeat_due() || self.shared.progress.ensure_running().is_err() {
             return;
         }
         let _retried_later = if self.pending.is_some() {

@@ -1,6 +1,6 @@
 //! `Image`: the state of the data directory as recorded in the journal, and the edits that change it. Pure.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use serde::de::Error as _;
@@ -47,6 +47,9 @@ pub(crate) struct DataFile {
     pub(crate) edge: u32,
     /// Where the bucket stores the file's replicated bytes, as contiguous ranges from file offset 0.
     pub(crate) extents: Vec<Extent>,
+    /// In an edit, the file offset of the first new extent. It places the extents if earlier edits are lost.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) grows_at: Option<u64>,
 }
 
 pub(crate) const EDGE_BYTES: u64 = 4 << 10;
@@ -68,6 +71,24 @@ pub(crate) struct Extent {
     /// Whether the bucket object that holds this byte range may also contain bytes of other data files. A checkpoint
     /// rewrites such ranges, so that their objects can be deleted.
     pub(crate) shared: bool,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) state: ExtentState,
+}
+
+/// What is known about the copy of an extent in the bucket.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum ExtentState {
+    #[default]
+    Intact,
+    /// Its object is missing or damaged. The extent keeps its location, because somebody may put the object back.
+    Lost,
+    /// An operator has accepted its loss, so its bytes are zeros.
+    GivenUp,
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
 }
 
 /// An extent (a replicated byte range of a log's data file) with its offset in that file.
@@ -172,9 +193,39 @@ impl Image {
                     let mut extents =
                         log.files.remove(&number).map(|existing| existing.extents).unwrap_or_default();
                     extents.extend(file.extents);
-                    log.files.insert(number, DataFile { extents, ..file });
+                    log.files.insert(number, DataFile { extents, grows_at: None, ..file });
                 }
             }
+        }
+    }
+
+    /// Prepares the image for an edit that follows lost edits, so that its extents get their true offsets. Bytes that
+    /// are unknown become a lost extent of the object `missing`.
+    pub(crate) fn align_with(&mut self, edit: &Edit, missing: ObjectId) {
+        let Edit::Log { folder, gone, grown, .. } = edit else { return };
+        let log = self.0.entry(folder.clone()).or_default().log.get_or_insert_default();
+        for (number, new) in grown.iter().filter(|(number, _)| !gone.contains(number)) {
+            let Some(offset) = new.grows_at else { continue };
+            let file = log.files.remove(number).filter(|file| file.head == new.head);
+            let mut file =
+                file.unwrap_or_else(|| DataFile { extents: Vec::new(), grows_at: None, ..new.clone() });
+            while file.replicated_len() > offset {
+                file.extents.pop();
+            }
+            let len = offset - file.replicated_len();
+            if len > 0 {
+                let state = ExtentState::Lost;
+                file.extents.push(Extent {
+                    source: missing,
+                    at: 0,
+                    len,
+                    crc: 0,
+                    packed: None,
+                    shared: true,
+                    state,
+                });
+            }
+            log.files.insert(*number, file);
         }
     }
 
@@ -207,25 +258,71 @@ impl Image {
         logs.flat_map(|(name, log)| log.files.iter().map(move |(number, file)| (name, *number, file)))
     }
 
-    /// Returns the bucket objects that hold bytes of any replicated data file.
-    pub(crate) fn referenced_objects(&self) -> BTreeSet<ObjectId> {
-        self.data_files().flat_map(|(.., file)| &file.extents).map(|extent| extent.source).collect()
+    pub(crate) fn extents(&self) -> impl Iterator<Item = &Extent> {
+        self.data_files().flat_map(|(.., file)| &file.extents)
+    }
+
+    pub(crate) fn has_lost_extents(&self) -> bool {
+        self.data_files().any(|(.., file)| file.has_lost_extents())
+    }
+
+    /// Returns the bucket objects that hold bytes of any replicated data file, once for each extent.
+    pub(crate) fn referenced_objects(&self) -> impl Iterator<Item = ObjectId> {
+        self.extents().filter(|extent| extent.state != ExtentState::GivenUp).map(|extent| extent.source)
+    }
+
+    pub(crate) fn mark_lost(&mut self, is_lost: impl Fn(&Extent) -> bool) {
+        self.change_states(ExtentState::Intact, ExtentState::Lost, |_, extent| is_lost(extent));
+    }
+
+    /// Records that the bucket has a lost extent again.
+    pub(crate) fn mark_found(&mut self, found: Extent) {
+        self.change_states(ExtentState::Lost, ExtentState::Intact, |_, extent| {
+            extent.has_same_location(found)
+        });
+    }
+
+    /// Accepts the loss of a folder's lost extents.
+    pub(crate) fn give_up(&mut self, folder: &str) {
+        self.change_states(ExtentState::Lost, ExtentState::GivenUp, |other, _| other == folder);
+    }
+
+    fn change_states(&mut self, from: ExtentState, to: ExtentState, applies: impl Fn(&str, &Extent) -> bool) {
+        for (name, folder) in &mut self.0 {
+            let files = folder.log.iter_mut().flat_map(|log| log.files.values_mut());
+            for extent in files.flat_map(|file| &mut file.extents) {
+                if extent.state == from && applies(name, extent) {
+                    extent.state = to;
+                }
+            }
+        }
     }
 
     /// Replaces the leading extents (uploaded byte ranges) `old` of a data file by `new`, into which a checkpoint has
     /// compacted them. Does nothing if the file has been deleted or replaced meanwhile.
     pub(crate) fn replace_extents(&mut self, folder: &str, number: u64, old: &[Extent], new: &[Extent]) {
-        if let Some(folder) = self.0.get_mut(folder)
-            && let Some(log) = &mut folder.log
-            && let Some(file) = log.files.get_mut(&number)
-            && file.extents.starts_with(old)
-        {
-            file.extents.splice(..old.len(), new.iter().copied());
+        let log = self.0.get_mut(folder).and_then(|folder| folder.log.as_mut());
+        let Some(file) = log.and_then(|log| log.files.get_mut(&number)) else { return };
+        let Some(current) = file.extents.get(..old.len()) else { return };
+        if !current.iter().zip(old).all(|(current, old)| current.has_same_location(*old)) {
+            return;
         }
+        // An operator may have accepted a loss while the checkpoint ran.
+        let given_up = |new: &Extent| {
+            current
+                .iter()
+                .find(|current| current.state == ExtentState::GivenUp && current.has_same_location(*new))
+        };
+        let new: Vec<Extent> = new.iter().map(|new| *given_up(new).unwrap_or(new)).collect();
+        file.extents.splice(..old.len(), new);
     }
 }
 
 impl Extent {
+    pub(crate) fn has_same_location(self, other: Extent) -> bool {
+        (self.source, self.at, self.len) == (other.source, other.at, other.len)
+    }
+
     /// Returns the byte range that this piece of a data file occupies in its bucket object.
     pub(crate) fn range_in_object(self) -> Range<u64> {
         self.at..self.at.saturating_add(self.packed.unwrap_or(self.len))
@@ -235,11 +332,13 @@ impl Extent {
 impl LogImage {
     /// Returns whether a restore may leave a data file in the bucket, to be fetched on demand.
     ///
-    /// It may not if opening the log reads the file, which holds for the last file and for each one before a gap in the
-    /// file numbers. A file is also always restored if some of its bytes are in a bucket object shared with other
-    /// files.
+    /// It may not if opening the log reads the file, which holds for the last file, for each one before a gap in the
+    /// file numbers, and for each one before a file that has lost its beginning. A file is also always restored if some
+    /// of its bytes are in a bucket object shared with other files.
     pub(crate) fn can_fetch_lazily(&self, number: u64, file: &DataFile) -> bool {
-        self.files.contains_key(&(number + 1)) && !file.extents.iter().any(|extent| extent.shared)
+        let next_begins = self.files.get(&(number + 1)).and_then(|next| next.extents.first());
+        next_begins.is_some_and(|extent| extent.state == ExtentState::Intact)
+            && !file.extents.iter().any(|extent| extent.shared && extent.state == ExtentState::Intact)
     }
 }
 
@@ -247,6 +346,10 @@ impl DataFile {
     /// Returns how many bytes of the file are replicated.
     pub(crate) fn replicated_len(&self) -> u64 {
         self.extents.iter().map(|extent| extent.len).sum()
+    }
+
+    pub(crate) fn has_lost_extents(&self) -> bool {
+        self.extents.iter().any(|extent| extent.state == ExtentState::Lost)
     }
 
     pub(crate) fn placed_extents(&self) -> impl Iterator<Item = PlacedExtent> {
@@ -263,7 +366,8 @@ impl DataFile {
     /// that is at most twice as long as the merged result. So a slow stream has few objects, and each byte is rewritten
     /// only a few times.
     pub(crate) fn extents_to_keep(&self) -> usize {
-        let Some(mut kept) = self.extents.iter().position(|extent| extent.shared) else {
+        let is_shared = |extent: &Extent| extent.shared && extent.state == ExtentState::Intact;
+        let Some(mut kept) = self.extents.iter().position(is_shared) else {
             return self.extents.len();
         };
         let mut merged_len: u64 = self.extents.iter().skip(kept).map(|extent| extent.len).sum();
@@ -310,9 +414,16 @@ mod tests {
             crc: 0,
             packed: None,
             shared,
+            state: ExtentState::Intact,
         };
-        let mut file =
-            DataFile { path: String::new(), head: HexBytes::default(), len: 0, edge: 0, extents: Vec::new() };
+        let mut file = DataFile {
+            path: String::new(),
+            head: HexBytes::default(),
+            len: 0,
+            edge: 0,
+            extents: Vec::new(),
+            grows_at: None,
+        };
         let mut copied = 0;
         for _ in 0..4096 {
             file.extents.push(extent(1, true));

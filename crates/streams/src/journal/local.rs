@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 use host::{Disk, File, Kind, if_there};
 
 use crate::error::Error;
-use crate::journal::image::{DataFile, EDGE_BYTES, HexBytes, PlacedExtent, ROOT_FOLDER};
+use crate::journal::image::{DataFile, EDGE_BYTES, ExtentState, HexBytes, PlacedExtent, ROOT_FOLDER};
+use crate::journal::object::EXTENT_BYTES_MAX;
 use crate::metadata::StreamMetadata;
 use crate::metadata::dir::{
     ERASURES, GROUPS, LOG, MEMBERS, METADATA_FILE, OFFSET_INDEX_FILE, OFFSETS, REMOVED,
@@ -96,17 +97,42 @@ pub(super) fn edge_crc(file: &File, end: u64) -> Result<u32, Error> {
     Ok(crc32fast::hash(&bytes))
 }
 
-/// Returns whether the local file is at least as long as the replicated one, and matches its last bytes.
+/// Returns whether the local file is at least as long as the replicated one, and matches its last bytes. If some of
+/// those are lost, the local file may have zeros in their place, and only its head is compared.
 pub(super) fn matches_edge(disk: &Disk, folder: &str, file: &DataFile) -> bool {
     let Ok(opened) = open_data_file(disk, folder, file) else { return false };
-    edge_crc(&opened, file.replicated_len()).is_ok_and(|crc| crc == file.edge)
+    let end = file.replicated_len();
+    let is_edge_lost = file.placed_extents().any(|PlacedExtent { file_offset, extent }| {
+        extent.state != ExtentState::Intact && file_offset + extent.len + EDGE_BYTES > end
+    });
+    edge_crc(&opened, end).is_ok_and(|crc| crc == file.edge || is_edge_lost)
 }
 
-/// Returns whether a local data file matches the checksum of every byte range that the journal has replicated from it.
+/// Returns whether a local data file matches the checksum of every byte range that the journal has of it.
 pub(super) fn matches_all_extents(disk: &Disk, folder: &str, file: &DataFile) -> bool {
     let Ok(opened) = open_data_file(disk, folder, file) else { return false };
-    file.placed_extents().all(|PlacedExtent { file_offset, extent }| {
-        let mut bytes = vec![0; usize::try_from(extent.len).unwrap_or(0)];
-        opened.read_exact_at(&mut bytes, file_offset).is_ok() && crc32fast::hash(&bytes) == extent.crc
-    })
+    let mut intact = file.placed_extents().filter(|placed| placed.extent.state == ExtentState::Intact);
+    intact.all(|placed| read_verified(&opened, placed).is_some())
+}
+
+/// Returns the bytes of an extent if the local data file has them.
+pub(super) fn read_extent(
+    disk: &Disk,
+    folder: &str,
+    file: &DataFile,
+    placed: PlacedExtent,
+) -> Option<Vec<u8>> {
+    read_verified(&open_data_file(disk, folder, file).ok()?, placed)
+}
+
+fn read_verified(file: &File, PlacedExtent { file_offset, extent }: PlacedExtent) -> Option<Vec<u8>> {
+    let mut bytes = vec![0; usize::try_from(extent.len.min(EXTENT_BYTES_MAX)).ok()?];
+    file.read_exact_at(&mut bytes, file_offset).ok()?;
+    (crc32fast::hash(&bytes) == extent.crc).then_some(bytes)
+}
+
+/// Returns whether the directory has only a stand-in for a data file, so that its bytes are only in the bucket.
+pub(super) fn is_stand_in(disk: &Disk, folder: &str, file: &DataFile) -> bool {
+    let stand_in_len = rtrans::stand_in(&file.head.0, file.len).len() as u64;
+    open_data_file(disk, folder, file).is_ok_and(|opened| opened.len().is_ok_and(|len| len == stand_in_len))
 }

@@ -13,37 +13,54 @@ use crate::metadata::dir::StreamsDir;
 const FILE: &str = "journal";
 const MAGIC: &[u8; 8] = b"LOGHSTA1";
 
+/// The length of the part that ends with the first checksum. Versions without lineage wrote only this part.
+const FIRST_PART_BYTES: usize = 32;
+const FILE_BYTES: usize = 44;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct LocalPosition {
     /// The last entry whose upload this directory has started. If the journal has a later entry, then the directory is
     /// an old copy, or another server has owned the namespace since.
     pub(crate) end: JournalPosition,
-    /// Whether the journal *covers* the directory: it has every change that was acknowledged here, so the directory can
-    /// be discarded without loss.
+    /// The number of the last committed entry of the same claim that was no mere heartbeat, or 0. A journal without it
+    /// lacks acknowledged changes.
+    pub(crate) committed: u64,
+    /// Whether every change that was acknowledged here had been committed to the journal.
     pub(crate) is_covered: bool,
 }
 
 impl LocalPosition {
     /// The journal position of a data directory without records.
-    pub(crate) const EMPTY: LocalPosition = LocalPosition { end: JournalPosition::ZERO, is_covered: true };
+    pub(crate) const EMPTY: LocalPosition =
+        LocalPosition { end: JournalPosition::ZERO, committed: 0, is_covered: true };
 
     /// Reads the position from the file `journal`. A missing or torn file gives the safest result: position zero, and
-    /// `is_covered` (safe to discard) only if the data directory has no streams.
+    /// `is_covered` only if the data directory has no streams.
     pub(crate) fn read(dir: &StreamsDir) -> Result<LocalPosition, Error> {
-        let mut bytes = [0; 32];
+        let mut bytes = [0; FILE_BYTES];
         if let Some(file) = if_there(dir.disk().open_file(Path::new(FILE)))? {
             file.read_up_to_at(&mut bytes, 0)?;
         }
-        let [_, claim, number, [flag, ..]] = bytes.as_chunks::<8>().0 else { return Err(Error::Interrupted) };
-        let end = JournalPosition { claim: u64::from_le_bytes(*claim), number: u64::from_le_bytes(*number) };
-        let decoded = LocalPosition { end, is_covered: *flag == 1 };
-        // Re-encoding the decoded position and comparing it with the file verifies both the magic number and the
-        // checksum.
-        if decoded.encode() == bytes {
-            return Ok(decoded);
+        if let Some(position) = LocalPosition::decode(&bytes) {
+            return Ok(position);
         }
         let is_empty = dir.tables()?.is_empty() && dir.pending_removals()?.is_empty();
-        Ok(LocalPosition { end: JournalPosition::ZERO, is_covered: is_empty })
+        Ok(LocalPosition { is_covered: is_empty, ..LocalPosition::EMPTY })
+    }
+
+    fn decode(bytes: &[u8; FILE_BYTES]) -> Option<LocalPosition> {
+        let [_, claim, number, [flag, ..], committed] = bytes.as_chunks::<8>().0 else { return None };
+        let end = JournalPosition { claim: u64::from_le_bytes(*claim), number: u64::from_le_bytes(*number) };
+        let decoded =
+            LocalPosition { end, committed: u64::from_le_bytes(*committed), is_covered: *flag == 1 };
+        // Re-encoding the decoded position and comparing it with the file verifies the magic number and the checksums.
+        let encoded = decoded.encode();
+        if encoded == bytes {
+            return Some(decoded);
+        }
+        // An entry's upload starts only after the preceding entry is in the bucket.
+        let has_first_part = encoded.get(..FIRST_PART_BYTES) == bytes.get(..FIRST_PART_BYTES);
+        has_first_part.then_some(LocalPosition { committed: end.number.saturating_sub(1), ..decoded })
     }
 
     pub(crate) fn save(self, disk: &Disk) -> io::Result<()> {
@@ -63,6 +80,29 @@ impl LocalPosition {
         let mut bytes = [*MAGIC, self.end.claim.to_le_bytes(), self.end.number.to_le_bytes()].concat();
         bytes.extend(u32::from(self.is_covered).to_le_bytes());
         bytes.extend(crc32fast::hash(&bytes).to_le_bytes());
+        bytes.extend(self.committed.to_le_bytes());
+        // The first checksum is left out: the CRC of data that is followed by its own CRC is a constant.
+        let covered =
+            [bytes.get(..FIRST_PART_BYTES - 4), bytes.get(FIRST_PART_BYTES..)].map(Option::unwrap_or_default);
+        let checksum = crc32fast::hash(&covered.concat());
+        bytes.extend(checksum.to_le_bytes());
         bytes
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_of_the_previous_version_is_read_with_its_last_certain_entry() {
+        let position =
+            LocalPosition { end: JournalPosition { claim: 3, number: 9 }, committed: 4, is_covered: true };
+        let mut bytes: [u8; FILE_BYTES] = position.encode().try_into().unwrap();
+        assert_eq!(LocalPosition::decode(&bytes), Some(position));
+        bytes[FIRST_PART_BYTES..].fill(0);
+        assert_eq!(LocalPosition::decode(&bytes), Some(LocalPosition { committed: 8, ..position }));
+        bytes[8] ^= 1;
+        assert_eq!(LocalPosition::decode(&bytes), None);
     }
 }

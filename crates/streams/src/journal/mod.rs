@@ -9,26 +9,38 @@
 //!
 //! | Module | Purpose |
 //! |---|---|
-//! | [`image`], [`object`] | the replicated state and its encoding; pure |
-//! | [`store`], [`local`], [`local_position`] | access to the bucket and to the data directory |
+//! | [`image`], [`object`], [`lineage`] | the replicated state, its encoding and its descent; pure |
+//! | [`store`] | access to the bucket |
+//! | [`local`], [`local_position`], [`history`], [`stand_ins`] | what the data directory knows about the journal |
 //! | [`replicator`] | replication rounds, built on [`capture`], [`upload`] and [`entry_writer`] (heartbeats) |
-//! | [`progress`] | progress of the rounds, for callers that wait for a commit |
-//! | [`checkpoint`] | checkpoints, which keep the journal short |
-//! | [`last_entry`], [`restore`], [`remote_files`] | recovery, which `node::standby` uses for a failover |
+//! | [`rounds`], [`progress`] | the threads of the rounds, and their progress for callers that wait for a commit |
+//! | [`audit`], [`checkpoint`] | maintenance, which keeps the journal complete and short |
+//! | [`reconcile`] | what happens to the directory at a start, built on [`load`], [`restore`] and [`staging`] |
+//! | [`last_entry`], [`remote_files`] | watching an owner; fetching old data files after a failover |
+//! | [`check`] | `store check` and `store accept-loss` |
 
+mod audit;
 mod capture;
+pub(crate) mod check;
 mod checkpoint;
 mod context;
 mod entry_writer;
+mod history;
 pub(crate) mod image;
 pub(crate) mod last_entry;
+mod lineage;
+pub(crate) mod load;
 mod local;
 pub(crate) mod local_position;
 pub(crate) mod object;
 mod progress;
+pub(crate) mod reconcile;
 pub(crate) mod remote_files;
 mod replicator;
-pub(crate) mod restore;
+mod restore;
+mod rounds;
+mod staging;
+mod stand_ins;
 pub(crate) mod store;
 mod upload;
 
@@ -45,13 +57,15 @@ use crate::error::Error;
 use crate::journal::context::JournalContext;
 use crate::journal::local_position::LocalPosition;
 use crate::journal::progress::{RoundProgress, RoundState};
+use crate::journal::reconcile::{IfBehind, Outcome};
 use crate::journal::remote_files::RemoteFiles;
-use crate::journal::replicator::{DueCheckpoint, IfBehind, Replicator, RoundReport};
+use crate::journal::replicator::Replicator;
+use crate::journal::rounds::{MaintenanceMode, replication_loop, run_round};
 use crate::journal::store::JournalStore;
 use crate::log::stream_log::StreamLog;
-use crate::metadata::dir::{ChangeScope, StreamsDir};
-use crate::metadata::ownership::{Ack, JournalGuarantee, Ownership};
-use crate::panic_guard::catch_panic;
+use crate::metadata::claim::{Ack, JournalGuarantee};
+use crate::metadata::dir::{ChangeScope, STREAMS, StreamsDir};
+use crate::metadata::ownership::{IfClaimed, Ownership};
 
 /// An idle owner writes a heartbeat (an empty entry) this often.
 pub(crate) const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(3);
@@ -68,6 +82,9 @@ const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How long a query waits for the fencing check after this server has stalled.
 const FENCING_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// How long a shutdown waits for its audit. A slow listing must not prevent the handover.
+const AUDIT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The error text for a change that timed out waiting for its commit in the bucket, and so may or may not be stored.
 const OUTCOME_UNKNOWN: &str = "the change may still appear";
@@ -105,14 +122,6 @@ struct PendingPurge {
     round: u64,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum CheckpointMode {
-    /// The checkpoint runs in the same thread as the replication round that precedes it.
-    Inline,
-    /// The checkpoint runs in its own thread, while rounds continue.
-    Background,
-}
-
 impl JournalSettings {
     /// Returns what this server's ownership claim tells standbys: its `--ack` mode, and whether the journal has every
     /// change that it acknowledged.
@@ -138,7 +147,8 @@ impl Journal {
     ) -> Result<Journal, Error> {
         let position_at_open = LocalPosition::read(dir)?;
         dir.enable_dirty_tracking();
-        let store = JournalStore::new(ownership.store(), ownership.namespace(), settings.transfers)?;
+        let claims = ownership.claims();
+        let store = JournalStore::new(&claims.store, &claims.namespace, settings.transfers)?;
         let image = Arc::default();
         let remote_files = RemoteFiles::new(store.clone(), Arc::clone(&image));
         let shared = Arc::new(JournalContext {
@@ -149,7 +159,10 @@ impl Journal {
             ownership: Arc::clone(ownership),
             clock: clock.clone(),
             image,
+            written_checkpoint: Mutex::default(),
+            last_verified: Mutex::default(),
             progress: RoundProgress::new(clock),
+            has_threads: OnceLock::new(),
             logs: Mutex::default(),
             parts_allocated: 0.into(),
         });
@@ -176,8 +189,14 @@ impl Journal {
 
     /// Claims the namespace, and restores from the journal whatever the data directory lacks. No stream may be open
     /// yet.
-    pub(crate) fn reconcile(&self) -> Result<(), Error> {
-        locked(&self.replicator).reconcile(self.shared.position_at_open, IfBehind::Restore)
+    pub(crate) fn reconcile(&self, if_claimed: IfClaimed) -> Result<Outcome, Error> {
+        let if_behind = if if_claimed == IfClaimed::TakeOver { IfBehind::Merge } else { IfBehind::Restore };
+        locked(&self.replicator).reconcile(if_behind)
+    }
+
+    /// Lets the journal write heartbeats from a thread of their own. Must be called before anything is written.
+    pub(crate) fn allow_threads(&self) {
+        self.shared.has_threads.get_or_init(|| ());
     }
 
     /// Writes a heartbeat during a long startup, so that no standby starts a failover.
@@ -217,9 +236,14 @@ impl Journal {
         self.thread_started.get().is_some()
     }
 
-    /// Runs a round in the calling thread, followed by a checkpoint if one is due.
+    /// Runs a round in the calling thread, followed by an audit or a checkpoint if one is due.
     pub(crate) fn run_round(&self) -> Result<(), Error> {
-        run_round_and_checkpoint(&self.shared, &self.replicator, CheckpointMode::Inline);
+        let mode = if self.shared.has_threads.get().is_some() {
+            MaintenanceMode::Background
+        } else {
+            MaintenanceMode::Inline
+        };
+        run_round(&self.shared, &self.replicator, mode);
         match self.shared.progress.read(|state| state.round_error.clone()) {
             Some(error) => Err(error),
             None => Ok(()),
@@ -387,6 +411,41 @@ impl Journal {
         }
     }
 
+    /// The fencing check, with the journal's short timeout.
+    pub(crate) fn ensure_owner(&self) -> Result<(), Error> {
+        self.shared.ensure_owner()
+    }
+
+    /// Stops replication because this server is fenced. Does not block.
+    pub(crate) fn stop(&self, reason: Error) {
+        self.shared.progress.update(|state| state.stop(reason));
+    }
+
+    /// Audits the journal now, and uploads what it lacks. Waits for at most [`AUDIT_TIMEOUT`].
+    pub(crate) fn audit(&self) {
+        self.request_audit();
+        let is_done = |state: &RoundState| {
+            let has_ended = !state.is_audit_requested && !state.is_checkpointing;
+            (has_ended || state.stop_reason.is_some() || state.round_error.is_some()).then_some(Ok(()))
+        };
+        let _reported_by_the_handover = self.wait_blocking(AUDIT_TIMEOUT, is_done);
+    }
+
+    fn request_audit(&self) {
+        self.shared.progress.update(|state| state.is_audit_requested = true);
+        self.shared.progress.request_round();
+    }
+
+    pub(crate) fn remote_files(&self) -> &RemoteFiles {
+        &self.remote_files
+    }
+
+    /// Gives up the bytes of a table's log that the bucket has lost. Does not block.
+    pub(crate) fn accept_loss(&self, table: &str) {
+        locked(&self.shared.image).give_up(&format!("{STREAMS}/{table}"));
+        self.request_audit();
+    }
+
     /// Hands the namespace over to a standby, which then need not wait for the failover timeout. See
     /// [`Replicator::hand_over`].
     pub(crate) fn hand_over(&self) -> Result<(), Error> {
@@ -399,11 +458,11 @@ impl Journal {
         self.shared.progress.read(|state| state.lag(now))
     }
 
-    /// Reports replication lag, failing checkpoints and damaged journal objects. Does not block.
-    pub(crate) fn health(&self) -> Vec<Condition> {
+    /// Reports replication lag, failing checkpoints and lost journal objects. `stream_of` returns the name of a
+    /// table's stream. Does not block.
+    pub(crate) fn health(&self, stream_of: impl Fn(&str) -> Option<String>) -> Vec<Condition> {
         let now = self.shared.clock.monotonic();
         let rejects_changes = self.ensure_accepting_writes().is_err();
-        let damage = self.remote_files.describe_damage();
         let mut conditions = Vec::new();
         self.shared.progress.read(|state| {
             let lag = state.lag(now);
@@ -425,8 +484,15 @@ impl Journal {
                 conditions.push(ConditionKind::CheckpointFailing.with_message(message));
             }
         });
-        if let Some(message) = damage {
-            conditions.push(ConditionKind::JournalDamaged.with_message(message));
+        for (table, objects) in self.remote_files.lost_objects() {
+            let stream = stream_of(&table);
+            let message = format!(
+                "records of {} were in {} that the journal has lost, such as {}",
+                stream.as_ref().unwrap_or(&table),
+                quantity::counted(objects.len(), "object"),
+                objects.first().map_or("", String::as_str)
+            );
+            conditions.push(Condition { stream, ..ConditionKind::JournalDamaged.with_message(message) });
         }
         conditions
     }
@@ -451,70 +517,4 @@ fn describe_cause(state: &RoundState) -> String {
         Some(error) => error.to_string(),
         None => "the bucket is slow, or does not answer".to_owned(),
     }
-}
-
-/// Runs rounds until replication stops. Rounds that use the bucket are rate-limited by the configured interval.
-fn replication_loop(shared: &Arc<JournalContext>, replicator: &Mutex<Replicator>) {
-    let interval = shared.settings.round_interval;
-    let mut pause = Duration::ZERO;
-    while shared.progress.wait_for_work(pause, interval) {
-        let started_at = shared.clock.monotonic();
-        let result = catch_panic(|| {
-            Ok::<_, Error>(run_round_and_checkpoint(shared, replicator, CheckpointMode::Background))
-        });
-        let was_active = match result {
-            Ok(was_active) => was_active,
-            Err(panic) => {
-                shared.progress.update(|state| state.round_error = Some(panic));
-                true
-            }
-        };
-        let elapsed = shared.clock.monotonic().saturating_sub(started_at);
-        pause = if was_active { interval.saturating_sub(elapsed) } else { Duration::ZERO };
-    }
-}
-
-/// Runs a round, and then a checkpoint if one is due. Returns false if the round had nothing to write.
-fn run_round_and_checkpoint(
-    shared: &Arc<JournalContext>,
-    replicator: &Mutex<Replicator>,
-    mode: CheckpointMode,
-) -> bool {
-    let report = locked(replicator).run_round();
-    match report {
-        RoundReport::Idle => false,
-        RoundReport::Ended => true,
-        RoundReport::CheckpointDue(due) => {
-            match mode {
-                CheckpointMode::Inline => run_checkpoint(shared, due),
-                CheckpointMode::Background => spawn_checkpoint(shared, due),
-            }
-            true
-        }
-    }
-}
-
-fn spawn_checkpoint(shared: &Arc<JournalContext>, due: DueCheckpoint) {
-    let shared_for_thread = Arc::clone(shared);
-    let spawned = std::thread::Builder::new()
-        .name("checkpoint".to_owned())
-        .spawn(move || run_checkpoint(&shared_for_thread, due));
-    if let Err(error) = spawned {
-        shared.progress.update(|state| {
-            state.is_checkpointing = false;
-            state.checkpoint_error = Some(error.into());
-        });
-    }
-}
-
-/// Writes a checkpoint, and publishes the outcome to the callers that wait for it in `Journal::purge`.
-fn run_checkpoint(shared: &JournalContext, due: DueCheckpoint) {
-    let result = catch_panic(|| checkpoint::run(shared, due.checkpoint));
-    shared.progress.update(|state| {
-        if result.is_ok() {
-            state.checkpointed = due.round;
-        }
-        state.is_checkpointing = false;
-        state.checkpoint_error = result.err();
-    });
 }

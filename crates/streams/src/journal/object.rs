@@ -7,7 +7,9 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::error::Error;
-use crate::journal::image::{Edit, Extent, Image, JournalPosition, ObjectId};
+use crate::journal::image::{Edit, Extent, ExtentState, Image, JournalPosition, ObjectId};
+use crate::journal::lineage::Lineage;
+use crate::metadata::claim::JOURNAL_FOLDER;
 
 /// The first bytes of every journal object. The last character is the format version.
 pub(crate) const MAGIC: &[u8; 8] = b"LOGHJRN1";
@@ -28,11 +30,15 @@ pub(crate) enum ObjectName {
     Entry(JournalPosition),
     /// A checkpoint: the whole replicated state as of one journal entry. The stored name ends in `list`.
     Checkpoint(JournalPosition),
+    /// A second object with the same checkpoint.
+    CheckpointCopy(JournalPosition),
     /// A handover: the whole replicated state at the clean shutdown of the owner with this claim. The stored name ends
     /// in `farewell`.
     Handover(u64),
     /// An object with only extents (bytes of data files), which an entry or a checkpoint refers to.
     Part(ObjectId),
+    /// Says that an operator has accepted the gaps of the journal that ends with this entry.
+    AcceptedLoss(JournalPosition),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -45,6 +51,9 @@ pub(crate) struct Entry {
     #[serde(default)]
     pub(crate) is_listed: bool,
     pub(crate) edits: Vec<Edit>,
+    /// The edits of the preceding entry, in case that one is lost. Stored in the object's extension.
+    #[serde(skip)]
+    pub(crate) previous_edits: Option<Vec<Edit>>,
 }
 
 /// The whole replicated state (`Image`) as of one journal entry. The handover object of a clean shutdown has the same
@@ -55,9 +64,15 @@ pub(crate) struct Checkpoint {
     pub(crate) claim: u64,
     pub(crate) number: u64,
     pub(crate) image: Image,
+    /// Whose changes the image has. Stored in the object's extension. `None` if the writer predates lineage.
+    #[serde(skip)]
+    pub(crate) lineage: Option<Lineage>,
 }
 
 /// Builds a journal object: the magic number, any number of extents (byte ranges of log data files), and a JSON footer.
+///
+/// An *extension* is a second JSON value before the footer. Earlier versions reject unknown keys in the footer, but do
+/// not look at the extension, so they can take over from this version during a rolling update.
 #[derive(Debug)]
 pub(crate) struct ObjectBuilder(Vec<u8>);
 
@@ -69,12 +84,35 @@ pub(crate) enum Sharing {
 }
 
 impl Entry {
+    /// Appends this entry to the extents in `builder`.
+    pub(crate) fn encode(&self, mut builder: ObjectBuilder) -> Bytes {
+        builder.add_json(&self.previous_edits);
+        builder.finish(self)
+    }
+
+    pub(crate) fn decode(object: &[u8]) -> Result<Entry, String> {
+        let (entry, rest) = decode_footer::<Entry>(object)?;
+        Ok(Entry { previous_edits: decode_json(rest).ok().and_then(|(edits, _)| edits), ..entry })
+    }
+
     pub(crate) fn position(&self) -> JournalPosition {
         JournalPosition { claim: self.claim, number: self.number }
     }
 }
 
 impl Checkpoint {
+    pub(crate) fn encode(&self) -> Bytes {
+        let mut builder = ObjectBuilder::new(0);
+        builder.add_json(&self.lineage);
+        builder.finish(self)
+    }
+
+    pub(crate) fn decode(object: &[u8]) -> Result<Checkpoint, String> {
+        let (checkpoint, rest) = decode_footer::<Checkpoint>(object)?;
+        let lineage = if rest.is_empty() { None } else { decode_json(rest)?.0 };
+        Ok(Checkpoint { lineage, ..checkpoint })
+    }
+
     pub(crate) fn position(&self) -> JournalPosition {
         JournalPosition { claim: self.claim, number: self.number }
     }
@@ -82,13 +120,23 @@ impl Checkpoint {
 
 impl ObjectName {
     /// The store's folder for entries, checkpoints and handover objects. No namespace can have this name.
-    pub(crate) const JOURNAL_FOLDER: &str = "_journal";
+    pub(crate) const JOURNAL_FOLDER: &str = JOURNAL_FOLDER;
 
     /// The store's folder for parts (objects with only bytes of data files). No namespace can have this name.
     pub(crate) const PARTS_FOLDER: &str = "_logs";
 
     pub(crate) fn from_id(id: ObjectId) -> ObjectName {
         if id.part == ObjectId::ENTRY_PART { ObjectName::Entry(id.position) } else { ObjectName::Part(id) }
+    }
+
+    /// Returns the names of a checkpoint and of its copy.
+    pub(crate) fn of_checkpoint(position: JournalPosition) -> [ObjectName; 2] {
+        [ObjectName::Checkpoint(position), ObjectName::CheckpointCopy(position)]
+    }
+
+    /// Returns whether the object has the whole replicated state, so that a recovery can start from it.
+    pub(crate) fn is_base(self) -> bool {
+        matches!(self, ObjectName::Checkpoint(_) | ObjectName::CheckpointCopy(_) | ObjectName::Handover(_))
     }
 
     pub(crate) fn path(self, namespace: &str) -> String {
@@ -98,6 +146,8 @@ impl ObjectName {
         match self {
             ObjectName::Entry(_) => format!("{journal}/{namespace}/{claim:020}-{number:020}"),
             ObjectName::Checkpoint(_) => format!("{journal}/{namespace}/{claim:020}-{number:020}-list"),
+            ObjectName::CheckpointCopy(_) => format!("{journal}/{namespace}/{claim:020}-{number:020}-copy"),
+            ObjectName::AcceptedLoss(_) => format!("{journal}/{namespace}/{claim:020}-{number:020}-accepted"),
             ObjectName::Handover(_) => format!("{journal}/{namespace}/{claim:020}-farewell"),
             ObjectName::Part(ObjectId { part, .. }) => {
                 format!("{parts}/{namespace}/{claim:020}-{number:020}-{part}")
@@ -114,6 +164,8 @@ impl ObjectName {
             [claim, "farewell"] => ObjectName::Handover(claim.parse().ok()?),
             [claim, number] => ObjectName::Entry(parse_position(claim, number)?),
             [claim, number, "list"] => ObjectName::Checkpoint(parse_position(claim, number)?),
+            [claim, number, "copy"] => ObjectName::CheckpointCopy(parse_position(claim, number)?),
+            [claim, number, "accepted"] => ObjectName::AcceptedLoss(parse_position(claim, number)?),
             [claim, number, part] => ObjectName::Part(ObjectId {
                 position: parse_position(claim, number)?,
                 part: part.parse().ok()?,
@@ -127,6 +179,8 @@ impl ObjectName {
         match self {
             ObjectName::Entry(position)
             | ObjectName::Checkpoint(position)
+            | ObjectName::CheckpointCopy(position)
+            | ObjectName::AcceptedLoss(position)
             | ObjectName::Part(ObjectId { position, .. }) => position,
             ObjectName::Handover(claim) => JournalPosition { claim, number: u64::MAX },
         }
@@ -168,16 +222,22 @@ impl ObjectBuilder {
             crc,
             packed: compressed_len,
             shared: sharing == Sharing::Shared,
+            state: ExtentState::Intact,
         })
     }
 
-    /// Appends the footer as JSON, followed by its length and CRC.
-    pub(crate) fn finish(mut self, footer: &impl Serialize) -> Bytes {
-        let json = serde_json::to_vec(footer).expect("a footer is always serializable");
+    /// Appends a value as JSON, followed by its length and CRC.
+    fn add_json(&mut self, value: &impl Serialize) {
+        let json = serde_json::to_vec(value).expect("a footer is always serializable");
         self.0.reserve_exact(json.len() + 12);
         self.0.extend(&json);
         self.0.extend((json.len() as u64).to_le_bytes());
         self.0.extend(crc32fast::hash(&json).to_le_bytes());
+    }
+
+    /// Appends the footer.
+    pub(crate) fn finish(mut self, footer: &impl Serialize) -> Bytes {
+        self.add_json(footer);
         // Free the capacity that the log data needed before compression, so that it is not held during the upload.
         self.0.shrink_to_fit();
         self.0.into()
@@ -195,23 +255,25 @@ fn compress(bytes: &[u8]) -> Option<Vec<u8>> {
     Some(compressed)
 }
 
-/// Verifies and decodes the JSON footer of a journal object. The log data before the footer has its own checksums, and
-/// is not verified here.
-pub(crate) fn decode_footer<T: DeserializeOwned>(object: &[u8]) -> Result<T, String> {
-    let Some(rest) = object.strip_prefix(MAGIC) else {
-        return Err("it is not of version 1 of the journal".to_owned());
-    };
-    let json = verified_footer(rest).ok_or("it does not match its checksum")?;
-    serde_json::from_slice(json).map_err(|error| error.to_string())
+/// Verifies and decodes the JSON footer of a journal object. Also returns the bytes between the magic number and the
+/// footer. The log data among them has its own checksums, and is not verified here.
+fn decode_footer<T: DeserializeOwned>(object: &[u8]) -> Result<(T, &[u8]), String> {
+    decode_json(object.strip_prefix(MAGIC).ok_or("it is not of version 1 of the journal")?)
 }
 
-/// Returns the JSON at the end of an object, or `None` if it is truncated or fails its checksum.
-fn verified_footer(object: &[u8]) -> Option<&[u8]> {
-    let (rest, crc) = object.split_last_chunk()?;
+/// Verifies and decodes the JSON at the end of `bytes`. Also returns the bytes before it.
+fn decode_json<T: DeserializeOwned>(bytes: &[u8]) -> Result<(T, &[u8]), String> {
+    let (rest, json) = split_verified_json(bytes).ok_or("it does not match its checksum")?;
+    Ok((serde_json::from_slice(json).map_err(|error| error.to_string())?, rest))
+}
+
+/// Splits off the JSON at the end of `bytes`. Returns `None` if it is truncated or fails its checksum.
+fn split_verified_json(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+    let (rest, crc) = bytes.split_last_chunk()?;
     let (rest, len) = rest.split_last_chunk()?;
     let len = usize::try_from(u64::from_le_bytes(*len)).ok()?;
-    let json = rest.get(rest.len().checked_sub(len)?..)?;
-    (crc32fast::hash(json) == u32::from_le_bytes(*crc)).then_some(json)
+    let (rest, json) = rest.split_at_checked(rest.len().checked_sub(len)?)?;
+    (crc32fast::hash(json) == u32::from_le_bytes(*crc)).then_some((rest, json))
 }
 
 /// Extracts an extent (a byte range of a log data file) from the whole journal object that stores it. Returns `None` if
@@ -252,7 +314,16 @@ mod tests {
                     .unwrap(),
             );
         }
-        (builder.finish(&Entry { claim: 1, number: 2, is_listed: true, edits: Vec::new() }), extents)
+        (
+            builder.finish(&Entry {
+                claim: 1,
+                number: 2,
+                is_listed: true,
+                edits: Vec::new(),
+                previous_edits: None,
+            }),
+            extents,
+        )
     }
 
     fn lines() -> Vec<u8> {

@@ -49,10 +49,13 @@ pub(super) struct RoundState {
     requested: u64,
     /// The last round that has committed.
     pub(super) committed: CommittedRound,
-    /// The last round whose checkpoint has succeeded, including the deletion of obsolete objects.
+    /// The last round whose purge has succeeded, including the deletion of obsolete objects.
     pub(super) checkpointed: CommittedRound,
     /// The last round whose checkpoint a caller waits for.
     pub(super) checkpoint_requested: u64,
+    /// Whether the next committed round has to be followed by an audit.
+    pub(super) is_audit_requested: bool,
+    /// Whether an audit or a checkpoint is running.
     pub(super) is_checkpointing: bool,
     /// The time of the oldest change that no round has picked up yet.
     oldest_pending_change: Option<Duration>,

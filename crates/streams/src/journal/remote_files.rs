@@ -1,7 +1,7 @@
 //! Lazy restore: fetches the old data files of a log from the journal when a reader first needs their records.
 
-use std::collections::BTreeMap;
-use std::io;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, Read};
 use std::sync::{Arc, Mutex};
 
 use chunk_store::Store;
@@ -9,9 +9,11 @@ use host::locked;
 use rtrans::AbsentFiles;
 
 use crate::error::Error;
-use crate::journal::image::Image;
+use crate::journal::image::{ExtentState, Image, PlacedExtent, scope_of_folder};
+use crate::journal::load::{catch_damage, load};
+use crate::journal::object::ObjectName;
 use crate::journal::store::JournalStore;
-use crate::metadata::dir::STREAMS;
+use crate::metadata::dir::{ChangeScope, STREAMS};
 
 /// Reads the replicated data files of any log from the journal in the bucket.
 #[derive(Clone, Debug)]
@@ -21,88 +23,114 @@ pub(crate) struct RemoteFiles {
     /// Held while a downloaded byte range of a data file is in memory, so that concurrent readers together buffer only
     /// one range.
     buffer_lock: Arc<Mutex<()>>,
-    /// The log data files whose last fetch failed because a journal object is damaged.
-    damaged: Arc<Mutex<BTreeMap<FileKey, Damage>>>,
+    /// The tables for which a [`Salvage`] exists, once for each.
+    salvaged: Arc<Mutex<Vec<String>>>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct FileKey {
-    folder: String,
-    number: u64,
-}
-
-#[derive(Clone, Debug)]
-struct Damage {
-    /// The first bytes of the data file that could not be fetched. They distinguish it from a file with the same name
-    /// in a recreated stream.
-    head: Vec<u8>,
-    error: Error,
+/// While this exists, a data file of one table is fetched even if some of its bytes are lost. They become zeros, so the
+/// log reports exactly which records are damaged, and the others can be read.
+#[derive(Debug)]
+pub(crate) struct Salvage {
+    salvaged: Arc<Mutex<Vec<String>>>,
+    table: String,
 }
 
 /// Fetches the data files of one log.
 #[derive(Debug)]
 struct LogFileFetcher {
     files: RemoteFiles,
-    folder: String,
+    table: String,
 }
 
 impl RemoteFiles {
     pub(super) fn new(store: JournalStore, image: Arc<Mutex<Image>>) -> RemoteFiles {
-        RemoteFiles { store, image, buffer_lock: Arc::default(), damaged: Arc::default() }
+        RemoteFiles { store, image, buffer_lock: Arc::default(), salvaged: Arc::default() }
     }
 
     /// Loads the journal without claiming the namespace, for a backup. The owner may be running.
     pub(crate) fn load(store: &Store, namespace: &str) -> Result<RemoteFiles, Error> {
         let store = JournalStore::new(store, namespace, 1)?;
-        let next_claim = store.list()?.base_claim() + 1;
-        let journal = store.load(next_claim, &|| ())?.unwrap_or_default();
-        Ok(RemoteFiles::new(store, Arc::new(Mutex::new(journal.image))))
+        let listing = store.list()?;
+        let journal = load(&store, &listing, listing.base_claim() + 1)?;
+        let image = journal.map(|journal| journal.image).unwrap_or_default();
+        Ok(RemoteFiles::new(store, Arc::new(Mutex::new(image))))
     }
 
-    /// Describes a data file that could not be fetched because a journal object is damaged, if the file is still part
-    /// of its log. Does not block.
-    pub(super) fn describe_damage(&self) -> Option<String> {
-        let damaged = locked(&self.damaged).clone();
-        for (FileKey { folder, number }, Damage { head, error }) in damaged {
-            let image = locked(&self.image);
-            let file = image.log(&folder).and_then(|log| log.files.get(&number));
-            if file.is_some_and(|file| file.head.0 == head) {
-                return Some(format!("old records of {folder} cannot be fetched from the bucket: {error}"));
+    /// Returns by table the journal objects whose loss nobody has accepted yet. Does not block.
+    pub(crate) fn lost_objects(&self) -> BTreeMap<String, BTreeSet<String>> {
+        let mut lost: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
+        for (folder, _, file) in locked(&self.image).data_files() {
+            let ChangeScope::Table(table) = scope_of_folder(folder) else { continue };
+            for extent in file.extents.iter().filter(|extent| extent.state == ExtentState::Lost) {
+                let name = ObjectName::from_id(extent.source).path(self.store.namespace());
+                lost.entry(table.to_owned()).or_default().insert(name);
             }
         }
-        None
+        lost
+    }
+
+    /// Returns whether any log has bytes in the object with this name.
+    pub(crate) fn refers_to(&self, name: &str) -> bool {
+        locked(&self.image)
+            .referenced_objects()
+            .any(|id| ObjectName::from_id(id).path(self.store.namespace()) == name)
+    }
+
+    pub(crate) fn salvage(&self, table: &str) -> Salvage {
+        locked(&self.salvaged).push(table.to_owned());
+        Salvage { salvaged: Arc::clone(&self.salvaged), table: table.to_owned() }
     }
 
     pub(crate) fn fetcher_for(&self, table: &str) -> Arc<dyn AbsentFiles> {
-        Arc::new(LogFileFetcher { files: self.clone(), folder: format!("{STREAMS}/{table}") })
+        Arc::new(LogFileFetcher { files: self.clone(), table: table.to_owned() })
+    }
+}
+
+impl Drop for Salvage {
+    fn drop(&mut self) {
+        let mut salvaged = locked(&self.salvaged);
+        if let Some(index) = salvaged.iter().position(|table| *table == self.table) {
+            salvaged.remove(index);
+        }
     }
 }
 
 impl AbsentFiles for LogFileFetcher {
     fn fetch(&self, number: u64, head: &[u8], into: &mut dyn io::Write) -> io::Result<()> {
         let files = &self.files;
-        let file = locked(&files.image).log(&self.folder).and_then(|log| log.files.get(&number).cloned());
+        let folder = format!("{STREAMS}/{}", self.table);
+        let file = locked(&files.image).log(&folder).and_then(|log| log.files.get(&number).cloned());
         let Some(file) = file.filter(|file| file.head.0 == head) else {
             return Err(io::Error::other(
                 "old records are only in the journal, which has not been read yet or has lost them",
             ));
         };
-        let key = FileKey { folder: self.folder.clone(), number };
-        for extent in file.extents {
+        let failure = |reason: String| {
+            io::Error::other(format!("old records cannot be fetched from the bucket: {reason}"))
+        };
+        for PlacedExtent { file_offset, extent } in file.placed_extents() {
             let _buffer_guard = locked(&files.buffer_lock);
-            match files.store.get_extent(extent) {
-                Ok(bytes) => into.write_all(&bytes)?,
-                Err(error) => {
-                    if matches!(error, Error::Tables(sealer::Error::Damaged { .. })) {
-                        let damage = Damage { head: head.to_vec(), error: error.clone() };
-                        locked(&files.damaged).insert(key, damage);
+            if extent.state != ExtentState::GivenUp {
+                let downloaded = catch_damage(files.store.get_extent(extent));
+                match downloaded.map_err(|error| failure(error.to_string()))? {
+                    Ok(bytes) => {
+                        if extent.state == ExtentState::Lost {
+                            locked(&files.image).mark_found(extent);
+                        }
+                        into.write_all(&bytes)?;
+                        continue;
                     }
-                    let message = format!("old records cannot be fetched from the bucket: {error}");
-                    return Err(io::Error::other(message));
+                    Err(damage) => {
+                        locked(&files.image).mark_lost(|other| other.has_same_location(extent));
+                        if !locked(&files.salvaged).contains(&self.table) {
+                            return Err(failure(format!("{}: {}", damage.name, damage.what)));
+                        }
+                    }
                 }
             }
+            let known = if file_offset == 0 { head } else { &[] };
+            io::copy(&mut known.chain(io::repeat(0)).take(extent.len), into)?;
         }
-        locked(&files.damaged).remove(&key);
         Ok(())
     }
 }

@@ -6,20 +6,22 @@ use std::time::Duration;
 
 use host::locked;
 
-use crate::error::{Error, NoStream, NotOwner};
+use crate::error::{Error, NoStream};
+use crate::journal::JournalContext;
+use crate::journal::audit::{Reason, WrittenCheckpoint};
 use crate::journal::capture::{Capture, ScanDepth};
 use crate::journal::entry_writer::EntryWriter;
-use crate::journal::image::{Image, JournalPosition, scope_of_folder};
+use crate::journal::image::{JournalPosition, scope_of_folder};
+use crate::journal::lineage::{Lineage, Point};
 use crate::journal::local_position::LocalPosition;
-use crate::journal::object::{Checkpoint, ObjectBuilder, ObjectName};
+use crate::journal::object::{Checkpoint, ObjectName};
 use crate::journal::progress::{CommittedRound, SkippedTables};
-use crate::journal::store::LoadedJournal;
+use crate::journal::reconcile::{IfBehind, Outcome, Reconciled, reconcile};
 use crate::journal::upload::{UploadedParts, upload};
-use crate::journal::{JournalContext, restore};
 use crate::log::journal_link::LogVersion;
 use crate::log::stream_log::StreamLog;
-use crate::metadata::dir::{ChangeScope, DirtySet, STREAMS};
-use crate::metadata::ownership::Ack;
+use crate::metadata::claim::Ack;
+use crate::metadata::dir::{ChangeScope, DirtySet};
 
 /// A checkpoint is due after this many entries.
 const CHECKPOINT_ENTRIES: u64 = 1200;
@@ -36,20 +38,21 @@ const FIRST_CHECKPOINT_ENTRIES: u64 = 20;
 /// other programs may write them.
 const SMALL_FILES_INTERVAL: Duration = Duration::from_secs(5);
 
-/// How often the owner checks that its last checkpoint still exists in the bucket.
-const CHECKPOINT_CHECK_INTERVAL: Duration = Duration::from_mins(1);
+/// How often the owner checks that the bucket has every object of its journal.
+const AUDIT_INTERVAL: Duration = Duration::from_mins(1);
 
 #[derive(Debug)]
 pub(super) struct Replicator {
     shared: Arc<JournalContext>,
     /// Writes the journal entries. `None` until the namespace is claimed.
     writer: Option<Arc<Mutex<EntryWriter>>>,
-    /// Whether the local data directory is known to contain everything that the journal has.
-    is_reconciled: bool,
-    /// The journal entry number of the last checkpoint under this process's ownership claim. Recovery ignores the
-    /// entries of a claim without a checkpoint.
+    /// The lineage of the data directory, which ends with this process's claim. `None` until the directory is known to
+    /// contain everything that the journal has.
+    lineage: Option<Lineage>,
+    /// The journal entry number of the last checkpoint or audit under this process's ownership claim. Recovery ignores
+    /// the entries of a claim without a checkpoint.
     last_checkpoint: Option<u64>,
-    checkpoint_verified_at: Duration,
+    audited_at: Duration,
     /// The entry number at which the next checkpoint is due.
     next_checkpoint_at: u64,
     /// The bytes uploaded since the last checkpoint in bucket objects that several log data files share. The next
@@ -80,31 +83,23 @@ struct DirectoryScan {
     files_read: BTreeSet<String>,
 }
 
-/// The result of a replication round, which tells its caller whether to run a checkpoint.
+/// The result of a replication round, which tells its caller whether to run maintenance.
 #[derive(Debug)]
 pub(super) enum RoundReport {
     /// The round had nothing to write.
     Idle,
     /// The round has committed or failed. `RoundProgress` has the outcome.
     Ended,
-    /// The round has committed, and the caller must now run this checkpoint.
-    CheckpointDue(DueCheckpoint),
+    /// The round has committed, and the caller must now run this audit or checkpoint.
+    MaintenanceDue(Box<DueMaintenance>),
 }
 
 #[derive(Debug)]
-pub(super) struct DueCheckpoint {
-    pub(super) checkpoint: Checkpoint,
-    /// The last replication round whose changes the checkpoint includes.
+pub(super) struct DueMaintenance {
+    pub(super) snapshot: Checkpoint,
+    pub(super) reason: Reason,
+    /// The last replication round whose changes the snapshot includes.
     pub(super) round: CommittedRound,
-}
-
-/// What to do if the journal has data that the local data directory lacks.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum IfBehind {
-    Restore,
-    /// Give up ownership of the namespace. The missing data cannot be restored from the journal, because the streams
-    /// are open already.
-    GiveUp,
 }
 
 impl Replicator {
@@ -112,9 +107,9 @@ impl Replicator {
         Replicator {
             shared: Arc::clone(shared),
             writer: None,
-            is_reconciled: false,
+            lineage: None,
             last_checkpoint: None,
-            checkpoint_verified_at: shared.clock.monotonic(),
+            audited_at: shared.clock.monotonic(),
             next_checkpoint_at: FIRST_CHECKPOINT_ENTRIES,
             shared_bytes: 0,
             replicated: BTreeMap::new(),
@@ -129,8 +124,11 @@ impl Replicator {
         if let Some(writer) = &self.writer {
             return Ok(Arc::clone(writer));
         }
-        let claim = self.shared.ownership.claim_number()?;
+        let (claim, _) = self.shared.ownership.number_and_id()?;
         let writer = Arc::new(Mutex::new(EntryWriter::new(&self.shared, claim)));
+        if self.shared.has_threads.get().is_some() {
+            EntryWriter::spawn_heartbeats(&self.shared, &writer)?;
+        }
         self.writer = Some(Arc::clone(&writer));
         Ok(writer)
     }
@@ -143,150 +141,36 @@ impl Replicator {
     }
 
     /// Claims the namespace, loads the journal, and ensures that the data directory contains everything in the journal.
-    /// `local` is the journal position that the data directory had reached when this process opened it.
-    pub(super) fn reconcile(&mut self, local: LocalPosition, if_behind: IfBehind) -> Result<(), Error> {
-        if self.is_reconciled {
-            return Ok(());
+    pub(super) fn reconcile(&mut self, if_behind: IfBehind) -> Result<Outcome, Error> {
+        if self.lineage.is_some() {
+            return Ok(Outcome::default());
         }
         let writer = self.writer()?;
         let shared = Arc::clone(&self.shared);
-        let heartbeat = || locked(&writer).heartbeat();
-        let claim = locked(&writer).claim;
+        let (claim, id) = shared.ownership.number_and_id()?;
+        let Reconciled { image, mut history, is_covered, outcome } =
+            reconcile(&shared, claim, if_behind, &|| locked(&writer).heartbeat())?;
 
-        let image = match self.load_or_discard(local, claim, &heartbeat)? {
-            Some(journal) => {
-                self.catch_up(&journal, local, if_behind, &heartbeat)?;
-                journal.image
-            }
-            None => Image::default(),
-        };
-
-        // Mark all replicated folders dirty, so that the first round compares each with the data directory.
-        self.mark_root_and_removals_dirty()?;
+        // The first round compares each replicated folder with the data directory. The root files and unfinished
+        // removals have no open log that would announce their changes.
+        self.dirty.tables.extend(shared.dir.pending_removals()?);
+        self.dirty.insert(ChangeScope::Root);
         for folder in image.0.keys() {
             self.dirty.insert(scope_of_folder(folder));
         }
         *locked(&shared.image) = image;
+        shared.progress.update(|state| state.is_audit_requested |= outcome.was_damaged);
 
-        let mut writer = locked(&writer);
-        let is_covered = local.is_covered && shared.settings.ack == Ack::Bucket;
         // Record at once in the data directory that it is ahead of the loaded journal. Otherwise the next start would
         // restore the directory again, and discard the records acknowledged in between.
-        LocalPosition { end: writer.next_position(), is_covered }.save(shared.dir.disk())?;
+        let mut writer = locked(&writer);
+        let is_covered = is_covered && shared.settings.ack == Ack::Bucket;
+        history.lineage = history.lineage.with(Point::new(JournalPosition { claim, number: 0 }, id));
+        history.save(&shared.dir)?;
+        LocalPosition { end: writer.next_position(), committed: 0, is_covered }.save(shared.dir.disk())?;
         writer.is_covered = Some(is_covered);
-        self.is_reconciled = true;
-        Ok(())
-    }
-
-    /// Loads the journal. Returns `None` if there is none, or if it is damaged and the local data directory is recent
-    /// enough to be uploaded in its place.
-    fn load_or_discard(
-        &self,
-        local: LocalPosition,
-        claim: u64,
-        heartbeat: &(dyn Fn() + Sync),
-    ) -> Result<Option<LoadedJournal>, Error> {
-        let load_error = match self.load_and_verify(local, claim, heartbeat) {
-            Ok(journal) => return Ok(journal),
-            Err(error) => error,
-        };
-        // If another server has taken over, its checkpoint may have deleted objects during the load, which looks like
-        // damage. So a failed fencing check takes precedence over the load error.
-        let error = match self.shared.ensure_owner() {
-            Ok(()) => load_error,
-            Err(fencing_error) => fencing_error,
-        };
-        match error {
-            Error::Tables(error @ sealer::Error::Damaged { .. })
-                if self.can_replace_journal(local, claim)? =>
-            {
-                tracing::warn!(%error, "the journal is damaged, so the directory is copied to the bucket anew");
-                Ok(None)
-            }
-            error => Err(error),
-        }
-    }
-
-    fn load_and_verify(
-        &self,
-        local: LocalPosition,
-        claim: u64,
-        heartbeat: &(dyn Fn() + Sync),
-    ) -> Result<Option<LoadedJournal>, Error> {
-        let Some(journal) = self.shared.store.load(claim, heartbeat)? else { return Ok(None) };
-        // An ownership claim between that of the journal's last entry and our own belongs to a server start that wrote
-        // nothing, perhaps because a damaged journal object failed its restore. The local data directory is up to date
-        // and could replace a damaged journal, so check for damage.
-        if local.end >= journal.end && claim > journal.end.claim + 1 {
-            self.shared.store.verify(&journal, heartbeat)?;
-        }
-        Ok(Some(journal))
-    }
-
-    /// Returns whether the data directory has reached the last journal entry of the last ownership claim that wrote a
-    /// checkpoint. If so, discarding the journal loses nothing.
-    fn can_replace_journal(&self, local: LocalPosition, own_claim: u64) -> Result<bool, Error> {
-        let listing = self.shared.store.list()?;
-        let claim = self.shared.store.last_checkpointed_claim(&listing, own_claim)?.unwrap_or(0);
-        Ok(claim < own_claim && local.end >= listing.last_position_of(claim))
-    }
-
-    /// Restores whatever the journal has and the data directory lacks, or gives up ownership if `if_behind` says so.
-    fn catch_up(
-        &self,
-        journal: &LoadedJournal,
-        local: LocalPosition,
-        if_behind: IfBehind,
-        heartbeat: &(dyn Fn() + Sync),
-    ) -> Result<(), Error> {
-        let dir = &self.shared.dir;
-        let store = &self.shared.store;
-        if local.end < journal.end {
-            // The data directory is behind the journal: it is new or an old copy, or another server has owned the
-            // namespace since it was last used.
-            if if_behind == IfBehind::GiveUp {
-                return Err(self.give_up_ownership());
-            }
-            for table in dir.pending_removals()? {
-                dir.end_removal(&table)?;
-            }
-            if local.is_covered {
-                restore::delete_local_streams(dir)?;
-            }
-            return restore::restore_all(dir, store, journal, heartbeat);
-        }
-
-        // The data directory has reached the journal's last entry, but individual logs in it may be lost or damaged.
-        let is_covered = local.is_covered && if_behind == IfBehind::Restore;
-        let tables = restore::tables_to_restore(dir, &journal.image, is_covered)?;
-        if tables.is_empty() {
-            return Ok(());
-        }
-        if if_behind == IfBehind::GiveUp {
-            return Err(self.give_up_ownership());
-        }
-        tracing::warn!(
-            tables = tables.join(" "),
-            "their logs are lost, damaged or old, and are taken from the journal"
-        );
-        let folders: Vec<String> = tables.iter().map(|table| format!("{STREAMS}/{table}")).collect();
-        let folders: Vec<&str> = folders.iter().map(String::as_str).collect();
-        restore::restore_folders(dir, store, journal, &folders, heartbeat)
-    }
-
-    fn give_up_ownership(&self) -> Error {
-        self.shared.ownership.fence_self(NotOwner::BehindJournal {
-            store: self.shared.store.bucket.url().to_owned(),
-            dir: self.shared.dir.root().to_owned(),
-        })
-    }
-
-    /// Makes the next round scan the data directory's root files and unfinished stream removals, which have no open log
-    /// to announce their changes.
-    fn mark_root_and_removals_dirty(&mut self) -> Result<(), Error> {
-        self.dirty.tables.extend(self.shared.dir.pending_removals()?);
-        self.dirty.insert(ChangeScope::Root);
-        Ok(())
+        self.lineage = Some(history.lineage);
+        Ok(outcome)
     }
 
     /// Runs one replication round, and publishes its outcome to the waiting callers.
@@ -299,9 +183,11 @@ impl Replicator {
             }
             Ok(Some(skipped)) => {
                 self.shared.progress.end_round(round, Ok(Arc::clone(&skipped)));
-                let Some(checkpoint) = self.begin_checkpoint_if_due(round) else { return RoundReport::Ended };
+                let Some((snapshot, reason)) = self.begin_maintenance_if_due(round) else {
+                    return RoundReport::Ended;
+                };
                 let round = CommittedRound { number: round, skipped };
-                RoundReport::CheckpointDue(DueCheckpoint { checkpoint, round })
+                RoundReport::MaintenanceDue(Box::new(DueMaintenance { snapshot, reason, round }))
             }
             Err(error) => {
                 self.shared.progress.end_round(round, Err(error));
@@ -316,9 +202,8 @@ impl Replicator {
         let shared = Arc::clone(&self.shared);
         shared.progress.ensure_running()?;
         shared.ownership.ensure_not_fenced()?;
-        self.reconcile(shared.position_at_open, IfBehind::GiveUp)?;
+        self.reconcile(IfBehind::GiveUp)?;
         let writer = self.writer()?;
-        self.reset_if_journal_deleted(&writer)?;
 
         // A failed round may have left an uncommitted entry in the bucket. Committing it takes a fencing check, so this
         // round writes an entry even if nothing is new.
@@ -332,10 +217,11 @@ impl Replicator {
             if self.last_checkpoint.is_none() {
                 self.write_initial_checkpoint(&writer)?;
             }
+            let entry = locked(&writer).last_entry;
             // This fencing check is the commit point of the journal entry. A successor claims the namespace before it
             // reads the journal, so if no later claim exists yet, every successor will see the entry.
             shared.ensure_owner()?;
-            locked(&writer).is_covered = Some(shared.settings.ack == Ack::Bucket);
+            locked(&writer).record_commit(entry, shared.settings.ack == Ack::Bucket)?;
         }
 
         // The bucket now has all records that this round read from the logs, so readers may see them.
@@ -358,45 +244,10 @@ impl Replicator {
     /// journal entries. Unlike a full checkpoint, it rewrites and deletes no objects.
     fn write_initial_checkpoint(&mut self, writer: &Mutex<EntryWriter>) -> Result<(), Error> {
         let checkpoint = self.snapshot();
-        self.shared
-            .store
-            .put(ObjectName::Checkpoint(checkpoint.position()), &ObjectBuilder::new(0).finish(&checkpoint))?;
+        self.shared.store.put_checkpoint(&checkpoint)?;
+        *locked(&self.shared.written_checkpoint) = WrittenCheckpoint::new(&checkpoint);
         self.last_checkpoint = Some(checkpoint.number);
         locked(writer).has_checkpoint = true;
-        Ok(())
-    }
-
-    /// Periodically checks that nobody has deleted the journal, because entries are useless without their checkpoint.
-    /// If the checkpoint is gone, forgets all replicated state, so that the round uploads the whole directory.
-    fn reset_if_journal_deleted(&mut self, writer: &Mutex<EntryWriter>) -> Result<(), Error> {
-        let now = self.shared.clock.monotonic();
-        let is_checkpoint_written =
-            self.shared.progress.read(|state| !state.is_checkpointing && state.checkpoint_error.is_none());
-        let Some(number) = self.last_checkpoint else { return Ok(()) };
-        if !is_checkpoint_written
-            || now.saturating_sub(self.checkpoint_verified_at) < CHECKPOINT_CHECK_INTERVAL
-        {
-            return Ok(());
-        }
-        let mut writer = locked(writer);
-        if !self
-            .shared
-            .store
-            .exists(ObjectName::Checkpoint(JournalPosition { claim: writer.claim, number }))?
-        {
-            // Check fencing before blaming an outside deletion: a new owner's checkpoint would have deleted our
-            // checkpoint too.
-            self.shared.ensure_owner()?;
-            writer.flush_pending()?;
-            tracing::warn!("somebody has removed the journal, so the directory is copied to the bucket anew");
-            *locked(&self.shared.image) = Image::default();
-            self.mark_root_and_removals_dirty()?;
-            self.last_checkpoint = None;
-            writer.has_checkpoint = false;
-            self.replicated.clear();
-            self.uploaded = UploadedParts::default();
-        }
-        self.checkpoint_verified_at = now;
         Ok(())
     }
 
@@ -464,37 +315,61 @@ impl Replicator {
     /// Returns a checkpoint with a copy of the data directory's replicated state (`Image`), as of the last journal
     /// entry written.
     fn snapshot(&self) -> Checkpoint {
-        let position = match &self.writer {
-            Some(writer) => locked(writer).last_position(),
-            None => JournalPosition::ZERO,
-        };
+        // The writer stays locked, because the heartbeat thread may complete a failed entry, which changes the image.
+        let writer = self.writer.as_ref().map(|writer| locked(writer));
+        let position = writer.as_ref().map_or(JournalPosition::ZERO, |writer| writer.last_position());
+        let own = Point::new(position, self.shared.ownership.id().unwrap_or_default());
+        let lineage = self.lineage.clone().map(|lineage| lineage.with(own));
         let image = locked(&self.shared.image).clone();
-        Checkpoint { claim: position.claim, number: position.number, image }
+        Checkpoint { claim: position.claim, number: position.number, image, lineage }
     }
 
-    /// If a checkpoint is due after this round, marks it as running and returns it.
-    fn begin_checkpoint_if_due(&mut self, round: u64) -> Option<Checkpoint> {
+    /// If an audit or a checkpoint is due after this round, marks it as running, and returns what it needs.
+    fn begin_maintenance_if_due(&mut self, round: u64) -> Option<(Checkpoint, Reason)> {
+        let progress = &self.shared.progress;
+        if self.shared.ownership.take_was_rewritten() {
+            progress.update(|state| state.is_audit_requested = true);
+        }
+        let now = self.shared.clock.monotonic();
         let last_entry = locked(self.writer.as_ref()?).last_entry;
-        let is_due = self.shared.progress.read(|state| {
-            let is_requested = (state.checkpointed.number + 1..=round).contains(&state.checkpoint_requested);
+        let reason = progress.read(|state| {
             let is_retry_due = state.checkpoint_error.is_some()
                 && self
                     .last_checkpoint
                     .is_some_and(|failed_at| last_entry >= failed_at + FIRST_CHECKPOINT_ENTRIES);
             let is_journal_long =
                 last_entry >= self.next_checkpoint_at || self.shared_bytes >= CHECKPOINT_SHARED_BYTES;
-            !state.is_checkpointing && (is_requested || is_retry_due || is_journal_long)
-        });
+            if state.is_checkpointing {
+                None
+            } else if (state.checkpointed.number + 1..=round).contains(&state.checkpoint_requested) {
+                Some(Reason::Purge)
+            } else if is_retry_due || is_journal_long {
+                Some(Reason::Checkpoint)
+            } else if state.is_audit_requested || now.saturating_sub(self.audited_at) >= AUDIT_INTERVAL {
+                // A mere audit would hide that the last checkpoint has failed.
+                Some(if state.checkpoint_error.is_some() { Reason::Checkpoint } else { Reason::Audit })
+            } else {
+                None
+            }
+        })?;
         // A checkpoint's object is named after the last journal entry that it covers, so there can be only one
         // checkpoint per entry.
-        if !is_due || self.last_checkpoint == Some(last_entry) {
+        if self.last_checkpoint == Some(last_entry) {
+            progress.request_round();
             return None;
         }
-        self.last_checkpoint = Some(last_entry);
-        self.next_checkpoint_at = last_entry + CHECKPOINT_ENTRIES;
-        self.shared_bytes = 0;
-        self.shared.progress.update(|state| state.is_checkpointing = true);
-        Some(self.snapshot())
+        let snapshot = self.snapshot();
+        self.last_checkpoint = Some(snapshot.number);
+        self.audited_at = now;
+        if reason > Reason::Audit {
+            self.next_checkpoint_at = snapshot.number + CHECKPOINT_ENTRIES;
+            self.shared_bytes = 0;
+        }
+        progress.update(|state| {
+            state.is_audit_requested = false;
+            state.is_checkpointing = true;
+        });
+        Some((snapshot, reason))
     }
 
     /// Runs a final round and writes the handover object, which lets a standby take over without the failover timeout.
@@ -520,7 +395,8 @@ impl Replicator {
             state.stop_reason = Some(Error::unavailable("the daemon is stopping"));
         });
         let checkpoint = self.snapshot();
-        LocalPosition { end: checkpoint.position(), is_covered: true }.save(shared.dir.disk())?;
-        shared.store.put(ObjectName::Handover(checkpoint.claim), &ObjectBuilder::new(0).finish(&checkpoint))
+        let committed = LocalPosition::read(&shared.dir)?;
+        LocalPosition { is_covered: true, ..committed }.save(shared.dir.disk())?;
+        shared.store.put(ObjectName::Handover(checkpoint.claim), &checkpoint.encode())
     }
 }

@@ -289,6 +289,16 @@ impl StreamsDir {
         Ok(self.log_location(table, table).create_writer(clock)?.close()?)
     }
 
+    /// Returns the contents that a file has in a new log. Uses the place of `log.next` in `folder` to create one.
+    pub(crate) fn file_of_new_log(&self, folder: &Path, name: &str, clock: &Clock) -> Result<Vec<u8>, Error> {
+        let log = folder.join(NEXT_LOG);
+        self.disk.create_dir_all(&log)?;
+        self.log_location_at(&log, NEXT_LOG).create_writer(clock)?.close()?;
+        let contents = self.read(&log.join(name))?.unwrap_or_default();
+        self.delete(&log, LOG_FILES)?;
+        Ok(contents)
+    }
+
     pub(crate) fn save_metadata(&self, table: &str, metadata: &StreamMetadata) -> Result<(), Error> {
         let result = self.disk.publish_file(&stream_path(table, METADATA_FILE), &metadata.encode());
         self.mark_dirty_after(ChangeScope::Table(table), result)

@@ -7,15 +7,19 @@ use host::{Disk, if_there};
 use serde::{Deserialize, Serialize};
 
 use crate::error::Error;
-use crate::metadata::ownership::{last_claim_number, namespaces};
+use crate::metadata::claim::{Claims, StoredClaim, namespaces};
 
 pub(crate) const IDENTITY: &str = "loghold.json";
 
 /// The folder of the default store, inside the data directory.
 pub(crate) const STORE: &str = "store";
 
-/// Version 2 added stream ids and settings to the metadata, which an older version of Loghold would ignore.
-const VERSION: u32 = 2;
+/// Version 2 added stream ids and settings to the metadata, which an older version of Loghold would ignore. Version 3
+/// added the ids of the directory's claims.
+const VERSION: u32 = 3;
+
+/// How many of its claims a directory remembers. It recognizes a store that was restored to one of them.
+const CLAIM_IDS_MAX: usize = 256;
 
 const BYTES_MAX: u64 = 1 << 20;
 
@@ -28,6 +32,9 @@ pub struct Identity {
     pub(crate) claiming: Option<String>,
     /// Set once the namespace is claimed. From then on, neither the namespace nor the store can change.
     pub claim: Option<ClaimedNamespace>,
+    /// The ids of the claims that this directory has written, oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) claim_ids: Vec<String>,
     /// Set if the data directory is a backup copy, until a server has started in it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) backup: Option<BackupState>,
@@ -54,7 +61,7 @@ pub(crate) enum BackupState {
 
 impl Default for Identity {
     fn default() -> Identity {
-        Identity { version: VERSION, claiming: None, claim: None, backup: None }
+        Identity { version: VERSION, claiming: None, claim: None, claim_ids: Vec::new(), backup: None }
     }
 }
 
@@ -105,8 +112,28 @@ impl Identity {
     fn rebuild_from_store(disk: &Disk) -> Result<Option<Identity>, Error> {
         let store = Store::on_disk("", disk)?.below(STORE);
         let Ok([namespace]) = <[String; 1]>::try_from(namespaces(&store)?) else { return Ok(None) };
-        let claim =
-            ClaimedNamespace { store: None, number: last_claim_number(&store, &namespace)?, namespace };
-        Ok(Some(Identity { claim: Some(claim), ..Identity::default() }))
+        let latest = Claims::new(&store, &namespace).latest()?.unwrap_or_default();
+        let claim = ClaimedNamespace { store: None, number: latest.number, namespace };
+        let claim_ids = latest.id().map(str::to_owned).into_iter().collect();
+        Ok(Some(Identity { claim: Some(claim), claim_ids, ..Identity::default() }))
+    }
+
+    /// Returns the identity after the claim in flight has been written.
+    pub(super) fn with_claim(&self, claim: ClaimedNamespace) -> Identity {
+        let mut claim_ids: Vec<String> = self.claim_ids.iter().chain(&self.claiming).cloned().collect();
+        claim_ids.drain(..claim_ids.len().saturating_sub(CLAIM_IDS_MAX));
+        Identity { claim: Some(claim), claim_ids, ..Identity::default() }
+    }
+
+    /// Returns whether this directory, which is at `place`, wrote a claim.
+    pub(crate) fn has_written(&self, stored: &StoredClaim, place: &str) -> bool {
+        let number = self.claim.as_ref().map_or(0, |claimed| claimed.number);
+        let Some(claim) = &stored.claim else { return stored.number == number };
+        if self.claim_ids.iter().chain(&self.claiming).any(|id| *id == claim.owner) {
+            return true;
+        }
+        // Earlier versions remembered only the number of the last claim.
+        let is_last = stored.number == number && self.claim_ids.is_empty();
+        claim.predates_lineage() && (is_last || (stored.number <= number && claim.place == place))
     }
 }

@@ -5,13 +5,16 @@
 //! timestamp after all updates that its server knew of, so the order is right even if a clock is wrong.
 //! `docs/formats/streams.md` specifies the format.
 
+pub(crate) mod claim;
 pub(crate) mod defaults;
 pub(crate) mod dir;
 pub(crate) mod identity;
 pub(crate) mod kafka_files;
 pub(crate) mod name;
 pub(crate) mod own_files;
+pub(crate) mod owner;
 pub(crate) mod ownership;
+mod set_aside;
 pub(crate) mod settings;
 pub(crate) mod store;
 

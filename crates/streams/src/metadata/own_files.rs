@@ -11,8 +11,14 @@ use crate::metadata::dir::{DIVERGED, GROUPS, LOG, MEMBERS, NEXT_LOG, REMOVED, SE
 use crate::metadata::identity::{IDENTITY, STORE};
 
 /// The files that Loghold creates in a stream's folder, outside its logs.
-pub(crate) const STREAM_FILES: OwnNames =
-    OwnNames(&["stream.json", "erasures.json", "marks.json", "offsets/kafka*.json", "working.*.#"]);
+pub(crate) const STREAM_FILES: OwnNames = OwnNames(&[
+    "stream.json",
+    "erasures.json",
+    "marks.json",
+    "remote.json",
+    "offsets/kafka*.json",
+    "working.*.#",
+]);
 
 pub(crate) const LOG_FILES: OwnNames = OwnNames(&[
     "LOCK",
@@ -94,7 +100,7 @@ fn foreign_entries(disk: &Disk, has_store: bool) -> Result<Vec<PathBuf>, Error> 
     if disk.is_foreign_lock(Path::new("LOCK"))? {
         foreign.push("LOCK".into());
     }
-    for name in [GROUPS, "journal", "restoring"] {
+    for name in [GROUPS, "journal", "lineage.json", "restoring"] {
         if exists(name)? && !exists(REMOVED)? {
             foreign.push(name.into());
         }
@@ -114,7 +120,10 @@ fn foreign_in_store(store: &Disk) -> Result<Vec<PathBuf>, Error> {
         let others = entries.iter().filter(|entry| entry.name != "lost+found");
         return Ok(others.map(|entry| PathBuf::from(&entry.name)).collect());
     }
-    let mut foreign = store.foreign_entries(Path::new("_claims"), OwnNames(&["*/0000#.json"]))?;
+    let mut foreign = store.foreign_entries(
+        Path::new("_claims"),
+        OwnNames(&["*/0000#.json", "*/certificate-%", "*/challenge-%"]),
+    )?;
     foreign.extend(store.foreign_entries(Path::new("_streams"), OwnNames(&["*/*/0000#.json"]))?);
     Ok(foreign)
 }
@@ -134,7 +143,7 @@ pub(crate) fn foreign_in_stream(disk: &Disk, folder: &Path) -> Result<Vec<PathBu
 /// Checks a namespace before its first claim: fails if it has objects that Loghold did not create.
 pub(crate) fn ensure_unused_namespace(store: &Store, namespace: &str) -> Result<(), Error> {
     let mut folders = vec![
-        (format!("_claims/{namespace}"), OwnNames(&["0000#.json"])),
+        (format!("_claims/{namespace}"), OwnNames(&["0000#.json", "certificate-%", "challenge-%"])),
         (format!("_streams/{namespace}"), OwnNames(&["*/0000#.json"])),
     ];
     let tables = store.place().folders(namespace)?;

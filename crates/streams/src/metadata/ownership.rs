@@ -1,125 +1,39 @@
 //! Ownership and fencing: which server may write to a namespace.
 //!
-//! A *claim* is a numbered, immutable object in the store, created with a conditional write. The highest number owns
-//! the namespace, and acts as the fencing token. Every start writes the next claim, so of two copies of a directory
-//! only one can continue.
+//! The highest claim owns the namespace, and its number is the fencing token. Every start writes the claim after the
+//! store's latest with a conditional write, so of two servers that start from the same state only one can continue.
 
 use std::sync::{Arc, Mutex, OnceLock};
+use std::time::Duration;
 
 use chunk_store::Store;
-use host::locked;
-use serde::{Deserialize, Serialize};
+use host::{Clock, locked};
 
 use crate::error::{Error, NotOwner};
+use crate::metadata::claim::{Claim, Claims, StoredClaim};
 use crate::metadata::dir::StreamsDir;
 use crate::metadata::identity::{ClaimedNamespace, Identity};
-use crate::metadata::name::{object_number, random_id};
+use crate::metadata::name::random_id;
+use crate::metadata::owner::Owner;
 
-/// The store's folder for claims. No namespace can have this name.
-const CLAIMS_FOLDER: &str = "_claims";
-const CLAIM_BYTES_MAX: u64 = 64 << 10;
+/// How often the claims are listed. The fencing check reads only the next number, and that claim may be deleted.
+const LISTING_INTERVAL: Duration = Duration::from_mins(1);
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Claim {
-    /// A random id that is unique to this claim.
-    pub(crate) owner: String,
-    /// The owner's directory and machine, for messages.
-    pub(crate) place: String,
-    /// The durability guarantee of the owner's journal. `None` if the owner keeps no journal.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) journal: Option<JournalGuarantee>,
-    /// The owner's network endpoints. The field is named `door` because that is its key in stored claims.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) door: Option<Endpoints>,
-}
+/// After this long without a fencing check, a standby may be about to take over, so the next check lists the claims.
+const STALL_THRESHOLD: Duration = Duration::from_secs(6);
 
-/// What a successor may assume about an owner's journal.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct JournalGuarantee {
-    pub(crate) ack: Ack,
-    /// Whether a successor loses nothing if this claim has written no checkpoint: the owner started without
-    /// unreplicated records, and acknowledges none before its first checkpoint.
-    pub(crate) is_covered: bool,
-}
-
-/// Where a change must be durable before it is acknowledged.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Ack {
-    /// A change is acknowledged once it is durable on the server's disk.
-    Disk,
-    /// A change is acknowledged once it is durable both on the server's disk and in the journal in the bucket.
-    Bucket,
-}
-
-/// How other servers reach an owner. Each address is a host and a port.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Endpoints {
-    /// The address of the HTTP API port.
-    pub http: Option<String>,
-    /// The address of the S3 port, which serves S3 and the Iceberg catalog.
-    pub engines: Option<String>,
-    /// The address of the Kafka listener.
-    pub kafka: Option<String>,
-    /// The TLS certificate that the owner started with, in hexadecimal. `None` without TLS.
-    pub certificate: Option<String>,
-    /// Whether the owner requires a token.
-    pub has_tokens: bool,
-    /// Whether the owner requires an access key on the S3 port.
-    pub has_keys: bool,
-    /// The command-line options that a successor should have too.
-    pub options: Vec<String>,
-}
-
-/// The server that has the latest claim on a namespace.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Owner {
-    /// The unique id of the claim. The owner presents it to other servers, so that they do not mistake another process
-    /// at the same address for the owner.
-    pub id: String,
-    /// The owner's directory and machine, for messages.
-    pub location: String,
-    /// How to reach the owner. `None` if it runs an older version of Loghold, whose claims have no endpoints.
-    pub endpoints: Option<Endpoints>,
-    pub(crate) claim_number: u64,
-    pub(crate) guarantee: Option<JournalGuarantee>,
-}
-
-impl Owner {
-    /// Returns the current owner of a namespace, or `None` if it was never claimed.
-    pub(crate) fn current(store: &Store, namespace: &str) -> Result<Option<Owner>, Error> {
-        Owner::of_claim(store, namespace, last_claim_number(store, namespace)?)
-    }
-
-    /// Returns the owner with the latest claim, or `None` if no claim follows that of `self`.
-    pub(crate) fn successor(&self, store: &Store, namespace: &str) -> Result<Option<Owner>, Error> {
-        let mut latest: Option<Owner> = None;
-        while let Some(next) =
-            Owner::of_claim(store, namespace, latest.as_ref().unwrap_or(self).claim_number + 1)?
-        {
-            latest = Some(next);
-        }
-        Ok(latest)
-    }
-
-    fn of_claim(store: &Store, namespace: &str, number: u64) -> Result<Option<Owner>, Error> {
-        let Some(claim) = read_claim(store, namespace, number)? else { return Ok(None) };
-        Ok(Some(Owner {
-            id: claim.owner,
-            location: claim.place,
-            endpoints: claim.door,
-            claim_number: number,
-            guarantee: claim.journal,
-        }))
-    }
-}
+/// How often an owner with a journal reads its own claim, which a restore of the store removes. It is below the
+/// failover timeout, so the owner notices before a server that starts on the restored store can take over.
+const OWN_CLAIM_INTERVAL: Duration = Duration::from_secs(3);
 
 /// What to do if another server owns the namespace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum IfClaimed {
     /// Fail to start if another server owns the namespace.
     Fail,
+    /// Like `Fail`, for a standby that has just claimed the namespace from an owner that it has seen using this store.
+    /// The store is then no copy, so a failover can skip the checks that a copy needs.
+    Elected,
     /// Fence the owner, and continue its tables with this server's logs.
     TakeOver,
 }
@@ -127,50 +41,69 @@ pub enum IfClaimed {
 /// This process's ownership of a namespace. Its methods block on the store, unless they say otherwise.
 #[derive(Debug)]
 pub(crate) struct Ownership {
-    store: Store,
+    claims: Claims,
     dir: Arc<StreamsDir>,
-    /// The claim that this process writes to the store. Its random id is filled in when it is written.
-    claim: Claim,
+    clock: Clock,
+    /// The claim that this process writes. Its id and its predecessor are filled in when it is written.
+    template: Claim,
+    /// The store as `loghold.json` names it.
+    store_url: Option<String>,
     /// Locked while the claim is written.
     state: Mutex<ClaimState>,
-    namespace: String,
     /// Set once this process's claim is written.
     written: OnceLock<WrittenClaim>,
+    checks: Mutex<Checks>,
+    /// A renewed TLS certificate that the store does not have yet.
+    unpublished_certificate: Mutex<Option<String>>,
     /// Set once this process is fenced or has given up ownership, with the error message.
     fenced_by: OnceLock<NotOwner>,
 }
 
+/// What a server knows before it writes its claim.
 #[derive(Clone, Debug)]
-struct ClaimState {
-    /// The latest known claim. A new claim gets the next number.
-    latest: ClaimedNamespace,
-    /// The contents of the data directory's identity file, which names the store, namespace and claim that the
-    /// directory belongs to.
-    identity: Identity,
+pub(crate) struct ClaimState {
+    /// The claim to succeed. `None` stands for the store's latest, provided that this directory wrote it.
+    pub(crate) previous: Option<StoredClaim>,
+    /// The contents of the data directory's identity file.
+    pub(crate) identity: Identity,
 }
 
 #[derive(Debug)]
 struct WrittenClaim {
     number: u64,
-    id: String,
+    claim: Claim,
+}
+
+/// When each part of the fencing check last began and then succeeded.
+#[derive(Clone, Copy, Debug, Default)]
+struct Checks {
+    next_claim_at: Option<Duration>,
+    listed_at: Option<Duration>,
+    own_claim_at: Option<Duration>,
+    /// Whether the own claim was lost and has been written again, so that other objects are probably lost too.
+    was_rewritten: bool,
 }
 
 impl Ownership {
-    /// Prepares the claim that follows `previous`. Writes nothing yet.
+    /// Prepares a claim. Writes nothing yet.
     pub(crate) fn new(
-        previous: ClaimedNamespace,
+        claims: Claims,
+        store_url: Option<String>,
         dir: Arc<StreamsDir>,
-        identity: Identity,
-        store: &Store,
-        claim: Claim,
+        state: ClaimState,
+        template: Claim,
+        clock: &Clock,
     ) -> Ownership {
         Ownership {
-            store: store.clone(),
+            claims,
             dir,
-            claim,
-            namespace: previous.namespace.clone(),
-            state: Mutex::new(ClaimState { latest: previous, identity }),
+            clock: clock.clone(),
+            template,
+            store_url,
+            state: Mutex::new(state),
             written: OnceLock::new(),
+            checks: Mutex::default(),
+            unpublished_certificate: Mutex::default(),
             fenced_by: OnceLock::new(),
         }
     }
@@ -178,38 +111,128 @@ impl Ownership {
     /// The fencing check: fails if the store has a later claim. Writes this process's claim first if necessary. Every
     /// operation that writes or deletes a table must call this first.
     pub(crate) fn ensure_owner(&self) -> Result<(), Error> {
-        self.ensure_owner_via(&self.store)
+        self.ensure_owner_via(&self.claims)
     }
 
     /// Like [`Ownership::ensure_owner`], but checks through another client of the store.
-    pub(crate) fn ensure_owner_via(&self, store: &Store) -> Result<(), Error> {
-        let next_number = self.claim_number()? + 1;
-        match read_claim(store, &self.namespace, next_number)? {
-            Some(successor) => Err(self.mark_fenced(&successor)),
-            None => Ok(()),
+    pub(crate) fn ensure_owner_via(&self, claims: &Claims) -> Result<(), Error> {
+        let written = self.written()?;
+        let started_at = self.clock.monotonic();
+        if let Some(successor) = claims.get(written.number + 1)? {
+            return Err(self.mark_fenced(successor));
         }
+
+        // The time is taken after the response, so that a stall during the request counts.
+        let now = self.clock.monotonic();
+        let is_older = |at: Option<Duration>, age| at.is_none_or(|at| now.saturating_sub(at) >= age);
+        let checks = *locked(&self.checks);
+        let has_standbys = self.template.journal.is_some();
+        let has_stalled = has_standbys && is_older(checks.next_claim_at, STALL_THRESHOLD);
+        if has_stalled || is_older(checks.listed_at, LISTING_INTERVAL) {
+            if let Some(successor) = claims.latest_after(written.number)? {
+                return Err(self.mark_fenced(successor));
+            }
+            locked(&self.checks).listed_at = Some(started_at);
+        }
+        if is_older(checks.own_claim_at, if has_standbys { OWN_CLAIM_INTERVAL } else { LISTING_INTERVAL }) {
+            self.ensure_own_claim(claims, written)?;
+            locked(&self.checks).own_claim_at = Some(started_at);
+        }
+        locked(&self.checks).next_claim_at = Some(started_at);
+        Ok(())
     }
 
-    /// Returns the number of this process's claim, and writes the claim if necessary.
-    pub(crate) fn claim_number(&self) -> Result<u64, Error> {
-        self.ensure_not_fenced()?;
-        match self.written.get() {
-            Some(written) => Ok(written.number),
-            None => self.claim(),
+    /// Checks that the store still has this process's claim. A lost one is written again, unless the store has been
+    /// restored to a state that another server may own.
+    fn ensure_own_claim(&self, claims: &Claims, written: &WrittenClaim) -> Result<(), Error> {
+        match claims.get(written.number)? {
+            Some(stored) if stored.claim.as_ref() == Some(&written.claim) => return Ok(()),
+            // Damage may have changed the id or the secret. Another server's claim differs in both.
+            Some(stored)
+                if stored.claim.as_ref().is_some_and(|claim| {
+                    claim.owner != written.claim.owner && claim.secret != written.claim.secret
+                }) =>
+            {
+                return Err(self.mark_fenced(stored));
+            }
+            Some(_) => claims.overwrite(written.number, &written.claim)?,
+            None => {
+                self.ensure_no_rival(claims, written)?;
+                claims.create(written.number, &written.claim)?;
+                // A rival that lists the claims from now on sees this one. An earlier rival has a claim by now.
+                self.ensure_no_rival(claims, written)?;
+            }
         }
+        tracing::warn!("{} was missing or damaged, and has been written again", claims.path(written.number));
+        locked(&self.checks).was_rewritten = true;
+        Ok(())
+    }
+
+    /// Fails unless the highest other claim is one that this process's claim is known to succeed.
+    fn ensure_no_rival(&self, claims: &Claims, written: &WrittenClaim) -> Result<(), Error> {
+        let Some(number) = claims.numbers_after(0)?.into_iter().rfind(|number| *number != written.number)
+        else {
+            return Ok(());
+        };
+        let other = StoredClaim { number, claim: claims.read(number)? };
+        let is_predecessor = other.id() == written.claim.follows.as_deref() || self.has_written(&other);
+        if number < written.number && is_predecessor { Ok(()) } else { Err(self.mark_fenced(other)) }
+    }
+
+    /// Returns whether the own claim was lost and written again since the last call. Does not block.
+    pub(crate) fn take_was_rewritten(&self) -> bool {
+        std::mem::take(&mut locked(&self.checks).was_rewritten)
+    }
+
+    /// Returns whether this data directory wrote a claim.
+    pub(crate) fn has_written(&self, stored: &StoredClaim) -> bool {
+        locked(&self.state).identity.has_written(stored, &self.template.place)
+    }
+
+    /// Returns the number and the id of this process's claim, and writes the claim if necessary.
+    pub(crate) fn number_and_id(&self) -> Result<(u64, &str), Error> {
+        let written = self.written()?;
+        Ok((written.number, &written.claim.owner))
     }
 
     /// Returns the id of this process's claim, once the claim is written. Does not block.
     pub(crate) fn id(&self) -> Option<&str> {
-        self.written.get().map(|written| written.id.as_str())
+        self.written.get().map(|written| written.claim.owner.as_str())
     }
 
-    pub(crate) fn store(&self) -> &Store {
-        &self.store
+    /// Returns the secret that authenticates messages from other servers. Does not block.
+    pub(crate) fn secret(&self) -> Option<&str> {
+        self.template.secret.as_deref()
     }
 
-    pub(crate) fn namespace(&self) -> &str {
-        &self.namespace
+    pub(crate) fn claims(&self) -> &Claims {
+        &self.claims
+    }
+
+    /// Returns the server that this one has replaced, if another server wrote one of the two preceding claims. A
+    /// standby writes one claim to be elected, and a second one when it starts.
+    pub(crate) fn predecessor(&self) -> Result<Option<Owner>, Error> {
+        for number in (1..self.written()?.number).rev().take(2) {
+            if let Some(stored) = self.claims.get(number)?
+                && !self.has_written(&stored)
+            {
+                return Ok(Some(Owner::new(&self.claims, stored)));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Sets the renewed TLS certificate for [`Ownership::publish_certificate`]. Does not block.
+    pub(crate) fn renew_certificate(&self, certificate: String) {
+        *locked(&self.unpublished_certificate) = Some(certificate);
+    }
+
+    /// Writes a renewed TLS certificate to the store, where other servers look for it. Does nothing without one.
+    pub(crate) fn publish_certificate(&self) -> Result<(), Error> {
+        let Some(certificate) = locked(&self.unpublished_certificate).clone() else { return Ok(()) };
+        self.claims.write_certificate(self.number_and_id()?.1, &certificate)?;
+        locked(&self.unpublished_certificate).take_if(|pending| *pending == certificate);
+        Ok(())
     }
 
     /// A weaker fencing check for changes that free disk space. If the claim cannot be written, as on a full disk, it
@@ -219,13 +242,11 @@ impl Ownership {
         if self.written.get().is_some() || matches!(error, Error::NotOwner(_)) {
             return Err(error);
         }
-        let ClaimState { latest, identity } = locked(&self.state).clone();
-        if let Some(next) = read_claim(&self.store, &self.namespace, latest.number + 1)?
-            && Some(&next.owner) != identity.claiming.as_ref()
-        {
-            return Err(self.mark_fenced(&next));
+        let Some(previous) = locked(&self.state).previous.clone() else { return Err(error) };
+        match self.claims.get(previous.number + 1)? {
+            Some(next) if !self.has_written(&next) => Err(self.mark_fenced(next)),
+            _ => Ok(()),
         }
-        Ok(())
     }
 
     /// Fails if an earlier fencing check has failed. Does not block.
@@ -236,48 +257,96 @@ impl Ownership {
         }
     }
 
-    /// Writes the next claim, and returns its number. Fails with [`Error::NotOwner`] if another server was first.
-    fn claim(&self) -> Result<u64, Error> {
-        let mut state = locked(&self.state);
-        while self.written.get().is_none() {
-            let id = state.identity.claiming.get_or_insert_with(|| random_id() + &random_id()).clone();
-            let claim = Claim { owner: id, ..self.claim.clone() };
-            // Save the claim's id locally before writing the claim, so that this server recognizes it as its own after
-            // a crash or a lost response.
-            self.dir.save_identity(&state.identity)?;
-            let number = state.latest.number + 1;
-            let bytes = serde_json::to_vec(&claim).unwrap_or_default();
-            self.store.place().put_new(&claim_path(&self.namespace, number), bytes.into())?;
-            let Some(stored) = read_claim(&self.store, &self.namespace, number)? else {
-                return Err(Error::unavailable("another daemon claims the namespace at the same time"));
-            };
-            if stored.owner != claim.owner {
-                return Err(self.mark_fenced(&stored));
-            }
-            let identity = Identity {
-                claim: Some(ClaimedNamespace { number, ..state.latest.clone() }),
-                ..Identity::default()
-            };
-            self.dir.save_identity(&identity)?;
-            state.latest.number = number;
-            state.identity = identity;
-            // The claim read back from the store has the id that this data directory saved, but a previous run may have
-            // written it with other guarantees or endpoints. In that case the loop writes the next claim.
-            if stored == claim {
-                self.written.get_or_init(|| WrittenClaim { number, id: claim.owner });
-            }
+    /// Returns this process's claim, and writes it if necessary. Fails with [`Error::NotOwner`] if another server was
+    /// first.
+    fn written(&self) -> Result<&WrittenClaim, Error> {
+        self.ensure_not_fenced()?;
+        if let Some(written) = self.written.get() {
+            return Ok(written);
         }
-        Ok(state.latest.number)
+        let mut state = locked(&self.state);
+        loop {
+            if let Some(written) = self.written.get() {
+                return Ok(written);
+            }
+            self.write_next_claim(&mut state)?;
+        }
     }
 
-    /// Records that `successor` has fenced this process, and returns the error to report.
-    fn mark_fenced(&self, successor: &Claim) -> Error {
-        let owner = if successor.place == self.claim.place {
-            "a later state of the directory"
-        } else {
-            "the daemon of"
+    fn write_next_claim(&self, state: &mut ClaimState) -> Result<(), Error> {
+        let started_at = self.clock.monotonic();
+        let listed_at = state.previous.is_none().then_some(started_at);
+        let previous = self.claim_to_succeed(state)?;
+        if previous.id().is_some() && previous.id() == state.identity.claiming.as_deref() {
+            // An earlier run wrote this claim, and crashed before it could record that.
+            state.identity = state.identity.with_claim(self.claimed(previous.number));
+        }
+        let number = previous.number + 1;
+        let claim = Claim {
+            owner: state.identity.claiming.get_or_insert_with(|| random_id() + &random_id()).clone(),
+            follows: Some(previous.id().unwrap_or_default().to_owned()),
+            ..self.template.clone()
         };
-        self.fence_self(fenced(&self.namespace, &self.store, format!("{owner} {}", successor.place)))
+        // Save the claim's id locally before writing the claim, so that this server recognizes it as its own after a
+        // crash or a lost response.
+        self.dir.save_identity(&state.identity)?;
+        self.claims.create(number, &claim)?;
+        let Some(stored) = self.claims.get(number)? else {
+            return Err(Error::unavailable("another daemon claims the namespace at the same time"));
+        };
+        if stored.id() != Some(&claim.owner) {
+            return Err(self.mark_fenced(stored));
+        }
+        let identity = state.identity.with_claim(self.claimed(number));
+        self.dir.save_identity(&identity)?;
+        state.identity = identity;
+
+        let dropped =
+            previous.claim.map(|previous| claim.protections_dropped_since(&previous)).unwrap_or_default();
+        if !dropped.is_empty() {
+            tracing::warn!(
+                "the last owner of this namespace had {}, and this server does not: restart it with the same options, unless that is intended",
+                dropped.join(" and ")
+            );
+        }
+        // A delayed request of an earlier run may have written this id with other guarantees or endpoints. The caller
+        // then writes the next claim.
+        if stored.claim.as_ref() == Some(&claim) {
+            *locked(&self.checks) = Checks {
+                next_claim_at: listed_at,
+                listed_at,
+                own_claim_at: Some(started_at),
+                was_rewritten: false,
+            };
+            self.written.get_or_init(|| WrittenClaim { number, claim });
+        }
+        state.previous = Some(stored);
+        Ok(())
+    }
+
+    fn claim_to_succeed(&self, state: &mut ClaimState) -> Result<StoredClaim, Error> {
+        if let Some(previous) = &state.previous {
+            return Ok(previous.clone());
+        }
+        let latest = match self.claims.latest_ever()? {
+            Some(latest) if !state.identity.has_written(&latest, &self.template.place) => {
+                return Err(self.mark_fenced(latest));
+            }
+            latest => latest.unwrap_or_default(),
+        };
+        Ok(state.previous.insert(latest).clone())
+    }
+
+    fn claimed(&self, number: u64) -> ClaimedNamespace {
+        ClaimedNamespace { store: self.store_url.clone(), namespace: self.claims.namespace.clone(), number }
+    }
+
+    /// Records that `rival` has fenced this process, and returns the error to report.
+    fn mark_fenced(&self, rival: StoredClaim) -> Error {
+        let location = Owner::new(&self.claims, rival).location;
+        let owner =
+            if location == self.template.place { "a later state of the directory" } else { "the daemon of" };
+        self.fence_self(fenced(&self.claims.namespace, &self.claims.store, format!("{owner} {location}")))
     }
 
     /// Fences this process, so that all further changes fail. If it is already fenced, the earlier error message is
@@ -289,27 +358,4 @@ impl Ownership {
 
 pub(crate) fn fenced(namespace: &str, store: &Store, owner: String) -> NotOwner {
     NotOwner::Fenced { namespace: namespace.to_owned(), store: store.url().to_owned(), owner }
-}
-
-/// Returns the number of the last claim of a namespace, or 0.
-pub(crate) fn last_claim_number(store: &Store, namespace: &str) -> Result<u64, Error> {
-    let names = store.place().list(&format!("{CLAIMS_FOLDER}/{namespace}"), "")?;
-    Ok(names.iter().filter_map(|name| object_number(name)).max().unwrap_or(0))
-}
-
-/// Returns the namespaces that were ever claimed.
-pub(crate) fn namespaces(store: &Store) -> Result<Vec<String>, Error> {
-    Ok(store.place().folders(CLAIMS_FOLDER)?)
-}
-
-pub(crate) fn read_claim(store: &Store, namespace: &str, number: u64) -> Result<Option<Claim>, Error> {
-    let name = claim_path(namespace, number);
-    let Some(bytes) = store.place().get(&name, CLAIM_BYTES_MAX)? else { return Ok(None) };
-    let claim = serde_json::from_slice(&bytes)
-        .map_err(|error| sealer::Error::damaged(name, format!("no claim: {error}")))?;
-    Ok(Some(claim))
-}
-
-fn claim_path(namespace: &str, number: u64) -> String {
-    format!("{CLAIMS_FOLDER}/{namespace}/{number:020}.json")
 }

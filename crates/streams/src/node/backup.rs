@@ -327,7 +327,11 @@ impl BackupJob {
 
 /// After a failover, a log's old files may exist only in the journal. A backup with tables must be self-contained, so
 /// they are downloaded. Returns a description of the damage if the journal has lost some of their bytes.
-fn fetch_remote_files(location: &LogLocation, source: &MetadataStore, table: &str) -> Result<Option<String>, Error> {
+fn fetch_remote_files(
+    location: &LogLocation,
+    source: &MetadataStore,
+    table: &str,
+) -> Result<Option<String>, Error> {
     if !location.open_reader()?.has_absent_files() {
         return Ok(None);
     }

@@ -16,13 +16,13 @@ use url::Url;
 
 use crate::error::{Error, NotOwner};
 use crate::journal::{Journal, JournalSettings};
+use crate::metadata::claim::{Claim, Claims, Endpoints, JournalGuarantee};
 use crate::metadata::defaults::StreamDefaults;
 use crate::metadata::dir::StreamsDir;
-use crate::metadata::identity::{ClaimedNamespace, Identity, STORE};
+use crate::metadata::identity::{Identity, STORE};
+use crate::metadata::name::random_id;
 use crate::metadata::own_files;
-use crate::metadata::ownership::{
-    Claim, Endpoints, IfClaimed, JournalGuarantee, Ownership, last_claim_number,
-};
+use crate::metadata::ownership::{ClaimState, IfClaimed, Ownership};
 use crate::metadata::store::MetadataStore;
 use crate::node::disk_space::{DiskSpace, store_space};
 use crate::node::table_cache::TableCacheHandle;
@@ -95,23 +95,33 @@ impl NodeConfig {
             Err(error) => return Err(error),
         };
         let own_claim = self.own_claim_number(&identity, store_url.as_deref(), &dir)?;
+        let claims = Claims::new(&self.store, &self.namespace);
+        dir.warn_about_histories_set_aside();
         if own_claim.is_none() {
-            if last_claim_number(&self.store, &self.namespace)? == 0 {
+            if claims.numbers_after(0)?.is_empty() {
                 own_files::ensure_unused_namespace(&self.store, &self.namespace)?;
             }
             if !self.store.url().starts_with("file:") {
                 self.store.check()?;
+                // Only a warning: a server that cannot delete loses no data.
+                if let Err(error) = self.store.check_deletion() {
+                    tracing::warn!("{error}");
+                }
             }
         }
-        // A normal start writes the claim after this directory's last one, so it is fenced if another server has
-        // claimed since. A takeover writes the claim after the store's latest.
-        let number = if takes_over {
-            last_claim_number(&self.store, &self.namespace)?
-        } else {
-            own_claim.unwrap_or(0)
+        // A normal start succeeds the store's latest claim only if this directory wrote it. The store may be
+        // unreachable now, so that is decided when the claim is written.
+        let previous = match (self.if_claimed, own_claim) {
+            (IfClaimed::TakeOver, _) => Some(claims.latest_ever()?.unwrap_or_default()),
+            (IfClaimed::Elected, Some(number)) => claims.get(number)?,
+            _ => None,
         };
-        if takes_over && own_claim != Some(number) {
-            if number == 0 {
+        let place = self.place(&dir);
+        let rival = previous.as_ref().filter(|previous| !identity.has_written(previous, &place));
+        let has_later_claim =
+            takes_over && own_claim.is_some() && rival.is_some_and(|rival| rival.number > 0);
+        if takes_over && let Some(rival) = rival {
+            if rival.number == 0 {
                 tracing::warn!(
                     namespace = self.namespace,
                     "no daemon has had it, so there is nothing to take over"
@@ -125,13 +135,14 @@ impl NodeConfig {
         }
 
         let dir = Arc::new(dir);
-        let previous = ClaimedNamespace { store: store_url, namespace: self.namespace.clone(), number };
+
         let guarantee = match self.journal {
             Some(settings) => Some(settings.guarantee(&dir)?),
             None => None,
         };
         let claim = self.new_claim(&dir, guarantee);
-        let ownership = Arc::new(Ownership::new(previous, Arc::clone(&dir), identity, &self.store, claim));
+        let state = ClaimState { previous, identity };
+        let ownership = Arc::new(Ownership::new(claims, store_url, Arc::clone(&dir), state, claim, clock));
         let journal = match self.journal {
             Some(settings) => Some(Journal::open(settings, &dir, &ownership, clock)?),
             None => None,
@@ -144,17 +155,28 @@ impl NodeConfig {
             disk_space: DiskSpace::default(),
             clock: clock.clone(),
             defaults: Mutex::new(Arc::new(defaults)),
-            has_later_claim: own_claim.is_some_and(|own_claim| own_claim < number),
+            has_later_claim,
             is_taking_over: takes_over || own_claim.is_none(),
             dir,
             config: self,
         })
     }
 
-    /// Returns the contents of this server's claim. The id is filled in when the claim is written.
+    /// Returns the contents of this server's claim. Its id and its predecessor are filled in when it is written.
     fn new_claim(&self, dir: &StreamsDir, guarantee: Option<JournalGuarantee>) -> Claim {
-        let location = format!("{} on {}", dir.root().display(), self.machine);
-        Claim { owner: String::new(), place: location, journal: guarantee, door: self.endpoints.clone() }
+        Claim {
+            owner: String::new(),
+            place: self.place(dir),
+            journal: guarantee,
+            door: self.endpoints.clone(),
+            follows: None,
+            secret: Some(random_id() + &random_id()),
+        }
+    }
+
+    /// Describes where this server runs.
+    fn place(&self, dir: &StreamsDir) -> String {
+        format!("{} on {}", dir.root().display(), self.machine)
     }
 
     /// Returns the number of the directory's last claim on this namespace, if any. Fails if the directory belongs to
@@ -168,7 +190,7 @@ impl NodeConfig {
         let Some(claimed) = &identity.claim else { return Ok(None) };
         let path = self.dir.display();
         let is_backup = identity.backup.is_some();
-        if is_backup && claimed.store.is_some() && self.if_claimed == IfClaimed::Fail {
+        if is_backup && claimed.store.is_some() && self.if_claimed != IfClaimed::TakeOver {
             return Err(
                 NotOwner::Backup { dir: self.dir.clone(), namespace: claimed.namespace.clone() }.into()
             );
@@ -220,12 +242,13 @@ impl Node {
         }
     }
 
-    /// Fencing for reads: with `--ack bucket`, fails if another server has taken over. See [`Journal::ensure_current`].
+    /// Fencing for queries: fails if another server is known to have taken over, because the tables here would lack its
+    /// records and its erasures. See [`Journal::ensure_current`].
     pub(crate) async fn ensure_current(&self) -> Result<(), Error> {
-        match &self.journal {
-            Some(journal) => Box::pin(journal.ensure_current()).await,
-            None => Ok(()),
+        if let Some(journal) = &self.journal {
+            Box::pin(journal.ensure_current()).await?;
         }
+        self.ownership.ensure_not_fenced()
     }
 
     pub(crate) fn now_ms(&self) -> u64 {

@@ -12,11 +12,12 @@ use crate::journal::last_entry::find_last_entry;
 use crate::journal::local_position::LocalPosition;
 use crate::journal::object::ObjectName;
 use crate::journal::store::JournalStore;
-use crate::journal::{FAILOVER_TIMEOUT, HEARTBEAT_INTERVAL, restore};
+use crate::journal::{FAILOVER_TIMEOUT, HEARTBEAT_INTERVAL, reconcile};
+use crate::metadata::claim::{Ack, Claims, Endpoints, JournalGuarantee, StoredClaim};
 use crate::metadata::dir::StreamsDir;
-use crate::metadata::identity::{ClaimedNamespace, Identity};
-use crate::metadata::ownership;
-use crate::metadata::ownership::{Ack, Endpoints, IfClaimed, JournalGuarantee, Owner, Ownership};
+use crate::metadata::identity::Identity;
+use crate::metadata::owner::Owner;
+use crate::metadata::ownership::{self, ClaimState, IfClaimed, Ownership};
 use crate::node::NodeConfig;
 
 /// A server that waits to take over a namespace. It holds the lock on its directory. Its methods block on the bucket.
@@ -37,6 +38,10 @@ pub struct Standby {
     silent_since: Duration,
     /// Whether the journal's objects have been listed since `silent_since`.
     listed_during_silence: bool,
+    /// When the claims were last listed.
+    claims_listed_at: Duration,
+    /// Whether a journal entry or the claim of the owner has appeared in the bucket while this standby was watching.
+    has_seen_owner_write: bool,
 }
 
 /// The role in which a server starts.
@@ -94,28 +99,20 @@ impl Standby {
         }
 
         let store = JournalStore::new(&config.store, &config.namespace, settings.transfers)?;
-        let next_claim = identity.claim.map_or(0, |claimed| claimed.number) + 1;
         // With `--ack disk`, a server that has run before starts even if the bucket is unreachable.
-        let may_start_offline = settings.ack == Ack::Disk && position != LocalPosition::EMPTY;
-        let client = if may_start_offline {
-            config.store.with_patience(HEARTBEAT_INTERVAL / 3)?
-        } else {
-            config.store.clone()
-        };
-        match ownership::read_claim(&client, &config.namespace, next_claim) {
-            Ok(Some(_)) => {}
-            Ok(None) => return Ok(StartRole::Candidate),
-            Err(_) if may_start_offline => return Ok(StartRole::Standalone),
-            Err(error) => return Err(error),
+        if settings.ack == Ack::Disk && position != LocalPosition::EMPTY {
+            let impatient =
+                Claims::new(&config.store.with_patience(HEARTBEAT_INTERVAL / 3)?, &config.namespace);
+            if impatient.get(1).is_err() {
+                return Ok(StartRole::Standalone);
+            }
         }
-        let Some(owner) = Owner::current(&store.bucket, &config.namespace)? else {
+        let latest = Claims::new(&config.store, &config.namespace).latest_ever()?;
+        let Some(latest) = latest.filter(|latest| !identity.has_written(latest, &config.place(&dir))) else {
             return Ok(StartRole::Candidate);
         };
-        // This server may have written the last claim itself, and crashed before it recorded the success in its data
-        // directory.
-        if Some(&owner.id) == identity.claiming.as_ref() && owner.claim_number <= next_claim {
-            return Ok(StartRole::Candidate);
-        }
+        dir.warn_about_histories_set_aside();
+        let owner = Owner::new(&store.claims, latest);
         Ok(StartRole::Standby(Box::new(Standby {
             config: config.clone(),
             dir: Arc::new(dir),
@@ -126,6 +123,8 @@ impl Standby {
             entries_per_poll: 0,
             silent_since: clock.monotonic(),
             listed_during_silence: false,
+            claims_listed_at: clock.monotonic(),
+            has_seen_owner_write: false,
         })))
     }
 
@@ -139,6 +138,11 @@ impl Standby {
         &self.owner
     }
 
+    /// Returns whether the owner has been seen writing to this bucket. Does not block.
+    pub fn has_seen_owner_write(&self) -> bool {
+        self.has_seen_owner_write
+    }
+
     /// Returns whether the owner keeps a journal and publishes its endpoints. Older versions of Loghold do neither.
     pub fn can_follow(&self) -> bool {
         self.owner.guarantee.is_some() && self.owner.endpoints.is_some()
@@ -150,19 +154,15 @@ impl Standby {
         ownership::fenced(&self.config.namespace, &self.config.store, owner).into()
     }
 
-    /// Deletes the records in the standby's directory, because erasures on the owner would not reach these copies.
-    /// Returns whether there were any.
+    /// Removes the records from the standby's directory, because erasures on the owner would not reach these copies.
+    /// Unless the owner's journal provably has them, they are set aside. Returns whether there were any.
     ///
     /// # Errors
-    /// Disk errors.
+    /// Disk and store errors; [`Error::Unavailable`] until the owner has written its first checkpoint.
     pub fn empty_directory(&self) -> Result<bool, Error> {
         let had_records =
             LocalPosition::read(&self.dir)? != LocalPosition::EMPTY || !self.dir.tables()?.is_empty();
-        LocalPosition::EMPTY.save(self.dir.disk())?;
-        for table in self.dir.pending_removals()? {
-            self.dir.end_removal(&table)?;
-        }
-        restore::delete_local_streams(&self.dir)?;
+        reconcile::empty_directory(&self.dir, &self.store, self.owner.stored.number)?;
         Ok(had_records)
     }
 
@@ -185,7 +185,7 @@ impl Standby {
 
     fn try_poll(&mut self) -> Result<OwnerStatus, Error> {
         let silence = self.clock.monotonic().saturating_sub(self.silent_since);
-        let owner_claim = self.owner.claim_number;
+        let owner_claim = self.owner.stored.number;
         let Some(previous_end) = self.last_entry else {
             self.last_entry = Some(self.store.list()?.last_position_of(owner_claim).number);
             self.silent_since = self.clock.monotonic();
@@ -208,10 +208,16 @@ impl Standby {
         }
         self.last_entry = Some(end);
         if end > previous_end {
+            self.has_seen_owner_write = true;
             return Ok(OwnerStatus::Alive);
         }
         // A fenced owner stops its heartbeats, so the claims need to be checked only after a missed one.
         if silence >= HEARTBEAT_INTERVAL && self.follow_claims()? {
+            return Ok(OwnerStatus::Alive);
+        }
+        // The next claim may have been deleted, or the store restored to an earlier claim.
+        let is_listing_due = self.clock.monotonic().saturating_sub(self.claims_listed_at) >= FAILOVER_TIMEOUT;
+        if is_timed_out && is_listing_due && self.follow_listed_claims()? {
             return Ok(OwnerStatus::Alive);
         }
         if is_timed_out && self.owner_allows_failover() && self.can_fail_over()? {
@@ -235,7 +241,7 @@ impl Standby {
             self.restart_timeout();
             return Ok(OwnerStatus::Alive);
         }
-        if self.store.exists(ObjectName::Handover(self.owner.claim_number))? {
+        if self.store.exists(ObjectName::Handover(self.owner.stored.number))? {
             return self.claim();
         }
         Ok(OwnerStatus::Silent)
@@ -250,7 +256,7 @@ impl Standby {
         let base_claim = listing.base_claim();
         // Recovery ignores every claim after the last one that wrote a checkpoint. So each of those claims must
         // guarantee that its owner had no acknowledged change outside the journal.
-        for number in (base_claim + 1..=self.owner.claim_number).rev() {
+        for number in (base_claim + 1..=self.owner.stored.number).rev() {
             if !self.guarantee_of(number)?.is_some_and(|guarantee| guarantee.is_covered) {
                 return Ok(false);
             }
@@ -274,17 +280,34 @@ impl Standby {
     }
 
     fn guarantee_of(&self, claim_number: u64) -> Result<Option<JournalGuarantee>, Error> {
-        let claim = ownership::read_claim(&self.store.bucket, &self.config.namespace, claim_number)?;
-        Ok(claim.and_then(|claim| claim.journal))
+        if claim_number == self.owner.stored.number {
+            return Ok(self.owner.guarantee);
+        }
+        Ok(self.store.claims.read(claim_number)?.and_then(|claim| claim.journal))
     }
 
     /// Makes the standby watch the owner with the highest claim. Returns whether the owner has changed.
     fn follow_claims(&mut self) -> Result<bool, Error> {
-        let Some(successor) = self.owner.successor(&self.store.bucket, &self.config.namespace)? else {
-            return Ok(false);
-        };
+        let Some(successor) = self.owner.successor()? else { return Ok(false) };
         self.owner = successor;
         self.last_entry = Some(0);
+        self.has_seen_owner_write = true;
+        Ok(true)
+    }
+
+    /// Like [`Standby::follow_claims`], but also finds an owner whose claim does not follow the known one.
+    fn follow_listed_claims(&mut self) -> Result<bool, Error> {
+        let latest = self.store.claims.latest_ever()?;
+        self.claims_listed_at = self.clock.monotonic();
+        // If only the owner's claim is lost, this standby still knows what it said.
+        let is_known = |latest: &StoredClaim| {
+            *latest == self.owner.stored
+                || (latest.claim.is_none() && latest.number == self.owner.stored.number)
+        };
+        let Some(latest) = latest.filter(|latest| !is_known(latest)) else { return Ok(false) };
+        self.owner = Owner::new(&self.store.claims, latest);
+        self.last_entry = None;
+        self.has_seen_owner_write = false;
         Ok(true)
     }
 
@@ -296,16 +319,20 @@ impl Standby {
         // claim may have that id by now, and ids must be unique.
         let identity =
             Identity { claiming: None, ..Identity::read_from_disk(self.dir.disk())?.unwrap_or_default() };
-        let previous = ClaimedNamespace {
-            store: Some(config.store.url().to_owned()),
-            namespace: config.namespace.clone(),
-            number: self.owner.claim_number,
-        };
+        let state = ClaimState { previous: Some(self.owner.stored.clone()), identity };
         let guarantee =
             config.journal.map(|settings| JournalGuarantee { ack: settings.ack, is_covered: true });
         let claim = config.new_claim(&self.dir, guarantee);
-        let ownership = Ownership::new(previous, Arc::clone(&self.dir), identity, &self.store.bucket, claim);
-        match ownership.claim_number() {
+        let store_url = Some(config.store.url().to_owned());
+        let ownership = Ownership::new(
+            self.store.claims.clone(),
+            store_url,
+            Arc::clone(&self.dir),
+            state,
+            claim,
+            &self.clock,
+        );
+        match ownership.number_and_id() {
             Ok(_) => Ok(OwnerStatus::Claimed),
             Err(Error::NotOwner(_)) => {
                 self.follow_claims()?;

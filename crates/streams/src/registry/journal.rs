@@ -1,10 +1,16 @@
-//! The server's interface to the journal: replication lag, fencing and handover.
+//! The server's interface to the journal and to ownership: replication lag, fencing, messages from other servers, and
+//! the handover.
 
 use std::time::Duration;
 
 use crate::error::Error;
 use crate::journal::Journal;
+use crate::metadata::owner::{Challenge, Owner};
+use crate::metadata::ownership::fenced;
 use crate::registry::Streams;
+
+/// How often a server that is told of a failover tries to read the claims, before it believes the message.
+const FENCING_CHECK_ATTEMPTS: usize = 3;
 
 impl Streams {
     pub(crate) fn journal(&self) -> Option<&Journal> {
@@ -27,6 +33,58 @@ impl Streams {
         let ownership = &self.0.node.get()?.ownership;
         ownership.ensure_not_fenced().ok()?;
         ownership.id()
+    }
+
+    /// Returns the secret that authenticates messages from other servers. Does not block.
+    pub fn peer_secret(&self) -> Option<&str> {
+        self.0.node.get()?.ownership.secret()
+    }
+
+    /// Returns whether this server's store has the object of a [`Challenge`]. Blocks on the store.
+    ///
+    /// # Errors
+    /// Store errors.
+    pub fn has_challenge(&self, token: &str) -> Result<bool, Error> {
+        Challenge::exists(&self.node()?.config.store, token)
+    }
+
+    /// Returns the server that this one has just replaced, if any. Blocks on the store.
+    ///
+    /// # Errors
+    /// Store errors.
+    pub fn predecessor(&self) -> Result<Option<Owner>, Error> {
+        self.node()?.ownership.predecessor()
+    }
+
+    /// Handles another server's message that it has taken over. Blocks on the store.
+    ///
+    /// The store has the last word, because the sender may have taken over a copy of it. The message decides only if
+    /// the store cannot be read.
+    pub fn on_failover_notice(&self) {
+        let Ok(node) = self.node() else { return };
+        let Some(journal) = &node.journal else { return };
+        if (0..FENCING_CHECK_ATTEMPTS).any(|_| journal.ensure_owner().is_ok()) {
+            return;
+        }
+        let owner = "another daemon, which has said so while the store cannot be read".to_owned();
+        journal.stop(node.ownership.fence_self(fenced(&node.config.namespace, &node.config.store, owner)));
+    }
+
+    /// Publishes a renewed TLS certificate, in hexadecimal, so that other servers accept it. Blocks on the store. After
+    /// a failure, it is published in the background.
+    pub fn publish_certificate(&self, certificate: String) {
+        if let Ok(node) = self.node() {
+            node.ownership.renew_certificate(certificate);
+            let _retried_at_next_poll = node.ownership.publish_certificate();
+        }
+    }
+
+    /// Checks that the bucket has every object of the journal, and uploads what is missing. Blocks for a few seconds at
+    /// most. A successor cannot repair the journal, so this should precede [`Streams::hand_over`].
+    pub fn audit_journal(&self) {
+        if let Some(journal) = self.journal() {
+            journal.audit();
+        }
     }
 
     /// With `--ack bucket`, waits until the server can no longer acknowledge changes, because it is fenced or its disk

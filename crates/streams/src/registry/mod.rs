@@ -428,7 +428,7 @@ impl Streams {
             );
         }
         if let Some(journal) = &node.journal {
-            conditions.extend(journal.health());
+            conditions.extend(journal.health(|table| self.name_of_table(table)));
         }
         conditions.extend(self.named().iter().flat_map(|stream| stream.health()));
         conditions

@@ -125,6 +125,7 @@ impl Streams {
         let node = std::sync::Arc::clone(self.node()?);
         let checked = blocking(move || {
             node.ownership.ensure_owner()?;
+            let _retried_at_next_poll = node.ownership.publish_certificate();
             // Defer an error from listing the store's tables, so that interrupted stream removals are still attempted
             // first.
             Ok(if are_tables_compared { Ok(BTreeSet::new()) } else { node.metadata_store.tables() })

@@ -11,10 +11,12 @@ use rtrans::TransId;
 
 use crate::error::{Error, Superseded};
 use crate::journal::Journal;
+use crate::journal::reconcile::Outcome;
 use crate::metadata::StreamMetadata;
 use crate::metadata::defaults::StreamDefaults;
 use crate::metadata::dir::{MetadataLoadError, StreamsDir};
 use crate::metadata::name::{SEALER, table_of};
+use crate::metadata::ownership::IfClaimed;
 use crate::metadata::settings::suspend_retention;
 use crate::node::{Node, NodeConfig};
 use crate::registry::monitors::monitor_node;
@@ -54,6 +56,9 @@ impl Streams {
             return Err(Error::Invalid("a daemon has one directory of streams".to_owned()));
         }
         self.check_disk_space();
+        if let Some(journal) = node.journal.as_ref().filter(|_| self.0.runtime.is_some()) {
+            journal.allow_threads();
+        }
 
         let journal_needs_store = node
             .journal
@@ -68,10 +73,16 @@ impl Streams {
         } else {
             None
         };
-        let is_store_reachable = self.claim_and_reconcile(&node, needs_store)?;
+        let outcome = self.claim_and_reconcile(&node, needs_store)?;
+        let is_store_reachable = outcome.is_some();
+        // In a copy of a store, a table may have rows that the journal lacks. Comparing each restored log with its table
+        // is slow, so it is skipped after a failover from an owner that was seen to use this very store.
+        let is_trusted =
+            |outcome: Outcome| node.config.if_claimed == IfClaimed::Elected && !outcome.was_damaged;
+        let may_lack_rows = outcome.is_some_and(|outcome| outcome.was_restored && !is_trusted(outcome));
 
         let diverged = node.dir.diverged_tables()?;
-        let is_taking_over = node.is_taking_over || !diverged.is_empty();
+        let is_taking_over = node.is_taking_over || may_lack_rows || !diverged.is_empty();
         if is_taking_over {
             node.ownership.ensure_owner()?;
             self.adopt_tables(&node)?;
@@ -97,6 +108,11 @@ impl Streams {
             self.start_journal(journal)?;
         }
         drop(retry_guard);
+        for (table, objects) in node.journal.iter().flat_map(|journal| journal.remote_files().lost_objects())
+        {
+            let objects = objects.into_iter().take(10).collect::<Vec<_>>().join(" ");
+            tracing::warn!(table, objects, "the journal has lost objects with records of this stream");
+        }
 
         for stream in &streams {
             self.register_named(stream);
@@ -120,19 +136,19 @@ impl Streams {
         Ok(streams)
     }
 
-    /// Claims the namespace if necessary, and restores what the directory lacks from the journal. Returns false if the
+    /// Claims the namespace if necessary, and restores what the directory lacks from the journal. Returns `None` if the
     /// store is unreachable and the server can start without it.
-    fn claim_and_reconcile(&self, node: &Arc<Node>, is_claimed: bool) -> Result<bool, Error> {
+    fn claim_and_reconcile(&self, node: &Arc<Node>, is_claimed: bool) -> Result<Option<Outcome>, Error> {
         if !is_claimed && !self.claim_with_timeout(node)? {
-            return Ok(false);
+            return Ok(None);
         }
-        let Some(journal) = &node.journal else { return Ok(true) };
-        match journal.reconcile() {
-            Ok(()) => Ok(true),
+        let Some(journal) = &node.journal else { return Ok(Some(Outcome::default())) };
+        match journal.reconcile(node.config.if_claimed) {
+            Ok(outcome) => Ok(Some(outcome)),
             // The store is unreachable, and this start does not require it. The replication thread later retries
             // reconciling with the journal, and reports any failure.
             Err(Error::Tables(sealer::Error::Store { .. }) | Error::Unavailable(_)) if !is_claimed => {
-                Ok(false)
+                Ok(None)
             }
             Err(error) => Err(error),
         }

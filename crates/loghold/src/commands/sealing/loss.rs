@@ -19,13 +19,26 @@ struct ClockReport<'a> {
 
 pub(super) fn accept(url: &str, settings: &Settings) -> CommandResult<Exit> {
     ensure_store_exists(url)?;
-    let loss = accept_loss(&settings.open_store(url)?, &Clock::system()).map_err(loss_error)?;
+    let store = settings.open_store(url)?;
+    let gaps = streams::journal_gaps(&store)?;
+    if !gaps.is_empty() {
+        gaps.iter().try_for_each(|gaps| gaps.accept(&store))?;
+        return LossReport::from_journals(&gaps).into_accepted().print(settings.format);
+    }
+    let loss = accept_loss(&store, &Clock::system()).map_err(loss_error)?;
     LossReport::accepted(loss).print(settings.format)
 }
 
 pub(super) fn accept_if_confirmed(url: &str, settings: &Settings) -> CommandResult<Exit> {
     ensure_store_exists(url)?;
-    let find_loss = || Ok(LossReport::from_store(Loss::of(&settings.open_store(url)?).map_err(loss_error)?));
+    let find_loss = || {
+        let store = settings.open_store(url)?;
+        let gaps = streams::journal_gaps(&store)?;
+        if !gaps.is_empty() {
+            return Ok(LossReport::from_journals(&gaps));
+        }
+        Ok(LossReport::from_store(Loss::of(&store).map_err(loss_error)?))
+    };
     let report = find_loss()?;
     if report.is_empty() {
         return report.print(settings.format);

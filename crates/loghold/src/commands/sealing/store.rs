@@ -9,6 +9,7 @@ use sealer::{
     write_iceberg,
 };
 use serde::Serialize;
+use streams::Damage;
 
 use crate::args::sealing::{CompactArguments, ContinueArguments, StoreCommand};
 use crate::args::settings::Settings;
@@ -84,12 +85,16 @@ fn check(url: &str, endpoints: &[String], depth: Depth, settings: &Settings) -> 
     let store = settings.open_store(url)?;
     let notes = Notes::new(settings);
     let checked = store.check_beside(&others.collect::<Result<Vec<_>, _>>()?)?;
+    // Credentials that cannot delete can still verify the objects, so this error waits until after the report.
+    let deletion = store.check_deletion();
     let mut meter = ProgressMeter::new(&notes, "checked");
     let mut audit_store =
         |store: &_| audit(store, depth, &mut |done, total| meter.show(done, Some(total), String::new));
     let mut found = audit_store(&store)?;
+    let mut journal_damage = Vec::new();
     // A URL without manifests may be a server's `--store` root, with one folder per table. Check each of those tables.
     if found.manifests == 0 {
+        journal_damage = streams::check_journals(&store, depth)?;
         for folder in streams::folders_of_tables(&store)? {
             let table = audit_store(&store.below(&folder))?;
             found.manifests += table.manifests;
@@ -103,7 +108,10 @@ fn check(url: &str, endpoints: &[String], depth: Depth, settings: &Settings) -> 
         }
     }
     drop(meter);
-    let problems = found.problems.into_iter();
+    let hint = if journal_damage.is_empty() { DAMAGE_HINT } else { JOURNAL_HINT };
+    let in_journals = journal_damage.into_iter().map(|Damage { name, what }| ProblemReport { name, what });
+    let in_tables =
+        found.problems.into_iter().map(|problem| ProblemReport { name: problem.name, what: problem.what });
     let report = CheckReport {
         url: url.to_owned(),
         races: checked.races,
@@ -113,21 +121,30 @@ fn check(url: &str, endpoints: &[String], depth: Depth, settings: &Settings) -> 
         chunks: found.chunks,
         files: found.files,
         bytes: found.bytes,
-        problems: problems.map(|problem| ProblemReport { name: problem.name, what: problem.what }).collect(),
+        problems: in_journals.chain(in_tables).collect(),
     };
     let exit = print_rows(settings.format, &CHECK_HEADINGS, std::slice::from_ref(&report), |report| {
         let counts = [report.races, report.writers, report.winners_max, report.chunks, report.files];
         let counts = counts.into_iter().chain([report.problems.len()]).map(|count| count.to_string());
         [report.url.clone()].into_iter().chain(counts).collect()
     })?;
-    let Some((first, others)) = report.problems.split_first() else { return Ok(exit) };
+    let Some((first, others)) = report.problems.split_first() else {
+        return Ok(deletion.map(|()| exit)?);
+    };
+    if let Err(error) = deletion {
+        notes.note(&error.to_string());
+    }
     for ProblemReport { name, what } in others {
         notes.note(&format!("{name}: {what}"));
     }
     let total = counted(report.problems.len(), "problem");
     Err(CommandError::new(Exit::Corrupt, format!("{}: {} (the store has {total})", first.name, first.what))
-        .hint(DAMAGE_HINT))
+        .hint(hint))
 }
+
+const JOURNAL_HINT: &str = "put these objects back from a backup of the store, if you can. A running owner, or the directory of the last owner \
+                      when it starts, uploads missing objects again within a minute, and damaged ones when it has read them back. \
+                      Otherwise start a server: it names the streams that have lost records, and how to give those up";
 
 const DAMAGE_HINT: &str = "put missing and damaged objects back from a backup of the store. Otherwise run `loghold stream accept-loss NAME` \
                       for a stream, or give them up with `loghold store accept-loss`. `loghold store repair` mends a compaction that does not hold what it replaces";

@@ -1,4 +1,4 @@
-//! Reads when the server's TLS certificate expires, and raises a health condition ahead of time.
+//! Reads the server's TLS certificate, and raises a health condition before it expires.
 
 use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -14,6 +14,11 @@ use crate::health::condition::HealthCondition;
 
 /// How long before the certificate expires the health condition is raised.
 const WARNING_PERIOD: Duration = Duration::from_hours(14 * 24);
+
+/// Returns the first certificate in a PEM file in hexadecimal, or `None` if it cannot be read.
+pub(crate) fn read_hex(file: &Path) -> Option<String> {
+    connections::read_certificates(file).ok()?.first().map(hex::encode)
+}
 
 /// Returns when the first certificate in a PEM file expires, or `None` if it cannot be read.
 pub(crate) fn read_expiry(file: &Path) -> Option<SystemTime> {
@@ -49,6 +54,6 @@ pub(crate) fn health_condition(expiry: Option<SystemTime>) -> Option<HealthCondi
     Some(HealthCondition::new(
         code,
         message,
-        "Renew it, and reload the service. Clients cannot connect once it has ended.",
+        "Renew it; the daemon loads the new files by itself. Clients cannot connect once it has ended.",
     ))
 }

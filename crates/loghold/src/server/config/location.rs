@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use host::Disk;
 use streams::{
-    Endpoints, Identity, IfClaimed, NodeConfig, Streams, TableCache, TableRetentionRule, table_of,
+    Endpoints, Identity, IfClaimed, NodeConfig, NotOwner, Streams, TableCache, TableRetentionRule, table_of,
 };
 use url::Url;
 
 use crate::args::sealing::directory_url;
-use crate::process::exit::{CommandError, CommandResult, Exit};
+use crate::process::exit::{CommandError, CommandResult};
 use crate::server::config::ServerConfig;
 use crate::terminal::notes::Notes;
 
@@ -18,7 +18,12 @@ use crate::terminal::notes::Notes;
 pub(crate) const STREAMS_BUCKET: &str = "loghold";
 
 /// The hint for a startup error caused by a store outage. `is_store_outage` recognizes such errors by this text.
-const OUTAGE_HINT: &str = "start it again when the store answers";
+const OUTAGE_HINT: &str = "start it again when the store responds and accepts the credentials";
+
+/// The hint for a startup error caused by another owner. `is_namespace_conflict` recognizes such errors by this text.
+const CONFLICT_HINT: &str = "give this daemon its own with --namespace NAME; if that machine is lost, or this is a restored backup or a copy of the store, add --take-over";
+
+const JOURNAL_HINT: &str = "put that object back, or start on the directory of the last owner; otherwise run `loghold store accept-loss URL` with the URL of --store, which lets the next start restore everything that is readable";
 
 /// The data directory, store and namespace of the named streams. A reload cannot change them.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,7 +60,8 @@ impl StreamsLocation {
             dir: self.dir.clone(),
             store: config
                 .settings
-                .open_store_at(url.as_str(), endpoint.map(|url| url.as_str().trim_end_matches('/')))?,
+                .open_store_at(url.as_str(), endpoint.map(|url| url.as_str().trim_end_matches('/')))?
+                .retrying_denials(),
             is_store_in_dir: self.store.is_none(),
             namespace: self.namespace.clone(),
             if_claimed: if config.take_over { IfClaimed::TakeOver } else { IfClaimed::Fail },
@@ -69,18 +75,20 @@ impl StreamsLocation {
         self.store.as_ref().is_some_and(|url| url.scheme() != "file")
     }
 
-    /// Claims the namespace and opens the named streams. Blocks the thread.
+    /// Claims the namespace and opens the named streams. `after_failover` is how a promoted standby starts. Blocks the
+    /// thread.
     pub(crate) fn open_streams(
         &self,
         config: &ServerConfig,
         endpoints: Endpoints,
+        after_failover: Option<IfClaimed>,
         streams: &Streams,
     ) -> CommandResult<()> {
         let had_claim = Identity::read(&self.dir)
             .is_ok_and(|identity| identity.is_some_and(|identity| identity.claim.is_some()));
-        streams
-            .open_node(self.node_config(config, Some(endpoints))?, config.stream_defaults.clone())
-            .map_err(startup_error)?;
+        let mut node = self.node_config(config, Some(endpoints))?;
+        node.if_claimed = after_failover.unwrap_or(node.if_claimed);
+        streams.open_node(node, config.stream_defaults.clone()).map_err(startup_error)?;
         // A store directory created by the user may be world-readable, so a new namespace gets a private folder in it.
         if !self.has_journal()
             && let Some(url) = &self.store
@@ -100,7 +108,7 @@ pub(crate) fn hostname() -> String {
 
 /// Returns whether startup failed because another server owns the namespace.
 pub(crate) fn is_namespace_conflict(error: &CommandError) -> bool {
-    error.exit == Exit::Locked && error.message.contains("namespace")
+    error.hint.as_deref() == Some(CONFLICT_HINT)
 }
 
 /// Returns whether startup failed because the store was unreachable.
@@ -109,17 +117,15 @@ pub(crate) fn is_store_outage(error: &CommandError) -> bool {
 }
 
 pub(crate) fn startup_error(error: streams::Error) -> CommandError {
-    let is_outage = matches!(error, streams::Error::Tables(sealer::Error::Store { is_transient: true, .. }));
-    match CommandError::from(error) {
-        outage if is_outage => outage.hint(OUTAGE_HINT),
-        claimed if is_namespace_conflict(&claimed) => claimed.hint(
-            "give this daemon its own with --namespace NAME; if that machine is lost, or this is a restored backup, add --take-over",
-        ),
-        damaged if damaged.exit == Exit::Corrupt && ["_journal/", "_logs/"].iter().any(|name| damaged.message.contains(name)) => {
-            damaged.hint("put that object back, or start on the directory of the last owner; otherwise remove the namespace's folders in _journal and _logs, and add --take-over, which keeps only the sealed rows")
+    let hint = match &error {
+        streams::Error::Tables(sealer::Error::Store { is_transient: true, .. }) => OUTAGE_HINT,
+        streams::Error::Tables(sealer::Error::Damaged { name, .. }) if name.starts_with("_journal/") => {
+            JOURNAL_HINT
         }
-        failure => failure,
-    }
+        streams::Error::NotOwner(NotOwner::Fenced { .. } | NotOwner::Backup { .. }) => CONFLICT_HINT,
+        _ => return error.into(),
+    };
+    CommandError::from(error).hint(hint)
 }
 
 /// Applies the stream defaults. Warns if `--expire` names a stream that does not exist, since the name may be

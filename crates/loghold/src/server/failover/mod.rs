@@ -7,13 +7,14 @@
 pub(crate) mod monitor;
 mod probing;
 
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
 use budget::Budget;
 use host::{Clock, Disk};
 use rustix::process::Signal;
-use streams::{Endpoints, Standby, StartRole};
+use streams::{Endpoints, IfClaimed, Standby, StartRole};
 use tokio::runtime::Runtime;
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -25,7 +26,7 @@ use crate::server::config::ServerConfig;
 use crate::server::config::location::{is_store_outage, startup_error};
 use crate::server::failover::monitor::FailoverMonitor;
 use crate::server::http::standby::handle_request;
-use crate::server::listeners::{Credentials, PerPort, Sockets};
+use crate::server::listeners::{CERTIFICATE_POLL_INTERVAL, Credentials, PerPort, Sockets};
 use crate::server::proxy::endpoints::{advertised_endpoints, loopback_endpoints};
 use crate::server::proxy::{OwnerPorts, Port, ProxyRoute, proxy_tcp};
 use crate::terminal::notes::Notes;
@@ -48,6 +49,7 @@ pub(super) enum StartupAction {
 /// A standby that has claimed the namespace. Its proxy keeps clients waiting until the server has started.
 pub(super) struct PromotedStandby {
     pub(super) sockets: Option<Sockets>,
+    pub(super) if_claimed: IfClaimed,
     /// Buffers a stop signal that arrives during the failover.
     pub(super) stop: StopSignal,
     /// Whether the standby has already printed the server's startup message.
@@ -96,7 +98,7 @@ pub(super) fn wait_for_ownership(
     let sockets = Sockets::open(config, &credentials, &Notes::new(&config.settings))?;
     let endpoints = advertised_endpoints(config, &sockets);
     if let Some(owner) = &standby.owner().endpoints {
-        ensure_same_authentication(&endpoints, owner)?;
+        ensure_same_protection(&endpoints, owner)?;
     }
     standby.set_endpoints(endpoints);
     runtime.block_on(run_standby(standby, config, Arc::new(credentials), sockets, report))
@@ -123,14 +125,10 @@ pub(super) fn handle_startup_error(
     })
 }
 
-/// Fails if the owner requires authentication and this standby does not, because an automatic failover would then
-/// expose the data.
-fn ensure_same_authentication(local: &Endpoints, owner: &Endpoints) -> CommandResult<()> {
-    let lacking = [
-        ("--http-token", owner.has_tokens && !local.has_tokens),
-        ("--keys", owner.has_keys && !local.has_keys),
-    ];
-    if let Some((option, _)) = lacking.into_iter().find(|(_, is_lacking)| *is_lacking) {
+/// Fails if the owner requires authentication or TLS and this standby does not, because an automatic failover would
+/// then expose the data.
+fn ensure_same_protection(local: &Endpoints, owner: &Endpoints) -> CommandResult<()> {
+    if let Some(option) = local.protections_lacking(owner).first() {
         let message = format!(
             "the last owner of this namespace has {option}, and this daemon would serve its records without"
         );
@@ -155,6 +153,7 @@ async fn run_standby(
         since: None,
     });
     let running = watch::Sender::new(());
+    let (bucket_error, bucket_errors) = watch::channel(None);
     let PerPort { s3, http, kafka } = sockets.listeners()?;
     let budget = Budget::new(config.memory());
     for (listener, port) in [(s3, Port::S3), (kafka, Port::Kafka)] {
@@ -174,6 +173,7 @@ async fn run_standby(
                     handle_request(
                         Arc::clone(&shared_credentials),
                         routes.clone(),
+                        bucket_errors.clone(),
                         is_running.clone(),
                         request,
                         address,
@@ -192,44 +192,33 @@ async fn run_standby(
         }
         Ok(())
     };
-    let reloads = async {
-        loop {
-            hangups.received().await;
-            match Credentials::read(&config.auth) {
-                Ok(newer) => {
-                    credentials.replace(newer);
-                    notes.note("token and certificate were read again");
-                }
-                Err(error) => notes.note(&error.message),
-            }
+    let endpoints = advertised_endpoints(config, &sockets);
+    let mut monitor = Box::pin(
+        FailoverMonitor::new(standby, config, endpoints, &route, bucket_error).until_claimed(on_ready),
+    );
+    let outcome = tokio::select! {
+        claimed = &mut monitor => Ok(claimed?),
+        exit = stop.received() => Err(exit),
+        never = reload_credentials(&credentials, config, &mut hangups) => match never {},
+    };
+    let if_claimed = match outcome {
+        Ok(if_claimed) => if_claimed,
+        Err(exit) => {
+            // `monitor`, the future that watches the owner, is no longer polled but must stay alive: it owns the proxy
+            // connections of the in-flight requests.
+            drop(running);
+            sockets.stop_listening();
+            drop(http_proxy.await);
+            return Ok(StartupAction::Exit(if exit == Exit::Terminated { Exit::Done } else { exit }));
         }
     };
-    let mut monitor = Box::pin(
-        FailoverMonitor::new(standby, config, advertised_endpoints(config, &sockets), &route)
-            .until_claimed(on_ready),
-    );
-    let stopped = tokio::select! {
-    claimed = &mut monitor => {
-    claimed?;
-    None
-    }
-            exit = stop.received() => Some(exit),
-            () = reloads => None,
-        };
-    if let Some(exit) = stopped {
-        // `monitor`, the future that watches the owner, is no longer polled but must stay alive: it owns the proxy
-        // connections of the in-flight requests.
-        drop(running);
-        sockets.stop_listening();
-        drop(http_proxy.await);
-        return Ok(StartupAction::Exit(if exit == Exit::Terminated { Exit::Done } else { exit }));
-    }
     drop(monitor);
     notes.note("taking the namespace over");
     let local_ports = Arc::new(OwnerPorts::new(&loopback_endpoints(config, &sockets), config));
     let is_socket_activated = sockets.is_socket_activated;
     Ok(StartupAction::Failover(Box::new(PromotedStandby {
         sockets: Some(sockets),
+        if_claimed,
         stop,
         has_reported,
         is_socket_activated,
@@ -237,4 +226,26 @@ async fn run_standby(
         route,
         running,
     })))
+}
+
+/// Reloads a standby's credentials on SIGHUP, and its certificate whenever that is renewed.
+async fn reload_credentials(
+    credentials: &Credentials,
+    config: &ServerConfig,
+    hangups: &mut Signals,
+) -> Infallible {
+    let notes = Notes::new(&config.settings);
+    loop {
+        if timeout(CERTIFICATE_POLL_INTERVAL, hangups.received()).await.is_err() {
+            credentials.load_renewed_certificate(&config.auth);
+            continue;
+        }
+        match Credentials::read(&config.auth) {
+            Ok(newer) => {
+                credentials.replace(newer);
+                notes.note("token and certificate were read again");
+            }
+            Err(error) => notes.note(&error.message),
+        }
+    }
 }

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use streams::{Endpoints, OwnerStatus, Standby, Task};
+use streams::{Endpoints, IfClaimed, OwnerStatus, Standby, Task};
 use tokio::runtime::Handle;
 use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, timeout};
@@ -14,7 +14,7 @@ use crate::process::restart::was_fenced;
 use crate::server::config::HOLD_DIR;
 use crate::server::config::ServerConfig;
 use crate::server::config::location::startup_error;
-use crate::server::failover::probing::{Reachability, probe, proxy_incompatibility};
+use crate::server::failover::probing::{Probes, Reachability, probe, proxy_incompatibility};
 use crate::server::proxy::ProxyRoute;
 use crate::server::s3::CACHE_DIR;
 use crate::server::supervisor::TABLES_DIR;
@@ -41,7 +41,11 @@ pub(crate) struct FailoverMonitor {
     /// than wait forever for an unreachable owner.
     has_joined: bool,
     /// The error of the last poll of the bucket, if it failed.
-    bucket_error: Option<String>,
+    bucket_error: watch::Sender<Option<String>>,
+    /// Whether this server has reached an owner that uses the same store.
+    has_reached_owner: bool,
+    /// Whether the data directory is known to have no records.
+    is_directory_empty: bool,
 }
 
 impl FailoverMonitor {
@@ -50,6 +54,7 @@ impl FailoverMonitor {
         config: &Arc<ServerConfig>,
         endpoints: Endpoints,
         route: &watch::Sender<ProxyRoute>,
+        bucket_error: watch::Sender<Option<String>>,
     ) -> FailoverMonitor {
         FailoverMonitor {
             standby: Arc::new(Mutex::new(standby)),
@@ -57,17 +62,19 @@ impl FailoverMonitor {
             endpoints,
             route: route.clone(),
             has_joined: was_fenced(),
-            bucket_error: None,
+            bucket_error,
+            has_reached_owner: false,
+            is_directory_empty: false,
         }
     }
 
-    /// Returns once this server has claimed the namespace. Calls `on_ready` whenever an owner becomes reachable.
+    /// Returns how to start once this server has claimed the namespace. Calls `on_ready` whenever an owner becomes reachable.
     pub(crate) async fn until_claimed(
         mut self,
         mut on_ready: impl FnMut() -> CommandResult<()>,
-    ) -> CommandResult<()> {
+    ) -> CommandResult<IfClaimed> {
         while !self.monitor_owner(&mut on_ready).await? {}
-        Ok(())
+        Ok(if self.has_reached_owner { IfClaimed::Elected } else { IfClaimed::Fail })
     }
 
     /// Monitors the current owner until ownership changes. Returns true if this server has claimed the namespace, and
@@ -78,13 +85,16 @@ impl FailoverMonitor {
     ) -> CommandResult<bool> {
         let owner = self.standby.lock().await.owner().clone();
         let (sender, mut reachability) = watch::channel(Reachability::Unknown);
-        let probes = probe(
-            owner.clone(),
-            Arc::clone(&self.config),
-            self.endpoints.clone(),
-            self.route.clone(),
-            sender.clone(),
-        );
+        let has_seen_writes = watch::Sender::new(false);
+        let probes = probe(Probes {
+            owner: owner.clone(),
+            config: Arc::clone(&self.config),
+            local: self.endpoints.clone(),
+            route: self.route.clone(),
+            reachability: sender.clone(),
+            has_seen_writes: has_seen_writes.subscribe(),
+            bucket_error: self.bucket_error.subscribe(),
+        });
         let _probes = Task::spawn(&Handle::current(), probes);
         let mut previous = Reachability::Unknown;
         let mut since = Instant::now();
@@ -92,12 +102,15 @@ impl FailoverMonitor {
         let mut is_decided = false;
         loop {
             let current = *reachability.borrow_and_update();
+            if current == Reachability::Reachable {
+                self.empty_directory().await?;
+            }
             if current != previous {
                 previous = current;
                 since = Instant::now();
                 is_decided = false;
                 if current == Reachability::Reachable {
-                    self.on_owner_reachable().await?;
+                    self.on_owner_reachable().await;
                     on_ready()?;
                 }
             }
@@ -115,6 +128,7 @@ impl FailoverMonitor {
             if status == OwnerStatus::Claimed || self.standby.lock().await.owner().id != owner.id {
                 return Ok(status == OwnerStatus::Claimed);
             }
+            has_seen_writes.send_replace(self.standby.lock().await.has_seen_owner_write());
             if current == Reachability::Unreachable
                 && !is_decided
                 && since.elapsed() > UNREACHABLE_OWNER_TIMEOUT
@@ -127,7 +141,7 @@ impl FailoverMonitor {
                 && since.elapsed() > LIVE_OWNER_TIMEOUT
             {
                 return Err(self.ownership_error().await.hint(
-                    "that daemon lives: to stand by for it, let it listen where this machine can reach it, and see its --advertise; for tables of its own, give this one --namespace NAME",
+                    "that daemon lives: to stand by for it, let it listen where this machine can reach it, and see its --advertise; for tables of its own, give this one --namespace NAME; if this store is a copy, let the copying finish first",
                 ));
             }
             drop(
@@ -152,19 +166,35 @@ impl FailoverMonitor {
         let status = self.with_standby(check).await;
         let error = status.as_ref().err().map(ToString::to_string);
         if let Some(reason) = &error
-            && self.bucket_error.is_none()
+            && self.bucket_error.borrow().is_none()
         {
             self.notes().note(&format!("this standby cannot take over while the bucket fails: {reason}"));
         }
-        self.bucket_error = error;
+        self.bucket_error.send_replace(error);
         status.unwrap_or(OwnerStatus::Silent)
     }
 
-    async fn on_owner_reachable(&mut self) -> CommandResult<()> {
-        self.has_joined = true;
-        if self.with_standby(|standby| standby.empty_directory()).await? {
-            self.remove_cached_rows();
+    /// Empties the data directory, unless that is done. It needs the owner's checkpoint, so it may have to be retried.
+    async fn empty_directory(&mut self) -> CommandResult<()> {
+        if self.is_directory_empty {
+            return Ok(());
         }
+        match self.with_standby(|standby| standby.empty_directory()).await {
+            Ok(had_records) => {
+                self.is_directory_empty = true;
+                if had_records {
+                    self.remove_cached_rows();
+                }
+                Ok(())
+            }
+            Err(streams::Error::Unavailable(_) | streams::Error::Tables(_)) => Ok(()),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    async fn on_owner_reachable(&mut self) {
+        self.has_joined = true;
+        self.has_reached_owner = true;
         let owner = self.standby.lock().await.owner().clone();
         let notes = self.notes();
         let endpoints = owner.endpoints.unwrap_or_default();
@@ -184,7 +214,6 @@ impl FailoverMonitor {
                 "the owner has begun with `{theirs}`, and after a take-over `{ours}` will count"
             ));
         }
-        Ok(())
     }
 
     /// Deletes the bucket cache and the local files of Iceberg snapshots. Called after the standby has emptied its data

@@ -10,6 +10,7 @@ use hyper::body::Incoming;
 use hyper::{Request, Response, StatusCode, Version};
 use tokio::sync::watch;
 
+use crate::health::condition::STANDBY_FAILING;
 use crate::server::auth::permissions::Scope;
 use crate::server::http::monitor::stream_metrics::STANDBY_HELP;
 use crate::server::http::response::protocol::Protocol;
@@ -25,6 +26,7 @@ const FORWARDED_FOR: &str = "x-forwarded-for";
 pub(in crate::server) async fn handle_request(
     credentials: Arc<Credentials>,
     route: watch::Receiver<ProxyRoute>,
+    bucket_error: watch::Receiver<Option<String>>,
     running: watch::Receiver<()>,
     request: Request<Incoming>,
     client: Option<IpAddr>,
@@ -33,7 +35,7 @@ pub(in crate::server) async fn handle_request(
     let version = request.version();
     let result = match request.uri().path() {
         path @ ("/livez" | "/readyz" | "/metrics") => {
-            handle_locally(path, &request, &credentials, &route.borrow())
+            handle_locally(path, &request, &credentials, &route.borrow(), bucket_error.borrow().as_deref())
         }
         _ if let Err(problem) = protocol.ensure_http_version(version) => Err(problem),
         // Reject a request that another server has already proxied, because forwarding it again could create a loop.
@@ -50,12 +52,19 @@ fn handle_locally(
     request: &Request<Incoming>,
     credentials: &Credentials,
     route: &ProxyRoute,
+    bucket_error: Option<&str>,
 ) -> Result<Response<Body>, Problem> {
     let permissions = authenticate(request.headers(), credentials.tokens.as_ref(), path != "/metrics")?;
     let may_monitor = permissions.allows_all(Scope::Monitor);
     Ok(match (path, route.not_ready_reason()) {
         ("/livez", _) => text("text/plain", "ok\n"),
-        ("/readyz", None) => text("text/plain", "[+] standing by\nready\n"),
+        // A standby without its bucket can still proxy requests, so it stays ready.
+        ("/readyz", None) => {
+            let reason = bucket_error.map(|error| if may_monitor { error } else { "the bucket fails" });
+            let warning =
+                reason.map(|reason| format!("[!] {STANDBY_FAILING}: {reason}\n")).unwrap_or_default();
+            text("text/plain", format!("[+] standing by\n{warning}ready\n"))
+        }
         ("/readyz", Some(reason)) => {
             let reason = if may_monitor { reason } else { "nothing can be passed on to the owner" };
             let mut response = text("text/plain", format!("[-] standing by: {reason}\nnot ready\n"));
@@ -68,7 +77,10 @@ fn handle_locally(
         _ => text(
             PROMETHEUS_TEXT,
             format!(
-                "# HELP loghold_standby {STANDBY_HELP}\n# TYPE loghold_standby gauge\nloghold_standby 1\n"
+                "# HELP loghold_standby {STANDBY_HELP}\n# TYPE loghold_standby gauge\nloghold_standby 1\n\
+                 # HELP loghold_condition Current problems, by code.\n# TYPE loghold_condition gauge\n\
+                 loghold_condition{{code=\"{STANDBY_FAILING}\"}} {}\n",
+                u8::from(bucket_error.is_some())
             ),
         ),
     })

@@ -27,6 +27,9 @@ use crate::process::stop_signal::wait_closed;
 /// verify whom it has reached.
 pub(crate) const OWNER_HEADER: HeaderName = HeaderName::from_static("loghold-owner");
 
+/// The request header with another server's message to an owner.
+pub(super) const MESSAGE_HEADER: HeaderName = HeaderName::from_static("loghold-peer");
+
 /// The timeout for connecting to a peer. It also applies to the TLS handshake and to a new connection's first probe.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -52,8 +55,8 @@ pub(crate) struct Upstream {
 /// The certificates that a peer may present.
 #[derive(Debug)]
 struct PinnedCertificates {
-    /// The certificate that the peer has published in its ownership claim.
-    claimed: Vec<u8>,
+    /// The certificate that the peer has published last, in its ownership claim or after a renewal.
+    claimed: Mutex<Vec<u8>>,
     /// This server's own certificate file. Its certificate is accepted too, because the peer presents the same one
     /// after both servers have renewed theirs.
     local_file: Option<PathBuf>,
@@ -69,7 +72,7 @@ pub(crate) struct ProxyConnection {
 impl Upstream {
     pub(crate) fn new(address: &str, endpoints: &Endpoints, local_certificate: Option<PathBuf>) -> Upstream {
         let tls = endpoints.certificate.as_ref().map(|digits| PinnedCertificates {
-            claimed: hex::decode(digits).unwrap_or_default(),
+            claimed: Mutex::new(hex::decode(digits).unwrap_or_default()),
             local_file: local_certificate,
         });
         let (sender, running) = watch::channel(());
@@ -79,6 +82,17 @@ impl Upstream {
             pool: Arc::default(),
             disconnect_sender: Mutex::new(Some(sender)),
             running,
+        }
+    }
+
+    pub(crate) fn uses_tls(&self) -> bool {
+        self.tls.is_some()
+    }
+
+    /// Pins the peer's renewed certificate, given in hexadecimal, in place of the previous one.
+    pub(crate) fn accept_certificate(&self, digits: &str) {
+        if let (Some(tls), Ok(certificate)) = (&self.tls, hex::decode(digits)) {
+            *locked(&tls.claimed) = certificate;
         }
     }
 
@@ -115,7 +129,7 @@ impl Upstream {
         }
         let mut connection = self.new_connection().await?;
         let is_open = async {
-            let headers = connection.probe().await?;
+            let headers = connection.probe(None).await?;
             io::Result::Ok(!closes_connection(&headers) && connection.sender.ready().await.is_ok())
         };
         if timeout(CONNECT_TIMEOUT, is_open).await?? {
@@ -138,9 +152,9 @@ impl Upstream {
                 let local = local_file
                     .as_ref()
                     .and_then(|file| connections::read_certificates(file).ok()?.into_iter().next());
-                let config = connections::pinned_client_config(
-                    local.into_iter().chain([claimed.clone().into()]).collect(),
-                );
+                let claimed = locked(claimed).clone();
+                let config =
+                    connections::pinned_client_config(local.into_iter().chain([claimed.into()]).collect());
                 let connector = TlsConnector::from(Arc::new(config.map_err(io::Error::other)?));
                 let socket = self.dial().await?;
                 let name = ServerName::from(socket.peer_addr()?.ip());
@@ -165,12 +179,17 @@ impl Upstream {
         Ok(sender)
     }
 
-    /// Probes the peer, and fails unless it is the owner with this claim id.
-    pub(crate) async fn probe_owner(&self, id: &str) -> io::Result<()> {
+    /// Sends a liveness probe, optionally with a message for an owner, and returns the response headers.
+    pub(crate) async fn probe(&self, message: Option<HeaderValue>) -> io::Result<HeaderMap> {
         let mut connection = self.connection().await?;
-        let headers = connection.probe().await?;
+        let headers = connection.probe(message).await?;
         connection.return_to_pool(&headers);
-        let is_owner = headers.get(OWNER_HEADER).is_some_and(|value| value == id);
+        Ok(headers)
+    }
+
+    /// Probes the peer, and fails unless it is the owner with this claim id.
+    pub(crate) async fn probe_owner(&self, id: &str, message: Option<HeaderValue>) -> io::Result<()> {
+        let is_owner = self.probe(message).await?.get(OWNER_HEADER).is_some_and(|value| value == id);
         if is_owner { Ok(()) } else { Err(io::Error::other("another program answers there")) }
     }
 }
@@ -190,9 +209,10 @@ impl ProxyConnection {
     }
 
     /// Sends a liveness probe, and returns the response headers.
-    async fn probe(&mut self) -> io::Result<HeaderMap> {
-        let probe =
+    async fn probe(&mut self, message: Option<HeaderValue>) -> io::Result<HeaderMap> {
+        let mut probe =
             Request::get("/livez").header(HOST, "localhost").body(Body::empty()).map_err(io::Error::other)?;
+        probe.headers_mut().extend(message.map(|message| (MESSAGE_HEADER, message)));
         let (head, body) = self.send_request(probe).await?.into_parts();
         // The connection can be reused only after the body has been read.
         drop(axum::body::to_bytes(Body::new(body), 1 << 10).await);

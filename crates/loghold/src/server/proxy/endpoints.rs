@@ -6,6 +6,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use streams::{Ack, Endpoints};
 use url::Url;
 
+use crate::server::auth::certificate;
 use crate::server::config::ServerConfig;
 use crate::server::config::location::hostname;
 use crate::server::listeners::Sockets;
@@ -50,9 +51,8 @@ fn build_endpoints(
     options.extend(defaults.retention.iter().map(|rule| format!("--expire {rule}")));
     options.extend(defaults.log_retention.iter().map(|rule| format!("--keep {rule}")));
     options.sort_unstable();
-    let certificates = config.auth.tls_cert.as_deref().map(connections::read_certificates);
     let certificate =
-        certificates.map(|read| read.iter().flatten().next().map(hex::encode).unwrap_or_default());
+        config.auth.tls_cert.as_deref().map(|file| certificate::read_hex(file).unwrap_or_default());
     Endpoints {
         http: addresses.http.map(&format_address),
         engines: addresses.s3.map(&format_address),

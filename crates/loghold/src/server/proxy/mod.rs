@@ -2,6 +2,7 @@
 
 pub(crate) mod client;
 pub(crate) mod endpoints;
+pub(crate) mod peer;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -14,12 +14,13 @@ use http_server::FORWARDED;
 use hyper::body::Incoming;
 use hyper::{Method, Request, Response, StatusCode};
 use s3_endpoint::Body;
-use streams::{Catalog, Endpoints, Streams};
+use streams::{Catalog, Endpoints, Owner, Streams};
 use tokio::time::timeout;
 
 use crate::server::config::ServerConfig;
 use crate::server::config::location::STREAMS_BUCKET;
 use crate::server::proxy::client::Upstream;
+use crate::server::proxy::peer::{self, Message};
 use crate::server::s3::iceberg_rest::{CATALOG_PREFIX, IcebergRest, unavailable};
 
 /// The timeout for the owner's response headers. It is longer than the owner's own timeout for its store.
@@ -27,6 +28,7 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
 
 #[derive(Debug)]
 pub(in crate::server) struct NamespaceProxy {
+    streams: Streams,
     catalog: Catalog,
     rest: Arc<IcebergRest>,
     /// This node's namespace. `None` without named streams.
@@ -57,6 +59,7 @@ impl NamespaceProxy {
         config: &ServerConfig,
     ) -> NamespaceProxy {
         NamespaceProxy {
+            streams: streams.clone(),
             catalog: catalog.clone(),
             rest: Arc::clone(rest),
             local_namespace: streams.node_config().map(|node| node.namespace.clone()),
@@ -66,9 +69,10 @@ impl NamespaceProxy {
         }
     }
 
-    /// Returns whether a request may concern another namespace. Does not block.
+    /// Returns whether a request may concern another namespace, or comes from the proxy of another one. Does not block.
     pub(in crate::server) fn may_proxy(&self, request: &Request<Incoming>) -> bool {
         self.foreign_resource(request).is_some()
+            || Message::authenticate(request.headers(), &self.streams).is_some()
     }
 
     fn foreign_resource<'r>(&self, request: &'r Request<Incoming>) -> Option<(&'r str, ResourceKind)> {
@@ -100,6 +104,11 @@ impl NamespaceProxy {
         *copy.uri_mut() = request.uri().clone();
         copy.headers_mut().clone_from(request.headers());
         async move {
+            if let Some(Message::Challenge(token)) = Message::authenticate(copy.headers(), &self.streams) {
+                let mut response = Response::new(Body::default());
+                *response.headers_mut() = peer::respond_to_challenge(&self.streams, token).await;
+                return Some(response);
+            }
             let (namespace, resource) = resource?;
             // Catalog requests are authorized here, before they are proxied. For a file request, the namespace's owner
             // verifies the S3 signature.
@@ -133,32 +142,53 @@ impl NamespaceProxy {
     ) -> Result<Option<Response<Incoming>>, String> {
         let owner =
             self.catalog.owner_of(namespace).await.map_err(|error| format!("is not known: {error}"))?;
-        let Some((id, location, endpoints)) =
-            owner.and_then(|owner| Some((owner.id, owner.location, owner.endpoints?)))
-        else {
-            return Ok(None);
-        };
+        let Some(owner) = owner else { return Ok(None) };
+        let Some(endpoints) = &owner.endpoints else { return Ok(None) };
         if request.headers().contains_key(FORWARDED) {
             return Err("is not at its address any more".to_owned());
         }
         if self.has_keys && !endpoints.has_keys {
             return Err("asks for no key: give both daemons the same --keys".to_owned());
         }
-        let peer = self.peer_of(namespace, id, &endpoints).ok_or("has no address for engines")?;
+        let address = endpoints.engines.as_ref().ok_or("has no address for engines")?;
+        let exchange = async {
+            let peer = self.peer_of(namespace, &owner, endpoints, address).await?;
+            let connection = match peer.connection().await {
+                Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+                    peer::load_renewed_certificate(&owner, &peer).await;
+                    peer.connection().await
+                }
+                connection => connection,
+            };
+            connection?.send(request).await
+        };
         let response =
-            timeout(RESPONSE_TIMEOUT, async { peer.connection().await?.send(request).await }).await;
-        let response = response.unwrap_or_else(|elapsed| Err(io::Error::from(elapsed)));
+            timeout(RESPONSE_TIMEOUT, exchange).await.unwrap_or_else(|elapsed| Err(elapsed.into()));
         response
             .map(Some)
-            .map_err(|error| format!("does not answer at {} ({location}): {error}", peer.address))
+            .map_err(|error| format!("does not answer at {address} ({}): {error}", owner.location))
     }
 
-    fn peer_of(&self, namespace: &str, id: String, endpoints: &Endpoints) -> Option<Arc<Upstream>> {
-        let mut peers = locked(&self.peers);
-        if peers.get(namespace).is_none_or(|(owner_id, _)| *owner_id != id) {
-            let peer = Upstream::new(endpoints.engines.as_ref()?, endpoints, self.certificate.clone());
-            peers.insert(namespace.to_owned(), (id, Arc::new(peer)));
+    /// Returns the client for an owner. A new owner first has to show that it uses this store, because the claims in a
+    /// copy of a store name the servers of the original.
+    async fn peer_of(
+        &self,
+        namespace: &str,
+        owner: &Owner,
+        endpoints: &Endpoints,
+        address: &str,
+    ) -> io::Result<Arc<Upstream>> {
+        let known = locked(&self.peers).get(namespace).filter(|(id, _)| *id == owner.id).cloned();
+        if let Some((_, peer)) = known {
+            return Ok(peer);
         }
-        peers.get(namespace).map(|(_, peer)| Arc::clone(peer))
+        let peer = Arc::new(Upstream::new(address, endpoints, self.certificate.clone()));
+        peer::load_renewed_certificate(owner, &peer).await;
+        if owner.secret.is_some() {
+            peer::ensure_same_store(owner, &peer, self.local_namespace.as_deref().unwrap_or_default())
+                .await?;
+        }
+        locked(&self.peers).insert(namespace.to_owned(), (owner.id.clone(), Arc::clone(&peer)));
+        Ok(peer)
     }
 }

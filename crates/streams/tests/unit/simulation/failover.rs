@@ -2,22 +2,17 @@
 //! change until it is acknowledged. A seed chooses the changes, the crashes, the stalls and the bucket's faults.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::mpsc::sync_channel;
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use host::locked;
 use host::sim::{Random, SimDisk};
-use sealer::{Scratch, Store};
 
 use super::bucket::{Bucket, BucketClient, Fault};
-use super::machine::{GRACE, Machine, NoCache, SEAL_AFTER, TASKS, World, record, run_task_step};
-use crate::metadata::defaults::tests::test_defaults;
-use crate::metadata::dir::StreamsDir;
-use crate::{
-    Ack, Append, Erase, Error, IfClaimed, JournalSettings, NodeConfig, OwnerStatus, Remove, RemoveGroup,
-    Standby, StartRole, StreamDefaults, Streams, Target,
-};
+use super::machine::{GRACE, TASKS, World, record};
+use super::server::{Command, SimServer, client_of, run_background_tasks};
+use crate::{Append, Erase, Error, IfClaimed, Remove, RemoveGroup, Target};
 
 const NAMES: [&str; 2] = ["orders", "clicks"];
 const GROUP: &str = "mailer";
@@ -33,11 +28,6 @@ pub(super) struct Run {
     /// The uids of erased and removed records.
     deleted_uids: BTreeSet<u64>,
     uids: u64,
-}
-
-struct SimServer {
-    machine: Machine,
-    client: Arc<BucketClient>,
 }
 
 /// The state of one stream that the acknowledged responses guarantee.
@@ -90,52 +80,12 @@ fn send(world: &World, server: &SimServer, request: ClientRequest) -> Result<u64
     }
 }
 
-/// Starts a server as the real program does: it stands by until it can claim the namespace.
 fn start(world: &World, client: Arc<BucketClient>, disk: &SimDisk) -> Result<SimServer, Error> {
-    let config = NodeConfig {
-        dir: disk.disk().root().to_owned(),
-        store: Store::of("file:///no/such/bucket", Arc::<BucketClient>::clone(&client)),
-        is_store_in_dir: false,
-        namespace: "shop".to_owned(),
-        if_claimed: IfClaimed::Fail,
-        machine: "simulated".to_owned(),
-        endpoints: None,
-        journal: Some(JournalSettings { ack: Ack::Bucket, round_interval: Duration::ZERO, transfers: 0 }),
-    };
-    let open = || StreamsDir::open_on(disk.disk(), Some(Arc::new(disk.folders())));
-    let clock = world.time.clock();
-    if let StartRole::Standby(mut standby) = Standby::choose_role_in(open()?, &config, &clock)? {
-        for second in 0.. {
-            assert!(second < 12, "a standby does not take over");
-            if standby.poll_for_handover()? == OwnerStatus::Claimed || standby.poll()? == OwnerStatus::Claimed
-            {
-                break;
-            }
-            world.time.advance(Duration::from_secs(1));
-        }
-    }
-    world.time.advance(Duration::from_millis(1));
-    let streams = Streams::without_tasks(&Scratch::in_memory(64 << 20), &clock);
-    let defaults = StreamDefaults { seal_after: SEAL_AFTER, grace: GRACE, ..test_defaults(&[]) };
-    streams.open_node_in(config, open()?, defaults.clone())?;
-    streams.configure(defaults, Arc::new(NoCache));
-    Ok(SimServer { machine: Machine { disk: disk.clone(), streams }, client })
-}
-
-fn client_of(bucket: &Arc<Bucket>) -> Arc<BucketClient> {
-    Arc::new(BucketClient { bucket: Arc::clone(bucket), fault: Mutex::default() })
-}
-
-/// Runs a replication round, a poll of the store, and one step of each of the given background tasks.
-fn run_background_tasks(world: &World, server: &SimServer, tasks: std::ops::Range<u64>) {
-    let streams = &server.machine.streams;
-    drop(streams.node().unwrap().journal.as_ref().unwrap().run_round());
-    drop(world.block_on(streams.poll_store(true)));
-    for stream in streams.named() {
-        for task in tasks.clone() {
-            run_task_step(&stream, task);
-        }
-    }
+    let started =
+        Command { after_failover: IfClaimed::Elected, ..Command::new(client, disk) }.start(world)?;
+    let dir = &started.machine.streams.node()?.dir;
+    assert!(dir.histories_set_aside()?.is_empty(), "a directory has not proved its lineage");
+    Ok(started)
 }
 
 impl Run {
@@ -163,6 +113,7 @@ impl Run {
                 8 => self.with_power_cut(),
                 9 => {
                     println!("a clean stop");
+                    self.owner.machine.streams.audit_journal();
                     self.owner.machine.streams.hand_over().unwrap();
                     self.fail_over();
                 }

@@ -5,10 +5,14 @@ mod bucket;
 mod failover;
 mod machine;
 mod model;
+mod operator;
 mod power_cuts;
+mod requests;
 mod run;
+mod server;
 
 use host::sim::repetitions;
+use operator::{Harm, Operator, Survivor};
 
 fn seeds(count: u64) -> std::ops::Range<u64> {
     let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().unwrap());
@@ -59,4 +63,44 @@ fn whatever_people_and_machines_do_each_row_is_there_once_under_its_id_and_no_er
         println!("LOGHOLD_SEED={seed}");
         run::Run::new(seed).run(150);
     }
+}
+
+#[test]
+fn whatever_an_operator_copies_restores_or_loses_the_advice_helps_and_each_loss_is_named() {
+    for seed in seeds(repetitions(4, 200)) {
+        println!("LOGHOLD_SEED={seed}");
+        Operator::new(seed).run(40);
+    }
+}
+
+/// Harms each object of a small store in turn. Returns how many rows that has cost in all.
+fn sweep(harm: Harm, survivor: Survivor) -> usize {
+    let count = Operator::with_small_store().objects().len();
+    let harm_object = |index| {
+        // Some names are random, so each run has to list its own objects.
+        let mut operator = Operator::with_small_store();
+        let name = operator.objects().into_keys().nth(index).unwrap();
+        operator.harm(&name, harm, survivor)
+    };
+    (0..count).map(harm_object).sum()
+}
+
+#[test]
+fn a_server_starts_without_any_one_object_and_names_what_is_lost() {
+    // Only the two unsealed rows have a single copy.
+    assert_eq!(sweep(Harm::Lose, Survivor::Empty), 2);
+}
+
+#[test]
+#[ignore = "long sweep"]
+fn a_server_starts_with_any_one_damaged_object_and_names_what_is_lost() {
+    assert!(sweep(Harm::Damage, Survivor::Empty) <= 2);
+}
+
+#[test]
+#[ignore = "long sweep"]
+fn no_row_is_lost_with_any_one_object_while_the_owner_has_its_disk() {
+    assert_eq!(sweep(Harm::Lose, Survivor::Running), 0);
+    assert_eq!(sweep(Harm::Lose, Survivor::Restarted), 0);
+    assert_eq!(sweep(Harm::Damage, Survivor::Restarted), 0);
 }

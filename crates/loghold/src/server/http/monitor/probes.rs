@@ -6,10 +6,12 @@ use std::time::Duration;
 use axum::body::Body;
 use data_manager::AwayDir;
 use data_manager::status::DataDirStatus;
+use host::locked;
 use http_server::FORWARDED;
 use hyper::{Response, StatusCode};
 use schemars::JsonSchema;
 use serde::Deserialize;
+use tokio::time::Instant;
 
 use crate::health::condition::HealthCondition;
 use crate::server::auth::permissions::Scope;
@@ -17,6 +19,7 @@ use crate::server::http::response::{Problem, text};
 use crate::server::http::routing::context::RequestContext;
 use crate::server::http::routing::parameters::{BoolParam, is_on};
 use crate::server::proxy::client::OWNER_HEADER;
+use crate::server::proxy::peer::{Message, respond_to_challenge};
 
 /// The health conditions that fail readiness, because they affect all clients or all producers. A single failing table
 /// does not, because the other tables can still be read.
@@ -28,20 +31,29 @@ pub(crate) struct ProbeParams {
     verbose: Option<BoolParam>,
 }
 
-pub(crate) fn live(
-    call: RequestContext,
-    _: ProbeParams,
-) -> std::future::Ready<Result<Response<Body>, Problem>> {
+pub(crate) async fn live(call: RequestContext, _: ProbeParams) -> Result<Response<Body>, Problem> {
     let mut response = text("text/plain", "ok\n");
+    let streams = call.api.streams();
+    match Message::authenticate(&call.headers, streams) {
+        Some(Message::Challenge(token)) => {
+            response.headers_mut().extend(respond_to_challenge(streams, token).await);
+        }
+        Some(Message::Failover) => {
+            let streams = streams.clone();
+            tokio::task::spawn_blocking(move || streams.on_failover_notice());
+        }
+        Some(Message::StandbyFailing) => *locked(&call.api.server.standby_failed_at) = Some(Instant::now()),
+        None => {}
+    }
     // A standby marks its liveness probes as forwarded. Respond with the owner id, so that it can tell whether it has
     // reached the namespace's current owner.
     if call.headers.contains_key(FORWARDED)
-        && let Some(owner_id) = call.api.streams().owner_id()
+        && let Some(owner_id) = streams.owner_id()
         && let Ok(owner_id) = owner_id.parse()
     {
         response.headers_mut().insert(OWNER_HEADER, owner_id);
     }
-    std::future::ready(Ok(response))
+    Ok(response)
 }
 
 pub(crate) fn ready(call: &RequestContext, params: ProbeParams) -> Result<Response<Body>, Problem> {
