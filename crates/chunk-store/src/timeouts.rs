@@ -17,6 +17,7 @@ use crate::answer::{Answer, is_outage};
 pub(crate) const DEFAULT_TIMEOUT: Duration = Duration::from_mins(2);
 /// The first duplicate is sent after this time without progress, or after half of the timeout if that is shorter.
 const HEDGE_DELAY: Duration = Duration::from_secs(5);
+const DELETE_HEDGE_DELAY: Duration = Duration::from_secs(15);
 /// How many duplicates a request gets, one after the other. Each has twice the time of the one before.
 const DUPLICATES_MAX: usize = 4;
 /// How long a request may go without progress while the store responds to probes.
@@ -53,9 +54,9 @@ impl Timeouts {
         Timeouts { silence: self.silence.saturating_add(transfer), ..self }
     }
 
-    /// A delete that arrives late can remove a newer object of the same name, so it is not hedged before its timeout.
+    /// A delete that arrives late can remove a newer object of the same name, so it is hedged later than others.
     pub(crate) fn for_delete(self) -> Timeouts {
-        Timeouts { hedge_delay: self.silence, ..self }
+        Timeouts { hedge_delay: DELETE_HEDGE_DELAY.min(self.silence), ..self }
     }
 
     /// Runs a request, which reports its progress. `probe` sends a request that costs the store almost nothing.

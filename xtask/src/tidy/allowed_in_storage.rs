@@ -248,6 +248,11 @@ pub(super) const ALLOWED_IN_STORAGE: &[Allowed] = &[
         reason: "the streams by name, and logs that go to rest",
     },
     Allowed {
+        file: "crates/streams/src/registry/journal.rs",
+        kinds: &[Clocks],
+        reason: "how long the store may take to contradict a successor",
+    },
+    Allowed {
         file: "crates/streams/src/registry/startup.rs",
         kinds: &[Spawns],
         reason: "a question to a store that may hang",

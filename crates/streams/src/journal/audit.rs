@@ -65,6 +65,7 @@ pub(super) fn run(shared: &JournalContext, snapshot: Checkpoint, reason: Reason)
     if let Some(first) = missing.first() {
         // A successor's checkpoint deletes this server's objects too, so rule that out before blaming the bucket.
         shared.ensure_owner()?;
+        shared.progress.update(|state| state.has_lost_objects = true);
         tracing::warn!(
             "the journal has lost {}, such as {}; whatever this disk has of them is uploaded again",
             quantity::counted(missing.len(), "object"),

@@ -110,9 +110,10 @@ pub(super) fn load(
         let position = listing.last_position_of(claim);
         let name = ObjectName::Entry(position).path(store.namespace());
         let what = "the checkpoint before it is missing or damaged".to_owned();
-        replay.add_gap(position, Damage { name, what });
+        let first = listing.first_entry_of(claim).unwrap_or(position.number + 1);
+        replay.add_gap(JournalPosition { claim, number: first.saturating_sub(1) }, Damage { name, what });
         replay.journal.last = Point::new(position, &owner_id(claim, store.claims.read(claim)?.as_ref()));
-        replay.apply_entries(listing, claim, listing.first_entry_of(claim).unwrap_or(position.number + 1))?;
+        replay.apply_entries(listing, claim, first)?;
     }
     let mut journal = replay.journal;
     journal.is_loss_accepted = listing.contains(ObjectName::AcceptedLoss(journal.end()));

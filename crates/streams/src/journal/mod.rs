@@ -436,6 +436,11 @@ impl Journal {
         self.shared.progress.request_round();
     }
 
+    /// Returns whether an audit has found objects missing since the last call. Does not block.
+    pub(crate) fn take_has_lost_objects(&self) -> bool {
+        self.shared.progress.update(|state| std::mem::take(&mut state.has_lost_objects))
+    }
+
     pub(crate) fn remote_files(&self) -> &RemoteFiles {
         &self.remote_files
     }

@@ -55,6 +55,8 @@ pub(super) struct RoundState {
     pub(super) checkpoint_requested: u64,
     /// Whether the next committed round has to be followed by an audit.
     pub(super) is_audit_requested: bool,
+    /// Whether an audit has found objects missing, so that the tables may have lost some too.
+    pub(super) has_lost_objects: bool,
     /// Whether an audit or a checkpoint is running.
     pub(super) is_checkpointing: bool,
     /// The time of the oldest change that no round has picked up yet.

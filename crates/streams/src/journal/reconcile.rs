@@ -69,7 +69,7 @@ pub(super) fn reconcile(
     }
     let Some(journal) = load(store, &listing, claim)? else {
         let mut image = Image::default();
-        stand_ins::add_missing(dir, &mut image)?;
+        stand_ins::add_missing(dir, store, &mut image)?;
         let outcome = Outcome { was_restored: false, was_damaged: !image.0.is_empty() };
         return Ok(Reconciled { image, is_covered: *position == LocalPosition::EMPTY, history, outcome });
     };
@@ -121,7 +121,7 @@ fn keep_directory(
     if !journal.gaps.is_empty() {
         stand_ins::retain_stand_ins(dir, &mut journal.image);
     }
-    stand_ins::add_missing(dir, &mut journal.image)?;
+    stand_ins::add_missing(dir, restore.store, &mut journal.image)?;
     let lineage = journal.lineage.with_all(&history.lineage);
     Ok(Reconciled {
         image: journal.image,

@@ -17,6 +17,7 @@ use crate::journal::load::LoadedJournal;
 use crate::journal::local;
 use crate::journal::staging::{STAGING, Staging};
 use crate::journal::store::JournalStore;
+use crate::log::journal_link::first_present;
 use crate::metadata::dir::{GROUPS, MEMBERS, REMOVED, STREAMS, StreamsDir};
 use crate::metadata::own_files::MEMBER_FILES;
 
@@ -63,8 +64,11 @@ pub(super) fn tables_to_restore(
         let is_up_to_date = if is_covered {
             last_file.is_some_and(|file| local::matches_all_extents(dir.disk(), folder, file))
         } else {
-            last_file.is_some_and(|file| local::matches_edge(dir.disk(), folder, file))
-                || is_readable_up_to(dir, table, log.next)
+            // A log has a stand-in only for a file that later files follow.
+            let is_continued = |file| {
+                local::matches_edge(dir.disk(), folder, file) || local::is_stand_in(dir.disk(), folder, file)
+            };
+            last_file.is_some_and(is_continued) || is_readable_up_to(dir, table, log.next)
         };
         if !is_up_to_date {
             tables.insert(table.to_owned());
@@ -80,7 +84,8 @@ fn is_readable_up_to(dir: &StreamsDir, table: &str, next: u64) -> bool {
         Some(near_end) => near_end.max(reader.first_id()),
         None => reader.first_id(),
     };
-    reader.next_id().get() >= next && reader.scan(first..).all(|record| record.is_ok())
+    reader.next_id().get() >= next
+        && reader.scan(first_present(&reader, first)..).all(|record| record.is_ok())
 }
 
 /// Returns the table and the folder of each replicated stream that is not being removed.

@@ -9,8 +9,10 @@ use chunk_store::checksum;
 use serde::{Deserialize, Serialize};
 
 use crate::error::Error;
-use crate::journal::image::{DataFile, Image};
+use crate::journal::image::{DataFile, Extent, ExtentState, Image, PlacedExtent};
 use crate::journal::local;
+use crate::journal::object::ObjectName;
+use crate::journal::store::JournalStore;
 use crate::metadata::dir::{STREAMS, StreamsDir, to_json};
 
 pub(super) const FILE: &str = "remote.json";
@@ -41,7 +43,7 @@ pub(super) fn retain_stand_ins(dir: &StreamsDir, image: &mut Image) {
 }
 
 /// Adds the data files that the directory expects in the bucket, and that `image` lacks.
-pub(super) fn add_missing(dir: &StreamsDir, image: &mut Image) -> Result<(), Error> {
+pub(super) fn add_missing(dir: &StreamsDir, store: &JournalStore, image: &mut Image) -> Result<(), Error> {
     for table in dir.tables()? {
         let folder = format!("{STREAMS}/{table}");
         let mut expected = StandIns::read(dir, &folder)?.files;
@@ -58,7 +60,26 @@ pub(super) fn add_missing(dir: &StreamsDir, image: &mut Image) -> Result<(), Err
         // The image is older than the directory, so its other files may be incomplete too. They are uploaded again.
         let log = image.0.entry(folder.clone()).or_default().log.get_or_insert_default();
         log.files.retain(|_, file| local::is_stand_in(dir.disk(), &folder, file));
-        log.files.append(&mut expected);
+        for (number, mut file) in expected {
+            if let Some(known) = log.files.remove(&number).filter(|known| known.head == file.head) {
+                file.extents = continue_extents(store, known, &file)?;
+            }
+            log.files.insert(number, file);
+        }
     }
     Ok(())
+}
+
+/// Returns the extents of `whole`, of which an older journal has the beginning `known`. The restore of that journal
+/// has probably removed the objects of `whole`, and then the older ones are the only copy of that beginning.
+fn continue_extents(store: &JournalStore, known: DataFile, whole: &DataFile) -> Result<Vec<Extent>, Error> {
+    let known_len = known.replicated_len();
+    let mut rest =
+        whole.placed_extents().skip_while(|placed| placed.file_offset + placed.extent.len <= known_len);
+    let Some(PlacedExtent { file_offset, extent }) = rest.next() else { return Ok(known.extents) };
+    if store.exists(ObjectName::from_id(extent.source))? {
+        return Ok(whole.extents.clone());
+    }
+    let remainder = Extent { len: file_offset + extent.len - known_len, state: ExtentState::Lost, ..extent };
+    Ok(known.extents.into_iter().chain([remainder]).chain(rest.map(|placed| placed.extent)).collect())
 }

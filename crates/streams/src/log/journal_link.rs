@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use rtrans::{AbsentFiles, Log, TransId};
+use rtrans::{AbsentFiles, Log, Reader, TransId};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
@@ -124,4 +124,23 @@ impl StreamLog {
             ))),
         }
     }
+}
+
+/// Skips the records from `from` on that are only in the bucket, and returns the id after them. The last data file is
+/// always on the disk.
+pub(crate) fn first_present(log: &Reader, from: TransId) -> TransId {
+    if !log.is_absent(from) {
+        return from;
+    }
+    let (mut absent, mut present) = (from, log.next_id());
+    while let Some(middle) =
+        TransId::new(absent.get().midpoint(present.get())).filter(|middle| *middle > absent)
+    {
+        if log.is_absent(middle) {
+            absent = middle;
+        } else {
+            present = middle;
+        }
+    }
+    present
 }

@@ -60,7 +60,7 @@ fn warn(path: &Path) {
     tracing::warn!(
         "{0} has streams with records that the store may lack, because the store was restored, replaced or damaged. To append those \
          records to the store's streams, stop the namespace's servers, run `loghold serve {0} --take-over` with your usual options, \
-         and stop it again. Remove that folder afterwards, or if you do not need it: no erasure reaches it",
+         and stop it again. Unless that run warns of a log that it could not append whole, then remove the folder: no erasure reaches it",
         path.display()
     );
 }

@@ -29,6 +29,11 @@ impl Output {
         locked(&self.status).poll_failure = result.err();
     }
 
+    /// Makes the next poll read the store, however recent the last one is.
+    pub(crate) fn expire_last_poll(&self) {
+        locked(&self.status).refreshed_at = None;
+    }
+
     fn try_poll(&self) -> Result<(), sealer::Error> {
         let needs_store = self.needs_store();
         if needs_store {

@@ -3,13 +3,17 @@
 
 use std::time::Duration;
 
+use tokio::time::timeout;
+
 use crate::error::Error;
 use crate::journal::Journal;
 use crate::metadata::owner::{Challenge, Owner};
 use crate::metadata::ownership::fenced;
 use crate::registry::Streams;
+use crate::task::blocking;
 
-/// How often a server that is told of a failover tries to read the claims, before it believes the message.
+/// How often and for how long a server that is told of a failover tries to read the claims, before it believes that.
+const FENCING_CHECK_TIMEOUT: Duration = Duration::from_secs(3);
 const FENCING_CHECK_ATTEMPTS: usize = 3;
 
 impl Streams {
@@ -56,14 +60,19 @@ impl Streams {
         self.node()?.ownership.predecessor()
     }
 
-    /// Handles another server's message that it has taken over. Blocks on the store.
+    /// Handles another server's message that it has taken over.
     ///
     /// The store has the last word, because the sender may have taken over a copy of it. The message decides only if
     /// the store cannot be read.
-    pub fn on_failover_notice(&self) {
+    pub async fn on_failover_notice(self) {
         let Ok(node) = self.node() else { return };
         let Some(journal) = &node.journal else { return };
-        if (0..FENCING_CHECK_ATTEMPTS).any(|_| journal.ensure_owner().is_ok()) {
+        let streams = self.clone();
+        let is_owner = move || {
+            let is_confirmed = || streams.journal().is_some_and(|journal| journal.ensure_owner().is_ok());
+            Ok::<_, Error>((0..FENCING_CHECK_ATTEMPTS).any(|_| is_confirmed()))
+        };
+        if matches!(timeout(FENCING_CHECK_TIMEOUT, blocking(is_owner)).await, Ok(Ok(true))) {
             return;
         }
         let owner = "another daemon, which has said so while the store cannot be read".to_owned();

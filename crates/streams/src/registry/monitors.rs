@@ -10,6 +10,7 @@ use sealer::Objects;
 use tokio::time::sleep;
 
 use crate::error::Error;
+use crate::journal::Journal;
 use crate::registry::startup::metadata_from_store;
 use crate::registry::{Registry, Streams, UnreadableStream};
 use crate::task::blocking;
@@ -138,6 +139,10 @@ impl Streams {
             }
             Err(error) => return Err(error),
         };
+        // Whatever has removed objects of the journal, such as a restore, has probably changed the tables too.
+        if self.journal().is_some_and(Journal::take_has_lost_objects) {
+            self.named().iter().for_each(|stream| stream.output.expire_last_poll());
+        }
         let removed = locked(&self.0.state).pending_removals.clone();
         for table in removed {
             let _retried_at_next_poll = self.with_table_lock(table, Streams::finish_removal).await;

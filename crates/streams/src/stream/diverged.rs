@@ -14,6 +14,7 @@ use sha2::{Digest, Sha256};
 
 use crate::error::{Error, Superseded};
 use crate::log::index_entry::IndexEntry;
+use crate::log::journal_link::first_present;
 use crate::metadata::name::SEALER;
 use crate::stream::NamedStream;
 use crate::stream::erasure_requests::ErasureRequest;
@@ -21,6 +22,8 @@ use crate::stream::erasure_requests::ErasureRequest;
 impl NamedStream {
     /// Appends the records that only the diverged log has, and carries over its metadata and erasures. Safe to retry
     /// after a crash, because each append has an idempotency key.
+    ///
+    /// Fails after it has appended what it can, if the diverged log may have further records. The caller then keeps it.
     pub(crate) fn recover_diverged_log(&self) -> Result<(), Error> {
         let state = &self.state;
         let (metadata, erasures, location) = state.node.dir.open_diverged::<ErasureRequest>(&state.table)?;
@@ -38,12 +41,44 @@ impl NamedStream {
         let mut chain = ManifestChain::of(&state.table_store());
         chain.refresh()?;
         let sealer = TransId::after(old.consumer_status(SEALER)?.and_then(|sealer| sealer.position));
-        let unsealed = Origin::of(&mut chain)?.first_unsealed(&old).unwrap_or(sealer);
+        // The sealer's position does not count against an empty table, which a restore of the store may have emptied.
+        let unsealed = match chain.head() {
+            Some(_) => Origin::of(&mut chain)?.first_unsealed(&old),
+            None => Some(TransId::FIRST),
+        };
+        if let Some(lacking) = unsealed.map(|unsealed| unsealed.max(diverged_at))
+            && lacking < old.first_id().min(sealer)
+        {
+            let last = old.first_id().get() - 1;
+            tracing::warn!(
+                stream = state.name,
+                "records {lacking} to {last} of this directory had left its log, and the table lacks them: they are lost, unless they were erased or had expired"
+            );
+        }
+        let first = diverged_at.max(unsealed.unwrap_or(sealer)).max(old.first_id());
+        let first_on_disk = first_present(&old, first);
+        let mut incomplete = None;
+        if first_on_disk > first {
+            let last = first_on_disk.get() - 1;
+            incomplete =
+                Some(Error::data_dir(format!("its records {first} to {last} were only in the bucket")));
+        } else if unsealed.is_none() && sealer > diverged_at.max(old.first_id()) {
+            // The store may have been restored to a state before these records were sealed.
+            incomplete = Some(Error::data_dir(format!(
+                "its table cannot confirm that it has the records before {sealer}"
+            )));
+        }
         let keyed_appends = log.keyed_appends()?;
         let mut count = 0;
         let mut end = None;
-        for batch in old.batches(diverged_at.max(unsealed).max(old.first_id())..old.next_id()) {
-            let batch = batch?;
+        for batch in old.batches(first_on_disk..old.next_id()) {
+            let batch = match batch {
+                Err(damage @ rtrans::Error::Corrupt(_)) => {
+                    incomplete = Some(damage.into());
+                    continue;
+                }
+                batch => batch?,
+            };
             let key = recovery_key(&old, batch.first());
             if keyed_appends.iter().any(|append| append.key == key) {
                 continue;
@@ -69,7 +104,8 @@ impl NamedStream {
         // Erasure requests of the diverged log may not have reached the journal either. They are repeated for the
         // records before the divergence, which have the same ids in both logs.
         erased.retain(|record| *record < diverged_at.get());
-        state.erasures.add(erased, log.reader())
+        state.erasures.add(erased, log.reader())?;
+        incomplete.map_or(Ok(()), Err)
     }
 
     /// Gives a recovered record the next Kafka offset of its partition, because another record may have taken its

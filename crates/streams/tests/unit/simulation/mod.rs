@@ -73,6 +73,16 @@ fn whatever_an_operator_copies_restores_or_loses_the_advice_helps_and_each_loss_
     }
 }
 
+#[test]
+fn sealed_records_come_back_from_a_directory_whose_table_a_restore_has_removed() {
+    Operator::new(1).restore_store_without_stream();
+}
+
+#[test]
+fn a_restored_journal_and_a_later_directory_each_keep_what_the_other_lacks() {
+    Operator::new(1).restore_store_under_stand_in();
+}
+
 /// Harms each object of a small store in turn. Returns how many rows that has cost in all.
 fn sweep(harm: Harm, survivor: Survivor) -> usize {
     let count = Operator::with_small_store().objects().len();

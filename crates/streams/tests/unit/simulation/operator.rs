@@ -83,7 +83,8 @@ impl Operator {
         operator.append(1, 0);
         operator.seal();
         operator.checkpoint();
-        operator.hand_over();
+        operator.hand_over_without_reading();
+        assert!(operator.has_absent_files());
         operator.append(0, 0);
         operator.append(1, 0);
         run_after(&operator.world, &operator.owner, Duration::from_secs(3));
@@ -99,7 +100,7 @@ impl Operator {
                 3 => self.hand_over(),
                 4 | 5 => self.backup = Some(self.objects()),
                 6 => self.serve_copy(),
-                7 | 8 => self.restore_store(),
+                7 | 8 => self.restore_store(None),
                 9 => self.bring_back_old_directory(),
                 10..=12 => self.harm_random_object(),
                 13 => self.append(stream, LARGE_BYTES),
@@ -109,6 +110,30 @@ impl Operator {
         self.hand_over();
     }
 
+    /// Restores a copy from before a stream's creation. Another server then creates a stream of the same name.
+    pub(super) fn restore_store_without_stream(mut self) {
+        self.backup = Some(self.objects());
+        self.append(0, 0);
+        self.seal();
+        self.append(0, 0);
+        self.restore_store(Some(true));
+    }
+
+    /// Restores a copy whose last data file the last owner has never downloaded.
+    pub(super) fn restore_store_under_stand_in(mut self) {
+        self.append(0, 0);
+        self.backup = Some(self.objects());
+        (0..4).for_each(|_| self.append(0, LARGE_BYTES));
+        self.seal();
+        self.checkpoint();
+        self.hand_over_without_reading();
+        assert!(self.has_absent_files());
+        self.append(0, 0);
+        let (first, last) = (1, self.uids);
+        self.restore_store(Some(false));
+        assert!(self.rows[0].contains_key(&first) && self.rows[0].contains_key(&last));
+    }
+
     pub(super) fn objects(&self) -> Objects {
         locked(&self.bucket.objects).clone()
     }
@@ -116,7 +141,7 @@ impl Operator {
     fn append(&mut self, stream: usize, padding: usize) {
         self.uids += 1;
         let id = append(&self.world, &self.owner, stream, self.uids, padding);
-        println!("{} is record {id} of {}", self.uids, NAMES[stream]);
+        println!("{} is record {id} of {}, with {padding} bytes of padding", self.uids, NAMES[stream]);
         assert!(self.rows[stream].values().all(|other| *other != id), "the id {id} is given twice");
         self.rows[stream].insert(self.uids, id);
     }
@@ -153,6 +178,12 @@ impl Operator {
         let disk = self.new_disk();
         self.start(Command::new(client_of(&self.bucket), &disk));
         self.check();
+    }
+
+    /// Hands over to an empty directory, and leaves its old data files in the bucket: a search for losses fetches them.
+    fn hand_over_without_reading(&mut self) {
+        self.stop_owner(true);
+        self.owner = Command::new(client_of(&self.bucket), &self.new_disk()).start(&self.world).unwrap();
     }
 
     /// Starts an owner, and follows the advice of each error and health condition.
@@ -246,15 +277,16 @@ impl Operator {
         self.check();
     }
 
-    /// Restores an older store. Then the last owner's directory starts, either at once or after another server.
-    fn restore_store(&mut self) {
+    /// Restores an older store. Then the last owner's directory starts, either at once or after another server. The
+    /// seed decides that unless `is_other_first` does.
+    fn restore_store(&mut self, is_other_first: Option<bool>) {
         let Some(backup) = self.backup.take() else { return };
         let is_clean = self.random.once_in(2);
         let has_absent_files = self.has_absent_files();
         let last = self.stop_owner(is_clean);
         *locked(&self.bucket.objects) = backup;
         self.old_disks.clear();
-        if has_absent_files || self.random.once_in(2) {
+        if has_absent_files || !is_other_first.unwrap_or_else(|| !self.random.once_in(2)) {
             println!("restore the store, and start the last owner");
             self.start(Command::new(client_of(&self.bucket), &last));
             self.recover_set_aside(&last);

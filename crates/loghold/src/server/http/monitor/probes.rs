@@ -38,10 +38,7 @@ pub(crate) async fn live(call: RequestContext, _: ProbeParams) -> Result<Respons
         Some(Message::Challenge(token)) => {
             response.headers_mut().extend(respond_to_challenge(streams, token).await);
         }
-        Some(Message::Failover) => {
-            let streams = streams.clone();
-            tokio::task::spawn_blocking(move || streams.on_failover_notice());
-        }
+        Some(Message::Failover) => drop(tokio::spawn(streams.clone().on_failover_notice())),
         Some(Message::StandbyFailing) => *locked(&call.api.server.standby_failed_at) = Some(Instant::now()),
         None => {}
     }
