@@ -1,5 +1,5 @@
 """Measures `POST /v1/query`: five analytical queries and the search for one trace beside embedded ClickHouse, the newest rows
-of a large table beside those of a small one, and how soon an appended record is a row."""
+of a large table beside those of a small one, how soon an appended record is a row, and queries that spill beside DuckDB."""
 
 import argparse
 import contextlib
@@ -15,6 +15,7 @@ import time
 from collections.abc import Callable, Iterable, Iterator
 
 import query_events as events
+import query_large
 from goals import at_most
 from operators import spread
 from query_rival import ClickHouse
@@ -51,8 +52,8 @@ class Bench:
     rounds: int
 
     @contextlib.contextmanager
-    def served(self, name: str) -> Iterator[Daemon]:
-        with daemon(self.binary, "--seal-after", SEAL_AFTER, "--keep", "256MiB", "--query-time", "10m", home=self.home / name) as served:
+    def served(self, name: str, *more: str) -> Iterator[Daemon]:
+        with daemon(self.binary, "--seal-after", SEAL_AFTER, "--keep", "256MiB", "--query-time", "10m", *more, home=self.home / name) as served:
             yield served
 
     def clickhouse(self) -> contextlib.closing[ClickHouse]:
@@ -179,14 +180,24 @@ def freshness(binary: str) -> None:
     print(f"append to row at {RECORDS_A_SECOND:,} records a second: {took}", flush=True)
 
 
+def spill(bench: Bench, count: int, memory: str) -> None:
+    (folder := bench.home / f"spill-{count}").mkdir(exist_ok=True)
+    with bench.served(f"{folder.name}/data", "--query-memory", memory) as served:
+        query_large.fill(served, folder, count)
+        print(f"queries over {count:,} events with {memory}:", flush=True)
+        query_large.measure(served, folder, memory)
+
+
 def main() -> None:
-    cases = ["five", "newest", "trace", "freshness"]
+    cases = ["five", "newest", "trace", "freshness", "spill"]
     parser = argparse.ArgumentParser(prog="cargo xtask bench query", description=__doc__)
     parser.add_argument("--loghold", required=True, help=argparse.SUPPRESS)
     parser.add_argument("--rounds", type=int, default=21)
     parser.add_argument("--only", nargs="+", choices=cases, default=cases, help="leave the other parts out")
     parser.add_argument("--rows", type=int, default=100 * SMALL, help="the size of the large table")
     parser.add_argument("--spans", type=int, default=50 * SMALL, help="how many spans are searched")
+    parser.add_argument("--events", type=int, default=10 * SMALL, help="the size of the table whose queries spill")
+    parser.add_argument("--query-memory", default="1GiB", metavar="SIZE", help="the memory limit of those queries")
     parser.add_argument("--home", type=pathlib.Path, metavar="DIR", help="keep the tables here, and use them again in the next run")
     given = parser.parse_args()
     stay_on_this_machine()
@@ -198,6 +209,7 @@ def main() -> None:
             "newest": lambda: newest(bench, given.rows),
             "trace": lambda: trace(bench, given.spans),
             "freshness": lambda: freshness(given.loghold),
+            "spill": lambda: spill(bench, given.events, given.query_memory),
         }
         for case in given.only:
             parts[case]()

@@ -3,12 +3,15 @@
 //!
 //! | module | job |
 //! |---|---|
-//! | `sandbox` | limits memory, and drops access to files and sockets |
+//! | `sandbox` | limits memory, and drops access to sockets and to all files outside the spill directory |
+//! | `memory`, `spill` | decide when an operator spills, and create its files |
 //! | `affinity` | restricts the query threads to the cores that the server allows |
 //! | `ipc` | the pipes to the server, which supplies all tables and file contents |
 //! | `table/` | exposes those tables to `DataFusion` |
 //! | `dialect/` | translates `DuckDB`'s SQL dialect for `DataFusion` |
+//! | `optimizer/` | rewrites plans to run in bounded memory |
 //! | `plan` | plans and executes a statement |
+//! | `panics` | records the panics of all threads |
 //! | `error/` | converts errors into messages with a position and a hint |
 //!
 //! Per-row code belongs in `engine_rows`, because this crate is always compiled without optimisation.
@@ -17,9 +20,13 @@ mod affinity;
 mod dialect;
 mod error;
 mod ipc;
+mod memory;
+mod optimizer;
+mod panics;
 mod plan;
 mod sandbox;
 mod session;
+mod spill;
 mod table;
 
 use std::io;
@@ -28,34 +35,33 @@ use std::sync::Arc;
 
 use engine_rows::ResultWriter;
 use futures_util::{FutureExt, TryStreamExt};
-use query_wire::Query;
+use query_wire::{MemoryMode, Query};
 
 use crate::affinity::ThreadAffinity;
 use crate::ipc::{Pipes, ServerLink};
+use crate::memory::MemoryBudget;
 use crate::session::Session;
 
-/// The memory limit must allow this much for each worker thread. A thread's stack counts against the limit, and each
-/// thread scans its own file.
-const MEMORY_PER_THREAD: u64 = 128 << 20;
 const STACK_BYTES: usize = 4 << 20;
 
 /// Executes the queries that arrive on stdin, one at a time, until stdin is closed. Call it before spawning any thread.
 ///
 /// # Errors
 /// If the resource limits cannot be set, or the pipe to the server is broken.
-pub fn run(memory: u64) -> io::Result<()> {
+pub fn run(memory: u64, mode: MemoryMode) -> io::Result<()> {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
-    let threads = usize::try_from(memory / MEMORY_PER_THREAD).unwrap_or(cores).clamp(1, cores);
-    sandbox::restrict_process(memory)?;
+    let budget = MemoryBudget::new(memory, mode, cores);
+    sandbox::restrict_process(memory, mode)?;
+    panics::record();
     // Plan on a spawned thread. The main thread's stack size is read from a file, which the sandbox forbids, and
     // without that size `DataFusion` would map a new stack for each traversal of a plan.
     let planner = std::thread::Builder::new()
         .stack_size(2 * STACK_BYTES)
-        .spawn(move || serve_queries(memory, threads))?;
+        .spawn(move || serve_queries(budget))?;
     planner.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }
 
-fn serve_queries(memory: u64, threads: usize) -> io::Result<()> {
+fn serve_queries(budget: MemoryBudget) -> io::Result<()> {
     let affinity = Arc::new(ThreadAffinity::new());
     let mut builder = tokio::runtime::Builder::new_multi_thread();
     affinity.register_current_thread();
@@ -64,23 +70,20 @@ fn serve_queries(memory: u64, threads: usize) -> io::Result<()> {
     builder
         .on_thread_start(move || on_start.register_current_thread())
         .on_thread_stop(move || on_stop.unregister_current_thread());
-    let runtime = builder.worker_threads(threads).thread_stack_size(STACK_BYTES).enable_time().build()?;
+    let runtime = builder.worker_threads(budget.threads).thread_stack_size(STACK_BYTES).enable_time().build()?;
     let (pipes, queries) = Pipes::open(affinity)?;
-    let session = Session::new(memory, threads).map_err(io::Error::other)?;
+    let session = Session::new(budget).map_err(io::Error::other)?;
     for query in queries {
         let link = pipes.link();
         let outcome = runtime.block_on(AssertUnwindSafe(run_query(&session, &query, &link)).catch_unwind());
-        let error = match outcome {
-            Ok(Ok(())) => None,
-            Ok(Err(error)) => Some(
+        let error = match (outcome, panics::take_message()) {
+            (Ok(Ok(())), _) => None,
+            (Ok(Err(error)), None) => Some(
                 link.server_error()
+                    .or_else(|| spill::spill_error(&error))
                     .unwrap_or_else(|| error::from_datafusion(&error, &query.sql, &session.function_names())),
             ),
-            Err(panic) => {
-                let message = panic.downcast_ref::<String>().map(String::as_str);
-                let message = message.or_else(|| panic.downcast_ref().copied()).unwrap_or("it said nothing");
-                Some(error::from_panic(message))
-            }
+            (_, message) => Some(error::from_panic(message.as_deref().unwrap_or("it said nothing"))),
         };
         link.finish(error)?;
     }

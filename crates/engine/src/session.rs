@@ -1,4 +1,4 @@
-//! The settings, functions and caches that all queries share. Tables and the object store are registered per query.
+//! The settings, functions and caches that all queries share. Tables, the object store and spill files are per query.
 
 use std::sync::Arc;
 
@@ -6,20 +6,22 @@ use datafusion::catalog::MemoryCatalogProviderList;
 use datafusion::error::Result;
 use datafusion::execution::disk_manager::{DiskManagerBuilder, DiskManagerMode};
 use datafusion::execution::object_store::ObjectStoreUrl;
-use datafusion::execution::runtime_env::RuntimeEnvBuilder;
-use datafusion::execution::{SessionState, SessionStateBuilder, SessionStateDefaults};
+use datafusion::execution::runtime_env::{RuntimeEnv, RuntimeEnvBuilder};
+use datafusion::execution::{SessionState, SessionStateBuilder};
+use datafusion::logical_expr::LogicalPlan;
 use datafusion::optimizer::Analyzer;
 use datafusion::prelude::{SessionConfig, SessionContext};
+use query_wire::MemoryMode;
 
 use crate::dialect;
 use crate::ipc::ServerLink;
-use crate::table::{RangeCache, RecordLimitPushdown, STORE_URL, ServerStore};
+use crate::memory::{MemoryBudget, OperatorPool};
+use crate::optimizer::{self, InputOrder};
+use crate::spill::SpillFiles;
+use crate::table::{RangeCache, RecordLimitPushdown, RecordOrder, STORE_URL, ServerStore, with_string_views};
 
-const SETTINGS: [(&str, &str); 8] = [
-    // The `dialect` module has already resolved the case of each identifier, so `DataFusion` must not lowercase it.
-    ("sql_parser.enable_ident_normalization", "false"),
+const SETTINGS: [(&str, &str); 6] = [
     ("sql_parser.collect_spans", "true"),
-    ("sql_parser.default_null_ordering", "nulls_last"),
     ("execution.time_zone", "UTC"),
     ("execution.parquet.pushdown_filters", "true"),
     ("execution.parquet.reorder_filters", "true"),
@@ -31,35 +33,37 @@ const SETTINGS: [(&str, &str); 8] = [
 pub(crate) struct Session {
     state: SessionState,
     cache: Arc<RangeCache>,
+    budget: MemoryBudget,
 }
 
 impl Session {
-    pub(crate) fn new(memory: u64, threads: usize) -> Result<Session> {
-        let memory = usize::try_from(memory).unwrap_or(usize::MAX);
-        let mut config = SessionConfig::new().with_target_partitions(threads);
+    pub(crate) fn new(budget: MemoryBudget) -> Result<Session> {
+        let mut config =
+            SessionConfig::new().with_target_partitions(budget.threads).with_batch_size(budget.batch_rows);
         for (name, value) in SETTINGS {
             config.options_mut().set(&format!("datafusion.{name}"), value)?;
         }
-        // The memory pool tracks only sorts, joins and aggregates. It fails those with a clean error before the process
-        // reaches the kernel's limit.
         let runtime = RuntimeEnvBuilder::new()
-            .with_memory_limit(memory, 0.75)
-            .with_metadata_cache_limit(memory / 16)
+            .with_memory_pool(Arc::new(OperatorPool::new(budget)))
+            .with_metadata_cache_limit(budget.cache_bytes)
             .with_disk_manager_builder(DiskManagerBuilder::default().with_mode(DiskManagerMode::Disabled))
             .build_arc()?;
         runtime.deregister_object_store(ObjectStoreUrl::local_filesystem().as_ref())?;
-        let planners = [vec![dialect::planner()], SessionStateDefaults::default_expr_planners()].concat();
-        let mut builder =
+        let builder =
             SessionStateBuilder::new().with_config(config).with_runtime_env(runtime).with_default_features();
-        builder.scalar_functions().get_or_insert_default().extend(dialect::functions());
         let mut rules = Analyzer::new().rules;
-        rules.insert(0, Arc::new(dialect::DialectRule));
-        let state = builder
+        rules.insert(0, Arc::new(InputOrder));
+        let builder = optimizer::with_rules(builder, budget.mode)
             .with_analyzer_rules(rules)
-            .with_expr_planners(planners)
             .with_optimizer_rule(Arc::new(RecordLimitPushdown))
-            .build();
-        Ok(Session { state, cache: Arc::new(RangeCache::new(memory / 16)) })
+            .with_optimizer_rule(Arc::new(RecordOrder));
+        let state = dialect::register(builder, dialect::Semantics::from_environment()).build();
+        Ok(Session { state, cache: Arc::new(RangeCache::new(budget.cache_bytes)), budget })
+    }
+
+    /// Lets aggregates scan string views, unless memory is short: a view keeps its whole Parquet page alive.
+    pub(crate) fn with_string_views(&self, plan: LogicalPlan) -> Result<LogicalPlan> {
+        if self.budget.mode == MemoryMode::LowMemory { Ok(plan) } else { with_string_views(plan) }
     }
 
     pub(crate) fn function_names(&self) -> Vec<&str> {
@@ -75,7 +79,15 @@ impl Session {
     /// Returns a context with an empty catalog, so that a query never sees the tables of an earlier client.
     pub(crate) fn context(&self, link: &ServerLink) -> Result<SessionContext> {
         let config = self.state.config().clone().with_create_default_catalog_and_schema(true);
-        let builder = SessionStateBuilder::new_from_existing(self.state.clone()).with_config(config);
+        let mut builder = SessionStateBuilder::new_from_existing(self.state.clone()).with_config(config);
+        if self.budget.mode.spills() {
+            let disk = DiskManagerBuilder::default()
+                .with_temp_file_factory(Arc::new(SpillFiles::new(link)))
+                .with_max_spill_merge_fan_in(self.budget.merge_fan_in);
+            let mut runtime = RuntimeEnv::clone(self.state.runtime_env());
+            runtime.disk_manager = Arc::new(disk.build()?);
+            builder = builder.with_runtime_env(Arc::new(runtime));
+        }
         let state = builder.with_catalog_list(Arc::new(MemoryCatalogProviderList::new())).build();
         let url = ObjectStoreUrl::parse(STORE_URL)?;
         state.runtime_env().register_object_store(

@@ -26,8 +26,8 @@ fn main() -> ExitCode {
     host::survive_size_limit();
     host::tune_allocator();
     #[cfg(feature = "engine")]
-    if let Some(memory) = engine_memory_limit() {
-        return match engine::run(memory) {
+    if let Some((memory, mode)) = engine_arguments() {
+        return match engine::run(memory, mode) {
             Ok(()) => ExitCode::SUCCESS,
             Err(_) => ExitCode::FAILURE,
         };
@@ -41,14 +41,15 @@ fn main() -> ExitCode {
     }
 }
 
-/// If a server has spawned this process as its SQL engine, returns the engine's memory limit.
+/// If a server has spawned this process as its SQL engine, returns the engine's memory limit and mode.
 #[cfg(feature = "engine")]
-fn engine_memory_limit() -> Option<u64> {
+fn engine_arguments() -> Option<(u64, query_wire::MemoryMode)> {
     let mut arguments = std::env::args_os().skip(1);
     if arguments.next()? != query_wire::ENGINE_FLAG {
         return None;
     }
-    arguments.next()?.to_str()?.parse().ok()
+    let memory = arguments.next()?.to_str()?.parse().ok()?;
+    Some((memory, query_wire::MemoryMode::from_name(arguments.next()?.to_str()?)?))
 }
 
 fn run() -> CommandResult<ExitCode> {

@@ -1,21 +1,14 @@
 //! Limit pushdown for `ORDER BY _record LIMIT n`. Files and their rows are sorted by `_record`, so a query for the
 //! newest or oldest rows reads only the pages at one end of the table, however large the table is.
 
-use std::sync::Arc;
-
-use datafusion::common::Column;
-use datafusion::common::tree_node::{Transformed, TreeNode};
-use datafusion::datasource::{provider_as_source, source_as_provider};
+use datafusion::common::tree_node::Transformed;
 use datafusion::error::Result;
 use datafusion::logical_expr::{Expr, LogicalPlan, Sort, col, lit};
 use datafusion::optimizer::{ApplyOrder, OptimizerConfig, OptimizerRule};
 use query_wire::DataFile;
 
 use crate::table::ServerTable;
-
-/// The column with the record id, which is unique within a stream.
-pub(super) const RECORD_COLUMN: &str = "_record";
-const RECORD_FIELD_ID: u32 = 1;
+use crate::table::record_order::{RECORD_COLUMN, RECORD_FIELD_ID, RecordScan, with_table};
 
 /// A limit that selects the newest or the oldest `rows` rows of a table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -74,41 +67,13 @@ impl OptimizerRule for RecordLimitPushdown {
 
     fn rewrite(&self, plan: LogicalPlan, _: &dyn OptimizerConfig) -> Result<Transformed<LogicalPlan>> {
         let Some(table) = table_with_limit(&plan) else { return Ok(Transformed::no(plan)) };
-        let source = provider_as_source(Arc::new(table));
-        plan.transform_down(|node| match node {
-            LogicalPlan::TableScan(mut scan) => {
-                scan.source = Arc::clone(&source);
-                Ok(Transformed::yes(LogicalPlan::TableScan(scan)))
-            }
-            other => Ok(Transformed::no(other)),
-        })
+        with_table(plan, table)
     }
 }
 
 fn table_with_limit(plan: &LogicalPlan) -> Option<ServerTable> {
     let LogicalPlan::Sort(Sort { expr, input, fetch }) = plan else { return None };
     let end = RecordLimit { rows: u64::try_from((*fetch)?).ok()?, is_newest: !expr.first()?.asc };
-    let table = table_of_record_column(expr.first()?.expr.try_as_col()?, input)?;
-    table.record_limit.is_none().then(|| ServerTable { record_limit: Some(end), ..table })
-}
-
-/// Returns the scanned table, if the plan outputs each of its rows exactly once and `column` is its `_record`.
-fn table_of_record_column(column: &Column, plan: &LogicalPlan) -> Option<ServerTable> {
-    let index = plan.schema().maybe_index_of_column(column)?;
-    match plan {
-        LogicalPlan::Projection(node) => {
-            table_of_record_column(node.expr.get(index)?.clone().unalias().try_as_col()?, &node.input)
-        }
-        LogicalPlan::SubqueryAlias(node) => {
-            table_of_record_column(node.input.schema().columns().get(index)?, &node.input)
-        }
-        LogicalPlan::TableScan(scan)
-            if scan.filters.is_empty() && scan.fetch.is_none() && scan.skip.is_none() =>
-        {
-            let table = source_as_provider(&scan.source).ok()?.downcast_ref::<ServerTable>()?.clone();
-            let id = *table.field_ids.get(table.schema.index_of(&column.name).ok()?)?;
-            (column.name == RECORD_COLUMN && id == RECORD_FIELD_ID).then_some(table)
-        }
-        _ => None,
-    }
+    let RecordScan { table, is_complete } = RecordScan::behind(&expr.first()?.expr, input)?;
+    (is_complete && table.record_limit.is_none()).then(|| ServerTable { record_limit: Some(end), ..table })
 }

@@ -7,6 +7,7 @@ mod limit_pushdown;
 mod page_index;
 mod pruning;
 mod range_cache;
+mod record_order;
 mod store;
 mod string_views;
 mod types;
@@ -29,13 +30,22 @@ use query_wire::{DataFile, EngineRequest, TableSnapshot};
 
 use crate::error::external_error;
 use crate::ipc::ServerLink;
+use crate::table::limit_pushdown::RecordLimit;
 pub(crate) use crate::table::limit_pushdown::RecordLimitPushdown;
-use crate::table::limit_pushdown::{RECORD_COLUMN, RecordLimit};
 use crate::table::page_index::WithPageIndex;
-use crate::table::pruning::{file_with_statistics, prune_files, statistics};
+use crate::table::pruning::{file_with_statistics, prune_files, scan_statistics};
 pub(crate) use crate::table::range_cache::RangeCache;
+use crate::table::record_order::{RECORD_COLUMN, record_ordering};
+pub(crate) use crate::table::record_order::{RecordOrder, record_column};
 pub(crate) use crate::table::store::{STORE_URL, ServerStore};
 pub(crate) use crate::table::string_views::with_string_views;
+
+/// From this many rows on, an input gets estimates of its size, so that a join builds its hash table from the smaller
+/// side. Below, either side fits in memory.
+pub(crate) const LARGE_INPUT_ROWS: usize = 100_000;
+
+/// The largest `LIMIT` whose rows are assumed to fit in memory.
+pub(crate) const SMALL_LIMIT_MAX: usize = 10_000;
 
 /// A scan of up to this many columns requests min/max bounds for all of them. A wider scan requests them only for
 /// filtered columns and for the usual sort keys, `_record` and `_appended_at`.
@@ -53,6 +63,8 @@ pub(crate) struct ServerTable {
     field_ids: Vec<u32>,
     /// The pushed-down `ORDER BY _record LIMIT n`, if the query needs no other rows.
     record_limit: Option<RecordLimit>,
+    /// Whether each partition of the scan must be sorted by `_record`.
+    is_ordered: bool,
 }
 
 impl ServerTable {
@@ -66,6 +78,7 @@ impl ServerTable {
             schema: Arc::new(Schema::new(fields)),
             field_ids: ids,
             record_limit: None,
+            is_ordered: false,
         })
     }
 }
@@ -124,7 +137,7 @@ impl TableProvider for ServerTable {
             files.iter().filter_map(|file| file.statistics.as_ref()?.num_rows.get_value()).sum::<usize>()
                 as u64;
         let partitions = state.config().target_partitions().min(files.len());
-        if partitions > 1 {
+        if partitions > 1 && !self.is_ordered {
             // A parallel scan need not preserve order. Reading the newest files first lets a top-k query for recent
             // rows skip the rest.
             files.reverse();
@@ -135,10 +148,12 @@ impl TableProvider for ServerTable {
                 group.push(file);
             }
         }
+        let ordering = record_ordering(&schema).filter(|_| self.is_ordered);
         let scan = FileScanConfigBuilder::new(ObjectStoreUrl::parse(STORE_URL)?, Arc::new(source))
             .with_file_groups(groups)
             .with_preserve_order(state.config().target_partitions() == 1)
-            .with_statistics(statistics(rows, &schema))
+            .with_output_ordering(ordering.into_iter().collect())
+            .with_statistics(scan_statistics(rows, &schema))
             .with_limit(limit);
         Ok(DataSourceExec::from_data_source(scan.build()))
     }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use datafusion::arrow::datatypes::{DataType, Schema, SchemaRef};
+use datafusion::arrow::datatypes::{DataType, Fields, Schema, SchemaRef};
 use datafusion::catalog::Session;
 use datafusion::common::pruning::PrunableStatistics;
 use datafusion::common::stats::Precision;
@@ -13,7 +13,32 @@ use datafusion::physical_expr::conjunction_opt;
 use datafusion::physical_optimizer::pruning::PruningPredicateBuilder;
 use query_wire::DataFile;
 
-pub(super) fn statistics(rows: u64, schema: &Schema) -> Statistics {
+use crate::table::LARGE_INPUT_ROWS;
+use crate::table::record_order::{RECORD_COLUMN, RECORD_FIELD_ID};
+
+/// A guess at the decoded size of a string or a list. Manifests have only the compressed size of whole files.
+const VARIABLE_WIDTH_BYTES: usize = 32;
+
+/// Returns the row count of a scan, and an estimate of its size if it is large.
+pub(super) fn scan_statistics(rows: u64, schema: &Schema) -> Statistics {
+    let statistics = statistics(rows, schema);
+    match statistics.num_rows {
+        Precision::Exact(rows @ LARGE_INPUT_ROWS..) => statistics
+            .with_total_byte_size(Precision::Inexact(rows.saturating_mul(row_bytes(schema.fields())))),
+        _ => statistics,
+    }
+}
+
+fn row_bytes(fields: &Fields) -> usize {
+    let widths = fields.iter().map(|field| match field.data_type() {
+        DataType::Struct(inner) => row_bytes(inner),
+        DataType::Boolean => 1,
+        other => other.primitive_width().unwrap_or(VARIABLE_WIDTH_BYTES),
+    });
+    widths.sum()
+}
+
+fn statistics(rows: u64, schema: &Schema) -> Statistics {
     Statistics::new_unknown(schema)
         .with_num_rows(usize::try_from(rows).map_or(Precision::Absent, Precision::Exact))
 }
@@ -31,6 +56,10 @@ pub(super) fn file_with_statistics(file: DataFile, schema: &Schema, field_ids: &
         *column = ColumnStatistics::new_unknown()
             .with_min_value(Precision::Exact(value(bounds.least)))
             .with_max_value(Precision::Exact(value(bounds.greatest)));
+        // Bounds prove that one file follows another only if the column has no NULL.
+        if field.name() == RECORD_COLUMN && *id == RECORD_FIELD_ID {
+            column.null_count = Precision::Exact(0);
+        }
     }
     PartitionedFile::new(file.name, file.bytes).with_statistics(Arc::new(stats))
 }

@@ -37,6 +37,7 @@ pub(super) struct ConfigFile {
     pub(super) memory: Option<RawSetting>,
     pub(super) queries: Option<RawSetting>,
     pub(super) query_memory: Option<RawSetting>,
+    pub(super) query_disk: Option<RawSetting>,
     pub(super) query_time: Option<RawSetting>,
     pub(super) bucket: OneOrMany<RawSetting>,
     pub(super) s3: Option<RawSetting>,

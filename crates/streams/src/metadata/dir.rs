@@ -15,7 +15,7 @@ use crate::error::{Error, NotOwner};
 use crate::log::location::LogLocation;
 use crate::metadata::identity::{IDENTITY, Identity};
 use crate::metadata::name::{folder_with_id, random_id, table_of};
-use crate::metadata::own_files::{LOG_FILES, STREAM_FILES, foreign_in_stream};
+use crate::metadata::own_files::{LOG_FILES, SPILL_FILES, STREAM_FILES, foreign_in_stream};
 use crate::metadata::{MetadataDecodeError, StreamMetadata};
 
 pub(crate) const STREAMS: &str = "streams";
@@ -32,6 +32,8 @@ pub(crate) const OFFSET_INDEX_FILE: &str = "marks.json";
 pub(crate) const OFFSETS: &str = "offsets";
 pub(crate) const LOG: &str = "log";
 pub(crate) const NEXT_LOG: &str = "log.next";
+/// The working directory of the SQL engines, in which they create their spill files.
+const SPILL: &str = "query-spill";
 
 /// A marker file in a log that has replaced a stream's old log. It exists until the store has recorded that the new log
 /// continues the stream's table, and lists the pending erasures with the new log's record ids.
@@ -116,7 +118,21 @@ impl StreamsDir {
         for table in dir.folders(STREAMS)? {
             dir.make_log_private(&table);
         }
+        let _leftovers_are_empty = dir.disk.remove_own(Path::new(SPILL), SPILL_FILES);
         Ok(dir)
+    }
+
+    /// Creates the directory for spill files if necessary, and returns its path.
+    pub(crate) fn ensure_spill_dir(&self) -> Result<PathBuf, Error> {
+        self.ensure_in_place()?;
+        let folder = Path::new(SPILL);
+        let path = self.root().join(folder);
+        self.disk.ensure_dir(folder)?;
+        if self.disk.stat(folder)?.kind != host::Kind::Dir {
+            return Err(Error::data_dir(format!("{} is not a directory", path.display())));
+        }
+        self.make_private(folder);
+        Ok(path)
     }
 
     pub(crate) fn open_on(disk: Disk, simulated: Option<SimulatedFolders>) -> Result<StreamsDir, Error> {

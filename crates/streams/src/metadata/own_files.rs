@@ -36,6 +36,9 @@ pub(crate) const LOG_FILES: OwnNames = OwnNames(&[
     "#/index.#",
 ]);
 
+/// A spill file has a name only for a moment, while it is empty, and only on some file systems.
+pub(crate) const SPILL_FILES: OwnNames = OwnNames(&["query-#-#"]);
+
 pub(crate) const MEMBER_FILES: OwnNames = OwnNames(&["kafka*.json"]);
 
 /// The files that Loghold creates in a table's folder in the store. The patterns require zero-padded sequence numbers,

@@ -60,8 +60,23 @@ impl DiskSpace {
 
     /// Reserves space for an append. Returns false if there is not enough.
     pub(crate) fn try_reserve(&self, bytes: usize) -> bool {
+        self.try_reserve_leaving(bytes, 0)
+    }
+
+    /// Reserves space for a query's spill file. It leaves twice what `is_low` requires, so that a query causes neither
+    /// backpressure nor early trimming.
+    pub(crate) fn try_reserve_spill(&self, bytes: usize) -> bool {
+        self.try_reserve_leaving(bytes, 2 * self.reserve.load(Ordering::Relaxed))
+    }
+
+    /// Returns whether spill files must be deleted now, so that space does not get low because of them.
+    pub(crate) fn needs_spill_space_back(&self) -> bool {
+        self.available.load(Ordering::Relaxed) < self.reserve.load(Ordering::Relaxed) / 2 * 3
+    }
+
+    fn try_reserve_leaving(&self, bytes: usize, left: i64) -> bool {
         let bytes = i64::try_from(bytes).unwrap_or(i64::MAX);
-        let subtract = |available: i64| (available >= bytes).then(|| available - bytes);
+        let subtract = |available: i64| available.checked_sub(bytes).filter(|rest| *rest >= left);
         self.available.fetch_update(Ordering::Relaxed, Ordering::Relaxed, subtract).is_ok()
     }
 
@@ -97,6 +112,17 @@ mod tests {
     fn a_tiny_disk_keeps_space_to_seal_all_records() {
         let (unsealed, free) = fill(96);
         assert!((40..free).contains(&unsealed), "{unsealed} MiB are unsealed, and {free} MiB are free");
+    }
+
+    #[test]
+    fn spill_files_yield_to_appends_before_space_is_low() {
+        let disk = DiskSpace::default();
+        disk.update(Space { total: 1000 << 20, free: 1000 << 20 }, 200 << 20, 0);
+        let spilled_mib = (0..1000).take_while(|_| disk.try_reserve_spill(1 << 20)).count();
+        assert_eq!(spilled_mib, 1000 - 200 - 2 * 128);
+        assert!(!disk.needs_spill_space_back());
+        assert!(disk.try_reserve(65 << 20));
+        assert!(disk.needs_spill_space_back() && !disk.is_low());
     }
 
     #[test]

@@ -4,6 +4,7 @@ pub(crate) mod groups;
 mod journal;
 mod lifecycle;
 mod monitors;
+mod spill;
 mod startup;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};

@@ -2,23 +2,28 @@
 
 use std::io;
 use std::os::unix::process::ExitStatusExt;
+use std::path::Path;
 use std::process::Stdio;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use budget::Reservation;
 use bytes::Bytes;
 use futures_util::{TryStreamExt, stream};
 use query_wire::{
-    ENGINE_FLAG, EngineRequest, FrameHeader, FromEngine, PAYLOAD_BYTES_MAX, Query, QueryError,
+    ENGINE_FLAG, EngineRequest, FrameHeader, FromEngine, MemoryMode, PAYLOAD_BYTES_MAX, Query, QueryError,
     QueryErrorKind, ToEngine, encode_frame,
 };
 use rustix::process::Signal;
+use streams::{Streams, blocking};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::process::{ChildStderr, ChildStdin, ChildStdout, Command};
 use tokio::sync::{Mutex, mpsc};
 
+use crate::server::config::QueryLimits;
 use crate::server::limits::reserved_bytes::with_reservation;
 use crate::server::query::affinity::CpuAffinity;
+use crate::server::query::spill_quota::SpillQuota;
 use crate::server::query::tables::QueryTables;
 
 /// How many of an engine's requests are handled concurrently.
@@ -42,15 +47,51 @@ pub(super) struct EngineProcess {
     process: tokio::process::Child,
     input: Mutex<ChildStdin>,
     output: ChildStdout,
-    /// The engine's stderr. `None` after end of file or too much output, both of which mean that the engine has failed.
+    /// The engine's stderr. `None` after end of file or any output, both of which mean that the engine has failed.
     errors: Option<ChildStderr>,
+    limits: QueryLimits,
+    mode: MemoryMode,
+    /// Whether it has spilled, or has replaced an engine that ran out of memory or disk space. It then ends with its
+    /// query, which frees its heap and closes all spill files.
+    is_spent: bool,
+}
+
+/// One execution of a query in one process.
+struct Attempt<'a> {
+    /// The [`ToEngine::Query`].
+    query: &'a ToEngine,
+    tables: &'a QueryTables,
+    sink: &'a ResultSink<'a>,
+    spill: SpillQuota<'a>,
+    has_output: AtomicBool,
 }
 
 impl EngineProcess {
-    pub(super) fn start(memory: u64) -> Result<EngineProcess, QueryError> {
+    pub(super) async fn start(limits: QueryLimits, streams: &Streams) -> Result<EngineProcess, QueryError> {
+        let mode = if limits.disk == 0 { MemoryMode::InMemory } else { MemoryMode::Spill };
+        EngineProcess::start_in(mode, limits, streams).await
+    }
+
+    async fn start_in(
+        mut mode: MemoryMode,
+        limits: QueryLimits,
+        streams: &Streams,
+    ) -> Result<EngineProcess, QueryError> {
+        let mut spill_dir = None;
+        if mode.spills() && streams.node_config().is_some() {
+            let streams = streams.clone();
+            spill_dir = blocking(move || streams.spill_dir())
+                .await
+                .inspect_err(|error| tracing::warn!(%error, "queries cannot spill to disk"))
+                .ok();
+        }
+        if spill_dir.is_none() {
+            mode = MemoryMode::InMemory;
+        }
         // `/proc/self/exe` refers to the running binary even after an upgrade has replaced its file.
         let mut command = Command::new("/proc/self/exe");
-        command.arg0("loghold").args([ENGINE_FLAG, &memory.to_string()]).env_clear().current_dir("/");
+        command.arg0("loghold").args([ENGINE_FLAG, &limits.memory.to_string(), mode.name()]);
+        command.env_clear().current_dir(spill_dir.as_deref().unwrap_or(Path::new("/")));
         command
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
@@ -63,14 +104,24 @@ impl EngineProcess {
         let mut process = command.spawn().map_err(|error| failed(&error))?;
         let (input, output) =
             process.stdin.take().zip(process.stdout.take()).ok_or_else(|| failed(&"it has no pipes"))?;
-        Ok(EngineProcess { errors: process.stderr.take(), process, input: Mutex::new(input), output })
+        let errors = process.stderr.take();
+        Ok(EngineProcess { process, input: Mutex::new(input), output, errors, limits, mode, is_spent: false })
     }
 
+    pub(super) fn id(&self) -> Option<u32> {
+        self.process.id()
+    }
+
+    /// Returns whether the process runs, is not spent, and has never written to stderr, as it does when one of its threads panics.
     pub(super) fn is_reusable(&mut self) -> bool {
-        self.errors.is_some() && matches!(self.process.try_wait(), Ok(None))
+        let is_silent = self.errors.as_ref().is_some_and(|pipe| rustix::io::ioctl_fionread(pipe) == Ok(0));
+        !self.is_spent && is_silent && matches!(self.process.try_wait(), Ok(None))
     }
 
     /// Runs a query and streams its result to `sink`. If this future is dropped, the process must not be reused.
+    ///
+    /// A query that runs out of memory or disk space before its first output runs once more, in a new process with
+    /// another [`MemoryMode`]. It sees the same snapshots, because `tables` keeps them.
     pub(super) async fn run_query(
         &mut self,
         query: Query,
@@ -78,14 +129,48 @@ impl EngineProcess {
         cores: CpuAffinity<'_>,
         sink: &ResultSink<'_>,
     ) -> Result<(), QueryError> {
-        let EngineProcess { input, output, errors, process } = self;
+        let query = ToEngine::Query(query);
+        let limits = self.limits;
+        let new_attempt = || Attempt {
+            query: &query,
+            tables,
+            sink,
+            spill: SpillQuota::new(&tables.streams, limits),
+            has_output: AtomicBool::new(false),
+        };
+        let first = new_attempt();
+        let result = self.execute(&first, cores.clone()).await;
+        self.is_spent = first.spill.is_used();
+        let Err(error) = result else { return Ok(()) };
+        let can_retry = self.mode.spills() && !first.has_output.load(Ordering::Relaxed);
+        let mode = match error.cause {
+            QueryErrorKind::Memory if can_retry => MemoryMode::LowMemory,
+            // Spilling begins well below the memory limit, so the query may still fit without it.
+            QueryErrorKind::Disk if can_retry => MemoryMode::InMemory,
+            _ => return Err(error),
+        };
+        let _has_ended = self.process.kill().await;
+        *self = EngineProcess::start_in(mode, limits, &tables.streams).await?;
+        self.is_spent = true;
+        match self.execute(&new_attempt(), cores).await {
+            Err(QueryError { cause: QueryErrorKind::Memory, .. }) => Err(error),
+            result => result,
+        }
+    }
+
+    async fn execute(&mut self, attempt: &Attempt<'_>, cores: CpuAffinity<'_>) -> Result<(), QueryError> {
+        let EngineProcess { input, output, errors, process, .. } = self;
         let mut stderr_text = Vec::new();
         let outcome = tokio::select! {
-        outcome = drive_query(input, output, query, tables, sink) => outcome,
-                    never = drain_stderr(errors, &mut stderr_text) => never,
-                    never = send_affinity_updates(input, cores) => never,
-                };
+            outcome = drive_query(input, output, attempt) => outcome,
+            error = attempt.spill.revoked() => Ok(Err(error)),
+            never = drain_stderr(errors, &mut stderr_text) => never,
+            never = send_affinity_updates(input, cores) => never,
+        };
         if let Ok(query_result) = outcome {
+            if !stderr_text.is_empty() {
+                *errors = None;
+            }
             return query_result;
         }
         let _has_ended = process.start_kill();
@@ -143,17 +228,15 @@ fn crash_error(stderr_text: &str, signal: Option<i32>) -> QueryError {
 async fn drive_query(
     input: &Mutex<ChildStdin>,
     output: &mut ChildStdout,
-    query: Query,
-    tables: &QueryTables,
-    sink: &ResultSink<'_>,
+    attempt: &Attempt<'_>,
 ) -> io::Result<Result<(), QueryError>> {
-    send(input, &ToEngine::Query(query), &[]).await?;
+    send(input, attempt.query, &[]).await?;
     let mut query_error = None;
     let requests = stream::try_unfold((output, &mut query_error), |(output, query_error)| async move {
-        Ok(next_request(output, sink, query_error).await?.map(|request| (request, (output, query_error))))
+        Ok(next_request(output, attempt, query_error).await?.map(|request| (request, (output, query_error))))
     });
     let reply = |(id, request)| async move {
-        match tables.handle(request).await {
+        match attempt.tables.handle(request, &attempt.spill).await {
             Ok(bytes) => send(input, &ToEngine::Reply(id, None), &bytes).await,
             Err(error) => send(input, &ToEngine::Reply(id, Some(error)), &[]).await,
         }
@@ -165,12 +248,13 @@ async fn drive_query(
     }
 }
 
-/// Forwards result pieces to `sink` until the engine sends a request. Returns `None` when the query has ended.
+/// Forwards result pieces to the sink until the engine sends a request. Returns `None` when the query has ended.
 async fn next_request(
     output: &mut ChildStdout,
-    sink: &ResultSink<'_>,
+    attempt: &Attempt<'_>,
     query_error: &mut Option<QueryError>,
 ) -> io::Result<Option<(u64, EngineRequest)>> {
+    let Attempt { sink, has_output, .. } = attempt;
     loop {
         let FrameHeader(message, bytes) = output.read_u64_le().await?.to_le_bytes().into();
         if message.max(bytes) > PAYLOAD_BYTES_MAX {
@@ -181,11 +265,11 @@ async fn next_request(
         let mut bytes = Bytes::from(buffer);
         match serde_json::from_slice(&bytes.split_to(message))? {
             FromEngine::Ask(id, request) => return Ok(Some((id, request))),
-            FromEngine::Piece => sink
-                .sender
-                .send(Ok(Some(with_reservation(bytes, Arc::clone(&sink.memory)))))
-                .await
-                .map_err(|_| io::ErrorKind::BrokenPipe)?,
+            FromEngine::Piece => {
+                has_output.store(true, Ordering::Relaxed);
+                let piece = with_reservation(bytes, Arc::clone(&sink.memory));
+                sink.sender.send(Ok(Some(piece))).await.map_err(|_| io::ErrorKind::BrokenPipe)?;
+            }
             FromEngine::End(error) => {
                 *query_error = error;
                 return Ok(None);

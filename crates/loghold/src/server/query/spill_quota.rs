@@ -1,0 +1,69 @@
+//! `SpillQuota`: grants disk space to the spill files of one query, within `--query-disk` and what appends can spare.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use quantity::show_bytes;
+use query_wire::{QueryError, QueryErrorKind, SPILL_GRANT_BYTES};
+use streams::Streams;
+use tokio::time::sleep;
+
+use crate::server::config::QueryLimits;
+
+/// How often a query checks whether appends need its disk space.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+pub(super) struct SpillQuota<'s> {
+    streams: &'s Streams,
+    limits: QueryLimits,
+    is_used: AtomicBool,
+}
+
+impl SpillQuota<'_> {
+    pub(super) fn new(streams: &Streams, limits: QueryLimits) -> SpillQuota<'_> {
+        SpillQuota { streams, limits, is_used: AtomicBool::new(false) }
+    }
+
+    /// Allows [`SPILL_GRANT_BYTES`] more to a query whose spill files have `used` bytes.
+    pub(super) async fn grant(&self, used: u64) -> Result<(), QueryError> {
+        self.is_used.store(true, Ordering::Relaxed);
+        let QueryLimits { memory, disk, .. } = self.limits;
+        if used.saturating_add(SPILL_GRANT_BYTES as u64) > disk {
+            let message = format!(
+                "the query needs more than {} of memory and {} of disk space",
+                show_bytes(memory),
+                show_bytes(disk)
+            );
+            return Err(QueryError::new(QueryErrorKind::Disk, message)
+                .hint("sort, group or join fewer rows or columns, or raise --query-disk"));
+        }
+        let streams = self.streams.clone();
+        match chunk_store::spawn_store_work(move || streams.reserve_spill_space(SPILL_GRANT_BYTES)).await {
+            Ok(true) => Ok(()),
+            Ok(false) | Err(_) => Err(self.disk_full_error()),
+        }
+    }
+
+    /// Returns whether the query has tried to spill.
+    pub(super) fn is_used(&self) -> bool {
+        self.is_used.load(Ordering::Relaxed)
+    }
+
+    /// Waits until the query must end, because it has spilled and the disk is filling up.
+    pub(super) async fn revoked(&self) -> QueryError {
+        while !(self.is_used() && self.streams.needs_spill_space_back()) {
+            sleep(POLL_INTERVAL).await;
+        }
+        self.disk_full_error()
+    }
+
+    fn disk_full_error(&self) -> QueryError {
+        let message = format!(
+            "the query needs more than {} of memory, and the disk has no space to spare for it",
+            show_bytes(self.limits.memory)
+        );
+        QueryError::new(QueryErrorKind::Disk, message).hint(
+            "free space on the data directory's disk, raise --query-memory, or sort, group or join fewer rows",
+        )
+    }
+}
