@@ -6,19 +6,25 @@
 //! binary, so the protocol has no version.
 
 mod frame;
+mod memory_mode;
 
 use std::ops::Range;
 
 pub use frame::{FrameHeader, encode_frame};
+pub use memory_mode::MemoryMode;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
-/// The first command-line argument that makes the binary run as the engine. The second is its memory limit in bytes.
+/// The first command-line argument that makes the binary run as the engine. The second is its memory limit in bytes,
+/// and the third is its [`MemoryMode`].
 pub const ENGINE_FLAG: &str = "--be-query-engine";
 
 /// The maximum payload size of a result frame or of one file read.
 pub const PAYLOAD_BYTES_MAX: usize = 512 << 10;
+
+/// How many more bytes an engine may write to spill files after each successful [`EngineRequest::SpillSpace`].
+pub const SPILL_GRANT_BYTES: usize = 4 << 20;
 
 /// A message from the server to the engine.
 #[derive(Debug, Serialize, Deserialize)]
@@ -44,7 +50,7 @@ pub enum FromEngine {
 }
 
 /// A client's SQL query.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Query {
     /// Exactly one SQL statement.
     pub sql: String,
@@ -96,6 +102,8 @@ pub enum EngineRequest {
     Files(usize, Vec<u32>),
     /// A byte range of a file that [`EngineRequest::Files`] has listed.
     Read(String, Range<u64>),
+    /// Disk space for spill files. Holds the size of those that the query has now.
+    SpillSpace(u64),
 }
 
 /// A snapshot of a table.
@@ -153,6 +161,8 @@ pub enum QueryErrorKind {
     NoTable,
     /// The query exceeded its memory limit.
     Memory,
+    /// The query does not fit in memory, and has no more disk space to spill to.
+    Disk,
     /// The query timed out.
     Time,
     /// A transient failure: a retry may succeed.

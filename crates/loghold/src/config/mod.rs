@@ -44,6 +44,14 @@ pub(crate) struct Config {
     pub(crate) followers: Vec<Job<ApplyArguments>>,
 }
 
+impl Config {
+    /// Returns whether the command line, the environment or this file sets an option of `serve`.
+    pub(crate) fn is_set(&self, matches: &ArgMatches, name: &str) -> bool {
+        self.table.contains_key(name)
+            || serve_matches_of(matches).is_some_and(|serve| is_set_explicitly(serve, name))
+    }
+}
+
 /// A background job that runs for as long as `serve` does: a `[[seal]]` or `[[apply]]` table.
 #[derive(Clone, Debug)]
 pub(crate) struct Job<A> {
@@ -134,6 +142,7 @@ fn merge_file(
     overlay.set("memory", &mut serve.memory, file.memory, parse_memory)?;
     overlay.set("queries", &mut serve.queries, file.queries, parse_queries)?;
     overlay.set("query-memory", &mut serve.query_memory, file.query_memory, parse_query_memory)?;
+    overlay.set("query-disk", &mut serve.query_disk, file.query_disk, parse_bytes)?;
     overlay.set("query-time", &mut serve.query_time, file.query_time, parse_query_time)?;
     overlay.set("s3-advertised", &mut serve.s3_advertised, file.s3_advertised, parse_advertised_url)?;
     overlay.set_list("bucket", &mut serve.bucket, file.bucket, parse_bucket)?;

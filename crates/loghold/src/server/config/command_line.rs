@@ -25,7 +25,8 @@ const API_PORT: u16 = 9700;
 
 /// Reads the current configuration, and runs the validations that have no side effects.
 pub(crate) fn read() -> CommandResult<ServerConfig> {
-    let (parsed, file) = config::load(&args::command().get_matches())?;
+    let matches = args::command().get_matches();
+    let (parsed, file) = config::load(&matches)?;
     let Arguments { command: Command::Serve(mut arguments), mut global } = parsed else {
         return Err(CommandError::usage("the command line is none of `serve`"));
     };
@@ -66,7 +67,9 @@ pub(crate) fn read() -> CommandResult<ServerConfig> {
         memory: arguments.memory,
         query_concurrency: arguments.queries,
         query_memory: arguments.query_memory,
+        query_disk: arguments.query_disk,
         query_timeout: arguments.query_time,
+        is_query_timeout_explicit: file.is_set(&matches, "query-time"),
         buckets: arguments.bucket,
         bucket_endpoint: arguments.source,
         cache_size: arguments.cache_size,

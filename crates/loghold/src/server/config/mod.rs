@@ -54,7 +54,10 @@ pub(crate) struct ServerConfig {
     memory: Option<u64>,
     query_concurrency: usize,
     query_memory: Option<u64>,
+    query_disk: u64,
     query_timeout: Duration,
+    /// Whether `query_timeout` was set, and so also limits a query whose result keeps flowing.
+    is_query_timeout_explicit: bool,
 
     /// The buckets that the S3 port serves, including the store of the named streams.
     pub(crate) buckets: Vec<NamedBucket>,
@@ -115,11 +118,21 @@ struct ServedPlan {
     log: PathBuf,
 }
 
-/// The limits for SQL queries: concurrency, and the memory limit and timeout of each query.
+/// The memory limit of the additional engine that runs short queries while the others are busy.
+pub(crate) const SHORT_QUERY_BYTES: u64 = QUERY_BYTES_MIN;
+
+const QUEUED_QUERIES_MAX: usize = 1024;
+
+/// The limits for SQL queries: concurrency, and the memory, spill space and timeouts of each query.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct QueryLimits {
     pub(crate) concurrency: usize,
+    pub(crate) queue_length: usize,
     pub(crate) memory: u64,
+    pub(crate) disk: u64,
+    /// How long a query may run without producing more of its result.
+    pub(crate) progress_timeout: Duration,
+    /// How long a query may run in all, including the time to send its result.
     pub(crate) timeout: Duration,
 }
 
@@ -138,7 +151,9 @@ impl ServerConfig {
             || newer.s3_advertised != self.s3_advertised
             || newer.query_concurrency != self.query_concurrency
             || newer.query_memory != self.query_memory
-            || newer.query_timeout != self.query_timeout;
+            || newer.query_disk != self.query_disk
+            || newer.query_timeout != self.query_timeout
+            || newer.is_query_timeout_explicit != self.is_query_timeout_explicit;
         if needs_restart {
             return Err(CommandError::usage(
                 "another value of memory, ack, put-every, advertise, s3-advertised or a limit of queries needs a restart",
@@ -196,10 +211,24 @@ impl ServerConfig {
     pub(crate) fn query_limits(&self) -> QueryLimits {
         let MemoryLimits { machine, group } = host::memory_limits();
 
-        let per_query =
-            group.unwrap_or(machine).saturating_sub(self.memory()) / self.query_concurrency.max(1) as u64;
+        let available =
+            group.unwrap_or(machine).saturating_sub(self.memory()).saturating_sub(SHORT_QUERY_BYTES);
+        let per_query = available / self.query_concurrency.max(1) as u64;
         let memory = self.query_memory.unwrap_or(per_query.clamp(QUERY_BYTES_MIN, 1 << 30));
-        QueryLimits { concurrency: self.query_concurrency, memory, timeout: self.query_timeout }
+        QueryLimits {
+            concurrency: self.query_concurrency,
+            // Each queued query has a connection, and some must be left for appends.
+            queue_length: QUEUED_QUERIES_MAX.min(Budget::new(self.memory()).connections / 2),
+            memory,
+            disk: self.query_disk,
+            progress_timeout: self.query_timeout,
+            // No query may outlast the files of its snapshots.
+            timeout: if self.is_query_timeout_explicit {
+                self.query_timeout
+            } else {
+                sealer::Objects::KEPT_FOR
+            },
+        }
     }
 
     /// Returns warnings about options that cover less than their names suggest, such as `--http-token`, which does not

@@ -17,6 +17,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(25);
 const QUIET_AFTER: Duration = Duration::from_secs(1);
 
 /// Decides which cores one query may use.
+#[derive(Clone)]
 pub(super) struct CpuAffinity<'s> {
     restricted: Option<Range<usize>>,
     streams: &'s Streams,

@@ -1,37 +1,49 @@
 //! `QueryPool`: runs SQL queries in child processes, with admission control, a memory limit and a timeout. The server
-//! only supplies table metadata and file contents.
+//! only supplies table metadata and file contents. Nothing here depends on the client's protocol.
+//!
+//! A query runs on one of `--queries` regular engines. While it is queued for one, it also gets turns on one more, small
+//! engine, so that a short query need not wait for long ones. Results from that engine are sent only when complete, so a
+//! query can be restarted without its client noticing.
 
 mod affinity;
+mod delivery;
 mod engine_process;
+mod engine_usage;
+mod idle_engines;
+mod queue;
+mod short_lane;
+mod spill_quota;
 mod tables;
 
 use std::ops::Range;
+use std::pin::pin;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 use budget::{MemoryPool, Reservation};
+use bytes::Bytes;
 use host::locked;
-use quantity::{show_bytes, show_duration};
+use quantity::show_bytes;
 use query_wire::{PAYLOAD_BYTES_MAX, Query, QueryError, QueryErrorKind};
-use tokio::sync::{Semaphore, mpsc, watch};
-use tokio::time::{Instant, timeout};
+use tokio::sync::{SemaphorePermit, mpsc, watch};
+use tokio::time::{sleep, timeout};
 
-use crate::server::config::QueryLimits;
+use crate::server::config::{QueryLimits, SHORT_QUERY_BYTES};
+use crate::server::limits::reserved_bytes::with_reservation;
 use crate::server::query::affinity::CpuAffinity;
 pub(super) use crate::server::query::engine_process::ResultPiece;
 use crate::server::query::engine_process::{ENGINE_REQUESTS_MAX, EngineProcess, ResultSink};
+use crate::server::query::idle_engines::IdleEngines;
+use crate::server::query::queue::QueryQueue;
+use crate::server::query::short_lane::{SLICE_MIN, ShortLane, Turn, Usage};
 pub(super) use crate::server::query::tables::QueryTables;
-
-/// The length limit and the timeout of the admission queue.
-const QUEUE_LENGTH_MAX: usize = 32;
-const QUEUE_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// The idle timeout of an engine process. Stopping the process frees its memory, including any rows left in it.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The memory that the server reserves per query, for file reads in progress and for results on their way to the
 /// client.
 const RESERVATION_BYTES: usize = (ENGINE_REQUESTS_MAX + 6) * PAYLOAD_BYTES_MAX;
+
+/// The size limit of a short query's result, which is buffered within that reservation.
+const SHORT_RESULT_BYTES_MAX: usize = 4 * PAYLOAD_BYTES_MAX;
 
 #[derive(Debug)]
 pub(super) struct QueryPool {
@@ -40,12 +52,27 @@ pub(super) struct QueryPool {
     /// The CPU cores to which all engine processes are confined while streams are being written. `None` if only one
     /// core is usable.
     restricted_cores: Option<Range<usize>>,
-    /// One permit for each running query.
-    run_permits: Semaphore,
-    /// One permit for each running or queued query.
-    queue_permits: Semaphore,
-    idle: Mutex<Vec<(EngineProcess, Instant)>>,
+    queue: QueryQueue,
+    regular_engines: IdleEngines,
+    short_lane: ShortLane,
+    short_engine: IdleEngines,
+    engines_started: AtomicU64,
     outcomes: Mutex<OutcomeCounts>,
+}
+
+/// How a query leaves the queue.
+enum Admission<'p> {
+    /// It may run on a regular engine.
+    Admitted(SemaphorePermit<'p>),
+    /// It has finished as a short query, with this result.
+    Finished(Bytes),
+}
+
+/// An engine that is about to run a query, and the server's memory for that query.
+struct Lease<'p> {
+    engine: EngineProcess,
+    returns_to: &'p IdleEngines,
+    memory: Arc<Reservation>,
 }
 
 /// The number of finished queries for each outcome.
@@ -67,9 +94,11 @@ impl QueryPool {
             limits,
             memory: memory.clone(),
             restricted_cores: affinity::restricted_cores(),
-            run_permits: Semaphore::new(limits.concurrency),
-            queue_permits: Semaphore::new(limits.concurrency + QUEUE_LENGTH_MAX),
-            idle: Mutex::default(),
+            queue: QueryQueue::new(limits),
+            regular_engines: IdleEngines::new(limits),
+            short_lane: ShortLane::default(),
+            short_engine: IdleEngines::new(QueryLimits { memory: SHORT_QUERY_BYTES, disk: 0, ..limits }),
+            engines_started: AtomicU64::new(0),
             outcomes: Mutex::default(),
         })
     }
@@ -90,6 +119,8 @@ impl QueryPool {
                 () = pieces.closed() => None,
                 _ = running.changed() => None,
             };
+            // A stalled client may never take the last piece, and must not keep the snapshots until then.
+            drop(tables);
             pool.record_outcome(result.as_ref());
             if let Some(result) = result {
                 let _has_left = pieces.send(result.map(|()| None)).await;
@@ -104,7 +135,7 @@ impl QueryPool {
         tables: &QueryTables,
         sender: &mpsc::Sender<ResultPiece>,
     ) -> Result<(), QueryError> {
-        let QueryLimits { concurrency, memory, timeout: time } = self.limits;
+        let QueryLimits { concurrency, memory, progress_timeout, .. } = self.limits;
         if concurrency == 0 || !cfg!(feature = "engine") {
             let reason = if concurrency == 0 {
                 "runs with --queries 0"
@@ -116,41 +147,23 @@ impl QueryPool {
                 format!("this daemon answers no SQL, because it {reason}"),
             ));
         }
-        let busy = || {
-            QueryError::new(
-                QueryErrorKind::Busy,
-                format!("{concurrency} other queries are running, which is what --queries allows"),
-            )
+        let admission = match self.queue.try_admit() {
+            Some(permit) => Admission::Admitted(permit),
+            None => self.wait_in_queue(&query, tables).await?,
         };
-        let _queue_permit = self.queue_permits.try_acquire().map_err(|_| busy())?;
-        let _run_permit = timeout(QUEUE_TIMEOUT, self.run_permits.acquire()).await.map_err(|_| busy())?;
-        let mut reservation = Reservation::default();
-        self.memory
-            .grow(&mut reservation, RESERVATION_BYTES)
+        let _permit = match admission {
+            Admission::Admitted(permit) => permit,
+            Admission::Finished(result) => {
+                let _has_left = sender.send(Ok(Some(result))).await;
+                return Ok(());
+            }
+        };
+        let lease = self.lease(&self.regular_engines, tables).await?;
+        let stream =
+            |pieces| delivery::stream(pieces, sender, progress_timeout, || self.queue.has_overdue_queries());
+        let result = timeout(self.limits.timeout, self.execute(lease, query, tables, stream))
             .await
-            .map_err(|busy| QueryError::new(QueryErrorKind::Busy, busy.to_string()))?;
-        let sink = ResultSink { sender, memory: Arc::new(reservation) };
-        let mut child = match self.take_idle_engine() {
-            Some(child) => child,
-            None => EngineProcess::start(memory)?,
-        };
-        let timed_out = |_| {
-            QueryError::new(
-                QueryErrorKind::Time,
-                format!("the query has taken {}, with the sending of its answer", show_duration(time)),
-            )
-            .hint("ask for fewer rows, or give the daemon a longer --query-time")
-        };
-        let cores = CpuAffinity::new(self.restricted_cores.clone(), &tables.streams);
-        let result = timeout(time, child.run_query(query, tables, cores, &sink)).await.map_err(timed_out)?;
-        if child.is_reusable()
-            && result
-                .as_ref()
-                .err()
-                .is_none_or(|error| matches!(error.cause, QueryErrorKind::Query | QueryErrorKind::NoTable))
-        {
-            locked(&self.idle).push((child, Instant::now()));
-        }
+            .map_err(|_| delivery::timeout_error(self.limits.timeout))?;
         result.map_err(|error| match error.cause {
             QueryErrorKind::Memory => QueryError::new(
                 QueryErrorKind::Memory,
@@ -161,14 +174,110 @@ impl QueryPool {
         })
     }
 
-    fn take_idle_engine(&self) -> Option<EngineProcess> {
-        let mut idle = locked(&self.idle);
-        idle.retain_mut(|(child, _)| child.is_reusable());
-        idle.pop().map(|(child, _)| child)
+    /// Waits for a regular engine, and meanwhile takes turns on the engine for short queries.
+    async fn wait_in_queue(&self, query: &Query, tables: &QueryTables) -> Result<Admission<'_>, QueryError> {
+        let place = self.queue.enter(query)?;
+        let mut admitted = pin!(place.admitted());
+        let mut usage = Usage::default();
+        while usage.is_short(self.limits.progress_timeout) {
+            let turn = tokio::select! {
+                biased;
+                permit = &mut admitted => return permit.map(Admission::Admitted),
+                turn = self.short_lane.acquire(usage) => turn,
+            };
+            // A regular engine that becomes free waits for one time slice, in which a short query finishes.
+            let admitted_later = async {
+                sleep(SLICE_MIN).await;
+                admitted.as_mut().await
+            };
+            let outcome = tokio::select! {
+                outcome = self.take_turn(&turn, &mut usage, query, tables) => outcome,
+                permit = admitted_later => Some(Ok(Admission::Admitted(permit?))),
+            };
+            // The next attempt takes new snapshots, because those of this one may expire in the queue.
+            tables.close_all();
+            match outcome {
+                Some(Err(error)) if !is_the_fault_of_the_query(&error) => break,
+                Some(outcome) => return outcome,
+                None => {}
+            }
+        }
+        admitted.await.map(Admission::Admitted)
+    }
+
+    /// Runs a query on the engine for short queries. Returns `None` if it is preempted.
+    async fn take_turn(
+        &self,
+        turn: &Turn<'_>,
+        usage: &mut Usage,
+        query: &Query,
+        tables: &QueryTables,
+    ) -> Option<Result<Admission<'_>, QueryError>> {
+        let lease = match self.lease(&self.short_engine, tables).await {
+            Ok(lease) => lease,
+            Err(error) => return Some(Err(error)),
+        };
+        let (pid, memory) = (lease.engine.id(), Arc::clone(&lease.memory));
+        let cpu_time = || pid.and_then(engine_usage::cpu_time).unwrap_or_default();
+        let collect = |pieces| delivery::collect(pieces, SHORT_RESULT_BYTES_MAX);
+        tokio::select! {
+            biased;
+            () = turn.preempted(usage, self.limits.progress_timeout, cpu_time) => None,
+            result = self.execute(lease, query.clone(), tables, collect) => {
+                Some(result.map(|bytes| Admission::Finished(with_reservation(bytes, memory))))
+            }
+        }
+    }
+
+    /// Takes an idle engine, or starts one. The caller has a permit or a turn, which limits the number of engines.
+    async fn lease<'p>(&self, idle: &'p IdleEngines, tables: &QueryTables) -> Result<Lease<'p>, QueryError> {
+        let mut reservation = Reservation::default();
+        self.memory
+            .grow(&mut reservation, RESERVATION_BYTES)
+            .await
+            .map_err(|busy| QueryError::new(QueryErrorKind::Busy, busy.to_string()))?;
+        let engine = if let Some(engine) = idle.take() {
+            engine
+        } else {
+            self.engines_started.fetch_add(1, Ordering::Relaxed);
+            EngineProcess::start(idle.limits, &tables.streams).await?
+        };
+        Ok(Lease { engine, returns_to: idle, memory: Arc::new(reservation) })
+    }
+
+    /// Runs a query, and lets `consume` read its result. Kills the engine if `consume` fails or this future is dropped.
+    async fn execute<T, F: Future<Output = Result<T, QueryError>>>(
+        &self,
+        Lease { mut engine, returns_to, memory }: Lease<'_>,
+        query: Query,
+        tables: &QueryTables,
+        consume: impl FnOnce(mpsc::Receiver<ResultPiece>) -> F,
+    ) -> Result<T, QueryError> {
+        let (sender, pieces) = mpsc::channel(1);
+        let cores = CpuAffinity::new(self.restricted_cores.clone(), &tables.streams);
+        let produce = async move {
+            let result =
+                engine.run_query(query, tables, cores, &ResultSink { sender: &sender, memory }).await;
+            returns_to.put(engine, &result);
+            // The query's own error must not interrupt `consume`, which still has the pieces that precede it.
+            Ok(result)
+        };
+        let (result, consumed) = tokio::try_join!(produce, consume(pieces))?;
+        result.map(|()| consumed)
     }
 
     pub(super) fn stop_idle_engines(&self) {
-        locked(&self.idle).retain(|(_, since)| since.elapsed() < IDLE_TIMEOUT);
+        self.regular_engines.stop_expired();
+        self.short_engine.stop_expired();
+    }
+
+    /// Returns the number of unfinished queries in each state, with the state's metric label.
+    pub(super) fn states(&self) -> Vec<(&'static str, u64)> {
+        self.queue.states()
+    }
+
+    pub(super) fn engines_started(&self) -> u64 {
+        self.engines_started.load(Ordering::Relaxed)
     }
 
     fn record_outcome(&self, result: Option<&Result<(), QueryError>>) {
@@ -177,7 +286,10 @@ impl QueryPool {
             Some(Ok(())) => counts.succeeded += 1,
             Some(Err(error)) => match error.cause {
                 QueryErrorKind::Query | QueryErrorKind::NoTable => counts.invalid += 1,
-                QueryErrorKind::Memory | QueryErrorKind::Time | QueryErrorKind::Busy => counts.limited += 1,
+                QueryErrorKind::Memory
+                | QueryErrorKind::Disk
+                | QueryErrorKind::Time
+                | QueryErrorKind::Busy => counts.limited += 1,
                 QueryErrorKind::Table | QueryErrorKind::Engine => counts.failed += 1,
             },
             None => counts.cancelled += 1,
@@ -194,5 +306,15 @@ impl QueryPool {
             ("failed", counts.failed),
             ("left", counts.cancelled),
         ]
+    }
+}
+
+/// Returns whether a query would also fail on an engine with more memory. Some functions report a failed allocation as
+/// an invalid argument.
+fn is_the_fault_of_the_query(error: &QueryError) -> bool {
+    match error.cause {
+        QueryErrorKind::NoTable => true,
+        QueryErrorKind::Query => !error.what.to_lowercase().contains("alloc"),
+        _ => false,
     }
 }

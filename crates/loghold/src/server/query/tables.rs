@@ -17,6 +17,7 @@ use sha2::{Digest, Sha256};
 use streams::{Catalog, OpenTable, Streams, table_of};
 
 use crate::server::auth::permissions::{Permissions, Scope};
+use crate::server::query::spill_quota::SpillQuota;
 use crate::server::s3::TableFiles;
 
 /// The limit on tables per query.
@@ -66,7 +67,11 @@ impl QueryTables {
         }
     }
 
-    pub(super) async fn handle(&self, request: EngineRequest) -> Result<Bytes, QueryError> {
+    pub(super) async fn handle(
+        &self,
+        request: EngineRequest,
+        spill: &SpillQuota<'_>,
+    ) -> Result<Bytes, QueryError> {
         match request {
             EngineRequest::Names => self.names().await.map(|names| json(&names)),
             EngineRequest::Table(namespace, name) => {
@@ -76,7 +81,14 @@ impl QueryTables {
                 self.files(table, columns).await.map(|files| json(&files))
             }
             EngineRequest::Read(name, range) => self.read(&name, range).await,
+            EngineRequest::SpillSpace(used) => spill.grant(used).await.map(|()| Bytes::new()),
         }
+    }
+
+    /// Releases all snapshots, so that the query can start again.
+    pub(super) fn close_all(&self) {
+        locked(&self.open).clear();
+        *locked(&self.files) = HashMap::new();
     }
 
     fn local_namespace(&self) -> Option<&str> {

@@ -77,7 +77,7 @@ impl TestServer {
         let log = File::options().create(true).append(true).open(self.path("serve.log")).unwrap();
         let mut command = self.program(&format!("serve data -o json {FREE_PORTS} {options}"));
         // Engines have the lowest CPU priority, so on a busy machine a short query can exceed the default timeout.
-        if !options.contains("--query-time") {
+        if !options.contains("query-time") {
             command.args(["--query-time", "10m"]);
         }
         let mut process = Process::spawn(command.stdin(Stdio::null()).stderr(log));

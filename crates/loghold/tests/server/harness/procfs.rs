@@ -22,6 +22,14 @@ pub(crate) fn peak_memory_bytes(pid: Pid) -> usize {
     status(pid, "VmHWM:").unwrap().parse::<usize>().unwrap() << 10
 }
 
+/// Returns the kernel's limit for the heap of a process, if it has one.
+pub(crate) fn memory_limit_bytes(pid: Pid) -> Option<u64> {
+    let limits = fs::read_to_string(format!("/proc/{pid}/limits")).ok()?;
+    limits
+        .lines()
+        .find_map(|line| line.strip_prefix("Max data size")?.split_whitespace().next()?.parse().ok())
+}
+
 pub(crate) fn open_files(pid: Pid) -> Vec<String> {
     let descriptors = fs::read_dir(format!("/proc/{pid}/fd")).unwrap().flatten();
     descriptors.filter_map(|entry| Some(fs::read_link(entry.path()).ok()?.display().to_string())).collect()

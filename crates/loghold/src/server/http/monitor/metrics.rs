@@ -78,6 +78,8 @@ pub(crate) struct MetricsSnapshot {
     pub(crate) scratch_disk_bytes: u64,
     pub(crate) budget: Budget,
     pub(crate) queries: Vec<(&'static str, u64)>,
+    pub(crate) query_states: Vec<(&'static str, u64)>,
+    pub(crate) query_engines_started: u64,
     pub(crate) rejections: Vec<(RejectionKey, u64)>,
     pub(crate) catalog_responses: [u64; 3],
     pub(crate) followers: Vec<FollowerLag>,
@@ -140,6 +142,8 @@ impl MetricsSnapshot {
             scratch_disk_bytes: scratch.disk_bytes(),
             budget: server.budget.clone(),
             queries: server.queries.outcomes(),
+            query_states: server.queries.states(),
+            query_engines_started: server.queries.engines_started(),
             rejections: server.rejections.counts(),
             catalog_responses: api.rest_catalog.responses(),
             followers: server.jobs().iter().filter_map(|job| job.lag()).collect(),
@@ -261,6 +265,10 @@ impl MetricsSnapshot {
     }
 
     fn write_queries(&self, writer: &mut MetricsWriter<'_>) -> fmt::Result {
+        let help = "SQL queries that are running or queued";
+        writer.gauges("queries_in_progress", help, None, "state", self.query_states.iter().copied())?;
+        let help = "SQL engine processes that were started";
+        writer.write(&[("query_engines_started", help, None, &counter(self.query_engines_started))])?;
         let help = "SQL queries that were answered, wrong, beyond a limit, failed, or left by their clients";
         let mut metric = writer.0.encode_descriptor("queries", help, None, MetricType::Counter)?;
         self.queries.iter().try_for_each(|(outcome, total)| {

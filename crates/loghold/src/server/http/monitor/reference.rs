@@ -103,6 +103,7 @@ impl MetricsSnapshot {
             appends_rejected: Some(0),
             fleet: Some(fleet::Outlook::default()),
             queries: vec![("answered", 0)],
+            query_states: vec![("running", 0)],
             ..MetricsSnapshot::default()
         }
     }

@@ -12,7 +12,8 @@ use streams::{ConsumerState, StreamStats, Streams};
 use crate::health::condition::HealthCondition;
 use crate::server::http::monitor::metrics::{BYTES, MetricsWriter, SECONDS, counter, gauge};
 
-pub(crate) const STANDBY_HELP: &str = "1 while the daemon stands by; it has no other metric then";
+pub(crate) const STANDBY_HELP: &str =
+    "1 while the daemon stands by; its only other metric then is the condition `standby_failing`";
 
 #[derive(Debug, Default)]
 pub(crate) struct StreamMetrics {

@@ -1,0 +1,27 @@
+//! Reads the CPU time and the memory of an engine process from `/proc`.
+
+use std::time::Duration;
+
+/// The unit of CPU time in `/proc` (`USER_HZ`), which Linux fixes at a hundredth of a second.
+const TICK: Duration = Duration::from_millis(10);
+
+#[expect(clippy::disallowed_methods, reason = "/proc is no part of a data directory")]
+fn read(pid: u32, file: &str) -> Option<String> {
+    std::fs::read_to_string(format!("/proc/{pid}/{file}")).ok()
+}
+
+/// Returns the user and system time of all threads.
+pub(super) fn cpu_time(pid: u32) -> Option<Duration> {
+    let stat = read(pid, "stat")?;
+    // Field 2 is the program's name in parentheses, which may contain spaces. The times are fields 14 and 15.
+    let times = stat.rsplit_once(')')?.1.split_whitespace().skip(11).take(2);
+    times.map(|ticks| Some(TICK * ticks.parse().ok()?)).sum()
+}
+
+/// Returns the memory that counts against the engine's limit (`RLIMIT_DATA`). It includes memory that was freed, but
+/// that the allocator has kept.
+pub(super) fn data_bytes(pid: u32) -> Option<u64> {
+    let status = read(pid, "status")?;
+    let kib = status.lines().find_map(|line| line.strip_prefix("VmData:")?.strip_suffix(" kB"))?;
+    Some(kib.trim().parse::<u64>().ok()? << 10)
+}
