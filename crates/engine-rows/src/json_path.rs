@@ -1,17 +1,17 @@
 //! JSON path extraction. Values are passed through as raw text, so numbers keep their full precision.
 
 use std::borrow::Cow;
-use std::collections::HashMap;
 use std::sync::Arc;
 
-use datafusion::arrow::array::{Array, ArrayRef, StringArray};
-use datafusion::arrow::datatypes::{DataType, Field, FieldRef};
+use datafusion::arrow::array::{Array, ArrayRef, AsArray, StringArray, StringBuilder};
+use datafusion::arrow::compute::take;
+use datafusion::arrow::datatypes::{Field, FieldRef};
 use datafusion::error::{DataFusionError, Result};
+use datafusion::logical_expr::ColumnarValue;
 use query_wire::{QueryError, QueryErrorKind};
-use serde_json::value::RawValue;
 
-use crate::json::ColumnEncoder;
-use crate::types::is_string;
+use crate::json::{ColumnEncoder, unquote};
+use crate::json_scan::{Step, value_at_path};
 
 /// The form in which an extracted value is returned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,27 +30,77 @@ fn unnamed_field(array: &ArrayRef) -> FieldRef {
 pub fn to_json(array: &ArrayRef) -> Result<StringArray> {
     let field = unnamed_field(array);
     let mut values = ColumnEncoder::new(&field, array)?;
-    Ok((0..array.len()).map(|row| values.json_string(row)).collect())
+    let mut results = StringBuilder::with_capacity(array.len(), 0);
+    for row in 0..array.len() {
+        results.append_option(values.json(row));
+    }
+    Ok(results.finish())
 }
 
 /// Extracts, for each row, the value at that row's path. String and binary inputs are parsed as JSON.
-pub fn json_extract(array: &ArrayRef, paths: &ArrayRef, mode: ExtractMode) -> Result<StringArray> {
-    let holds_json = is_string(array.data_type()) || *array.data_type() == DataType::Binary;
-    let value_field = unnamed_field(array);
-    let path_field = unnamed_field(paths);
-    let is_index = paths.data_type().is_integer();
-    let mut values = ColumnEncoder::new(&value_field, array)?;
-    let mut paths = ColumnEncoder::new(&path_field, paths)?;
-    let extract_row = |row| {
-        let json = if holds_json { values.display_string(row) } else { values.json_string(row) };
-        let Some((json, path)) = json.zip(paths.display_string(row)) else { return Ok(None) };
-        let Some(found) = value_at_path(&json, &parse_path(&path, is_index)?) else { return Ok(None) };
-        Ok(match mode {
-            ExtractMode::Text => unquote(found),
-            ExtractMode::Json => Some(found.to_owned()),
-        })
+pub fn json_extract(array: &ArrayRef, paths: &ColumnarValue, mode: ExtractMode) -> Result<ArrayRef> {
+    let is_constant = matches!(paths, ColumnarValue::Scalar(_));
+    if let Some(dictionary) = array.as_any_dictionary_opt() {
+        let (keys, values) = (dictionary.keys(), dictionary.values());
+        // An invalid path is an error only if it meets a value, so rows that are all NULL must not use the dictionary.
+        if is_constant && values.len() <= array.len() && array.logical_null_count() < array.len() {
+            return Ok(take(&json_extract(values, paths, mode)?, keys, None)?);
+        }
+        return json_extract(&take(values, keys, None)?, paths, mode);
+    }
+    let paths = match paths {
+        ColumnarValue::Scalar(path) => path.to_array()?,
+        ColumnarValue::Array(paths) => Arc::clone(paths),
     };
-    (0..array.len()).map(extract_row).collect()
+    let value_field = unnamed_field(array);
+    let path_field = unnamed_field(&paths);
+    let mut values = ColumnEncoder::new(&value_field, array)?;
+    let mut paths = PathColumn {
+        texts: ColumnEncoder::new(&path_field, &paths)?,
+        is_constant,
+        is_index: paths.data_type().is_integer(),
+        parsed: None,
+        steps: Vec::new(),
+    };
+    let mut results = StringBuilder::with_capacity(array.len(), 0);
+    for row in 0..array.len() {
+        let json = if values.is_text() { values.display(row) } else { values.json(row).map(Cow::Borrowed) };
+        let found = match &json {
+            Some(json) => paths.steps(row)?.and_then(|steps| value_at_path(json, steps)),
+            None => None,
+        };
+        match mode {
+            ExtractMode::Json => results.append_option(found),
+            ExtractMode::Text => results.append_option(found.filter(|json| *json != "null").map(unquote)),
+        }
+    }
+    Ok(Arc::new(results.finish()))
+}
+
+/// The path of each row. A path is parsed only if it differs from the previous one.
+struct PathColumn<'a> {
+    texts: ColumnEncoder<'a>,
+    /// Whether `texts` has a single path for all rows.
+    is_constant: bool,
+    is_index: bool,
+    /// The path from which `steps` were parsed.
+    parsed: Option<String>,
+    steps: Vec<Step>,
+}
+
+impl PathColumn<'_> {
+    /// Returns `None` if the path is NULL.
+    fn steps(&mut self, row: usize) -> Result<Option<&[Step]>> {
+        if self.is_constant && self.parsed.is_some() {
+            return Ok(Some(&self.steps));
+        }
+        let Some(path) = self.texts.display(if self.is_constant { 0 } else { row }) else { return Ok(None) };
+        if self.parsed.as_deref() != Some(&*path) {
+            self.steps = parse_path(&path, self.is_index)?.into_iter().map(Step::new).collect();
+            self.parsed = Some(path.into_owned());
+        }
+        Ok(Some(&self.steps))
+    }
 }
 
 /// Splits a path into segments. Accepts a key, a zero-based array index, a path such as `$.items[0]."a.b"`, or a JSON
@@ -83,24 +133,4 @@ fn parse_path(path: &str, is_index: bool) -> Result<Vec<&str>> {
         rest = after;
     }
     Ok(steps)
-}
-
-/// Returns the raw JSON at a path, or `None` if the path is missing or the JSON is invalid. A negative index counts
-/// from the end.
-fn value_at_path<'j>(json: &'j str, steps: &[&str]) -> Option<&'j str> {
-    steps.iter().try_fold(json.trim(), |json, step| {
-        if json.starts_with('[') {
-            let items: Vec<&RawValue> = serde_json::from_str(json).ok()?;
-            let index: isize = step.parse().ok()?;
-            let index = usize::try_from(index).ok().or_else(|| items.len().checked_add_signed(index))?;
-            items.get(index).map(|item| item.get())
-        } else {
-            let object: HashMap<Cow<'_, str>, &RawValue> = serde_json::from_str(json).ok()?;
-            object.get(*step).map(|value| value.get())
-        }
-    })
-}
-
-fn unquote(json: &str) -> Option<String> {
-    (json != "null").then(|| serde_json::from_str(json).unwrap_or_else(|_| json.to_owned()))
 }

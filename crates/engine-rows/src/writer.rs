@@ -5,7 +5,7 @@ use std::{io, mem};
 
 use datafusion::arrow::array::{RecordBatch, RecordBatchOptions};
 use datafusion::arrow::compute::cast;
-use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
+use datafusion::arrow::datatypes::{Field, Schema, SchemaRef};
 use datafusion::arrow::ipc::writer::StreamWriter;
 use datafusion::error::Result;
 use datafusion::parquet::arrow::ArrowWriter;
@@ -130,7 +130,11 @@ fn header(format: Format, schema: &Schema) -> Vec<u8> {
             if format == Format::Sheet {
                 out.extend("\u{feff}".bytes());
             }
-            write_csv(fields.map(|field| (Some(field.name().clone()), format == Format::Sheet)), &mut out);
+            for (index, field) in fields.enumerate() {
+                write_separator(index, &mut out);
+                write_csv_field(field.name(), format == Format::Sheet, &mut out);
+            }
+            out.push(b'\n');
         }
         _ => {}
     }
@@ -140,27 +144,27 @@ fn header(format: Format, schema: &Schema) -> Vec<u8> {
 fn write_row(format: Format, columns: &mut [(&Field, ColumnEncoder<'_>)], row: usize, out: &mut Vec<u8>) {
     match format {
         Format::Csv | Format::Sheet => {
-            let needs_escape = |data_type: &DataType| format == Format::Sheet && !data_type.is_numeric();
-            write_csv(
-                columns
-                    .iter_mut()
-                    .map(|(field, values)| (values.display_string(row), needs_escape(field.data_type()))),
-                out,
-            );
+            for (index, (field, values)) in columns.iter_mut().enumerate() {
+                write_separator(index, out);
+                // NULL is an empty field.
+                if let Some(text) = values.display(row) {
+                    write_csv_field(&text, format == Format::Sheet && !field.data_type().is_numeric(), out);
+                }
+            }
+            out.push(b'\n');
         }
         Format::Cells => {
-            json::write(
-                &columns.iter_mut().map(|(_, values)| values.display_string(row)).collect::<Vec<_>>(),
-                out,
-            );
-            out.push(b'\n');
+            out.push(b'[');
+            for (index, (_, values)) in columns.iter_mut().enumerate() {
+                write_separator(index, out);
+                json::write(&values.display(row), out);
+            }
+            out.extend(b"]\n");
         }
         _ => {
             out.push(b'{');
             for (index, (field, values)) in columns.iter_mut().enumerate() {
-                if index > 0 {
-                    out.push(b',');
-                }
+                write_separator(index, out);
                 json::write(field.name(), out);
                 out.push(b':');
                 values.write(row, out);
@@ -173,27 +177,33 @@ fn write_row(format: Format, columns: &mut [(&Field, ColumnEncoder<'_>)], row: u
     }
 }
 
-/// Writes a CSV row. NULL is an empty field, and an empty string is quoted. Each cell comes with a flag that says
-/// whether to escape spreadsheet formulas in it.
-fn write_csv(cells: impl Iterator<Item = (Option<String>, bool)>, out: &mut Vec<u8>) {
-    for (index, (cell, needs_escape)) in cells.enumerate() {
-        if index > 0 {
-            out.push(b',');
-        }
-        let Some(mut text) = cell else { continue };
-        if needs_escape {
-            text = escape_formula(&text);
-        }
-        if text.is_empty() || text.contains([',', '"', '\n', '\r', ';', '\t']) {
-            text = format!("\"{}\"", text.replace('"', "\"\""));
-        }
-        out.extend(text.bytes());
+fn write_separator(column: usize, out: &mut Vec<u8>) {
+    if column > 0 {
+        out.push(b',');
     }
-    out.push(b'\n');
 }
 
-/// Prevents CSV injection: prefixes an apostrophe to a string that a spreadsheet would evaluate as a formula.
-fn escape_formula(text: &str) -> String {
-    let is_formula = text.starts_with(['\t', '\r']) || text.trim_start().starts_with(['=', '+', '-', '@']);
-    format!("{}{text}", if is_formula { "'" } else { "" })
+/// Writes a CSV field. An empty string is quoted, to tell it from NULL. `escapes_formulas` prevents CSV injection: a
+/// string that a spreadsheet would evaluate gets an apostrophe before it.
+fn write_csv_field(text: &str, escapes_formulas: bool, out: &mut Vec<u8>) {
+    let prefix: &[u8] = if escapes_formulas && is_formula(text) { b"'" } else { b"" };
+    let is_special = |byte| matches!(byte, b',' | b'"' | b'\n' | b'\r' | b';' | b'\t');
+    if !text.is_empty() && !text.bytes().any(is_special) {
+        out.extend_from_slice(prefix);
+        out.extend_from_slice(text.as_bytes());
+        return;
+    }
+    out.push(b'"');
+    out.extend_from_slice(prefix);
+    for part in text.as_bytes().split_inclusive(|byte| *byte == b'"') {
+        out.extend_from_slice(part);
+        if part.ends_with(b"\"") {
+            out.push(b'"');
+        }
+    }
+    out.push(b'"');
+}
+
+fn is_formula(text: &str) -> bool {
+    text.starts_with(['\t', '\r']) || text.trim_start().starts_with(['=', '+', '-', '@'])
 }

@@ -49,19 +49,12 @@ impl ScalarUDFImpl for JsonFunction {
     }
 
     fn invoke_with_args(&self, call: ScalarFunctionArgs) -> Result<ColumnarValue> {
-        let arrays = call
-            .args
-            .iter()
-            .map(|value| value.to_array(call.number_rows))
-            .collect::<Result<Vec<ArrayRef>>>()?;
-        let strings = match arrays.as_slice() {
-            [values, paths] if self.name == JSON_EXTRACT_STRING => {
-                json_extract(values, paths, ExtractMode::Text)?
-            }
-            [values, paths] => json_extract(values, paths, ExtractMode::Json)?,
-            [values] => to_json(values)?,
+        let mode = if self.name == JSON_EXTRACT_STRING { ExtractMode::Text } else { ExtractMode::Json };
+        let strings: ArrayRef = match call.args.as_slice() {
+            [values, paths] => json_extract(&values.to_array(call.number_rows)?, paths, mode)?,
+            [values] => Arc::new(to_json(&values.to_array(call.number_rows)?)?),
             _ => return Err(invalid_query(format!("{} needs a value", self.name))),
         };
-        Ok(ColumnarValue::Array(Arc::new(strings)))
+        Ok(ColumnarValue::Array(strings))
     }
 }

@@ -52,6 +52,23 @@ fn empty_results_repeated_names_and_special_values_are_valid_output() {
 }
 
 #[test]
+fn csv_quotes_each_type_and_escapes_formulas_only_for_spreadsheets() {
+    let server = TestServer::start("");
+    let sql = r#"SELECT -1 AS "=n", -1.5::DECIMAL(4, 2) AS d, -1/0 AS f, true AS b, DATE '2026-03-01' AS day, 'null' AS s,
+                 ' =1' AS formula, '-"a";' AS quoted, chr(9) AS tab, ['a'] AS list, NULL AS nothing"#;
+    let body = |format| server.query(sql).header("Accept", format).expect(200).text();
+    let names = "d,f,b,day,s,formula,quoted,tab,list,nothing";
+    let plain = "-1,-1.50,-Infinity,true,2026-03-01,null";
+    let csv = format!("=n,{names}\n{plain}, =1,\"-\"\"a\"\";\",\"\t\",\"[\"\"a\"\"]\",\n");
+    assert_eq!(body("text/csv"), csv);
+    let sheet = format!("\u{feff}'=n,{names}\n{plain},' =1,\"'-\"\"a\"\";\",\"'\t\",\"[\"\"a\"\"]\",\n");
+    assert_eq!(body("text/x-loghold-sheet"), sheet);
+    let cells =
+        r#"["-1","-1.50","-Infinity","true","2026-03-01","null"," =1","-\"a\";","\t","[\"a\"]",null]"#;
+    assert_eq!(body("application/x-loghold-cells").lines().nth(1), Some(cells));
+}
+
+#[test]
 fn parameters_are_values_and_never_sql() {
     let server = TestServer::start("");
     let quoted = "x' OR '1'='1";
