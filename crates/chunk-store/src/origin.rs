@@ -283,9 +283,11 @@ fn fits(note: &Note, head: &Manifest, log: &Reader) -> Result<bool, Error> {
     }
 }
 
-/// Returns a record by which a log without timelines is recognized, with its digest.
+/// Returns an intact record by which a log without timelines is recognized, with its digest.
 fn witness(log: &Reader, next: TransId) -> Result<Option<(u64, String)>, Error> {
-    match log.last().map(|last| log.read(last.min(next))).transpose()?.flatten() {
+    let newest = log.last().map(|last| log.scan_rev(..=last.min(next)));
+    let intact = newest.into_iter().flatten().find(|read| !matches!(read, Err(rtrans::Error::Corrupt(_))));
+    match intact.transpose()? {
         Some(record) => Ok(Some((record.id.get(), record_digest(record.id, record.type_no, &record.bytes)))),
         // Its first record will begin a timeline, and the history keeps out the logs that were sealed before.
         None if log.parameters().format_version > 1 => Ok(None),

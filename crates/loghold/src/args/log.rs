@@ -119,7 +119,8 @@ Exit codes: 1 when the command of --exec failed, 4 when some of it was trimmed, 
 const TRUNCATE_HELP: &str = "\
 Consumers that have read further are set back. The command is refused when a record that would go is sealed, unless --force is given. Sealed \
 records stay in their store, and `loghold store continue --plan PLAN` lets sealing go on.
-Exit codes: 1 when records are sealed or final, 8 when a process other than `loghold serve` writes the log.";
+Exit codes: 1 when records are sealed or final, 8 when another process writes the log. `loghold serve DIR` is the writer of its named \
+streams, so stop it first.";
 
 const TRIM_HELP: &str = "\
 Give one bound or several: a record stays only if all of them keep it. The trim is refused when a consumer has not seen a record that would go, \

@@ -20,11 +20,15 @@ const ROLLBACK_WINDOW: Duration = Duration::from_hours(1);
 ///
 /// A consumer's entry is locked while its position changes, which serializes concurrent commits.
 #[derive(Debug, Default)]
-pub(crate) struct ConsumerSessions(Mutex<HashMap<String, Arc<Mutex<Option<Moment>>>>>);
+pub(crate) struct ConsumerSessions {
+    read_at: Mutex<HashMap<String, Arc<Mutex<Option<Moment>>>>>,
+    /// Whether the consumers of Kafka groups have been checked for positions that damage has destroyed.
+    pub(crate) are_groups_restored: Mutex<bool>,
+}
 
 impl ConsumerSessions {
     fn entry(&self, name: &str) -> Arc<Mutex<Option<Moment>>> {
-        Arc::clone(locked(&self.0).entry(name.to_owned()).or_default())
+        Arc::clone(locked(&self.read_at).entry(name.to_owned()).or_default())
     }
 
     pub(crate) fn record_read(&self, name: &str, moment: Moment) {
@@ -67,7 +71,7 @@ impl ConsumerSessions {
                 // Remove the in-memory state that `self.entry` has just created for this consumer, so that invalid
                 // consumer names do not accumulate.
                 if matches!(error, rtrans::Error::BadName { .. }) {
-                    locked(&self.0).remove(name);
+                    locked(&self.read_at).remove(name);
                 }
                 return Err(error.into());
             }
@@ -106,7 +110,7 @@ impl ConsumerSessions {
         if !log.remove_consumer(name)? {
             return Err(Error::NoConsumer(name.to_owned()));
         }
-        locked(&self.0).remove(name);
+        locked(&self.read_at).remove(name);
         Ok(())
     }
 }

@@ -1,6 +1,7 @@
 //! `StoredOffsets`: a Kafka group's committed offsets in one topic, as its offsets file has them. Pure.
 
 use std::collections::BTreeMap;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use rtrans::{Place, TransId};
 use serde::{Deserialize, Serialize};
@@ -19,6 +20,12 @@ pub(crate) struct StoredOffsets {
     /// rolled back or replaced since.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     as_of: Option<(u64, u64)>,
+    /// When that record was appended, in Unix microseconds. It identifies the record if damage has changed its timeline.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    as_of_time: Option<u64>,
+    /// A record that was damaged when the file was written, so that the partitions' end offsets were estimates.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) damaged: Option<u64>,
     /// The offsets in a renumbered copy of the log. They take effect atomically with that copy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) renumbered: Option<Box<StoredOffsets>>,
@@ -37,7 +44,13 @@ impl StoredOffsets {
         Some(Place::new(TransId::new(id)?, timeline))
     }
 
-    pub(crate) fn set_as_of(&mut self, last: Option<Place>) {
+    pub(crate) fn as_of_time(&self) -> Option<SystemTime> {
+        UNIX_EPOCH.checked_add(Duration::from_micros(self.as_of_time?))
+    }
+
+    pub(crate) fn set_as_of(&mut self, last: Option<Place>, appended_at: Option<SystemTime>) {
+        self.as_of_time =
+            appended_at.and_then(|time| time.duration_since(UNIX_EPOCH).ok()?.as_micros().try_into().ok());
         self.as_of = last.map(|place| (place.id.get(), place.timeline()));
     }
 

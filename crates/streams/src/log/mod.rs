@@ -3,6 +3,7 @@
 pub(crate) mod append;
 mod append_meter;
 pub(crate) mod consumers;
+pub(crate) mod damage;
 pub(crate) mod group_name;
 pub(crate) mod group_offsets;
 pub(crate) mod health_check;

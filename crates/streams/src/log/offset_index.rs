@@ -10,6 +10,7 @@ use std::sync::Arc;
 use rtrans::{Error, Likeness, Place, Reader, TransId};
 use serde::{Deserialize, Serialize};
 
+use crate::log::damage::{DamageCheck, is_repaired};
 use crate::log::index_entry::IndexEntry;
 use crate::log::offset_scan::{ScanLimit, advance, entry_before};
 
@@ -42,12 +43,16 @@ pub(crate) struct OffsetIndex {
     /// The bytes of records indexed since the last element of `entries` was added.
     unindexed_bytes: usize,
     cursors: VecDeque<Arc<IndexEntry>>,
+    /// The first record of each damaged range that was indexed, in order. Later entries may have estimated offsets.
+    pub(crate) damaged: Vec<TransId>,
 }
 
 /// The file format of the offset index.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct StoredIndex {
     marks: Vec<StoredEntry>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    damaged: Vec<u64>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -72,6 +77,7 @@ impl OffsetIndex {
             entries: Vec::new(),
             unindexed_bytes: 0,
             cursors: VecDeque::new(),
+            damaged: Vec::new(),
         }
     }
 
@@ -83,12 +89,21 @@ impl OffsetIndex {
         }
     }
 
-    /// Restores an index from the stored entries that still match `log`. Returns `None` if no entry matches.
-    pub(crate) fn from_stored(stored: StoredIndex, log: &Reader) -> Option<OffsetIndex> {
+    /// Restores an index from the stored entries that still match the log. Returns `None` if no entry matches.
+    pub(crate) fn from_stored(stored: StoredIndex, check: DamageCheck<'_>) -> Option<OffsetIndex> {
+        let mut damaged: Vec<TransId> = stored.damaged.into_iter().filter_map(TransId::new).collect();
+        // Offsets that were estimated after a damaged record are wrong once that record can be read again.
+        let valid_until = damaged
+            .iter()
+            .copied()
+            .find(|id| is_repaired(check.log, *id))
+            .unwrap_or_else(|| check.log.next_id());
         let is_valid = |id: TransId, timeline| {
-            id <= log.next_id()
+            id <= valid_until
                 && id.previous().is_none_or(|last| {
-                    log.look(Place::new(last, timeline)).is_ok_and(|likeness| likeness == Likeness::Same)
+                    check
+                        .look(Place::new(last, timeline), None)
+                        .is_ok_and(|likeness| likeness == Likeness::Same)
                 })
         };
         let mut entries = Vec::new();
@@ -104,7 +119,8 @@ impl OffsetIndex {
         }
         let start = Arc::clone(entries.first()?);
         let end = entries.pop()?;
-        Some(OffsetIndex { start, end, entries, unindexed_bytes: 0, cursors: VecDeque::new() })
+        damaged.retain(|id| *id < end.id());
+        Some(OffsetIndex { start, end, entries, unindexed_bytes: 0, cursors: VecDeque::new(), damaged })
     }
 
     pub(crate) fn to_stored(&self, log: &Reader) -> StoredIndex {
@@ -116,7 +132,10 @@ impl OffsetIndex {
             others: entry.other_offsets().to_vec(),
             other_records: Some(entry.other_records()),
         };
-        StoredIndex { marks: chosen.map(stored).collect() }
+        StoredIndex {
+            marks: chosen.map(stored).collect(),
+            damaged: self.damaged.iter().map(|id| id.get()).collect(),
+        }
     }
 
     pub(crate) fn ids(&self) -> Range<TransId> {
@@ -131,13 +150,15 @@ impl OffsetIndex {
         partitions: u32,
     ) -> Result<(), Error> {
         let mut end = IndexEntry::clone(&self.end);
-        advance(log, &mut end, ids.end, ScanLimit::LogEnd { id: ids.end, partitions }, |entry, bytes| {
+        let limit = ScanLimit::LogEnd { id: ids.end, partitions };
+        let damaged = advance(log, &mut end, ids.end, limit, |entry, bytes| {
             self.unindexed_bytes += bytes;
             if self.unindexed_bytes >= SPACING_BYTES {
                 self.add_entry(entry.clone());
             }
         })?;
         self.end = Arc::new(end);
+        self.damaged.extend(damaged);
         if ids.start > self.start.id() {
             let (before, after) = self.bracket(|entry| entry.id() <= ids.start);
             let start = match interpolate(before, after, ids.start) {
@@ -147,6 +168,7 @@ impl OffsetIndex {
             self.start = Arc::new(start);
             self.entries.retain(|entry| entry.id() > ids.start);
             self.cursors.retain(|entry| entry.id() > ids.start);
+            self.damaged.retain(|id| *id >= ids.start);
         }
         Ok(())
     }

@@ -74,16 +74,18 @@ impl Lookahead {
 }
 
 /// Advances `entry` to the record `until`. After each batch, calls `visit` with the position and the batch's bytes.
+/// Returns the first record of each damaged range on the way.
 pub(crate) fn advance(
     log: &Reader,
     entry: &mut IndexEntry,
     until: TransId,
     limit: ScanLimit<'_>,
     mut visit: impl FnMut(&IndexEntry, usize),
-) -> Result<(), Error> {
+) -> Result<Vec<TransId>, Error> {
+    let mut damaged = Vec::new();
     for batch in intact_batches(log, entry.id()..until) {
         let batch = batch?;
-        skip_damaged(log, entry, batch.first(), limit)?;
+        damaged.extend(skip_damaged(log, entry, batch.first(), limit)?);
         let mut bytes = 0;
         for record in batch.records() {
             let (partition, offset) = entry.partition_and_offset(record);
@@ -92,18 +94,20 @@ pub(crate) fn advance(
         }
         visit(entry, bytes);
     }
-    skip_damaged(log, entry, until, limit)
+    damaged.extend(skip_damaged(log, entry, until, limit)?);
+    Ok(damaged)
 }
 
-/// Advances `entry` past unreadable records to the record `resume`.
+/// Advances `entry` past unreadable records to the record `resume`. Returns the first of them, if there are any.
 fn skip_damaged(
     log: &Reader,
     entry: &mut IndexEntry,
     resume: TransId,
     limit: ScanLimit<'_>,
-) -> Result<(), Error> {
-    if resume <= entry.id() {
-        return Ok(());
+) -> Result<Option<TransId>, Error> {
+    let first_damaged = entry.id();
+    if resume <= first_damaged {
+        return Ok(None);
     }
     let damaged = resume.get() - entry.id().get();
     let (end_id, end, partitions) = match limit {
@@ -136,7 +140,7 @@ fn skip_damaged(
         None => upper,
     };
     *entry = IndexEntry::new(resume, others).with_first_partition_at(first);
-    Ok(())
+    Ok(Some(first_damaged))
 }
 
 /// Computes the offsets at the record `start` from those at a later position, for a log that has no earlier records.

@@ -16,6 +16,7 @@ use crate::error::{Completion, Error};
 use crate::log::append::{Append, Appended, BodyFormat};
 use crate::log::append_meter::AppendMeter;
 use crate::log::consumers::ConsumerSessions;
+use crate::log::damage::DamageCheck;
 use crate::log::idempotency::{DedupPools, IdempotencyCache};
 use crate::log::ingest_rate::IngestRate;
 use crate::log::journal_link::JournalLink;
@@ -198,6 +199,14 @@ impl StreamLog {
     /// Returns the log as it was last opened, without checking the disk.
     pub(crate) fn last_opened(&self) -> Option<Arc<OpenLog>> {
         self.opened.load_full()
+    }
+
+    /// Combines a reader of this log with what its writer knows about damage. Does not block.
+    pub(crate) fn damage_check<'a>(&self, log: &'a Reader) -> DamageCheck<'a> {
+        let has_found = |writer: &Log| !writer.recovery().damaged.is_empty();
+        let found_damage =
+            self.last_opened().is_some_and(|opened| opened.writer.as_ref().is_some_and(has_found));
+        DamageCheck { log, found_damage }
     }
 
     /// Like [`StreamLog::opened`], and opens the log for writing if necessary.

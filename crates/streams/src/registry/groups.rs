@@ -79,7 +79,9 @@ impl Streams {
     /// # Errors
     /// Those of [`Streams::find`], and log errors.
     pub fn has_position(&self, group: &str, stream: &str) -> Result<bool, Error> {
-        Ok(self.find(stream)?.reader()?.consumer_status(&consumer_for_group(group))?.is_some())
+        let stream = self.find(stream)?;
+        stream.restore_group_consumers()?;
+        Ok(stream.reader()?.consumer_status(&consumer_for_group(group))?.is_some())
     }
 
     /// Returns the membership states that [`StoreMembers`](crate::StoreMembers) has stored, skipping unreadable ones.
@@ -154,6 +156,7 @@ impl Streams {
     /// Removes these consumers from all streams. Tries every stream, and then returns the first error.
     fn remove_positions(&self, consumers: &HashSet<String>) -> Result<(), Error> {
         let remove_from = |stream: &NamedStream| {
+            stream.restore_group_consumers()?;
             let opened = stream.log().opened()?;
             for consumer in opened.reader.consumers()? {
                 if consumers.contains(&consumer.name) {

@@ -12,14 +12,17 @@ use std::time::Duration;
 use chunk_store::{ManifestChain, Origin, is_sealer};
 use host::locked;
 use rtrans::{Log, Reader, TransId};
-use sealer::{Continuation, SealedTables, continue_store, first_in_step};
+use sealer::{Continuation, Halt, SealedTables, continue_store, first_in_step};
 
 use crate::error::Error;
+use crate::log::damage::DamageCheck;
+use crate::log::group_name::is_group_consumer;
 use crate::log::renumbering::{IdShift, RenumberedLog};
 use crate::metadata::name::SEALER;
 use crate::metadata::settings::CleanupPolicy;
 use crate::stream::erasure_requests::{ErasureRequest, JoinPoint};
 use crate::stream::loss::corrupt_ranges;
+use crate::stream::renumbered_groups::warn_about_skipped;
 use crate::stream::{NamedStream, refill};
 
 /// How often the sealer retries aligning the log's record ids with the table's after a failure.
@@ -149,6 +152,10 @@ impl NamedStream {
         state.merge_with_store()?;
         self.withdraw_undated_pins()?;
         self.join_table()?;
+        // The store would seal the records of a lost timeline again, as those of another log.
+        if matches!(output.refresh(), Err(sealer::Error::Halted(Halt::LogDiffers { .. }))) {
+            self.rejoin_table()?;
+        }
         let continued = output.without_sealer(|| {
             let (plan, store, log) = output.plan_store_and_log()?;
             continue_store(&plan, &log, &store, Continuation::default())
@@ -197,7 +204,8 @@ impl NamedStream {
         };
         if joint.shift.is_zero() {
             let log = self.reader()?;
-            state.erasures.update(|requests| renumber_erasures(requests, joint, &log, &log))?;
+            let check = self.log().damage_check(&log);
+            state.erasures.update(|requests| renumber_erasures(requests, joint, check, &log))?;
         } else {
             let renumber_log = || -> Result<(), Error> {
                 // Seal everything first. The table then has every record, so the renumbered copy of the log may omit
@@ -232,7 +240,12 @@ impl NamedStream {
 
     fn find_join_point(&self) -> Result<JoinPoint, Error> {
         let NamedStream { state, output, .. } = self;
-        output.refresh()?;
+        match output.refresh() {
+            Err(sealer::Error::Halted(Halt::LogDiffers { .. })) if self.rejoin_table()? => {
+                output.refresh()?;
+            }
+            refreshed => refreshed?,
+        }
         let unjoined = || Error::Invalid(format!("the log of {} does not continue its table", state.name));
         let outlook = output.outlook().ok_or_else(unjoined)?;
         let in_log = outlook.first_unsealed.ok_or_else(unjoined)?;
@@ -251,6 +264,7 @@ impl NamedStream {
     /// wait.
     fn replace_log(&self, joint: JoinPoint) -> Result<(), Error> {
         let NamedStream { state, output, .. } = self;
+        self.restore_group_consumers()?;
         let old = self.log().writer()?;
         let dir = &state.node.dir;
         let after_gaps =
@@ -304,20 +318,25 @@ impl NamedStream {
                 // They are already acknowledged, so they bypass the disk space check.
                 new.catch_up(&old, &|_| Ok(()))?;
                 let mut erasures = state.erasures.all()?;
-                renumber_erasures(&mut erasures, joint, old.reader(), new.log().reader())?;
+                let check = self.log().damage_check(old.reader());
+                renumber_erasures(&mut erasures, joint, check, new.log().reader())?;
                 warn_about_skipped_records(&state.name, &old, &new)?;
                 if self.is_compacted() && new.log().first_id() > old.first_id() {
                     let message = "its compacted topic lacks records that are only in the table: applications would restore less than their state";
                     tracing::warn!(stream = state.name, "{message}");
                 }
                 if new.has_restored_prefix() {
-                    let message = "its log is made again from its table: a Kafka group whose commits were lost begins where its auto.offset.reset says";
+                    let message = if groups.is_some() {
+                        "its log is made again from its table, and its Kafka groups continue at the offsets in this directory"
+                    } else {
+                        "its log is made again from its table: a Kafka group whose commits were lost begins where its auto.offset.reset says"
+                    };
                     tracing::warn!(stream = state.name, "{message}");
                 }
                 if let Some(groups) = &groups {
- self.stage_group_offsets(groups, &new)?;
- }
- new.finish(&old)?;
+                    self.stage_group_offsets(groups, &new)?;
+                }
+                new.finish(&old)?;
                 old.close()?;
                 let joined = dir.commit_log_replacement(&state.table, &erasures);
                 state.erasures.invalidate_erased_cache();
@@ -382,30 +401,26 @@ impl NamedStream {
 fn renumber_erasures(
     requests: &mut [ErasureRequest],
     joint: JoinPoint,
-    old: &Reader,
+    old: DamageCheck<'_>,
     new: &Reader,
 ) -> Result<(), Error> {
     for request in requests {
         request.renumber(old, joint)?;
-        request.bind_to_log(new);
+        // A damaged log that stays may show the wrong timeline, until its file is replaced by an intact copy.
+        if !(joint.shift.is_zero() && old.found_damage) {
+            request.bind_to_log(new);
+        }
     }
     Ok(())
 }
 
+/// Warns about each consumer whose next records the renumbered log lacks. Kafka groups are counted by their offsets, when
+/// those are staged.
 fn warn_about_skipped_records(stream: &str, old: &Log, new: &RenumberedLog) -> Result<(), Error> {
-    for consumer in old.consumers()?.iter().filter(|consumer| !is_sealer(old.reader(), &consumer.name)) {
-        let next = TransId::after(consumer.position).max(old.first_id());
-        let first = if new.has_restored_prefix() { new.log().first_id() } else { new.first };
-        if next < first && next <= new.first {
-            let consumer = &consumer.name;
-            let records = first.get() - next.get();
-            tracing::warn!(
-                stream,
-                consumer,
-                records,
-                "records that it has not read are only in the table from now on"
-            );
-        }
+    let is_counted = |name: &str| !is_sealer(old.reader(), name) && !is_group_consumer(name);
+    for consumer in old.consumers()?.iter().filter(|consumer| is_counted(&consumer.name)) {
+        let next = TransId::after(consumer.position).max(old.first_id()).min(new.first);
+        warn_about_skipped(stream, &consumer.name, new.log().first_id().get().saturating_sub(next.get()));
     }
     Ok(())
 }

@@ -9,6 +9,7 @@ use rtrans::{Likeness, Place, Reader, TransId};
 use serde::{Deserialize, Serialize};
 
 use crate::error::Error;
+use crate::log::damage::DamageCheck;
 use crate::log::renumbering::IdShift;
 use crate::metadata::dir::StreamsDir;
 
@@ -261,11 +262,11 @@ impl ErasureRequest {
     /// Translates the request's record ids from the numbering of the `old` log to the table's, when the log is
     /// renumbered to match its table. A record that is in neither the log nor the table is dropped, because its id will
     /// be reused for another record.
-    pub(super) fn renumber(&mut self, old: &Reader, joint: JoinPoint) -> Result<(), Error> {
+    pub(super) fn renumber(&mut self, old: DamageCheck<'_>, joint: JoinPoint) -> Result<(), Error> {
         let last = self.record_ids().max().and_then(TransId::new);
-        let end = old.next_id().get() - 1;
+        let end = old.log.next_id().get() - 1;
         let (in_log, in_table) = match last.zip(self.timeline) {
-            Some((last, timeline)) => match old.look(Place::new(last, timeline))? {
+            Some((last, timeline)) => match old.look(Place::new(last, timeline), None)? {
                 Likeness::Same => (last.get().min(end), joint.sealed),
                 Likeness::Until(shared) => (shared.map_or(0, TransId::get), joint.sealed),
                 Likeness::Other => (0, joint.sealed),

@@ -191,6 +191,11 @@ impl Stream {
         }
     }
 
+    /// Restores the consumers of Kafka groups that damage has removed from the log. A single log has no groups.
+    pub(crate) fn restore_groups(&self) -> Result<(), Error> {
+        self.as_named().map_or(Ok(()), |named| named.restore_group_consumers())
+    }
+
     /// Drops the partition offsets of a Kafka group whose consumer was moved or removed by something other than a group
     /// commit. A single log has no groups.
     pub(crate) fn invalidate_group_offsets(&self, consumer: &str) -> Result<(), Error> {

@@ -13,6 +13,7 @@ use crate::error::Error;
 use crate::journal::Journal;
 use crate::metadata::name::SEALER;
 use crate::stream::NamedStream;
+use crate::stream::rejoin::Evidence;
 use crate::task::blocking;
 
 /// The data that a stream has lost.
@@ -82,6 +83,12 @@ impl NamedStream {
                 // is lost.
                 loss.chunks.is_empty().then(|| error.to_string())
             }
+            // Damage has destroyed the log's timeline, which `accept_loss` repairs.
+            Err(Halted(Halt::LogDiffers { .. }))
+                if self.compare_with_table().is_ok_and(|found| found != Some(Evidence::Differs)) =>
+            {
+                None
+            }
             Err(Halted(Halt::LogDiffers { .. })) if loss.is_empty() => {
                 let advice = "start the daemon once with --take-over, which keeps the records of both";
                 return Err(Error::Invalid(format!(
@@ -114,6 +121,13 @@ impl NamedStream {
         }
         if let Some(journal) = &state.node.journal {
             journal.accept_loss(&state.table);
+        }
+        if state.erasures.joining_requests()?.is_none()
+            && let Err(error) = self.rejoin_table()
+            && losses.store.is_empty()
+        {
+            // The rows of a store that has lost files may be unreadable, which must not prevent its repair.
+            return Err(error);
         }
         if !losses.store.is_empty() {
             state.invalidate_stored();

@@ -3,6 +3,7 @@
 mod alignment;
 pub(crate) mod background;
 mod crash_loop;
+mod damaged_groups;
 mod dead_files;
 mod diverged;
 pub(crate) mod erased;
@@ -16,6 +17,7 @@ pub(crate) mod offsets;
 mod pinning;
 pub(crate) mod readers;
 mod refill;
+mod rejoin;
 mod renumbered_groups;
 pub(crate) mod settings;
 pub(crate) mod stats;
@@ -223,6 +225,7 @@ impl Stream {
     pub(crate) fn writer_for_trim(&self) -> Result<Log, Error> {
         let writer = self.0.log.writer()?;
         self.register_consumers(writer.reader())?;
+        self.restore_groups()?;
         self.before_trim();
         Ok(writer)
     }
@@ -298,6 +301,8 @@ impl Stream {
     /// # Errors
     /// Those of the log.
     pub fn state(&self, consumers_max: usize) -> Result<LogState, Error> {
+        // The state is reported even if that fails, as it may on a full disk.
+        let _retried = self.restore_groups();
         let log = self.reader()?;
         let mut consumers = log.consumers()?;
         self.correct_group_lag(&mut consumers);

@@ -10,12 +10,14 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::{Mutex, MutexGuard};
 
 use host::locked;
-use rtrans::{ConsumerStatus, Likeness, Reader, TransId};
+use rtrans::{ConsumerStatus, Likeness, Place, Reader, TransId};
 
 use crate::error::{AmbiguousId, Error};
 use crate::log::consumers::ensure_unambiguous;
+use crate::log::damage::{append_time, is_repaired};
 use crate::log::group_name::{consumer_for_group, is_group_consumer};
 use crate::log::group_offsets::{GroupOffsets, StoredOffsets};
+use crate::log::index_entry::IndexEntry;
 use crate::log::record_ref::RecordRef;
 use crate::stream::NamedStream;
 use crate::stream::topic::Topic;
@@ -64,10 +66,10 @@ pub struct GroupCommitted {
 /// A group's committed state in one topic.
 pub(super) struct GroupState {
     /// The position of the group's consumer in the log.
-    position: u64,
+    pub(super) position: u64,
     pub(super) stored: StoredOffsets,
     /// Whether the offsets file has exactly `stored`.
-    is_saved: bool,
+    pub(super) is_saved: bool,
 }
 
 impl NamedStream {
@@ -76,6 +78,7 @@ impl NamedStream {
     /// # Errors
     /// Those of [`NamedStream::topic`].
     pub fn committed_offsets(&self, group: &str) -> Result<GroupOffsets, Error> {
+        self.restore_group_consumers()?;
         let consumer = consumer_for_group(group);
         let _guard = self.lock_commits(&consumer);
         let topic = self.topic()?;
@@ -95,14 +98,21 @@ impl NamedStream {
         let Some(mut stored) = self.read_offsets_file(consumer)? else {
             return unsaved(migrate_position(topic, position)?);
         };
+        let check = self.log().damage_check(&topic.log);
         if let Some(positions) = stored.positions.take() {
-            let is_valid = positions.contains(&Some(position));
+            // Damage may have destroyed the consumer's newest positions.
+            let is_valid = positions.contains(&Some(position))
+                || (positions.iter().any(|valid| *valid > Some(position)) && check.is_damaged()?);
             return unsaved(if is_valid { stored } else { migrate_position(topic, position)? });
         }
         let Some(last) = stored.as_of() else {
             return Ok(Some(GroupState { position, stored, is_saved: true }));
         };
-        let kept_until = match topic.log.look(last)? {
+        let was_estimated =
+            stored.damaged.and_then(TransId::new).is_some_and(|id| is_repaired(&topic.log, id));
+        let kept_until = match check.look(last, stored.as_of_time())? {
+            // The group may have committed an estimated end, which is beyond the real one.
+            Likeness::Same if was_estimated => last.id.next(),
             Likeness::Same if last.id < topic.ids().end => {
                 return Ok(Some(GroupState { position, stored, is_saved: true }));
             }
@@ -132,6 +142,7 @@ impl NamedStream {
         group: &str,
         commits: Vec<OffsetCommit>,
     ) -> Result<GroupCommitted, Error> {
+        self.restore_group_consumers()?;
         let consumer = consumer_for_group(group);
         let _guard = self.lock_commits(&consumer);
         let topic = self.topic()?;
@@ -225,7 +236,7 @@ impl NamedStream {
     }
 
     /// Stores a group's offsets, and moves its consumer accordingly.
-    fn update_group(
+    pub(super) fn update_group(
         &self,
         topic: &Topic,
         consumer: &str,
@@ -258,11 +269,22 @@ impl NamedStream {
     }
 
     fn save_group(&self, topic: &Topic, consumer: &str, mut stored: StoredOffsets) -> Result<(), Error> {
-        stored.set_as_of(topic.ids().end.previous().map(|last| topic.log.place(last)));
+        let mut last = topic.ids().end.previous().map(|last| topic.log.place(last));
+        let appended_at = last.and_then(|last| append_time(&topic.log, last.id));
+        // A damaged record has no time to identify it. It keeps the timeline that the file has, which its log may have
+        // lost.
+        if appended_at.is_none()
+            && let (Some(now), Some(before)) = (last, stored.as_of())
+            && self.log().damage_check(&topic.log).look(before, stored.as_of_time())? == Likeness::Same
+        {
+            last = Some(Place::new(now.id, now.timeline().max(before.timeline())));
+        }
+        stored.set_as_of(last, appended_at);
+        stored.damaged = topic.estimated_from().map(TransId::get);
         self.state.node.dir.save_offsets(&self.state.table, consumer, Some(&stored))
     }
 
-    fn move_consumer(&self, consumer: &str, position: u64) -> Result<(), Error> {
+    pub(super) fn move_consumer(&self, consumer: &str, position: u64) -> Result<(), Error> {
         let opened = self.log().opened()?;
         opened.consumers.record_read(consumer, opened.reader.moment());
         let is_foreign = opened.was_replaced_externally;
@@ -276,24 +298,17 @@ impl NamedStream {
         Ok(())
     }
 
-    /// Moves each group that waits at records which were just given up past them.
-    pub(super) fn move_groups_past_lost_records(&self) -> Result<(), Error> {
-        for consumer in group_consumers(&self.reader()?)? {
-            let _guard = self.lock_commits(&consumer);
-            let topic = self.topic()?;
-            if let Some(group) = self.load_group(&topic, &consumer)? {
-                self.update_group(&topic, &consumer, Some(&group), group.stored.clone())?;
-            }
-        }
-        Ok(())
-    }
-
     /// Blocks all commits until the returned guard is dropped, so that the log can be rolled back. Groups notice the
-    /// rollback when their offsets are next read. Files of version 1 cannot show it, so they are migrated first.
+    /// rollback when their offsets are next read. Files of version 1 cannot show it, nor can those whose timeline the
+    /// log has lost, so they are written again first.
     pub(crate) fn prepare_groups_for_rollback(&self) -> Result<impl Sized + use<'_>, Error> {
+        self.restore_group_consumers()?;
         let guards = self.lock_all_commits();
-        for consumer in group_consumers(&self.reader()?)? {
-            if self.read_offsets_file(&consumer)?.is_some_and(|stored| stored.positions.is_some()) {
+        let log = self.reader()?;
+        for consumer in group_consumers(&log)? {
+            let Some(stored) = self.read_offsets_file(&consumer)? else { continue };
+            let likeness = stored.as_of().map(|last| log.look(last)).transpose()?;
+            if stored.positions.is_some() || likeness == Some(Likeness::Other) {
                 let topic = self.topic()?;
                 if let Some(group) = self.load_group(&topic, &consumer)? {
                     self.save_group(&topic, &consumer, group.stored)?;
@@ -304,19 +319,30 @@ impl NamedStream {
     }
 
     /// Replaces the lag of each group with the number of its unread records. In a topic with several partitions, the
-    /// records after a consumer's position include those that the group has read in other partitions.
+    /// records after a consumer's position include those that the group has read in other partitions. Records
+    /// that were given up do not count either.
     pub(super) fn count_group_lag(&self, consumers: &mut [ConsumerStatus]) {
         let is_lagging_group = |status: &ConsumerStatus| status.lag > 0 && is_group_consumer(&status.name);
-        if self.partitions() == 1 || !consumers.iter().any(is_lagging_group) {
+        if !consumers.iter().any(is_lagging_group) {
             return;
         }
         // After an error, the consumer's own lag remains as an upper bound.
         let Ok(topic) = self.topic_without_store() else { return };
+        let Ok(gaps) = offsets_around_gaps(&topic) else { return };
+        if topic.partitions == 1 && gaps.is_empty() {
+            return;
+        }
         for status in consumers.iter_mut().filter(|status| is_lagging_group(status)) {
             let Ok(Some(group)) = self.load_group(&topic, &status.name) else { continue };
             let unread = |partition| {
                 let range = topic.offsets(partition);
-                range.end.saturating_sub(group.stored.first_unread(partition).unwrap_or(0).max(range.start))
+                let mut next = group.stored.first_unread(partition).unwrap_or(0).max(range.start);
+                let mut unread = 0;
+                for (before, after) in &gaps {
+                    unread += before.offset(partition).saturating_sub(next);
+                    next = next.max(after.offset(partition));
+                }
+                unread + range.end.saturating_sub(next)
             };
             status.lag = status.lag.min((0..topic.partitions).map(unread).sum());
         }
@@ -361,12 +387,19 @@ fn migrate_position(topic: &Topic, position: u64) -> Result<StoredOffsets, Error
 }
 
 /// Returns the last record up to which the group needs none.
-fn position_for(topic: &Topic, stored: &StoredOffsets) -> u64 {
+pub(super) fn position_for(topic: &Topic, stored: &StoredOffsets) -> u64 {
     let first_needed = |partition| {
         let offset = stored.first_needed(partition).unwrap_or(0).max(topic.offsets(partition).start);
         topic.floor_entry(partition, offset).id()
     };
     (0..topic.partitions).map(first_needed).min().unwrap_or(topic.ids().start).get() - 1
+}
+
+/// Returns the offsets before and after each range of records that was given up, in order.
+fn offsets_around_gaps(topic: &Topic) -> Result<Vec<(IndexEntry, IndexEntry)>, Error> {
+    let mut gaps = topic.log.gaps()?;
+    gaps.sort_unstable();
+    gaps.into_iter().map(|(first, last)| Ok((topic.entry_at(first)?, topic.entry_at(last.next())?))).collect()
 }
 
 /// Moves each offset that is followed by lost records to the partition's next record. Clients commit only after a

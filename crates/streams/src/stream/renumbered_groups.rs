@@ -7,6 +7,7 @@ use chunk_store::{Role, open_consumer};
 use rtrans::{Likeness, TransId};
 
 use crate::error::Error;
+use crate::log::damage::append_time;
 use crate::log::group_offsets::StoredOffsets;
 use crate::log::index_entry::IndexEntry;
 use crate::log::offset_scan::log_start;
@@ -19,6 +20,8 @@ pub(super) struct GroupsToRenumber {
     groups: Vec<(String, StoredOffsets)>,
     /// The groups of an earlier log that was lost, while their offsets files survived.
     of_lost_log: Vec<(String, StoredOffsets)>,
+    /// The offsets at the start of the old log.
+    old_start: IndexEntry,
     /// The old offsets at the first copied record.
     first_copied: IndexEntry,
     /// The old and the new offsets at the first unsealed record.
@@ -27,6 +30,13 @@ pub(super) struct GroupsToRenumber {
 }
 
 impl GroupsToRenumber {
+    /// Returns the offset in the table from which a group has not read a partition. It has read none of the records that
+    /// another log has added.
+    fn first_unread(&self, stored: &StoredOffsets, partition: u32) -> u64 {
+        let offset = stored.first_unread(partition).unwrap_or(0).max(self.old_start.offset(partition));
+        offset.min(self.first_copied.offset(partition))
+    }
+
     fn translate(&self, partition: u32, offset: u64, is_refilled: bool) -> u64 {
         let old = self.old_unsealed.offset(partition);
         let mut new = self.new_unsealed.offset(partition);
@@ -75,7 +85,15 @@ impl NamedStream {
         new_unsealed
             .move_to(TransId::new(copy.shift.apply(old_unsealed.id().get())).unwrap_or(TransId::FIRST));
         let first_copied = topic.entry_at(copy.first)?;
-        Ok(Some(GroupsToRenumber { groups, of_lost_log, first_copied, old_unsealed, new_unsealed }))
+        let old_start = topic.entry_at(topic.ids().start)?;
+        Ok(Some(GroupsToRenumber {
+            groups,
+            of_lost_log,
+            old_start,
+            first_copied,
+            old_unsealed,
+            new_unsealed,
+        }))
     }
 
     /// Writes each group's offsets in the complete `copy` into its file, beside the current ones.
@@ -92,7 +110,10 @@ impl NamedStream {
             // Like any consumer, a group whose next records are only in the table continues at the start of the log.
             renumbered
                 .map_offsets(|partition, offset| translate(partition, offset).max(start.offset(partition)));
-            renumbered.set_as_of(log.next_id().previous().map(|last| log.place(last)));
+            let last = log.next_id().previous();
+            renumbered
+                .set_as_of(last.map(|last| log.place(last)), last.and_then(|last| append_time(log, last)));
+            renumbered.damaged = None;
             let mut staged = stored.clone();
             staged.renumbered = Some(Box::new(renumbered));
             state.node.dir.save_offsets(&state.table, consumer, Some(&staged))
@@ -100,6 +121,9 @@ impl NamedStream {
         for (consumer, stored) in &old.groups {
             let is_refilled = copy.has_restored_prefix();
             write(consumer, stored, &|partition, offset| old.translate(partition, offset, is_refilled))?;
+            let skipped =
+                |partition| start.offset(partition).saturating_sub(old.first_unread(stored, partition));
+            warn_about_skipped(&state.name, consumer, (0..self.partitions()).map(skipped).sum());
         }
         for (consumer, stored) in &old.of_lost_log {
             write(consumer, stored, &|partition, offset| offset.min(copy.table_end.offset(partition)))?;
@@ -119,5 +143,17 @@ impl NamedStream {
             }
         }
         Ok(())
+    }
+}
+
+/// Warns if a consumer loses `records` unread records, because the renumbered log begins after them.
+pub(super) fn warn_about_skipped(stream: &str, consumer: &str, records: u64) {
+    if records > 0 {
+        tracing::warn!(
+            stream,
+            consumer,
+            records,
+            "records that it has not read are only in the table from now on"
+        );
     }
 }

@@ -76,6 +76,7 @@ impl NamedStream {
             stats.chunks = table.chunks().len();
             stats.misfits = table.shape().map_or(0, sealer::Shape::misfits);
         }
+        let _retried = self.restore_group_consumers();
         let mut consumers = log.consumers().unwrap_or_default();
         consumers.retain(|consumer| consumer.name != SEALER);
         self.count_group_lag(&mut consumers);

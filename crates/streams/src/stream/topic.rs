@@ -94,6 +94,11 @@ impl Topic {
         Ok(has_skipped)
     }
 
+    /// Returns the last damaged record after which the offsets may be estimates.
+    pub(super) fn estimated_from(&self) -> Option<TransId> {
+        self.index.damaged.last().copied()
+    }
+
     /// Returns the first record of each leader epoch.
     pub fn epochs(&self) -> LeaderEpochs {
         LeaderEpochs::from_log(&self.log)
@@ -168,8 +173,12 @@ impl NamedStream {
             .as_ref()
             .filter(|(epoch, _)| *epoch == first_epoch)
             .map(|(_, index)| OffsetIndex::clone(index));
-        let from_disk =
-            || OffsetIndex::from_stored(self.state.node.dir.offset_index(&self.state.table)?, &log);
+        let from_disk = || {
+            OffsetIndex::from_stored(
+                self.state.node.dir.offset_index(&self.state.table)?,
+                self.log().damage_check(&log),
+            )
+        };
         let mut index = match cached.or_else(from_disk) {
             Some(index) if index.start.id() <= ids.start && ids.start <= index.end.id() => index,
             _ if ids.start == TransId::FIRST => {

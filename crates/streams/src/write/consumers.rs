@@ -102,7 +102,10 @@ impl Change for RemoveConsumer {
         self,
         permit: WritePermit,
     ) -> impl Future<Output = Result<Completion<Self::Response>, Error>> + Send {
-        permit.run_blocking(move |stream| stream.remove_consumer(&self.0))
+        permit.run_blocking(move |stream| {
+            stream.restore_groups()?;
+            stream.remove_consumer(&self.0)
+        })
     }
 }
 

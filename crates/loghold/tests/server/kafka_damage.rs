@@ -1,0 +1,209 @@
+//! Damage that destroys a log's controls (the start of a timeline, the positions of consumers) along with its records.
+
+use std::fs;
+
+use serde_json::{Value, json};
+
+use crate::harness::kafka::LATEST;
+use crate::harness::{TestServer, assert_contains, wait_until};
+
+const SEALED: &str = "--seal-after 1ms --keep all";
+const UNSEALED: &str = "--seal-after 1h --keep all";
+const LOG_FILE: &str = "data/streams/t/log/0/data.0";
+const OFFSETS_FILE: &str = "data/streams/t/offsets/kafka.g.json";
+
+/// The bytes of a control that begins a timeline: its kind, the length of its name, and the name.
+const FORK: &[u8] = b"\x07\x04open";
+
+fn log_bytes(server: &TestServer) -> Vec<u8> {
+    fs::read(server.path(LOG_FILE)).unwrap()
+}
+
+/// Overwrites the log file with zeros, as a lost journal object does, from record `first` to the start of the last
+/// timeline. That start is at the end of the first batch after a restart.
+fn zero_through_fork(server: &TestServer, first: i64) {
+    let mut bytes = log_bytes(server);
+    let end = memchr::memmem::rfind(&bytes, FORK).unwrap() + FORK.len();
+    let start = record_at(&bytes, first);
+    bytes[start..end].fill(0);
+    server.write(LOG_FILE, bytes);
+}
+
+/// Overwrites the log file with zeros from record `first` on.
+fn zero_to_end(server: &TestServer, first: i64) {
+    let mut bytes = log_bytes(server);
+    let start = record_at(&bytes, first);
+    bytes[start..].fill(0);
+    server.write(LOG_FILE, bytes);
+}
+
+fn record_at(bytes: &[u8], number: i64) -> usize {
+    memchr::memmem::find(bytes, format!(r#"{{"n":{number}}}"#).as_bytes()).unwrap()
+}
+
+/// Returns a server whose topic has the records 1 to 9, in three batches that take turns between the partitions.
+fn with_three_batches(options: &str, partitions: i32) -> TestServer {
+    let server = TestServer::start(options);
+    let mut kafka = server.kafka();
+    kafka.create_topic(partitions, "delete");
+    for (batch, first) in (0..).zip([1, 4, 7]) {
+        kafka.send(batch % partitions, first..first + 3);
+    }
+    server
+}
+
+/// Appends the record `last`, and checks that the table has the records 1 to `last`, each once and with its id.
+#[track_caller]
+fn assert_table_continues(server: &TestServer, last: i64) {
+    server.kafka().send(0, [last]);
+    server.wait_sealed();
+    let expected: serde_json::Map<_, _> =
+        (1..=last).map(|number| (number.to_string(), json!(number))).collect();
+    assert_eq!(server.by_record("t"), Value::from(expected));
+}
+
+fn noted<const N: usize>(offsets: [i64; N]) -> [(i64, String); N] {
+    offsets.map(|offset| (offset, "note".to_owned()))
+}
+
+#[test]
+fn a_log_that_has_lost_its_timeline_continues_its_table() {
+    for is_repaired_offline in [false, true] {
+        let mut server = with_three_batches(SEALED, 3);
+        server.wait_sealed();
+        server.terminate();
+        zero_through_fork(&server, 3);
+        if is_repaired_offline {
+            server.run("log repair --log data/streams/t/log --give-up --yes");
+        }
+        server.restart(SEALED);
+        server.run("stream accept-loss t --yes");
+        assert_table_continues(&server, 10);
+        server.restart(SEALED);
+        assert_table_continues(&server, 11);
+    }
+}
+
+#[test]
+fn a_take_over_does_not_seal_the_records_of_a_lost_timeline_again() {
+    let mut server = with_three_batches(SEALED, 1);
+    server.restart(SEALED);
+    server.kafka().send(0, [10]);
+    server.kafka().send(0, [11, 12]);
+    server.wait_sealed();
+    server.terminate();
+    zero_through_fork(&server, 10);
+    server.restart(&format!("--take-over {SEALED}"));
+    assert_table_continues(&server, 13);
+}
+
+#[test]
+fn a_log_whose_sealed_records_are_all_damaged_continues_its_table() {
+    let mut server = TestServer::start(SEALED);
+    server.kafka().create_topic(1, "delete");
+    server.kafka().send(0, 1..=3);
+    server.wait_sealed();
+    server.terminate();
+    zero_through_fork(&server, 1);
+    server.restart(SEALED);
+    server.run("stream accept-loss t --yes");
+    assert_table_continues(&server, 4);
+}
+
+#[test]
+fn a_damaged_log_with_other_records_does_not_pass_for_the_sealed_one() {
+    let mut server = with_three_batches(SEALED, 1);
+    server.wait_sealed();
+    server.kill();
+    // The last records are equal, and have the same ids.
+    let mut other = TestServer::start(UNSEALED);
+    other.kafka().create_topic(1, "delete");
+    other.kafka().send(0, [1, 2, 3]);
+    other.kafka().send(0, [40, 50, 60, 7, 8, 9]);
+    other.terminate();
+    zero_through_fork(&other, 3);
+    server.remove("data/streams/t/log");
+    fs::rename(other.path("data/streams/t/log"), server.path("data/streams/t/log")).unwrap();
+    server.restart(SEALED);
+    assert_contains(server.fail(2, "stream accept-loss t --yes"), "does not continue its table");
+}
+
+#[test]
+fn commits_survive_a_lost_timeline_and_its_repair() {
+    let mut server = with_three_batches(UNSEALED, 3);
+    server.kafka().commit("g", &[(0, 2), (1, 3), (2, 1)], "note");
+    server.terminate();
+    let (intact, offsets) = (log_bytes(&server), server.read(OFFSETS_FILE));
+    zero_through_fork(&server, 3);
+    server.restart(UNSEALED);
+    assert_eq!(server.kafka().committed_with_metadata("g", 3), noted([2, 3, 1]));
+    assert_eq!(server.read(OFFSETS_FILE), offsets);
+
+    server.kafka().commit("g", &[(2, 2)], "note");
+    server.kafka().commit("new", &[(0, 1), (1, 2), (2, 3)], "note");
+    server.terminate();
+    server.write(LOG_FILE, intact);
+    server.restart(UNSEALED);
+    assert_eq!(server.kafka().committed_with_metadata("g", 3), noted([2, 3, 2]));
+    assert_eq!(server.kafka().committed_with_metadata("new", 3), noted([1, 2, 3]));
+}
+
+#[test]
+fn a_group_survives_damage_to_its_position() {
+    for partitions in [1, 3] {
+        let mut server = with_three_batches(UNSEALED, partitions);
+        server.kafka().commit("g", &[(0, 2)], "note");
+        server.terminate();
+        zero_to_end(&server, 9);
+        server.restart(UNSEALED);
+        assert_eq!(server.kafka().committed_with_metadata("g", 1), noted([2]));
+        assert_contains(server.log(), "restored from its offsets file");
+        server.run("stream accept-loss t --yes");
+        assert_eq!(server.kafka().committed_with_metadata("g", 1), noted([2]));
+        // The group has read two of the nine records, and one is lost.
+        assert_contains(server.run("stream show t").stdout, "kafka.g, 6 records behind");
+    }
+}
+
+#[test]
+fn a_repaired_end_has_its_real_offsets_again() {
+    let latest = [(0, LATEST), (1, LATEST), (2, LATEST)];
+    let mut server = with_three_batches(UNSEALED, 3);
+    server.kill();
+    let intact = log_bytes(&server);
+    zero_to_end(&server, 9);
+    if server.exists("data/streams/t/marks.json") {
+        server.remove("data/streams/t/marks.json");
+    }
+    server.restart(UNSEALED);
+    let estimated = server.kafka().list_offsets(&latest);
+    assert_ne!(estimated, [3, 3, 3]);
+    server.kafka().commit("g", &[(0, estimated[0]), (1, estimated[1]), (2, estimated[2])], "");
+    // A trim saves the offset index.
+    server.trim("t", 1);
+    server.terminate();
+    server.write(LOG_FILE, intact);
+    server.restart(UNSEALED);
+    assert_eq!(server.kafka().list_offsets(&latest), [3, 3, 3]);
+    server.append("t", r#"{"n":10}"#);
+    assert_eq!(server.kafka().committed("g", 3), [3, 3, 3]);
+    assert_eq!(server.kafka().numbers(0, 3), [(3, 10)]);
+}
+
+#[test]
+fn an_erasure_of_an_unsealed_record_survives_a_lost_timeline() {
+    let mut server = with_three_batches(UNSEALED, 1);
+    server.kill();
+    // A crash right after an erasure was requested leaves this file. A running server would seal the record at once.
+    let bytes = log_bytes(&server);
+    let timeline = &bytes[memchr::memmem::find(&bytes, FORK).unwrap() + FORK.len()..];
+    let timeline = u64::from_le_bytes(*timeline.first_chunk().unwrap());
+    let request = json!({"count": 1, "records": [8], "timeline": timeline, "last_in_log": 8});
+    server.write("data/streams/t/erasures.json", json!({"requests": [request]}).to_string());
+    zero_through_fork(&server, 3);
+    server.restart(SEALED);
+    server.run("stream accept-loss t --yes");
+    server.wait_sealed();
+    wait_until("the row is erased", || server.by_record("t").get("8").is_none());
+    assert_eq!(server.by_record("t")["9"], 9);
+}
