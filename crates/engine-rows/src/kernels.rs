@@ -3,14 +3,12 @@
 use std::sync::Arc;
 
 use datafusion::arrow::array::{
-    Array, ArrayRef, AsArray, Float64Array, Int64Array, StringArray, StringBuilder, make_comparator,
+    Array, ArrayRef, AsArray, Decimal128Array, Float64Array, Int64Array, make_comparator,
 };
-use datafusion::arrow::compute::SortOptions;
-use datafusion::arrow::datatypes::Float64Type;
-use datafusion::common::exec_datafusion_err;
+use datafusion::arrow::compute::{SortOptions, try_binary};
+use datafusion::arrow::datatypes::{ArrowNativeTypeOp, Float64Type};
 use datafusion::error::{DataFusionError, Result};
 use query_wire::{QueryError, QueryErrorKind};
-use regex::Regex;
 
 /// Clears the sign bit of each NaN. Arrow orders floats by their bits, so a negative NaN is below all numbers, and
 /// differs from a positive one.
@@ -37,44 +35,34 @@ pub fn compare_nested(left: &dyn Array, right: &dyn Array) -> Result<Int64Array>
         }
         let order = nulls_first(row, row);
         if order != nulls_last(row, row) {
-            let fault = QueryError::new(
-                QueryErrorKind::Query,
+            return Err(query_error(
                 "cannot order rows, structs or lists that contain NULL",
-            )
-            .hint("compare the elements one by one, as in a < 2 OR (a = 2 AND b < 0)");
-            return Err(DataFusionError::External(Box::new(fault)));
+                "compare the elements one by one, as in a < 2 OR (a = 2 AND b < 0)",
+            ));
         }
         Ok(Some(order as i64))
     };
     (0..left.len()).map(compare).collect()
 }
 
-/// Returns a capture group of the first match, or an empty string if the pattern or the group does not match.
-///
-/// # Errors
-/// If a pattern is invalid, or a group is negative.
-pub fn regexp_extract(
-    texts: &StringArray,
-    patterns: &StringArray,
-    groups: &Int64Array,
-) -> Result<StringArray> {
-    let mut extracted = StringBuilder::new();
-    let mut cached: Option<Regex> = None;
-    for row in texts.iter().zip(patterns).zip(groups) {
-        let ((Some(text), Some(pattern)), Some(group)) = row else {
-            extracted.append_null();
-            continue;
-        };
-        let group =
-            usize::try_from(group).map_err(|_| exec_datafusion_err!("a capture group cannot be negative"))?;
-        let regex = match cached.take() {
-            Some(regex) if regex.as_str() == pattern => regex,
-            _ => Regex::new(pattern)
-                .map_err(|error| exec_datafusion_err!("invalid regular expression: {error}"))?,
-        };
-        let found = regex.captures(text).and_then(|captures| captures.get(group));
-        extracted.append_value(found.map_or("", |found| found.as_str()));
-        cached = Some(regex);
-    }
-    Ok(extracted.finish())
+/// Divides decimals without a scale, and drops the fraction. Arrow's division would add four decimal places.
+pub fn divide_integers(dividends: &Decimal128Array, divisors: &Decimal128Array) -> Result<Decimal128Array> {
+    let quotients: Decimal128Array = try_binary(dividends, divisors, ArrowNativeTypeOp::div_checked)?;
+    Ok(quotients.with_data_type(dividends.data_type().clone()))
+}
+
+/// Returns the error for an invalid query or value.
+pub fn query_error(message: impl Into<String>, hint: impl Into<String>) -> DataFusionError {
+    DataFusionError::External(Box::new(QueryError::new(QueryErrorKind::Query, message).hint(hint)))
+}
+
+/// Drops the fraction. `None` for NaN, and for a number of more than 38 digits.
+#[expect(clippy::cast_possible_truncation, reason = "the range is checked")]
+pub(crate) fn to_integer(number: f64) -> Option<i128> {
+    (number.abs() < 1e38).then_some(number as i128)
+}
+
+#[expect(clippy::cast_precision_loss, reason = "callers want the nearest double")]
+pub(crate) fn to_float(number: i128) -> f64 {
+    number as f64
 }

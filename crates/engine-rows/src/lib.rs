@@ -1,13 +1,30 @@
 //! The per-row code of the query engine. Release builds optimise this crate, but not `engine`, which only plans
 //! queries: its syntax tree visitors would take minutes to optimise.
 
+mod arg_extreme;
+mod intervals;
 mod json;
 mod json_path;
+mod json_scan;
 mod kernels;
+mod percentiles;
+mod sliding;
+mod strings;
+mod timestamps;
 mod types;
+mod windows;
 mod writer;
 
+pub use arg_extreme::arg_extreme_functions;
+pub use intervals::{divide_intervals, multiply_intervals, normalize_intervals, parse_interval};
 pub use json_path::{ExtractMode, json_extract, to_json};
-pub use kernels::{canonical_nans, compare_nested, regexp_extract};
+pub use kernels::{canonical_nans, compare_nested, divide_integers, query_error};
+pub use percentiles::{PercentileKind, percentile_function};
+pub use sliding::sliding_function;
+pub use strings::{
+    backslash_patterns, json_array_lengths, json_keys, parse_lists, regexp_extract, regexp_split, substring,
+};
+pub use timestamps::{at_time_zones, date_diff};
 pub use types::{is_string, sql_type_name};
+pub use windows::WindowPartitions;
 pub use writer::ResultWriter;

@@ -1,4 +1,4 @@
-//! An analyzer rule for the expressions that have no planner hook: casts, `IN`, `CASE`, sort keys and NaN.
+//! An analyzer rule for the expressions that have no planner hook: casts, `IN`, `CASE`, sort keys, frames and NaN.
 //!
 //! It runs before `DataFusion`'s type coercion, so each cast that it sees is explicit. It changes no result's name or type.
 
@@ -21,14 +21,15 @@ use datafusion::logical_expr::{
     cast, lit, when,
 };
 use datafusion::optimizer::AnalyzerRule;
-use engine_rows::{is_string, sql_type_name};
-use query_wire::{QueryError, QueryErrorKind};
+use engine_rows::{is_string, query_error, sql_type_name};
 
 use crate::dialect::comparisons::{Operand, common_nested_type, nested_order};
+use crate::dialect::frames::rewrite_frame;
 use crate::dialect::json_path::as_json;
+use crate::dialect::strings::parse_list;
 use crate::dialect::temporal::{INTERVAL, interval_key, parse_interval, try_parse_interval};
 use crate::dialect::udf::from_kernel;
-use crate::error::external_error;
+use crate::dialect::volatility::volatile_operand_error;
 
 /// The functions that can return NaN even if no argument is NaN.
 const NAN_SOURCES: [&str; 14] = [
@@ -67,6 +68,12 @@ fn rewrite_node(mut plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     })
 }
 
+/// Rewrites an expression that is evaluated while planning, before the rule runs.
+pub(super) fn rewrite_constant(expr: Expr) -> Result<Expr> {
+    let rewriter = Rewriter { schema: DFSchema::empty() };
+    Ok(expr.transform_up(|expr| rewriter.rewrite(expr).map(Transformed::yes))?.data)
+}
+
 struct Rewriter {
     schema: DFSchema,
 }
@@ -75,10 +82,10 @@ impl Rewriter {
     fn rewrite(&self, mut expr: Expr) -> Result<Expr> {
         match &mut expr {
             Expr::Cast(cast) => {
-                self.rewrite_cast_input(&mut cast.expr, cast.field.data_type(), parse_interval)?;
+                self.rewrite_cast_input(&mut cast.expr, cast.field.data_type(), false)?;
             }
             Expr::TryCast(cast) => {
-                self.rewrite_cast_input(&mut cast.expr, cast.field.data_type(), try_parse_interval)?;
+                self.rewrite_cast_input(&mut cast.expr, cast.field.data_type(), true)?;
             }
             Expr::BinaryExpr(binary) => self.rewrite_comparison(binary)?,
             Expr::InList(list) => self.coerce_candidates(&mut list.expr, &mut list.list)?,
@@ -89,8 +96,8 @@ impl Rewriter {
             Expr::SetComparison(SetComparison { expr, op, subquery, .. }) => {
                 self.rewrite_subquery_comparison(expr, *op, subquery)?;
             }
-            Expr::AggregateFunction(call) => self.rewrite_aggregate(call),
-            Expr::WindowFunction(call) => self.rewrite_window(call),
+            Expr::AggregateFunction(call) => self.rewrite_aggregate(call)?,
+            Expr::WindowFunction(call) => self.rewrite_window(call)?,
             Expr::ScalarFunction(call) if call.name() == "array_has" => self.check_array_has(call)?,
             Expr::ScalarFunction(call) => {
                 if let Some(replacement) = self.rewrite_comparing_function(call)? {
@@ -111,27 +118,32 @@ impl Rewriter {
     }
 
     /// Adjusts the input of a cast. Arrow would truncate fractions instead of rounding, convert between numbers and
-    /// dates as days since 1970, and parse an interval without a unit as months.
-    fn rewrite_cast_input(
-        &self,
-        input: &mut Expr,
-        to: &DataType,
-        parse_interval: fn(Expr) -> Expr,
-    ) -> Result<()> {
+    /// dates as days since 1970, parse an interval without a unit as months, and wrap any value in a list.
+    fn rewrite_cast_input(&self, input: &mut Expr, to: &DataType, is_try_cast: bool) -> Result<()> {
         let Operand { expr, data_type: from } = self.operand(input);
+        let rejected = |hint: &str| {
+            Err(query_error(format!("cannot cast {} to {}", sql_type_name(&from), sql_type_name(to)), hint))
+        };
         if (from.is_numeric() && *to == DataType::Date32) || (from == DataType::Date32 && to.is_numeric()) {
-            let error = QueryError::new(
-                QueryErrorKind::Query,
-                format!("cannot cast {} to {}", sql_type_name(&from), sql_type_name(to)),
-            );
-            return Err(external_error(error.hint(
+            return rejected(
                 "quote a date, as in '2026-01-01', or count days from DATE '1970-01-01' with + and -",
-            )));
+            );
         }
         if to.is_integer() && from.is_numeric() && !from.is_integer() {
             *input = round(vec![expr]);
         } else if *to == INTERVAL && is_string(&from) {
-            *input = parse_interval(expr);
+            *input = if is_try_cast { try_parse_interval(expr) } else { parse_interval(expr) };
+        } else if let DataType::List(element) = to
+            && !from.is_nested()
+            && !from.is_null()
+        {
+            if !is_string(&from) {
+                return rejected("write a list in brackets, as in [x]");
+            }
+            if element.data_type().is_nested() {
+                return rejected("cast it to VARCHAR[], and read the elements with ->");
+            }
+            *input = parse_list(expr, is_try_cast);
         }
         Ok(())
     }
@@ -251,6 +263,9 @@ impl Rewriter {
             Ok(binary_expr(left.coerce_for_comparison(right)?, op, right.coerce_for_comparison(left)?))
         };
         let has = |data_type| operands.iter().any(|operand| operand.data_type == data_type);
+        if has(INTERVAL) && call.args.iter().any(Expr::is_volatile) {
+            return Err(volatile_operand_error(&format!("{} of intervals", call.name())));
+        }
         match (op, others) {
             // The `nullif` kernel treats -0.0 and 0.0 as different.
             (Operator::Eq, [other])
@@ -270,25 +285,33 @@ impl Rewriter {
         }
     }
 
-    fn rewrite_aggregate(&self, call: &mut AggregateFunction) {
+    fn rewrite_aggregate(&self, call: &mut AggregateFunction) -> Result<()> {
+        if let ("arg_min" | "arg_max", [_, key]) = (call.func.name(), call.params.args.as_mut_slice()) {
+            self.rewrite_sort_key(key);
+        }
         if let [value] = call.params.args.as_slice()
             && matches!(call.func.name(), "min" | "max")
             && self.has_type(value, &INTERVAL)
         {
+            if value.is_volatile() {
+                return Err(volatile_operand_error(&format!("{} of intervals", call.func.name())));
+            }
             call.params.order_by = vec![value.clone().sort(call.func.name() == "min", false)];
             call.params.distinct = false;
             call.func = first_value_udaf();
         }
         self.rewrite_sort_keys(&mut call.params.order_by);
+        Ok(())
     }
 
-    fn rewrite_window(&self, call: &mut WindowFunction) {
-        if let [value] = call.params.args.as_mut_slice()
-            && matches!(call.fun.name(), "min" | "max")
+    fn rewrite_window(&self, call: &mut WindowFunction) -> Result<()> {
+        if let ("min" | "max", [key]) | ("arg_min" | "arg_max", [_, key]) =
+            (call.fun.name(), call.params.args.as_mut_slice())
         {
-            self.rewrite_sort_key(value);
+            self.rewrite_sort_key(key);
         }
         self.rewrite_sort_keys(&mut call.params.order_by);
+        rewrite_frame(call, &self.schema)
     }
 
     fn rewrite_sort_keys(&self, keys: &mut [Sort]) {

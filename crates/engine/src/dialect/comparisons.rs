@@ -7,12 +7,12 @@ use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::error::Result;
 use datafusion::logical_expr::type_coercion::binary::comparison_coercion;
 use datafusion::logical_expr::{Expr, ExprSchemable, cast, lit};
-use engine_rows::{is_string, sql_type_name};
-use query_wire::{QueryError, QueryErrorKind};
+use engine_rows::{is_string, parse_interval, query_error, sql_type_name};
 
 use crate::dialect::temporal::{interval_key, is_interval, with_seconds};
 use crate::dialect::udf::from_kernel;
-use crate::error::external_error;
+
+const BOOLEAN_LITERALS: [&str; 6] = ["true", "false", "t", "f", "1", "0"];
 
 /// An expression with its type.
 #[derive(Clone)]
@@ -70,12 +70,13 @@ impl Operand {
         if is_interval(&self.data_type) || (is_string(&self.data_type) && is_interval(&other.data_type)) {
             return Ok(interval_key(self.expr.clone(), &self.data_type));
         }
-        // Cast a string literal to the other operand's timestamp type. `DataFusion` would parse it with nanosecond
+        // `DataFusion` parses a string literal for the other types itself. For a timestamp, it would use nanosecond
         // precision, which overflows after the year 2262.
-        if let Expr::Literal(ScalarValue::Utf8(Some(text)), _) = &self.expr
-            && let DataType::Timestamp(TimeUnit::Microsecond | TimeUnit::Nanosecond, _) = other.data_type
+        if let Some(parsed) = self.parse_literal_like(other)?
+            && let DataType::Boolean | DataType::Timestamp(TimeUnit::Microsecond | TimeUnit::Nanosecond, _) =
+                other.data_type
         {
-            return Ok(cast(lit(with_seconds(text)), other.data_type.clone()));
+            return Ok(parsed);
         }
         // Compare a decimal with a double as doubles. `DataFusion` would round the double to a decimal, and fail at a
         // NaN or a large value.
@@ -84,6 +85,41 @@ impl Operand {
             return Ok(cast(self.expr.clone(), DataType::Float64));
         }
         Ok(self.coerce_for_arithmetic(other))
+    }
+
+    pub(super) fn as_string_literal(&self) -> Option<&str> {
+        self.expr.as_literal()?.try_as_str()?
+    }
+
+    /// Casts a string literal to the type of `other`. `None` if this is no string literal, or `other` is a string, NULL or
+    /// nested. Fails with a hint if the string is not a value of that type.
+    pub(super) fn parse_literal_like(&self, other: &Operand) -> Result<Option<Expr>> {
+        let Some((literal, family)) = self.as_string_literal().zip(TypeFamily::of(&other.data_type)) else {
+            return Ok(None);
+        };
+        if family == TypeFamily::Interval {
+            return Ok(Some(lit(ScalarValue::IntervalMonthDayNano(Some(parse_interval(literal)?)))));
+        }
+        let text = with_seconds(literal);
+        let is_valid = match family {
+            TypeFamily::Boolean => BOOLEAN_LITERALS.contains(&text.to_lowercase().as_str()),
+            _ => ScalarValue::from(text.as_str()).cast_to(&other.data_type).is_ok(),
+        };
+        if is_valid {
+            return Ok(Some(cast(lit(text), other.data_type.clone())));
+        }
+        let hint = match (family, &other.expr) {
+            (TypeFamily::DateTime, _) => "write it as '2026-01-01' or '2026-01-01 09:30:00'".to_owned(),
+            (TypeFamily::Number, Expr::Column(column)) if column.relation.is_some() => format!(
+                "write a number without quotes; a string that did not fit the column is in _rest->>'{}'",
+                column.name
+            ),
+            (TypeFamily::Number, _) => {
+                "write a number without quotes, or cast the other value to VARCHAR".to_owned()
+            }
+            _ => family.hint().to_owned(),
+        };
+        Err(query_error(format!("'{literal}' is not a valid {}", sql_type_name(&other.data_type)), hint))
     }
 
     /// Returns this operand, coerced for arithmetic with `other`.
@@ -103,7 +139,7 @@ impl Operand {
         match conflicting_family(&self.data_type, &other.data_type) {
             Some(family) => {
                 let message = format!("cannot compare {} with {}", self.describe(), other.describe());
-                Err(external_error(QueryError::new(QueryErrorKind::Query, message).hint(family.hint())))
+                Err(query_error(message, family.hint()))
             }
             None => Ok(()),
         }

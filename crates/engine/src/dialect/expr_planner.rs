@@ -1,34 +1,32 @@
-//! A planner hook for the type-dependent differences from `DuckDB`. For example, `DataFusion` would let integers
-//! overflow silently, and would truncate integer division.
+//! A planner hook for operators and struct fields. It adds `//` and the scaling of intervals, and rejects what
+//! `DataFusion` would get silently wrong, such as an integer overflow.
 
 use std::sync::Arc;
 
-use datafusion::arrow::array::{ArrayRef, Datum};
+use datafusion::arrow::array::{ArrayRef, AsArray, Datum};
 use datafusion::arrow::compute::kernels::numeric;
-use datafusion::arrow::datatypes::{DataType, Field, TimeUnit};
+use datafusion::arrow::datatypes::{DataType, Field};
 use datafusion::arrow::error::ArrowError;
-use datafusion::common::{Column, DFSchema, TableReference, plan_err};
+use datafusion::common::{Column, DFSchema, ScalarValue, TableReference, plan_err};
 use datafusion::error::Result;
 use datafusion::functions::core::expr_fn::get_field;
-use datafusion::functions_nested::expr_fn::{array_has, array_length};
-use datafusion::logical_expr::planner::{
-    ExprPlanner, PlannerResult, RawBinaryExpr, RawFieldAccessExpr, RawScalarExpr,
-};
+use datafusion::logical_expr::planner::{ExprPlanner, PlannerResult, RawBinaryExpr, RawFieldAccessExpr};
 use datafusion::logical_expr::{
     ColumnarValue, Expr, ExprSchemable, GetFieldAccess, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl,
-    Signature, Volatility, cast, create_udf, lit,
+    Signature, Volatility, cast, create_udf,
 };
 use datafusion::physical_expr_common::datum::apply;
 use datafusion::sql::sqlparser::ast::BinaryOperator;
 use query_wire::{QueryError, QueryErrorKind};
 
 use crate::dialect::comparisons::Operand;
-use crate::dialect::temporal::{INTERVAL, interval_key};
+use crate::dialect::temporal::{is_interval, scale_interval};
+use crate::dialect::udf::from_kernel;
 use crate::error::{invalid_query, unknown_name};
-use engine_rows::sql_type_name;
+use engine_rows::{query_error, sql_type_name};
 
-/// Placeholder functions, whose calls the planner hook replaces. They are registered only so that their names resolve.
-const PLACEHOLDER_FUNCTIONS: [&str; 4] = ["double_if_decimal", "widened_if_whole", "in_utc", "epoch_ms"];
+/// The type of a sum of integers.
+const HUGEINT: DataType = DataType::Decimal128(38, 0);
 
 #[derive(Debug)]
 struct DialectPlanner {
@@ -52,18 +50,15 @@ pub(crate) fn planner() -> Arc<dyn ExprPlanner> {
     })
 }
 
-pub(super) fn functions() -> [ScalarUDF; 4] {
-    PLACEHOLDER_FUNCTIONS.map(|name| {
-        let run = move |_: &[ColumnarValue]| plan_err!("{name} takes one value");
-        create_udf(name, Vec::new(), DataType::Null, Volatility::Immutable, Arc::new(run))
-    })
-}
-
 impl ExprPlanner for DialectPlanner {
     fn plan_binary_op(&self, raw: RawBinaryExpr, schema: &DFSchema) -> Result<PlannerResult<RawBinaryExpr>> {
         use BinaryOperator::{
-            Divide, DuckIntegerDivide, Eq, Gt, GtEq, Lt, LtEq, Minus, Modulo, Multiply, NotEq, Plus,
+            And, Divide, DuckIntegerDivide, Eq, Gt, GtEq, Lt, LtEq, Minus, Modulo, Multiply, NotEq, Or, Plus,
         };
+        if matches!(raw.op, And | Or) {
+            ensure_condition(&raw.left, &raw.op)?;
+            ensure_condition(&raw.right, &raw.op)?;
+        }
         let compares = matches!(raw.op, Eq | NotEq | Lt | LtEq | Gt | GtEq);
         // Leave operators other than comparisons and arithmetic, such as `AND`, unchanged without inferring their
         // operand types. Inference walks the whole expression, which would be slow for a predicate with thousands of
@@ -73,6 +68,9 @@ impl ExprPlanner for DialectPlanner {
         }
         let left = Operand::new(raw.left, schema);
         let right = Operand::new(raw.right, schema);
+        if !compares && let Some(planned) = plan_temporal_arithmetic(&left, &raw.op, &right)? {
+            return Ok(PlannerResult::Planned(planned));
+        }
         let raw = if compares {
             RawBinaryExpr {
                 op: raw.op,
@@ -88,65 +86,31 @@ impl ExprPlanner for DialectPlanner {
         };
         let types = [left.data_type, right.data_type];
         let are_integers = types.iter().all(DataType::is_integer);
-        let are_numbers = types.iter().all(DataType::is_numeric);
+        let has_huge_literal = [&raw.left, &raw.right]
+            .iter()
+            .any(|side| matches!(side, Expr::Literal(ScalarValue::UInt64(_), _)));
         let as_type = |to: DataType| [&raw.left, &raw.right].map(|side| cast(side.clone(), to.clone()));
         let checked = |function: &ScalarUDF| function.call(as_type(DataType::Int64).into());
         Ok(PlannerResult::Planned(match raw.op {
             Plus if are_integers => checked(&self.add),
             Minus if are_integers => checked(&self.subtract),
             Multiply if are_integers => checked(&self.multiply),
-            Divide if are_numbers => {
+            // `DataFusion` divides integers as decimals unless both are signed, which would keep a fraction.
+            DuckIntegerDivide if are_integers && !has_huge_literal => {
+                let [left, right] = as_type(DataType::Int64);
+                left / right
+            }
+            DuckIntegerDivide if types.iter().all(is_integral) => {
+                let divide = from_kernel("divide_integers", [HUGEINT; 2], HUGEINT, |[left, right]| {
+                    Ok(Arc::new(engine_rows::divide_integers(left.as_primitive(), right.as_primitive())?))
+                });
+                divide.call(as_type(HUGEINT).into())
+            }
+            DuckIntegerDivide if types.iter().all(DataType::is_numeric) => {
                 let [left, right] = as_type(DataType::Float64);
                 left / right
             }
-            DuckIntegerDivide
-                if types.iter().all(is_integral) && !types.iter().all(DataType::is_signed_integer) =>
-            {
-                // `DataFusion` divides integers as decimals unless both are signed, which would keep a fraction. So
-                // subtract the remainder first.
-                let remainder = raw.left.clone() % raw.right.clone();
-                cast((raw.left - remainder) / raw.right, DataType::Decimal128(38, 0))
-            }
             DuckIntegerDivide => raw.left / raw.right,
-            _ => return Ok(PlannerResult::Original(raw)),
-        }))
-    }
-
-    fn plan_scalar(&self, raw: RawScalarExpr, schema: &DFSchema) -> Result<PlannerResult<RawScalarExpr>> {
-        let name = raw.func.name();
-        let is_rewritten = PLACEHOLDER_FUNCTIONS.contains(&name)
-            || ["character_length", "contains", "date_part", "to_timestamp"].contains(&name);
-        if !is_rewritten {
-            return Ok(PlannerResult::Original(raw));
-        }
-        let Some((first, rest)) = raw.args.split_first() else {
-            return Ok(PlannerResult::Original(raw));
-        };
-        let data_type = first.get_type(schema)?;
-        let value = first.clone();
-        let milliseconds = DataType::Timestamp(TimeUnit::Millisecond, None);
-        Ok(PlannerResult::Planned(match (name, rest, &data_type) {
-            ("widened_if_whole", [], _) if data_type.is_integer() => cast(value, DataType::Decimal128(28, 0)),
-            ("widened_if_whole", [], DataType::Boolean) => cast(value, DataType::Int64),
-            // `AT TIME ZONE` returns an instant, whose date parts must be taken in the session's time zone (UTC).
-            ("in_utc", [], DataType::Timestamp(unit, Some(_))) => {
-                cast(value, DataType::Timestamp(*unit, Some("UTC".into())))
-            }
-            // Convert the seconds to whole microseconds first. A double lacks nanosecond precision, so a fraction of
-            // .123 would become .122999.
-            ("to_timestamp", [], DataType::Float64) => {
-                let microseconds = cast(value * lit(1e6), DataType::Int64);
-                raw.func.call(vec![cast(microseconds, DataType::Timestamp(TimeUnit::Microsecond, None))])
-            }
-            ("double_if_decimal", [], DataType::Decimal128(..)) => cast(value, DataType::Float64),
-            ("widened_if_whole" | "in_utc" | "double_if_decimal", [], _) => value,
-            ("date_part", [duration], _) if matches!(duration.get_type(schema)?, DataType::Duration(_)) => {
-                raw.func.call(vec![value, interval_key(duration.clone(), &INTERVAL)])
-            }
-            ("epoch_ms", [], _) if data_type.is_numeric() => cast(cast(value, DataType::Int64), milliseconds),
-            ("epoch_ms", [], _) => cast(cast(value, milliseconds), DataType::Int64),
-            ("character_length", [], DataType::List(_)) => cast(array_length(value), DataType::Int64),
-            ("contains", [item], DataType::List(_)) => array_has(value, item.clone()),
             _ => return Ok(PlannerResult::Original(raw)),
         }))
     }
@@ -187,6 +151,46 @@ impl ExprPlanner for DialectPlanner {
             return Ok(PlannerResult::Planned(get_field(raw.expr, field.name().as_str())));
         }
         Ok(PlannerResult::Original(raw))
+    }
+}
+
+/// Rejects a literal in the place of a condition, as in `n = 1 OR 2`.
+fn ensure_condition(operand: &Expr, operator: &BinaryOperator) -> Result<()> {
+    match operand.as_literal() {
+        Some(value) if !matches!(value, ScalarValue::Boolean(_) | ScalarValue::Null) => {
+            let value = if value.data_type().is_numeric() { value.to_string() } else { format!("'{value}'") };
+            Err(query_error(
+                format!("{operator} takes conditions, and {value} is not one"),
+                "repeat the column, as in n = 1 OR n = 2, or write n IN (1, 2)",
+            ))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Plans arithmetic between a number and an interval, and rejects it between a number and a timestamp.
+fn plan_temporal_arithmetic(
+    left: &Operand,
+    operator: &BinaryOperator,
+    right: &Operand,
+) -> Result<Option<Expr>> {
+    let (other, number) = if right.data_type.is_numeric() { (left, right) } else { (right, left) };
+    if !number.data_type.is_numeric() {
+        return Ok(None);
+    }
+    let scale = |is_division| Ok(Some(scale_interval(other.clone(), number.expr.clone(), is_division)));
+    match operator {
+        BinaryOperator::Multiply if is_interval(&other.data_type) => scale(false),
+        BinaryOperator::Divide if is_interval(&left.data_type) => scale(true),
+        BinaryOperator::Plus | BinaryOperator::Minus
+            if matches!(other.data_type, DataType::Timestamp(..)) =>
+        {
+            Err(query_error(
+                format!("cannot use {operator} between a timestamp and a number"),
+                format!("give the number a unit, as in now() {operator} INTERVAL 30 DAY"),
+            ))
+        }
+        _ => Ok(None),
     }
 }
 

@@ -1,18 +1,27 @@
 //! Rewrites calls of `DuckDB` functions that `DataFusion` has under another name or in another form.
 
+use std::collections::HashSet;
+use std::sync::LazyLock;
+
 use datafusion::error::Result;
+use datafusion::execution::SessionStateDefaults;
 use datafusion::sql::sqlparser::ast::{
-    Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, ObjectName, Statement,
+    DuplicateTreatment, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentClause,
+    FunctionArguments, Ident, ObjectName, Statement,
 };
 
 use crate::dialect::operators;
 use crate::dialect::parser::fill_template;
+use crate::dialect::volatility::is_volatile;
 use crate::dialect::walk::rewrite_exprs;
 use crate::error::invalid_query;
 
-const FUNCTION_ALIASES: [(&str, &str); 18] = [
+const FUNCTION_ALIASES: [(&str, &str); 27] = [
     ("approx_count_distinct", "approx_distinct"),
     ("approx_quantile", "approx_percentile_cont"),
+    ("argmax", "arg_max"),
+    ("argmin", "arg_min"),
+    ("datediff", "date_diff"),
     ("first", "first_value"),
     ("group_concat", "string_agg"),
     ("last", "last_value"),
@@ -21,12 +30,18 @@ const FUNCTION_ALIASES: [(&str, &str); 18] = [
     ("list", "array_agg"),
     ("list_value", "make_array"),
     ("listagg", "string_agg"),
+    ("max_by", "arg_max"),
+    ("min_by", "arg_min"),
+    ("quantile", "percentile_disc"),
+    ("quantile_disc", "percentile_disc"),
     ("regexp_matches", "regexp_like"),
     ("sign", "signum"),
     ("split", "string_to_array"),
     ("str_split", "string_to_array"),
+    ("str_split_regex", "regexp_split_to_array"),
     ("strftime", "to_char"),
     ("string_split", "string_to_array"),
+    ("string_split_regex", "regexp_split_to_array"),
     ("strptime", "to_timestamp"),
     ("ucase", "upper"),
 ];
@@ -51,15 +66,20 @@ const DATE_PARTS: [(&str, &str); 16] = [
     ("microsecond", "microsecond"),
 ];
 
-const SECONDS_PER_UNIT: [(&str, u32); 4] = [("second", 1), ("minute", 60), ("hour", 3600), ("day", 86_400)];
+/// The names of all scalar functions. `DataFusion` ignores the clauses of an aggregate in a call of one of them.
+static SCALAR_FUNCTIONS: LazyLock<HashSet<String>> = LazyLock::new(|| {
+    let functions = [SessionStateDefaults::default_scalar_functions(), super::functions()].concat();
+    let names = functions
+        .iter()
+        .flat_map(|function| function.aliases().iter().map(String::as_str).chain([function.name()]));
+    names.chain(["unnest"]).map(str::to_owned).collect()
+});
 
 /// Returns the names of most functions that this module rewrites, for "did you mean" hints.
 pub(crate) fn macro_names() -> impl Iterator<Item = &'static str> {
     FUNCTION_ALIASES.iter().chain(&DATE_PARTS).map(|(name, _)| *name).chain([
-        "arg_max",
-        "arg_min",
         "count_if",
-        "date_diff",
+        "strlen",
         "time_bucket",
     ])
 }
@@ -76,12 +96,36 @@ fn expand_expr(expr: &mut Expr) -> Result<()> {
         function.name = ObjectName::from(vec![Ident::new(*target)]);
         name = target;
     }
+    let has_clauses = has_aggregate_clauses(function);
     if let Some(arguments) = positional_arguments(function)
-        && let Some(sql) = template_for_call(name, &arguments)?
+        && let Some(sql) = template_for_call(name, &arguments, function)
     {
         *expr = with_clauses(fill_template(&sql, &arguments)?, function)?;
     }
+    if has_clauses && is_scalar(expr) {
+        return Err(invalid_query(format!(
+            "{lowercase} is not an aggregate, and takes no DISTINCT, ORDER BY, FILTER, IGNORE NULLS or OVER"
+        )));
+    }
     Ok(())
+}
+
+fn is_scalar(expr: &Expr) -> bool {
+    let Expr::Function(call) = expr else { return true };
+    SCALAR_FUNCTIONS.contains(&call.name.to_string().to_lowercase())
+}
+
+fn has_aggregate_clauses(call: &Function) -> bool {
+    is_distinct(call)
+        || matches!(&call.args, FunctionArguments::List(list) if !list.clauses.is_empty())
+        || call.filter.is_some()
+        || call.over.is_some()
+        || call.null_treatment.is_some()
+        || !call.within_group.is_empty()
+}
+
+fn is_distinct(call: &Function) -> bool {
+    matches!(&call.args, FunctionArguments::List(list) if list.duplicate_treatment == Some(DuplicateTreatment::Distinct))
 }
 
 fn positional_arguments(function: &Function) -> Option<Vec<&Expr>> {
@@ -96,8 +140,9 @@ fn positional_arguments(function: &Function) -> Option<Vec<&Expr>> {
 }
 
 /// Returns the SQL template that a call expands to, with `$1` for its first argument.
-fn template_for_call(name: &str, arguments: &[&Expr]) -> Result<Option<String>> {
+fn template_for_call(name: &str, arguments: &[&Expr], call: &Function) -> Option<String> {
     let first = || arguments.first().map(|first| first.to_string().to_lowercase()).unwrap_or_default();
+    let can_sort = || call.over.is_none() && !arguments.iter().copied().any(is_volatile);
     let sql = match (name, arguments.len()) {
         (_, 1) if let Some((_, part)) = DATE_PARTS.iter().find(|(function, _)| *function == name) => {
             &format!("date_part('{part}', $1)::BIGINT")
@@ -106,9 +151,6 @@ fn template_for_call(name: &str, arguments: &[&Expr]) -> Result<Option<String>> 
         ("dayname", 1) => "to_char($1, '%A')",
         ("monthname", 1) => "to_char($1, '%B')",
         ("date", 1) => "$1::DATE",
-        ("date_diff" | "datediff", 3) => {
-            &date_diff_template(first().trim_matches('\'').trim_end_matches('s'))?
-        }
         // As in `DuckDB`, buckets of months are aligned to the start of a year, and all others to a Monday.
         ("time_bucket", 2) if ["mon", "year", "quarter"].iter().any(|unit| first().contains(unit)) => {
             "date_bin($1::INTERVAL, $2, '2000-01-01T00:00:00Z')"
@@ -126,50 +168,37 @@ fn template_for_call(name: &str, arguments: &[&Expr]) -> Result<Option<String>> 
         ("regexp_replace", 3) => "regexp_replace($1, $2, replace($3, '$', '$$'))",
         ("regexp_replace", 4) => "regexp_replace($1, $2, replace($3, '$', '$$'), $4)",
         ("count" | "count_star", 0) => "count(*)",
+        ("count_if" | "countif", 1) if is_distinct(call) => "count(true) FILTER (WHERE $1)",
         ("count_if" | "countif", 1) => "count(*) FILTER (WHERE $1)",
         ("sum", 1) => "sum(widened_if_whole($1))",
         ("string_agg", 1) => "string_agg($1::VARCHAR, ',')",
-        ("arg_max" | "argmax" | "max_by", 2) => {
+        ("arg_max", 2) if can_sort() => {
             "first_value($1 ORDER BY $2 DESC) FILTER (WHERE $1 IS NOT NULL AND $2 IS NOT NULL)"
         }
-        ("arg_min" | "argmin" | "min_by", 2) => {
+        ("arg_min", 2) if can_sort() => {
             "first_value($1 ORDER BY $2) FILTER (WHERE $1 IS NOT NULL AND $2 IS NOT NULL)"
         }
         ("if", 3) => "CASE WHEN $1 THEN $2 ELSE $3 END",
         ("decode", 1) => "$1::VARCHAR",
         ("regexp_extract", 2) => "regexp_extract($1, $2, 0)",
-        _ => return Ok(None),
+        ("strlen", 1) => "octet_length($1)::BIGINT",
+        ("json_keys" | "json_array_length", 1) => &format!("{name}(json_extract($1, '$'))"),
+        ("json_keys" | "json_array_length", 2) => &format!("{name}(json_extract($1, $2))"),
+        _ => return None,
     };
-    Ok(Some(sql.to_owned()))
+    Some(sql.to_owned())
 }
 
 fn lacks_minutes(pattern: &str) -> bool {
     (pattern.contains("%H") || pattern.contains("%I")) && !pattern.contains("%M")
 }
 
-/// Returns the SQL template for `date_diff`: the number of unit boundaries between two timestamps.
-fn date_diff_template(unit: &str) -> Result<String> {
-    let count = |time: &str| match unit {
-        "year" => Some(format!("date_part('year', {time})::BIGINT")),
-        "month" => Some(format!("(12 * date_part('year', {time}) + date_part('month', {time}))::BIGINT")),
-        "millisecond" => Some(format!("epoch_ms({time})")),
-        _ => {
-            let (_, seconds) = SECONDS_PER_UNIT.iter().find(|(name, _)| *name == unit)?;
-            Some(format!("floor(date_part('epoch', {time}) / {seconds})::BIGINT"))
-        }
-    };
-    match (count("$3"), count("$2")) {
-        (Some(end), Some(start)) => Ok(format!("({end} - {start})")),
-        _ => Err(invalid_query(
-            "date_diff counts 'year', 'month', 'day', 'hour', 'minute', 'second' or 'millisecond'",
-        )),
-    }
-}
-
-/// Copies the `DISTINCT`, `ORDER BY`, `FILTER` and `OVER` clauses of a call to its expansion.
+/// Copies the clauses of a call, such as `DISTINCT`, `FILTER` and `OVER`, to its expansion.
 fn with_clauses(mut expansion: Expr, call: &Function) -> Result<Expr> {
     if let Expr::Function(function) = &mut expansion {
         function.over.clone_from(&call.over);
+        function.within_group.clone_from(&call.within_group);
+        function.null_treatment = call.null_treatment;
         function.filter = match (function.filter.take(), &call.filter) {
             (Some(expanded), Some(original)) => {
                 Some(Box::new(fill_template("$1 AND $2", &[&expanded, original])?))
@@ -180,7 +209,15 @@ fn with_clauses(mut expansion: Expr, call: &Function) -> Result<Expr> {
             (&mut function.args, &call.args)
         {
             expanded.duplicate_treatment = original.duplicate_treatment;
-            expanded.clauses.extend(original.clauses.iter().cloned());
+            for clause in &original.clauses {
+                match (expanded.clauses.first_mut(), clause) {
+                    // The call's own order breaks the ties of the expansion's.
+                    (Some(FunctionArgumentClause::OrderBy(keys)), FunctionArgumentClause::OrderBy(more)) => {
+                        keys.extend(more.iter().cloned());
+                    }
+                    _ => expanded.clauses.push(clause.clone()),
+                }
+            }
         }
     }
     Ok(expansion)

@@ -1,15 +1,16 @@
-//! Rewrites the operators and casts whose semantics differ between `DuckDB` and `DataFusion`.
+//! Rewrites the operators, literals and casts that `DataFusion` lacks or gets wrong, and on whose meaning `DuckDB` and
+//! `PostgreSQL` agree. `duckdb_operators` has the others.
 
 use std::mem;
 
 use datafusion::error::Result;
-use datafusion::sql::sqlparser::ast::{BinaryOperator, DataType, Expr, TypedString, Value, ValueWithSpan};
+use datafusion::sql::sqlparser::ast::{
+    BinaryOperator, DataType, Expr, TypedString, UnaryOperator, Value, ValueWithSpan,
+};
 
 use crate::dialect::parser::fill_template;
-use crate::dialect::temporal::with_seconds;
-
-const FULL_MATCH_TEMPLATE: &str = "regexp_like($1, '^(?:' || $2 || ')$')";
-const NO_FULL_MATCH_TEMPLATE: &str = "NOT regexp_like($1, '^(?:' || $2 || ')$')";
+use crate::dialect::temporal::{expand_interval, with_seconds};
+use crate::dialect::volatility::{is_volatile, volatile_operand_error};
 
 /// The longest list literal in `ALL(…)` or `ANY(…)` that is expanded into a conjunction of comparisons. Each conjunct
 /// counts towards the query's nesting limit.
@@ -21,18 +22,15 @@ pub(super) fn expand(expr: &mut Expr) -> Result<()> {
         Expr::BinaryOp { left, op, right } if let Some(sql) = template_for_operator(op) => {
             *expr = fill_template(sql, &[&take_expr(left), &take_expr(right)])?;
         }
-        Expr::SimilarTo { negated, expr: text, pattern, .. } => {
-            *expr = fill_template(
-                if *negated { NO_FULL_MATCH_TEMPLATE } else { FULL_MATCH_TEMPLATE },
-                &[text, pattern],
-            )?;
-        }
         // Expand `BETWEEN` into plain comparisons, so that `expr_planner` coerces their operands.
         Expr::Between { expr: value, negated, low, high } => {
-            *expr = fill_template(
-                if *negated { "($1 < $2 OR $1 > $3)" } else { "($1 >= $2 AND $1 <= $3)" },
-                &[value, low, high],
-            )?;
+            let sql = match (is_volatile(value), negated) {
+                (false, false) => "($1 >= $2 AND $1 <= $3)",
+                (false, true) => "($1 < $2 OR $1 > $3)",
+                (true, false) => "between_once($1, $2, $3)",
+                (true, true) => "(NOT between_once($1, $2, $3))",
+            };
+            *expr = fill_template(sql, &[value, low, high])?;
         }
         // Rewrite `ANY` as a negated `ALL`, because `DataFusion`'s `ANY` ignores the NULLs of a list, and its `ALL`
         // does not.
@@ -45,26 +43,34 @@ pub(super) fn expand(expr: &mut Expr) -> Result<()> {
             }
         }
         Expr::AllOp { left, compare_op, right }
-            if matches!(**right, Expr::Array(_)) && negate_comparison(compare_op).is_some() =>
+            if !matches!(**right, Expr::Subquery(_)) && negate_comparison(compare_op).is_some() =>
         {
             *expr = compare_with_all(take_expr(left), compare_op, take_expr(right))?;
         }
-        // Without ESCAPE, `DuckDB` treats a backslash as an ordinary character.
-        Expr::Like { pattern, escape_char: None, any: false, .. }
-        | Expr::ILike { pattern, escape_char: None, any: false, .. } => {
-            **pattern = fill_template(r"replace($1, '\', '\\')", &[&take_expr(pattern)])?;
+        // `DataFusion` has no other escape character than the backslash.
+        Expr::Like { pattern, escape_char: Some(escape), .. }
+        | Expr::ILike { pattern, escape_char: Some(escape), .. } => {
+            **pattern = fill_template("backslash_pattern($1, $2)", &[&take_expr(pattern), escape])?;
+            **escape = Expr::value(Value::SingleQuotedString("\\".to_owned()));
         }
-        // In `DuckDB`, a negative start position of `substring` counts from the end of the string.
-        Expr::Substring { expr: text, substring_from: Some(start), .. }
-            if !matches!(**start, Expr::Value(_)) =>
+        Expr::Interval(interval) => {
+            if let Some(expanded) = expand_interval(interval)? {
+                *expr = expanded;
+            }
+        }
+        // Without the parentheses, `DataFusion` would negate only the first part of `-INTERVAL '1 day 2 hours'`.
+        Expr::UnaryOp { op: UnaryOperator::Minus, expr: operand }
+            if matches!(**operand, Expr::Interval(_)) =>
         {
-            **start = fill_template("CASE WHEN $2 < 0 THEN length($1) + $2 + 1 ELSE $2 END", &[text, start])?;
+            **operand = Expr::Nested(Box::new(take_expr(operand)));
         }
         Expr::Extract { field, expr: time, .. } => {
             let field = Expr::value(Value::SingleQuotedString(field.to_string().replace('\'', "")));
             *expr = fill_template("date_part($1, $2)", &[&field, &take_expr(time)])?;
         }
-        Expr::AtTimeZone { .. } => *expr = fill_template("in_utc($1)", &[&take_expr(expr)])?,
+        Expr::AtTimeZone { timestamp, time_zone } => {
+            *expr = fill_template("timezone($1, $2)", &[&take_expr(time_zone), &take_expr(timestamp)])?;
+        }
         Expr::Value(ValueWithSpan { value: Value::Number(number, _), .. }) => {
             if let Some(decimal) = decimal_if_large(&number.replace('_', "")) {
                 *expr = fill_template(&decimal, &[])?;
@@ -90,7 +96,9 @@ fn compare_with_all(value: Expr, comparison: &BinaryOperator, list: Expr) -> Res
         Expr::Array(array) if *comparison == BinaryOperator::NotEq && !array.elem.is_empty() => {
             return Ok(Expr::InList { expr: Box::new(value), list: array.elem, negated: true });
         }
+        _ if is_volatile(&value) => return Err(volatile_operand_error("ANY or ALL")),
         Expr::Array(array) if array.elem.len() <= CONJUNCTS_MAX => array.elem,
+        _ if is_volatile(&list) => return Err(volatile_operand_error("ANY or ALL")),
         list => return fill_template(&format!("$1 {comparison} ALL($2)"), &[&value, &list]),
     };
     let mut conjunction = Expr::value(Value::Boolean(true));
@@ -122,14 +130,8 @@ fn template_for_operator(operator: &BinaryOperator) -> Option<&'static str> {
         BinaryOperator::Arrow => "json_extract($1, $2)",
         BinaryOperator::LongArrow => "json_extract_string($1, $2)",
         BinaryOperator::BitwiseXor => "power($1::DOUBLE, $2::DOUBLE)",
-        BinaryOperator::PGRegexMatch => FULL_MATCH_TEMPLATE,
-        BinaryOperator::PGRegexNotMatch => NO_FULL_MATCH_TEMPLATE,
         BinaryOperator::PGRegexIMatch => "regexp_like($1, $2, 'i')",
         BinaryOperator::PGRegexNotIMatch => "NOT regexp_like($1, $2, 'i')",
-        BinaryOperator::PGLikeMatch => r"$1 LIKE replace($2, '\', '\\')",
-        BinaryOperator::PGILikeMatch => r"$1 ILIKE replace($2, '\', '\\')",
-        BinaryOperator::PGNotLikeMatch => r"$1 NOT LIKE replace($2, '\', '\\')",
-        BinaryOperator::PGNotILikeMatch => r"$1 NOT ILIKE replace($2, '\', '\\')",
         _ => return None,
     })
 }

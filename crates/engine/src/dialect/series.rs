@@ -1,0 +1,107 @@
+//! `generate_series` and `range`. `DataFusion`'s table functions take only constants of exact types, and lowercase names.
+
+use datafusion::arrow::datatypes::{DataType, TimeUnit};
+use datafusion::common::tree_node::TreeNode;
+use datafusion::common::{DFSchema, TableReference, UnnestOptions};
+use datafusion::error::Result;
+use datafusion::functions_nested::range::{gen_series_udf, range_udf};
+use datafusion::logical_expr::planner::{
+    PlannedRelation, RelationPlanner, RelationPlannerContext, RelationPlanning,
+};
+use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, cast};
+use datafusion::sql::sqlparser::ast::{FunctionArg, FunctionArgExpr, TableFactor};
+use engine_rows::{is_string, query_error};
+
+use crate::dialect::analyzer::rewrite_constant;
+use crate::dialect::comparisons::Operand;
+use crate::dialect::temporal::INTERVAL;
+use crate::error::invalid_query;
+
+pub(super) const SERIES_FUNCTIONS: [&str; 2] = ["generate_series", "range"];
+
+/// The name that `DataFusion`'s table functions give their column.
+const COLUMN: &str = "value";
+
+#[derive(Debug)]
+pub(super) struct SeriesPlanner;
+
+impl RelationPlanner for SeriesPlanner {
+    fn plan_relation(
+        &self,
+        relation: TableFactor,
+        context: &mut dyn RelationPlannerContext,
+    ) -> Result<RelationPlanning> {
+        let TableFactor::Table { name, args: Some(arguments), alias, with_ordinality, .. } = &relation else {
+            return Ok(RelationPlanning::Original(Box::new(relation)));
+        };
+        let name = name.to_string().to_lowercase();
+        if !SERIES_FUNCTIONS.contains(&name.as_str()) {
+            return Ok(RelationPlanning::Original(Box::new(relation)));
+        }
+        if *with_ordinality {
+            return Err(query_error(
+                format!("{name} takes no WITH ORDINALITY"),
+                "select row_number() OVER ()",
+            ));
+        }
+        let no_columns = DFSchema::empty();
+        let mut planned = Vec::new();
+        for argument in &arguments.args {
+            let FunctionArg::Unnamed(FunctionArgExpr::Expr(argument)) = argument else {
+                return Err(invalid_query(format!("{name} takes no named arguments")));
+            };
+            planned.push(context.sql_expr_to_logical_expr(argument.clone(), &no_columns)?);
+        }
+        let plan = plan_series(&name, coerce_arguments(planned, &no_columns), context)?;
+        Ok(RelationPlanning::Planned(Box::new(PlannedRelation::new(plan, alias.clone()))))
+    }
+}
+
+fn plan_series(
+    name: &str,
+    arguments: Vec<Expr>,
+    context: &dyn RelationPlannerContext,
+) -> Result<LogicalPlan> {
+    if arguments.iter().any(|argument| argument.any_column_refs() || argument.contains_outer()) {
+        return Err(query_error(
+            format!("{name} in FROM cannot use the columns of another table"),
+            format!("write unnest({name}(…)) in SELECT"),
+        ));
+    }
+    let has_subquery = |argument: &Expr| {
+        matches!(argument.exists(|expr| Ok(matches!(expr, Expr::ScalarSubquery(_)))), Ok(true))
+    };
+    if arguments.iter().any(has_subquery) {
+        // The table function streams its rows, but needs its bounds while planning. The scalar function builds a list.
+        let function = if name == "range" { range_udf() } else { gen_series_udf() };
+        return LogicalPlanBuilder::empty(true)
+            .project([function.call(arguments).alias(COLUMN)])?
+            .unnest_column_with_options(COLUMN, UnnestOptions::new().with_preserve_nulls(false))?
+            .build();
+    }
+    let arguments = arguments.into_iter().map(rewrite_constant).collect::<Result<_>>()?;
+    let source = context.context_provider().get_table_function_source(name, arguments)?;
+    LogicalPlanBuilder::scan(TableReference::bare(format!("{name}()")), source, None)?.build()
+}
+
+/// Casts the arguments to `BIGINT`, or to two timestamps and an interval. Between two dates, `DataFusion` would drop the
+/// hours of the step.
+pub(super) fn coerce_arguments(arguments: Vec<Expr>, schema: &DFSchema) -> Vec<Expr> {
+    let operands: Vec<_> = arguments.into_iter().map(|argument| Operand::new(argument, schema)).collect();
+    let zone = operands.iter().find_map(|operand| match &operand.data_type {
+        DataType::Timestamp(_, zone) => zone.clone(),
+        _ => None,
+    });
+    let is_temporal = operands.iter().any(|operand| operand.data_type.is_temporal());
+    let coerce = |(position, Operand { expr, data_type }): (usize, Operand)| match data_type {
+        _ if is_temporal && (data_type.is_temporal() || is_string(&data_type)) => {
+            let timestamp = DataType::Timestamp(TimeUnit::Nanosecond, zone.clone());
+            cast(expr, if position < 2 { timestamp } else { INTERVAL })
+        }
+        _ if data_type.is_integer() || matches!(data_type, DataType::Decimal128(_, 0)) => {
+            cast(expr, DataType::Int64)
+        }
+        _ => expr,
+    };
+    operands.into_iter().enumerate().map(coerce).collect()
+}
