@@ -159,7 +159,7 @@ pub(crate) struct ServeArguments {
     )]
     #[arg(long, value_name = "SIZE", env = "LOGHOLD_MEMORY", value_parser = parse_memory)]
     pub(crate) memory: Option<u64>,
-    /// Run at most this many SQL queries at a time, each in a process of its own; 0 answers no SQL
+    /// Run at most this many SQL queries at a time, each in a process of its own, plus one short query; 0 answers no SQL
     #[arg(help_heading = ADVANCED_HEADING, long, value_name = "COUNT", default_value = "2", env = "LOGHOLD_QUERIES", value_parser = parse_queries)]
     pub(crate) queries: usize,
     #[arg(
@@ -167,7 +167,10 @@ pub(crate) struct ServeArguments {
     )]
     #[arg(help_heading = ADVANCED_HEADING, long, value_name = "SIZE", env = "LOGHOLD_QUERY_MEMORY", value_parser = parse_query_memory)]
     pub(crate) query_memory: Option<u64>,
-    /// End an SQL query after this time, which is 10m at most
+    /// Let one SQL query spill this much to the data directory's disk; 0 disables spilling
+    #[arg(help_heading = ADVANCED_HEADING, long, value_name = "SIZE", default_value = "16GiB", env = "LOGHOLD_QUERY_DISK", value_parser = parse_bytes)]
+    pub(crate) query_disk: u64,
+    /// End an SQL query after this time, which is 10m at most; unless it is set, a result that keeps flowing may take 10m
     #[arg(help_heading = ADVANCED_HEADING, long, value_name = "TIME", default_value = "30s", env = "LOGHOLD_QUERY_TIME", value_parser = parse_query_time)]
     pub(crate) query_time: Duration,
     /// Read more settings from this TOML file

@@ -45,7 +45,7 @@ fn sql_reads_no_file_and_changes_nothing() {
 
 #[test]
 fn a_query_beyond_its_memory_limit_fails_alone() {
-    let server = TestServer::start("--query-memory 192MiB");
+    let server = TestServer::start("--query-memory 192MiB --query-disk 0");
     for sql in [
         "SELECT repeat('x', 1000) || n AS text FROM range(100000000) t(n) ORDER BY text",
         "SELECT length(repeat(n || 'x', 500000000)) FROM range(1) t(n)",

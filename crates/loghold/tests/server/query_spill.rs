@@ -15,12 +15,16 @@ const SMALL_MEMORY: &str = "--query-memory 128MiB";
 const WIDE: &str =
     "WITH wide AS (SELECT n, n * 7919 % 20000 AS k, repeat('x', 7000) || n AS text FROM range(20000) t(n))";
 
+/// The same with 150 MB in 100,000 rows, for operators that hold many batches or a whole partition at a time.
+const LONG: &str =
+    "WITH wide AS (SELECT n, n * 7919 % 100000 AS k, repeat('x', 1500) || n AS text FROM range(100000) t(n))";
+
 const ENDLESS_SORT: &str = "SELECT repeat('x', 1000) || n AS text FROM range(1000000000) t(n) ORDER BY text";
 
 /// Checks that a query over `wide` fails in memory alone, and gives `expected` if it may spill.
 #[track_caller]
-fn assert_spills(select: &str, expected: &Value) {
-    let sql = format!("{WIDE} {select}");
+fn assert_spills(table: &str, select: &str, expected: &Value) {
+    let sql = format!("{table} {select}");
     let mut server = TestServer::start(&format!("{SMALL_MEMORY} --query-disk 0"));
     assert_eq!(server.query(&sql).expect(422).detail(), "the query needs more than 128 MiB of memory");
     assert!(!server.exists("data/query-spill"));
@@ -32,12 +36,13 @@ fn assert_spills(select: &str, expected: &Value) {
 
 #[test]
 fn a_sort_spills() {
-    assert_spills("SELECT n FROM wide ORDER BY text OFFSET 19998", &json!([{"n": 9998}, {"n": 9999}]));
+    assert_spills(WIDE, "SELECT n FROM wide ORDER BY text OFFSET 19998", &json!([{"n": 9998}, {"n": 9999}]));
 }
 
 #[test]
 fn a_sort_with_a_large_limit_spills() {
     assert_spills(
+        WIDE,
         "SELECT n FROM wide ORDER BY text LIMIT 2 OFFSET 19997",
         &json!([{"n": 9997}, {"n": 9998}]),
     );
@@ -46,6 +51,7 @@ fn a_sort_with_a_large_limit_spills() {
 #[test]
 fn a_grouping_spills() {
     assert_spills(
+        WIDE,
         "SELECT count(*) AS groups, sum(rows) AS rows, max(rows) AS most FROM (
            SELECT count(*) AS rows FROM wide GROUP BY repeat('x', 7000) || (k % 18000))",
         &json!([{"groups": 18000, "rows": 20000, "most": 2}]),
@@ -55,6 +61,7 @@ fn a_grouping_spills() {
 #[test]
 fn a_grouping_that_spills_keeps_the_order_of_its_subquery() {
     assert_spills(
+        WIDE,
         "SELECT count(*) AS pairs FROM (
            SELECT first(k) AS a, last(k) AS b, list(k) AS ks FROM (SELECT k FROM wide ORDER BY k DESC)
            GROUP BY repeat('x', 7000) || (k % 10000))
@@ -66,6 +73,7 @@ fn a_grouping_that_spills_keeps_the_order_of_its_subquery() {
 #[test]
 fn a_ranking_window_spills() {
     assert_spills(
+        WIDE,
         "SELECT count(text) AS rows FROM (SELECT *, row_number() OVER (ORDER BY k) AS place FROM wide) WHERE place = k + 1",
         &json!([{"rows": 20000}]),
     );
@@ -76,26 +84,28 @@ fn a_window_over_whole_partitions_spills() {
     // These partitions are smaller than a batch, equal to one, and larger.
     for size in [10, 2048, 5000] {
         let sql = format!(
-            "{WIDE} SELECT count(text) AS rows FROM (
+            "{LONG} SELECT count(text) AS rows FROM (
                SELECT *, count(*) OVER part AS size, min(k) OVER part AS low FROM wide WINDOW part AS (PARTITION BY k // {size}))
-             WHERE low = k - k % {size} AND size = least({size}, 20000 - low)"
+             WHERE low = k - k % {size} AND size = least({size}, 100000 - low)"
         );
-        assert_eq!(TestServer::start(SMALL_MEMORY).rows(&sql), json!([{"rows": 20000}]), "{size}");
+        assert_eq!(TestServer::start(SMALL_MEMORY).rows(&sql), json!([{"rows": 100_000}]), "{size}");
     }
 }
 
 #[test]
 fn a_join_spills() {
     assert_spills(
+        LONG,
         "SELECT count(*) AS rows, count(b.k) AS matches, count(*) FILTER (WHERE a.text = b.text) AS equal
          FROM wide a LEFT JOIN wide b ON a.k = b.k AND (a.n + b.n) % 20 <> 0",
-        &json!([{"rows": 20000, "matches": 18000, "equal": 18000}]),
+        &json!([{"rows": 100_000, "matches": 90000, "equal": 90000}]),
     );
 }
 
 #[test]
 fn a_join_without_an_aggregate_spills() {
     assert_spills(
+        LONG,
         "SELECT a.n FROM wide a JOIN wide b ON a.text = b.text WHERE a.n + b.n = 14",
         &json!([{"n": 7}]),
     );
@@ -103,7 +113,7 @@ fn a_join_without_an_aggregate_spills() {
 
 #[test]
 fn distinct_counts_spill() {
-    assert_spills(
+    assert_spills(WIDE, 
         "SELECT count(DISTINCT text) AS texts, count(DISTINCT nullif(k % 10, 0)) FILTER (WHERE k % 2 = 0) AS digits,
            count(*) AS rows FROM wide",
         &json!([{"texts": 20000, "digits": 4, "rows": 20000}]),

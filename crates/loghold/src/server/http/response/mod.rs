@@ -202,7 +202,7 @@ impl From<query_wire::QueryError> for Problem {
         let code = match error.cause {
             QueryErrorKind::Query => "invalid",
             QueryErrorKind::NoTable => "not_found",
-            QueryErrorKind::Memory => "too_much_memory",
+            QueryErrorKind::Memory | QueryErrorKind::Disk => "too_much_memory",
             QueryErrorKind::Time => "timed_out",
             QueryErrorKind::Busy => "busy",
             QueryErrorKind::Table => "source_fails",
