@@ -113,7 +113,8 @@ fn a_join_without_an_aggregate_spills() {
 
 #[test]
 fn distinct_counts_spill() {
-    assert_spills(WIDE, 
+    assert_spills(
+        WIDE,
         "SELECT count(DISTINCT text) AS texts, count(DISTINCT nullif(k % 10, 0)) FILTER (WHERE k % 2 = 0) AS digits,
            count(*) AS rows FROM wide",
         &json!([{"texts": 20000, "digits": 4, "rows": 20000}]),
