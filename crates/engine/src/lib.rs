@@ -8,7 +8,7 @@
 //! | `affinity` | restricts the query threads to the cores that the server allows |
 //! | `ipc` | the pipes to the server, which supplies all tables and file contents |
 //! | `table/` | exposes those tables to `DataFusion` |
-//! | `dialect/` | translates `DuckDB`'s SQL dialect for `DataFusion` |
+//! | `dialect/` | resolves names, and adds to `DataFusion`'s SQL dialect |
 //! | `optimizer/` | rewrites plans to run in bounded memory |
 //! | `plan` | plans and executes a statement |
 //! | `panics` | records the panics of all threads |

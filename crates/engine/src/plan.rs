@@ -5,16 +5,14 @@ use std::sync::Arc;
 
 use datafusion::arrow::array::{ArrayRef, RecordBatch, StringArray};
 use datafusion::arrow::datatypes::Schema;
-use datafusion::catalog::TableProvider;
+use datafusion::common::TableReference;
 use datafusion::common::tree_node::TreeNodeRecursion;
-use datafusion::common::{Column, TableReference};
 use datafusion::error::Result;
 use datafusion::execution::SendableRecordBatchStream;
-use datafusion::logical_expr::{Expr, FetchType, LogicalPlan, LogicalPlanBuilder, SkipType};
+use datafusion::logical_expr::{FetchType, LogicalPlan, SkipType};
 use datafusion::physical_plan::execute_stream;
 use datafusion::physical_plan::memory::MemoryStream;
 use datafusion::prelude::{SQLOptions, SessionContext};
-use datafusion::sql::parser::Statement as Parsed;
 use datafusion::sql::sqlparser::ast::{DescribeAlias, Statement};
 use engine_rows::sql_type_name;
 use query_wire::{EngineRequest, Query, QueryError, QueryErrorKind, TableSnapshot};
@@ -23,7 +21,7 @@ use crate::dialect::{self, Relation};
 use crate::error::{external_error, invalid_query, unknown_name};
 use crate::ipc::ServerLink;
 use crate::session::Session;
-use crate::table::{ServerTable, with_string_views};
+use crate::table::ServerTable;
 
 /// The largest limit for which top-k aggregation is used. `DataFusion` allocates a kilobyte for each row of the limit
 /// up front, however few groups there are.
@@ -41,7 +39,7 @@ pub(crate) async fn execute(
         }
         statement => statement,
     };
-    let (plan, has_sorted_subquery) = match statement {
+    let plan = match statement {
         Statement::ShowTables { .. } if statement.to_string() == "SHOW TABLES" => {
             return string_result([(
                 "name",
@@ -53,28 +51,27 @@ pub(crate) async fn execute(
             statement,
             ..
         } => {
-            let (plan, _) = logical_plan(&context, *statement, query, link).await?;
+            let plan = logical_plan(&context, *statement, query, link).await?;
             return describe_schema(plan.schema().as_arrow());
         }
         statement => logical_plan(&context, statement, query, link).await?,
     };
     let mut state = context.state();
-    if has_sorted_subquery || needs_record_order(&plan)? {
+    if dialect::has_sorted_subquery(&plan)? || needs_record_order(&plan)? {
         state.config_mut().options_mut().execution.target_partitions = 1;
     }
     if has_large_limit(&plan)? {
         state.config_mut().options_mut().optimizer.enable_topk_aggregation = false;
     }
-    execute_stream(state.create_physical_plan(&with_string_views(plan)?).await?, state.task_ctx())
+    execute_stream(state.create_physical_plan(&session.with_string_views(plan)?).await?, state.task_ctx())
 }
 
-/// Returns the logical plan, and whether it has a subquery whose `ORDER BY` must be preserved.
 async fn logical_plan(
     context: &SessionContext,
     mut statement: Statement,
     query: &Query,
     link: &ServerLink,
-) -> Result<(LogicalPlan, bool)> {
+) -> Result<LogicalPlan> {
     let inner = if let Statement::Explain { statement, .. } = &statement { statement } else { &statement };
     let not_read_only = || {
         invalid_query(
@@ -84,50 +81,19 @@ async fn logical_plan(
     if !matches!(inner, Statement::Query(_)) {
         return Err(not_read_only());
     }
-    let mut columns = Vec::new();
     let mut seen = HashSet::new();
     for relation in dialect::resolve_relations(&mut statement)? {
         if seen.insert(relation.qualified_name.clone())
             && let Some(table) = fetch_table(&relation, link).await?
         {
-            let names = table.schema().fields().iter().map(|field| field.name().clone()).collect();
-            columns.push((relation.qualified_name.clone(), names));
             context.register_table(TableReference::bare(relation.qualified_name), Arc::new(table))?;
         }
     }
-    let translated = dialect::translate(&mut statement, columns, query.parameters.as_deref())?;
-    let plan = context.state().statement_to_plan(Parsed::Statement(Box::new(statement))).await?;
+    let plan = Box::pin(dialect::plan(context.state(), statement, query.parameters.as_deref())).await?;
     let read_only =
         SQLOptions::new().with_allow_ddl(false).with_allow_dml(false).with_allow_statements(false);
     read_only.verify_plan(&plan).map_err(|_| not_read_only())?;
-    Ok((with_output_names(plan, &translated.aliases)?, translated.has_sorted_subquery))
-}
-
-/// Sets the final names of the output columns. Aliases get back their original case, and the fields of an unnested
-/// struct get their bare names. Duplicates, as from a join, get a numeric suffix, because a JSON object would keep only
-/// one of them.
-fn with_output_names(plan: LogicalPlan, aliases: &[String]) -> Result<LogicalPlan> {
-    let columns = plan.schema().columns();
-    let mut taken = HashSet::new();
-    let output_name = |Column { relation, name, .. }: &Column| {
-        let preferred = if relation.is_some() {
-            name.as_str()
-        } else if let Some(alias) = aliases.iter().find(|alias| alias.to_lowercase() == name.to_lowercase()) {
-            alias
-        } else if name.ends_with(')') {
-            name
-        } else {
-            name.rsplit('.').next().unwrap_or(name)
-        };
-        dialect::unique_name(preferred, &mut taken)
-    };
-    let names: Vec<String> = columns.iter().map(output_name).collect();
-    if columns.iter().map(|column| &column.name).eq(&names) {
-        return Ok(plan);
-    }
-    LogicalPlanBuilder::from(plan)
-        .project(columns.into_iter().zip(names).map(|(column, name)| Expr::Column(column).alias(name)))?
-        .build()
+    Ok(plan)
 }
 
 /// Requests a table from the server. Returns `None` for a name that only a CTE defines.

@@ -1,78 +1,109 @@
-//! Translates `DuckDB`'s SQL dialect for `DataFusion`.
+//! Loghold's SQL dialect: that of `DataFusion`, with additions, most of them from `DuckDB`. What cannot be translated
+//! exactly is rejected.
 //!
-//! Most differences are rewritten in the syntax tree, before `DataFusion` sees it. Type-dependent ones are handled by
-//! `expr_planner` during planning, and by `analyzer` afterwards. Differences that would silently change a result have
-//! the highest priority.
+//! | stage | modules | job |
+//! |---|---|---|
+//! | parsing | `parser`, `shorthands` | the grammar |
+//! | syntax tree | `relations`, `unsupported`, `parameters`, `macros`, `operators` | rewrites that need neither scopes nor types |
+//! | planning a `SELECT` | `planner`, `joins`, `scope`, `binder`, `wildcards`, `outputs` | resolves names, and names the outputs |
+//! | planning an expression | `struct_fields`, `expr_planner`, `calls`, `series` | rewrites that depend on types |
+//! | after planning | `analyzer`, `subquery_order` | rewrites for which `DataFusion` has no hook |
+//!
+//! All of that is valid for any client. `semantics` has the forms to which `DuckDB` gives a meaning of its own.
 
 mod analyzer;
+mod binder;
+mod calls;
 mod comparisons;
+mod duckdb_operators;
 mod expr_planner;
+mod frames;
+mod joins;
 mod json_path;
 mod macros;
-mod names;
 mod operators;
+mod outputs;
 mod parameters;
 mod parser;
+mod planner;
 mod regexes;
-mod selects;
+mod relations;
+mod scope;
+mod semantics;
+mod series;
 mod shorthands;
+mod strings;
+mod struct_fields;
+mod subquery_order;
+mod syntax;
 mod temporal;
 mod udf;
-mod unnest;
-mod using;
+mod unsupported;
+mod volatility;
 mod walk;
+mod wildcards;
 
 use std::sync::Arc;
 
 use datafusion::error::Result;
-use datafusion::logical_expr::ScalarUDF;
+use datafusion::execution::{SessionState, SessionStateBuilder};
+use datafusion::logical_expr::planner::ExprPlanner;
+use datafusion::logical_expr::{LogicalPlan, ScalarUDF};
+use datafusion::sql::parser::Statement as Parsed;
 use datafusion::sql::sqlparser::ast::Statement;
 use serde_json::value::RawValue;
 
-pub(crate) use crate::dialect::analyzer::DialectRule;
-pub(crate) use crate::dialect::expr_planner::planner;
 pub(crate) use crate::dialect::macros::macro_names;
-use crate::dialect::names::NameResolver;
-pub(crate) use crate::dialect::names::{Relation, TableColumns, resolve_relations, unique_name};
 pub(crate) use crate::dialect::parser::parse;
+pub(crate) use crate::dialect::relations::{Relation, resolve_relations};
+pub(crate) use crate::dialect::semantics::Semantics;
+pub(crate) use crate::dialect::subquery_order::has_sorted_subquery;
+
+/// Adds the dialect to a session whose configuration, planners and rules are set. The dialect's come before those.
+pub(crate) fn register(mut builder: SessionStateBuilder, semantics: Semantics) -> SessionStateBuilder {
+    builder.scalar_functions().get_or_insert_default().extend(functions());
+    builder.aggregate_functions().get_or_insert_default().extend(calls::aggregates().map(Arc::new));
+    let planners: [Arc<dyn ExprPlanner>; 3] =
+        [Arc::new(struct_fields::StructFieldPlanner), expr_planner::planner(), Arc::new(calls::CallPlanner)];
+    builder.expr_planners().get_or_insert_default().splice(..0, planners);
+    builder.relation_planners().get_or_insert_default().push(Arc::new(series::SeriesPlanner));
+    builder.analyzer().get_or_insert_default().rules.insert(0, Arc::new(analyzer::DialectRule));
+    let physical_rules = &mut builder.physical_optimizers().get_or_insert_default().rules;
+    physical_rules.insert(0, Arc::new(subquery_order::RequireSortOrders));
+    let options = &mut builder.config().get_or_insert_default().options_mut().sql_parser;
+    // `binder` resolves the case of each name, so `DataFusion` must not lowercase it.
+    options.enable_ident_normalization = false;
+    options.enable_subquery_sort_elimination = false;
+    semantics.register(&mut builder);
+    builder
+}
 
 /// Returns the functions that translated queries need besides those of `DataFusion`.
-pub(crate) fn functions() -> Vec<Arc<ScalarUDF>> {
-    expr_planner::functions()
+fn functions() -> Vec<Arc<ScalarUDF>> {
+    calls::functions()
         .into_iter()
         .chain(json_path::functions())
         .chain(regexes::functions())
+        .chain(strings::functions())
         .map(Arc::new)
         .collect()
 }
 
-/// Facts that translation removes from a statement, but that its plan must still respect.
-pub(crate) struct TranslationInfo {
-    /// The aliases of the output columns, in their original case.
-    pub(crate) aliases: Vec<String>,
-    pub(crate) has_sorted_subquery: bool,
-}
-
-/// Translates a statement in place. `columns` lists the columns of the tables that it reads.
-pub(crate) fn translate(
-    statement: &mut Statement,
-    columns: TableColumns,
+/// Plans a statement. `state` must have the tables that [`resolve_relations`] has returned for it.
+pub(crate) async fn plan(
+    mut state: SessionState,
+    mut statement: Statement,
     parameters: Option<&RawValue>,
-) -> Result<TranslationInfo> {
-    let names = NameResolver::collect(statement, columns.clone())?;
-    // `SelectRewriter` must run first, because it names output columns after the original query text.
-    let mut selects = selects::SelectRewriter::new(&names);
-    walk::walk(statement, &mut selects)?;
-    let aliases = if let Statement::Query(query) = statement {
-        selects::output_aliases(&query.body)
-    } else {
-        Vec::new()
-    };
-    let translated = TranslationInfo { aliases, has_sorted_subquery: selects.has_sorted_subquery };
-    // Rebuild the `NameResolver`, because `SelectRewriter` has added aliases to the statement.
-    let mut names = NameResolver::collect(statement, columns)?;
-    walk::walk(statement, &mut names)?;
-    parameters::bind(statement, parameters)?;
-    macros::expand(statement)?;
-    Ok(translated)
+) -> Result<LogicalPlan> {
+    unsupported::check(&mut statement)?;
+    outputs::name_expressions(&mut statement)?;
+    parameters::bind(&mut statement, parameters)?;
+    macros::expand(&mut statement)?;
+    Semantics::of(&state).rewrite(&mut statement)?;
+    relations::materialize_volatile_ctes(&mut statement)?;
+    planner::prepare(&mut statement)?;
+    state.register_relation_planner(Arc::new(planner::SelectPlanner::new(state.clone())))?;
+    let plan = state.statement_to_plan(Parsed::Statement(Box::new(statement))).await?;
+    let plan = subquery_order::without_unused_sorts(planner::without_wrappers(plan)?)?;
+    outputs::with_unique_names(plan)
 }

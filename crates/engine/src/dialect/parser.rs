@@ -3,12 +3,13 @@
 use std::any::TypeId;
 
 use datafusion::error::Result;
-use datafusion::sql::sqlparser::ast::{Expr, SelectItem, Statement, UnaryOperator, Value};
+use datafusion::sql::sqlparser::ast::{Expr, Select, Statement, UnaryOperator, Value};
 use datafusion::sql::sqlparser::dialect::{Dialect, DuckDbDialect, Precedence};
+use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::parser::{Parser, ParserError};
 use datafusion::sql::sqlparser::tokenizer::{Token, Tokenizer};
 
-use crate::dialect::shorthands::expand_shorthands;
+use crate::dialect::shorthands::{expand_shorthands, keyword};
 use crate::dialect::walk::rewrite_exprs;
 use crate::error::invalid_query;
 
@@ -54,6 +55,27 @@ impl Dialect for LogholdDialect {
         Some(operand.map(|operand| Expr::UnaryOp { op: UnaryOperator::Minus, expr: Box::new(operand) }))
     }
 
+    /// Parses `value [NOT] IN list`, where the list has no parentheses.
+    fn parse_infix(
+        &self,
+        parser: &mut Parser<'_>,
+        value: &Expr,
+        precedence: u8,
+    ) -> Option<Result<Expr, ParserError>> {
+        let negated = keyword(&parser.peek_token_ref().token) == Keyword::NOT;
+        let token = |index| &parser.peek_nth_token_ref(usize::from(negated) + index).token;
+        if keyword(token(0)) != Keyword::IN
+            || *token(1) == Token::LParen
+            || keyword(token(1)) == Keyword::UNNEST
+        {
+            return None;
+        }
+        for _ in 0..=usize::from(negated) {
+            parser.advance_token();
+        }
+        Some(parser.parse_subexpr(precedence).and_then(|list| list_membership(value, list, negated)))
+    }
+
     with_syntax! {
         supports_trailing_commas
         supports_filter_during_aggregation
@@ -70,7 +92,23 @@ impl Dialect for LogholdDialect {
         supports_notnull_operator
         supports_comma_separated_trim
         supports_numeric_literal_underscores
+        supports_string_escape_constant
         supports_window_function_null_treatment_arg
+    }
+}
+
+/// Builds `value IN list`. Unlike `IN (…)`, it ignores the NULLs of the list. A list of constants has none, and becomes
+/// `IN (…)`, which can prune files.
+fn list_membership(value: &Expr, list: Expr, negated: bool) -> Result<Expr, ParserError> {
+    let is_constant = |element: &Expr| matches!(element, Expr::Value(it) if matches!(it.value, Value::Number(..) | Value::SingleQuotedString(_)));
+    match list {
+        Expr::Array(array) if !array.elem.is_empty() && array.elem.iter().all(is_constant) => {
+            Ok(Expr::InList { expr: Box::new(value.clone()), list: array.elem, negated })
+        }
+        list => {
+            let sql = if negated { "(NOT array_has($1, $2))" } else { "array_has($1, $2)" };
+            fill_template(sql, &[&list, value]).map_err(|error| ParserError::ParserError(error.to_string()))
+        }
     }
 }
 
@@ -93,9 +131,9 @@ pub(super) fn parse_expr(sql: &str) -> Result<Expr> {
     Ok(Parser::new(&LogholdDialect).try_with_sql(sql)?.parse_expr()?)
 }
 
-/// Parses a select list that the engine generated.
-pub(super) fn parse_select_list(sql: &str) -> Result<Vec<SelectItem>> {
-    Ok(Parser::new(&LogholdDialect).try_with_sql(sql)?.parse_projection()?)
+/// Parses a `SELECT` that the engine generated.
+pub(super) fn parse_select(sql: &str) -> Result<Select> {
+    Ok(Parser::new(&LogholdDialect).try_with_sql(sql)?.parse_select()?)
 }
 
 /// Parses an expression template, and substitutes `arguments` for `$1`, `$2` and so on.

@@ -1,5 +1,5 @@
 //! Expands, at the token level, the `DuckDB` shorthands that the parser lacks: `FROM` without `SELECT *`, `FILTER`
-//! without `WHERE`, keywords as field names, and `?` placeholders.
+//! without `WHERE`, keywords as field names, `?` placeholders, and strings with escapes such as `E'\n'`.
 
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
@@ -29,6 +29,7 @@ pub(super) fn expand_shorthands(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWith
                 placeholders += 1;
                 *placeholder = format!("${placeholders}");
             }
+            Token::EscapedStringLiteral(text) => next.token = Token::SingleQuotedString(text.clone()),
             Token::LParen => {
                 let first = rest.as_slice().first().map(|first| keyword(&first.token));
                 may_begin.push(matches!(first, Some(Keyword::FROM | Keyword::WITH)));
@@ -50,7 +51,7 @@ pub(super) fn expand_shorthands(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWith
     output
 }
 
-fn keyword(token: &Token) -> Keyword {
+pub(super) fn keyword(token: &Token) -> Keyword {
     if let Token::Word(word) = token { word.keyword } else { Keyword::NoKeyword }
 }
 

@@ -22,6 +22,10 @@ pub(super) trait Visitor {
         Ok(())
     }
 
+    fn leave_select(&mut self, _: &mut Select) -> Result<()> {
+        Ok(())
+    }
+
     fn enter_table(&mut self, _: &mut TableFactor) -> Result<()> {
         Ok(())
     }
@@ -50,11 +54,19 @@ pub(super) fn rewrite_exprs(
     walk(node, &mut Rewriter(rewrite))
 }
 
-/// Replaces expressions outside of subqueries, which have their own scope.
-///
-/// `replacement` gets each expression, and whether it is inside a function call.
-pub(super) fn replace_exprs(node: &mut impl VisitMut, replacement: impl Fn(&Expr, bool) -> Option<Expr>) {
-    let _infallible = walk(node, &mut Replacer { replacement, query_depth: 0, call_depth: 0 });
+/// Whether [`rewrite_scope`] visits the parts of an expression.
+#[derive(PartialEq, Eq)]
+pub(super) enum Step {
+    Descend,
+    Skip,
+}
+
+/// Calls `rewrite` on each expression, parents first, but not in subqueries, which have their own scope.
+pub(super) fn rewrite_scope(
+    node: &mut impl VisitMut,
+    rewrite: impl FnMut(&mut Expr) -> Result<Step>,
+) -> Result<()> {
+    walk(node, &mut ScopeRewriter { rewrite, skipped_depth: 0 })
 }
 
 struct Rewriter<F>(F);
@@ -65,35 +77,32 @@ impl<F: FnMut(&mut Expr) -> Result<()>> Visitor for Rewriter<F> {
     }
 }
 
-struct Replacer<F> {
-    replacement: F,
-    query_depth: u32,
-    call_depth: u32,
+struct ScopeRewriter<F> {
+    rewrite: F,
+    /// How deep the traversal is inside a subquery or a skipped expression.
+    skipped_depth: u32,
 }
 
-impl<F: Fn(&Expr, bool) -> Option<Expr>> Visitor for Replacer<F> {
+impl<F: FnMut(&mut Expr) -> Result<Step>> Visitor for ScopeRewriter<F> {
     fn enter_query(&mut self, _: &mut Query) -> Result<()> {
-        self.query_depth += 1;
+        self.skipped_depth += 1;
         Ok(())
     }
 
     fn leave_query(&mut self, _: &mut Query) -> Result<()> {
-        self.query_depth -= 1;
+        self.skipped_depth -= 1;
         Ok(())
     }
 
     fn enter_expr(&mut self, expr: &mut Expr) -> Result<()> {
-        self.call_depth += u32::from(matches!(expr, Expr::Function(_)));
+        if self.skipped_depth > 0 || (self.rewrite)(expr)? == Step::Skip {
+            self.skipped_depth += 1;
+        }
         Ok(())
     }
 
-    fn leave_expr(&mut self, expr: &mut Expr) -> Result<()> {
-        self.call_depth -= u32::from(matches!(expr, Expr::Function(_)));
-        if self.query_depth == 0
-            && let Some(replacement) = (self.replacement)(expr, self.call_depth > 0)
-        {
-            *expr = replacement;
-        }
+    fn leave_expr(&mut self, _: &mut Expr) -> Result<()> {
+        self.skipped_depth = self.skipped_depth.saturating_sub(1);
         Ok(())
     }
 }
@@ -124,6 +133,10 @@ impl VisitorMut for Adapter<'_> {
 
     fn pre_visit_select(&mut self, select: &mut Select) -> Flow {
         flow(self.0.enter_select(select))
+    }
+
+    fn post_visit_select(&mut self, select: &mut Select) -> Flow {
+        flow(self.0.leave_select(select))
     }
 
     fn pre_visit_table_factor(&mut self, factor: &mut TableFactor) -> Flow {

@@ -1,12 +1,15 @@
 //! Converts `DataFusion` errors into messages for users, with a position in the query and a "did you mean" hint.
 
+mod readable;
 mod syntax;
 
-use datafusion::common::{Column, SchemaError};
+use datafusion::common::{Column, Diagnostic, SchemaError, Span};
 use datafusion::error::DataFusionError;
+use datafusion::sql::sqlparser::ast::Ident;
 use query_wire::{QueryError, QueryErrorKind};
 
-use crate::error::syntax::{invalid_limit_error, position_of, quoted_interval_error, syntax_error};
+use crate::error::readable::readable;
+use crate::error::syntax::{invalid_limit_error, position_of, syntax_error};
 
 /// Messages are truncated to this length, because they may quote a whole query or value.
 const MESSAGE_CHARS_MAX: usize = 600;
@@ -35,6 +38,20 @@ pub(crate) fn invalid_query(message: impl Into<String>) -> DataFusionError {
     external_error(QueryError::new(QueryErrorKind::Query, message))
 }
 
+/// Returns an error at the position of an identifier.
+pub(crate) fn invalid_name(name: &Ident, message: String, hint: impl Into<String>) -> DataFusionError {
+    let place = Some((name.span.start.line, name.span.start.column)).filter(|(line, _)| *line > 0);
+    external_error(QueryError { place, ..QueryError::new(QueryErrorKind::Query, message).hint(hint) })
+}
+
+/// Returns the error for an unknown column. A candidate without a table may be the path of a struct field.
+pub(crate) fn unknown_column(name: &Ident, candidates: Vec<Column>) -> DataFusionError {
+    let field = Box::new(Column::new_unqualified(&name.value));
+    let error = SchemaError::FieldNotFound { field, valid_fields: candidates };
+    let position = Diagnostic::new_error("", Span::try_from_sqlparser_span(name.span));
+    DataFusionError::SchemaError(Box::new(error), Box::new(None)).with_diagnostic(position)
+}
+
 /// Returns the error for an unknown name, with a hint that suggests the closest of `candidates`.
 pub(crate) fn unknown_name<'k>(
     error: QueryError,
@@ -48,7 +65,12 @@ pub(crate) fn unknown_name<'k>(
 fn suggestion<'k>(name: &str, candidates: impl Iterator<Item = &'k str>) -> Option<String> {
     let name = name.to_lowercase();
     let candidates: Vec<&str> = candidates.collect();
-    let similarity = |other: &&str| strsim::jaro_winkler(&name, &other.to_lowercase());
+    // A path such as `properties.mag` is also similar to its last part. Of equally similar candidates, the last one wins.
+    let similarity = |other: &&str| {
+        let other = other.to_lowercase();
+        let last_part = other.rsplit('.').next().unwrap_or_default();
+        strsim::jaro_winkler(&name, &other).max(strsim::jaro_winkler(&name, last_part))
+    };
     let nearest =
         candidates.iter().copied().max_by(|left, right| similarity(left).total_cmp(&similarity(right)))?;
     Some(if similarity(&nearest) >= 0.75 {
@@ -105,7 +127,6 @@ pub(crate) fn from_datafusion(error: &DataFusionError, sql: &str, functions: &[&
         }
         other if let Some(converted) = ungrouped_column_error(&other.message(), sql) => converted,
         other if let Some(converted) = argument_type_error(&other.message(), sql) => converted,
-        other if let Some(converted) = quoted_interval_error(&other.message(), sql) => converted,
         other if let Some(converted) = invalid_limit_error(&other.message(), sql) => converted,
         DataFusionError::NotImplemented(message)
             if message.contains("ubquery") || message.contains("Exists") =>
@@ -114,8 +135,7 @@ pub(crate) fn from_datafusion(error: &DataFusionError, sql: &str, functions: &[&
                 .hint("write it as a join")
         }
         DataFusionError::NotImplemented(message) => {
-            // Cut `DataFusion`'s message at the first bracket, where a debug dump of the syntax tree begins.
-            let message = message.split(['{', '(']).next().unwrap_or_default().trim();
+            let message = readable(message);
             QueryError {
                 place: position,
                 ..QueryError::new(
@@ -124,20 +144,12 @@ pub(crate) fn from_datafusion(error: &DataFusionError, sql: &str, functions: &[&
                 )
             }
         }
-        other => {
-            // Only the first line of `DataFusion`'s message is useful. The others list function signatures, or ask for
-            // a bug report.
-            let message = other.message();
-            QueryError {
-                place: position,
-                ..QueryError::new(
-                    QueryErrorKind::Query,
-                    message.lines().next().unwrap_or_default().trim_end_matches('.'),
-                )
-            }
-        }
+        other => QueryError {
+            place: position,
+            ..QueryError::new(QueryErrorKind::Query, readable(&other.message()))
+        },
     };
-    converted.what = converted.what.replace("Utf8View", "VARCHAR").chars().take(MESSAGE_CHARS_MAX).collect();
+    converted.what = converted.what.chars().take(MESSAGE_CHARS_MAX).collect();
     converted
 }
 
@@ -147,14 +159,11 @@ fn unknown_column_error(
     position: Option<(u64, u64)>,
     sql: &str,
 ) -> QueryError {
-    // For an unknown column such as `custmer.city`, treat the qualifier as the misspelled name, unless it is a known
-    // table.
-    let is_table = valid_fields.iter().any(|column| column.relation == field.relation);
-    let name = match &field.relation {
-        Some(qualifier) if !is_table => qualifier.table(),
-        _ => &field.name,
-    };
-    let hint = suggestion(name, valid_fields.iter().map(|column| column.name.as_str()));
+    let name = field.name.as_str();
+    let names = valid_fields.iter().map(|column| column.name.as_str());
+    let hint = suggestion(name, names.clone())
+        .filter(|hint| hint.ends_with('?'))
+        .or_else(|| suggestion(name, names.filter(|name| !name.contains('.'))));
     let is_quoted_path = name.split_once('.').is_some_and(|(first, _)| {
         valid_fields.iter().any(|column| {
             let table = column.relation.as_ref().map_or("", |table| table.table());
@@ -188,9 +197,17 @@ fn quoted_path_hint(path: &str) -> String {
 /// Shortens the error for an argument of the wrong type, which lists every signature of the function.
 fn argument_type_error(message: &str, sql: &str) -> Option<QueryError> {
     let (name, rest) = message.strip_prefix("Function '")?.split_once("' failed to match any signature")?;
-    let type_name = rest.split_once("but received ")?.1.split(|ch: char| !ch.is_alphanumeric()).next()?;
-    let value =
-        if type_name == "String" { "a text".to_owned() } else { format!("a value of the type {type_name}") };
+    let received = rest.split_once("but received ")?.1;
+    if received.starts_with(|ch: char| ch.is_ascii_digit()) {
+        let error = QueryError::new(QueryErrorKind::Query, format!("{name} takes other arguments"));
+        return Some(QueryError { place: position_of(name, sql), ..error });
+    }
+    let type_name = received.split(|ch: char| !ch.is_alphanumeric()).next()?;
+    let value = if type_name == "String" {
+        "a text".to_owned()
+    } else {
+        format!("a value of the type {}", readable(type_name).to_uppercase())
+    };
     let error = QueryError::new(QueryErrorKind::Query, format!("{name} does not take {value}"));
     Some(QueryError {
         place: position_of(name, sql),
@@ -202,7 +219,7 @@ fn argument_type_error(message: &str, sql: &str) -> Option<QueryError> {
 /// query has none.
 fn ungrouped_column_error(message: &str, sql: &str) -> Option<QueryError> {
     let column = message.split_once("must appear in the GROUP BY clause")?.0.rsplit('"').nth(1)?;
-    let name = column.rsplit('.').next()?;
+    let name = &readable(column.rsplit('.').next()?);
     let fault = QueryError::new(
         QueryErrorKind::Query,
         format!("{name} is neither in GROUP BY nor within an aggregate"),

@@ -83,24 +83,6 @@ pub(super) fn invalid_limit_error(message: &str, sql: &str) -> Option<QueryError
     Some(QueryError { place: Some(start_of(clause)), ..QueryError::new(QueryErrorKind::Query, message) })
 }
 
-/// Rewords the error for an interval in double quotes, which SQL reads as an identifier.
-pub(super) fn quoted_interval_error(message: &str, sql: &str) -> Option<QueryError> {
-    if !message.contains("Unsupported interval argument") {
-        return None;
-    }
-    for [interval, argument] in tokenize(sql).array_windows() {
-        if let Token::Word(word) = &argument.token
-            && is_word(interval, &["INTERVAL"])
-            && word.quote_style == Some('"')
-        {
-            let error = QueryError::new(QueryErrorKind::Query, "INTERVAL takes a text or a number");
-            let hint = format!("a text has single quotes: '{}'", word.value);
-            return Some(QueryError { place: Some(start_of(argument)), ..error.hint(hint) });
-        }
-    }
-    None
-}
-
 /// Returns each `LIMIT` with its number and the token after that.
 fn limit_clauses(tokens: &[TokenWithSpan]) -> impl Iterator<Item = &[TokenWithSpan; 3]> {
     tokens

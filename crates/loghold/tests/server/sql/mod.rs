@@ -8,6 +8,8 @@
 //!
 //! `LOGHOLD_SLT=NAME` runs only the files whose names contain `NAME`.
 
+mod semantics;
+
 use std::path::{Path, PathBuf};
 use std::{fmt, fs, io};
 

@@ -1,0 +1,173 @@
+//! The output columns of a `SELECT`, and their names.
+//!
+//! `DataFusion` lets an alias hide the input column of the same name, in every clause. So such an output is planned
+//! under an internal label, and gets its name after planning.
+
+use std::collections::{HashMap, HashSet};
+
+use datafusion::common::{Column, DFSchema};
+use datafusion::error::Result;
+use datafusion::logical_expr::{self, LogicalPlan, LogicalPlanBuilder};
+use datafusion::sql::sqlparser::ast::{AccessExpr, Expr, Select, SelectItem, Statement};
+
+use crate::dialect::syntax::{as_path, function_name, quoted};
+use crate::dialect::walk::{Visitor, walk};
+
+/// Where the name of an output comes from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Origin {
+    Wildcard,
+    Alias,
+    /// A column with its table, as in `o.id`.
+    QualifiedColumn,
+    /// A bare column, or the last field of a path such as `customer.city`.
+    Path,
+    /// An `unnest` without an alias. `DataFusion` names it, because a struct becomes several columns.
+    Unnest,
+}
+
+pub(super) struct Output {
+    /// The expression, with resolved names.
+    pub(super) expr: Expr,
+    pub(super) origin: Origin,
+    /// The name as the query gives it.
+    pub(super) name: String,
+    /// The name in the result, with a numeric suffix if it is a duplicate.
+    pub(super) final_name: String,
+    /// The name during planning.
+    pub(super) label: String,
+}
+
+impl Output {
+    pub(super) fn new(expr: Expr, origin: Origin, name: &str) -> Output {
+        Output { expr, origin, name: name.to_owned(), final_name: name.to_owned(), label: name.to_owned() }
+    }
+
+    /// Returns whether it is a column of a table under that column's own name.
+    pub(super) fn is_plain_column(&self) -> bool {
+        matches!(&self.expr, Expr::CompoundIdentifier(path)
+            if path.last().is_some_and(|column| column.value == self.final_name))
+    }
+
+    pub(super) fn select_item(&self) -> SelectItem {
+        match self.origin {
+            Origin::Unnest => SelectItem::UnnamedExpr(self.expr.clone()),
+            _ => SelectItem::ExprWithAlias { expr: self.expr.clone(), alias: quoted(&self.label) },
+        }
+    }
+}
+
+/// Gives each select item that has no name the SQL text of its expression as an alias. It must run before any
+/// expression is rewritten.
+pub(super) fn name_expressions(statement: &mut Statement) -> Result<()> {
+    walk(statement, &mut ExpressionNamer)
+}
+
+struct ExpressionNamer;
+
+impl Visitor for ExpressionNamer {
+    fn enter_select(&mut self, select: &mut Select) -> Result<()> {
+        for item in &mut select.projection {
+            let SelectItem::UnnamedExpr(expr) = item else { continue };
+            let has_name = match &*expr {
+                Expr::CompoundFieldAccess { access_chain, .. } => {
+                    matches!(access_chain.last(), Some(AccessExpr::Dot(Expr::Identifier(_))))
+                }
+                Expr::Function(call) => function_name(call) == "unnest",
+                other => as_path(other).is_some(),
+            };
+            if !has_name {
+                *item = SelectItem::ExprWithAlias { alias: quoted(&expr.to_string()), expr: expr.clone() };
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Sets the final name and the label of each output. `input` is the schema of the `FROM` clause.
+pub(super) fn assign_names(outputs: &mut [Output], input: &DFSchema) {
+    let names_from = |origin| -> HashSet<String> {
+        outputs
+            .iter()
+            .filter(|output| output.origin == origin)
+            .map(|output| output.name.to_lowercase())
+            .collect()
+    };
+    let (mut taken, wildcard_names) = (names_from(Origin::Alias), names_from(Origin::Wildcard));
+    // An implicit name gives way to an alias, and unless it has a qualifier, also to a wildcard.
+    for output in outputs.iter_mut() {
+        if output.origin == Origin::Path {
+            taken.extend(wildcard_names.get(&output.name.to_lowercase()).cloned());
+        }
+        if matches!(output.origin, Origin::Path | Origin::QualifiedColumn) {
+            output.final_name = unique_name(&output.name, &mut taken);
+        }
+    }
+    taken.extend(wildcard_names);
+    // Of the remaining duplicates, the first keeps its name. The columns of different tables may share one until the end.
+    let mut named: HashMap<String, Vec<&Output>> = HashMap::new();
+    for (index, output) in
+        outputs.iter_mut().enumerate().filter(|(_, output)| output.origin != Origin::Unnest)
+    {
+        let namesakes = named.entry(output.final_name.to_lowercase()).or_default();
+        let may_share = |other: &&Output| {
+            output.is_plain_column() && other.is_plain_column() && other.expr != output.expr
+        };
+        if !namesakes.iter().all(may_share) {
+            output.final_name = unique_name(&output.final_name, &mut taken);
+        }
+        output.label = output.final_name.clone();
+        if !output.is_plain_column() && input.has_column_with_unqualified_name(&output.label) {
+            output.label = format!("{}#output{index}", output.label);
+        }
+        namesakes.push(output);
+    }
+}
+
+/// Replaces the labels in the plan of a `SELECT` with the final names, and gives the fields of an unnested struct their
+/// bare names.
+pub(super) fn with_final_names(plan: LogicalPlan, outputs: &[Output]) -> Result<LogicalPlan> {
+    let final_names: HashMap<&str, &str> =
+        outputs.iter().map(|output| (output.label.as_str(), output.final_name.as_str())).collect();
+    let is_field = |name: &str| !final_names.contains_key(name) && !name.ends_with(')');
+    // The name of a field was unknown so far, and may be a duplicate.
+    let has_fields = plan.schema().fields().iter().any(|field| is_field(field.name()));
+    let mut taken = HashSet::new();
+    rename_columns(plan, |column| {
+        let name = match final_names.get(column.name.as_str()) {
+            Some(final_name) => final_name,
+            None if is_field(&column.name) => column.name.rsplit('.').next().unwrap_or_default(),
+            None => column.name.as_str(),
+        };
+        if has_fields { unique_name(name, &mut taken) } else { name.to_owned() }
+    })
+}
+
+/// Gives duplicate column names, as from a join, a numeric suffix, because a JSON object would keep only one of them.
+pub(super) fn with_unique_names(plan: LogicalPlan) -> Result<LogicalPlan> {
+    let mut taken = HashSet::new();
+    rename_columns(plan, |column| unique_name(&column.name, &mut taken))
+}
+
+pub(super) fn rename_columns(
+    plan: LogicalPlan,
+    new_name: impl FnMut(&Column) -> String,
+) -> Result<LogicalPlan> {
+    let columns = plan.schema().columns();
+    let names: Vec<String> = columns.iter().map(new_name).collect();
+    if columns.iter().map(|column| &column.name).eq(&names) {
+        return Ok(plan);
+    }
+    let renamed = columns.into_iter().zip(names).map(|(column, name)| {
+        let is_unchanged = column.name == name;
+        let column = logical_expr::Expr::Column(column);
+        if is_unchanged { column } else { column.alias(name) }
+    });
+    LogicalPlanBuilder::from(plan).project(renamed)?.build()
+}
+
+/// Returns the first of `name`, `name_1`, `name_2` and so on that is not in `taken`, ignoring case, and adds it there.
+fn unique_name(name: &str, taken: &mut HashSet<String>) -> String {
+    let mut names = [name.to_owned()].into_iter().chain((1..).map(|number| format!("{name}_{number}")));
+    names.find(|name| taken.insert(name.to_lowercase())).unwrap_or_default()
+}
