@@ -248,12 +248,15 @@ impl Output {
         let readable_before = self.source().ensure_readable();
         let snapshot = self.for_query(|| {
             let (tables, log) = self.tables()?;
-            tables.live.snapshot(&log)
+            let first_in_log = log.first_id().get();
+            Ok((tables.live.snapshot(&log)?, first_in_log))
         });
         locked(&self.status).is_queried = true;
         readable_before?;
         self.source().ensure_readable()?;
-        snapshot
+        let (snapshot, first_in_log) = snapshot?;
+        self.source().ensure_readable_from_log(first_in_log.max(snapshot.last_sealed() + 1))?;
+        Ok(snapshot)
     }
 
     /// Runs `work` for a query after confirming that the plan is current, and records a failure for the health report.

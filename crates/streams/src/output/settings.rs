@@ -37,6 +37,14 @@ pub trait PlanSource: fmt::Debug + Send + Sync {
         Ok(())
     }
 
+        /// Called after an output has taken a snapshot whose rows from record `first` on come from the log.
+    ///
+    /// # Errors
+    /// Fails if one of those records must not be served.
+    fn ensure_readable_from_log(&self, _first: u64) -> Result<(), sealer::Error> {
+        Ok(())
+    }
+
     /// Returns the free space of the store's disk, so that maintenance does not fill it. `None` if there is no such
     /// limit, as for a bucket.
     fn store_space(&self) -> Option<StoreSpace> {

@@ -119,12 +119,16 @@ impl Erasures {
     }
 
     pub(super) fn all(&self) -> Result<Vec<ErasureRequest>, Error> {
+        self.read(<[ErasureRequest]>::to_vec)
+    }
+
+    fn read<T>(&self, read: impl FnOnce(&[ErasureRequest]) -> T) -> Result<T, Error> {
         let mut cached = locked(&self.requests);
         let requests = match cached.take() {
             Some(requests) => requests,
             None => self.dir.erasures(&self.table)?,
         };
-        Ok(cached.insert(requests).clone())
+        Ok(read(cached.insert(requests)))
     }
 
     /// Updates the requests durably, and drops the finished ones. After an error, the requests are reloaded from disk
@@ -191,6 +195,17 @@ impl Erasures {
             return Err(Error::unavailable(
                 "records were sealed again, and the erased ones are being taken out",
             ));
+        }
+        Ok(())
+    }
+
+    /// Fails if the row of record `first`, or of a later one, was removed from the table. Such a record was sealed, so
+    /// it looks unsealed only if the table is lost or was replaced by an older one.
+    pub(super) fn ensure_none_taken_out_from(&self, first: u64) -> Result<(), Error> {
+        let is_affected =
+            |request: &ErasureRequest| request.taken_out.last().is_some_and(|last| *last >= first);
+        if self.read(|requests| requests.iter().any(is_affected))? {
+            return Err(Error::unavailable("the table has lost sealed records, and some of them are erased"));
         }
         Ok(())
     }

@@ -197,6 +197,11 @@ impl NamedStream {
         if state.erasures.joining_requests()?.is_none() {
             let mut continuation = Continuation::default();
             continuation.accepts_loss = true;
+            // `rejoin_table` cannot compare a log with a table that has lost files, so it is compared here.
+            if let Some(Evidence::Continues(next)) = self.compare_with_table()? {
+                continuation.from = Some(next);
+            }
+
             let continued = continue_store(&plan, &log, &store, continuation)?;
             if continued.lost.is_some_and(|(first, _)| first == continued.first_in_store) {
                 skip_lost_numbers(&plan, &log, &store, clock)?;

@@ -321,6 +321,10 @@ impl PlanSource for NamedState {
         self.erasures.ensure_table_checked().map_err(Error::into_sealer_error)
     }
 
+    fn ensure_readable_from_log(&self, first: u64) -> Result<(), sealer::Error> {
+        self.erasures.ensure_none_taken_out_from(first).map_err(Error::into_sealer_error)
+    }
+
     fn store_space(&self) -> Option<StoreSpace> {
         self.node.store_space()
     }
