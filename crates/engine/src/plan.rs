@@ -20,6 +20,7 @@ use query_wire::{EngineRequest, Query, QueryError, QueryErrorKind, TableSnapshot
 use crate::dialect::{self, Relation};
 use crate::error::{external_error, invalid_query, unknown_name};
 use crate::ipc::ServerLink;
+use crate::optimizer::physical_plan;
 use crate::session::Session;
 use crate::table::ServerTable;
 
@@ -63,7 +64,8 @@ pub(crate) async fn execute(
     if has_large_limit(&plan)? {
         state.config_mut().options_mut().optimizer.enable_topk_aggregation = false;
     }
-    execute_stream(state.create_physical_plan(&session.with_string_views(plan)?).await?, state.task_ctx())
+    let plan = physical_plan(&mut state, &session.with_string_views(plan)?).await?;
+    execute_stream(plan, state.task_ctx())
 }
 
 async fn logical_plan(

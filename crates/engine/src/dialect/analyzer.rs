@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use datafusion::arrow::compute::kernels::numeric;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::common::{DFSchema, ScalarValue};
@@ -11,6 +12,7 @@ use datafusion::config::ConfigOptions;
 use datafusion::error::Result;
 use datafusion::functions::math::expr_fn::round;
 use datafusion::functions_aggregate::first_last::first_value_udaf;
+use datafusion::functions_nested::expr_fn::array_compact;
 use datafusion::logical_expr::expr::{
     AggregateFunction, InSubquery, ScalarFunction, SetComparison, Sort, WindowFunction,
 };
@@ -26,8 +28,9 @@ use engine_rows::{is_string, query_error, sql_type_name};
 use crate::dialect::comparisons::{Operand, common_nested_type, nested_order};
 use crate::dialect::frames::rewrite_frame;
 use crate::dialect::json_path::as_json;
+use crate::dialect::keys::{merge_equal_keys, normalize, normalize_interval, normalize_zeros};
 use crate::dialect::strings::parse_list;
-use crate::dialect::temporal::{INTERVAL, interval_key, parse_interval, try_parse_interval};
+use crate::dialect::temporal::{INTERVAL, parse_interval, try_parse_interval};
 use crate::dialect::udf::from_kernel;
 use crate::dialect::volatility::volatile_operand_error;
 
@@ -61,11 +64,26 @@ fn rewrite_node(mut plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
         let rewritten = expr.transform_up(|expr| rewriter.rewrite(expr).map(Transformed::yes))?;
         Ok(rewritten.update_data(|expr| name.restore(expr)))
     };
-    plan.map_expressions(|expr| match expr {
+    let rewritten = plan.map_expressions(|expr| match expr {
         // Each member of a grouping set is an output column, whose name must be preserved.
         Expr::GroupingSet(_) => expr.map_children(rewrite),
         _ => rewrite(expr),
-    })
+    })?;
+    merge_equal_keys(with_aliased_windows(rewritten.data), &rewriter.schema).map(Transformed::yes)
+}
+
+/// Gives all calls of a window an alias. `DataFusion` spells a shared sort key differently in calls with and without one,
+/// and then asserts that the keys are equal.
+fn with_aliased_windows(mut plan: LogicalPlan) -> LogicalPlan {
+    if let LogicalPlan::Window(window) = &mut plan
+        && window.window_expr.len() > 1
+    {
+        for call in window.window_expr.iter_mut().filter(|call| !matches!(call, Expr::Alias(_))) {
+            let name = call.schema_name().to_string();
+            *call = call.clone().alias(name);
+        }
+    }
+    plan
 }
 
 /// Rewrites an expression that is evaluated while planning, before the rule runs.
@@ -98,7 +116,18 @@ impl Rewriter {
             }
             Expr::AggregateFunction(call) => self.rewrite_aggregate(call)?,
             Expr::WindowFunction(call) => self.rewrite_window(call)?,
-            Expr::ScalarFunction(call) if call.name() == "array_has" => self.check_array_has(call)?,
+            Expr::Negative(value)
+                if let Ok(integer) = value.get_type(&self.schema)
+                    && integer.is_signed_integer() =>
+            {
+                // `DataFusion`'s negation wraps around at the smallest integer.
+                let negate =
+                    from_kernel("negate", [integer.clone()], integer, |[values]| Ok(numeric::neg(values)?));
+                return Ok(negate.call(vec![Expr::clone(value)]));
+            }
+            Expr::ScalarFunction(call) if call.name().starts_with("array_has") => {
+                self.rewrite_list_search(call)?;
+            }
             Expr::ScalarFunction(call) => {
                 if let Some(replacement) = self.rewrite_comparing_function(call)? {
                     return Ok(cast(replacement, expr.get_type(&self.schema)?));
@@ -197,15 +226,27 @@ impl Rewriter {
         Ok(())
     }
 
-    fn check_array_has(&self, call: &ScalarFunction) -> Result<()> {
-        let [list, value] = call.args.as_slice() else { return Ok(()) };
+    /// Makes `array_has`, `array_has_any` and `array_has_all` compare as `=` does. They would find NULL, and miss -0.0.
+    fn rewrite_list_search(&self, call: &mut ScalarFunction) -> Result<()> {
+        let [list, wanted] = call.args.as_mut_slice() else { return Ok(()) };
         let Operand { expr, data_type: DataType::List(element) } = self.operand(list) else { return Ok(()) };
-        self.operand(value).ensure_comparable(&Operand { expr, data_type: element.data_type().clone() })
+        let sought = self.operand(wanted);
+        if call.func.name() == "array_has" {
+            sought.ensure_comparable(&Operand { expr, data_type: element.data_type().clone() })?;
+        } else if matches!(sought.data_type, DataType::List(_)) {
+            *wanted = array_compact(sought.expr);
+        }
+        normalize_zeros(list, &self.schema);
+        normalize_zeros(wanted, &self.schema);
+        Ok(())
     }
 
     fn rewrite_case(&self, case: &mut Case) -> Result<()> {
         if let Some(value) = &mut case.expr {
             self.coerce_candidates(value, case.when_then_expr.iter_mut().map(|(when, _)| &mut **when))?;
+            for key in case.when_then_expr.iter_mut().map(|(when, _)| when).chain([value]) {
+                normalize_zeros(key, &self.schema);
+            }
         }
         Ok(())
     }
@@ -287,7 +328,7 @@ impl Rewriter {
 
     fn rewrite_aggregate(&self, call: &mut AggregateFunction) -> Result<()> {
         if let ("arg_min" | "arg_max", [_, key]) = (call.func.name(), call.params.args.as_mut_slice()) {
-            self.rewrite_sort_key(key);
+            normalize_interval(key, &self.schema);
         }
         if let [value] = call.params.args.as_slice()
             && matches!(call.func.name(), "min" | "max")
@@ -301,28 +342,57 @@ impl Rewriter {
             call.func = first_value_udaf();
         }
         self.rewrite_sort_keys(&mut call.params.order_by);
+        if call.params.distinct {
+            self.rewrite_distinct_arguments(call.func.name(), &mut call.params.args);
+            // With `DISTINCT`, the sort keys must be among the arguments.
+            if let Some(last) = call.params.order_by.last_mut() {
+                normalize_zeros(&mut last.expr, &self.schema);
+            }
+        }
         Ok(())
+    }
+
+    fn rewrite_distinct_arguments(&self, function: &str, arguments: &mut [Expr]) {
+        for argument in arguments.iter_mut().filter(|argument| argument.as_literal().is_none()) {
+            normalize_zeros(argument, &self.schema);
+            // The other aggregates return the intervals, which must keep their months.
+            if function == "count" {
+                normalize_interval(argument, &self.schema);
+            }
+        }
     }
 
     fn rewrite_window(&self, call: &mut WindowFunction) -> Result<()> {
         if let ("min" | "max", [key]) | ("arg_min" | "arg_max", [_, key]) =
             (call.fun.name(), call.params.args.as_mut_slice())
         {
-            self.rewrite_sort_key(key);
+            normalize_interval(key, &self.schema);
         }
-        self.rewrite_sort_keys(&mut call.params.order_by);
+        if let (name @ ("lag" | "lead"), [value, _, default]) = (call.fun.name(), call.params.args.as_slice())
+            && self.operand(value).data_type.is_integer()
+            && matches!(default.as_literal(), Some(ScalarValue::Float64(Some(number))) if number.fract() != 0.0)
+        {
+            return Err(query_error(
+                format!("the default of {name} has a fraction, but its value is an integer"),
+                format!("cast the value, as in {name}(x::DOUBLE, 1, 0.5)"),
+            ));
+        }
+        if call.params.distinct {
+            self.rewrite_distinct_arguments(call.fun.name(), &mut call.params.args);
+        }
+        let sort_keys = call.params.order_by.iter_mut().map(|key| &mut key.expr);
+        for key in call.params.partition_by.iter_mut().chain(sort_keys) {
+            normalize(key, &self.schema);
+        }
         rewrite_frame(call, &self.schema)
     }
 
+    /// The last key keeps its zeros, whose order is then free, so that a sort by one column can still prune files.
     fn rewrite_sort_keys(&self, keys: &mut [Sort]) {
-        for key in keys {
-            self.rewrite_sort_key(&mut key.expr);
-        }
-    }
-
-    fn rewrite_sort_key(&self, key: &mut Expr) {
-        if self.has_type(key, &INTERVAL) {
-            *key = interval_key(key.clone(), &INTERVAL);
+        let Some((last, others)) = keys.split_last_mut() else { return };
+        normalize_interval(&mut last.expr, &self.schema);
+        for key in others {
+            normalize(&mut key.expr, &self.schema);
         }
     }
 

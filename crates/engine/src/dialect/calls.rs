@@ -27,13 +27,13 @@ use crate::dialect::volatility::{between_once, volatile_operand_error};
 use crate::error::invalid_query;
 
 /// Placeholder functions, whose calls the planner hook replaces. They are registered only so that their names resolve.
-const PLACEHOLDER_FUNCTIONS: [&str; 5] =
-    ["between_once", "date_diff", "double_if_decimal", "epoch_ms", "widened_if_whole"];
+const PLACEHOLDER_FUNCTIONS: [&str; 6] =
+    ["between_once", "date_diff", "days_if_duration", "double_if_decimal", "epoch_ms", "widened_if_whole"];
 
 /// The type to which `sum` widens integers, so that their sum has 38 digits.
 const SUMMAND: DataType = DataType::Decimal128(28, 0);
 
-pub(super) fn functions() -> [ScalarUDF; 5] {
+pub(super) fn functions() -> [ScalarUDF; 6] {
     PLACEHOLDER_FUNCTIONS.map(|name| {
         let run = move |_: &[ColumnarValue]| plan_err!("{name} takes other arguments");
         create_udf(name, Vec::new(), DataType::Null, Volatility::Immutable, Arc::new(run))
@@ -64,7 +64,9 @@ impl ExprPlanner for CallPlanner {
                 None
             }
             (name, _) if SERIES_FUNCTIONS.contains(&name) => {
-                raw.args = series::coerce_arguments(raw.args, schema);
+                if !series::steps_through_dates(&raw.args, schema) {
+                    raw.args = series::coerce_arguments(raw.args, schema);
+                }
                 None
             }
             _ => plan_by_first_argument(&raw, schema)?,
@@ -154,7 +156,13 @@ fn plan_by_first_argument(raw: &RawScalarExpr, schema: &DFSchema) -> Result<Opti
             raw.func.call(vec![cast(microseconds, DataType::Timestamp(TimeUnit::Microsecond, None))])
         }
         ("double_if_decimal", [], DataType::Decimal128(..)) => cast(value, DataType::Float64),
-        ("widened_if_whole" | "double_if_decimal", [], _) => value,
+        ("days_if_duration", [], DataType::Duration(_)) => interval_key(value, &data_type),
+        ("widened_if_whole" | "double_if_decimal" | "days_if_duration", [], _) => value,
+        // `DataFusion` counts 360 days to a year, and not 365.25.
+        ("date_part", [interval], _) if is_epoch(first) && interval.get_type(schema)? == INTERVAL => {
+            let years = cast(raw.func.call(vec![lit("year"), interval.clone()]), DataType::Float64);
+            raw.func.call(raw.args.clone()) + years * lit(5.25 * 86_400.0)
+        }
         ("date_part", [duration], _) if matches!(duration.get_type(schema)?, DataType::Duration(_)) => {
             raw.func.call(vec![value, interval_key(duration.clone(), &INTERVAL)])
         }
@@ -164,6 +172,12 @@ fn plan_by_first_argument(raw: &RawScalarExpr, schema: &DFSchema) -> Result<Opti
         ("contains", [item], DataType::List(_)) => array_has(value, item.clone()),
         _ => return Ok(None),
     }))
+}
+
+fn is_epoch(part: &Expr) -> bool {
+    part.as_literal()
+        .and_then(|part| part.try_as_str()?)
+        .is_some_and(|part| part.eq_ignore_ascii_case("epoch"))
 }
 
 /// Returns the arguments of `coalesce` or `ifnull`, with each string literal cast to the type of the other arguments.

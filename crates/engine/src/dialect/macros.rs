@@ -85,7 +85,23 @@ pub(crate) fn macro_names() -> impl Iterator<Item = &'static str> {
 }
 
 pub(super) fn expand(statement: &mut Statement) -> Result<()> {
+    rewrite_exprs(statement, |expr| {
+        lift_null_treatment(expr);
+        Ok(())
+    })?;
     rewrite_exprs(statement, expand_expr)
+}
+
+/// In `lag(abs(x) IGNORE NULLS) OVER …`, the parser attaches the clause to `abs`. Moves it to the window function.
+fn lift_null_treatment(expr: &mut Expr) {
+    if let Expr::Function(Function {
+        args: FunctionArguments::List(list), over: Some(_), null_treatment, ..
+    }) = expr
+        && null_treatment.is_none()
+        && let Some(FunctionArg::Unnamed(FunctionArgExpr::Expr(Expr::Function(last)))) = list.args.last_mut()
+    {
+        *null_treatment = last.null_treatment.take();
+    }
 }
 
 fn expand_expr(expr: &mut Expr) -> Result<()> {

@@ -7,19 +7,21 @@
 //! | syntax tree | `relations`, `unsupported`, `parameters`, `macros`, `operators` | rewrites that need neither scopes nor types |
 //! | planning a `SELECT` | `planner`, `joins`, `scope`, `binder`, `wildcards`, `outputs` | resolves names, and names the outputs |
 //! | planning an expression | `struct_fields`, `expr_planner`, `calls`, `series` | rewrites that depend on types |
-//! | after planning | `analyzer`, `subquery_order` | rewrites for which `DataFusion` has no hook |
+//! | after planning | `common_types`, `analyzer`, `keys`, `subquery_order` | rewrites for which `DataFusion` has no hook |
 //!
 //! All of that is valid for any client. `semantics` has the forms to which `DuckDB` gives a meaning of its own.
 
 mod analyzer;
 mod binder;
 mod calls;
+mod common_types;
 mod comparisons;
 mod duckdb_operators;
 mod expr_planner;
 mod frames;
 mod joins;
 mod json_path;
+mod keys;
 mod macros;
 mod operators;
 mod outputs;
@@ -49,6 +51,7 @@ use datafusion::error::Result;
 use datafusion::execution::{SessionState, SessionStateBuilder};
 use datafusion::logical_expr::planner::ExprPlanner;
 use datafusion::logical_expr::{LogicalPlan, ScalarUDF};
+use datafusion::optimizer::AnalyzerRule;
 use datafusion::sql::parser::Statement as Parsed;
 use datafusion::sql::sqlparser::ast::Statement;
 use serde_json::value::RawValue;
@@ -67,7 +70,9 @@ pub(crate) fn register(mut builder: SessionStateBuilder, semantics: Semantics) -
         [Arc::new(struct_fields::StructFieldPlanner), expr_planner::planner(), Arc::new(calls::CallPlanner)];
     builder.expr_planners().get_or_insert_default().splice(..0, planners);
     builder.relation_planners().get_or_insert_default().push(Arc::new(series::SeriesPlanner));
-    builder.analyzer().get_or_insert_default().rules.insert(0, Arc::new(analyzer::DialectRule));
+    let rules: [Arc<dyn AnalyzerRule + Send + Sync>; 2] =
+        [Arc::new(common_types::CommonTypes), Arc::new(analyzer::DialectRule)];
+    builder.analyzer().get_or_insert_default().rules.splice(..0, rules);
     let physical_rules = &mut builder.physical_optimizers().get_or_insert_default().rules;
     physical_rules.insert(0, Arc::new(subquery_order::RequireSortOrders));
     let options = &mut builder.config().get_or_insert_default().options_mut().sql_parser;

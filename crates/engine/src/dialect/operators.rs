@@ -81,6 +81,9 @@ pub(super) fn expand(expr: &mut Expr) -> Result<()> {
         }
         Expr::Cast { expr: value, data_type, .. } => match (data_type, &mut **value) {
             (DataType::Timestamp(..), Expr::Value(text)) => add_seconds(text),
+            (DataType::Interval { .. }, value) if !matches!(value, Expr::Value(_)) => {
+                *value = fill_template("days_if_duration($1)", &[&take_expr(value)])?;
+            }
             (DataType::JSON, value) => *expr = fill_template("json_extract($1, '$')", &[&take_expr(value)])?,
             _ => {}
         },

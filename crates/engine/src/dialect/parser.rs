@@ -42,6 +42,10 @@ impl Dialect for LogholdDialect {
             Token::Arrow | Token::LongArrow => Some(Ok(self.prec_value(Precedence::DoubleColon))),
             // In `DuckDB`, `^` is exponentiation and not XOR.
             Token::Caret => Some(Ok(self.prec_value(Precedence::AtTz))),
+            // As in `DuckDB` and `PostgreSQL`, these have the precedence of `|`, below that of `+`.
+            Token::StringConcat | Token::Ampersand | Token::ShiftLeft | Token::ShiftRight => {
+                Some(Ok(self.prec_value(Precedence::Pipe)))
+            }
             _ => None,
         }
     }

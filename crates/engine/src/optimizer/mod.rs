@@ -1,6 +1,7 @@
 //! Rewrites of query plans, so that they run in bounded memory, and give the same result if they spill.
 
 mod distinct_counts;
+mod field_pushdown;
 mod group_estimate;
 mod input_order;
 mod merge_joins;
@@ -14,6 +15,7 @@ use datafusion::physical_optimizer::optimizer::PhysicalOptimizer;
 use datafusion::physical_plan::operator_statistics::StatisticsRegistry;
 use query_wire::MemoryMode;
 
+pub(crate) use crate::optimizer::field_pushdown::physical_plan;
 pub(crate) use crate::optimizer::input_order::InputOrder;
 
 /// Registers the optimizer rules for an engine in this mode.
@@ -28,5 +30,7 @@ pub(crate) fn with_rules(builder: SessionStateBuilder, mode: MemoryMode) -> Sess
         physical_rules.push(Arc::new(top_k::LargeTopKBySorting));
     }
     physical_rules.push(Arc::new(windows::StreamWindows));
-    builder.with_physical_optimizer_rules(physical_rules)
+    builder
+        .with_optimizer_rule(Arc::new(field_pushdown::QualifyJoinKeys))
+        .with_physical_optimizer_rules(physical_rules)
 }

@@ -1,0 +1,107 @@
+//! Keys for sorting, grouping and joining values that are equal although their bits differ: -0.0 and 0.0, or one day and
+//! 24 hours.
+
+use std::sync::Arc;
+
+use datafusion::arrow::datatypes::DataType;
+use datafusion::common::float_semantics::normalize_floats;
+use datafusion::common::{Column, DFSchema};
+use datafusion::error::Result;
+use datafusion::functions_aggregate::first_last::first_value_udaf;
+use datafusion::logical_expr::utils::grouping_set_to_exprlist;
+use datafusion::logical_expr::{
+    Aggregate, Distinct, DistinctOn, Expr, ExprSchemable, LogicalPlan, Projection,
+};
+use engine_rows::query_error;
+
+use crate::dialect::temporal::{INTERVAL, interval_key};
+use crate::dialect::udf::from_kernel;
+
+/// Replaces a value by a key that has the same bits for all equal values.
+pub(super) fn normalize(value: &mut Expr, schema: &DFSchema) {
+    normalize_interval(value, schema);
+    normalize_zeros(value, schema);
+}
+
+pub(super) fn normalize_interval(value: &mut Expr, schema: &DFSchema) {
+    if is_interval(value, schema) {
+        *value = interval_key(value.clone().unalias(), &INTERVAL);
+    }
+}
+
+/// Turns -0.0 into 0.0, in a double or in a list of doubles.
+pub(super) fn normalize_zeros(value: &mut Expr, schema: &DFSchema) {
+    let Ok(data_type) = value.get_type(schema) else { return };
+    let element = if let DataType::List(element) = &data_type { element.data_type() } else { &data_type };
+    if element.is_floating() {
+        let function = from_kernel("positive_zeros", [data_type.clone()], data_type, |[values]| {
+            Ok(normalize_floats(values))
+        });
+        *value = function.call(vec![value.clone().unalias()]);
+    }
+}
+
+fn is_interval(value: &Expr, schema: &DFSchema) -> bool {
+    value.get_type(schema).is_ok_and(|data_type| data_type == INTERVAL)
+}
+
+/// Makes `GROUP BY`, `DISTINCT` and set operations treat equal values alike. `schema` has the columns of the node's inputs.
+/// `DataFusion` does so itself for the zeros of groups and joins, but not for those of a sort.
+pub(super) fn merge_equal_keys(plan: LogicalPlan, schema: &DFSchema) -> Result<LogicalPlan> {
+    let columns = || schema.columns().into_iter().map(Expr::Column);
+    match plan {
+        LogicalPlan::Aggregate(aggregate) => group_by_length(aggregate),
+        LogicalPlan::Distinct(Distinct::All(input))
+            if columns().any(|column| is_interval(&column, schema)) =>
+        {
+            let mut keys: Vec<_> = columns().collect();
+            for key in &mut keys {
+                normalize_interval(key, schema);
+            }
+            let distinct = DistinctOn::try_new(keys, columns().collect(), None, input)?;
+            Ok(LogicalPlan::Distinct(Distinct::On(distinct)))
+        }
+        LogicalPlan::Distinct(Distinct::On(mut distinct)) => {
+            let sort_keys = distinct.sort_expr.iter_mut().flatten().map(|key| &mut key.expr);
+            distinct.on_expr.iter_mut().chain(sort_keys).for_each(|key| normalize(key, schema));
+            Ok(LogicalPlan::Distinct(Distinct::On(distinct)))
+        }
+        LogicalPlan::Join(mut join) => {
+            for (left, right) in &mut join.on {
+                normalize_interval(left, join.left.schema());
+                normalize_interval(right, join.right.schema());
+            }
+            Ok(LogicalPlan::Join(join))
+        }
+        plan => Ok(plan),
+    }
+}
+
+/// Groups intervals by their length. Each group shows one of its intervals, because its key would turn a month into days.
+fn group_by_length(aggregate: Aggregate) -> Result<LogicalPlan> {
+    let input = Arc::clone(aggregate.input.schema());
+    if !grouping_set_to_exprlist(&aggregate.group_expr)?.into_iter().any(|key| is_interval(key, &input)) {
+        return Ok(LogicalPlan::Aggregate(aggregate));
+    }
+    let Aggregate { input: rows, mut group_expr, mut aggr_expr, schema, .. } = aggregate;
+    if group_expr.iter().any(|key| matches!(key, Expr::GroupingSet(_))) {
+        return Err(query_error(
+            "ROLLUP, CUBE and GROUPING SETS cannot group by an interval",
+            "group by its seconds, as in epoch(x)",
+        ));
+    }
+    let mut outputs: Vec<_> = schema.columns().into_iter().map(Expr::Column).collect();
+    for (position, (key, output)) in group_expr.iter_mut().zip(&mut outputs).enumerate() {
+        if is_interval(key, &input) {
+            let shown = format!("__interval_{position}");
+            let interval = key.clone().unalias();
+            aggr_expr.push(first_value_udaf().call(vec![interval.clone()]).alias(&shown));
+            *key = interval_key(interval, &INTERVAL).alias(format!("__length_{position}"));
+            let (table, field) = schema.qualified_field(position);
+            *output =
+                Expr::Column(Column::new_unqualified(shown)).alias_qualified(table.cloned(), field.name());
+        }
+    }
+    let groups = LogicalPlan::Aggregate(Aggregate::try_new(rows, group_expr, aggr_expr)?);
+    Projection::try_new(outputs, Arc::new(groups)).map(LogicalPlan::Projection)
+}

@@ -1,0 +1,80 @@
+//! Works around bugs in `DataFusion`'s pushdown of struct fields, which lets a scan read only the fields that a query names.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
+use datafusion::error::{DataFusionError, Result};
+use datafusion::execution::SessionState;
+use datafusion::logical_expr::expr_rewriter::normalize_col;
+use datafusion::logical_expr::{Expr, LogicalPlan};
+use datafusion::optimizer::{ApplyOrder, OptimizerConfig, OptimizerRule};
+use datafusion::physical_plan::ExecutionPlan;
+
+/// Creates the physical plan. It reads whole structs where the pushdown would mix up columns, or has lost one.
+pub(crate) async fn physical_plan(
+    state: &mut SessionState,
+    plan: &LogicalPlan,
+) -> Result<Arc<dyn ExecutionPlan>> {
+    if !has_ambiguous_subquery(plan)? {
+        match state.create_physical_plan(plan).await {
+            Err(error) if matches!(error.find_root(), DataFusionError::SchemaError(..)) => {}
+            result => return result,
+        }
+    }
+    state.config_mut().options_mut().optimizer.enable_leaf_expression_pushdown = false;
+    state.create_physical_plan(plan).await
+}
+
+/// Returns whether a subquery selects from a join whose sides share a column name. The pushdown drops a projection
+/// whose input has the same set of unqualified names, so `(SELECT b.* FROM t a JOIN t b …)` would get the columns of `a`.
+fn has_ambiguous_subquery(plan: &LogicalPlan) -> Result<bool> {
+    contains(plan, &|node| match node {
+        LogicalPlan::SubqueryAlias(_) | LogicalPlan::Union(_) => {
+            contains(node, &|inner| Ok(is_ambiguous_join(inner)))
+        }
+        _ => Ok(false),
+    })
+}
+
+fn is_ambiguous_join(plan: &LogicalPlan) -> bool {
+    let mut names = HashSet::new();
+    matches!(plan, LogicalPlan::Join(join) if !join.schema.fields().iter().all(|field| names.insert(field.name())))
+}
+
+fn contains(plan: &LogicalPlan, is_wanted: &dyn Fn(&LogicalPlan) -> Result<bool>) -> Result<bool> {
+    let recursion = plan.apply_with_subqueries(|node| {
+        Ok(if is_wanted(node)? { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
+    })?;
+    Ok(recursion == TreeNodeRecursion::Stop)
+}
+
+/// Qualifies the columns in computed join keys. The pushdown refers to `a.customer.city` without its table. The physical
+/// planner would compute `lower(a.customer.city)` under the qualified name, and then look for the unqualified one.
+#[derive(Debug)]
+pub(super) struct QualifyJoinKeys;
+
+impl OptimizerRule for QualifyJoinKeys {
+    fn name(&self) -> &'static str {
+        "qualify_join_keys"
+    }
+
+    fn apply_order(&self) -> Option<ApplyOrder> {
+        Some(ApplyOrder::BottomUp)
+    }
+
+    fn rewrite(&self, plan: LogicalPlan, _: &dyn OptimizerConfig) -> Result<Transformed<LogicalPlan>> {
+        let LogicalPlan::Join(mut join) = plan else { return Ok(Transformed::no(plan)) };
+        let mut has_changed = false;
+        for (left, right) in &mut join.on {
+            for (key, input) in [(left, &join.left), (right, &join.right)] {
+                if !matches!(key, Expr::Column(_)) {
+                    let qualified = normalize_col(key.clone(), input)?;
+                    has_changed |= qualified != *key;
+                    *key = qualified;
+                }
+            }
+        }
+        Ok(Transformed::new_transformed(LogicalPlan::Join(join), has_changed))
+    }
+}
