@@ -1,0 +1,99 @@
+"""DuckDB as the reference engine, and where `docs/sql.md` says that Loghold differs from it."""
+
+import duckdb
+import pyarrow
+
+from sql_comparison import Difference, EvaluationError, InvalidQuery
+
+RFC_3339 = r"strftime($1, '%Y-%m-%dT%H:%M:%S') || regexp_replace(strftime($1, '.%f'), '\.000000$|000$', '')"
+
+DIFFERENCES = [
+    Difference("fractional literals", "SELECT 0.1 + 0.2 = 0.3", {"(<int> * 0.1)": "($1 * 0.1e0)"}),
+    Difference(
+        "result types",
+        "SELECT 1234.5625::DOUBLE::DECIMAL",
+        {
+            "CAST(<number> AS DECIMAL)": "CAST($1 AS DECIMAL(38, 10))",
+            "(<decimal> * <decimal>)": "(($1 + 0::DECIMAL(19, 0)) * $2)",
+            "sign(<int>)": "sign($1)::DOUBLE",
+        },
+    ),
+    Difference("shifts", "SELECT 8::BIGINT >> 65"),
+    Difference(
+        "double to integer",
+        "SELECT 2.5::DOUBLE::BIGINT",
+        {f"{cast}(<double> AS <integer_type>)": f"{cast}(round($1) AS $2)" for cast in ("CAST", "TRY_CAST")},
+    ),
+    Difference(
+        "casts from strings",
+        "SELECT TRY_CAST('1.5' AS BIGINT)",
+        {"TRY_CAST(<text> AS BIGINT)": r"TRY_CAST(nullif(regexp_extract($1, '^\s*[+-]?\d+\s*$'), '') AS BIGINT)"},
+    ),
+    Difference(
+        "casts to strings",
+        "SELECT TIMESTAMP '2026-03-02 09:30:00'::VARCHAR",
+        {
+            "CAST(<local> AS VARCHAR)": f"({RFC_3339})",
+            "CAST(<instant> AS VARCHAR)": f"({RFC_3339} || 'Z')",
+            "CAST(<double> AS VARCHAR)": r"regexp_replace(regexp_replace(CAST($1 AS VARCHAR), 'e\+?(-?)0*', 'e\1'), '-?nan', 'NaN')",
+        },
+    ),
+    Difference("`CASE` with numbers and strings", "SELECT CASE WHEN true THEN 1 ELSE '2' END"),
+    Difference(
+        "aliases in `ORDER BY`",
+        "SELECT id, - id AS n FROM t ORDER BY - n, id",
+        {"SELECT id, <int> AS n FROM <source> ORDER BY - n, id": "SELECT * FROM (SELECT id, $1 AS n FROM $2) ORDER BY n DESC, id"},
+    ),
+    Difference("names that differ in case", 'SELECT id FROM (SELECT 1 AS id) a, (SELECT 2 AS "ID") b'),
+    Difference("`count_if`", "SELECT count_if(NULL::BOOLEAN)", {"count_if(<bool>)": "count(CASE WHEN $1 THEN 1 END)"}),
+    Difference(
+        "a list that is NULL",
+        "SELECT [1] || NULL::BIGINT[]",
+        {
+            "(<int> = ANY(<ints>))": "CASE WHEN $2 IS NOT NULL THEN $1 = ANY($2) END",
+            "(<ints> || <ints>)": "CASE WHEN $1 IS NOT NULL OR $2 IS NOT NULL THEN list_concat($1, $2) END",
+            "list_concat(<ints>, <ints>)": "CASE WHEN $1 IS NOT NULL OR $2 IS NOT NULL THEN list_concat($1, $2) END",
+        },
+    ),
+    Difference(
+        "NULL in a list or struct",
+        "SELECT list_sort([1, NULL])",
+        {
+            "list_sort(<ints>)": "list_sort($1, 'ASC', 'NULLS FIRST')",
+            "list_sort(<texts>)": "list_sort($1, 'ASC', 'NULLS FIRST')",
+            "list_sort(list_distinct(<ints>))": "(if(len($1) > list_count($1), [NULL], []) || list_sort(list_distinct($1)))",
+        },
+    ),
+    Difference(
+        "splitting strings",
+        "SELECT string_split('ab', '')",
+        {
+            "string_split(<text>, <text>)": "CASE WHEN $1 = '' THEN [] WHEN $2 = '' AND $1 <> '' THEN [$1] ELSE string_split($1, coalesce($2, '')) END",
+            "split_part(<text>, <text>, <index>)": "split_part($1, if($2 = '', chr(1), $2), $3)",
+        },
+    ),
+    Difference("Unicode", "SELECT upper('ß')", {"upper(<text>)": "upper(replace($1, 'ß', 'ss'))"}),
+    Difference("`~` and `!~`", "SELECT 'ab' ~ 'a'"),
+    Difference("`strftime` and `strptime`", "SELECT strftime(TIMESTAMP '2026-03-02 09:30:00.5', '%f')", {"'%S.%f'": "'%S.%n'"}),
+    Difference("`epoch_ms`", "SELECT epoch_ms(TIMESTAMP '2026-03-02 09:30:00.0009')", {"epoch_ms(<moment>)": "(epoch_us($1) // 1000)"}),
+    Difference("invalid JSON", "SELECT 'no JSON' -> 'a'"),
+]
+
+
+class DuckDb:
+    differences = DIFFERENCES
+
+    def __init__(self) -> None:
+        self.connection = duckdb.connect(config={"autoinstall_known_extensions": "false", "threads": "1"})
+        self.connection.execute("SET TimeZone = 'UTC'")
+
+    def load(self, name: str, table: pyarrow.Table) -> None:
+        self.connection.from_arrow(table).create(name)
+
+    def run(self, sql: str) -> pyarrow.Table:
+        try:
+            return self.connection.sql(sql).to_arrow_table()
+        except (duckdb.DataError, duckdb.InvalidInputException) as error:
+            raise EvaluationError(str(error).splitlines()[0]) from error
+        except duckdb.Error as error:
+            raise InvalidQuery(str(error).splitlines()[0]) from error

@@ -1,0 +1,128 @@
+"""Draws queries from `sql_grammar`, and shrinks them."""
+
+import dataclasses
+import random
+import re
+from collections.abc import Callable, Iterator, Mapping
+from typing import Any
+
+from sql_grammar import COLUMNS, GENERIC, LITERALS, OPERATIONS, PHRASES, QUERIES, SCALAR_TYPES
+
+PLACEHOLDER = re.compile(r"<([A-Za-z_]+)(#\d)?(?:@([a-z]+))?>")
+VALUE_TYPES = COLUMNS.keys() | LITERALS.keys() | {"inexact"}
+SHRINK_ATTEMPTS_MAX = 80
+
+
+@dataclasses.dataclass(frozen=True)
+class Phrase:
+    """A template with a phrase for each of its placeholders. `tables` are the qualifiers that its columns may have."""
+
+    kind: str
+    template: str
+    parts: tuple["Phrase", ...] = ()
+    tables: str = ""
+
+    def sql(self, rewrites: Mapping[str, str] | None = None) -> str:
+        """`rewrites` replaces templates by others, in which `$1` stands for the first placeholder's text."""
+        texts = [self.parts[slot].sql(rewrites) for slot in slots(self.template)[1]]
+        if rewrites and self.template in rewrites:
+            return re.sub(r"\$(\d)", lambda found: texts[int(found[1]) - 1], rewrites[self.template])
+        return PLACEHOLDER.sub(lambda _: texts.pop(0), self.template).strip()
+
+    def walk(self) -> Iterator["Phrase"]:
+        yield self
+        for part in self.parts:
+            yield from part.walk()
+
+    def is_sorted(self) -> bool:
+        return "ORDER BY" in re.sub(r"\(.*\)", "", self.template)
+
+
+def slots(template: str) -> tuple[list[re.Match[str]], list[int]]:
+    """Returns the placeholders that need a phrase of their own, and for each placeholder the index of its phrase."""
+    distinct: dict[str | int, re.Match[str]] = {}
+    indexes = []
+    for found in PLACEHOLDER.finditer(template):
+        identity = found[0] if found[2] else found.start()
+        distinct.setdefault(identity, found)
+        indexes.append(list(distinct).index(identity))
+    return list(distinct.values()), indexes
+
+
+class Generator:
+    def __init__(self, dice: random.Random) -> None:
+        self.dice = dice
+
+    def query(self) -> Phrase:
+        return self.phrase(self.dice.choice([*QUERIES]), self.dice.choice([0, 1, 1, 2]), "")
+
+    def operations(self) -> list[Phrase]:
+        """Returns a query for each operation of the grammar, with columns and literals as its operands."""
+        found = [(kind, template) for kind in OPERATIONS for template in operations_of(kind)]
+        return [projection(self.fill(kind, template, 0, "")) for kind, template in found]
+
+    def phrase(self, kind: str, depth: int, tables: str) -> Phrase:
+        """`depth` limits how deeply operations nest."""
+        if kind in PHRASES:
+            return self.fill(kind, self.dice.choice(PHRASES[kind]), depth, tables)
+        kind, _, form = kind.partition("_")
+        if not form and depth > 0 and kind in OPERATIONS and self.dice.random() < 0.8:
+            return self.fill(kind, self.dice.choice(operations_of(kind)), depth - 1, tables)
+        if form == "literal" or kind not in COLUMNS or (not form and kind in LITERALS and self.dice.random() < 0.25):
+            return Phrase(f"{kind}_{form}" if form else kind, self.dice.choice(LITERALS[kind]), tables=tables)
+        qualifier = f"{self.dice.choice(tables)}." if tables else ""
+        return Phrase(f"{kind}_{form}" if form else kind, qualifier + self.dice.choice(COLUMNS[kind]), tables=tables)
+
+    def fill(self, kind: str, template: str, depth: int, tables: str) -> Phrase:
+        types = {"T": kind if template in GENERIC else self.dice.choice(SCALAR_TYPES), "U": self.dice.choice(SCALAR_TYPES)}
+        parts = [self.phrase(types.get(found[1][0], found[1][0]) + found[1][1:], depth, found[3] or tables) for found in slots(template)[0]]
+        return Phrase(kind, template, tuple(parts), tables)
+
+
+def operations_of(kind: str) -> list[str]:
+    return OPERATIONS[kind] + (GENERIC if kind in SCALAR_TYPES else [])
+
+
+def projection(value: Phrase) -> Phrase:
+    return Phrase("projection", f"SELECT id, <any> FROM t {value.tables[:1]}", (value,))
+
+
+class FirstChoice(random.Random):
+    """Makes a generator draw the simplest phrase."""
+
+    def choice(self, options: Any) -> Any:
+        return options[0]
+
+    def random(self) -> float:
+        return 0.99
+
+
+def simpler(phrase: Phrase) -> Iterator[Phrase]:
+    """Yields the phrase with one of its parts, or itself, replaced by the simplest of that kind or by a phrase inside it."""
+    if phrase.kind not in QUERIES:
+        yield Generator(FirstChoice()).phrase(phrase.kind, 0, phrase.tables)
+        yield from (inner for inner in phrase.walk() if inner.kind == phrase.kind)
+    for index, part in enumerate(phrase.parts):
+        for other in simpler(part):
+            yield dataclasses.replace(phrase, parts=(*phrase.parts[:index], other, *phrase.parts[index + 1 :]))
+
+
+def size(query: Phrase) -> tuple[int, int]:
+    return sum(1 for _ in query.walk()), len(query.sql())
+
+
+def shrink(query: Phrase, still_fails: Callable[[Phrase], bool]) -> Phrase:
+    """Returns the smallest failing query that it finds within a limited number of attempts."""
+    tried: set[str] = set()
+    while True:
+        alone = [projection(phrase) for phrase in query.walk() if phrase.kind in VALUE_TYPES and phrase.parts]
+        for candidate in sorted([*alone, *simpler(query)], key=size):
+            if size(candidate) >= size(query) or len(tried) >= SHRINK_ATTEMPTS_MAX:
+                return query
+            if candidate.sql() not in tried:
+                tried.add(candidate.sql())
+                if still_fails(candidate):
+                    query = candidate
+                    break
+        else:
+            return query
