@@ -51,7 +51,7 @@ impl MemoryBudget {
         let (spill_threshold, batch_rows) = match mode {
             MemoryMode::InMemory => (pool_bytes, 8192),
             MemoryMode::Spill => (memory.saturating_sub(untracked) / 5 * 2, (memory >> 16).clamp(1024, 8192)),
-            MemoryMode::LowMemory => (memory.saturating_sub(untracked) / 4, 1024),
+            MemoryMode::LowMemory => (memory.saturating_sub(untracked) / 4, (memory >> 19).clamp(256, 1024)),
         };
         let merge_fan_in = if threads > 2 { 8 } else { 16 };
         MemoryBudget { mode, threads, cache_bytes, batch_rows, merge_fan_in, pool_bytes, spill_threshold }

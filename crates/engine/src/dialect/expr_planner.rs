@@ -1,29 +1,23 @@
-//! A planner hook for operators and struct fields. It adds `//` and the scaling of intervals, and rejects what
+//! A planner hook for operators. It adds `//` and the scaling of intervals, and rejects what
 //! `DataFusion` would get silently wrong, such as an integer overflow.
 
 use std::sync::Arc;
 
 use datafusion::arrow::array::{ArrayRef, AsArray, Datum};
 use datafusion::arrow::compute::kernels::numeric;
-use datafusion::arrow::datatypes::{DataType, Field};
+use datafusion::arrow::datatypes::DataType;
 use datafusion::arrow::error::ArrowError;
-use datafusion::common::{Column, DFSchema, ScalarValue, TableReference, plan_err};
+use datafusion::common::{DFSchema, ScalarValue, plan_err};
 use datafusion::error::Result;
-use datafusion::functions::core::expr_fn::get_field;
-use datafusion::logical_expr::planner::{ExprPlanner, PlannerResult, RawBinaryExpr, RawFieldAccessExpr};
-use datafusion::logical_expr::{
-    ColumnarValue, Expr, ExprSchemable, GetFieldAccess, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl,
-    Signature, Volatility, cast, create_udf,
-};
+use datafusion::logical_expr::planner::{ExprPlanner, PlannerResult, RawBinaryExpr};
+use datafusion::logical_expr::{ColumnarValue, Expr, ScalarUDF, Volatility, cast, create_udf};
 use datafusion::physical_expr_common::datum::apply;
 use datafusion::sql::sqlparser::ast::BinaryOperator;
-use query_wire::{QueryError, QueryErrorKind};
 
 use crate::dialect::comparisons::Operand;
 use crate::dialect::temporal::{is_interval, scale_interval};
 use crate::dialect::udf::from_kernel;
-use crate::error::{invalid_query, unknown_name};
-use engine_rows::{query_error, sql_type_name};
+use engine_rows::query_error;
 
 /// The type of a sum of integers.
 const HUGEINT: DataType = DataType::Decimal128(38, 0);
@@ -114,44 +108,6 @@ impl ExprPlanner for DialectPlanner {
             _ => return Ok(PlannerResult::Original(raw)),
         }))
     }
-
-    fn plan_compound_identifier(
-        &self,
-        field: &Field,
-        table: Option<&TableReference>,
-        path: &[String],
-    ) -> Result<PlannerResult<Vec<Expr>>> {
-        let mut expr = Expr::Column(Column::from((table, field)));
-        let mut field = field;
-        for name in path {
-            let Ok(inner) = find_field(field.name(), field.data_type(), name) else {
-                let missing = MissingField {
-                    parent: field.clone(),
-                    name: name.clone(),
-                    signature: Signature::nullary(Volatility::Immutable),
-                };
-                return Ok(PlannerResult::Planned(ScalarUDF::new_from_impl(missing).call(Vec::new())));
-            };
-            field = inner;
-            expr = get_field(expr, field.name().as_str());
-        }
-        Ok(PlannerResult::Planned(expr))
-    }
-
-    fn plan_field_access(
-        &self,
-        raw: RawFieldAccessExpr,
-        schema: &DFSchema,
-    ) -> Result<PlannerResult<RawFieldAccessExpr>> {
-        if let GetFieldAccess::NamedStructField { name } = &raw.field_access
-            && let Some(Some(name)) = name.try_as_str()
-            && let Ok(data_type @ DataType::Struct(_)) = raw.expr.get_type(schema)
-        {
-            let field = find_field("this struct", &data_type, name)?;
-            return Ok(PlannerResult::Planned(get_field(raw.expr, field.name().as_str())));
-        }
-        Ok(PlannerResult::Original(raw))
-    }
 }
 
 /// Rejects a literal in the place of a condition, as in `n = 1 OR 2`.
@@ -197,53 +153,4 @@ fn plan_temporal_arithmetic(
 /// Returns whether a type holds only integers. Sums, and integer columns wider than 64 bits, are decimals with scale 0.
 fn is_integral(data_type: &DataType) -> bool {
     data_type.is_integer() || matches!(data_type, DataType::Decimal128(_, 0))
-}
-
-/// Stands in for a reference to a missing struct field, and fails during type inference. If `expr_planner` failed while
-/// planning the identifier, `DataFusion` would replace the error with its own.
-#[derive(Debug, PartialEq, Eq, Hash)]
-struct MissingField {
-    parent: Field,
-    name: String,
-    signature: Signature,
-}
-
-impl ScalarUDFImpl for MissingField {
-    fn name(&self) -> &str {
-        &self.name
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.signature
-    }
-
-    fn return_type(&self, _: &[DataType]) -> Result<DataType> {
-        let field = find_field(self.parent.name(), self.parent.data_type(), &self.name)?;
-        Ok(field.data_type().clone())
-    }
-
-    fn invoke_with_args(&self, _: ScalarFunctionArgs) -> Result<ColumnarValue> {
-        plan_err!("there is no field {}", self.name)
-    }
-}
-
-/// Finds a struct field by name, ignoring case. `parent` names the struct in error messages.
-fn find_field<'t>(parent: &str, data_type: &'t DataType, name: &str) -> Result<&'t Field> {
-    let fields = match data_type {
-        DataType::Struct(fields) => fields,
-        DataType::List(_) => {
-            return Err(invalid_query(format!("{parent} is a list: write {parent}[1].{name}, or unnest it")));
-        }
-        _ => {
-            return Err(invalid_query(format!(
-                "{parent} is {}, and has no fields. For JSON in a text, write {parent}->>'{name}'",
-                sql_type_name(data_type)
-            )));
-        }
-    };
-    if let Some(field) = fields.iter().find(|field| field.name().to_lowercase() == name.to_lowercase()) {
-        return Ok(field);
-    }
-    let error = QueryError::new(QueryErrorKind::Query, format!("{parent} has no field {name}"));
-    Err(unknown_name(error, name, fields.iter().map(|field| field.name().as_str())))
 }

@@ -2,13 +2,13 @@
 
 use datafusion::arrow::datatypes::{DataType, TimeUnit};
 use datafusion::common::tree_node::TreeNode;
-use datafusion::common::{DFSchema, TableReference, UnnestOptions};
+use datafusion::common::{DFSchema, ScalarValue, TableReference, UnnestOptions};
 use datafusion::error::Result;
 use datafusion::functions_nested::range::{gen_series_udf, range_udf};
 use datafusion::logical_expr::planner::{
     PlannedRelation, RelationPlanner, RelationPlannerContext, RelationPlanning,
 };
-use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, cast};
+use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, LogicalPlanBuilder, cast};
 use datafusion::sql::sqlparser::ast::{FunctionArg, FunctionArgExpr, TableFactor};
 use engine_rows::{is_string, query_error};
 
@@ -82,6 +82,15 @@ fn plan_series(
     let arguments = arguments.into_iter().map(rewrite_constant).collect::<Result<_>>()?;
     let source = context.context_provider().get_table_function_source(name, arguments)?;
     LogicalPlanBuilder::scan(TableReference::bare(format!("{name}()")), source, None)?.build()
+}
+
+/// Returns whether the bounds are dates, and the step is a literal of whole days. The scalar functions then give dates.
+pub(super) fn steps_through_dates(arguments: &[Expr], schema: &DFSchema) -> bool {
+    let [start, end, Expr::Literal(ScalarValue::IntervalMonthDayNano(Some(step)), _)] = arguments else {
+        return false;
+    };
+    let is_date = |bound: &Expr| matches!(bound.get_type(schema), Ok(DataType::Date32));
+    is_date(start) && is_date(end) && step.nanoseconds == 0
 }
 
 /// Casts the arguments to `BIGINT`, or to two timestamps and an interval. Between two dates, `DataFusion` would drop the

@@ -44,7 +44,8 @@ impl Visitor for Checker {
             order_by: _,
             limit_clause: _,
             fetch,
-            locks,
+            locks: _,
+
             for_clause,
             settings,
             format_clause,
@@ -53,7 +54,6 @@ impl Visitor for Checker {
         let choose_format = "choose a format with the Accept header, or with -o";
         reject(&[
             (fetch.is_some(), "FETCH", "write LIMIT"),
-            (!locks.is_empty(), "a locking clause", REMOVE),
             (for_clause.is_some(), "FOR JSON, XML or BROWSE", choose_format),
             (format_clause.is_some(), "FORMAT", choose_format),
             (settings.is_some(), "SETTINGS", REMOVE),
@@ -89,7 +89,7 @@ impl Visitor for Checker {
             connect_by,
             group_by: GroupByExpr::All(modifiers) | GroupByExpr::Expressions(_, modifiers),
             cluster_by: _,
-            distribute_by,
+            distribute_by: _,
             sort_by: _,
             having: _,
             named_window: _,
@@ -106,7 +106,6 @@ impl Visitor for Checker {
             (prewhere.is_some(), "PREWHERE", "write WHERE"),
             (!connect_by.is_empty(), "CONNECT BY", "write WITH RECURSIVE"),
             (!modifiers.is_empty(), "a modifier after GROUP BY", "write GROUP BY ROLLUP (…) or CUBE (…)"),
-            (!distribute_by.is_empty(), "DISTRIBUTE BY", REMOVE),
         ])?;
         from.iter().try_for_each(check_join_kinds)
     }
@@ -117,17 +116,16 @@ impl Visitor for Checker {
                 name: _,
                 alias: _,
                 args,
-                with_hints,
+                with_hints: _,
                 version,
                 with_ordinality,
                 partitions,
                 json_path,
                 sample,
-                index_hints,
+                index_hints: _,
             } => {
                 reject(&[
                     (args.as_ref().is_some_and(|args| args.settings.is_some()), "SETTINGS", REMOVE),
-                    (!with_hints.is_empty() || !index_hints.is_empty(), "a table hint", REMOVE),
                     (version.is_some(), "a table version", "filter by _record or _appended_at"),
                     (!partitions.is_empty(), "PARTITION", "write WHERE"),
                     (json_path.is_some(), "a path after a table", "write unnest(…)"),
