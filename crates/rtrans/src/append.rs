@@ -1,9 +1,12 @@
 //! What is appended to a log: a [`Batch`] of records, and the results of appends.
 
+use std::ops::Range;
+
 use crate::append_key::AppendKey;
 use crate::frame::Unframed;
 use crate::ids::{TransId, TypeNo};
 use crate::options::Level;
+use crate::sources::{SourceKey, SourceSpan};
 
 /// Records that are appended together: after a crash either all of them are there, or none.
 ///
@@ -26,6 +29,8 @@ pub struct Batch<'a> {
     pub(crate) expect_last: Option<u64>,
     pub(crate) epoch: Option<u64>,
     pub(crate) key: Option<AppendKey>,
+    /// Their ids count from 1 at the first record of the batch.
+    pub(crate) sources: Vec<SourceSpan>,
     pub(crate) timeline: Option<u64>,
 }
 
@@ -68,6 +73,25 @@ impl<'a> Batch<'a> {
     #[must_use]
     pub fn key(self, key: AppendKey) -> Batch<'a> {
         Batch { key: Some(key), ..self }
+    }
+
+    /// Stores that the batch advances a source by its records with these `numbers`, which count from 0.
+    /// [`Reader::sources`](crate::Reader::sources) returns that, also after a restart or a trim, and a rollback takes it
+    /// back with the records.
+    ///
+    /// `indexes` says which records of the batch they are. They must have been pushed, and nothing is stored if there are
+    /// none. The log itself accepts the same numbers again. Format 1 stores no sources.
+    #[must_use]
+    pub fn source(mut self, key: SourceKey, numbers: Range<u64>, indexes: Range<usize>) -> Batch<'a> {
+        let first = TransId::after(TransId::new(indexes.start as u64));
+        if let Some(last) = TransId::new(indexes.end.min(self.records.len()) as u64)
+            && first <= last
+            && !numbers.is_empty()
+        {
+            let (start, count) = (numbers.start, numbers.end.saturating_sub(numbers.start));
+            self.sources.push(SourceSpan { key, start, count, first, last, is_doubtful: false });
+        }
+        self
     }
 
     /// Sets the timeline of another log, from which the records are copied: they then have the same

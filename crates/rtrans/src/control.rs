@@ -1,6 +1,7 @@
 //! Controls: what a log remembers besides its records. They are written in the same batches as records and
 //! are committed with them. The controls of a batch have a checksum of their own.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use crate::append_key::{AppendKey, KeyedAppend};
@@ -8,6 +9,7 @@ use crate::bytes::{crc32, on_disk, u32_at, u64_at};
 use crate::consumer_name::ConsumerName;
 use crate::ids::TransId;
 use crate::keys::Keys;
+use crate::sources::{SourceKey, SourceSpan, Sources};
 use crate::timelines::{Fork, Timelines};
 
 /// Bytes after the controls of a batch: their checksum and their length.
@@ -37,6 +39,12 @@ pub(crate) enum Control {
     /// A timeline began after a record, because the log was rolled back to it, or because a writer opened the
     /// log.
     Fork(Fork),
+    /// Records of a source were appended.
+    Source(SourceSpan),
+    /// More may have been appended from sources than the log remembers.
+    SourcesIncomplete,
+    /// The trimmed records from the first to the last may be lost.
+    SourcesInDoubt { first: u64, last: u64 },
 }
 
 on_disk! {
@@ -78,6 +86,7 @@ pub(crate) struct LogState {
     pub(crate) lost: Vec<(u64, u64)>,
     pub(crate) timelines: Timelines,
     pub(crate) keys: Keys,
+    pub(crate) sources: Sources,
 }
 
 impl LogState {
@@ -94,12 +103,17 @@ impl LogState {
             Control::Lost { first, last } => {
                 if !self.lost.contains(&(*first, *last)) {
                     self.lost.push((*first, *last));
+                    self.sources.doubt(*first, *last);
                 }
             }
             Control::Keyed(append) => self.keys.add(*append),
+            Control::Source(span) => self.sources.add(*span),
+            Control::SourcesIncomplete => self.sources.mark_incomplete(),
+            Control::SourcesInDoubt { first, last } => self.sources.doubt(*first, *last),
             Control::Fork(fork) => {
                 if fork.is_rollback && !self.timelines.has(fork.timeline) {
                     self.keys.roll_back(fork.after);
+                    self.sources.roll_back(fork.after);
                 }
                 self.timelines.note(*fork);
                 for position in self.positions.values_mut() {
@@ -146,7 +160,10 @@ impl LogState {
         let lost = lost.map(|(first, last)| Control::Lost { first: *first, last: *last });
         let forks = self.timelines.forks.iter().map(|fork| Control::Fork(*fork));
         let keys = self.keys.all().into_iter().map(Control::Keyed);
-        forks.chain(positions).chain(elsewhere).chain(marks).chain(lost).chain(keys).collect()
+        // Sources come last, so that no rollback or loss is applied to them a second time.
+        let sources = self.sources.spans().map(Control::Source);
+        let sources = sources.chain(self.sources.is_incomplete().then_some(Control::SourcesIncomplete));
+        forks.chain(positions).chain(elsewhere).chain(marks).chain(lost).chain(keys).chain(sources).collect()
     }
 }
 
@@ -175,7 +192,7 @@ pub(crate) fn encode(controls: &[Control], buffer: &mut Vec<u8>) {
         let (kind, name, numbers) = parts_of(control);
         buffer.push(kind);
         buffer.push(u8::try_from(name.len()).unwrap_or(u8::MAX));
-        buffer.extend_from_slice(name);
+        buffer.extend_from_slice(&name);
         buffer.extend(numbers.into_iter().flat_map(u64::to_le_bytes));
     }
     let controls = buffer.get(start..).unwrap_or_default();
@@ -185,8 +202,8 @@ pub(crate) fn encode(controls: &[Control], buffer: &mut Vec<u8>) {
 }
 
 /// Returns the kind of a control, its name, and its numbers.
-fn parts_of(control: &Control) -> (u8, &[u8], [u64; 2]) {
-    match control {
+fn parts_of(control: &Control) -> (u8, Cow<'_, [u8]>, [u64; 2]) {
+    let (kind, name, numbers): (u8, &[u8], _) = match control {
         Control::Position { name, position } => {
             (1, name.as_str().as_bytes(), [position.transid, position.generation])
         }
@@ -201,7 +218,15 @@ fn parts_of(control: &Control) -> (u8, &[u8], [u64; 2]) {
             (8, &key.key, [first.get(), u64::from(*count) << 32 | u64::from(key.digest)])
         }
         Control::Fork(fork) => (7, if fork.is_rollback { b"" } else { OPENED }, [fork.timeline, fork.after]),
-    }
+        Control::Source(SourceSpan { key, start, count, first, last, is_doubtful }) => {
+            let name: [&[u8]; 4] =
+                [&key.0, &start.to_le_bytes(), &count.to_le_bytes(), &[u8::from(*is_doubtful)]];
+            return (9, name.concat().into(), [first.get(), last.get()]);
+        }
+        Control::SourcesIncomplete => (10, &[], [0, 0]),
+        Control::SourcesInDoubt { first, last } => (11, &[], [*first, *last]),
+    };
+    (kind, name.into(), numbers)
 }
 
 /// Splits the controls off the end of a batch's body. Returns the rest of the body and the controls, or
@@ -246,6 +271,19 @@ fn decode_one(kind: u8, name: &[u8], one: u64, two: u64) -> Option<Control> {
             let key = AppendKey { key: name.try_into().ok()?, digest: low_half(two) };
             Some(Control::Keyed(KeyedAppend { key, first: TransId::new(one)?, count: low_half(two >> 32) }))
         }
+        9 => {
+            let (key, rest) = name.split_first_chunk()?;
+            Some(Control::Source(SourceSpan {
+                key: SourceKey(*key),
+                start: u64_at(rest, 0)?,
+                count: u64_at(rest, 8)?,
+                first: TransId::new(one)?,
+                last: TransId::new(two)?,
+                is_doubtful: *rest.get(16)? != 0,
+            }))
+        }
+        10 => Some(Control::SourcesIncomplete),
+        11 => Some(Control::SourcesInDoubt { first: one, last: two }),
         _ => None,
     }
 }
@@ -275,7 +313,24 @@ mod tests {
                 first: TransId::FIRST,
                 count: 3,
             }),
+            Control::Source(a_span()),
+            Control::SourcesIncomplete,
+            Control::SourcesInDoubt { first: 1, last: 1 },
         ]
+    }
+
+    fn a_span() -> SourceSpan {
+        let (first, last) = (TransId::FIRST, TransId::new(3).unwrap());
+        SourceSpan { key: SourceKey([7; 40]), start: 4, count: 2, first, last, is_doubtful: true }
+    }
+
+    #[test]
+    fn a_source_has_the_documented_bytes() {
+        let mut bytes = Vec::new();
+        encode(&[Control::Source(a_span())], &mut bytes);
+        let [start, count, first, last] = [4_u64, 2, 1, 3].map(u64::to_le_bytes);
+        let fields: [&[u8]; 7] = [&[9, 57], &[7; 40], &start, &count, &[1], &first, &last];
+        assert_eq!(bytes[..bytes.len() - TRAILER_BYTES], fields.concat());
     }
 
     #[test]

@@ -491,6 +491,9 @@ impl Log {
             // Its first id is known when it gets its place.
             controls.push(Control::Keyed(KeyedAppend { key, first: TransId::FIRST, count }));
         }
+        if self.parameters().format_version > 1 {
+            controls.extend(batch.sources.iter().copied().map(Control::Source));
+        }
         if let Some(timeline) = batch.timeline.filter(|_| self.parameters().format_version > 1) {
             controls.push(Control::Fork(Fork { timeline, after: 0, is_rollback: false }));
         }

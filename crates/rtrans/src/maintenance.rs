@@ -8,3 +8,4 @@ mod gaps;
 pub(crate) mod import;
 pub(crate) mod repair;
 pub(crate) mod retention;
+mod source_notes;

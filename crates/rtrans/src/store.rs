@@ -222,8 +222,13 @@ impl Store {
 
     /// Writes a single control, durably. On a full disk it uses the space that is reserved for this.
     pub(crate) fn note(&mut self, control: Control) -> Result<(), Error> {
+        self.note_all(vec![control])
+    }
+
+    /// Like [`Store::note`], for controls that count together.
+    pub(crate) fn note_all(&mut self, controls: Vec<Control>) -> Result<(), Error> {
         let mut outgoing = Outgoing::new(self.next(), Vec::new(), Vec::new());
-        outgoing.controls.push(control);
+        outgoing.controls = controls;
         self.write(&mut outgoing)?;
         self.sync()
     }

@@ -192,6 +192,7 @@ impl Queue {
         let first_id = TransId::new(first);
         self.open.controls.extend(entry.controls.iter().map(|control| match (control, first_id) {
             (Control::Keyed(append), Some(first)) => Control::Keyed(KeyedAppend { first, ..*append }),
+            (Control::Source(span), Some(first)) => Control::Source(span.in_batch_at(first)),
             (Control::Fork(fork), _) => Control::Fork(Fork { after: first.saturating_sub(1), ..*fork }),
             (control, _) => control.clone(),
         }));

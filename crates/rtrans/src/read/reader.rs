@@ -25,6 +25,7 @@ use crate::ownership;
 use crate::parameters::Parameters;
 use crate::positions;
 use crate::record::{Peeked, Record};
+use crate::sources::Sources;
 use crate::store::Segments;
 use crate::timelines::Likeness;
 
@@ -444,6 +445,14 @@ impl Reader {
         let first = self.segments.bounds().0;
         let ids = |(from, last): (u64, u64)| TransId::new(from.max(first)).zip(TransId::new(last));
         Ok(lost.into_iter().filter_map(ids).filter(|(from, last)| from <= last).collect())
+    }
+
+    /// Returns how far each [source](crate::Batch::source) was appended. That includes appends which are not durable yet.
+    ///
+    /// # Errors
+    /// Those of the disk, and that of [`Log::failure`](crate::Log::failure).
+    pub fn sources(&self) -> Result<Sources, Error> {
+        self.with_state(|state| state.sources.clone())
     }
 
     /// Refreshes, and returns where a range begins and ends now. If the refresh has failed, this is returned too.

@@ -1,0 +1,307 @@
+//! `Sources`: how many records of each source, such as a file, were appended to a log. Pure.
+//!
+//! An [`AppendKey`](crate::AppendKey) deduplicates the retry of one append, and is soon evicted. A source deduplicates a
+//! whole sequence of records, and stays after they are trimmed.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use crate::ids::TransId;
+
+/// How many more sources than [`Sources::REMEMBERED`] are collected before an eviction, which sorts them all.
+const EVICTION_SLACK: usize = 1024;
+
+/// The limit on the spans that sources have besides their first one. Beyond it, the older half of them is merged.
+const EXTRA_SPANS_MAX: usize = 8192;
+
+/// Identifies a sequence of records, such as those of a file. The log gives the bytes no meaning.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct SourceKey(pub [u8; 40]);
+
+/// Consecutive records of a source, and the ids between which they lie in the log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SourceSpan {
+    /// The source.
+    pub key: SourceKey,
+    /// How many records of the source precede these.
+    pub start: u64,
+    /// How many records they are.
+    pub count: u64,
+    /// None of them has a lower id.
+    pub first: TransId,
+    /// None of them has a higher id.
+    pub last: TransId,
+    /// See [`SourceProgress::is_doubtful`].
+    pub is_doubtful: bool,
+}
+
+/// How far a source was appended.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct SourceProgress {
+    /// The source's first records up to this number were each appended at least once.
+    pub records: u64,
+    /// Whether some of them may have been lost since. Appending the source from its start again clears this.
+    pub is_doubtful: bool,
+}
+
+/// The sources that a log remembers, at one moment. Cloning is cheap.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Sources {
+    /// The spans of each source, in order. No list is empty, and the spans of one list agree in `is_doubtful`.
+    spans: Arc<BTreeMap<SourceKey, Vec<SourceSpan>>>,
+    span_count: usize,
+    is_incomplete: bool,
+}
+
+impl SourceSpan {
+    /// Returns how many records of the source precede the one with this id. `None` if the id is outside of the span, or
+    /// if other records lie between those of the span.
+    pub fn number_of(&self, id: TransId) -> Option<u64> {
+        let is_known = self.is_exact() && (self.first..=self.last).contains(&id);
+        is_known.then(|| self.start.saturating_add(id.get().saturating_sub(self.first.get())))
+    }
+
+    /// Turns ids that count from the start of a batch into those of the log, where the batch begins at `first`.
+    pub(crate) fn in_batch_at(self, first: TransId) -> SourceSpan {
+        let place = |id: TransId| {
+            TransId::new(first.get().saturating_add(id.get()).saturating_sub(1)).unwrap_or(first)
+        };
+        SourceSpan { first: place(self.first), last: place(self.last), ..self }
+    }
+
+    fn end(&self) -> u64 {
+        self.start.saturating_add(self.count)
+    }
+
+    fn is_exact(&self) -> bool {
+        self.first.get().saturating_add(self.count) == self.last.get().saturating_add(1)
+    }
+
+    fn absorb(&mut self, later: &SourceSpan) {
+        self.count = later.end().saturating_sub(self.start);
+        self.first = self.first.min(later.first);
+        self.last = self.last.max(later.last);
+    }
+}
+
+impl Sources {
+    /// How many sources a log remembers at least. Those whose last append is the oldest are evicted first.
+    pub const REMEMBERED: usize = 20_000;
+
+    /// Returns the progress of a source. An unknown one has no records.
+    pub fn progress(&self, key: &SourceKey) -> SourceProgress {
+        self.spans.get(key).map(|spans| progress_of(spans)).unwrap_or_default()
+    }
+
+    /// Returns the progress of each source, in the order of their keys.
+    pub fn all(&self) -> impl Iterator<Item = (SourceKey, SourceProgress)> {
+        self.spans.iter().map(|(key, spans)| (*key, progress_of(spans)))
+    }
+
+    /// Returns the spans of all sources. Those of one source are in order.
+    pub fn spans(&self) -> impl Iterator<Item = SourceSpan> {
+        self.spans.values().flatten().copied()
+    }
+
+    /// Returns whether more may have been appended than is remembered, as after an eviction.
+    pub fn is_incomplete(&self) -> bool {
+        self.is_incomplete
+    }
+
+    pub(crate) fn mark_incomplete(&mut self) {
+        self.is_incomplete = true;
+    }
+
+    /// Adds a span. Adding it again changes nothing, because each data file repeats all spans.
+    pub(crate) fn add(&mut self, mut span: SourceSpan) {
+        let spans = Arc::make_mut(&mut self.spans).entry(span.key).or_insert_with(|| Vec::with_capacity(1));
+        let count_before = spans.len();
+        let was_doubtful = progress_of(spans).is_doubtful;
+        if was_doubtful && !span.is_doubtful && span.start == 0 {
+            spans.clear();
+        } else if was_doubtful || span.is_doubtful {
+            span.is_doubtful = true;
+            mark_doubtful(spans);
+        }
+        match spans.last_mut() {
+            Some(last) if span.end() <= last.end() => {}
+            Some(last)
+                if last.is_exact()
+                    && span.is_exact()
+                    && (last.end(), last.last.get().saturating_add(1)) == (span.start, span.first.get()) =>
+            {
+                last.absorb(&span);
+            }
+            _ => spans.push(span),
+        }
+        self.span_count = self.span_count.saturating_add(spans.len()).saturating_sub(count_before);
+        if self.spans.len() > Sources::REMEMBERED.saturating_add(EVICTION_SLACK) {
+            self.evict_oldest();
+        }
+        if self.span_count.saturating_sub(self.spans.len()) > EXTRA_SPANS_MAX {
+            self.merge_oldest_spans();
+        }
+    }
+
+    /// Marks the sources as doubtful that may have a record with an id from `first` to `last`.
+    pub(crate) fn doubt(&mut self, first: u64, last: u64) {
+        if first > last {
+            return;
+        }
+        self.edit(|spans| {
+            // The records before a source's first span came from another source, so any earlier id may be theirs.
+            let has_inherited = spans.first().is_some_and(|span| span.start > 0 && first <= span.first.get());
+            if has_inherited || spans.iter().any(|span| span.first.get() <= last && first <= span.last.get())
+            {
+                mark_doubtful(spans);
+            }
+        });
+    }
+
+    /// Takes back the records after the id `after`.
+    pub(crate) fn roll_back(&mut self, after: u64) {
+        self.edit(|spans| {
+            spans.retain(|span| span.first.get() <= after);
+            let Some(last_kept) = TransId::new(after) else { return };
+            let mut is_unknown = false;
+            for span in spans.iter_mut().filter(|span| span.last > last_kept) {
+                if span.is_exact() {
+                    span.count = span.count.saturating_sub(span.last.get().saturating_sub(after));
+                } else {
+                    is_unknown = true;
+                }
+                span.last = last_kept;
+            }
+            if is_unknown {
+                mark_doubtful(spans);
+            }
+        });
+    }
+
+    fn evict_oldest(&mut self) {
+        let last_id = |spans: &[SourceSpan]| spans.last().map(|span| span.last);
+        let mut by_age: Vec<_> = self.spans.iter().map(|(key, spans)| (last_id(spans), *key)).collect();
+        by_age.sort_unstable();
+        by_age.truncate(by_age.len().saturating_sub(Sources::REMEMBERED));
+        let all = Arc::make_mut(&mut self.spans);
+        for (_, key) in by_age {
+            let evicted = all.remove(&key).map_or(0, |spans| spans.len());
+            self.span_count = self.span_count.saturating_sub(evicted);
+        }
+        self.is_incomplete = true;
+    }
+
+    /// Merges old spans into their source's first one. Only a rollback into that span would need them.
+    fn merge_oldest_spans(&mut self) {
+        let extra = self.spans.values().flat_map(|spans| spans.iter().skip(1));
+        let mut ids: Vec<TransId> = extra.map(|span| span.last).collect();
+        ids.sort_unstable();
+        let Some(&median) = ids.get(ids.len() / 2) else { return };
+        self.edit(|spans| {
+            spans.dedup_by(|later, earlier| {
+                let is_old = later.last <= median;
+                if is_old {
+                    earlier.absorb(later);
+                }
+                is_old
+            });
+            spans.shrink_to_fit();
+        });
+    }
+
+    /// Changes the spans of each source, and forgets the sources that have none left.
+    fn edit(&mut self, mut change: impl FnMut(&mut Vec<SourceSpan>)) {
+        Arc::make_mut(&mut self.spans).retain(|_, spans| {
+            change(spans);
+            !spans.is_empty()
+        });
+        self.span_count = self.spans.values().map(Vec::len).sum();
+    }
+}
+
+fn progress_of(spans: &[SourceSpan]) -> SourceProgress {
+    let of_last = |last: &SourceSpan| SourceProgress { records: last.end(), is_doubtful: last.is_doubtful };
+    spans.last().map(of_last).unwrap_or_default()
+}
+
+fn mark_doubtful(spans: &mut [SourceSpan]) {
+    for span in spans {
+        span.is_doubtful = true;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn key(number: u64) -> SourceKey {
+        let mut key = [0; 40];
+        key[..8].copy_from_slice(&number.to_be_bytes());
+        SourceKey(key)
+    }
+
+    fn span(source: u64, start: u64, count: u64, first: u64) -> SourceSpan {
+        let [first, last] = [first, first + count - 1].map(|id| TransId::new(id).unwrap());
+        SourceSpan { key: key(source), start, count, first, last, is_doubtful: false }
+    }
+
+    fn progress(sources: &Sources, source: u64) -> (u64, bool) {
+        let progress = sources.progress(&key(source));
+        (progress.records, progress.is_doubtful)
+    }
+
+    #[test]
+    fn a_rollback_takes_back_exactly_the_removed_records() {
+        let mut sources = Sources::default();
+        for added in [span(1, 0, 10, 1), span(1, 10, 10, 11), span(2, 0, 5, 21), span(1, 20, 10, 26)] {
+            sources.add(added);
+        }
+        assert_eq!(sources.spans().count(), 3, "adjacent spans are one");
+        for (after, first, second) in [(35, 30, 5), (28, 23, 5), (22, 20, 2), (7, 7, 0), (0, 0, 0)] {
+            sources.roll_back(after);
+            assert_eq!([progress(&sources, 1), progress(&sources, 2)], [(first, false), (second, false)]);
+        }
+        assert_eq!(sources, Sources::default());
+    }
+
+    #[test]
+    fn a_loss_makes_its_sources_doubtful_until_they_are_appended_again() {
+        let mut sources = Sources::default();
+        for added in [span(1, 0, 10, 1), span(2, 0, 5, 11), span(3, 10, 5, 16)] {
+            sources.add(added);
+        }
+        sources.doubt(4, 5);
+        assert_eq!([1, 2, 3].map(|source| progress(&sources, source)), [(10, true), (5, false), (15, true)]);
+        sources.add(span(1, 10, 1, 21));
+        assert_eq!(progress(&sources, 1), (11, true));
+        let before = sources.clone();
+        before.spans().for_each(|span| sources.add(span));
+        assert_eq!(sources, before, "a new data file repeats the spans");
+        sources.add(span(1, 0, 3, 22));
+        assert_eq!(progress(&sources, 1), (3, false));
+    }
+
+    #[test]
+    fn old_spans_are_merged_and_a_rollback_into_them_is_doubtful() {
+        let mut sources = Sources::default();
+        (0..20_000).for_each(|number| sources.add(span(1, number, 1, 2 * number + 1)));
+        assert!(sources.spans().count() <= EXTRA_SPANS_MAX + 1);
+        sources.roll_back(36_000);
+        assert_eq!(progress(&sources, 1), (18_000, false));
+        sources.roll_back(100);
+        assert!(progress(&sources, 1).1);
+    }
+
+    #[test]
+    fn the_oldest_sources_are_evicted_and_that_is_remembered() {
+        let mut sources = Sources::default();
+        let most = (Sources::REMEMBERED + EVICTION_SLACK) as u64;
+        (1..=most).for_each(|id| sources.add(span(id, 0, 1, id)));
+        sources.add(span(1, 1, 1, most + 1));
+        assert!(!sources.is_incomplete());
+        sources.add(span(0, 0, 1, most + 2));
+        assert!(sources.is_incomplete());
+        assert_eq!(sources.all().count(), Sources::REMEMBERED);
+        assert_eq!([0, 1, 2, most].map(|source| progress(&sources, source).0), [1, 2, 0, 1]);
+    }
+}
