@@ -118,7 +118,8 @@ impl MemoryPool {
         Err(PoolExhaustedError)
     }
 
-    /// Grows a reservation to `bytes`, and waits up to ten seconds for the memory (backpressure).
+    /// Grows a reservation to `bytes`, and waits up to ten seconds for the memory (backpressure). If other waiters hold
+    /// too much for that, the reservation gets all the rest, and its work runs alone.
     ///
     /// # Errors
     /// Fails on a timeout. The reservation is unchanged.
@@ -129,7 +130,7 @@ impl MemoryPool {
         // Waiting for memory is rare, so its future is boxed and does not enlarge the future of every caller.
         Box::pin(timeout(RESERVE_TIMEOUT, self.grow_slow(reservation, bytes)))
             .await
-            .unwrap_or(Err(PoolExhaustedError))
+            .map_err(|_| PoolExhaustedError)
     }
 
     /// Blocks the thread until `bytes` are reserved. The thread must not hold another reservation from this pool, or
@@ -137,16 +138,12 @@ impl MemoryPool {
     pub fn reserve_blocking(&self, bytes: usize) -> Reservation {
         let mut reservation = Reservation::default();
         if !self.try_grow(&mut reservation, bytes) {
-            // `grow_slow` cannot fail here: only waiters that already hold memory time out, and this reservation is
-            // empty.
-            let _granted = futures_executor::block_on(tokio::task::unconstrained(
-                self.grow_slow(&mut reservation, bytes),
-            ));
+            futures_executor::block_on(tokio::task::unconstrained(self.grow_slow(&mut reservation, bytes)));
         }
         reservation
     }
 
-    async fn grow_slow(&self, reservation: &mut Reservation, bytes: usize) -> Result<(), PoolExhaustedError> {
+    async fn grow_slow(&self, reservation: &mut Reservation, bytes: usize) {
         let units = self.units_for(bytes);
         let _waiting = WaiterGuard::new(&self.0.waiters);
         let waits = self.sub_pools_for(units).map(|sub_pool| {
@@ -154,8 +151,7 @@ impl MemoryPool {
             Box::pin(sub_pool.acquire(units - missing_units, missing_units))
         });
         let (permit, ..) = select_all(waits).await;
-        reservation.add(permit.ok_or(PoolExhaustedError)?);
-        Ok(())
+        reservation.add(permit);
     }
 
     fn units_for(&self, bytes: usize) -> u32 {
@@ -330,23 +326,43 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn requests_that_grow_in_steps_all_end_though_they_do_not_fit_together() {
-        async fn decompress(pool: &MemoryPool) -> Result<(), PoolExhaustedError> {
+    async fn requests_that_grow_in_steps_all_succeed_though_they_do_not_fit_together() {
+        let pool = test_pool();
+        let running = AtomicUsize::new(0);
+        let decompress = async || {
             let mut reservation = Reservation::default();
             for bytes in [10 * MIB, 30 * MIB, 100 * MIB] {
-                pool.grow(&mut reservation, bytes).await?;
+                pool.grow(&mut reservation, bytes).await.unwrap();
+                let others = running.fetch_add(1, Ordering::Relaxed);
+                assert!(
+                    reservation.bytes() == bytes || others == 0,
+                    "only a request that runs alone gets less"
+                );
                 tokio::time::sleep(Duration::from_millis(50)).await;
+                running.fetch_sub(1, Ordering::Relaxed);
             }
-            Ok(())
-        }
-        let pool = test_pool();
-        let senders = (0..40).map(|_| async {
-            while decompress(&pool).await.is_err() {
-                tokio::time::sleep(Duration::from_secs(1)).await;
-            }
-        });
-        timeout(Duration::from_mins(2), futures_util::future::join_all(senders)).await.unwrap();
+        };
+        futures_util::future::join_all((0..40).map(|_| decompress())).await;
         assert_eq!((pool.waiters(), pool.reserved_bytes()), (0, 0));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn waiters_that_hold_memory_keep_their_order_behind_a_slow_request() {
+        let pool = test_pool();
+        let slow = pool.reserve_blocking(90 * MIB);
+        let served = Mutex::new(Vec::new());
+        let request = async |number: usize, mut reservation: Reservation| {
+            pool.grow(&mut reservation, 70 * MIB).await.unwrap();
+            served.lock().unwrap().push(number);
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        };
+        let finish_slowly = async move {
+            tokio::time::sleep(Duration::from_secs(5)).await;
+            drop(slow);
+        };
+        let [first, second] = [0, 1].map(|number| request(number, pool.reserve_blocking(10 * MIB)));
+        futures_util::future::join3(first, second, finish_slowly).await;
+        assert_eq!(*served.lock().unwrap(), [0, 1]);
     }
 
     #[tokio::test(start_paused = true)]

@@ -1,22 +1,19 @@
 //! `SubPool`: one section of a memory pool, with a priority queue of the tasks that wait for its memory.
 //!
 //! A task that discovers its size incrementally (decompression, for example) holds memory while it waits for more. With
-//! a FIFO queue, a flood of such tasks would livelock. So the waiter that holds the most memory has priority, other
-//! waiters that hold memory time out quickly and release it, and waiters that hold nothing come last, in FIFO order.
+//! a FIFO queue, a flood of such tasks would livelock. So the waiter that holds the most memory has priority, and
+//! waiters that hold nothing come last, in FIFO order. If the other waiters hold so much that the first one cannot get
+//! what it needs, it gets all the rest and runs alone, like a job that is larger than the pool. So waiters cannot
+//! deadlock, and only one task at a time exceeds its reservation.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
 
 use futures_util::future::{Either, select};
 use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore, watch};
-use tokio::time::timeout;
-
-/// How long a waiter that already holds memory may queue behind a higher-priority waiter before it fails.
-const PREEMPTION_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A waiter's position in the queue. The smallest value is served first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -53,30 +50,34 @@ impl SubPool {
         }
     }
 
-    /// Waits for `missing_units`, for a caller that already holds `held_units`. Returns `None` if the caller timed out
-    /// behind a higher-priority waiter, and must release what it holds.
-    pub(crate) async fn acquire(&self, held_units: u32, missing_units: u32) -> Option<OwnedSemaphorePermit> {
+    /// Waits for `missing_units`, for a caller that already holds `held_units`. The permit has fewer units only if the
+    /// caller runs alone.
+    pub(crate) async fn acquire(&self, held_units: u32, missing_units: u32) -> OwnedSemaphorePermit {
         let _fifo_guard = if held_units == 0 { Some(self.fifo_lock.lock().await) } else { None };
         let arrival = self.arrivals.fetch_add(1, Ordering::Relaxed);
         let entry =
             QueueEntry { sub_pool: self, priority: Priority { held_units: Reverse(held_units), arrival } };
-        self.queue.send_if_modified(|queue| queue.insert(entry.priority));
+        self.queue.send_modify(|queue| _ = queue.insert(entry.priority));
+        // The units to acquire, or `None` while another waiter is first.
+        let wanted = |queue: &BTreeSet<Priority>| {
+            (queue.first() == Some(&entry.priority)).then(|| {
+                let held_by_waiters: u32 = queue.iter().map(|waiter| waiter.held_units.0).sum();
+                missing_units.min(self.units.saturating_sub(held_by_waiters))
+            })
+        };
         let mut queue = self.queue.subscribe();
         loop {
-            let at_front =
-                async { queue.wait_for(|queue| queue.first() == Some(&entry.priority)).await.is_ok() };
-            if held_units == 0 {
-                at_front.await;
-            } else {
-                timeout(PREEMPTION_TIMEOUT, at_front).await.ok()?;
-            }
-            let preempted =
-                async { queue.wait_for(|queue| queue.first() != Some(&entry.priority)).await.is_ok() };
+            let units = wanted(&queue.borrow_and_update());
+            let changed = async { queue.wait_for(|queue| wanted(queue) != units).await.is_ok() };
+            let Some(units) = units else {
+                changed.await;
+                continue;
+            };
             // If a higher-priority waiter arrives, this one drops its semaphore future, which passes the permits (units
             // of memory) that it has collected so far to the next waiter.
-            let acquire = Arc::clone(&self.free).acquire_many_owned(missing_units);
-            if let Either::Left((granted, _)) = select(pin!(acquire), pin!(preempted)).await {
-                return granted.ok();
+            let acquire = Arc::clone(&self.free).acquire_many_owned(units);
+            if let Either::Left((granted, _)) = select(pin!(acquire), pin!(changed)).await {
+                return granted.expect("the semaphore is never closed");
             }
         }
     }
