@@ -6,6 +6,7 @@ use encoding_rs::UTF_8;
 
 use crate::batch_path::BatchPath;
 use crate::compression::Compression;
+use crate::csv::ColumnTypes;
 use crate::error::{Error, format_limit};
 use crate::fast_path::accepts_all_lines;
 use crate::format::{DeclaredFormat, Format};
@@ -17,16 +18,43 @@ use crate::records::RecordReader;
 /// # Errors
 /// The errors of [`RecordReader`], and [`Error::TooLarge`] if the decompressed body or its records exceed `bytes_max`.
 pub fn lines(body: &[u8], declared: DeclaredFormat, bytes_max: usize) -> Result<Cow<'_, [u8]>, Error> {
-    let body = match Compression::detect(body) {
-        Some(compression) => Cow::Owned(compression.decompress(body, bytes_max)?),
-        None => Cow::Borrowed(body),
-    };
+    let body = decompressed(body, bytes_max)?;
     if body.len() > bytes_max || !is_plain_ndjson(&body, declared) {
         return split_records(&body, declared, bytes_max).map(Cow::Owned);
     }
     // Always end with a line feed. An idempotent append is deduplicated by a digest of these bytes, which must not
     // depend on whether the sender ended its last line.
     Ok(if body.ends_with(b"\n") { body } else { [&body, &b"\n"[..]].concat().into() })
+}
+
+/// The first of two steps that convert a CSV body for an existing table: judges the columns. Also returns the warnings of
+/// [`RecordReader::warnings`].
+///
+/// # Errors
+/// Those of [`lines`].
+pub fn survey_csv(
+    body: &[u8],
+    declared: DeclaredFormat,
+    bytes_max: usize,
+) -> Result<(ColumnTypes, Vec<String>), Error> {
+    let body = decompressed(body, bytes_max)?;
+    let mut records = open(&body, declared, bytes_max)?;
+    while records.next_record()?.is_some() {}
+    Ok((records.column_types(), records.warnings()))
+}
+
+/// The second step after [`survey_csv`]: returns the records, one per line.
+///
+/// # Errors
+/// Those of [`lines`].
+pub fn csv_lines(
+    body: &[u8],
+    declared: DeclaredFormat,
+    types: ColumnTypes,
+    bytes_max: usize,
+) -> Result<Vec<u8>, Error> {
+    let body = decompressed(body, bytes_max)?;
+    collect_lines(&mut open(&body, declared, bytes_max)?.with_column_types(types), body.len() + 1, bytes_max)
 }
 
 /// Unwraps batches: each input line is a JSON object with an array at `path`, and each array element becomes an output
@@ -49,13 +77,24 @@ fn is_plain_ndjson(body: &[u8], declared: DeclaredFormat) -> bool {
         && accepts_all_lines(body)
 }
 
-fn split_records(body: &[u8], declared: DeclaredFormat, bytes_max: usize) -> Result<Vec<u8>, Error> {
+fn decompressed(body: &[u8], bytes_max: usize) -> Result<Cow<'_, [u8]>, Error> {
+    Ok(match Compression::detect(body) {
+        Some(compression) => Cow::Owned(compression.decompress(body, bytes_max)?),
+        None => Cow::Borrowed(body),
+    })
+}
+
+fn open(body: &[u8], declared: DeclaredFormat, bytes_max: usize) -> Result<RecordReader<'_>, Error> {
     // The body is already decompressed. Reject a second layer of compression, which `RecordReader` would decompress
     // without a size limit.
     if Compression::detect(body).is_some() {
         return Err(Error::Unsupported("the input is compressed twice: compress it only once".to_owned()));
     }
-    let mut records = RecordReader::open(body, declared, bytes_max)?;
+    RecordReader::open(body, declared, bytes_max)
+}
+
+fn split_records(body: &[u8], declared: DeclaredFormat, bytes_max: usize) -> Result<Vec<u8>, Error> {
+    let mut records = open(body, declared, bytes_max)?;
     if records.format() == Format::Csv {
         // Read CSV twice: the first pass only infers the column types from all rows, and the second converts the rows
         // with those types.

@@ -8,7 +8,7 @@ use encoding_rs_io::DecodeReaderBytesBuilder;
 
 use crate::batch_path::{BatchPath, Unwrapper};
 use crate::compression::Compression;
-use crate::csv::{Column, CsvReader, looks_like_csv};
+use crate::csv::{ColumnTypes, CsvReader, looks_like_csv};
 use crate::detect;
 use crate::error::{Error, invalid_utf8_warning};
 use crate::format::{DeclaredFormat, Format};
@@ -29,11 +29,6 @@ pub struct RecordReader<'a> {
     reader: FormatReader,
     unwrapper: Option<Unwrapper>,
 }
-
-/// The CSV column types that a first pass inferred. A second pass uses them to convert all cells of a column
-/// consistently.
-#[derive(Clone, Debug, Default)]
-pub struct ColumnTypes(Vec<Column>);
 
 enum FormatReader {
     Json(JsonReader),
@@ -77,7 +72,7 @@ impl<'a> RecordReader<'a> {
     #[must_use]
     pub fn with_column_types(mut self, types: ColumnTypes) -> RecordReader<'a> {
         if let FormatReader::Csv(csv) = &mut self.reader {
-            csv.adopt_column_types(types.0);
+            csv.adopt_column_types(types);
         }
         self
     }
@@ -128,12 +123,13 @@ impl<'a> RecordReader<'a> {
     /// Returns the CSV column types inferred from the records so far.
     pub fn column_types(&self) -> ColumnTypes {
         match &self.reader {
-            FormatReader::Csv(csv) => ColumnTypes(csv.columns().to_vec()),
+            FormatReader::Csv(csv) => csv.column_types().clone(),
             _ => ColumnTypes::default(),
         }
     }
 
-    /// Returns a warning for each parsing decision so far that may surprise the sender.
+    /// Returns a warning for each parsing decision so far that may surprise the sender. [`ColumnTypes::notes`] has those
+    /// about the columns of CSV.
     pub fn warnings(&self) -> Vec<String> {
         match &self.reader {
             FormatReader::Csv(csv) => csv.warnings(),

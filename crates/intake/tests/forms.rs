@@ -271,7 +271,7 @@ fn what_could_surprise_the_sender_of_csv_is_noted() {
     let input = b"Report\na;b;c\n1,234;1;\xe9\n1,235;kg\nTotal;3;x\n";
     let mut records = RecordReader::open(&input[..], Format::Csv.into(), LIMIT).unwrap();
     while records.next_record().unwrap().is_some() {}
-    let notes = records.warnings().join("\n");
+    let notes = [records.warnings(), records.column_types().notes(|_, _| String::new())].concat().join("\n");
     for note in [
         "titles: 1",
         "Windows-1252",

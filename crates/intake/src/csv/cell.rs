@@ -7,6 +7,9 @@ const MISSING: [&str; 12] =
 /// Thousands separators that are never decimal separators.
 const GROUP_SEPARATORS: [char; 4] = [' ', '\u{a0}', '\u{202f}', '\''];
 
+/// After a plus sign, more digits in a row are a telephone number, such as `+1.4155550123`.
+const SIGNED_DIGITS_MAX: usize = 6;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum CellKind {
     Missing,
@@ -74,9 +77,44 @@ impl CellKind {
     }
 }
 
+/// Returns the standard spelling of a number such as `.097`, `5.` or `+1.5`, and its kind. `written` is the kind of the
+/// trimmed cell.
+pub(super) fn respell_number(text: &str, written: CellKind) -> Option<(String, CellKind)> {
+    let may_be_number = matches!(written, CellKind::Formatted | CellKind::DigitString | CellKind::Text)
+        && text.starts_with(|first: char| first.is_ascii_digit() || ".,+-\u{2212}".contains(first));
+    if !may_be_number {
+        return None;
+    }
+    let (sign, unsigned) = match text.strip_prefix(['-', '\u{2212}']) {
+        Some(unsigned) => ("-", unsigned),
+        None => ("", text.strip_prefix('+').unwrap_or(text)),
+    };
+    let has_plus = text.starts_with('+');
+    let respelled = if unsigned.starts_with(['.', ',']) {
+        format!("0{unsigned}")
+    } else if let Some(integer) = unsigned.strip_suffix('.').filter(|integer| is_integer(integer)) {
+        // `5.` may be an ordinal.
+        return Some((format!("{sign}{integer}"), CellKind::DecoratedInteger));
+    } else if has_plus && unsigned.split(['.', ',']).all(|part| part.len() <= SIGNED_DIGITS_MAX) {
+        unsigned.to_owned()
+    } else {
+        return None;
+    };
+    // `+49` and `+1 234 567` may be telephone numbers.
+    let kind = match classify_number(&respelled)? {
+        CellKind::Integer => CellKind::DecoratedInteger,
+        kind => kind,
+    };
+    Some((format!("{sign}{respelled}"), kind))
+}
+
 /// Writes a numeric cell as a JSON number, without thousands separators.
 pub(super) fn write_number(record: &mut Vec<u8>, text: &str, decimal_separator: u8) {
-    let (unsigned, is_negative) = split_sign(text);
+    // Numbers in the standard spelling start and end with a digit.
+    let is_digit = |ch: char| ch.is_ascii_digit();
+    let is_standard = text.trim_start_matches('-').starts_with(is_digit) && text.ends_with(is_digit);
+    let respelled = if is_standard { None } else { respell_number(text, CellKind::classify(text)) };
+    let (unsigned, is_negative) = split_sign(respelled.as_ref().map_or(text, |(text, _)| text));
     if is_negative {
         record.push(b'-');
     }

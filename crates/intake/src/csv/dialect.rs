@@ -1,6 +1,7 @@
 //! Detects the delimiter and the header row of CSV from its first rows.
 
 use crate::csv::cell::CellKind;
+use crate::csv::header::{SampleRow, preamble_rows, value_in_header};
 use crate::csv::row::RowReader;
 use crate::window::Window;
 
@@ -19,11 +20,13 @@ const NAME_WORDS_MAX: usize = 5;
 #[derive(Debug)]
 pub(super) struct Dialect {
     pub(super) delimiter: u8,
-    /// The number of non-empty title rows above the header.
+    /// The number of non-empty title and preamble rows above the header.
     pub(super) title_rows: usize,
     /// Whether the first row could be either the header or a title, because no row below has a number that would tell
     /// names from values.
     pub(super) is_header_ambiguous: bool,
+    /// A cell that shows that the first row is data, although it is not a number.
+    pub(super) value_in_header: Option<String>,
     header: Vec<String>,
     /// How many of the rows below the header have as many cells as it has, and how many do not.
     matching_rows: usize,
@@ -32,8 +35,8 @@ pub(super) struct Dialect {
 
 impl Dialect {
     /// Detects the delimiter and the header row. Blocks until two lines have arrived, and samples whatever other input
-    /// is available by then.
-    pub(super) fn detect(window: &mut Window<'_>) -> Dialect {
+    /// is available by then. `declared` is the delimiter that the file itself names.
+    pub(super) fn detect(window: &mut Window<'_>, declared: Option<u8>) -> Dialect {
         window.fill_until(|head| count_complete_lines(head) >= 2);
         // A read that fills the buffer suggests that more input is available without blocking.
         while count_complete_lines(window.buffered()) < SAMPLE_ROWS_MAX && window.is_full() && window.fill() {
@@ -44,6 +47,12 @@ impl Dialect {
         {
             sample = sample.get(..end).unwrap_or_default();
         }
+        if let Some(delimiter) = declared {
+            let dialect = Dialect::try_delimiter(sample, delimiter);
+            return dialect
+                .filter(|dialect| !dialect.is_header_ambiguous)
+                .unwrap_or(Dialect::without_titles(delimiter));
+        }
         let candidates =
             DELIMITERS.into_iter().filter_map(|delimiter| Dialect::try_delimiter(sample, delimiter));
         let best = candidates.max_by_key(|dialect| (dialect.matching_rows + 1, dialect.header.len()));
@@ -51,11 +60,12 @@ impl Dialect {
     }
 
     /// Returns the dialect of a file whose first row is the header.
-    pub(super) fn without_titles(delimiter: u8) -> Dialect {
+    fn without_titles(delimiter: u8) -> Dialect {
         Dialect {
             delimiter,
             title_rows: 0,
             is_header_ambiguous: false,
+            value_in_header: None,
             header: Vec::new(),
             matching_rows: 0,
             mismatching_rows: 0,
@@ -72,24 +82,29 @@ impl Dialect {
     fn try_delimiter(head: &[u8], delimiter: u8) -> Option<Dialect> {
         let mut window = Window::new(Box::new(head), head.len());
         let mut rows = RowReader::new(delimiter);
-        let mut sample: Vec<Vec<String>> = Vec::new();
+        let mut sample = Vec::new();
         while sample.len() < SAMPLE_ROWS_MAX && rows.advance(&mut window) == Ok(true) {
-            sample.push(rows.cells().map(|cell| String::from_utf8_lossy(cell).trim().to_owned()).collect());
+            let cells = rows.cells().map(|cell| String::from_utf8_lossy(cell).trim().to_owned()).collect();
+            sample.push(SampleRow { cells, follows_empty_line: rows.follows_empty_line });
         }
         let titles = sample
             .iter()
             .take(TITLE_ROWS_MAX + 1)
-            .position(|row| row.iter().skip(1).any(|cell| !cell.is_empty()))?;
-        let titles = titles + usize::from(has_group_names(sample.get(titles..)?));
+            .position(|row| row.cells.iter().skip(1).any(|cell| !cell.is_empty()))?;
+        let rest = sample.get(titles..)?;
+        let preamble = preamble_rows(rest);
+        let titles = titles + if preamble > 0 { preamble } else { usize::from(has_group_names(rest)) };
         let (header, below) = sample.get(titles..)?.split_first()?;
-        let fitting = below.iter().filter(|row| row.len() == header.len()).count();
-        let is_in_doubt =
-            titles > 0 && !below.iter().flatten().any(|cell| CellKind::classify(cell).is_data());
+        let fitting = below.iter().filter(|row| row.cells.len() == header.cells.len()).count();
+        let has_numbers =
+            below.iter().flat_map(|row| &row.cells).any(|cell| CellKind::classify(cell).is_data());
+        let is_in_doubt = titles > 0 && preamble == 0 && !has_numbers;
         let dialect = Dialect {
             delimiter,
             title_rows: titles,
             is_header_ambiguous: is_in_doubt,
-            header: header.clone(),
+            value_in_header: value_in_header(header, below).map(str::to_owned),
+            header: header.cells.clone(),
             matching_rows: fitting,
             mismatching_rows: below.len() - fitting,
         };
@@ -97,7 +112,7 @@ impl Dialect {
         // first one that contains a delimiter.
         let is_header = || {
             dialect.matching_rows > dialect.mismatching_rows
-                && !header.iter().any(|name| CellKind::classify(name).is_data())
+                && !header.cells.iter().any(|name| CellKind::classify(name).is_data())
         };
         (titles == 0 || is_header()).then_some(dialect)
     }
@@ -114,8 +129,9 @@ pub(super) fn is_column_name(cell: &str) -> bool {
 }
 
 /// Returns whether the first row names groups of columns, as merged cells do, and the header comes below it.
-fn has_group_names(rows: &[Vec<String>]) -> bool {
+fn has_group_names(rows: &[SampleRow]) -> bool {
     let [groups, header, values, ..] = rows else { return false };
+    let (groups, header, values) = (&groups.cells, &header.cells, &values.cells);
     let gaps = groups.iter().skip(1).filter(|name| name.is_empty()).count();
     gaps >= 2
         && 2 * gaps >= groups.len()

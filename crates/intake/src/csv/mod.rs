@@ -2,8 +2,14 @@
 
 mod cell;
 mod column;
+mod date;
+mod dates;
 mod dialect;
+mod header;
+mod kinds;
+mod notes;
 mod row;
+mod types;
 
 use std::borrow::Cow;
 use std::collections::HashSet;
@@ -11,10 +17,10 @@ use std::collections::HashSet;
 use encoding_rs::WINDOWS_1252;
 
 use crate::csv::cell::{CellKind, write_number};
-pub(crate) use crate::csv::column::Column;
-use crate::csv::column::{ColumnType, DecimalSeparators};
 use crate::csv::dialect::{Dialect, is_column_name};
+use crate::csv::kinds::JsonType;
 use crate::csv::row::RowReader;
+pub use crate::csv::types::{ColumnTypes, Declaration, StoredType};
 use crate::error::{Error, invalid_utf8_warning};
 use crate::json_string::push_json_string;
 use crate::window::Window;
@@ -25,20 +31,18 @@ const TOTAL_LABELS: [&str; 5] = ["total", "totals", "grand total", "sum", "summe
 #[derive(Debug)]
 pub(crate) struct CsvReader {
     rows: RowReader,
-    delimiter: u8,
     /// The header cells before empty and duplicate names are replaced. Used to detect repeated headers in concatenated
     /// files.
     header: Vec<String>,
-    columns: Vec<Column>,
-    /// The decimal separators that `columns` use. Cached so that converting a row with few cells does not scan all
-    /// columns.
-    decimals: DecimalSeparators,
+    types: ColumnTypes,
     charset: Charset,
     title_rows: usize,
     /// The first line with fewer cells than the header, and the first that repeats the header.
     first_short_line: Option<u64>,
     first_repeated_header_line: Option<u64>,
     first_invalid_utf8_line: Option<u64>,
+    /// The position of the first column whose name is also one of its values.
+    name_among_values: Option<usize>,
     /// The line number of the most recent row, if its first cell is a label that spreadsheets use for a final totals
     /// row.
     total_line: Option<u64>,
@@ -63,17 +67,18 @@ pub(crate) fn looks_like_csv(window: &mut Window<'_>) -> bool {
     let names: Vec<&str> = first.split([',', ';', '\t', '|']).collect();
     let is_candidate =
         lines.next().is_some() || names.len() > 1 && names.iter().all(|name| is_column_name(name));
-    declared_delimiter(head).is_some() || is_candidate && Dialect::detect(window).is_likely_csv()
+    declared_delimiter(head).is_some() || is_candidate && Dialect::detect(window, None).is_likely_csv()
 }
 
 impl CsvReader {
     /// Creates a reader, and consumes the input up to the end of the header row.
     pub(crate) fn open(window: &mut Window<'_>) -> Result<CsvReader, Error> {
         let declared = declared_delimiter(window.buffered());
-        let dialect = match declared {
-            Some(delimiter) => Dialect::without_titles(delimiter),
-            None => Dialect::detect(window),
-        };
+        let mut rows = declared.map(RowReader::new);
+        if let Some(rows) = &mut rows {
+            rows.advance(window)?;
+        }
+        let dialect = Dialect::detect(window, declared);
         if dialect.is_header_ambiguous {
             return Err(Error::Malformed(format!(
                 "line 1: the first row has one name, and the next rows have several cells: remove it if it is a title, \
@@ -81,8 +86,8 @@ impl CsvReader {
                 char::from(dialect.delimiter)
             )));
         }
-        let mut rows = RowReader::new(dialect.delimiter);
-        for _ in 0..dialect.title_rows + usize::from(declared.is_some()) {
+        let mut rows = rows.unwrap_or_else(|| RowReader::new(dialect.delimiter));
+        for _ in 0..dialect.title_rows {
             rows.advance(window)?;
         }
         let mut charset = Charset::Undetermined;
@@ -99,33 +104,37 @@ impl CsvReader {
                 rows.line
             )));
         }
+        if let Some(value) = dialect.value_in_header {
+            return Err(Error::Malformed(format!(
+                "line {}: the first row has to name the columns, but it has the value {value:?}: add a header",
+                rows.line
+            )));
+        }
         Ok(CsvReader {
             rows,
-            delimiter: dialect.delimiter,
-            columns: distinct_names(&header).into_iter().map(Column::new).collect(),
+            types: ColumnTypes::new(distinct_names(&header), dialect.delimiter),
             header,
-            decimals: DecimalSeparators::default(),
             charset,
             title_rows: dialect.title_rows,
             first_short_line: None,
             first_repeated_header_line: None,
             first_invalid_utf8_line: None,
+            name_among_values: None,
             total_line: None,
             is_padded,
             record: Vec::new(),
         })
     }
 
-    pub(crate) fn columns(&self) -> &[Column] {
-        &self.columns
+    pub(crate) fn column_types(&self) -> &ColumnTypes {
+        &self.types
     }
 
     /// Adopts the column types that an earlier read of the same input inferred, if that read found the same column
     /// names.
-    pub(crate) fn adopt_column_types(&mut self, columns: Vec<Column>) {
-        if columns.iter().map(|column| &column.name).eq(self.columns.iter().map(|column| &column.name)) {
-            self.decimals = DecimalSeparators::detect(&columns, self.delimiter);
-            self.columns = columns;
+    pub(crate) fn adopt_column_types(&mut self, types: ColumnTypes) {
+        if self.types.has_same_header(&types) {
+            self.types = types;
         }
     }
 
@@ -141,24 +150,28 @@ impl CsvReader {
                 self.first_repeated_header_line.get_or_insert(line);
                 continue;
             }
-            if cells.iter().skip(self.columns.len()).any(|cell| !cell.trim().is_empty()) {
+            if cells.iter().skip(self.header.len()).any(|cell| !cell.trim().is_empty()) {
                 return Err(Error::Malformed(format!(
                     "line {line}: the row has {} cells, but the header has {}: put cells that contain {:?} in quotes, \
-                     or name the other columns",
+                     name the other columns, or remove what stands above the header",
                     cells.len(),
-                    self.columns.len(),
-                    char::from(self.delimiter)
+                    self.header.len(),
+                    char::from(self.types.locale.delimiter)
                 )));
             }
-            if cells.len() < self.columns.len() {
+            if cells.len() < self.header.len() {
                 self.first_short_line.get_or_insert(line);
             }
-            let mut has_new_kind = false;
-            for (column, text) in self.columns.iter_mut().zip(cells.iter().map(|cell| cell.trim())) {
-                has_new_kind |= !text.is_empty() && column.observe(text, line);
+            let mut affects_locale = false;
+            for (position, (column, cell)) in self.types.columns.iter_mut().zip(&cells).enumerate() {
+                let text = cell.trim();
+                affects_locale |= !text.is_empty() && column.observe(text, line);
+                if text == column.name && CellKind::classify(text) == CellKind::Text {
+                    self.name_among_values.get_or_insert(position);
+                }
             }
-            if has_new_kind {
-                self.decimals = DecimalSeparators::detect(&self.columns, self.delimiter);
+            if affects_locale {
+                self.types.update_locale();
             }
             let is_total =
                 |cell: &Cow<'_, str>| TOTAL_LABELS.iter().any(|word| cell.trim().eq_ignore_ascii_case(word));
@@ -172,12 +185,7 @@ impl CsvReader {
             if is_lossy {
                 self.first_invalid_utf8_line.get_or_insert(line);
             }
-            write_object(
-                &mut self.record,
-                &self.columns,
-                cells.iter().map(AsRef::as_ref).zip(raw_cells),
-                self.decimals,
-            );
+            write_object(&mut self.record, &self.types, cells.iter().map(AsRef::as_ref).zip(raw_cells));
             window.check(self.record.len())?;
             return Ok(Some(&self.record));
         }
@@ -195,8 +203,19 @@ impl CsvReader {
         if let Some(line) = self.first_invalid_utf8_line {
             warnings.push(invalid_utf8_warning(line));
         }
-        if self.decimals.has_commas {
-            warnings.push("a comma in a number is read as the decimal mark".to_owned());
+        if let Some(column) = self.name_among_values.and_then(|position| self.types.columns.get(position)) {
+            warnings.push(format!(
+                "the first row is taken as the header, although {:?} is also a value of its column",
+                column.name
+            ));
+        }
+        if let Some(line) = self.rows.first_unquoted_line {
+            warnings.push(format!("line {line} is the first with a stray quote, which is kept as text"));
+        }
+        if let Some(line) = self.rows.first_suspect_quote_line {
+            warnings.push(format!(
+                "a quoted cell in line {line} spans lines that look like rows, and they become one record"
+            ));
         }
         if let Some(line) = self.total_line {
             warnings.push(format!("line {line} looks like a total, but it is a record like the others"));
@@ -207,7 +226,6 @@ impl CsvReader {
         if let Some(line) = self.first_repeated_header_line {
             warnings.push(format!("line {line} repeats the header, and such rows are left out"));
         }
-        warnings.extend(self.columns.iter().filter_map(|column| column.warning(self.decimals)));
         warnings
     }
 }
@@ -263,19 +281,19 @@ fn distinct_names(header: &[String]) -> Vec<String> {
 
 fn write_object<'c>(
     record: &mut Vec<u8>,
-    columns: &[Column],
+    types: &ColumnTypes,
     cells: impl Iterator<Item = (&'c str, Option<&'c [u8]>)>,
-    decimals: DecimalSeparators,
 ) {
     let quote = |record: &mut Vec<u8>, text: &str| {
         serde_json::to_writer(record, text).expect("a string can be written to memory");
     };
     record.clear();
     record.push(b'{');
-    for (column, (cell, raw)) in columns.iter().zip(cells) {
-        let kind = column.inferred_type(decimals);
+    for (column, (cell, raw)) in types.columns.iter().zip(cells) {
+        let kind = column.json_type(types.locale);
         let trimmed = cell.trim();
-        if trimmed.is_empty() || kind != ColumnType::Text && CellKind::classify(trimmed) == CellKind::Missing
+        if trimmed.is_empty()
+            || column.omits_missing(kind) && CellKind::classify(trimmed) == CellKind::Missing
         {
             continue;
         }
@@ -285,10 +303,10 @@ fn write_object<'c>(
         quote(record, &column.name);
         record.push(b':');
         match kind {
-            ColumnType::Number(decimal) => write_number(record, trimmed, decimal),
-            ColumnType::Boolean => record.extend(trimmed.bytes().map(|byte| byte.to_ascii_lowercase())),
-            ColumnType::Text if let Some(raw) = raw => push_json_string(record, raw),
-            ColumnType::Text => quote(record, cell),
+            JsonType::Number(decimal) => write_number(record, trimmed, decimal),
+            JsonType::Boolean => record.extend(trimmed.bytes().map(|byte| byte.to_ascii_lowercase())),
+            JsonType::Text if let Some(raw) = raw => push_json_string(record, raw),
+            JsonType::Text => quote(record, cell),
         }
     }
     record.push(b'}');

@@ -3,10 +3,12 @@
 use csv_core::{ReadRecordResult, Reader, ReaderBuilder};
 
 use crate::error::Error;
-use crate::window::Window;
+use crate::window::{TARGET_BUFFER_BYTES, Window};
 
 /// The maximum number of cells in a row, which equals Excel's column limit.
 const CELLS_MAX: usize = 16_384;
+
+const UNCLOSED_QUOTE: &str = "a quote is not closed";
 
 #[derive(Debug)]
 pub(super) struct RowReader {
@@ -18,6 +20,13 @@ pub(super) struct RowReader {
     cell_count: usize,
     /// The line on which the current row begins.
     pub(super) line: u64,
+    /// Whether there is a blank row between the current row and the previous one.
+    pub(super) follows_empty_line: bool,
+    /// The first line whose quotes were kept as text, and the first with a quoted cell that seems to contain rows.
+    pub(super) first_unquoted_line: Option<u64>,
+    pub(super) first_suspect_quote_line: Option<u64>,
+    /// The number of cells in the previous row that was not blank.
+    previous_cell_count: usize,
     previous_was_cr: bool,
 }
 
@@ -31,14 +40,21 @@ impl RowReader {
             ends: vec![0; 16],
             cell_count: 0,
             line: 0,
+            follows_empty_line: false,
+            first_unquoted_line: None,
+            first_suspect_quote_line: None,
+            previous_cell_count: 0,
             previous_was_cr: false,
         }
     }
 
     /// Reads the next row that is not blank. Returns `false` at the end of the input.
     pub(super) fn advance(&mut self, window: &mut Window<'_>) -> Result<bool, Error> {
+        let next_line = window.line();
         while self.read(window)? {
             if self.cells().any(|cell| !cell.trim_ascii().is_empty()) {
+                self.follows_empty_line = self.line > next_line;
+                self.previous_cell_count = self.cell_count;
                 return Ok(true);
             }
         }
@@ -62,6 +78,9 @@ impl RowReader {
         let mut written = 0;
         self.cell_count = 0;
         self.line = window.line();
+        if self.delimiter == b'\t' && self.read_with_stray_quote(window)? {
+            return Ok(true);
+        }
         loop {
             window.peek();
             window.check(0).map_err(|error| self.add_unclosed_quote_hint(error))?;
@@ -90,7 +109,60 @@ impl RowReader {
             return Err(Error::Malformed(format!("line {}: {message}", self.line)));
         }
         self.count_lines(window);
+        if window.line() > self.line + 1 && self.has_only_full_lines(window.record()) {
+            self.first_suspect_quote_line.get_or_insert(self.line);
+        }
         Ok(true)
+    }
+
+    /// Reads the next line without regard to quotes, if its quoting is malformed and it is a complete row that way.
+    /// Spreadsheets quote the cells of TSV, but most other programs do not.
+    fn read_with_stray_quote(&mut self, window: &mut Window<'_>) -> Result<bool, Error> {
+        let line = first_line(window.fill_until(|head| first_line(head).len() < head.len()));
+        let len = line.len();
+        let Some(error) = quoting_error(line, self.delimiter).filter(|_| self.is_full_line(line)) else {
+            return Ok(false);
+        };
+        // A line that does not end within the buffer is left to the parser.
+        if len >= TARGET_BUFFER_BYTES {
+            return Ok(false);
+        }
+        if error == UNCLOSED_QUOTE {
+            let head = window.fill_until(|head| {
+                let rest = after_line(head, len);
+                first_line(rest).len() < rest.len()
+            });
+            let next = first_line(after_line(head, len));
+            let is_last = next.is_empty() && head.len() < TARGET_BUFFER_BYTES;
+            if !is_last && !self.is_full_line(next) {
+                return Ok(false);
+            }
+        }
+        window.check(len)?;
+        // Also consume the line end, unless the input ends without one.
+        window.advance(window.buffered().len().min(len + 1));
+        let mut written = 0;
+        self.bytes.resize(self.bytes.len().max(len), 0);
+        for (cell, end) in first_line(window.record()).split(|byte| *byte == b'\t').zip(&mut self.ends) {
+            *end = written + cell.len();
+            self.bytes.get_mut(written..*end).unwrap_or_default().copy_from_slice(cell);
+            written = *end;
+        }
+        self.cell_count = self.previous_cell_count;
+        self.first_unquoted_line.get_or_insert(self.line);
+        self.count_lines(window);
+        Ok(true)
+    }
+
+    /// Returns whether each line of a row would be a complete row if its quotes were text.
+    fn has_only_full_lines(&self, row: &[u8]) -> bool {
+        let mut lines = row.split(|byte| b"\r\n".contains(byte)).filter(|line| !line.is_empty());
+        lines.all(|line| self.is_full_line(line))
+    }
+
+    fn is_full_line(&self, line: &[u8]) -> bool {
+        self.previous_cell_count > 1
+            && memchr::memchr_iter(self.delimiter, line).count() + 1 == self.previous_cell_count
     }
 
     /// Counts the line ends (LF, CRLF or CR) in the bytes of the current row.
@@ -113,6 +185,17 @@ impl RowReader {
     }
 }
 
+/// Returns the bytes before the first line end.
+fn first_line(bytes: &[u8]) -> &[u8] {
+    bytes.split_at(memchr::memchr2(b'\r', b'\n', bytes).unwrap_or(bytes.len())).0
+}
+
+/// Returns the bytes after a first line of `len` bytes, and after the empty lines that follow it.
+fn after_line(bytes: &[u8], len: usize) -> &[u8] {
+    let rest = bytes.get(len..).unwrap_or_default();
+    rest.split_at(rest.iter().take_while(|byte| b"\r\n".contains(byte)).count()).1
+}
+
 /// Returns an error message if a row's quoting is malformed. An unclosed quote would swallow the following rows.
 fn quoting_error(row: &[u8], delimiter: u8) -> Option<&'static str> {
     let mut quotes = memchr::memchr_iter(b'"', row);
@@ -121,7 +204,7 @@ fn quoting_error(row: &[u8], delimiter: u8) -> Option<&'static str> {
             continue;
         }
         let after = loop {
-            let Some(quote) = quotes.next() else { return Some("a quote is not closed") };
+            let Some(quote) = quotes.next() else { return Some(UNCLOSED_QUOTE) };
             match row.get(quote + 1..).unwrap_or_default() {
                 [b'"', ..] => quotes.next(),
                 after => break after,

@@ -26,6 +26,10 @@ pub(super) const TEXT: &str = "_text";
 
 const TIME_WORDS: [&str; 8] = ["time", "timestamp", "ts", "at", "date", "datetime", "created", "updated"];
 
+/// Before the word `time`, these name a duration. Counters of milliseconds or nanoseconds often grow to the size of a Unix time.
+const DURATION_WORDS: [&str; 12] =
+    ["io", "cpu", "gc", "up", "wall", "idle", "busy", "wait", "blocked", "steal", "elapsed", "total"];
+
 /// Returns whether a key is a value, such as an id, a day or a path, and not a name.
 pub(super) fn is_data(key: &str) -> bool {
     !(1..=64).contains(&key.len())
@@ -68,11 +72,22 @@ pub(super) fn new_name<'a>(
     free.expect("there are more names than taken ones")
 }
 
-/// Returns whether a key ends with a word such as `time`, which a unit may follow.
+/// Returns whether a key ends with a word such as `time`, which a unit may follow, and does not name a duration.
 pub(super) fn names_time(key: &str, unit: &str) -> bool {
     let mut words = words(key);
     words.pop_if(|last| last == unit);
-    words.last().is_some_and(|last| TIME_WORDS.contains(&last.as_str()))
+    let words: Vec<&str> = words.iter().map(String::as_str).collect();
+    match words.as_slice() {
+        // `read_time` and `write_time` are disk counters, but `last_write_time` is a timestamp.
+        [] | ["read" | "write", "time"] => false,
+        [.., before, "time"] => !DURATION_WORDS.contains(before),
+        [.., last] => TIME_WORDS.contains(last),
+    }
+}
+
+/// Returns whether a key ends with the word `date` or `datetime`.
+pub(super) fn names_date(key: &str) -> bool {
+    words(key).last().is_some_and(|last| last == "date" || last == "datetime")
 }
 
 pub(super) fn names_id(key: &str) -> bool {

@@ -190,6 +190,15 @@ impl Form<'_> {
     }
 }
 
+/// Returns whether a number is also an hour in digits, such as 2026030109. As a Unix time it would be in the 2030s.
+pub(super) fn is_calendar_hour(value: &Json<'_>) -> bool {
+    let Json::Whole(digits @ 2_000_000_000..2_100_000_000) = value else { return false };
+    let part = |divisor: i128, modulus: i128| u32::try_from(digits / divisor % modulus).unwrap_or(0);
+    let day =
+        NaiveDate::from_ymd_opt(part(1_000_000, 10_000).cast_signed(), part(10_000, 100), part(100, 100));
+    day.is_some() && part(1, 100) <= 24
+}
+
 fn power_of(unit: &str) -> Option<i64> {
     UNITS.iter().find(|(known, _)| *known == unit).map(|(_, power)| *power)
 }

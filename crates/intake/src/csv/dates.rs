@@ -1,0 +1,153 @@
+//! Judges the dates of a whole column, and finds the pin that reads them.
+
+use crate::csv::date::{Date, Format, Time};
+
+/// What at least one date of a column has shown. Each is a bit of [`Dates::findings`].
+#[derive(Clone, Copy)]
+enum Finding {
+    NotDayFirst,
+    NotMonthFirst,
+    WithoutTime,
+    LocalTime,
+    ZonedTime,
+    Fraction,
+    NotRfc3339,
+    /// No single pin reads all dates.
+    MixedFormats,
+}
+
+/// Whether the day or the month comes first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Order {
+    DayFirst,
+    MonthFirst,
+}
+
+/// A summary of the dates in a column.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Dates {
+    pub(super) count: u64,
+    /// The format of the first date. It has no time if it is unambiguous, because one pin reads all such dates.
+    format: Option<(Format, Option<Time>)>,
+    findings: u8,
+}
+
+/// How the dates of a column can be read.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Reading {
+    /// A table infers this type by itself.
+    Inferred(&'static str),
+    /// A pin of this type reads them.
+    Pin(String),
+    /// The same, but only convention says that the day comes first, as in `01.02.2026`.
+    ConventionalPin(String),
+    /// Only their author knows which of these pins is right.
+    Ambiguous(Vec<String>),
+    /// No single pin reads them.
+    Mixed,
+}
+
+impl Dates {
+    pub(super) fn observe(&mut self, date: Date) {
+        let [fits_day_first, fits_month_first] = date.fits_order;
+        let findings = [
+            (Finding::NotDayFirst, !fits_day_first),
+            (Finding::NotMonthFirst, !fits_month_first),
+            (Finding::WithoutTime, date.time.is_none()),
+            (Finding::LocalTime, date.time.is_some_and(|time| time.zone.is_empty())),
+            (Finding::ZonedTime, date.time.is_some_and(|time| !time.zone.is_empty())),
+            (Finding::Fraction, date.time.is_some_and(|time| time.has_fraction)),
+            (Finding::NotRfc3339, !date.is_rfc_3339),
+        ];
+        let findings = findings.iter().filter(|(_, holds)| *holds).fold(0, |all, (one, _)| all | bit(*one));
+        // The directive for a fraction also reads a time without one.
+        let time = date.time.filter(|_| date.format != Format::Unambiguous);
+        let format = Some((date.format, time.map(|time| Time { has_fraction: false, ..time })));
+        self.merge(&Dates { count: 1, format, findings });
+    }
+
+    pub(super) fn merge(&mut self, other: &Dates) {
+        self.count += other.count;
+        self.findings |= other.findings;
+        if let Some(format) = other.format
+            && *self.format.get_or_insert(format) != format
+        {
+            self.findings |= bit(Finding::MixedFormats);
+        }
+    }
+
+    /// Returns the order that these dates prove, if any.
+    pub(super) fn order(&self) -> Option<Order> {
+        match (self.has(Finding::NotDayFirst), self.has(Finding::NotMonthFirst)) {
+            (false, true) => Some(Order::DayFirst),
+            (true, false) => Some(Order::MonthFirst),
+            _ => None,
+        }
+    }
+
+    /// Returns `None` if there are no dates. `file_order` is the order on which the other columns agree.
+    pub(super) fn reading(&self, file_order: Option<Order>) -> Option<Reading> {
+        let (format, time) = self.format?;
+        if self.has(Finding::MixedFormats)
+            || self.has(Finding::NotDayFirst) && self.has(Finding::NotMonthFirst)
+        {
+            return Some(Reading::Mixed);
+        }
+        let (separator, has_century) = match format {
+            Format::Unambiguous => return Some(self.unambiguous_reading()),
+            Format::NamedMonthWithoutCentury { separator } => {
+                return Some(Reading::Ambiguous(vec![
+                    self.pin(&format!("%d{separator}%b{separator}%y"), time),
+                ]));
+            }
+            Format::Numeric { separator, has_century } => (separator, has_century),
+        };
+        let year = if has_century { "%Y" } else { "%y" };
+        let pin = |order| match order {
+            Order::DayFirst => self.pin(&format!("%d{separator}%m{separator}{year}"), time),
+            Order::MonthFirst => self.pin(&format!("%m{separator}%d{separator}{year}"), time),
+        };
+        Some(match self.order().or(file_order) {
+            Some(order) if has_century => Reading::Pin(pin(order)),
+            // The century is in doubt, and the year may come first.
+            Some(order) => Reading::Ambiguous(vec![pin(order)]),
+            None if has_century && separator == '.' => Reading::ConventionalPin(pin(Order::DayFirst)),
+            None => Reading::Ambiguous(vec![pin(Order::DayFirst), pin(Order::MonthFirst)]),
+        })
+    }
+
+    fn unambiguous_reading(&self) -> Reading {
+        let kind = if self.has(Finding::ZonedTime) {
+            "time"
+        } else if self.has(Finding::LocalTime) {
+            "local_time"
+        } else {
+            "date"
+        };
+        // A table takes the type from the first value, so all values have to be of one type.
+        let types = [Finding::WithoutTime, Finding::LocalTime, Finding::ZonedTime];
+        if self.has(Finding::NotRfc3339) || types.iter().filter(|finding| self.has(**finding)).count() > 1 {
+            Reading::Pin(kind.to_owned())
+        } else {
+            Reading::Inferred(kind)
+        }
+    }
+
+    fn pin(&self, date: &str, time: Option<Time>) -> String {
+        let Some(Time { prefix, has_seconds, half_day, zone, .. }) = time else {
+            return format!("date({date})");
+        };
+        let hour = if half_day.is_empty() { "%H" } else { "%I" };
+        let seconds = if has_seconds { ":%S" } else { "" };
+        let fraction = if self.has(Finding::Fraction) { "%.f" } else { "" };
+        format!("timestamp({date}{prefix}{hour}:%M{seconds}{fraction}{half_day}{zone})")
+    }
+
+    fn has(&self, finding: Finding) -> bool {
+        self.findings & bit(finding) != 0
+    }
+}
+
+fn bit(finding: Finding) -> u8 {
+    1 << finding as u8
+}

@@ -1,0 +1,126 @@
+//! Tells the sender of CSV about columns that are read in a way that may be surprising, and names the pin that helps.
+
+use std::fmt::{self, Display, Formatter};
+
+use crate::csv::cell::CellKind::{
+    CommaOrThousands, DecimalComma, DecimalPoint, DigitString, Integer, Missing, PointGroups,
+    PointOrThousands, Text, Year,
+};
+use crate::csv::column::{COMMA_NUMBER, Column, Example, Locale, POINT_NUMBER, Target};
+use crate::csv::dates::Reading;
+use crate::csv::kinds::JsonType;
+use crate::csv::types::ColumnTypes;
+
+impl ColumnTypes {
+    /// Returns a note for each column that is read in a way that may be surprising. `pin_command` returns the command that
+    /// pins the column with a name as a type.
+    pub fn notes(&self, pin_command: impl Fn(&str, &str) -> String) -> Vec<String> {
+        let mut notes = Vec::new();
+        if self.columns.iter().any(|column| column.json_type(self.locale) == JsonType::Number(b',')) {
+            notes.push("a comma in a number is read as the decimal mark".to_owned());
+        }
+        for column in &self.columns {
+            let command = |kind: &str| format!("`{}`", pin_command(&column.name, kind));
+            notes.extend(if column.dates.count > column.other_cells {
+                date_note(column, self.locale, &command)
+            } else {
+                number_note(column, self.locale, &command)
+            });
+        }
+        notes
+    }
+}
+
+fn date_note(column: &Column, locale: Locale, command: &dyn Fn(&str) -> String) -> Option<String> {
+    let name = &column.name;
+    let date = column.first_date.as_ref()?;
+    let reading = column.dates.reading(locale.order)?;
+    match (&column.target, reading, &column.first_other) {
+        (Target::Time(stored), Reading::Pin(pin), _)
+            if format_of(&pin).is_some_and(|format| Some(format) != format_of(stored)) =>
+        {
+            Some(format!(
+                "the column {name:?} has the type {stored}, but its values here, such as {date}, are {pin}: \
+             `loghold stream show` counts those that do not fit"
+            ))
+        }
+        (Target::Time(stored), Reading::ConventionalPin(pin), _) if format_of(stored) == format_of(&pin) => {
+            Some(format!("in the column {name:?}, {date} is read with the day first"))
+        }
+        (Target::PinnedText | Target::Time(_), ..) | (_, Reading::Inferred(_), _) => None,
+        (_, Reading::Mixed, _) => {
+            Some(format!("the column {name:?} stays text, because its dates differ in format"))
+        }
+        (_, Reading::Ambiguous(pins), _) => {
+            let commands: Vec<String> = pins.iter().map(|pin| command(pin)).collect();
+            Some(format!(
+                "the column {name:?} stays text, because {date} is ambiguous: choose its format with {}",
+                commands.join(" or ")
+            ))
+        }
+        (_, Reading::Pin(pin) | Reading::ConventionalPin(pin), Some(other)) => Some(format!(
+            "the column {name:?} stays text, because {other} is not a date: to read the others, run {}",
+            command(&pin)
+        )),
+        (_, Reading::Pin(pin) | Reading::ConventionalPin(pin), None) => {
+            Some(format!("the column {name:?} keeps its type: to read its dates, run {}", command(&pin)))
+        }
+    }
+}
+
+/// Returns the part of a type such as `date(%d.%m.%Y)` after its name. One type has several names.
+fn format_of(kind: &str) -> Option<&str> {
+    kind.split_once('(').map(|(_, format)| format)
+}
+
+fn number_note(column: &Column, locale: Locale, command: &dyn Fn(&str) -> String) -> Option<String> {
+    let name = &column.name;
+    let kinds = column.kinds();
+    let has_numbers = [Year, Integer, DecimalPoint, DecimalComma].into_iter().any(|kind| kinds.has(kind));
+    let is_plainly_text = kinds.has(DigitString) || kinds.has(PointGroups) || kinds.has(Text) && !has_numbers;
+    let thousands =
+        |decimal| if decimal == b'.' { (CommaOrThousands, "comma") } else { (PointOrThousands, "point") };
+    let is_doubtful = column.is_doubtful(locale);
+    match (column.json_type(locale), &column.first_irregular) {
+        (JsonType::Text, _) if column.target == Target::PinnedText && !is_doubtful => None,
+        (JsonType::Text, Some(cell)) if is_doubtful => Some(format!(
+            "the column {name:?} stays text, because {cell} is ambiguous: run {} if the decimal mark is a comma, or {} \
+             if it is a point",
+            command(COMMA_NUMBER),
+            command(POINT_NUMBER)
+        )),
+        (JsonType::Text, _) if column.target == Target::Text => {
+            let has_commas = kinds.json_type(locale.decimals) == JsonType::Number(b',');
+            let pin = command(if has_commas { COMMA_NUMBER } else { POINT_NUMBER });
+            Some(format!("the column {name:?} keeps its type: to read its numbers, run {pin}"))
+        }
+        (JsonType::Text, Some(cell)) if kinds.has(DecimalComma) && kinds.fits(b',') => Some(format!(
+            "the column {name:?} stays text, because {cell} may be a list: if it is a number, run {}",
+            command(COMMA_NUMBER)
+        )),
+        (JsonType::Text, Some(cell)) if !is_plainly_text => {
+            Some(format!("the column {name:?} stays text, because {cell} is not clearly a number"))
+        }
+        (JsonType::Number(b'.'), Some(cell))
+            if is_doubtful && !matches!(column.target, Target::Number(Some(_))) =>
+        {
+            Some(format!(
+                "in the column {name:?}, {cell} is read as a fraction, although the point may divide thousands"
+            ))
+        }
+        (JsonType::Number(decimal), _) if kinds.has(thousands(decimal).0) => {
+            Some(format!("in the column {name:?}, a {} divides thousands", thousands(decimal).1))
+        }
+        (JsonType::Number(_) | JsonType::Boolean, _) if kinds.has(Missing) => {
+            Some(format!("in the column {name:?}, cells such as NA, NULL and #DIV/0! count as empty"))
+        }
+        _ => None,
+    }
+}
+
+impl Display for Example {
+    fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
+        write!(out, "{:?} in line {}", self.text, self.line)?;
+        self.file.as_ref().map_or(Ok(()), |file| write!(out, " of {file}"))
+    }
+}

@@ -1,0 +1,86 @@
+//! Judges the columns of all CSV files of one `append` together, and declares them before their records are sent.
+
+use std::time::Duration;
+
+use intake::ColumnTypes;
+use tokio::runtime::Handle;
+
+use crate::commands::stream::client::ApiClient;
+use crate::commands::stream::declare::declare_columns;
+use crate::reports::csv_columns::{adapt_to_table, column_notes, wanted_columns};
+
+/// How long a declaration is retried. It may need the store, which an append does not.
+const DECLARE_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// The columns of a command's CSV inputs. It keeps one summary for each distinct header.
+#[derive(Debug)]
+pub(super) struct CsvColumns {
+    client: ApiClient,
+    stream: String,
+    /// The runtime on which the command sends its batches. Declarations come from the thread that reads the inputs.
+    runtime: Handle,
+    groups: Vec<Group>,
+}
+
+/// Identifies the files that are judged together.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct GroupId(usize);
+
+#[derive(Debug)]
+struct Group {
+    first_file: String,
+    types: ColumnTypes,
+    /// The notes that were printed. `None` until the columns are declared.
+    printed: Option<Vec<String>>,
+}
+
+impl CsvColumns {
+    pub(super) fn new(client: &ApiClient, stream: &str, runtime: &Handle) -> CsvColumns {
+        let mut client = client.clone();
+        client.retry_timeout = client.retry_timeout.min(DECLARE_TIMEOUT);
+        CsvColumns { client, stream: stream.to_owned(), runtime: runtime.clone(), groups: Vec::new() }
+    }
+
+    /// Adds what the first pass has found in an input. Returns `None` if that is not CSV.
+    pub(super) fn add(&mut self, file: &str, types: ColumnTypes) -> Option<GroupId> {
+        if types.is_empty() {
+            return None;
+        }
+        // A pipe is judged when its turn comes, and cannot change how earlier files were read.
+        let merged = self
+            .groups
+            .iter_mut()
+            .position(|group| group.printed.is_none() && group.types.merge(&types, file));
+        Some(GroupId(merged.unwrap_or_else(|| {
+            self.groups.push(Group { first_file: file.to_owned(), types, printed: None });
+            self.groups.len() - 1
+        })))
+    }
+
+    /// Returns the types for the second pass over an input. The first call for a group declares its columns and prints
+    /// its notes. It blocks, and must not be made on the runtime's thread.
+    pub(super) fn declared_types(&mut self, id: Option<GroupId>) -> ColumnTypes {
+        let Some(group) = id.and_then(|id| self.groups.get_mut(id.0)) else { return ColumnTypes::default() };
+        if group.printed.is_none() {
+            let declaration = declare_columns(&self.client, &self.stream, wanted_columns(&group.types));
+            let response = self.runtime.block_on(declaration).map_err(|error| error.message);
+            let mut notes = adapt_to_table(&mut group.types, response);
+            notes.extend(column_notes(&group.types, &self.stream));
+            for note in &notes {
+                self.client.notes.note(&format!("{}: {note}", group.first_file));
+            }
+            group.printed = Some(notes);
+        }
+        group.types.clone()
+    }
+
+    /// Prints the notes that arose in a pipe after its first bytes were judged. `types` has seen the whole pipe.
+    pub(super) fn print_late_notes(&self, id: Option<GroupId>, types: &ColumnTypes) {
+        let Some(group) = id.and_then(|id| self.groups.get(id.0)) else { return };
+        for note in column_notes(types, &self.stream) {
+            if !group.printed.iter().flatten().any(|printed| *printed == note) {
+                self.client.notes.note(&format!("{}: {note}", group.first_file));
+            }
+        }
+    }
+}

@@ -1,0 +1,58 @@
+//! Connects the columns of CSV with those of the table that receives it. `loghold append` and the server both use this,
+//! so that they read a file alike.
+
+use intake::{ColumnTypes, StoredType};
+use quantity::shell_word;
+use sealer::Pin;
+
+use crate::reports::columns::{ColumnType, DECLARED_COLUMNS_MAX};
+
+/// Returns the columns to declare or to look up before the rows are converted. Most files have none.
+pub(crate) fn wanted_columns(types: &ColumnTypes) -> Vec<ColumnType> {
+    let declarations = types.declarations(Pin::is_needed_for).into_iter().take(DECLARED_COLUMNS_MAX);
+    declarations.map(|column| ColumnType::new(Pin::path_of_key(&column.name), column.pin)).collect()
+}
+
+/// Adapts the conversion to the response for [`wanted_columns`], and returns notes about the declaration.
+///
+/// A failure is only a note, because appends do not depend on the store, and a later pin can still read the values.
+pub(crate) fn adapt_to_table(
+    types: &mut ColumnTypes,
+    response: Result<Vec<ColumnType>, String>,
+) -> Vec<String> {
+    let mut notes = Vec::new();
+    let columns = response.unwrap_or_else(|error| {
+        notes.push(format!("the table's columns could not be declared, so dates may stay text: {error}"));
+        Vec::new()
+    });
+    let declarations = types.declarations(Pin::is_needed_for);
+    notes.extend(declarations.iter().zip(&columns).find_map(|(declaration, column)| {
+        let (name, pin, obstacle) = (&declaration.name, declaration.pin.as_ref()?, column.obstacle.as_ref()?);
+        Some(format!("the column {name:?} is the first that cannot be declared, as {pin}: {obstacle}"))
+    }));
+    types.adapt(declarations.iter().enumerate().map(|(position, declaration)| {
+        let stored = match columns.get(position) {
+            Some(ColumnType { kind: Some(kind), is_pinned: true, .. }) => StoredType::Pinned(kind),
+            Some(ColumnType { kind: Some(kind), .. }) => StoredType::Inferred(kind),
+            Some(_) if declaration.pin.is_none() => StoredType::Absent,
+            _ => StoredType::Unknown,
+        };
+        (declaration.name.as_str(), stored)
+    }));
+    notes
+}
+
+/// Returns the notes about the columns, with commands for this stream.
+pub(crate) fn column_notes(types: &ColumnTypes, stream: &str) -> Vec<String> {
+    types.notes(|name, kind| {
+        let path = Pin::path_of_key(name);
+        // A word that begins with a dash would be taken for an option.
+        let dashes = if stream.starts_with('-') || path.starts_with('-') { "-- " } else { "" };
+        format!(
+            "loghold stream pin {dashes}{} {} {}",
+            shell_word(stream),
+            shell_word(&path),
+            shell_word(kind)
+        )
+    })
+}
