@@ -28,6 +28,8 @@ CALLS = {
     "POST /v1/metrics": ("", '{"resourceMetrics":[{"scopeMetrics":[{"metrics":[{"gauge":{"dataPoints":[{}]}}]}]}]}'),
     "PATCH ": ("keep=1d", None),
     "DELETE ": ("", None),
+    "POST /columns": ("", '{"columns":[{"path":"m","type":"text"}]}'),
+    "DELETE /columns": ("column=n&yes=true", None),
     "PUT /pins": ("column=n&type=text", None),
     "DELETE /pins": ("", None),
     "POST /erasures": ("", "[1]"),
@@ -88,7 +90,7 @@ def test_every_change_is_refused_and_reading_goes_on(idle: Daemon) -> None:
         assert routes == set(CALLS), "each changing route is tried"
         for route, (query, body) in CALLS.items():
             method, path = route.split(" ")
-            for stream in ("a", "new") if route in ("POST /records", "POST /v1/logs", "PUT /pins") else ("a",):
+            for stream in ("a", "new") if route in ("POST /records", "POST /v1/logs", "POST /columns", "PUT /pins") else ("a",):
                 answer = idle.open(f"/v1/streams/{stream}{path.format(name='c')}?{query}", method, body, Content_Type="application/json")
                 assert answer.status in (409, 503) and b"belongs to" in answer.read(), route
         for path in ("/a/_bulk", "/new/_bulk"):

@@ -59,7 +59,8 @@ def test_a_pin_without_room_is_refused_before_it_writes(idle: Daemon, dice: rand
         # A third of this disk is the reserve, and the table has 5 MB.
         idle.file("data/filler", bytes(shutil.disk_usage(idle.place / "data").free - (23 << 20)))
         before = folders(idle, "a")
-        assert "to spare" in idle.run("stream", "pin", "a", "n", "text", code=7).stderr
+        for words in (("pin", "a", "n", "text"), ("pin", "a", "x", "fields(logfmt)"), ("drop-column", "a", "x", "--yes")):
+            assert "to spare" in idle.run("stream", *words, code=7).stderr
         assert folders(idle, "a") == before and send(idle, "b", 1)["first"] == 1
         idle.kill()
 
@@ -85,6 +86,40 @@ def test_a_pin_is_cancelled_halfway_and_leaves_no_file(idle: Daemon) -> None:
         idle.kill()
         idle.serve(*AT_ONCE)
         assert sorted(column(idle, "default.a", "n")) == list(range(5)) and troubles(idle) == []
+
+
+@pytest.mark.parametrize("takes_over", [False, True], ids=["restart", "failover"])
+def test_a_half_made_parsing_pin_and_drop_are_finished_by_the_next_daemon(idle: Daemon, takes_over: bool) -> None:
+    with spoiled_bucket(idle) as bucket:
+        idle.serve(*STORE, *AT_ONCE)
+        seal_each(idle, "a", *({"log": f"n={number} secret=s{number}"} for number in range(4)))
+        for words in (("pin", "a", "log", "fields(logfmt)"), ("drop-column", "a", "log.secret", "--yes")):
+            before = {key for key in bucket.minio.objects() if "/chunks/" in key}
+            bucket.fault = lambda method, path: (403, "AccessDenied") if method == "PUT" and "/chunks/2-" in path else None
+            assert "has noted the pin" in idle.run("stream", *words, code=6).stderr
+            assert any("/chunks/0-" in key for key in set(bucket.minio.objects()) - before), "the rewrite has begun"
+            idle.kill()
+            bucket.fault = lambda *_: None
+            if takes_over:
+                shutil.rmtree(idle.place / "data")
+            idle.serve(*STORE, *AT_ONCE, *(["--take-over"] if takes_over else []))
+            until(lambda: not any("under way" in note for note in show(idle, "a")["notes"]), "the rewrite ends")
+        seal_each(idle, "a", {"log": "n=4 secret=s4"})
+        assert rows(idle, "a", "log.n") == {number + 1: str(number) for number in range(5)}
+        assert rows(idle, "a", "_exact") == {number + 1: f'{{"log":"n={number} secret="}}' for number in range(5)}
+        assert troubles(idle) == []
+
+
+def test_a_half_made_drop_that_a_type_replaces_loses_no_value(idle: Daemon) -> None:
+    with spoiled_bucket(idle) as bucket:
+        idle.serve(*STORE, *AT_ONCE)
+        seal_each(idle, "a", *({"n": number} for number in range(4)))
+        bucket.fault = lambda method, path: (403, "AccessDenied") if method == "PUT" and "/chunks/2-" in path else None
+        idle.run("stream", "drop-column", "a", "n", "--yes", code=6)
+        idle.run("stream", "pin", "a", "n", "text", code=6)
+        bucket.fault = lambda *_: None
+        idle.run("stream", "pin", "a", "n", "text")
+        assert rows(idle, "a") == {number + 1: str(number) for number in range(4)}
 
 
 @pytest.mark.parametrize("before", [["long"], []], ids=["pinned", "not pinned"])

@@ -160,7 +160,7 @@ impl Columns {
     #[expect(clippy::missing_panics_doc, reason = "the path is not empty")]
     pub fn auto(pins: &[Pin]) -> Columns {
         let all = Column::new("*", ColumnKind::Json, JsonPath::new("*").expect("the path is not empty"));
-        let pins = Some(pins.iter().map(|pin| (pin.path(), pin.kind().to_string())).collect());
+        let pins = Some(pins.iter().map(|pin| (pin.path(), pin.type_text())).collect());
         Columns::Typed(vec![Column { pins, ..all }])
     }
 
@@ -223,7 +223,7 @@ impl Plan {
     /// Returns the types that the plan chooses for columns of the table that shapes itself.
     pub fn pins(&self) -> Vec<Pin> {
         let written = self.tables.iter().filter_map(|table| table.columns.written_pins()).flatten();
-        written.filter_map(|(path, kind)| Pin::new(path, kind).ok()).collect()
+        written.filter_map(|(path, kind)| Pin::parse(path, kind).ok()).collect()
     }
 
     /// Returns whether every record can be had back from the chunks.

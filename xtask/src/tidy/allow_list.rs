@@ -18,7 +18,7 @@ const SIMULATED: &[&str] = &[
 ];
 
 /// Crates that have no effects at all.
-const PURE: &[&str] = &["intake", "kafka-wire", "otlp", "quantity", "query-wire"];
+const PURE: &[&str] = &["intake", "kafka-wire", "otlp", "quantity", "query-wire", "text-fields"];
 
 /// The things that a file needs permission for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

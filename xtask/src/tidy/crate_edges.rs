@@ -28,6 +28,7 @@ const CRATES: &[Crate] = &[
     Crate { name: "fleet", uses: &["chunk-store", "host"], uses_in_tests: &[] },
     Crate { name: "intake", uses: &[], uses_in_tests: &[] },
     Crate { name: "kafka-wire", uses: &[], uses_in_tests: &[] },
+    Crate { name: "text-fields", uses: &[], uses_in_tests: &[] },
     Crate { name: "otlp", uses: &["intake"], uses_in_tests: &[] },
     Crate { name: "query-wire", uses: &[], uses_in_tests: &[] },
     Crate { name: "engine-rows", uses: &["query-wire"], uses_in_tests: &[] },
@@ -38,7 +39,7 @@ const CRATES: &[Crate] = &[
     Crate { name: "s3-endpoint", uses: &["buckets", "host", "http-server"], uses_in_tests: &[] },
     Crate {
         name: "sealer",
-        uses: &["budget", "chunk-store", "host", "quantity", "rtrans"],
+        uses: &["budget", "chunk-store", "host", "quantity", "rtrans", "text-fields"],
         uses_in_tests: &[],
     },
     Crate {

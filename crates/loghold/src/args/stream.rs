@@ -20,13 +20,16 @@ const TOKEN_HELP: &str =
     "Send the token in this file [default: LOGHOLD_HTTP_TOKEN, or the file LOGHOLD_HTTP_TOKEN_FILE]";
 
 pub(crate) const APPEND_HELP: &str = "\
-The input is JSON (an object, an array, lines, or indented values), CSV with a header, or lines of text. It may be compressed with gzip or zstd. The first append makes the stream and its table.
+The input is JSON (an object, an array, lines, or indented values), CSV with a header, or lines of text. It may be compressed with gzip or zstd. A file may also be Parquet, whose types become the types of new columns. The first append makes the stream and its table.
 
 Files are checked first, so a fault in one appends nothing. Records from a pipe are appended as they come, and a failure says how many there were.
+
+A directory stands for the files below it, sorted by name, except for hidden ones and those such as _SUCCESS. The stream remembers each file by its content, so --resume continues any interrupted load. Without it, a file is appended again.
 
 Examples:
   loghold append clicks clicks.json.gz
   loghold append orders orders.csv
+  loghold append events history/ --resume
   tail -F app.log | loghold append app --format lines";
 
 pub(crate) const QUERY_HELP: &str = "\
@@ -46,6 +49,28 @@ If the daemon has --keys, set LOGHOLD_CATALOG_KEY to ACCESS_KEY:SECRET.
 Example:
   loghold sql 'SELECT count(*), sum(total) FROM orders'";
 
+const PIN_HELP: &str = "\
+Types that parse a string:
+  fields(FORMAT)      json, logfmt, access_log, syslog, or a pattern with <name> for a field and <_> for the rest
+  date(FORMAT)        strftime directives, such as %d.%m.%Y
+  timestamp(FORMAT)   the same with a time of day
+  double(1.234,5)     numbers in text with a decimal comma; double(1,234.5) with a point
+
+The type auto removes a pin, and accepts a dropped column again. No pin loses a value.
+
+Examples:
+  loghold stream pin orders total 'decimal(18,2)'
+  loghold stream pin web _text 'fields(access_log)'
+  loghold stream pin app log 'fields(<level> [<thread>] <message>)'
+  loghold stream pin bank Date 'date(%m/%d/%Y)'";
+
+const DROP_COLUMN_HELP: &str = "\
+The table is rewritten without the values, and later records lose them too. The log keeps each record whole for as long as the setting keep says, so tail and Kafka consumers still get them.
+
+Examples:
+  loghold stream drop-column users profile.password
+  loghold stream pin users profile.password auto     # accepts it again";
+
 const ERASE_HELP: &str = "\
 Without --where, the input has values of the column _record: one on each line, or as `loghold query` prints them with -o json, jsonl or raw.
 
@@ -58,7 +83,7 @@ Example:
 
 const SET_HELP: &str = "\
 The settings are:
-  expire      when rows leave the table: an age such as 30d, a size such as 1TiB, or never
+  expire      when rows leave the table: an age since their arrival such as 30d, a size such as 1TiB, or never
   keep        which sealed records stay in the log: an age, a size, unseen, or all
   seal-after  how long a record waits at most until it is in the store
 
@@ -140,8 +165,8 @@ pub(crate) struct NamedStream {
 pub(crate) struct AppendArguments {
     #[command(flatten)]
     pub(crate) stream: NamedStream,
-    /// Files with records, or - for stdin
-    #[arg(value_name = "FILE", default_value = "-", value_hint = ValueHint::FilePath)]
+    /// Files with records, directories of them, or - for stdin
+    #[arg(value_name = "FILE", default_value = "-", value_hint = ValueHint::AnyPath)]
     pub(crate) files: Vec<PathBuf>,
     /// The format of the input; auto goes by the name of a file, and then by its beginning
     #[arg(long, value_enum, default_value = "auto")]
@@ -149,6 +174,12 @@ pub(crate) struct AppendArguments {
     /// Make a record of each element of the array at this path, such as Records or data.items
     #[arg(long, value_name = "PATH")]
     pub(crate) each: Option<intake::BatchPath>,
+        /// The Parquet files were exported from this stream: restore the keys and the JSON types of its columns
+    #[arg(long, value_name = "STREAM")]
+    pub(crate) like: Option<String>,
+    /// Send only the records of these files that the stream does not have yet
+    #[arg(long)]
+    pub(crate) resume: bool,
     /// Give up if the daemon is away or busy for longer than this
     #[arg(long, value_name = "TIME", default_value = "5m", value_parser = parse_duration)]
     pub(crate) patience: Duration,
@@ -193,19 +224,34 @@ pub(crate) enum StreamCommand {
         #[command(flatten)]
         server: ServerArguments,
     },
-    /// Choose the type of a column; rows that are there are written again
+    /// Choose the type of a column, or parse its text; rows that are there are written again
+    #[command(after_help = PIN_HELP)]
     Pin {
         #[command(flatten)]
         stream: NamedStream,
         #[arg(help = "The path of the value in a record, such as total or items[].qty")]
         #[arg(required_unless_present = "cancel")]
         column: Option<String>,
-        #[arg(help = "text, json, bool, long, double, decimal(P,S), date, time or local_time")]
+        #[arg(help = "text, json, bool, long, double, decimal(P,S), date, time, local_time, or one of those below")]
         #[arg(value_name = "TYPE", required_unless_present = "cancel")]
         kind: Option<String>,
         /// Stop the pins of this stream that are not finished, and remove their files
         #[arg(long, conflicts_with = "column")]
         cancel: bool,
+        #[command(flatten)]
+        server: ServerArguments,
+    },
+    /// Remove a column's old and future values from the table
+    #[command(after_help = DROP_COLUMN_HELP)]
+    DropColumn {
+        #[command(flatten)]
+        stream: NamedStream,
+        #[arg(help = "The path of the value in a record, such as password or items[].price")]
+        #[arg(value_name = "PATH")]
+        column: String,
+        /// Do not ask first
+        #[arg(short, long)]
+        yes: bool,
         #[command(flatten)]
         server: ServerArguments,
     },

@@ -2,6 +2,9 @@
 //! schema.
 
 pub(crate) mod chunk;
+pub(crate) mod columns;
+pub(crate) mod dropped;
+pub(crate) mod csv_columns;
 pub(crate) mod fleet;
 pub(crate) mod loss;
 pub(crate) mod not_found;
@@ -11,4 +14,5 @@ pub(crate) mod query;
 pub(crate) mod record;
 pub(crate) mod served_log;
 pub(crate) mod settings;
+pub(crate) mod sources;
 pub(crate) mod table;

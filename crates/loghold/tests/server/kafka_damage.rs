@@ -4,7 +4,7 @@ use std::fs;
 
 use serde_json::{Value, json};
 
-use crate::harness::kafka::LATEST;
+use crate::harness::kafka::{LATEST, batch};
 use crate::harness::{TestServer, assert_contains, wait_until};
 
 const SEALED: &str = "--seal-after 1ms --keep all";
@@ -82,6 +82,26 @@ fn a_log_that_has_lost_its_timeline_continues_its_table() {
         server.restart(SEALED);
         assert_table_continues(&server, 11);
     }
+}
+
+#[test]
+fn a_log_without_its_timeline_and_its_times_is_recognized_by_rows_that_lack_a_dropped_column() {
+    let mut server = TestServer::start(SEALED);
+    let mut kafka = server.kafka();
+    kafka.create_topic(1, "delete");
+    kafka.produce(&[(0, batch((1..=6).map(|n| format!(r#"{{"n":{n},"pw":{n}}}"#)), 0))]);
+    server.wait_sealed();
+    server.run("stream drop-column t pw --yes");
+    server.terminate();
+    let mut bytes = log_bytes(&server);
+    let first = memchr::memmem::find(&bytes, br#"{"n":1,"#).unwrap();
+    let fork = memchr::memmem::rfind(&bytes, FORK).unwrap();
+    bytes[first - 40..first + 4].fill(0);
+    bytes[fork..fork + FORK.len()].fill(0);
+    server.write(LOG_FILE, bytes);
+    server.restart(SEALED);
+    server.run("stream accept-loss t --yes");
+    assert_table_continues(&server, 7);
 }
 
 #[test]

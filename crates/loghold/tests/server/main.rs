@@ -3,10 +3,13 @@
 #![expect(clippy::disallowed_methods, reason = "these tests use real files, processes and time")]
 
 mod auth;
+mod backpressure;
 mod backup;
 mod commands;
 mod compaction;
 mod corruption;
+mod csv;
+mod drop_column;
 mod erasure;
 mod foreign_files;
 mod harness;
@@ -15,14 +18,18 @@ mod json_paths;
 mod kafka_damage;
 mod kafka_offsets;
 mod kafka_recovery;
+mod parquet_input;
+mod parsing;
 mod query;
 mod query_limits;
 mod query_queue;
 mod query_spill;
 mod record_order;
 mod restart;
+mod resume;
 mod retention;
 mod schema;
+mod senders;
 mod settings;
 mod sql;
 mod status;

@@ -3,6 +3,7 @@
 use serde_json::json;
 
 use crate::harness::{SEAL_AT_ONCE, TestServer, assert_contains, text, wait_until};
+use crate::parsing::rebuilt;
 
 #[test]
 fn a_version_1_log_is_renumbered_to_match_its_table() {
@@ -84,4 +85,21 @@ fn a_version_2_directory_opens_with_its_settings_and_pins() {
     assert_eq!(server.pins("orders"), json!({"n": "text"}));
     assert_eq!(server.append_numbers("orders", [4]), 4);
     assert_eq!(server.stream_names(), json!(["orders"]));
+}
+
+#[test]
+fn a_table_of_rule_3_opens_with_its_parsed_and_dropped_columns() {
+    let mut server = TestServer::from_fixture("shapes-3");
+    server.restart(SEAL_AT_ONCE);
+    server.seal("s", r#"{"log":"n=3 pw=c","day":"03.03.2026","old":3}"#);
+    assert_eq!(server.column("s", "status"), json!([200, null, null, null]));
+    assert_eq!(server.column("s", "log.n"), json!([null, 1, 2, 3]));
+    assert_eq!(server.column("s", "day"), json!([null, "2026-03-01", "2026-03-02", "2026-03-03"]));
+    assert_eq!(server.column("s", "old"), json!([null, null, 2, 3]));
+    let records = r#"::1 - - [01/Mar/2026:09:30:00 +0000] "GET / HTTP/1.1" 200 5
+{"log":"n=1 pw=","day":"01.03.2026"}
+{"log":"n=2 pw=","day":"02.03.2026","old":2}
+{"log":"n=3 pw=","day":"03.03.2026","old":3}
+"#;
+    assert_eq!(rebuilt(&server, "s"), records);
 }

@@ -18,7 +18,7 @@ use crate::files::work::Job;
 use crate::plan::Plan;
 use crate::seal::publishing::{Draft, RACES_MAX};
 use crate::seal::sealing::{set_id_and_path, with_shape};
-use crate::shape::Pin;
+use crate::shape::{Pin, Shape};
 
 /// Can stop a pin that writes all rows again.
 pub trait PinGuard: fmt::Debug + Send + Sync {
@@ -76,16 +76,28 @@ pub(crate) fn apply_pins(
     for _ in 0..RACES_MAX {
         let Some(last) = chain.last_live().filter(|_| !pins.is_empty()).cloned() else { return Ok(()) };
         let Some(mut shaped) = Shaped::of(chain.store(), &last)? else { return Ok(()) };
-        let lacking: Vec<_> = pins.iter().filter(|pin| !shaped.shape.pins().contains(pin)).collect();
+        // A rewrite reads the live chunks, and those of a half-made drop lack values that the table still shows.
+        let is_withdrawn =
+            |begun: &Pin| begun.is_dropped() && !pins.contains(begun) && !shaped.shape.has_pin(begun);
+        if shape_under_way(chain)?.is_some_and(|made| made.pins().iter().any(is_withdrawn))
+            && abandon(chain, clock)?
+        {
+            continue;
+        }
+        let lacking: Vec<_> = pins.iter().filter(|pin| !shaped.shape.has_pin(pin)).collect();
         if lacking.is_empty() {
             // Nobody would finish such a pin, and it keeps epochs, merges and erasures waiting.
-            if is_pin_replaced(chain, &pins)? && !abandon(chain, clock)? {
+            let is_replaced = |made: Arc<Shape>| pins.iter().any(|pin| !made.has_pin(pin));
+            if shape_under_way(chain)?.is_some_and(is_replaced) && !abandon(chain, clock)? {
                 take_back_pin(plan, chain, scratch)?;
             }
             return Ok(());
         }
         let shape = Arc::make_mut(&mut shaped.shape);
-        if lacking.into_iter().fold(false, |concerns_rows, pin| shape.pin(pin) | concerns_rows) {
+        if lacking
+            .into_iter()
+            .fold(false, |concerns_rows, pin| shape.pin_after(pin, last.last_transid) | concerns_rows)
+        {
             rewrite(plan, chain, shaped, scratch, guard)?;
         } else {
             let (bytes, _memory) = scratch.work(Job::Pin(last.first_transid), |work| {
@@ -99,18 +111,12 @@ pub(crate) fn apply_pins(
     Err(overtaken())
 }
 
-/// Returns whether a pin is under way for a column to which these pins give another type.
-fn is_pin_replaced(chain: &ManifestChain, pins: &[Pin]) -> Result<bool, Error> {
+/// Returns the shape that an unfinished rewrite has reached.
+fn shape_under_way(chain: &ManifestChain) -> Result<Option<Arc<Shape>>, Error> {
     let made = if is_pin_under_way(chain) { made_by_pin(chain) } else { Vec::new() };
     let newest = made.into_iter().max_by_key(|chunk| chunk.sequence);
     let shaped = newest.map(|chunk| Shaped::of(chain.store(), chunk)).transpose()?.flatten();
-    Ok(shaped.is_some_and(|shaped| {
-        shaped
-            .shape
-            .pins()
-            .iter()
-            .any(|begun| !pins.contains(begun) && pins.iter().any(|pin| pin.path() == begun.path()))
-    }))
+    Ok(shaped.map(|shaped| shaped.shape))
 }
 
 /// Takes back a pin that cannot be [abandoned](abandon_pin), by making all rows again with the shape that the table shows.
@@ -142,6 +148,7 @@ fn rewrite(
     {
         let (chunk, store) = (chunk.clone(), chain.store());
         let Some(own) = Shaped::of(store, &chunk)? else { break };
+        Arc::make_mut(&mut shaped.shape).inherit_drops(&own.shape, chunk.last_transid);
         let job = (scratch, Job::Pin(chunk.first_transid));
         let (rows, after, ()) = shaped.encode(job, |filling| filling.add_chunk(store, &chunk, &own))?;
         let (front, (rest, _)) = &rows;

@@ -2,11 +2,13 @@
 
 use std::borrow::Cow;
 
+use text_fields::Timestamp;
+
 use crate::shape::document::{quoted, text_of};
 use crate::shape::kind::{DIGITS_MAX, Kind};
-use crate::shape::names::{is_data, names_id, names_time};
+use crate::shape::names::{is_data, names_date, names_id, names_time};
 use crate::shape::number::{Number, WHOLE_IN_DOUBLE_MAX};
-use crate::shape::time::{Form, MICROS_IN_DAY, Time};
+use crate::shape::time::{Form, MICROS, MICROS_IN_DAY, Time, is_calendar_hour};
 use crate::shape::time_pattern;
 use crate::shape::tree::{DEPTH_MAX, Node};
 use crate::values::json::Json;
@@ -27,6 +29,7 @@ pub(super) fn first_kind(key: &str, (depth, fields_max): (usize, usize), value: 
         (_, Some(Form::Day)) => Kind::Date,
         (_, Some(Form::Text { zone, .. })) if zone.is_empty() => Kind::LocalTime,
         (_, Some(Form::Text { .. })) => Kind::Time,
+        (_, Some(Form::Count(_))) if is_calendar_hour(value) && names_date(key) => Kind::Long,
         (_, Some(Form::Count(unit))) if names_time(key, &unit) => Kind::Time,
         (Json::Text(_), _) => Kind::Text,
         _ => Number::of(value).map_or(Kind::Text, kind_of_number),
@@ -64,10 +67,14 @@ impl Node {
             }
             (Kind::Bool, Json::Bool(is_true)) => Some((Cell::Bool(*is_true), true)),
             (Kind::Bool, _) if self.is_pinned => Some((Cell::Bool(spelt_bool(value)?), false)),
+            _ if self.format.is_some() => self.formatted_cell(value),
             (Kind::Date | Kind::Time | Kind::LocalTime, _) => Time::of(value)
                 .filter(|time| self.is_pinned || self.shows(time))
                 .or_else(|| time_pattern::read(value.text().filter(|_| self.is_pinned)?))
                 .map(|time| self.time_cell(&time, value)),
+            (Kind::Double, Json::Text(text)) if let Some(mark) = self.decimal_mark => {
+                Some((Cell::F64(mark.read(text)?), false))
+            }
             (Kind::Long | Kind::Double | Kind::Decimal(..), _) => {
                 let (cell, is_exact) = self.number_cell(Number::of(value)?, record)?;
                 Some((cell, is_exact && !matches!(value, Json::Text(_))))
@@ -97,6 +104,27 @@ impl Node {
             _ => time.is_whole && time.form == *form,
         };
         (Cell::Whole(time.micros.into()), is_exact)
+    }
+
+    /// Reads a value with the format of the column's pin, or else as RFC 3339. No number counts as a Unix time by itself.
+    fn formatted_cell(&mut self, value: &Json<'_>) -> Option<(Cell<'static>, bool)> {
+        let format = self.format.as_ref()?;
+        let standard = || Some(Timestamp { micros: Time::of(value)?.micros, offset_minutes: 0 });
+        let read = format.read(&value.compared()?).or_else(|| value.text().and_then(|_| standard()));
+        let Timestamp { micros, offset_minutes } = read.filter(|read| MICROS.contains(&read.micros))?;
+        let unit = if self.kind == Kind::Date { MICROS_IN_DAY } else { 1 };
+        if self.kind != Kind::Date && self.form.is_none() {
+            self.form = Some(Form::Pattern { pattern: format.to_string(), minutes: offset_minutes.into() });
+        }
+        let cell = micros.div_euclid(unit);
+        let is_exact = value.text().is_some_and(|text| format.writes(self.timestamp(cell * unit), text));
+        Some((Cell::Whole(cell.into()), is_exact))
+    }
+
+    /// Returns a cell of a column with a format, in the time zone of the column's first value.
+    pub(super) fn timestamp(&self, micros: i64) -> Timestamp {
+        let minutes = if let Some(Form::Pattern { minutes, .. }) = self.form { minutes } else { 0 };
+        Timestamp { micros, offset_minutes: minutes.try_into().unwrap_or(0) }
     }
 
     /// Returns the cell of a time and its digits after the microseconds, if they are all that the cell does not show.
@@ -133,6 +161,7 @@ impl Node {
         let is_count = self.kind == Kind::Time && matches!(self.form, Some(Form::Count(_)));
         let mend = match Number::of(value).filter(|_| is_numeric || is_count) {
             _ if self.kind.is_nested() => Kind::Json,
+            _ if self.format.is_some() => Kind::Text,
             _ if self.kind == Kind::Bool && spelt_bool(value).is_some() => Kind::Bool,
             _ if matches!(self.kind, Kind::Date | Kind::LocalTime | Kind::Time) && is_time() => Kind::Time,
             Some(number) if is_count => {

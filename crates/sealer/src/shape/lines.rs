@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 
 use crate::shape::document::PARSED_BYTES_MAX;
+use crate::values::json::Json;
 
 /// A record is binary if more than one in so many of its bytes is a control character.
 const CONTROLS_ONE_IN: usize = 16;
@@ -39,8 +40,20 @@ fn escaped(bytes: &[u8], at: usize) -> Option<u32> {
 pub(super) fn as_text(record: &[u8]) -> Option<Cow<'_, str>> {
     // Logs have tabs, and the escapes of colours.
     let controls = record.iter().filter(|byte| **byte < b' ' && !b"\t\n\r\x1b".contains(byte)).count();
-    ((1..=PARSED_BYTES_MAX).contains(&record.len()) && controls <= record.len() / CONTROLS_ONE_IN)
-        .then(|| String::from_utf8_lossy(record))
+    ((1..=PARSED_BYTES_MAX).contains(&record.len()) && controls <= record.len() / CONTROLS_ONE_IN).then(
+        || simdutf8::basic::from_utf8(record).map_or_else(|_| String::from_utf8_lossy(record), Cow::Borrowed),
+    )
+}
+
+/// Returns whether a record's value is a line, unless it is binary. `json` is that value as JSON, if it is valid.
+pub(super) fn may_be_line(value: &[u8], json: Option<&Json<'_>>, has_envelope: bool) -> bool {
+    !(matches!(json, Some(Json::Map(_) | Json::List(_) | Json::Unbuilt(_)))
+        || (has_envelope && is_framed(value)))
+}
+
+/// Returns whether a value begins with the frame of a Schema Registry: a zero byte, and then the id of the schema in four bytes.
+pub(super) fn is_framed(value: &[u8]) -> bool {
+    matches!(value, [0, _, _, _, _, ..])
 }
 
 /// Returns whether a text begins as a JSON object does, so that its sender expects columns.

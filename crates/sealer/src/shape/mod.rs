@@ -7,11 +7,18 @@
 mod arrays;
 mod bounds;
 mod cell;
+mod choice;
+mod decimal_mark;
+mod declared;
 mod document;
+mod drops;
+mod formats;
 mod kind;
 mod lines;
 mod names;
 mod number;
+mod obstacles;
+mod pinning;
 mod pins;
 mod rebuild;
 mod report;
@@ -26,6 +33,7 @@ mod tree;
 mod unused_pins;
 
 pub(crate) use arrays::{conform, converted};
+pub use declared::Declared;
 pub use kind::Kind;
 pub use pins::Pin;
 pub(crate) use rebuild::Rebuilder;

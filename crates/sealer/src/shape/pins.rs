@@ -1,42 +1,92 @@
-//! `Pin`: a type that a person has chosen for a column.
+//! `Pin`: what a person has chosen for a column: its type, how its strings are parsed, or that it is dropped.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
+use text_fields::TimeFormat;
 
+use crate::shape::choice::{Choice, Parser};
+use crate::shape::decimal_mark::DecimalMark;
 use crate::shape::document::quoted;
 use crate::shape::kind::Kind;
+use crate::shape::names::TEXT;
 use crate::shape::tree::DEPTH_MAX;
 
 /// The step of a path that leads to the items of a list.
 pub(super) const ITEMS: &str = "[]";
 
-/// A type that a person has chosen for a column.
+/// What a person has chosen for a column: its type, how its strings are parsed, or that it is dropped.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[doc(alias("type override"))]
 pub struct Pin {
     pub(super) path: Vec<String>,
     #[serde(rename = "type")]
-    pub(super) kind: Kind,
+    pub(super) choice: Choice,
 }
 
 impl Pin {
     /// Reads a path of keys such as `price`, `user.id`, `items[].price` or `"key.with.dots"`, and a type.
     ///
+    /// Besides a [`Kind`], the type can be `date(FORMAT)` or `timestamp(FORMAT)` with strftime directives, `fields(FORMAT)`
+    /// with `json`, `logfmt`, `access_log`, `syslog` or a pattern, or `auto`, which removes the path's pin.
+    /// `double(1,234.5)` and `double(1.234,5)` read strings with that decimal mark.
+    ///
     /// # Errors
     /// Says how to write the one that is wrong.
     pub fn new(path: &str, kind: &str) -> Result<Pin, String> {
-        let kind: Kind = kind.parse()?;
-        if kind.is_nested() {
-            return Err(format!("a {kind} cannot be pinned: pin the columns in it, or pin it as json"));
+        let pin = Pin::parse(path, kind)?;
+        if pin.is_dropped() {
+            return Err("dropped is no type: `loghold stream drop-column` drops a column".to_owned());
         }
+        Ok(pin)
+    }
+
+    /// Returns the pin that removes all old and future values of a column from the table.
+    ///
+    /// # Errors
+    /// Says how to write the path.
+    pub fn dropped(path: &str) -> Result<Pin, String> {
+        Pin::parse(path, "dropped")
+    }
+
+    /// Reads what [`Pin::path`] and [`Pin::type_text`] have written.
+    pub(crate) fn parse(path: &str, kind: &str) -> Result<Pin, String> {
+        let choice = kind.parse()?;
         let steps = steps(path).filter(|steps| steps.len() <= DEPTH_MAX).ok_or_else(|| {
             format!(
                 "{path:?} is no path of up to {DEPTH_MAX} steps, such as price, user.id, items[].price or \"a.b\""
             )
         })?;
-        Ok(Pin { path: steps, kind })
+        Pin::of(steps, choice)
+    }
+
+    pub(super) fn of(path: Vec<String>, choice: Choice) -> Result<Pin, String> {
+        let is_in_list = |steps: &[String]| steps.iter().any(|step| step == ITEMS);
+        let reason = match &choice {
+            Choice::Type(kind) if kind.is_nested() => {
+                format!("a {kind} cannot be pinned: pin the columns in it, or pin it as json")
+            }
+            // Each item would take a cell in all columns of its fields, beyond the bounds on one record.
+            Choice::Fields(_) if is_in_list(&path) || path.len() >= DEPTH_MAX => {
+                format!("a string within a list, or {DEPTH_MAX} levels deep, cannot be split into fields")
+            }
+            Choice::Fields(Parser::Json) if path == [TEXT] => {
+                format!("{TEXT} has no JSON objects: a line that is one gets its columns without a pin")
+            }
+            Choice::Dropped if path.len() > 1 && path.last().is_some_and(|step| step == ITEMS) => {
+                "the items of a list cannot be dropped alone: drop the list, or a field of its items"
+                    .to_owned()
+            }
+            _ => return Ok(Pin { path, choice }),
+        };
+        Err(reason)
+    }
+
+    /// Returns the pin `auto` for the same path, which removes this pin.
+    #[must_use]
+    pub fn removal(&self) -> Pin {
+        Pin { path: self.path.clone(), choice: Choice::Auto }
     }
 
     /// Returns the path of keys, as [`Pin::new`] reads it.
@@ -44,16 +94,73 @@ impl Pin {
         path_text(self.path.iter().map(String::as_str))
     }
 
-    /// Returns the type.
+    /// Returns the type of its column. That is [`Kind::Json`] for `auto` and for a dropped column, which have none.
     pub fn kind(&self) -> Kind {
-        self.kind
+        match self.choice {
+            Choice::Type(kind) | Choice::Formatted(kind, _) => kind,
+            Choice::Number(_) => Kind::Double,
+            // The fields of a line are top-level columns, and `_text` keeps the lines that do not match.
+            Choice::Fields(_) if self.parses_lines() => Kind::Text,
+            Choice::Fields(_) => Kind::Struct,
+            Choice::Auto | Choice::Dropped => Kind::Json,
+        }
+    }
+
+    /// Returns the type with its format, as [`Pin::new`] reads it, or `dropped`.
+    pub fn type_text(&self) -> String {
+        self.choice.to_string()
+    }
+
+    /// Returns whether it only chooses a [`Kind`]. Any other pin needs later versions of the stored formats.
+    pub fn is_plain(&self) -> bool {
+        matches!(self.choice, Choice::Type(_))
+    }
+
+    /// Returns whether it is the pin `auto`.
+    pub fn is_auto(&self) -> bool {
+        matches!(self.choice, Choice::Auto)
+    }
+
+    /// Returns whether it drops its column.
+    pub fn is_dropped(&self) -> bool {
+        matches!(self.choice, Choice::Dropped)
+    }
+
+    /// Returns whether it drops the column of another pin, or one that contains that column.
+    pub fn drops(&self, other: &Pin) -> bool {
+        let mut other_keys = keys_of(&other.path);
+        self.is_dropped() && keys_of(&self.path).all(|key| other_keys.next() == Some(key))
+    }
+
+    pub(super) fn parser(&self) -> Option<&Parser> {
+        if let Choice::Fields(parser) = &self.choice { Some(parser) } else { None }
+    }
+
+    pub(super) fn parses_lines(&self) -> bool {
+        self.parser().is_some() && self.path == [TEXT]
+    }
+
+    pub(super) fn decimal_mark(&self) -> Option<DecimalMark> {
+        if let Choice::Number(mark) = self.choice { Some(mark) } else { None }
+    }
+
+    pub(super) fn time_format(&self) -> Option<&TimeFormat> {
+        if let Choice::Formatted(_, format) = &self.choice { Some(format) } else { None }
     }
 }
 
 impl fmt::Display for Pin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} as {}", self.path(), self.kind)
+        write!(f, "{} as {}", self.path(), self.choice)
     }
+}
+
+/// Returns the steps of a path without those that lead into lists. The first step is always a key.
+pub(super) fn keys_of(path: &[String]) -> impl Iterator<Item = &str> {
+    path.iter()
+        .enumerate()
+        .filter(|(depth, step)| *depth == 0 || *step != ITEMS)
+        .map(|(_, step)| step.as_str())
 }
 
 fn steps(mut text: &str) -> Option<Vec<String>> {

@@ -115,6 +115,13 @@ fn value(node: &Node, column: &ArrayRef, at: usize, notes: Notes<'_>) -> Option<
         return whole.map(str::to_owned);
     }
     match (node.kind, whole) {
+        // A pin has split this string into fields.
+        (Kind::Struct, _)
+            if let [_, Some(string)] = notes
+                && string.starts_with('"') =>
+        {
+            Some(string.to_owned())
+        }
         (Kind::Struct, _) => object(node, column.as_struct().columns(), at, notes),
         (Kind::List, _) => {
             let (field, items, parts) =
@@ -130,7 +137,7 @@ fn value(node: &Node, column: &ArrayRef, at: usize, notes: Notes<'_>) -> Option<
             Some(format!("[{}]", (0..items.len()).map(item).collect::<Option<Vec<_>>>()?.join(",")))
         }
         // No time is a text of three characters or fewer, so these are the digits after its microseconds.
-        (Kind::Time | Kind::LocalTime, Some(finer)) if finer.len() <= 5 => {
+        (Kind::Time | Kind::LocalTime, Some(finer)) if finer.len() <= 5 && node.format.is_none() => {
             let micros = column.as_primitive::<TimestampMicrosecondType>().value(at);
             node.form.as_ref()?.write_finer(micros, finer.trim_matches('"'))
         }
@@ -179,10 +186,19 @@ fn single(node: &Node, column: &ArrayRef, at: usize) -> Option<String> {
         Kind::Decimal(_, scale) => {
             Some(decimal_text(column.as_primitive::<Decimal128Type>().value(at), scale.into()))
         }
-        Kind::Date => Form::Day
-            .write(i64::from(column.as_primitive::<Date32Type>().value(at)).checked_mul(MICROS_IN_DAY)?),
-        Kind::Time | Kind::LocalTime => {
-            node.form.as_ref()?.write(column.as_primitive::<TimestampMicrosecondType>().value(at))
+        Kind::Date => {
+            time(node, i64::from(column.as_primitive::<Date32Type>().value(at)).checked_mul(MICROS_IN_DAY)?)
         }
+        Kind::Time | Kind::LocalTime => {
+            time(node, column.as_primitive::<TimestampMicrosecondType>().value(at))
+        }
+    }
+}
+
+fn time(node: &Node, micros: i64) -> Option<String> {
+    match &node.format {
+        Some(format) => Some(quoted(&format.write(node.timestamp(micros))?)),
+        None if node.kind == Kind::Date => Form::Day.write(micros),
+        None => node.form.as_ref()?.write(micros),
     }
 }

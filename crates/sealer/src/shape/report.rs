@@ -3,8 +3,8 @@
 use quantity::{counted, shell_word};
 
 use crate::shape::kind::Kind;
-use crate::shape::names::plain_name;
-use crate::shape::pins::{ITEMS, path_text};
+use crate::shape::names::{TEXT, plain_name};
+use crate::shape::pins::{ITEMS, Pin, path_text};
 use crate::shape::tree::{Count, FIELDS_MAX, Node, Shape};
 
 /// A column of a table that shapes itself.
@@ -85,7 +85,11 @@ impl Shape {
             said(self.root.tally.misfits, "record", "had no object, and went into _rest"),
         ];
         let mut notes: Vec<String> = records.into_iter().flatten().collect();
-        let (mut unused, leaves): (Vec<_>, _) = (self.pins.iter().collect(), self.root.leaves());
+        notes.extend(self.pins.iter().flat_map(|pin| self.notes_on_pin(stream, pin)));
+        let has_parsed_lines = self.root.fields.iter().any(|field| field.is_parsed);
+        let may_be_unused = |pin: &&Pin| !(pin.is_dropped() || (pin.parses_lines() && has_parsed_lines));
+        let (mut unused, leaves): (Vec<_>, _) =
+            (self.pins.iter().filter(may_be_unused).collect(), self.root.leaves());
         notes.extend(self.notes_on_keys((stream, ""), &self.root, leaves));
         visit(&self.root, &mut Vec::new(), &mut |way, node| {
             let keys = || way.iter().map(|node| node.key.as_str());
@@ -100,6 +104,29 @@ impl Shape {
             pins => notes.push(format!("these pins have no value yet: {}", pins.join(", "))),
         }
         notes
+    }
+
+    /// Says what a pin that drops or parses has not reached.
+    fn notes_on_pin(&self, stream: &str, pin: &Pin) -> Vec<String> {
+        let path = pin.path();
+        if pin.is_dropped() {
+            let command = format!("{} {} auto", pin_command(stream, &path), shell_word(&path));
+            let similar = self.columns_similar_to(&pin.path).into_iter().map(|other| {
+                let other = path_text(other.iter().map(String::as_str));
+                format!("{other} is not dropped, because its key differs from {path}")
+            });
+            return [format!("{path} is dropped; to accept it again: {command}")]
+                .into_iter()
+                .chain(similar)
+                .collect();
+        }
+        let (node, place) = match pin.parser() {
+            None => return Vec::new(),
+            Some(_) if pin.parses_lines() => (Some(&self.root), path),
+            Some(_) => (self.root.find(&pin.path), format!("{path}.{TEXT}")),
+        };
+        let what = format!("did not match the pin of {pin}, and went into {place}");
+        node.and_then(|node| said(node.tally.unmatched, "value", &what)).into_iter().collect()
     }
 
     /// Says why keys of a struct have no column, and which pin mends that.
@@ -119,12 +146,7 @@ impl Shape {
         };
         let other_cause = if is_in_doubt { format!(", or {crowded}") } else { String::new() };
         let refused = format!("the key looks like an id, a day or a path{other_cause}");
-        // A word that begins with a dash would be taken for an option.
-        let pin = format!(
-            "loghold stream pin {}{}",
-            if stream.starts_with('-') || path.starts_with('-') { "-- " } else { "" },
-            shell_word(stream)
-        );
+        let pin = pin_command(stream, path);
         let (place, mend) = if path.is_empty() {
             ("at the top".to_owned(), format!("to give one of these keys a column: {pin} KEY text"))
         } else {
@@ -142,6 +164,13 @@ impl Shape {
             },
         )
     }
+}
+
+/// Returns the command that pins a path, up to the stream's name.
+pub(super) fn pin_command(stream: &str, path: &str) -> String {
+    // A word that begins with a dash would be taken for an option.
+    let separator = if stream.starts_with('-') || path.starts_with('-') { "-- " } else { "" };
+    format!("loghold stream pin {separator}{}", shell_word(stream))
 }
 
 fn said(count: Count, noun: &str, what: &str) -> Option<String> {

@@ -2,6 +2,7 @@
 
 mod compact;
 mod fold;
+mod fold_parsed;
 mod usual;
 
 use std::borrow::Cow;
@@ -15,7 +16,8 @@ use rtrans::{RecordRef, TypeNo};
 use crate::shape::arrays::converted;
 use crate::shape::bounds::{CELLS_MAX, FEW_VALUES_BYTES, VALUES_MAX, leave_out_long_lists};
 use crate::shape::document::{parse, text_of};
-use crate::shape::lines::{as_text, is_meant_as_json, repaired};
+use crate::shape::drops::Drops;
+use crate::shape::lines::{as_text, is_framed, is_meant_as_json, may_be_line, repaired};
 use crate::shape::rows::fold::{Fold, Notes};
 use crate::shape::rows::usual::{Quoted, Usual};
 use crate::shape::schema::View;
@@ -48,6 +50,7 @@ const COLUMN_BYTES: usize = 4 << 10;
 #[derive(Debug)]
 pub(crate) struct Rows {
     shape: Shape,
+    drops: Drops,
     leaves: usize,
     root: Slot,
     /// The system columns that every table has, in the order of [`Shape::system_fields`], and those that only some have.
@@ -91,6 +94,7 @@ impl Rows {
         let ((system, types, sent, placed, schema_ids), len, bytes, items, objects, usual, appended) =
             Default::default();
         Rows {
+            drops: Drops::of(&shape),
             shape,
             leaves,
             root,
@@ -120,6 +124,12 @@ impl Rows {
     pub(super) fn add_by(&mut self, record: RecordRef<'_>, may_be_usual: bool) -> bool {
         let envelope = Envelope::read(record.type_no, record.bytes);
         let value = envelope.as_ref().map_or(Some(record.bytes), |envelope| envelope.value);
+        let kept = value.and_then(|value| self.drops.apply(record.id.get(), value, envelope.is_some()));
+        let value = kept.as_deref().or(value);
+        if self.appended.0 != record.appended_at {
+            let since = record.appended_at.and_then(|time| time.duration_since(UNIX_EPOCH).ok());
+            self.appended = (record.appended_at, since.and_then(|since| since.as_micros().try_into().ok()));
+        }
         self.add_optional_cells(record.type_no, envelope.as_ref());
         envelope
             .iter()
@@ -151,10 +161,6 @@ impl Rows {
             self.usual.exact().inspect(|text| exact.put_text(self.len, text));
         }
         ids.put_number(self.len, record.id.get().into());
-        if self.appended.0 != record.appended_at {
-            let since = record.appended_at.and_then(|time| time.duration_since(UNIX_EPOCH).ok());
-            self.appended = (record.appended_at, since.and_then(|since| since.as_micros().try_into().ok()));
-        }
         if let Some(micros) = self.appended.1 {
             times.put_number(self.len, micros.into());
         }
@@ -185,6 +191,7 @@ impl Rows {
         let (leaves, items, objects) = (&mut self.leaves, &mut self.items, &mut self.objects);
         let mut fold = Fold {
             record: id,
+            appended_micros: self.appended.1,
             has_rule_2,
             pins,
             late_names,
@@ -197,7 +204,15 @@ impl Rows {
         };
         let line = || value.filter(|_| has_rule_2).and_then(as_text);
         let mut is_repaired = parsed.is_some() && mended.is_some();
+        let is_line = |value: &&[u8]| may_be_line(value, parsed.as_ref().map(|(json, _)| json), has_envelope);
+        let fields = value
+            .filter(is_line)
+            .and_then(|line| fold.line_of_fields((root, &mut self.root), self.len, line));
         let (notes, is_odd) = match parsed {
+            _ if let Some(notes) = fields => {
+                is_repaired = value.is_some_and(|line| simdutf8::basic::from_utf8(line).is_err());
+                (notes, true)
+            }
             Some((Json::Map(all), is_odd)) => {
                 let may_be_binary = has_envelope && json.is_some_and(begins_with_space);
                 (fold.object((root, &mut self.root), self.len, None, all), is_odd || may_be_binary)
@@ -213,8 +228,7 @@ impl Rows {
                 (Notes { rest: Some(other), exact: None }, is_odd)
             }
             None if value.is_none() => (Notes::default(), false),
-            // The frame is a zero byte, and then the id of the schema in four bytes.
-            None if has_envelope && matches!(value, Some([0, _, _, _, _, ..])) => {
+            None if has_envelope && value.is_some_and(is_framed) => {
                 framed.add(id);
                 (Notes::default(), true)
             }
@@ -230,8 +244,13 @@ impl Rows {
         if is_repaired {
             repaired.add(id);
         }
+        self.add_notes(notes, value.filter(|_| is_odd));
+    }
+
+    /// Fills `_rest`, `_exact` and `_raw`.
+    fn add_notes(&mut self, notes: Notes<'_>, raw: Option<&[u8]>) {
         let text = |note: Json<'_>| Cell::Text(text_of(&note).into());
-        let raw = value.filter(|_| is_odd).map(|value| Cell::Bytes(Cow::Borrowed(value)));
+        let raw = raw.map(|value| Cell::Bytes(Cow::Borrowed(value)));
         for (column, cell) in
             self.system.iter_mut().skip(2).zip([notes.rest.map(text), notes.exact.map(text), raw])
         {

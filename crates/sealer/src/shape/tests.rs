@@ -1,3 +1,5 @@
+mod parsing;
+
 use arrow_array::RecordBatch;
 use arrow_array::cast::AsArray;
 use arrow_select::concat::concat_batches;

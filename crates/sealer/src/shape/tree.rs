@@ -2,14 +2,19 @@
 //! after its last record.
 
 use serde::{Deserialize, Serialize};
+use text_fields::TimeFormat;
 
+use crate::shape::decimal_mark::DecimalMark;
 use crate::shape::kind::Kind;
-use crate::shape::pins::{ITEMS, Pin};
+use crate::shape::pins::Pin;
 use crate::shape::time::Form;
 use crate::values::envelope::Stamp;
 
 /// The version of the rule for new records.
 const RULE: u32 = 2;
+
+/// Rule 2 with pins that parse or drop. Only a table with such pins has it, so that earlier programs can read all others.
+const RULE_WITH_PARSING: u32 = 3;
 
 /// The most columns with values. The last ones are kept for keys at the top, and those before them for the fields of
 /// objects at the top, so that deep keys which come early cannot push these out.
@@ -42,6 +47,8 @@ pub struct Shape {
     pub(super) changes: u32,
     pub(super) last_id: u32,
     pub(super) pins: Vec<Pin>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) past_drops: Vec<PastDrop>,
     /// Whether a record had another type than 0, so that the table has `_type`.
     pub(super) has_types: bool,
     /// Whether a record was an envelope, so that the table has `_key` and the like.
@@ -70,9 +77,20 @@ pub struct Shape {
     pub(super) root: Node,
 }
 
+/// A column that was dropped, and is accepted again. The records from before stay without its values, also when they are
+/// sealed from the log again.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct PastDrop {
+    pub(super) last_record: u64,
+    /// The pin that dropped it, and those that parsed strings at the time.
+    pub(super) pins: Vec<Pin>,
+}
+
 /// A column.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent keys of the stored format")]
 pub(super) struct Node {
     /// It is even. The next one belongs to its twin.
     pub(super) id: u32,
@@ -84,6 +102,15 @@ pub(super) struct Node {
     pub(super) since: u64,
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) form: Option<Form<'static>>,
+    /// The format of its pin, in which its dates or timestamps are read and rebuilt.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) format: Option<TimeFormat>,
+    /// The decimal mark of its pin, with which its strings are read.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) decimal_mark: Option<DecimalMark>,
+    /// A field of a line made this top-level column, so it goes when the pin of `_text` changes.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) is_parsed: bool,
     /// A person has chosen its type, so it also takes values that it can only show in part.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) is_pinned: bool,
@@ -117,6 +144,9 @@ pub(super) struct Tally {
     /// Those whose keys got none because the struct or the table was full.
     #[serde(skip_serializing_if = "is_default")]
     pub(super) crowded: Count,
+    /// The strings that the pin of a struct could not split into fields. For the root, these are lines.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(super) unmatched: Count,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -133,12 +163,13 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
 impl Shape {
     /// Returns the shape of a table without records.
     pub(crate) fn new(pins: &[Pin]) -> Shape {
-        Shape {
+        let mut shape = Shape {
             rule: RULE,
             rule_2_from: 0,
             changes: 0,
             last_id: SYSTEM_ID_MAX,
-            pins: pins.to_vec(),
+            pins: pins.iter().filter(|pin| !pin.is_auto()).cloned().collect(),
+            past_drops: Vec::new(),
             has_types: false,
             has_envelopes: false,
             partitions: None,
@@ -148,7 +179,9 @@ impl Shape {
             repaired: Count::default(),
             framed: Count::default(),
             root: Node::new(0, ("", String::new()), Kind::Struct, 0),
-        }
+        };
+        shape.update_rule();
+        shape
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Result<Shape, String> {
@@ -158,10 +191,10 @@ impl Shape {
         }
         let wrong = |error: serde_json::Error| format!("no shape of a table: {error}");
         match serde_json::from_slice(bytes).map_err(wrong)? {
-            Version { rule: 1..=RULE } => serde_json::from_slice(bytes).map_err(wrong),
-            Version { rule } => {
-                Err(format!("it follows rule {rule}, and this program knows the rules up to {RULE}"))
-            }
+            Version { rule: 1..=RULE_WITH_PARSING } => serde_json::from_slice(bytes).map_err(wrong),
+            Version { rule } => Err(format!(
+                "it follows rule {rule}, and this program knows the rules up to {RULE_WITH_PARSING}"
+            )),
         }
     }
 
@@ -185,7 +218,15 @@ impl Shape {
     }
 
     pub(crate) fn has_newest_rule(&self) -> bool {
-        self.rule == RULE
+        self.rule >= RULE
+    }
+
+    /// Gives a table of rule 2 or 3 the lower one of these that its pins allow.
+    pub(super) fn update_rule(&mut self) {
+        let is_plain = self.pins.iter().all(Pin::is_plain) && self.past_drops.is_empty();
+        if self.has_newest_rule() {
+            self.rule = if is_plain { RULE } else { RULE_WITH_PARSING };
+        }
     }
 
     /// Returns the version of the rule for a record.
@@ -227,67 +268,6 @@ impl Shape {
         self.other_records = (other_records != self.next_offsets_sum()).then_some(other_records);
     }
 
-    /// Returns the types that people have chosen.
-    pub fn pins(&self) -> &[Pin] {
-        &self.pins
-    }
-
-    /// Returns a pin with keys in the places where it has the names of columns, as SQL shows them.
-    pub fn with_keys(&self, mut pin: Pin) -> Pin {
-        let mut fields = self.root.fields.as_slice();
-        for step in &mut pin.path {
-            let by_name = || fields.iter().find(|field| field.name == *step && field.key != ITEMS);
-            let Some(field) = fields.iter().find(|field| field.key == *step).or_else(by_name) else { break };
-            step.clone_from(&field.key);
-            fields = &field.fields;
-        }
-        pin
-    }
-
-    /// Returns whether the table has this pin.
-    pub fn has_pin(&self, pin: &Pin) -> bool {
-        self.pins.contains(pin)
-    }
-
-    /// Returns the pin that the table has for a path.
-    pub fn pin_at(&self, path: &str) -> Option<&Pin> {
-        self.pins.iter().find(|pin| pin.path() == path)
-    }
-
-    /// Returns whether a pin would have all rows written again.
-    pub fn is_rewritten_by(&self, pin: &Pin) -> bool {
-        !self.has_pin(pin) && self.clone().pin(pin)
-    }
-
-    /// Takes a pin. Returns whether that concerns the rows so far, which then have to be made again, beginning with
-    /// [`Shape::forget_counts`]. Every name stays.
-    pub(crate) fn pin(&mut self, pin: &Pin) -> bool {
-        self.pins.retain(|known| known.path != pin.path);
-        self.pins.push(pin.clone());
-        let mut node = &mut self.root;
-        for step in &pin.path {
-            // The key may be among those that got no column.
-            let has_refused = node.tally.without_column() > 0;
-            let Some(field) = node.fields.iter_mut().find(|field| field.key == *step) else {
-                return has_refused;
-            };
-            node = field;
-        }
-        if node.kind == pin.kind {
-            // Files need not have a twin that is never shown.
-            (node.has_twin, node.is_pinned) = (false, true);
-            return node.tally.misfits.times > 0;
-        }
-        (self.last_id, self.changes) = (self.last_id + 2, self.changes + 1);
-        let names = (node.key.as_str(), node.name.clone());
-        *node = Node {
-            form: node.form.clone(),
-            is_pinned: true,
-            ..Node::new(self.last_id, names, pin.kind, node.since)
-        };
-        true
-    }
-
     /// Sets all counts to zero, before the same records are added again.
     pub(crate) fn forget_counts(&mut self) {
         fn forget(node: &mut Node) {
@@ -309,6 +289,9 @@ impl Node {
             kind,
             since,
             form,
+            format: None,
+            decimal_mark: None,
+            is_parsed: false,
             is_pinned,
             has_twin,
             is_closed,

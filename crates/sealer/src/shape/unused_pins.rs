@@ -5,33 +5,14 @@
 use std::borrow::Cow;
 
 use crate::shape::kind::Kind;
-use crate::shape::names::{is_data, new_name, plain_name};
-use crate::shape::pins::{ITEMS, Pin, path_text};
+use crate::shape::names::{TEXT, is_data, new_name, plain_name};
+use crate::shape::pins::{ITEMS, Pin};
 use crate::shape::tree::{FIELDS_MAX, NESTED_LEAVES_MAX, Node, Shape};
 
 /// No real column has a field id from this one on, and no real shape such a version.
 const UNREAL: u32 = 1 << 24;
 
 impl Shape {
-    /// Says why a pin can have no column, if that is so.
-    pub fn obstacle_to(&self, pin: &Pin) -> Option<String> {
-        let shown = self.with_unused_pins();
-        let mut node = &shown.root;
-        for (depth, step) in pin.path.iter().enumerate() {
-            if node.kind != if step == ITEMS { Kind::List } else { Kind::Struct } {
-                let (above, kind) = (path_text(pin.path.iter().take(depth).map(String::as_str)), node.kind);
-                let way = if kind == Kind::Json {
-                    format!(": a query finds its keys with {above}->>'KEY'")
-                } else {
-                    String::new()
-                };
-                return Some(format!("{above} is {kind}, so {} can have no column{way}", pin.path()));
-            }
-            node = node.fields.iter().find(|field| field.key == *step)?;
-        }
-        None
-    }
-
     /// Returns the shape that engines see.
     pub(crate) fn with_unused_pins(&self) -> Cow<'_, Shape> {
         if self.pins.is_empty() {
@@ -43,7 +24,10 @@ impl Shape {
         let is_taken = |step: &String| {
             self.late_names().into_iter().flatten().any(|name| name.eq_ignore_ascii_case(&plain_name(step)))
         };
-        for pin in self.pins.iter().filter(|pin| !pin.path.first().is_some_and(is_taken)) {
+        let drops: Vec<&Pin> = self.pins.iter().filter(|pin| pin.is_dropped()).collect();
+        let is_dropped = |pin: &Pin| drops.iter().any(|dropped| dropped.drops(pin));
+        for pin in self.pins.iter().filter(|pin| !pin.path.first().is_some_and(is_taken) && !is_dropped(pin))
+        {
             add(&mut shown.root, (pin, &pin.path), is_crowded, &mut last_id);
         }
         if last_id > UNREAL {
@@ -70,11 +54,15 @@ fn add(parent: &mut Node, (pin, path): (&Pin, &[String]), is_crowded: bool, last
     if !rest.is_empty() && (is_full || path.iter().rev().skip(1).any(|step| is_data(step))) {
         return;
     }
-    let kind = rest.first().map_or(pin.kind, |next| if next == ITEMS { Kind::List } else { Kind::Struct });
+    let kind = rest.first().map_or(pin.kind(), |next| if next == ITEMS { Kind::List } else { Kind::Struct });
     let others = parent.fields.iter().map(|field| field.name.as_str());
     let name = if step == ITEMS { "element".to_owned() } else { new_name(step, others, is_at_top, true) };
     *last_id += 2;
     let mut column = Node::new(*last_id, (step, name), kind, 0);
     add(&mut column, (pin, rest), is_crowded, last_id);
+    if kind == Kind::Struct && rest.is_empty() {
+        *last_id += 2;
+        column.fields.push(Node::new(*last_id, (TEXT, TEXT.to_owned()), Kind::Text, 0));
+    }
     parent.fields.push(column);
 }

@@ -90,6 +90,18 @@ impl<'a> Json<'a> {
         scan.items(at, b'}', entry).map(drop)
     }
 
+    /// Like [`Json::each_entry`], for the items of a list.
+    pub(crate) fn each_item(text: &'a str, mut each: impl FnMut(&'a str)) -> Option<()> {
+        let mut scan = Scan::lenient(text);
+        let (b'[', at) = scan.next(0)? else { return None };
+        let item = |scan: &mut Scan<'a>, first, at| {
+            let end = scan.value(first, at, None)?;
+            each(text.get(at - 1..end)?);
+            Some(end)
+        };
+        scan.items(at, b']', item).map(drop)
+    }
+
     /// Returns the text by which a plan's conditions compare a text, a whole number, true or false.
     pub(crate) fn compared(&self) -> Option<Cow<'_, str>> {
         match self {

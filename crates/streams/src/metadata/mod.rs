@@ -28,6 +28,10 @@ use crate::metadata::name::{ensure_stream_name, folder_with_id, random_id, table
 
 const VERSION: u32 = 2;
 
+/// The version of stored metadata that has a pin beyond a plain type. Earlier programs refuse it by this number. With
+/// version 2, they would take it for damaged, and replace it with an older copy.
+const VERSION_WITH_PARSING: u32 = 3;
+
 /// How many ids of earlier streams with the same name are kept. Beyond this limit, creation timestamps decide the
 /// order.
 const EARLIER_IDS_MAX: usize = 256;
@@ -129,7 +133,9 @@ impl StreamMetadata {
             .map_err(|_| MetadataDecodeError::Damaged("it does not match its checksum".to_owned()))?;
         let damaged = |error: serde_json::Error| MetadataDecodeError::Damaged(error.to_string());
         let metadata: StreamMetadata = match serde_json::from_slice(&bytes).map_err(damaged)? {
-            Version { version: Some(VERSION) } => serde_json::from_slice(&bytes).map_err(damaged)?,
+            Version { version: Some(VERSION | VERSION_WITH_PARSING) } => {
+                StreamMetadata { version: VERSION, ..serde_json::from_slice(&bytes).map_err(damaged)? }
+            }
             Version { version: Some(newer) } => return Err(MetadataDecodeError::NewerVersion(newer)),
             Version { version: None } => {
                 let MetadataV1 { name, pins } = serde_json::from_slice(&bytes).map_err(damaged)?;
@@ -163,7 +169,9 @@ impl StreamMetadata {
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
-        checksum::add(&serde_json::to_vec(self).expect("metadata is always serializable"))
+        let version = if self.has_only_plain_pins() { VERSION } else { VERSION_WITH_PARSING };
+        let stored = StreamMetadata { version, ..self.clone() };
+        checksum::add(&serde_json::to_vec(&stored).expect("metadata is always serializable"))
     }
 
     /// Returns the folder of the stream's table. Until the metadata has been merged with the store's, this is a guess.
@@ -263,6 +271,10 @@ impl StreamMetadata {
         pins.into_iter().filter_map(|entry| entry.value.clone()).collect()
     }
 
+    pub(crate) fn has_only_plain_pins(&self) -> bool {
+        self.pins.values().filter_map(|entry| entry.value.as_ref()).all(Pin::is_plain)
+    }
+
     pub(crate) fn pin(&mut self, pin: Pin, now_ms: u64) {
         let at_ms = self.next_timestamp(now_ms);
         self.pins.insert(pin.path(), Timestamped { at_ms, value: Some(pin) });
@@ -289,7 +301,7 @@ impl StreamMetadata {
         let at_ms = self.next_timestamp(now_ms);
         for (path, entry) in &mut self.pins {
             let applied = schema.pin_at(path);
-            if entry.value.as_ref().is_some_and(|pin| Some(pin) != applied)
+            if entry.value.as_ref().is_some_and(|pin| !schema.has_pin(pin))
                 && should_withdraw(entry.at_ms, applied)
             {
                 *entry = Timestamped { at_ms, value: applied.cloned() };
@@ -369,8 +381,20 @@ mod tests {
             );
         }
         assert!(matches!(
-            StreamMetadata::decode(br#"{"version":3}"#),
-            Err(MetadataDecodeError::NewerVersion(3))
+            StreamMetadata::decode(br#"{"version":4}"#),
+            Err(MetadataDecodeError::NewerVersion(4))
         ));
+    }
+
+    #[test]
+    fn only_a_pin_that_earlier_programs_cannot_read_raises_the_version() {
+        let pins = ["text", "date(%d.%m.%Y)", "fields(json)", "auto"].map(|kind| Pin::new("a", kind));
+        for (pin, version) in pins.into_iter().chain([Pin::dropped("a")]).zip([2, 3, 3, 3, 3]) {
+            let mut metadata = stored("o");
+            metadata.pin(pin.unwrap(), NOW);
+            let bytes = metadata.encode();
+            assert!(String::from_utf8_lossy(&bytes).contains(&format!(r#""version":{version}"#)));
+            assert_eq!(StreamMetadata::decode(&bytes).unwrap(), metadata);
+        }
     }
 }

@@ -240,7 +240,7 @@ fn rewritten_bytes(Tables { plan, live, .. }: &Tables, log: &Reader) -> u64 {
     if pins.is_empty() || live.refresh(log).is_err() {
         return 0;
     }
-    let lacks_pin = |schema: &Shape| pins.iter().any(|pin| !schema.pins().contains(pin));
+    let lacks_pin = |schema: &Shape| pins.iter().any(|pin| !schema.has_pin(pin));
     let Some(outlook) = live.outlook(log) else { return 0 };
     let table = outlook.dataset;
     if !table.shape().is_some_and(lacks_pin) {

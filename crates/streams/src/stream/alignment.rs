@@ -362,7 +362,14 @@ impl NamedStream {
         let erased =
             state.erasures.all()?.iter().flat_map(ErasureRequest::record_ids).filter(|id| *id < end).max();
         let first = refill::first_without_hole(&state.table_store(), before)?.get();
-        Ok(first.max(erased.map_or(0, |id| id + 1))..end)
+        // Nor must a record whose row lacks a dropped column. A restore can make such a stream a compacted topic, because
+        // pins and settings are merged one by one.
+        let incomplete = self.sealed_schema()?.map_or(0, |schema| schema.last_incomplete_record());
+        if incomplete >= first {
+            let message = "its compacted topic is not refilled from the rows that lack a dropped column";
+            tracing::warn!(stream = state.name, "{message}");
+        }
+        Ok(first.max(erased.unwrap_or(0).max(incomplete).saturating_add(1))..end)
     }
 
     /// Finishes replacing the log with a renumbered copy: registers the copy in the store as the source of the table's

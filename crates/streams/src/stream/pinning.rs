@@ -1,11 +1,11 @@
-//! Pins (type overrides for columns). A pin that rewrites the table checks for disk space first, and can be cancelled
+//! Pins (type overrides, parsers and drops of columns). A pin that rewrites the table checks for disk space first, and can be cancelled
 //! or rolled back.
 
 use std::sync::{Arc, Mutex};
 
 use host::locked;
 
-use sealer::{Pin, PinGuard, SealedTables, Shape, abandon_pin};
+use sealer::{Dataset, Pin, PinGuard, SealedTables, Shape, abandon_pin};
 
 use crate::error::Error;
 use crate::node::Node;
@@ -50,18 +50,70 @@ impl PinGuard for PinControl {
 }
 
 impl NamedStream {
+    /// Returns `pin` with keys in the place of the SQL names of `table`, a snapshot of this stream. Does not block.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if the stream cannot take the pin.
+    pub fn resolve_pin(&self, table: &Dataset, mut pin: Pin) -> Result<Pin, Error> {
+        let name = self.name();
+        if let Some(schema) = table.shape() {
+            pin = schema.with_keys(pin);
+            if let Some(reason) = schema.obstacle_to(&pin) {
+                return Err(Error::Invalid(reason));
+            }
+        }
+        if pin.is_dropped() && self.is_compacted() {
+            return Err(Error::Invalid(format!(
+                "{name} is a compacted topic, whose log is refilled from its table, so it cannot drop a column; a pin \
+                 is removed by pinning its path as auto"
+            )));
+        }
+        let path = pin.path();
+        if pin.is_auto() && !self.known_pins(table).iter().any(|known| known.path() == path) {
+            return Err(Error::Invalid(format!("{name} has no pin of {path}, and has not dropped it")));
+        }
+        Ok(pin)
+    }
+
+    /// Returns the requested pins and those of the table. A pin that is in both occurs twice.
+    fn known_pins(&self, table: &Dataset) -> Vec<Pin> {
+        let mut pins = self.state.metadata().pins();
+        pins.extend_from_slice(table.shape().map(Shape::pins).unwrap_or_default());
+        pins
+    }
+
+    /// Fails unless each record of the log can be rebuilt from the table, as a compacted topic needs it.
+    pub(super) fn ensure_no_dropped_values(&self) -> Result<(), Error> {
+        let name = self.name();
+        let table = self.output.snapshot()?;
+        let refusal = "cannot become a compacted topic, whose log is refilled from its table";
+        if let Some(path) = self.known_pins(&table).iter().find(|pin| pin.is_dropped()).map(Pin::path) {
+            return Err(Error::Invalid(format!(
+                "{name} {refusal}: its column {path} is dropped; to accept it again, pin it as auto"
+            )));
+        }
+        let last = table.shape().map_or(0, Shape::last_incomplete_record);
+        if last >= self.reader()?.first_id().get() {
+            return Err(Error::Invalid(format!(
+                "{name} {refusal}: its rows up to record {last} lack a column that was dropped; first remove those \
+                 records from the log with POST /v1/streams/{name}/trim?before={}",
+                last + 1
+            )));
+        }
+        Ok(())
+    }
+
     /// Overrides the type of a column, and returns once the table has the new type. If the store is unreachable or the
     /// server crashes, the sealer resumes the work later.
     pub(crate) fn pin(&self, pin: Pin) -> Result<(), Error> {
         let NamedStream { state, output, .. } = self;
         self.prepare_sealing()?;
         let table = output.snapshot()?;
-        let mut pin = pin;
-        if let Some(schema) = table.shape() {
-            pin = schema.with_keys(pin);
-            if let Some(reason) = schema.obstacle_to(&pin) {
-                return Err(Error::Invalid(reason));
-            }
+        let pin = self.resolve_pin(&table, pin)?;
+        let applied = table.shape().and_then(|schema| schema.pin_at(&pin.path()));
+        // The records that arrived while a column was dropped must not get their values when it is accepted again.
+        if pin.is_auto() && applied.is_some_and(Pin::is_dropped) {
+            output.seal_now()?;
         }
         if table.shape().is_some_and(|schema| schema.is_rewritten_by(&pin)) {
             let needed = table.sealed_bytes();
@@ -80,7 +132,14 @@ impl NamedStream {
                 output.seal_now()?;
             }
         }
-        state.update_metadata(|metadata, now_ms| metadata.pin(pin.clone(), now_ms))?;
+        let known = self.known_pins(&table);
+        state.update_metadata(|metadata, now_ms| {
+            // The pins within a dropped column go with it.
+            for within in known.iter().filter(|known| pin.drops(known) && known.path() != pin.path()) {
+                metadata.pin(within.removal(), now_ms);
+            }
+            metadata.pin(pin.clone(), now_ms);
+        })?;
         output.wake();
         // The changed metadata gives the sealer a new plan, so this call rewrites the table for the pin before it seals
         // anything.
@@ -204,7 +263,7 @@ impl NamedStream {
         Ok(schema.map(|schema| self.pins_missing_in(&schema)).unwrap_or_default())
     }
 
-    fn sealed_schema(&self) -> Result<Option<Shape>, Error> {
+    pub(super) fn sealed_schema(&self) -> Result<Option<Shape>, Error> {
         Ok(SealedTables::of(&self.state.table_store()).look()?.shape().cloned())
     }
 }

@@ -94,10 +94,13 @@ impl NamedStream {
         // An intact record after the last matching one could be missing from the table. The digest suffices for a last
         // record whose row has expired, unless nothing explains why the store does not recognize the log.
         let mut is_newest_sealed = has_last_record && is_damaged;
+        let may_lack_values = is_damaged && !self.state.metadata().has_only_plain_pins();
+        let schema = if may_lack_values { self.sealed_schema()? } else { None };
         for row in refill::records(&self.state.table_store(), oldest.get()..newest.get() + 1) {
             let row = row?;
             let Some(record) = records.get(&row.id) else { continue };
-            if !is_same_record(record, &row, is_damaged) {
+            let kept = schema.as_ref().and_then(|schema| schema.without_dropped(record));
+            if !is_same_record(kept.as_ref().unwrap_or(record), &row, is_damaged) {
                 return Ok(Evidence::Differs);
             }
             is_newest_sealed |= row.id == *newest;

@@ -5,7 +5,7 @@ use sealer::{Expiry, Upkeep};
 
 use crate::error::Error;
 use crate::metadata::StreamMetadata;
-use crate::metadata::settings::{EXPIRE, EffectiveSettings, KEEP, PARTITIONS, Setting};
+use crate::metadata::settings::{CleanupPolicy, EXPIRE, EffectiveSettings, KEEP, PARTITIONS, Setting};
 use crate::stream::NamedStream;
 
 /// Whether the user has confirmed settings that would delete rows.
@@ -34,7 +34,7 @@ impl NamedStream {
         }
         // The new settings are evaluated without the server's command-line overrides for this stream. Those last only
         // for this run, and a restart without them would delete rows without asking for confirmation.
-        let EffectiveSettings { maintenance: after, partitions, .. } =
+        let EffectiveSettings { maintenance: after, partitions, cleanup, .. } =
             EffectiveSettings::without_options(&metadata, &state.node.defaults());
         if partitions < self.partitions() {
             return Err(Error::Invalid(format!(
@@ -42,6 +42,9 @@ impl NamedStream {
                 state.name,
                 self.partitions()
             )));
+        }
+        if cleanup != CleanupPolicy::Delete && !self.is_compacted() && !metadata.has_only_plain_pins() {
+            self.ensure_no_dropped_values()?;
         }
         let has = |name| settings.iter().any(|setting| setting.name == name);
         let is_stricter = has(EXPIRE) && after.is_stricter_than(&state.settings().maintenance);

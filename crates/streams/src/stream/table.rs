@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use host::locked;
-use sealer::{Dataset, Manifest, NewestRows};
+use rtrans::TransId;
+use sealer::{Dataset, Manifest, NewestRows, Shape};
 
 use crate::error::Error;
 use crate::log::trim::Trim;
@@ -13,6 +14,10 @@ use crate::metadata::settings::EffectiveSettings;
 use crate::output::{NextStep, Output};
 use crate::stream::NamedStream;
 use crate::task::blocking;
+
+/// How many of the log's newest records show the format of a text column, and the size of the longest that is read.
+const SAMPLE_RECORDS: u64 = 16;
+const SAMPLE_RECORD_BYTES_MAX: usize = 16 << 10;
 
 /// The identity and effective settings of a named stream.
 #[derive(Clone, Debug)]
@@ -52,6 +57,19 @@ impl NamedStream {
         let store = self.state.table_store();
         let scratch = self.0.scratch.clone();
         blocking(move || Ok(table.newest_rows_within(&scratch, &store, count)?)).await
+    }
+
+    /// Suggests a pin for each text column of `schema` whose newest values in the log have a known format. Records that
+    /// cannot be read are skipped. Blocks on the disk.
+    pub fn notes_on_formats(&self, schema: &Shape) -> Vec<String> {
+        let Ok(log) = self.reader() else { return Vec::new() };
+        let next = log.next_id().get();
+        let ids =
+            (next.saturating_sub(SAMPLE_RECORDS).max(log.first_id().get())..next).filter_map(TransId::new);
+        let is_short =
+            |id: &TransId| log.peek(*id).is_some_and(|record| record.len <= SAMPLE_RECORD_BYTES_MAX);
+        let records: Vec<_> = ids.filter(is_short).filter_map(|id| log.read(id).ok()?).collect();
+        schema.notes_on_formats(self.name(), &records)
     }
 
     /// Returns the table's folder within the namespace. The stream metadata determines the folder, so the local

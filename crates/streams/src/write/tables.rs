@@ -48,12 +48,13 @@ impl Change for Resume {
     }
 }
 
-/// A pin (type override) completes when the table's column has the new type.
+/// A pin (type override) completes when all rows have it. One that removes something does not create its stream.
 impl Change for Pin {
     type Response = ();
 
     fn preconditions(&self) -> Preconditions {
-        Preconditions { creates_stream: true, writes_to_store: true, ..Preconditions::default() }
+        let creates_stream = !self.is_dropped() && !self.is_auto();
+        Preconditions { creates_stream, writes_to_store: true, ..Preconditions::default() }
     }
 
     fn begin(

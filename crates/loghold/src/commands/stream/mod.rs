@@ -4,17 +4,26 @@ pub(crate) mod append;
 mod batches;
 pub(crate) mod client;
 mod confirm;
+mod csv;
+mod declare;
+mod drop_column;
 mod erase;
 mod erase_ambiguity;
 mod erase_selection;
+mod file_identity;
+mod input_files;
 mod inputs;
 pub(crate) mod list;
+mod load_plan;
 mod loss;
+mod parquet;
 mod pin;
 pub(crate) mod query;
 mod record_ids;
+mod record_set;
 mod report;
 mod resume;
+mod resume_hint;
 mod rm;
 mod set;
 mod show;
@@ -32,6 +41,9 @@ pub(crate) fn run(command: &StreamCommand, settings: &Settings) -> CommandResult
             pin::run(&stream.name, column, kind, server, settings)
         }
         StreamCommand::Pin { stream, server, .. } => pin::cancel(&stream.name, server, settings),
+        StreamCommand::DropColumn { stream, column, yes, server } => {
+            drop_column::run(&stream.name, column, *yes, server, settings)
+        }
         StreamCommand::Set { stream, settings: changes, yes, server } => {
             set::run(&stream.name, changes, *yes, server, settings)
         }

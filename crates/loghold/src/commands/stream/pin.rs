@@ -29,16 +29,8 @@ pub(super) fn run(
     let client = ApiClient::new(server, settings)?;
     let request =
         || client.stream_request(Method::PUT, &[name, "pins"], &[("column", column), ("type", kind)]);
-    let report: WithJson<StreamDetails> = current_thread_runtime()?.block_on(async {
-        let mut meter = ProgressMeter::new(&client.notes, "writing the rows again");
-        let mut response = Box::pin(client.fetch_json(request));
-        loop {
-            match tokio::time::timeout(PROGRESS_INTERVAL, &mut response).await {
-                Ok(report) => return report,
-                Err(_) => meter.show(0, None, String::new),
-            }
-        }
-    })?;
+    let report: WithJson<StreamDetails> =
+        current_thread_runtime()?.block_on(with_progress(&client, client.fetch_json(request)))?;
     // Pinning a column's type creates the stream if it does not exist. Point out a stream without records, because its
     // name may be mistyped.
     if report.parsed.next == 1 {
@@ -47,6 +39,18 @@ pub(super) fn run(
             .note(&format!("the stream {name} has had no record yet, so the pin waits for the first one"));
     }
     print_report(&report, server, settings.format)
+}
+
+/// Awaits a request that rewrites a table, and shows meanwhile that it is running.
+pub(super) async fn with_progress<T>(client: &ApiClient, response: impl Future<Output = T>) -> T {
+    let mut meter = ProgressMeter::new(&client.notes, "writing the rows again");
+    let mut response = Box::pin(response);
+    loop {
+        match tokio::time::timeout(PROGRESS_INTERVAL, &mut response).await {
+            Ok(report) => return report,
+            Err(_) => meter.show(0, None, String::new),
+        }
+    }
 }
 
 /// The response to a request that cancels pins.
@@ -61,7 +65,9 @@ pub(super) fn cancel(name: &str, server: &ServerArguments, settings: &Settings) 
         .block_on(client.fetch_json(|| client.stream_request(Method::DELETE, &[name, "pins"], &[])))?;
     let paths = &report.parsed.cancelled;
     if paths.is_empty() {
-        client.notes.note("no pin was under way; to undo one that is finished, pin the type from before");
+        client
+            .notes
+            .note("no pin was under way; to undo one that is finished, pin the type from before, or auto");
         client.warn_if_retried("cancelled one");
     }
     print_object(settings.format, &report, || {

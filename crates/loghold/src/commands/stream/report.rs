@@ -25,6 +25,8 @@ pub(super) struct StreamDetails {
     pub(super) store: String,
     pub(super) columns: Vec<Column>,
     #[serde(default)]
+    pub(super) pins: Vec<StreamPin>,
+    #[serde(default)]
     pub(super) notes: Vec<String>,
     pub(super) expire: Vec<String>,
     /// The stream's id. Servers of older Loghold versions send neither this nor `settings`.
@@ -53,6 +55,14 @@ pub(super) struct ErasureStatus {
     pub(super) opened_ms: Option<u64>,
     pub(super) failure: Option<String>,
     pub(super) beyond_reach: Vec<String>,
+}
+
+#[derive(Debug, Deserialize)]
+pub(super) struct StreamPin {
+    pub(super) path: String,
+    /// The type with its format.
+    #[serde(rename = "type")]
+    pub(super) kind: String,
 }
 
 #[derive(Debug, Deserialize)]

@@ -60,6 +60,10 @@ fn summary_lines(stream: &StreamDetails) -> Vec<(&'static str, String)> {
         lines.push(("expire", stream.expire.join(", ")));
     }
     lines.extend(stream.settings.iter().map(SettingReport::line));
+    // The list of columns shows the other pins.
+    for pin in stream.pins.iter().filter(|pin| pin.kind.contains('(') && !pin.kind.starts_with("decimal")) {
+        lines.push(("pin", format!("{} as {}", pin.path, pin.kind)));
+    }
     if let Some(erasing) = &stream.erasing {
         let mut progress = erasing.pending_lines();
         if let Some(reason) = &erasing.failure {

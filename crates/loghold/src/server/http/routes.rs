@@ -6,13 +6,14 @@ use hyper::Method;
 use crate::reports::query::{ARROW, CSV, PARQUET};
 use crate::server::auth::permissions::Scope::{Administer, Append, Monitor, Read};
 use crate::server::http::chunks::hold;
-use crate::server::http::ingest::{append, elasticsearch, otlp};
+use crate::server::http::ingest::elasticsearch::{documents, probes as elastic};
+use crate::server::http::ingest::{append, otlp};
 use crate::server::http::monitor::{metrics, overview, probes};
 use crate::server::http::response::protocol::GRPC;
 use crate::server::http::response::{EVENT_STREAM, JSON, NDJSON, OPEN_METRICS, PROMETHEUS_TEXT};
 use crate::server::http::routing::parameters::NoParams;
 use crate::server::http::routing::route::{Route, RouteSpec};
-use crate::server::http::streams::{erasure, log, settings};
+use crate::server::http::streams::{columns, drop_column, erasure, log, settings};
 use crate::server::http::{query, streams};
 
 const LOG_APPEND_SUMMARY: &str = "Append the body as one record. With `application/x-ndjson`, each line is a record; with `application/x-loghold-records`, each record follows its length (4 bytes, little-endian). Either all records are appended or none";
@@ -24,6 +25,10 @@ const EXPORT_SUMMARY: &str = "Take a request of OpenTelemetry's protocol, as pro
 const PROTOBUF: &str = "application/x-protobuf";
 
 const QUERY_SUMMARY: &str = "Answer SQL, which is the body, or `sql` in a JSON object beside `parameters`. `Accept` chooses the format";
+
+const DECLARE_SUMMARY: &str = "Declare the types of columns that do not exist yet. Existing columns keep their types, and no row is rewritten";
+
+const DROP_SUMMARY: &str = "Remove the old and future values of a column from the table. It needs `yes`, and the log keeps them";
 
 const PIN_SUMMARY: &str = "Choose the type of a column. The answer comes when all rows have it";
 
@@ -175,6 +180,18 @@ fn stream_routes() -> Vec<Route> {
         RouteSpec::new(Method::POST, "/v1/streams/{stream}/records", Some(Append), STREAM_APPEND_SUMMARY)
             .async_handler(append::append)
             .consumes(JSON),
+        RouteSpec::new(Method::POST, "/v1/streams/{stream}/columns", Some(Append), DECLARE_SUMMARY)
+            .async_handler(columns::declare)
+            .consumes(JSON),
+        RouteSpec::new(
+            Method::GET,
+            "/v1/streams/{stream}/sources",
+            Some(Append),
+            "How far each file was appended",
+        )
+        .async_handler(append::sources),
+        administer(Method::DELETE, "/v1/streams/{stream}/columns", DROP_SUMMARY)
+            .async_handler(drop_column::drop_column),
         administer(Method::PUT, "/v1/streams/{stream}/pins", PIN_SUMMARY).async_handler(streams::pin),
         administer(
             Method::DELETE,
@@ -245,47 +262,49 @@ fn otlp_routes() -> Vec<Route> {
 fn elasticsearch_routes() -> Vec<Route> {
     let shipper_route = |method: &Method, path| RouteSpec::new(method.clone(), path, Some(Append), "");
     let mut routes = vec![
-        RouteSpec::new(Method::GET, "/", None, "").blocking_handler(elasticsearch::version),
-        shipper_route(&Method::GET, "/_license").blocking_handler(elasticsearch::license),
-        shipper_route(&Method::GET, "/_xpack").blocking_handler(elasticsearch::license),
-        shipper_route(&Method::GET, "/_cluster/health").blocking_handler(elasticsearch::health),
+        RouteSpec::new(Method::GET, "/", None, "").blocking_handler(elastic::version),
+        shipper_route(&Method::GET, "/_license").blocking_handler(elastic::license),
+        shipper_route(&Method::GET, "/_xpack").blocking_handler(elastic::license),
+        shipper_route(&Method::GET, "/_cluster/health").blocking_handler(elastic::health),
+        shipper_route(&Method::GET, "/_cat/health").blocking_handler(elastic::health_line),
     ];
     for method in &[Method::POST, Method::PUT] {
         routes.extend(
             ["/_bulk", "/{index}/_bulk"]
-                .map(|path| shipper_route(method, path).async_handler(elasticsearch::bulk).consumes(NDJSON)),
+                .map(|path| shipper_route(method, path).async_handler(documents::bulk).consumes(NDJSON)),
         );
         // rsyslog posts to `/{index}/events`, because `events` is its default Elasticsearch document type.
         let document_paths =
             ["/{index}/_doc", "/{index}/_doc/{id}", "/{index}/_create/{id}", "/{index}/events"];
         routes.extend(
-            document_paths.map(|path| {
-                shipper_route(method, path).async_handler(elasticsearch::document).consumes(JSON)
-            }),
+            document_paths
+                .map(|path| shipper_route(method, path).async_handler(documents::document).consumes(JSON)),
         );
     }
     for method in &[Method::GET, Method::POST] {
         routes.extend(
             ["/_refresh", "/{index}/_refresh"]
-                .map(|path| shipper_route(method, path).blocking_handler(elasticsearch::refresh)),
-        );
-    }
-    for path in [
-        "/_template/{name}",
-        "/_index_template/{name}",
-        "/_component_template/{name}",
-        "/_ilm/policy/{name}",
-        "/_data_stream/{name}",
-    ] {
-        routes.push(shipper_route(&Method::GET, path).blocking_handler(elasticsearch::template));
-        routes.push(
-            shipper_route(&Method::PUT, path).async_handler(elasticsearch::put_template).consumes(JSON),
+                .map(|path| shipper_route(method, path).blocking_handler(elastic::refresh)),
         );
     }
     routes.extend(
-        [Method::HEAD, Method::PUT].map(|method| {
-            shipper_route(&method, "/{index}").async_handler(elasticsearch::index).consumes(JSON)
-        }),
+        ["/_nodes", "/_nodes/http", "/_nodes/_all/http"]
+            .map(|path| shipper_route(&Method::GET, path).blocking_handler(elastic::nodes)),
+    );
+    let templates: [(_, fn(&_, _) -> _); 5] = [
+        ("/_template/{name}", elastic::legacy_template),
+        ("/_index_template/{name}", elastic::index_template),
+        ("/_component_template/{name}", elastic::component_template),
+        ("/_ilm/policy/{name}", elastic::lifecycle_policy),
+        ("/_data_stream/{name}", elastic::data_stream),
+    ];
+    for (path, handler) in templates {
+        routes.push(shipper_route(&Method::GET, path).blocking_handler(handler));
+        routes.push(shipper_route(&Method::PUT, path).async_handler(elastic::put_template).consumes(JSON));
+    }
+    routes.extend(
+        [Method::HEAD, Method::PUT]
+            .map(|method| shipper_route(&method, "/{index}").async_handler(elastic::index).consumes(JSON)),
     );
     routes.into_iter().map(Route::emulated).collect()
 }

@@ -18,6 +18,7 @@ use crate::values::value::Cell;
 /// What all columns share while a record is split.
 pub(super) struct Fold<'s> {
     pub(super) record: u64,
+    pub(super) appended_micros: Option<i64>,
     pub(super) has_rule_2: bool,
     pub(super) pins: &'s [Pin],
     pub(super) late_names: [Option<&'static str>; 2],
@@ -32,8 +33,8 @@ pub(super) struct Fold<'s> {
 /// The steps that lead to a value, the last one first.
 #[derive(Clone, Copy)]
 pub(super) struct Path<'p> {
-    step: &'p str,
-    above: Option<&'p Path<'p>>,
+    pub(super) step: &'p str,
+    pub(super) above: Option<&'p Path<'p>>,
 }
 
 /// The parts of a value for `_rest` and for `_exact`. The items of a list are there by their places.
@@ -63,6 +64,9 @@ impl<'s> Fold<'s> {
             (Kind::Struct, Json::Map(entries)) => {
                 slot.put(at, Cell::Whole(0));
                 return self.object((node, slot), at, Some(path), entries);
+            }
+            (Kind::Struct, Json::Text(text)) if let Some(parser) = self.parser_at(path) => {
+                return self.string((node, slot), (at, path), parser, text);
             }
             (Kind::List, Json::List(items)) if objects_in(&items) <= self.objects_left => {
                 self.objects_left -= objects_in(&items);
@@ -100,7 +104,7 @@ impl<'s> Fold<'s> {
             Some(column) => column.kind == Kind::Text,
             None => {
                 *self.leaves < LEAVES_MAX
-                    && self.pins.iter().all(|pin| pin.path != [TEXT] || pin.kind == Kind::Text)
+                    && self.pins.iter().all(|pin| pin.path != [TEXT] || pin.kind() == Kind::Text)
             }
         };
         if fits {
@@ -154,7 +158,7 @@ impl<'s> Fold<'s> {
 
     /// Splits a value of a struct or a list. `place` is that of its column, if there is one yet.
     #[inline]
-    fn field<'a>(
+    pub(super) fn field<'a>(
         &mut self,
         (node, slot): Column<'_>,
         (place, at): (Option<usize>, usize),
@@ -177,10 +181,15 @@ impl<'s> Fold<'s> {
     /// Makes the column for a first value, and returns its place. A key that is refused once is always refused, so
     /// no column lacks some of its values.
     #[cold]
-    fn new_column(&mut self, (parent, slot): Column<'_>, path: &Path<'_>, value: &Json<'_>) -> Option<usize> {
+    pub(super) fn new_column(
+        &mut self,
+        (parent, slot): Column<'_>,
+        path: &Path<'_>,
+        value: &Json<'_>,
+    ) -> Option<usize> {
         let (depth, is_in_struct) = (path.steps().count(), parent.kind == Kind::Struct);
         let (is_at_top, is_shallow) = (depth == 1, depth == 2 && is_in_struct && self.has_rule_2);
-        let pin = self.pins.iter().find(|pin| pin.path.iter().rev().map(String::as_str).eq(path.steps()));
+        let pin = self.pins.iter().find(|pin| path.is(&pin.path) && !pin.is_dropped());
         let fields_max = if self.has_rule_2 { FIELDS_MAX } else { FIELDS_MAX_OF_RULE_1 };
         let is_full = if is_at_top {
             *self.leaves >= LEAVES_MAX
@@ -200,7 +209,7 @@ impl<'s> Fold<'s> {
             self.has_rule_2 && matches!(value, Json::Map(_)) && depth < DEPTH_MAX && !is_crowded;
         let below = self.step_to_pin(path).filter(|_| may_be_struct && pin.is_none());
         let (kind, has_twin) = match (pin, first_kind(key, (depth, fields_max), value)) {
-            (Some(pin), _) => (pin.kind, false),
+            (Some(pin), _) => (pin.kind(), false),
             (None, _) if self.has_rule_2 && is_at_top && key == TEXT => (Kind::Text, false),
             (None, _) if below.is_some() => (Kind::Struct, false),
             (None, (Kind::Struct, _)) if self.has_rule_2 && names_labels(path.step) => (Kind::Json, false),
@@ -222,14 +231,20 @@ impl<'s> Fold<'s> {
         slot.fields.push(Slot { key: Quoted::new(path.step), ..Slot::default() });
         parent.fields.push(Node {
             has_twin,
+            format: pin.and_then(Pin::time_format).cloned(),
+            decimal_mark: pin.and_then(Pin::decimal_mark),
             is_pinned: pin.is_some(),
             ..Node::new(*self.last_id, (path.step, name), kind, self.record)
         });
-        // Parquet has no struct without a field, and all keys of this value may be data.
-        if let Some((step, column)) =
-            below.filter(|_| kind == Kind::Struct).zip(parent.fields.last_mut().zip(slot.fields.last_mut()))
+        // Parquet has no struct without a field. All keys of this value may be data, and a string may have no fields.
+        let first_field = match pin {
+            Some(_) => Some((TEXT, Json::Text("".into()))),
+            None => below.map(|step| (step, Json::Map(Vec::new()))),
+        };
+        if let Some((step, value)) = first_field.filter(|_| kind == Kind::Struct)
+            && let Some(column) = parent.fields.last_mut().zip(slot.fields.last_mut())
         {
-            self.new_column(column, &Path { step, above: Some(path) }, &Json::Map(Vec::new()));
+            self.new_column(column, &Path { step, above: Some(path) }, &value);
         }
         Some(parent.fields.len() - 1)
     }
@@ -242,13 +257,13 @@ impl<'s> Fold<'s> {
                 && !below.iter().rev().skip(1).any(|step| is_data(step));
             below
                 .first()
-                .filter(|_| is_open && above.iter().rev().map(String::as_str).eq(path.steps()))
+                .filter(|_| is_open && path.is(above) && !self.pins.iter().any(|other| other.drops(pin)))
                 .map(String::as_str)
         })
     }
 }
 
-type Column<'c> = (&'c mut Node, &'c mut Slot);
+pub(super) type Column<'c> = (&'c mut Node, &'c mut Slot);
 
 /// Returns how many items of a list may take room in many columns.
 fn objects_in(items: &[Json<'_>]) -> usize {
@@ -256,6 +271,10 @@ fn objects_in(items: &[Json<'_>]) -> usize {
 }
 
 impl Path<'_> {
+    pub(super) fn is(&self, steps: &[String]) -> bool {
+        steps.iter().rev().map(String::as_str).eq(self.steps())
+    }
+
     fn steps(&self) -> impl Iterator<Item = &str> {
         std::iter::successors(Some(self), |path| path.above).map(|path| path.step)
     }
@@ -263,7 +282,7 @@ impl Path<'_> {
 
 impl<'a> Notes<'a> {
     #[inline]
-    fn add(&mut self, of_field: Notes<'a>, key: impl Fn() -> Cow<'a, str>) {
+    pub(super) fn add(&mut self, of_field: Notes<'a>, key: impl Fn() -> Cow<'a, str>) {
         if of_field.rest.is_none() && of_field.exact.is_none() {
             return;
         }

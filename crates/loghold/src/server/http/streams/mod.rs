@@ -2,6 +2,8 @@
 //! Handlers shared with the single log are in [`crate::server::http::streams::log`].
 
 pub(crate) mod batch_hint;
+pub(crate) mod columns;
+pub(crate) mod drop_column;
 pub(crate) mod erasure;
 pub(crate) mod log;
 pub(crate) mod record_stream;
@@ -60,6 +62,8 @@ pub(crate) struct StreamReport {
     /// The URL of its store.
     store: String,
     columns: Vec<ColumnReport>,
+    /// The pins that its table has.
+    pins: Vec<PinReport>,
     /// Sentences about records and keys that have no column, and about refused appends.
     notes: Vec<String>,
     /// The bounds beyond which its rows expire.
@@ -67,6 +71,14 @@ pub(crate) struct StreamReport {
     settings: Vec<SettingReport>,
     /// Null unless an erasure is waiting.
     erasing: Option<ErasingReport>,
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct PinReport {
+    path: String,
+    /// Its type with the format, such as `fields(logfmt)`, or `dropped`.
+    #[serde(rename = "type")]
+    kind: String,
 }
 
 #[derive(Debug, Serialize, JsonSchema)]
@@ -125,7 +137,8 @@ pub(crate) struct Cancelled {
 pub(crate) struct PinParams {
     /// The keys that lead to the column, such as price, user.id or items[].price
     column: String,
-    /// One of text, json, bool, long, double, decimal(P,S), date, time and `local_time`
+    /// One of text, json, bool, long, double, decimal(P,S), date, time, `local_time`, date(FORMAT), timestamp(FORMAT),
+    /// fields(FORMAT), and auto, which removes the pin
     #[serde(rename = "type")]
     kind: String,
 }
@@ -238,21 +251,20 @@ fn describe(
     }
     if let Some(schema) = schema {
         for pin in stream.pins_missing_in(schema) {
-            notes.push(format!(
-                "the pin of {} as {} is under way, and no record is sealed until it ends",
-                pin.path(),
-                pin.kind()
-            ));
+            notes.push(format!("the pin of {pin} is under way, and no record is sealed until it ends"));
         }
         notes.extend(schema.notes_on(stream.name()));
+        notes.extend(stream.notes_on_formats(schema));
     }
     notes.extend(batch_hint::hint(&columns));
+    let pins = schema.map(Shape::pins).unwrap_or_default();
     Ok(Json(StreamReport {
         row: StreamRow::new(stream, namespace),
         log: LogReport::of(stream, stream.state(usize::MAX)?),
         id: info.id,
         store: redact_urls(&info.store),
         columns: columns.into_iter().map(ColumnReport::from).collect(),
+        pins: pins.iter().map(|pin| PinReport { path: pin.path(), kind: pin.type_text() }).collect(),
         notes,
         expire: info.settings.maintenance.expire.iter().map(ToString::to_string).collect(),
         settings: SettingReport::list(&info.settings),

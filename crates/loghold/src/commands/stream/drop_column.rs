@@ -1,0 +1,51 @@
+//! `loghold stream drop-column`: removes a column's old and future values from a stream's table.
+
+use reqwest::Method;
+
+use crate::args::settings::Settings;
+use crate::args::stream::ServerArguments;
+use crate::commands::stream::client::ApiClient;
+use crate::commands::stream::confirm::confirm_for_stream;
+use crate::commands::stream::pin::with_progress;
+use crate::process::exit::{CommandResult, Exit};
+use crate::process::runtime::current_thread_runtime;
+use crate::reports::dropped::DropReport;
+use crate::terminal::output::print_object;
+
+pub(super) fn run(
+    name: &str,
+    column: &str,
+    yes: bool,
+    server: &ServerArguments,
+    settings: &Settings,
+) -> CommandResult<Exit> {
+    let client = ApiClient::new(server, settings)?;
+    let runtime = current_thread_runtime()?;
+    let request = |column: &str, flag: &str| {
+        client.stream_request(Method::DELETE, &[name, "columns"], &[("column", column), (flag, "true")])
+    };
+    let preview: DropReport = runtime.block_on(client.fetch_json(|| request(column, "dry-run")))?;
+    // The request names the column by its keys, because its SQL name would mean nothing to a retry.
+    let path = &preview.dropped;
+    if !preview.had_column {
+        client.notes.note(&format!(
+            "{name} has no column {path}, but JSON values and future records may have the key"
+        ));
+    }
+    if !yes {
+        client.notes.note(&preview.log_line());
+        let action = format!("remove all old and future values of {path} from the table of {name} for good");
+        confirm_for_stream(name, |_| action, server, settings)?;
+    }
+    let report: DropReport =
+        runtime.block_on(with_progress(&client, client.fetch_json(|| request(path, "yes"))))?;
+    for note in &report.notes {
+        client.notes.note(note);
+    }
+    print_object(settings.format, &report, || {
+        let mut lines =
+            vec![("dropped", path.clone()), ("log", report.log_line()), ("store", report.files_line())];
+        lines.extend(report.beyond_reach.iter().map(|place| ("not reached", place.clone())));
+        lines
+    })
+}

@@ -1,0 +1,63 @@
+//! `DELETE /v1/streams/{stream}/columns`: removes a column's old and future values from the table.
+
+use quantity::milliseconds;
+use schemars::JsonSchema;
+use sealer::{Dataset, Pin};
+use serde::Deserialize;
+use streams::Target;
+
+use crate::reports::dropped::DropReport;
+use crate::server::http::response::{Json, Problem};
+use crate::server::http::routing::context::RequestContext;
+use crate::server::http::routing::parameters::{BoolParam, is_on};
+
+const BEYOND_REACH: [&str; 2] = [
+    "records that are not valid JSON, and strings that no pin splits into fields",
+    "backups, old versions in the bucket, and what readers have stored",
+];
+
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) struct DropParams {
+    /// The keys that lead to the column, such as password, user.email or items[].price
+    column: String,
+    /// Confirm that the values are removed for good
+    yes: Option<BoolParam>,
+    /// Say what would be dropped, and change nothing
+    dry_run: Option<BoolParam>,
+}
+
+pub(crate) async fn drop_column(
+    RequestContext { api, stream, .. }: RequestContext,
+    DropParams { column, yes, dry_run }: DropParams,
+) -> Result<Json<DropReport>, Problem> {
+    let name = stream.unwrap_or_default();
+    let stream = api.streams().get(&name)?;
+    let mut table = stream.snapshot().await?;
+    let pin = stream.resolve_pin(&table, Pin::dropped(&column).map_err(Problem::invalid)?)?;
+    let path = pin.path();
+    let had_column = has_column(&table, &path);
+    if !is_on(dry_run.as_ref()) {
+        if !is_on(yes.as_ref()) {
+            let detail = format!("that would remove the values of {path} from {name} for good");
+            return Err(Problem::new("unconfirmed", detail).hint("add yes=true to do so"));
+        }
+        api.streams().change(Target::Name(&name), pin).await?;
+        table = stream.snapshot().await?;
+    }
+    let settings = stream.info().settings;
+    let keep = settings.views.into_iter().find(|view| view.name == "keep");
+    Ok(Json(DropReport {
+        dropped: path,
+        had_column,
+        log_keeps: keep.map(|view| view.value).unwrap_or_default(),
+        // The grace begins with the next epoch, which is at most one grace away.
+        files_stay_ms: milliseconds(settings.maintenance.grace.saturating_mul(2)),
+        beyond_reach: BEYOND_REACH.map(str::to_owned).into(),
+        notes: table.shape().map(|schema| schema.notes_on(&name)).unwrap_or_default(),
+    }))
+}
+
+fn has_column(table: &Dataset, path: &str) -> bool {
+    table.shape().is_some_and(|schema| schema.columns().iter().any(|column| column.path == path))
+}

@@ -1,0 +1,155 @@
+//! `loghold stream drop-column`.
+
+use serde_json::{Value, json};
+
+use crate::harness::{SEAL_AT_ONCE, SECRET, SHORT_GRACE, TestServer, assert_contains, pluck, wait_until};
+use crate::parsing::rebuilt;
+
+fn with_secret(n: u64) -> String {
+    json!({"n": n, "user": {"e-mail": SECRET, "city": "Oslo"}}).to_string()
+}
+
+fn paths(server: &TestServer, stream: &str) -> Value {
+    pluck(&server.show(stream)["columns"], "path")
+}
+
+#[test]
+fn a_drop_needs_confirmation_and_leaves_the_values_in_no_file_of_the_table() {
+    let server = TestServer::start(SHORT_GRACE);
+    server.seal("s", with_secret(1));
+    server.seal("s", json!({"n": 2, "user": [{"e-mail": SECRET}]}).to_string());
+    server.seal("s", format!(r#"{{"n":3,"user":{{"e-mail":"{SECRET}"}},"n":3}}"#));
+    let refusal = server.fail(2, "stream drop-column s user.e_mail");
+    assert_contains(&refusal, "values of user.e-mail");
+    assert_contains(&refusal, "(keep=7d)");
+    server.request("DELETE", "/v1/streams/s/columns?column=user.e_mail").expect(409);
+    assert_eq!(server.column("s", "s.user.e_mail"), json!([SECRET, null, SECRET]));
+
+    assert_contains(server.run("stream drop-column s user.e_mail --yes").stdout, "(keep=7d)");
+    server.seal("s", with_secret(4));
+    assert_eq!(paths(&server, "s"), json!(["n", "user", "user.city"]));
+    assert_eq!(server.column("s", "n"), json!([1, 2, 3, 4]));
+    let everything = server.rows("SELECT *, decode(_raw) AS raw FROM s").to_string() + &rebuilt(&server, "s");
+    assert!(!everything.contains(SECRET), "{everything}");
+    wait_until("the replaced files are deleted", || server.files_with_secret("data/store").is_empty());
+    assert_eq!(server.records("s")[3], with_secret(4).as_bytes(), "the log keeps the values");
+    server.fail(3, "stream drop-column missing n --yes");
+    assert_eq!(server.stream_names(), json!(["s"]));
+}
+
+#[test]
+fn unsealed_values_are_dropped_and_do_not_return_when_the_column_is_accepted_again() {
+    let mut server = TestServer::start("--seal-after 1h");
+    server.append("s", with_secret(1));
+    assert_eq!(server.column("s", "s.user.e_mail"), json!([SECRET]));
+    server.run("stream pin s user.city text");
+    server.run("stream drop-column s user --yes");
+    server.append("s", with_secret(2));
+    assert_eq!(
+        (paths(&server, "s"), &server.show("s")["pins"]),
+        (json!(["n"]), &json!([{"path": "user", "type": "dropped"}]))
+    );
+    assert_contains(server.fail(2, "stream pin s user.city text"), "user is dropped");
+
+    let shown = server.run("stream show s").stdout;
+    server.run(shown.lines().find_map(|line| line.split_once("again: loghold ")).expect(&shown).1);
+    server.restart(SEAL_AT_ONCE);
+    server.seal("s", with_secret(3));
+    assert_eq!(server.column("s", "s.user.e_mail"), json!([null, null, SECRET]));
+    server.corrupt_chunk(&server.chunks("s")[0]);
+    server.run("stream accept-loss s --yes");
+    assert_eq!(
+        server.column("s", "s.user.e_mail"),
+        json!([null, null, SECRET]),
+        "the log has all three values"
+    );
+}
+
+#[test]
+fn a_dropped_field_also_leaves_its_line() {
+    let server = TestServer::start(SHORT_GRACE);
+    let line = |user: &str| format!("::1 - {user} [01/Mar/2026:09:30:00 +0000] \"GET / HTTP/1.1\" 200 5\n");
+    server.write("access.log", line(SECRET));
+    server.run("append s access.log");
+    server.wait_sealed();
+    server.run("stream pin s _text 'fields(access_log)'");
+    server.run("stream drop-column s remote_user --yes");
+    server.run("append s access.log");
+    server.wait_sealed();
+    assert_eq!(rebuilt(&server, "s"), line("-").repeat(2));
+    assert_eq!(server.column("s", "status"), json!([200, 200]));
+    assert_contains(server.fail(2, "stream pin s _text text"), "depends on how _text is parsed");
+    assert_contains(server.fail(2, "stream drop-column s _text --yes"), "source of the fields");
+    wait_until("the replaced files are deleted", || server.files_with_secret("data/store").is_empty());
+}
+
+#[test]
+fn a_mistyped_pin_is_removed() {
+    let server = TestServer::start(SEAL_AT_ONCE);
+    server.seal_each("s", [1]);
+    for removal in ["drop-column s totl --yes", "pin s totl auto"] {
+        server.run("stream pin s totl long");
+        assert_eq!(server.column("s", "totl"), json!([null]));
+        server.run(&format!("stream {removal}"));
+        server.query("SELECT totl FROM s").expect(400);
+        server.run("stream pin s totl auto");
+    }
+    assert_eq!(server.column("s", "n"), json!([1]));
+}
+
+#[test]
+fn a_compacted_topic_drops_nothing_and_is_never_refilled_with_incomplete_records() {
+    let mut server = TestServer::start(SEAL_AT_ONCE);
+    server.kafka().create_topic(1, "compact");
+    server.seal("t", with_secret(1));
+    assert_contains(server.fail(2, "stream drop-column t user --yes"), "is a compacted topic");
+    server.run("stream set t cleanup-policy=delete");
+    server.run("stream drop-column t user --yes");
+    assert_contains(server.fail(2, "stream set t cleanup-policy=compact"), "its column user is dropped");
+    server.run("stream pin t user auto");
+    server.seal("t", with_secret(2));
+    assert_contains(server.fail(2, "stream set t cleanup-policy=compact"), "/trim?before=2");
+    server.trim("t", 2);
+    server.run("stream set t cleanup-policy=compact");
+    server.kill();
+    server.remove("data/streams/t/log");
+    server.restart("--take-over");
+    wait_until("the log is refilled", || server.get("/v1/streams/t/records").send().status == 200);
+    assert_eq!(server.record_ids("t"), json!([2]));
+    assert_contains(String::from_utf8_lossy(&server.records("t")[0]), SECRET);
+}
+
+#[test]
+fn neither_an_old_directory_nor_an_old_store_undoes_a_drop() {
+    for restores_store in [false, true] {
+        let mut server = TestServer::start(&format!("--store ./store {SEAL_AT_ONCE}"));
+        server.seal("s", with_secret(1));
+        server.kill();
+        server.copy(if restores_store { "store" } else { "data" }, "copy");
+        server.restart(SEAL_AT_ONCE);
+        server.run("stream drop-column s user --yes");
+        if restores_store {
+            server.kill();
+            server.remove("store");
+            server.rename("copy", "store");
+        } else {
+            server.restore("copy");
+        }
+        server.restart(&format!("{SEAL_AT_ONCE} --take-over"));
+        server.seal("s", with_secret(2));
+        assert_eq!(rebuilt(&server, "s"), "{\"n\":1}\n{\"n\":2}\n");
+    }
+}
+
+#[test]
+fn a_drop_that_hits_a_corrupt_file_is_rolled_back_with_the_pins_within_it() {
+    let server = TestServer::start(SEAL_AT_ONCE);
+    server.run("stream pin s user.city text");
+    server.seal("s", with_secret(1));
+    server.corrupt_chunk(&server.chunks("s")[0]);
+    assert_contains(server.fail(1, "stream drop-column s user --yes"), "taken back");
+    server.run("stream accept-loss s --yes");
+    server.seal("s", with_secret(2));
+    assert_eq!(server.column("s", "s.user.e_mail"), json!([SECRET, SECRET]));
+    assert_eq!(server.pins("s"), json!({"user.city": "text"}));
+}

@@ -1,0 +1,188 @@
+//! How a pin changes a shape, and whether the existing rows have to be rewritten for it.
+
+use crate::shape::choice::Choice;
+use crate::shape::kind::Kind;
+use crate::shape::names::{TEXT, plain_name};
+use crate::shape::pins::{ITEMS, Pin, keys_of};
+use crate::shape::tree::{Node, PastDrop, Shape, Tally};
+
+impl Shape {
+    /// Returns the types that people have chosen, and the columns that they have dropped.
+    pub fn pins(&self) -> &[Pin] {
+        &self.pins
+    }
+
+    /// Returns a pin with keys in the places where it has the names of columns, as SQL shows them.
+    pub fn with_keys(&self, mut pin: Pin) -> Pin {
+        // A mistyped pin may have the name of another column, which must not be removed in its place.
+        if (pin.is_dropped() || pin.is_auto()) && self.pin_on(&pin.path).is_some() {
+            return pin;
+        }
+        let mut fields = self.root.fields.as_slice();
+        for step in &mut pin.path {
+            let by_name = || fields.iter().find(|field| field.name == *step && field.key != ITEMS);
+            let Some(field) = fields.iter().find(|field| field.key == *step).or_else(by_name) else { break };
+            step.clone_from(&field.key);
+            fields = &field.fields;
+        }
+        if pin.is_auto()
+            && self.root.find(&pin.path).is_none()
+            && let Some(known) =
+                self.pins.iter().find(|known| known.is_dropped() && is_similar(&known.path, &pin.path))
+        {
+            pin.path.clone_from(&known.path);
+        }
+        pin
+    }
+
+    /// Returns whether the table has this pin. It has the pin `auto` if it has no other one for that path.
+    pub fn has_pin(&self, pin: &Pin) -> bool {
+        self.pin_on(&pin.path).map_or_else(|| pin.is_auto(), |known| known == pin)
+    }
+
+    /// Returns the pin that the table has for a path.
+    pub fn pin_at(&self, path: &str) -> Option<&Pin> {
+        self.pins.iter().find(|pin| pin.path() == path)
+    }
+
+    pub(super) fn pin_on(&self, path: &[String]) -> Option<&Pin> {
+        self.pins.iter().find(|pin| pin.path == path)
+    }
+
+    /// Returns whether a pin would have all rows written again.
+    pub fn is_rewritten_by(&self, pin: &Pin) -> bool {
+        !self.has_pin(pin) && self.clone().pin(pin)
+    }
+
+    /// Like [`Shape::pin`], for a table whose rows end with `last_record`.
+    pub(crate) fn pin_after(&mut self, pin: &Pin, last_record: u64) -> bool {
+        if !pin.is_plain() {
+            self.move_on_at(last_record + 1);
+        }
+        if let Some(dropped) = self.pin_on(&pin.path).filter(|known| known.is_dropped()) {
+            self.past_drops.push(self.past_drop(dropped, last_record));
+        }
+        self.pin(pin)
+    }
+
+    /// Records the drops that a chunk's rows have had, unless this shape knows them. It does not if it takes back a half-made
+    /// drop whose earlier chunks are lost. `own` is the shape of that chunk, which ends with `last_record`.
+    pub(crate) fn inherit_drops(&mut self, own: &Shape, last_record: u64) {
+        for dropped in own.pins.iter().filter(|pin| pin.is_dropped()) {
+            let is_known = |past: &PastDrop| past.last_record >= last_record && past.pins.contains(dropped);
+            if !self.has_pin(dropped) && !self.past_drops.iter().any(is_known) {
+                let inherited = own.past_drop(dropped, last_record);
+                self.past_drops.retain(|past| past.pins != inherited.pins);
+                self.past_drops.push(inherited);
+                self.update_rule();
+            }
+        }
+    }
+
+    fn past_drop(&self, dropped: &Pin, last_record: u64) -> PastDrop {
+        let parsing = self.pins.iter().filter(|pin| pin.parser().is_some());
+        PastDrop { last_record, pins: [dropped].into_iter().chain(parsing).cloned().collect() }
+    }
+
+    /// Takes a pin. Returns whether that concerns the rows so far, which then have to be made again, beginning with
+    /// [`Shape::forget_counts`]. A column that only changes its type keeps its name.
+    pub(crate) fn pin(&mut self, pin: &Pin) -> bool {
+        let replaced = self.pin_on(&pin.path).cloned();
+        self.pins.retain(|known| known.path != pin.path);
+        if !pin.is_auto() {
+            self.pins.push(pin.clone());
+        }
+        self.update_rule();
+        let concerns_lines = pin.parses_lines() || replaced.as_ref().is_some_and(Pin::parses_lines);
+        if concerns_lines {
+            self.root.fields.retain(|field| !field.is_parsed);
+            self.changes += 1;
+        }
+        let concerns_column = match pin.choice {
+            Choice::Auto => replaced.is_some() && self.remove_column(&pin.path),
+            // Without a column, values may still be in JSON, in `_rest` or in `_raw`.
+            Choice::Dropped => {
+                self.remove_column(&pin.path) || replaced.is_none() || !self.has_only_columns_above(&pin.path)
+            }
+            _ => self.set_type(pin),
+        };
+        concerns_lines || concerns_column
+    }
+
+    fn set_type(&mut self, pin: &Pin) -> bool {
+        let mut node = &mut self.root;
+        for step in &pin.path {
+            // The key may be among those that got no column.
+            let has_refused = node.tally.without_column() > 0;
+            let Some(field) = node.fields.iter_mut().find(|field| field.key == *step) else {
+                return has_refused;
+            };
+            node = field;
+        }
+        let (kind, format) = (pin.kind(), pin.time_format().cloned());
+        let decimal_mark = pin.decimal_mark();
+        if node.kind == kind
+            && node.format == format
+            && node.decimal_mark == decimal_mark
+            && kind != Kind::Struct
+        {
+            // Files need not have a twin that is never shown.
+            (node.has_twin, node.is_pinned) = (false, true);
+            return node.tally.misfits.times > 0;
+        }
+        (self.last_id, self.changes) = (self.last_id + 2, self.changes + 1);
+        let names = (node.key.as_str(), node.name.clone());
+        *node = Node {
+            form: node.form.clone().filter(|_| node.format.is_none() && format.is_none()),
+            format,
+            decimal_mark,
+            is_pinned: true,
+            is_parsed: node.is_parsed,
+            ..Node::new(self.last_id, names, kind, node.since)
+        };
+        if kind == Kind::Struct {
+            self.last_id += 2;
+            node.fields.push(Node::new(self.last_id, (TEXT, TEXT.to_owned()), Kind::Text, node.since));
+        }
+        true
+    }
+
+    /// Returns whether there was such a column.
+    fn remove_column(&mut self, path: &[String]) -> bool {
+        let is_removed = self.root.remove(path);
+        self.changes += u32::from(is_removed);
+        is_removed
+    }
+
+    /// Returns whether each value on the way to a path has gone into a struct or a list.
+    fn has_only_columns_above(&self, path: &[String]) -> bool {
+        let is_plain = |node: &Node| node.kind.is_nested() && node.tally == Tally::default();
+        let mut above = (0..path.len()).filter_map(|depth| self.root.find(path.get(..depth)?));
+        self.unread.times == 0 && above.all(is_plain)
+    }
+}
+
+impl Node {
+    pub(super) fn find(&self, path: &[String]) -> Option<&Node> {
+        path.iter().try_fold(self, |node, step| node.fields.iter().find(|field| field.key == *step))
+    }
+
+    /// Removes a column below this one, and those that it leaves empty: Parquet has no struct without a field.
+    fn remove(&mut self, path: &[String]) -> bool {
+        let Some((step, rest)) = path.split_first() else { return false };
+        let Some(field) = self.fields.iter_mut().find(|field| field.key == *step) else { return false };
+        if !rest.is_empty() && !field.remove(rest) {
+            return false;
+        }
+        if rest.is_empty() || field.fields.is_empty() {
+            self.fields.retain(|field| field.key != *step);
+        }
+        true
+    }
+}
+
+/// Returns whether two paths differ at most in their lists, in case, and in characters that SQL names lack.
+pub(super) fn is_similar(one: &[String], other: &[String]) -> bool {
+    let name = |key: &str| plain_name(key).to_lowercase();
+    keys_of(one).map(name).eq(keys_of(other).map(name))
+}

@@ -1,0 +1,175 @@
+//! Puts the fields of a string into columns, for a pin of the type `fields(…)`.
+//!
+//! The row keeps the string itself, in `_exact` or `_raw`, and the record is rebuilt from that alone. So the cells of the fields
+//! need no notes in `_exact`, and a wrong pin loses nothing.
+
+use std::borrow::Cow;
+
+use text_fields::{Field, Hint, LineFormat};
+
+use crate::shape::bounds::{VALUES_MAX, leave_out_long_lists};
+use crate::shape::choice::Parser;
+use crate::shape::document::{parse, text_of};
+use crate::shape::kind::Kind;
+use crate::shape::lines::as_text;
+use crate::shape::names::{TEXT, names_id};
+use crate::shape::rows::fold::{Column, Fold, Notes, Path};
+use crate::shape::time::{MICROS, MICROS_IN_DAY};
+use crate::shape::tree::Node;
+use crate::values::json::Json;
+use crate::values::value::Cell;
+
+impl<'s> Fold<'s> {
+    pub(super) fn parser_at(&self, path: &Path<'_>) -> Option<&'s Parser> {
+        self.pins.iter().find_map(|pin| pin.parser().filter(|_| path.is(&pin.path)))
+    }
+
+    /// Gives the fields of a line their cells at the top. `None` if `_text` has no such pin, or the line does not match.
+    pub(super) fn line_of_fields(
+        &mut self,
+        root: Column<'_>,
+        at: usize,
+        line: &[u8],
+    ) -> Option<Notes<'static>> {
+        let parser = self.parser_at(&Path { step: TEXT, above: None })?;
+        self.fields(root, (at, None), parser, &as_text(line)?)
+    }
+
+    /// Fills the cell of a struct with the fields of a string. One that does not match goes into the struct's `_text`.
+    pub(super) fn string<'a>(
+        &mut self,
+        (node, slot): Column<'_>,
+        (at, path): (usize, &Path<'_>),
+        parser: &Parser,
+        text: Cow<'a, str>,
+    ) -> Notes<'a> {
+        slot.put(at, Cell::Whole(0));
+        let notes = self.fields((node, slot), (at, Some(path)), parser, &text).unwrap_or_else(|| {
+            let unmatched = vec![(Cow::Borrowed(TEXT), Json::Text(Cow::Borrowed(&text)))];
+            detached(&self.object((node, slot), at, Some(path), unmatched))
+        });
+        Notes { rest: notes.rest, exact: Some(Json::Text(text)) }
+    }
+
+    /// Gives the fields of a string their cells in a struct, and returns their misfits. `None` if the string does not match.
+    fn fields(
+        &mut self,
+        (node, slot): Column<'_>,
+        (at, above): (usize, Option<&Path<'_>>),
+        parser: &Parser,
+        text: &str,
+    ) -> Option<Notes<'static>> {
+        match parser {
+            Parser::Json => {
+                if let Some((mut object, _)) = parse(text.as_bytes(), VALUES_MAX) {
+                    leave_out_long_lists(node, &mut object);
+                    if let Json::Map(entries) = object {
+                        return Some(detached(&self.object((node, slot), at, above, entries)));
+                    }
+                }
+            }
+            Parser::Line(format) => {
+                if let Some(fields) = format.parse(text, self.appended_micros) {
+                    let may_repeat_keys = *format == LineFormat::Logfmt;
+                    return Some(self.line_fields((node, slot), (at, above), &fields, may_repeat_keys));
+                }
+            }
+        }
+        node.tally.unmatched.add(self.record);
+        None
+    }
+
+    fn line_fields(
+        &mut self,
+        (node, slot): Column<'_>,
+        (at, above): (usize, Option<&Path<'_>>),
+        mut fields: &[Field<'_>],
+        may_repeat_keys: bool,
+    ) -> Notes<'static> {
+        let (mut notes, mut expected) = (Notes::default(), 0);
+        while let Some((field, later)) = fields.split_first() {
+            fields = later;
+            // As in JSON, the last value of a key counts.
+            if may_repeat_keys && later.iter().any(|other| other.key == field.key) {
+                continue;
+            }
+            let path = Path { step: field.key, above };
+            let is_expected = node.fields.get(expected).is_some_and(|column| column.key == field.key);
+            let mut place = if is_expected { Some(expected) } else { slot.places.get(field.key).copied() };
+            if place.is_none() {
+                if self.pins.iter().any(|pin| pin.is_dropped() && path.is(&pin.path)) {
+                    continue;
+                }
+                place = self.new_parsed_column((node, slot), &path, field);
+            }
+            expected = place.map_or(expected, |place| place + 1);
+            if field.text.is_empty() {
+                continue;
+            }
+            let column = place.and_then(|place| node.fields.get(place));
+            if let Some(number) = column.and_then(|column| time_cell(column, field))
+                && let Some(cells) = place.and_then(|place| slot.fields.get_mut(place))
+            {
+                cells.put(at, Cell::Whole(number.into()));
+                continue;
+            }
+            let takes_text = column.is_some_and(|column| matches!(column.kind, Kind::Text | Kind::Struct));
+            let value = if takes_text { Json::Text(Cow::Borrowed(&field.text)) } else { typed(field) };
+            let rest = self.field((node, slot), (place, at), &path, value).rest;
+            notes.add(Notes { rest, exact: None }, || Cow::Borrowed(field.key));
+        }
+        detached(&notes)
+    }
+
+    /// Makes the column of a field. One whose type the format knows gets it even without a value.
+    #[cold]
+    fn new_parsed_column(
+        &mut self,
+        (node, slot): Column<'_>,
+        path: &Path<'_>,
+        field: &Field<'_>,
+    ) -> Option<usize> {
+        let (text, time) = (Json::Text("".into()), Json::Text("1970-01-01T00:00:00Z".into()));
+        let first_value = match field.hint {
+            Hint::Text => text,
+            Hint::Integer => Json::Whole(0),
+            Hint::Time(_) => time,
+            _ if field.text.is_empty() => return None,
+            _ if field.micros().is_some() => time,
+            // The next id may have letters, and version 1.10 is not 1.1.
+            _ if names_id(field.key) || field.key.to_ascii_lowercase().ends_with("version") => text,
+            _ => typed(field),
+        };
+        let place = self.new_column((node, slot), path, &first_value)?;
+        node.fields.get_mut(place)?.is_parsed = path.above.is_none();
+        Some(place)
+    }
+}
+
+/// Returns the cell of a timestamp that the line's format has read, if the column takes it.
+fn time_cell(column: &Node, field: &Field<'_>) -> Option<i64> {
+    let unit = match column.kind {
+        _ if column.format.is_some() => return None,
+        Kind::Time => 1,
+        Kind::LocalTime if column.is_pinned => 1,
+        Kind::Date if column.is_pinned => MICROS_IN_DAY,
+        _ => return None,
+    };
+    field.micros().filter(|micros| MICROS.contains(micros)).map(|micros| micros.div_euclid(unit))
+}
+
+/// Returns a field as the JSON value that its spelling means.
+fn typed<'f>(field: &'f Field<'_>) -> Json<'f> {
+    match &*field.text {
+        text if field.is_number() => {
+            text.parse::<i64>().map_or(Json::Decimal(text), |whole| Json::Whole(whole.into()))
+        }
+        text @ ("true" | "false") if field.hint == Hint::Bare => Json::Bool(text == "true"),
+        text => Json::Text(Cow::Borrowed(text)),
+    }
+}
+
+/// Returns the misfits among some notes, so that they borrow nothing from their string.
+fn detached(notes: &Notes<'_>) -> Notes<'static> {
+    Notes { rest: notes.rest.as_ref().map(|rest| Json::Unbuilt(text_of(rest).into())), exact: None }
+}

@@ -1,0 +1,26 @@
+//! Parsers for the text that a pin can read. The crate is pure.
+//!
+//! | Types | Purpose |
+//! |---|---|
+//! | [`LineFormat`], [`Pattern`] | splits a line: logfmt, an access log, syslog, or a pattern with placeholders |
+//! | [`Field`], [`Hint`] | one field of a line, and what its format says about its type |
+//! | [`Edit`] | removes or replaces the value of a field within its line |
+//! | [`TimeFormat`], [`Timestamp`] | reads and writes timestamps with a strftime format |
+//!
+//! Stored rows depend on these parsers, so the fields that a format finds in a line must never change.
+
+mod access_log;
+mod field;
+mod line_format;
+mod logfmt;
+mod pattern;
+mod syslog;
+#[cfg(test)]
+mod tests;
+mod time_format;
+mod timestamps;
+
+pub use field::{Field, Hint};
+pub use line_format::{Edit, LineFormat};
+pub use pattern::Pattern;
+pub use time_format::{TimeFormat, Timestamp};

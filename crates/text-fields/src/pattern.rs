@@ -1,0 +1,114 @@
+//! `Pattern`: literal text with placeholders, such as `<ip> - - [<time>] <_>`.
+
+use std::fmt;
+use std::str::FromStr;
+
+use crate::field::{Field, Hint, NIL};
+
+const BYTES_MAX: usize = 1024;
+
+/// The name of a placeholder whose text gets no field.
+const IGNORED: &str = "_";
+
+/// Literal text with placeholders. It has to match a whole line.
+///
+/// A placeholder ends at the first occurrence of the literal after it, and the last one takes the rest of the line. Matching
+/// never backtracks.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Pattern {
+    prefix: String,
+    placeholders: Vec<Placeholder>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Placeholder {
+    name: String,
+    /// The text after it. Only the last placeholder may have none.
+    literal: String,
+}
+
+impl Pattern {
+    /// Returns the names of its fields.
+    pub fn keys(&self) -> impl Iterator<Item = &str> {
+        self.placeholders.iter().map(|placeholder| placeholder.name.as_str()).filter(|name| *name != IGNORED)
+    }
+
+    pub(crate) fn parse<'a>(&'a self, line: &'a str, fields: &mut Vec<Field<'a>>) -> Option<()> {
+        let (last, others) = self.placeholders.split_last()?;
+        let mut rest = line.strip_prefix(&self.prefix)?.strip_suffix(&last.literal)?;
+        for placeholder in others {
+            let (value, after) = split_at_literal(rest, &placeholder.literal)?;
+            fields.extend(placeholder.field(value));
+            rest = after;
+        }
+        fields.extend(last.field(rest));
+        Some(())
+    }
+}
+
+impl Placeholder {
+    fn field<'a>(&'a self, value: &'a str) -> Option<Field<'a>> {
+        // A dash could be taken for the beginning of such a literal.
+        let nil = if self.literal.starts_with(NIL) { "" } else { NIL };
+        (self.name != IGNORED).then(|| Field { nil, ..Field::new(&self.name, value, Hint::Bare) })
+    }
+}
+
+/// Like `split_once`, which prepares a search in each call.
+fn split_at_literal<'a>(text: &'a str, literal: &str) -> Option<(&'a str, &'a str)> {
+    memchr::memchr_iter(*literal.as_bytes().first()?, text.as_bytes())
+        .find_map(|at| Some((text.get(..at)?, text.get(at..)?.strip_prefix(literal)?)))
+}
+
+/// Splits a text that begins with `<name>` into that name and the rest.
+fn split_name(text: &str) -> Option<(&str, &str)> {
+    let (name, rest) = text.strip_prefix('<')?.split_once('>')?;
+    let is_name = name.starts_with(|first: char| first.is_alphabetic() || first == '_')
+        && name.chars().all(|character| character.is_alphanumeric() || character == '_');
+    is_name.then_some((name, rest))
+}
+
+impl FromStr for Pattern {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Pattern, String> {
+        if text.len() > BYTES_MAX {
+            return Err(format!("a pattern has at most {BYTES_MAX} bytes"));
+        }
+        let mut pattern = Pattern { prefix: String::new(), placeholders: Vec::new() };
+        let mut rest = text;
+        while let Some(first) = rest.chars().next() {
+            let Some((name, after)) = split_name(rest) else {
+                pattern
+                    .placeholders
+                    .last_mut()
+                    .map_or(&mut pattern.prefix, |last| &mut last.literal)
+                    .push(first);
+                rest = rest.split_at(first.len_utf8()).1;
+                continue;
+            };
+            if let Some(last) = pattern.placeholders.last().filter(|last| last.literal.is_empty()) {
+                return Err(format!("the pattern needs some text between <{}> and <{name}>", last.name));
+            }
+            if pattern.keys().any(|key| key == name) {
+                return Err(format!("the pattern has <{name}> twice"));
+            }
+            pattern.placeholders.push(Placeholder { name: name.to_owned(), literal: String::new() });
+            rest = after;
+        }
+        if pattern.keys().next().is_none() {
+            return Err(format!(
+                "{text:?} is none of the formats json, logfmt, access_log and syslog, and no pattern such as \
+                 <level> [<thread>] <message>"
+            ));
+        }
+        Ok(pattern)
+    }
+}
+
+impl fmt::Display for Pattern {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.prefix)?;
+        self.placeholders.iter().try_for_each(|Placeholder { name, literal }| write!(f, "<{name}>{literal}"))
+    }
+}
