@@ -1,0 +1,388 @@
+//! Turns the rows of a Parquet file into JSON records. A null field is left out.
+
+use arrow_array::cast::AsArray;
+use arrow_array::{Array, ArrayRef, RecordBatch};
+use sealer::Envelope;
+
+use crate::commands::stream::parquet::caveats::{Caveat, Caveats};
+use crate::commands::stream::parquet::export::{Export, Originals, OriginalsByKey, RAW, TEXT};
+use crate::commands::stream::parquet::partitions::PartitionValue;
+use crate::commands::stream::parquet::scalars::{Scalar, Value, write_string};
+use crate::commands::stream::parquet::schema::{Column, Layout, label_of};
+use crate::commands::stream::parquet::types::{Fields, Type};
+
+#[derive(Debug)]
+pub(super) struct RecordBuilder {
+    columns: Vec<Column>,
+    partition: Vec<PartitionValue>,
+    /// The partition's values as the entries of a JSON object.
+    partition_entries: Vec<String>,
+    export: Option<Export>,
+    has_original_keys: bool,
+    record: String,
+}
+
+/// Writes the values of one row.
+struct RowWriter<'a> {
+    out: &'a mut String,
+    caveats: &'a mut Caveats,
+    is_export: bool,
+    /// Whether the columns of an export have their records' keys, and not only SQL names.
+    has_original_keys: bool,
+}
+
+/// What was written for a cell.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Written {
+    Nothing,
+    /// Null, or a list or an object without any value in it. That creates no column.
+    Empty,
+    Value,
+}
+
+impl RecordBuilder {
+    pub(super) fn new(
+        mut columns: Vec<Column>,
+        partition: Vec<PartitionValue>,
+        has_original_keys: bool,
+        caveats: &mut Caveats,
+    ) -> RecordBuilder {
+        let export = Export::extract(&mut columns, caveats);
+        let partition_entries =
+            partition.iter().filter_map(|value| Some(label_of(&value.key) + &value.json()?)).collect();
+        RecordBuilder {
+            columns,
+            partition,
+            partition_entries,
+            export,
+            has_original_keys,
+            record: String::new(),
+        }
+    }
+
+    pub(super) fn is_export(&self) -> bool {
+        self.export.is_some()
+    }
+
+    /// Returns the keys of the records, with their types.
+    pub(super) fn types(&self) -> Fields {
+        let columns = self.columns.iter().map(|column| (column.key.clone(), Type::of(column)));
+        let partition = self
+            .partition
+            .iter()
+            .map(|value| (value.key.clone(), value.kind.map_or(Type::Unknown, Type::Scalar)));
+        columns.chain(partition).collect()
+    }
+
+    pub(super) fn build<'a>(
+        &'a mut self,
+        batch: &'a RecordBatch,
+        row: usize,
+        caveats: &mut Caveats,
+    ) -> Result<&'a [u8], String> {
+        let (mut originals, mut unparsed) = (Originals::default(), None);
+        if let Some(export) = &self.export {
+            originals = export.originals(batch, row)?;
+            let non_object = originals.rest.take_if(|rest| !rest.starts_with('{'));
+            unparsed = export.raw(batch, row).or(non_object.map(str::as_bytes));
+            if let Some(record) = unparsed.filter(|record| self.is_complete(record, batch, row, caveats)) {
+                return Ok(record);
+            }
+        }
+        self.record.clear();
+        let (is_export, has_original_keys) = (self.is_export(), self.has_original_keys);
+        let mut writer = RowWriter { out: &mut self.record, caveats, is_export, has_original_keys };
+        let originals = OriginalsByKey::parse(originals).ok_or("its _rest or _exact is not a JSON object")?;
+        writer.out.push('{');
+        writer.entries(&self.columns, batch.columns(), row, originals)?;
+        for entry in &self.partition_entries {
+            writer.separate();
+            writer.out.push_str(entry);
+        }
+        let line = self.columns.iter().find(|column| column.key == TEXT);
+        let line =
+            line.filter(|_| unparsed.is_some()).and_then(|line| Value::at(batch.column(line.index), row));
+        if let Some(record) =
+            unparsed.filter(|record| !matches!(line, Some(Value::Bytes(line)) if line == *record))
+        {
+            writer.caveats.count(Caveat::CopiedAsData, RAW);
+            writer.separate();
+            writer.out.push_str(&label_of(RAW));
+            write_string(&Envelope::text_of(record), writer.out);
+        }
+        writer.out.push('}');
+        Ok(self.record.as_bytes())
+    }
+
+    /// Returns whether a record that an export has as a whole gives the same row again. Otherwise the row has cells
+    /// that do not come from these bytes, such as a Kafka key.
+    fn is_complete(&self, record: &[u8], batch: &RecordBatch, row: usize, caveats: &mut Caveats) -> bool {
+        let has_envelope = self.export.as_ref().is_some_and(|export| export.has_envelope(batch, row));
+        if has_envelope || !self.partition_entries.is_empty() {
+            return false;
+        }
+        let has_cell = |column: &Column| column.key != TEXT && batch.column(column.index).is_valid(row);
+        if !self.columns.iter().any(has_cell) {
+            return true;
+        }
+        let is_object =
+            record.trim_ascii_start().starts_with(b"{") && record.trim_ascii_end().ends_with(b"}");
+        if is_object {
+            caveats.count(Caveat::CopiedFromRaw, RAW);
+        }
+        is_object
+    }
+}
+
+impl RowWriter<'_> {
+    fn cell(
+        &mut self,
+        column: &Column,
+        array: &ArrayRef,
+        row: usize,
+        originals: Originals<'_>,
+    ) -> Result<Written, String> {
+        if array.is_null(row) {
+            return Ok(self.originals(originals, &column.path));
+        }
+        let written = match &column.layout {
+            Layout::Scalar(scalar) => self.scalar(column, *scalar, Value::at(array, row), originals)?,
+            Layout::Struct(fields) => {
+                let originals = self.nested_originals(column, originals)?;
+                self.out.push('{');
+                let written = self.entries(fields, array.as_struct().columns(), row, originals)?;
+                self.out.push('}');
+                written
+            }
+            Layout::List(items) => {
+                let originals = self.nested_originals(column, originals)?;
+                self.list(items, &array.as_list::<i32>().value(row), originals)?
+            }
+            Layout::Map { keys, values } => self.map(keys, values, array, row)?,
+        };
+        // Once its column exists, a table shows `[]` and any JSON but null.
+        let is_shown_later = match column.layout {
+            Layout::Scalar(_) | Layout::Map { .. } => !self.out.ends_with("null"),
+            Layout::List(_) => self.out.ends_with("[]"),
+            Layout::Struct(_) => false,
+        };
+        if written == Written::Value {
+            column.has_value.set(true);
+        } else if !(self.is_export || is_shown_later && column.has_value.get()) {
+            self.report(Caveat::Empty, column);
+        }
+        Ok(written)
+    }
+
+    fn scalar(
+        &mut self,
+        column: &Column,
+        scalar: Scalar,
+        value: Option<Value<'_>>,
+        originals: Originals<'_>,
+    ) -> Result<Written, String> {
+        if originals.rest.is_some() {
+            return Err(conflict(column));
+        }
+        let start = self.out.len();
+        let value = value.expect("the cell is not null");
+        let caveat = scalar
+            .write(value, self.out)
+            .map_err(|reason| format!("the column {} has {reason}", column.path))?;
+        if let Some(caveat) = caveat {
+            self.report(caveat, column);
+        }
+        if let Some(exact) = originals.exact {
+            self.restore_spelling(column, scalar, start, exact);
+        }
+        let is_empty = scalar == Scalar::Json && self.out.get(start..).is_some_and(is_empty_json);
+        Ok(if is_empty { Written::Empty } else { Written::Value })
+    }
+
+    /// Replaces the value that begins at `start` with its original from `_exact`, if that gives the same cell. It does
+    /// not if the query has changed the cell, or if a pin has parsed it with a format.
+    fn restore_spelling(&mut self, column: &Column, scalar: Scalar, start: usize, exact: &str) {
+        let cell = self.out.split_off(start);
+        let original = match (scalar, exact.strip_prefix('"').and_then(|digits| digits.strip_suffix('"'))) {
+            // Of a time with nanoseconds, `_exact` has only the digits after the sixth.
+            (Scalar::Timestamp { digits: 6, is_utc }, Some(digits)) if digits.len() <= 3 => {
+                format!("{}{digits}{}\"", cell.trim_end_matches(['"', 'Z']), if is_utc { "Z" } else { "" })
+            }
+            _ => exact.to_owned(),
+        };
+        if scalar.kind().is_some_and(|kind| kind.gives_same_cell(&cell, &original)) {
+            self.out.push_str(&original);
+        } else {
+            self.out.push_str(&cell);
+            self.caveats.count(Caveat::OriginalDropped, &column.path);
+        }
+    }
+
+    /// Writes the entries of an object, without its braces.
+    fn entries(
+        &mut self,
+        fields: &[Column],
+        arrays: &[ArrayRef],
+        row: usize,
+        mut originals: OriginalsByKey<'_>,
+    ) -> Result<Written, String> {
+        if !self.has_original_keys {
+            originals.match_names(fields);
+        }
+        let mut all = Written::Empty;
+        for field in fields {
+            let array = arrays.get(field.index).expect("a batch has all columns of the schema");
+            let own = originals.take(&field.key);
+            all = all.max(self.entry(&field.label, |writer| writer.cell(field, array, row, own))?);
+        }
+        // These keys have no column.
+        for (key, own) in originals.0 {
+            all = all.max(self.entry(&label_of(&key), |writer| Ok(writer.originals(own, "other keys")))?);
+        }
+        Ok(all)
+    }
+
+    /// Writes an entry of an object, unless it has no value.
+    fn entry(
+        &mut self,
+        label: &str,
+        write_value: impl FnOnce(&mut Self) -> Result<Written, String>,
+    ) -> Result<Written, String> {
+        let start = self.out.len();
+        self.separate();
+        self.out.push_str(label);
+        let written = write_value(self)?;
+        if written == Written::Nothing {
+            self.out.truncate(start);
+        }
+        Ok(written)
+    }
+
+    fn list(
+        &mut self,
+        column: &Column,
+        items: &ArrayRef,
+        mut originals: OriginalsByKey<'_>,
+    ) -> Result<Written, String> {
+        let mut all = Written::Empty;
+        self.out.push('[');
+        for index in 0..items.len() {
+            let own = if originals.0.is_empty() {
+                Originals::default()
+            } else {
+                originals.take(&index.to_string())
+            };
+            self.separate();
+            all = all.max(self.cell_or_null(column, items, index, own)?);
+        }
+        self.out.push(']');
+        if originals.0.values().any(|own| own.rest.is_some()) {
+            return Err(conflict(column));
+        }
+        Ok(all)
+    }
+
+    /// Writes a map as an object. A key that is not a string becomes its JSON text.
+    fn map(
+        &mut self,
+        keys: &Column,
+        values: &Column,
+        array: &ArrayRef,
+        row: usize,
+    ) -> Result<Written, String> {
+        let entries = array.as_map().value(row);
+        let mut all = Written::Empty;
+        self.out.push('{');
+        for index in 0..entries.len() {
+            self.separate();
+            let start = self.out.len();
+            self.cell_or_null(keys, entries.column(0), index, Originals::default())?;
+            if self.out.as_bytes().get(start) != Some(&b'"') {
+                let key = self.out.split_off(start);
+                write_string(&key, self.out);
+            }
+            self.out.push(':');
+            all = all.max(self.cell_or_null(values, entries.column(1), index, Originals::default())?);
+        }
+        self.out.push('}');
+        Ok(all)
+    }
+
+    fn cell_or_null(
+        &mut self,
+        column: &Column,
+        array: &ArrayRef,
+        row: usize,
+        originals: Originals<'_>,
+    ) -> Result<Written, String> {
+        let written = self.cell(column, array, row, originals)?;
+        if written == Written::Nothing {
+            self.out.push_str("null");
+        }
+        Ok(written)
+    }
+
+    /// Writes a value that has no cell.
+    fn originals(&mut self, originals: Originals<'_>, path: &str) -> Written {
+        let (json, written) = match originals {
+            Originals { rest: Some(misfit), .. } => (misfit, Written::Value),
+            Originals { exact: Some(empty), .. } if is_empty_json(empty) => (empty, Written::Empty),
+            // The value had a cell, which the query has removed.
+            Originals { exact: Some(_), .. } => {
+                self.caveats.count(Caveat::OriginalDropped, path);
+                ("", Written::Nothing)
+            }
+            Originals { .. } => ("", Written::Nothing),
+        };
+        self.out.push_str(json);
+        written
+    }
+
+    /// Splits the originals of a struct or a list that has a cell.
+    fn nested_originals<'a>(
+        &mut self,
+        column: &Column,
+        mut originals: Originals<'a>,
+    ) -> Result<OriginalsByKey<'a>, String> {
+        // This is an empty list, or a text from which a pin has parsed the fields.
+        if originals.exact.take_if(|exact| !exact.starts_with('{')).is_some_and(|exact| exact != "[]") {
+            self.caveats.count(Caveat::OriginalDropped, &column.path);
+        }
+        OriginalsByKey::parse(originals).ok_or_else(|| conflict(column))
+    }
+
+    /// Writes a comma, unless a list or an object has just begun.
+    fn separate(&mut self) {
+        if !self.out.ends_with(['{', '[']) {
+            self.out.push(',');
+        }
+    }
+
+    fn report(&mut self, caveat: Caveat, column: &Column) {
+        if !(column.is_in_map && caveat.needs_typed_column()) {
+            self.caveats.count(caveat, &column.path);
+        }
+    }
+}
+
+fn conflict(column: &Column) -> String {
+    format!(
+        "_rest has a misfit that conflicts with the cell of {}; name the exported stream with --like, or export it \
+         without changing that column",
+        column.path
+    )
+}
+
+/// Returns whether valid JSON has only nulls, lists and objects.
+fn is_empty_json(json: &str) -> bool {
+    fn is_empty(value: &serde_json::Value) -> bool {
+        match value {
+            serde_json::Value::Array(items) => items.iter().all(is_empty),
+            serde_json::Value::Object(entries) => entries.values().all(is_empty),
+            other => other.is_null(),
+        }
+    }
+    // Most JSON ends with a string or a number, and need not be parsed.
+    let end = json.trim_end_matches([']', '}', ' ', '\t']);
+    end.ends_with(['[', '{', 'l']) && serde_json::from_str(json).is_ok_and(|value| is_empty(&value))
+}

@@ -1,0 +1,215 @@
+//! `loghold append` with Parquet files, and `POST /columns`, which declares their types.
+
+use serde_json::{Value, json};
+
+use crate::harness::{Process, TestServer, assert_contains, pluck, text};
+
+/// Records with every kind of value that a cell alone does not show.
+const RECORDS: &str = r#"{"n":1,"@timestamp":"2026-03-01T09:30:00.123456789Z","user-agent":7,"labels":{"app":"a"},"ratio":0.5}
+{"n":2,"@timestamp":"2026-03-01T10:30:00+01:00","user-agent":"curl","labels":{},"ratio":9007199254740993,"none":null}
+{"n":"three","day":"2026-03-01","zip":"01234","price":19.9,"km/h":5,"items":[{"qty":1},{"qty":"many"},null],"e":1}
+{"n":"4","day":"soon","zip":69001,"customer":{"city":"Oslo","zip":1,"geo":null},"items":[],"E":true}
+{"n":5,"customer":"unknown","items":[{"qty":2,"tags":["x",3]}],"E":"no","price":"0.10"}
+{"n":6,"customer":{"zip":"SW1A"}}
+{"n":7,"ratio":NaN}
+a line of text
+[1,2]
+404
+"#;
+
+const ROWS: &str = "SELECT * EXCLUDE (_record, _appended_at)";
+
+fn export(server: &TestServer, file: &str, sql: &str) {
+    let output = server.run(&format!("query -o parquet {}", shlex::try_quote(sql).unwrap()));
+    std::fs::create_dir_all(server.path(file).parent().unwrap()).unwrap();
+    server.write(file, output.raw_stdout);
+}
+
+/// Returns the type of each column by path.
+fn types(server: &TestServer, stream: &str) -> Value {
+    let shown = server.show(stream);
+    let columns = shown["columns"].as_array().unwrap().iter();
+    columns.map(|column| (text(&column["path"]), column["type"].clone())).collect()
+}
+
+/// Returns all rows, with `_rest` and `_exact` parsed, because the order of their keys is not kept.
+fn rows(server: &TestServer, table: &str) -> Value {
+    let mut rows = server.rows(&format!("{ROWS} FROM {table} ORDER BY _record"));
+    for row in rows.as_array_mut().unwrap() {
+        for column in ["_rest", "_exact"] {
+            row[column] = serde_json::from_str(row[column].as_str().unwrap_or("null")).unwrap();
+        }
+    }
+    rows
+}
+
+fn with_export() -> TestServer {
+    let server = TestServer::start("");
+    server.run("stream pin old price decimal(18,2)");
+    server.run("stream pin old unused json");
+    server.pipe(RECORDS, "append old --format lines").exit(0);
+    export(&server, "old.parquet", "SELECT * FROM old ORDER BY _record");
+    server
+}
+
+#[test]
+fn an_export_copies_a_stream_with_its_keys_types_and_misfits() {
+    let server = with_export();
+    let notes = server.run("append new old.parquet --like old").stderr;
+    assert_contains(notes, "not copied: _appended_at, _record");
+    assert_eq!(types(&server, "new"), types(&server, "old"));
+    assert_eq!(rows(&server, "new"), rows(&server, "old"));
+
+    // The producers of the old stream fill the same columns of the new one.
+    for stream in ["old", "new"] {
+        server.append(stream, r#"{"@timestamp":"2026-03-02T00:00:00Z","user-agent":8,"unused":{"b":"c"}}"#);
+    }
+    assert_eq!(types(&server, "new"), types(&server, "old"));
+}
+
+#[test]
+fn an_export_without_its_stream_has_the_same_cells_and_misfits() {
+    let server = with_export();
+    assert_contains(server.run("append new old.parquet").stderr, "--like");
+    let cells = |table| {
+        server.rows(&format!("SELECT * EXCLUDE (_appended_at, _rest, _exact) FROM {table} ORDER BY _record"))
+    };
+    // Without the stream, the misfit of the key `E` cannot be told to belong to the column `E_2`.
+    let mut copied = cells("new");
+    assert_eq!(pluck(&copied, "E_3")[4], "no");
+    copied
+        .as_array_mut()
+        .unwrap()
+        .iter_mut()
+        .for_each(|row| drop(row.as_object_mut().unwrap().remove("E_3")));
+    assert_eq!(copied, cells("old"));
+    let copied = rows(&server, "new");
+    assert_eq!(copied[0]["_exact"], json!({"timestamp": "789"}));
+    assert_eq!(copied[1]["_rest"], json!({"user_agent": "curl"}));
+    assert_eq!(copied[2]["_rest"], json!({"n": "three", "km/h": 5, "items": {"1": {"qty": "many"}}}));
+}
+
+#[test]
+fn the_cells_of_a_changed_export_win_over_its_original_spellings() {
+    let server = TestServer::start("");
+    server.append("old", "{\"n\":1,\"secret\":1}\n{\"n\":\"2\",\"secret\":\"2\"}\n{\"n\":\"x\"}\n");
+    export(&server, "a.parquet", "SELECT n * 10 AS n, _record, _rest, _exact FROM old ORDER BY _record");
+    assert_contains(server.run("append new a.parquet").stderr, "original spellings in _exact are not copied");
+    assert_eq!(server.run("tail new").stdout, "{\"n\":10}\n{\"n\":20}\n{\"n\":\"x\"}\n");
+    export(&server, "b.parquet", "SELECT coalesce(n, 0) AS n, _record, _rest FROM old ORDER BY _record");
+    assert_contains(server.fail(2, "append other b.parquet"), "b.parquet: row 3: _rest has a misfit");
+}
+
+#[test]
+fn the_headers_of_an_export_become_ordinary_columns() {
+    let server = TestServer::start("");
+    server.post("old", r#"{"n":1}"#).header("X-GitHub-Event", "star").expect(201);
+    export(&server, "old.parquet", "SELECT * FROM old");
+    assert_contains(server.run("append new old.parquet --like old").stderr, "become ordinary columns");
+    assert_eq!(server.column("new", "_headers_2"), server.column("old", "_headers"));
+    assert_eq!(server.column("new", "n"), json!([1]));
+}
+
+#[test]
+fn new_columns_get_the_common_types_of_the_files_and_existing_ones_stay() {
+    let server = TestServer::start("--seal-after 1ms");
+    server.seal("s", r#"{"id":"a"}"#);
+    export(
+        &server,
+        "a",
+        r#"SELECT 1 AS id, 1700000000 AS created, '2026-03-01' AS code, 1 AS "km/h", 1 AS n"#,
+    );
+    export(&server, "b", "SELECT 2 AS id, CAST('0.10' AS DECIMAL(4,2)) AS n, CAST(NULL AS DATE) AS day");
+    let notes = server.run("append s a b").stderr;
+    assert_contains(&notes, "id (text instead of long)");
+    assert_contains(&notes, "the files have different types");
+    let expected =
+        json!({"id": "text", "created": "long", "code": "text", "km/h": "long", "n": "decimal(21,2)"});
+    assert_eq!(types(&server, "s"), expected);
+    assert_eq!(server.column("s", "id"), json!(["a", "1", "2"]));
+    assert_eq!(server.column("s", "CAST(n AS VARCHAR)"), json!([null, "1.00", "0.10"]));
+    assert_eq!(server.column("s", "year(day)"), json!([null, null, null]));
+}
+
+#[test]
+fn partition_directories_become_columns_even_of_identical_files() {
+    let server = TestServer::start("");
+    for directory in
+        ["year=2025/month=12/city=S%C3%A3o%2FPaulo", "year=2026/month=01/city=__HIVE_DEFAULT_PARTITION__"]
+    {
+        export(&server, &format!("lake/{directory}/part.parquet"), "SELECT 1 AS n");
+    }
+    server.run("append s lake/year=2025");
+    server.run("append s lake --resume");
+    server.run("append s lake --resume");
+    assert_eq!(server.column("s", "year"), json!([2025, 2026]));
+    assert_eq!(server.column("s", "city"), json!(["São/Paulo", null]));
+
+    assert_contains(server.run("append t lake").stderr, "directories become columns: city, month, year");
+    assert_eq!(server.column("t", "month"), json!(["12", "01"]));
+}
+
+#[test]
+fn a_damaged_file_appends_nothing() {
+    let server = TestServer::start("");
+    export(&server, "good", "SELECT n, 'row ' || n AS label FROM range(3000) t(n)");
+    let good = std::fs::read(server.path("good")).unwrap();
+    server.write("truncated", &good[..good.len() - 1]);
+    assert_contains(server.fail(2, "append s good truncated"), "truncated: the Parquet file has no footer");
+    server.write(
+        "overwritten",
+        [&good[..200], &vec![0; good.len() / 2], &good[200 + good.len() / 2..]].concat(),
+    );
+    assert_contains(server.fail(2, "append s good overwritten"), "overwritten: the Parquet file is damaged");
+    assert_eq!(server.stream_names(), json!([]));
+}
+
+#[test]
+fn parquet_is_read_only_from_files() {
+    let server = TestServer::start("");
+    export(&server, "a", "SELECT 1 AS n");
+    let bytes = std::fs::read(server.path("a")).unwrap();
+    assert_contains(server.post("s", &bytes).expect(415).detail(), "`loghold append NAME FILE`");
+    assert_contains(server.pipe(&bytes, "append s").exit(2).stderr, "`loghold append NAME FILE`");
+    assert_contains(server.fail(2, "append s a --each rows"), "--each");
+    server.redirect("a", "append s").exit(0);
+    assert_eq!(server.column("s", "n"), json!([1]));
+
+    server.write("text", "PAR1 is followed by PAR1");
+    server.run("append t text");
+    assert_eq!(server.column("t", "_text"), json!(["PAR1 is followed by PAR1"]));
+    assert_contains(server.fail(2, "append t text --like s"), "--like needs a Parquet file");
+}
+
+#[test]
+fn a_token_that_may_only_append_declares_new_columns_and_changes_no_others() {
+    const WRITER: &str = "token-of-the-writer";
+    let mut server = TestServer::start("");
+    export(&server, "a", "SELECT 1700000000 AS created");
+    server.append("s", r#"{"id":1,"tags":["a"]}"#);
+    server.write("tokens", format!("{WRITER} append=s,new\n"));
+    server.restart("--http-token tokens");
+    Process::spawn(server.program("append new a").env("LOGHOLD_HTTP_TOKEN", WRITER)).exit(0);
+    let declare = |stream: &str, columns: Value| {
+        let request = server.request("POST", &format!("/v1/streams/{stream}/columns"));
+        request.token(WRITER).body(json!({ "columns": columns }).to_string())
+    };
+    let wanted = ["id", "tags.a", "day", "day.a"].map(|path| json!({"path": path, "type": "date"}));
+    let declared = declare("s", json!(wanted)).expect(200).json();
+    assert_eq!(pluck(&declared["columns"], "type"), json!(["long", null, "date", null]));
+    assert_eq!(declared["columns"][1]["obstacle"], "the column tags is list");
+    let declared = declare("s", json!([{"path": "log", "type": "fields(json)"}])).expect(200).json();
+    assert_contains(text(&declared["columns"][0]["obstacle"]), "only `loghold stream pin`");
+    declare("other", json!(wanted)).expect(403);
+    declare("s", json!([{"path": "a", "type": "struct"}])).expect(400);
+
+    let many: Vec<Value> = (0..1000).map(|n| json!({"path": format!("c{n}"), "type": "long"})).collect();
+    let declared = declare("new", json!(many)).expect(200).json();
+    assert_eq!(declared["columns"][998]["type"], "long");
+    assert_contains(text(&declared["columns"][999]["obstacle"]), "at most 1000 columns");
+
+    server.restart("");
+    assert_eq!(server.column("new", "created"), json!([1_700_000_000]));
+    assert_eq!(types(&server, "s"), json!({"id": "long", "tags": "list", "tags[]": "text"}));
+    assert_eq!(server.column("s", "year(day)"), json!([null]));
+}

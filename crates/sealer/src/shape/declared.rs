@@ -1,0 +1,127 @@
+//! Declarations: the types that a producer wants for columns that do not exist yet. They become pins, but never change
+//! an existing column, and never cause a rewrite.
+
+use crate::shape::document::parse;
+use crate::shape::kind::Kind;
+use crate::shape::names::{is_data, plain_name};
+use crate::shape::pins::{ITEMS, Pin, path_text};
+use crate::shape::tree::{LEAVES_MAX, Node, Shape};
+use crate::values::json::Bounds;
+
+/// The state of a declared column.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Declared {
+    /// The column does not exist, and the declared pin can be added.
+    New,
+    /// The column exists with this inferred type.
+    Inferred(Kind),
+    /// The column already has this pin.
+    Pinned(Pin),
+    /// The pin cannot be added, for this reason.
+    Blocked(String),
+}
+
+impl Kind {
+    /// Returns whether a column that is pinned as this type has the same cell for two JSON values.
+    pub fn gives_same_cell(self, one: &str, other: &str) -> bool {
+        let values = [one, other].map(|json| parse(json.as_bytes(), Bounds::NONE));
+        let [Some((one, _)), Some((other, _))] = &values else { return false };
+        let mut column = Node::new(0, ("", String::new()), self, 0);
+        column.is_pinned = true;
+        matches!((column.cell(one, 0), column.cell(other, 0)), (Some((one, _)), Some((other, _))) if one == other)
+    }
+}
+
+impl Pin {
+    /// Returns the path of a top-level key, in quotes if it needs them.
+    pub fn path_of_key(key: &str) -> String {
+        path_text([key].into_iter())
+    }
+
+    /// Returns whether a key gets a column only if it is pinned, because it looks like data.
+    pub fn is_needed_for(key: &str) -> bool {
+        is_data(key)
+    }
+}
+
+impl Shape {
+    /// Returns the SQL name that a key gets without a pin, unless another column has that name.
+    pub fn default_name(key: &str) -> Option<String> {
+        (!is_data(key)).then(|| plain_name(key))
+    }
+
+    /// Returns the state of each of the `declared` columns, in order. `shape` is `None` for a table without records.
+    /// `requested` has the stream's pins, which the table may not have applied yet.
+    pub fn declare(shape: Option<&Shape>, requested: &[Pin], declared: &[Pin]) -> Vec<Declared> {
+        let empty = Shape::new(&[]);
+        let shape = shape.unwrap_or(&empty);
+        let mut pins: Vec<&Pin> = requested.iter().collect();
+        pins.extend(shape.pins().iter().filter(|pin| requested.iter().all(|other| other.path != pin.path)));
+        pins.retain(|pin| !pin.is_auto());
+        // Pins are exempt from the limit on columns, so declarations have to check it themselves.
+        let unused_pins = pins.iter().filter(|pin| matches!(find(&shape.root, &pin.path), Ok(None))).count();
+        let mut columns = shape.root.leaves() + unused_pins;
+        let mut states = Vec::new();
+        for pin in declared {
+            let state = match shape.state_of(pin, &pins) {
+                Declared::New if columns >= LEAVES_MAX => {
+                    Declared::Blocked(format!("a table has at most {LEAVES_MAX} columns"))
+                }
+                state => state,
+            };
+            if state == Declared::New {
+                pins.push(pin);
+                columns += 1;
+            }
+            states.push(state);
+        }
+        states
+    }
+
+    fn state_of(&self, pin: &Pin, pins: &[&Pin]) -> Declared {
+                if pin.is_auto() || pin.is_dropped() || pin.parser().is_some() {
+            return Declared::Blocked(format!("only `loghold stream pin` takes {}", pin.type_text()));
+        }
+        if let Some(known) = pins.iter().find(|known| known.path == pin.path) {
+            return Declared::Pinned(Pin::clone(known));
+        }
+        match find(&self.root, &pin.path) {
+            Ok(Some(column)) => return Declared::Inferred(column.kind),
+            Ok(None) => {}
+            Err(reason) => return Declared::Blocked(reason),
+        }
+        if let Some(known) = pins.iter().find(|known| are_in_conflict(&known.path, &pin.path)) {
+            return Declared::Blocked(format!("the stream has the pin of {known}"));
+        }
+        if self.is_rewritten_by(pin) {
+            return Declared::Blocked(
+                "the table would have to be rewritten, which `loghold stream pin` does".to_owned(),
+            );
+        }
+        Declared::New
+    }
+}
+
+/// Returns the column at a path. Fails if a column on the way has a type that cannot contain it.
+fn find<'n>(root: &'n Node, path: &[String]) -> Result<Option<&'n Node>, String> {
+    let mut node = root;
+    for (depth, step) in path.iter().enumerate() {
+        let container = if step == ITEMS && depth > 0 { Kind::List } else { Kind::Struct };
+        if node.kind != container {
+            let parent = path_text(path.iter().take(depth).map(String::as_str));
+            return Err(format!("the column {parent} is {}", node.kind));
+        }
+        let Some(field) = node.fields.iter().find(|field| field.key == *step) else { return Ok(None) };
+        node = field;
+    }
+    Ok(Some(node))
+}
+
+/// Returns whether two paths cannot both have a column: one is inside the other, or one needs a list where the other
+/// needs a struct.
+fn are_in_conflict(one: &[String], other: &[String]) -> bool {
+    match one.iter().zip(other).enumerate().find(|(_, (one, other))| one != other) {
+        Some((depth, (one, other))) => depth > 0 && (one == ITEMS || other == ITEMS),
+        None => true,
+    }
+}
