@@ -79,7 +79,7 @@ impl Shape {
     }
 
     fn state_of(&self, pin: &Pin, pins: &[&Pin]) -> Declared {
-                if pin.is_auto() || pin.is_dropped() || pin.parser().is_some() {
+        if pin.is_auto() || pin.is_dropped() || pin.parser().is_some() {
             return Declared::Blocked(format!("only `loghold stream pin` takes {}", pin.type_text()));
         }
         if let Some(known) = pins.iter().find(|known| known.path == pin.path) {
