@@ -131,7 +131,7 @@ def test_a_small_disk_takes_many_times_its_size_and_refuses_for_a_while_when_not
     (idle.place / "data").mkdir()
     with mounted("-t", "tmpfs", "-o", "size=160m", "tmpfs", str(idle.place / "data")):
         try:
-            idle.serve("--seal-after", "200ms")
+            idle.serve("--seal-after", "200ms", "--append-wait", "0")
             append()
             idle.ask("/v1/streams/big/consumers/slow?position=0", method="PUT")
             until(lambda: not append() and "log_full" in troubles(idle), "the disk is full", 120)

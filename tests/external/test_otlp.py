@@ -148,9 +148,9 @@ def test_a_partial_success_and_a_refusal_have_the_forms_of_the_protocol(daemon: 
     assert "protobuf is broken" in Status.FromString(post(daemon, "/v1/traces", cut, 400)).message
     assert "/v1/traces" in json.loads(post(daemon, "/v1/logs", written, 400, JSON))["message"]
     assert PROTOBUF in json.loads(post(daemon, "/v1/traces", cut, 415, "text/plain"))["message"]
-    post(daemon, "/v1/traces", b"\0" * (17 << 20), 413)
+    post(daemon, "/v1/traces", b"\0" * (65 << 20), 413)
     assert post(daemon, "/v1/logs", b"") == call(b"", "logs") == b""
-    codes = [refusal(cut)[0], refusal(b"\0" * (17 << 20))[0], refusal(b"", "/grpc.health.v1.Health/Check")[0]]
+    codes = [refusal(cut)[0], refusal(b"\0" * (65 << 20))[0], refusal(b"", "/grpc.health.v1.Health/Check")[0]]
     assert codes == ["INVALID_ARGUMENT", "RESOURCE_EXHAUSTED", "UNIMPLEMENTED"]
     assert [stream["name"] for stream in daemon.ask("/v1/streams")["streams"]] == ["otel_traces"] and len(daemon.records("otel_traces")) == 6
     assert any("refused" in note for note in daemon.ask("/v1/streams/otel_traces")["notes"])

@@ -236,6 +236,12 @@ const TABLE: &[Prerequisite] = &[
         install: Install::Npm(&["kafkajs@2.2.4"]),
     },
     Prerequisite {
+        what: "loggers for Node.js",
+        gate: Gate::External,
+        probe: Probe::NpmPackage("pino-elasticsearch"),
+        install: Install::Npm(&["pino-elasticsearch@9.0.0", "winston@3.19.0"]),
+    },
+    Prerequisite {
         what: "OpenTelemetry for Node.js",
         gate: Gate::External,
         probe: Probe::NpmPackage("@opentelemetry/sdk-node"),
@@ -260,6 +266,12 @@ const TABLE: &[Prerequisite] = &[
         probe: Probe::Unpacked("usr/sbin/rsyslogd"),
         // The program comes last, so that an interrupted installation is repeated.
         install: Install::Unpacked(&["libestr0", "libfastjson4", "rsyslog-elasticsearch", "rsyslog"]),
+    },
+    Prerequisite {
+        what: "rsyslog's omkafka",
+        gate: Gate::External,
+        probe: Probe::Unpacked("usr/share/doc/rsyslog-kafka"),
+        install: Install::Unpacked(&["librdkafka1", "rsyslog-kafka"]),
     },
     Prerequisite {
         what: "cargo-deny",

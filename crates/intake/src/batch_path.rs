@@ -14,9 +14,13 @@ const WRAPPER_KEY: &[u8] = br#""_wrapper":"#;
 const KEYS_MAX: usize = 8;
 
 /// The path to the array of records within a wrapper object, such as `Records` or `data.items`. A key that contains a
-/// dot needs double quotes.
+/// dot needs double quotes. In `streams[].values`, each element of one array is a wrapper of records itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct BatchPath(Vec<String>);
+pub struct BatchPath {
+    keys: Vec<String>,
+    /// The keys after `[]`. Empty if the elements are the records.
+    nested_keys: Vec<String>,
+}
 
 /// Turns each element of the array in a wrapper object, such as `{"items":[…]}`, into a record. Handles one wrapper at
 /// a time.
@@ -31,17 +35,23 @@ pub(crate) struct Unwrapper {
     /// The JSON object that is being unwrapped, without its array of records. Empty if it has no other fields.
     other_fields: Vec<u8>,
     record: Vec<u8>,
+    /// Unwraps the current element, if the path continues within it.
+    nested: Option<Box<Unwrapper>>,
 }
 
 impl FromStr for BatchPath {
     type Err = String;
 
     fn from_str(text: &str) -> Result<BatchPath, String> {
-        let invalid =
-            || format!("it is no path of up to {KEYS_MAX} keys, such as Records, data.items or \"a.b\"");
+        let invalid = || {
+            format!(
+                "it is no path of up to {KEYS_MAX} keys, such as Records, data.items, streams[].values or \"a.b\""
+            )
+        };
         // Accept a path in jq syntax too, as in `.items[]`.
         let text = text.strip_prefix('.').unwrap_or(text);
         let mut keys = Vec::new();
+        let mut nested_from = None;
         let mut rest = text.strip_suffix("[]").unwrap_or(text);
         while keys.len() < KEYS_MAX {
             let (key, after) = match rest.strip_prefix('"') {
@@ -53,9 +63,16 @@ impl FromStr for BatchPath {
             }
             keys.push(key.to_owned());
             if after.is_empty() {
-                return Ok(BatchPath(keys));
+                let nested_keys = keys.split_off(nested_from.unwrap_or(keys.len()));
+                return Ok(BatchPath { keys, nested_keys });
             }
-            rest = after.strip_prefix('.').ok_or_else(invalid)?;
+            rest = match after.strip_prefix("[].") {
+                Some(nested) if nested_from.is_none() => {
+                    nested_from = Some(keys.len());
+                    nested
+                }
+                _ => after.strip_prefix('.').ok_or_else(invalid)?,
+            };
         }
         Err(invalid())
     }
@@ -63,13 +80,22 @@ impl FromStr for BatchPath {
 
 impl Display for BatchPath {
     fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
-        out.write_str(&self.0.join("."))
+        out.write_str(&self.keys.join("."))?;
+        if !self.nested_keys.is_empty() {
+            write!(out, "[].{}", self.nested_keys.join("."))?;
+        }
+        Ok(())
     }
 }
 
 impl Unwrapper {
     pub(crate) fn new(path: BatchPath, record_bytes_max: usize) -> Unwrapper {
+        let nested = (!path.nested_keys.is_empty()).then(|| {
+            let nested_path = BatchPath { keys: path.nested_keys.clone(), nested_keys: Vec::new() };
+            Box::new(Unwrapper::new(nested_path, record_bytes_max))
+        });
         Unwrapper {
+            nested,
             path,
             record_bytes_max,
             array: Vec::new(),
@@ -82,7 +108,7 @@ impl Unwrapper {
     /// Extracts the array from `wrapper`, a JSON object. Its elements become the next records.
     pub(crate) fn begin(&mut self, wrapper: &[u8]) -> Result<(), Error> {
         self.other_fields.clear();
-        let array = extract_array(wrapper, &self.path.0, &mut self.other_fields)
+        let array = extract_array(wrapper, &self.path.keys, &mut self.other_fields)
             .map_err(|reason| Error::Malformed(format!("there is no array at {}: {reason}", self.path)))?;
         array.clone_into(&mut self.array);
         self.unread_bytes = array.strip_prefix(b"[").map_or(0, <[u8]>::len);
@@ -92,22 +118,31 @@ impl Unwrapper {
     /// Builds a record from the next array element of the JSON object that is being unwrapped. Returns `false` when the
     /// array is exhausted.
     pub(crate) fn advance(&mut self) -> Result<bool, Error> {
-        let mut rest = self.array.get(self.array.len() - self.unread_bytes..).unwrap_or_default();
-        let Some(element) = raw_json::next_item(&mut rest) else { return Ok(false) };
-        self.unread_bytes = rest.len();
+        let element = loop {
+            if let Some(nested) = &mut self.nested
+                && nested.advance()?
+            {
+                return Ok(true);
+            }
+            let mut rest = self.array.get(self.array.len() - self.unread_bytes..).unwrap_or_default();
+            let Some(element) = raw_json::next_item(&mut rest) else { return Ok(false) };
+            self.unread_bytes = rest.len();
+            let Some(nested) = &mut self.nested else { break element };
+            nested.begin(element)?;
+            // Copy this wrapper only if a record gets it, so that the limit on the output also limits the work.
+            if !self.other_fields.is_empty() && raw_json::elements(&nested.array).next().is_some() {
+                add_wrapper(&mut nested.other_fields, &self.other_fields);
+            }
+        };
         self.record.clear();
         match element {
             [open @ .., b'}'] => self.record.extend_from_slice(open.trim_ascii_end()),
             _ => self.record.extend([br#"{"value":"#, element].concat()),
         }
-        if !self.other_fields.is_empty() {
-            if self.record.len() > 1 {
-                self.record.push(b',');
-            }
-            self.record.extend_from_slice(WRAPPER_KEY);
-            self.record.extend_from_slice(&self.other_fields);
-        }
         self.record.push(b'}');
+        if !self.other_fields.is_empty() {
+            add_wrapper(&mut self.record, &self.other_fields);
+        }
         if self.record.len() > self.record_bytes_max {
             let limit = format_limit(self.record_bytes_max);
             return Err(Error::TooLarge(format!("an element of {} has more than {limit}", self.path)));
@@ -116,8 +151,21 @@ impl Unwrapper {
     }
 
     pub(crate) fn record(&self) -> &[u8] {
-        &self.record
+        self.nested.as_ref().map_or(&self.record, |nested| &nested.record)
     }
+}
+
+/// Adds the key `_wrapper` to a JSON object. No bytes count as an empty object.
+fn add_wrapper(object: &mut Vec<u8>, wrapper: &[u8]) {
+    object.pop();
+    match object.len() {
+        0 => object.push(b'{'),
+        1 => {}
+        _ => object.push(b','),
+    }
+    object.extend_from_slice(WRAPPER_KEY);
+    object.extend_from_slice(wrapper);
+    object.push(b'}');
 }
 
 /// Returns the array (or null) at `path`, and appends the rest of the object to `others`.

@@ -1,9 +1,15 @@
-//! Parses Elasticsearch `_bulk` requests into one batch of records for each stream.
+//! Parses Elasticsearch `_bulk` requests into batches of records, each for one stream.
+//!
+//! Parsing validates the whole request, but copies no document. The records of a large request are built one piece at a
+//! time.
 
+use std::borrow::Cow;
 use std::collections::HashMap;
+use std::ops::Range;
 use std::sync::Arc;
+use std::time::SystemTime;
 
-use crate::body::push_line;
+use crate::date_math;
 use crate::error::{Error, format_limit};
 use crate::json::parse_single_object;
 use crate::json_string::push_json_string;
@@ -15,27 +21,54 @@ const ITEM_OVERHEAD_BYTES: usize = 256;
 /// The maximum number of streams in one request. Each stream may have to be created, and needs its own fsync.
 const STREAMS_MAX: usize = 256;
 
+/// A body up to this size is one piece, so its documents for a stream are appended atomically.
+const UNDIVIDED_BYTES_MAX: usize = 16 << 20;
+
+/// The size of the documents in one piece of a larger body.
+const PIECE_BYTES: usize = 8 << 20;
+
+/// The size limit of a document. A longer record would not be parsed into columns.
+const DOCUMENT_BYTES_MAX: usize = 16 << 20;
+
+/// The most bytes that a record adds to its document, besides the values of `_id` and `_index`.
+const RECORD_OVERHEAD_BYTES: usize = r#","_id":,"_index":"""#.len() + 1;
+
 /// A parsed `_bulk` request.
 #[derive(Debug, Default)]
 pub struct BulkRequest {
-    /// The records to append, grouped by stream.
+    /// The records to append, grouped by piece and stream.
     pub batches: Vec<BulkBatch>,
+    /// The batches of each piece, in request order. The pieces depend only on the body, so a retry has the same.
+    pub pieces: Vec<Range<usize>>,
     /// One item for each action, in request order.
     pub items: Vec<BulkItem>,
-    /// The estimated memory of the parsed request and of its response.
+    /// The estimated memory of the items and of the response.
     pub memory_bytes: usize,
-    /// The index in `batches` for each stream name.
+    /// The index of the last batch for each stream name.
     batch_by_stream: HashMap<String, usize>,
+    /// The size of the documents in the last piece.
+    last_piece_bytes: usize,
 }
 
-/// The records for one stream. Empty if all of the stream's items were rejected.
+/// The records of one piece for one stream. Empty if all of the stream's items were rejected.
 #[derive(Debug, Default)]
 pub struct BulkBatch {
     /// The Elasticsearch index name without its date suffix. Not yet validated as a stream name.
     pub stream: String,
-    /// The records, one per line.
-    pub lines: Vec<u8>,
-    record_count: u64,
+    /// The estimated size of [`BulkRequest::lines`]. 0 only if there is no record.
+    pub bytes: usize,
+    documents: Vec<Document>,
+}
+
+/// A valid document.
+#[derive(Debug)]
+struct Document {
+    /// The position of its item in [`BulkRequest::items`].
+    item: usize,
+    /// Its bytes in the body.
+    range: Range<usize>,
+    /// Whether those bytes are a record as they are. Otherwise they have to be parsed again.
+    is_verbatim: bool,
 }
 
 /// One action of a `_bulk` request.
@@ -111,12 +144,18 @@ impl BulkRequest {
         has_pipeline("default_pipeline\"") || has_pipeline("final_pipeline\"")
     }
 
-    /// Parses the body of a `_bulk` request. `index` is the default index from the URL path.
+    /// Parses the body of a `_bulk` request. `index` is the default index from the URL path, and `now` is the
+    /// time for date math in index names.
     ///
     /// # Errors
-    /// [`Error::Malformed`] if an action line is malformed; [`Error::TooLarge`] if the request needs more than `bytes_max`
+    /// [`Error::Malformed`] if an action line is malformed; [`Error::TooLarge`] if the items need more than `bytes_max`
     /// of memory, or names too many streams.
-    pub fn parse(body: &[u8], index: Option<&str>, bytes_max: usize) -> Result<BulkRequest, Error> {
+    pub fn parse(
+        body: &[u8],
+        index: Option<&str>,
+        now: SystemTime,
+        bytes_max: usize,
+    ) -> Result<BulkRequest, Error> {
         let mut bulk = BulkRequest::default();
         let mut lines = (1..).zip(body.split(|byte| *byte == b'\n')).peekable();
         while let Some((number, line)) = lines.find(|(_, line): &(u64, _)| !line.trim_ascii().is_empty()) {
@@ -132,14 +171,14 @@ impl BulkRequest {
                 |line: &[u8]| !is_after_blank || ActionLine::parse(line, Some(""), None).is_err();
             let document =
                 lines.next_if(|(_, line)| action_line.action != BulkAction::Delete && is_document(line));
-            bulk.add(action_line, document.map_or(b"", |(_, line)| line));
+            bulk.add(action_line, body, document.map_or(b"", |(_, line)| line), now);
             if bulk.memory_bytes > bytes_max {
                 return Err(Error::TooLarge(format!(
                     "the items of the request take more than {}",
                     format_limit(bytes_max)
                 )));
             }
-            if bulk.batches.len() > STREAMS_MAX {
+            if bulk.batch_by_stream.len() > STREAMS_MAX {
                 return Err(Error::TooLarge(format!(
                     "a request has documents for {STREAMS_MAX} streams at the most"
                 )));
@@ -149,69 +188,130 @@ impl BulkRequest {
     }
 
     /// Parses the body of a single-document request.
-    pub fn from_document(body: &[u8], index: &str, id: Option<&str>) -> BulkRequest {
+    pub fn from_document(body: &[u8], index: &str, id: Option<&str>, now: SystemTime) -> BulkRequest {
         let mut bulk = BulkRequest::default();
         let id = id.map(|id| json_string(id.as_bytes()));
         bulk.add(
             ActionLine { action: BulkAction::Index, index: index.into(), id, has_pipeline: false },
             body,
+            body,
+            now,
         );
         bulk
     }
 
-    fn add(&mut self, ActionLine { action, index, id, has_pipeline }: ActionLine, document: &[u8]) {
-        let stream = strip_date_suffix(&index);
-        let batch_index = if let Some(&existing) = self.batch_by_stream.get(stream) {
-            existing
-        } else {
-            self.batch_by_stream.insert(stream.to_owned(), self.batches.len());
-            self.batches.push(BulkBatch { stream: stream.to_owned(), ..BulkBatch::default() });
-            self.batches.len() - 1
-        };
-        let batch = self.batches.get_mut(batch_index).expect("every indexed batch exists");
-        let len_before = batch.lines.len();
-        let record = match action {
-            BulkAction::Update | BulkAction::Delete => {
+    /// Returns the estimated size of the records in the largest piece.
+    pub fn piece_bytes_max(&self) -> usize {
+        let pieces = self.pieces.iter().filter_map(|piece| self.batches.get(piece.clone()));
+        pieces.map(|batches| batches.iter().map(|batch| batch.bytes).sum()).max().unwrap_or(0)
+    }
+
+    /// Returns the records of a batch, one per line.
+    ///
+    /// # Panics
+    /// If `body` is not the one that was parsed, or if there is no such batch.
+    pub fn lines(&self, body: &[u8], batch: usize) -> Vec<u8> {
+        let batch = self.batches.get(batch).expect("the batch exists");
+        let mut lines = Vec::with_capacity(batch.bytes);
+        for document in &batch.documents {
+            let item = self.items.get(document.item).expect("a document has an item");
+            let bytes = body.get(document.range.clone()).expect("the body has the document");
+            let object = if document.is_verbatim {
+                Cow::Borrowed(bytes)
+            } else {
+                parse_single_object(bytes).expect("the document was parsed before")
+            };
+            let dated_index = (batch.stream != *item.index).then(|| json_string(item.index.as_bytes()));
+            push_record(
+                &mut lines,
+                &object,
+                [(br#""_id":"#, item.id.as_deref()), (br#""_index":"#, dated_index.as_deref())],
+            );
+        }
+        lines
+    }
+
+    /// Adds an item. `document` is a part of `body`, or empty.
+    fn add(&mut self, action_line: ActionLine, body: &[u8], document: &[u8], now: SystemTime) {
+        let ActionLine { action, mut index, id, has_pipeline } = action_line;
+        let mut index_error = None;
+        if index.starts_with('<') {
+            match date_math::resolve(&index, now) {
+                Ok(resolved) => index = resolved.into(),
+                Err(reason) => index_error = Some(reason),
+            }
+        }
+        let parsed = match (action, index_error) {
+            (BulkAction::Update | BulkAction::Delete, _) => {
                 Err(format!("a stream only grows, so it takes no {}", action.name()))
             }
+            (_, Some(reason)) => Err(reason.to_owned()),
             _ if has_pipeline => Err(BulkRequest::NO_PIPELINE.to_owned()),
-            _ => match parse_single_object(document) {
-                Ok(record) => {
-                    let dated_index = (stream != &*index).then(|| json_string(index.as_bytes()));
-                    Ok(batch.push(
-                        &record,
-                        [(br#""_id":"#, id.as_deref()), (br#""_index":"#, dated_index.as_deref())],
-                    ))
-                }
-                Err(error) => Err(format!("the document cannot be read: {error}")),
-            },
+            _ => Document::parse(self.items.len(), body, document),
         };
-        let string_bytes =
-            index.len() + id.as_ref().map_or(0, Vec::len) + record.as_ref().err().map_or(0, String::len);
-        self.memory_bytes += ITEM_OVERHEAD_BYTES + 2 * string_bytes + batch.lines.len() - len_before;
+
+        let is_piece_full =
+            body.len() > UNDIVIDED_BYTES_MAX && self.last_piece_bytes + document.len() > PIECE_BYTES;
+        if is_piece_full || self.pieces.is_empty() {
+            self.pieces.push(self.batches.len()..self.batches.len());
+            self.last_piece_bytes = 0;
+        }
+        self.last_piece_bytes += document.len();
+        let batch_index = self.batch_in_last_piece(strip_date_suffix(&index));
+        let batch = self.batches.get_mut(batch_index).expect("every indexed batch exists");
+        let name_bytes = index.len() + id.as_ref().map_or(0, Vec::len);
+        let record = parsed.map(|document| {
+            batch.bytes += document.range.len() + name_bytes + RECORD_OVERHEAD_BYTES;
+            batch.documents.push(document);
+            batch.documents.len() as u64 - 1
+        });
+        let string_bytes = name_bytes + record.as_ref().err().map_or(0, String::len);
+        self.memory_bytes += ITEM_OVERHEAD_BYTES + 2 * string_bytes;
         self.items.push(BulkItem { action, index, id, batch: batch_index, record });
+    }
+
+    /// Returns the index of the stream's batch in the last piece, and adds that batch if necessary.
+    fn batch_in_last_piece(&mut self, stream: &str) -> usize {
+        let piece = self.pieces.last_mut().expect("an item has a piece");
+        if let Some(existing) = self.batch_by_stream.get(stream).filter(|batch| piece.contains(batch)) {
+            return *existing;
+        }
+        self.batch_by_stream.insert(stream.to_owned(), piece.end);
+        self.batches.push(BulkBatch { stream: stream.to_owned(), ..BulkBatch::default() });
+        piece.end += 1;
+        piece.end - 1
     }
 }
 
-impl BulkBatch {
-    /// Appends a JSON object, extended by those `extra_fields` that have a value. Returns the record's position in the
-    /// batch.
-    fn push(&mut self, object: &[u8], extra_fields: [(&[u8], Option<&[u8]>); 2]) -> u64 {
-        let start = self.lines.len();
-        self.lines.extend_from_slice(object.strip_suffix(b"}").unwrap_or(object).trim_ascii_end());
-        for (key, value) in extra_fields {
-            if let Some(value) = value {
-                if self.lines.len() > start + 1 {
-                    self.lines.push(b',');
-                }
-                self.lines.extend_from_slice(key);
-                self.lines.extend_from_slice(value);
-            }
+impl Document {
+    fn parse(item: usize, body: &[u8], document: &[u8]) -> Result<Document, String> {
+        if document.len() > DOCUMENT_BYTES_MAX {
+            return Err(format!("the document has more than {}", format_limit(DOCUMENT_BYTES_MAX)));
         }
-        push_line(&mut self.lines, b"}");
-        self.record_count += 1;
-        self.record_count - 1
+        let (bytes, is_verbatim) = match parse_single_object(document) {
+            Ok(Cow::Borrowed(record)) => (record, true),
+            Ok(Cow::Owned(_)) => (document, false),
+            Err(error) => return Err(format!("the document cannot be read: {error}")),
+        };
+        let start = bytes.as_ptr().addr() - body.as_ptr().addr();
+        Ok(Document { item, range: start..start + bytes.len(), is_verbatim })
     }
+}
+
+/// Appends a line with a JSON object, extended by those `extra_fields` that have a value.
+fn push_record(lines: &mut Vec<u8>, object: &[u8], extra_fields: [(&[u8], Option<&[u8]>); 2]) {
+    let start = lines.len();
+    lines.extend_from_slice(object.strip_suffix(b"}").unwrap_or(object).trim_ascii_end());
+    for (key, value) in extra_fields {
+        if let Some(value) = value {
+            if lines.len() > start + 1 {
+                lines.push(b',');
+            }
+            lines.extend_from_slice(key);
+            lines.extend_from_slice(value);
+        }
+    }
+    lines.extend_from_slice(b"}\n");
 }
 
 impl ActionLine {
@@ -295,6 +395,41 @@ fn strip_date_suffix(index: &str) -> &str {
 mod tests {
     use super::*;
 
+    const NOW: SystemTime = SystemTime::UNIX_EPOCH;
+
+    /// Returns the stream and the records of each batch.
+    fn batches(bulk: &BulkRequest, body: &str) -> Vec<(String, String)> {
+        let lines = |batch| String::from_utf8(bulk.lines(body.as_bytes(), batch)).unwrap();
+        bulk.batches.iter().enumerate().map(|(index, batch)| (batch.stream.clone(), lines(index))).collect()
+    }
+
+    #[test]
+    fn a_large_body_is_divided_between_documents_and_rejects_only_a_document_that_is_too_large() {
+        let item = |index, mib: usize| {
+            format!("{{\"index\":{{\"_index\":\"{index}\"}}}}\n{{\"m\":\"{}\"}}\n", "x".repeat(mib << 20))
+        };
+        let small = [item("a", 5), item("b", 2), item("a", 5), item("a", 1)].concat();
+        assert_eq!(BulkRequest::parse(small.as_bytes(), None, NOW, 1 << 20).unwrap().pieces.len(), 1);
+        let body = [small, item("b", 17), item("b", 0)].concat();
+        let bulk = BulkRequest::parse(body.as_bytes(), None, NOW, 1 << 20).unwrap();
+        assert_eq!(bulk.pieces, [0..2, 2..3, 3..4, 4..5]);
+        let found: Vec<_> = bulk.items.iter().map(|item| (item.batch, item.record.clone().ok())).collect();
+        assert_eq!(found, [(0, Some(0)), (1, Some(0)), (2, Some(0)), (2, Some(1)), (3, None), (4, Some(0))]);
+        let sizes: Vec<_> = batches(&bulk, &body).iter().map(|(_, lines)| lines.len() >> 20).collect();
+        assert_eq!((sizes, bulk.piece_bytes_max() >> 20), (vec![5, 2, 6, 0, 0], 7));
+    }
+
+    #[test]
+    fn date_math_is_resolved_for_each_item_and_an_indented_document_becomes_one_line() {
+        let body = "{\"index\":{}}\n{}\n{\"index\":{\"_index\":\"<a-{then}>\"}}\n{}\n";
+        let bulk = BulkRequest::parse(body.as_bytes(), Some("<a-{now/d}>"), NOW, 1 << 20).unwrap();
+        assert_eq!(batches(&bulk, body)[0], ("a".into(), "{\"_index\":\"a-1970.01.01\"}\n".into()));
+        assert!(bulk.items[1].record.as_ref().unwrap_err().contains("date math"));
+        let indented = "{\n\"n\":\n1\n}";
+        let bulk = BulkRequest::from_document(indented.as_bytes(), "a", None, NOW);
+        assert_eq!(batches(&bulk, indented), [("a".into(), "{\"n\":1}\n".into())]);
+    }
+
     #[test]
     fn an_index_loses_its_date_and_nothing_else() {
         for date in [
@@ -333,34 +468,31 @@ mod tests {
             "{\"index\":{\"pipeline\":\"redact\"}}\n{}\n",
             "{\"index\":{\"_id\":null}}\n{\"index\":{}}",
         );
-        let bulk = BulkRequest::parse(body.as_bytes(), Some("a"), 1 << 20).unwrap();
+        let bulk = BulkRequest::parse(body.as_bytes(), Some("a"), NOW, 1 << 20).unwrap();
         let found: Vec<_> = bulk.items.iter().map(|item| (item.batch, item.record.clone().ok())).collect();
         assert_eq!(
             found,
             [(0, Some(0)), (0, None), (0, None), (1, Some(0)), (0, None), (0, None), (0, Some(1))]
         );
-        let lines: Vec<_> = bulk
-            .batches
-            .iter()
-            .map(|batch| (&*batch.stream, str::from_utf8(&batch.lines).unwrap()))
-            .collect();
+        let built = batches(&bulk, body);
+        let lines: Vec<_> = built.iter().map(|(stream, lines)| (&**stream, &**lines)).collect();
         assert_eq!(
             lines,
             [("a", "{\"a\": 1}\n{\"index\":{}}\n"), ("b", "{\"_id\":\"7\",\"_index\":\"b-2026.03.01\"}\n")]
         );
-        assert!(matches!(BulkRequest::parse(body.as_bytes(), Some("a"), 1000), Err(Error::TooLarge(_))));
+        assert!(matches!(BulkRequest::parse(body.as_bytes(), Some("a"), NOW, 1000), Err(Error::TooLarge(_))));
     }
 
     #[test]
     fn blank_lines_and_keys_beside_an_action_are_passed_over() {
         let body =
             "{\"index\":{},\"attempts\":0}\n\n{\"n\":7}\n{\"index\":{}}\n\n{\"index\":{}}\n{\"n\":8}\n";
-        let bulk = BulkRequest::parse(body.as_bytes(), Some("a"), 1 << 20).unwrap();
+        let bulk = BulkRequest::parse(body.as_bytes(), Some("a"), NOW, 1 << 20).unwrap();
         assert_eq!(
             bulk.items.iter().map(|item| item.record.is_ok()).collect::<Vec<_>>(),
             [true, false, true]
         );
-        assert_eq!(bulk.batches[0].lines, b"{\"n\":7}\n{\"n\":8}\n");
+        assert_eq!(bulk.lines(body.as_bytes(), 0), b"{\"n\":7}\n{\"n\":8}\n");
     }
 
     #[test]
@@ -370,7 +502,7 @@ mod tests {
             ("\n{\"index\":{}}\n{}", "line 2: the action has no _index"),
         ] {
             assert!(
-                BulkRequest::parse(body.as_bytes(), None, 1 << 20)
+                BulkRequest::parse(body.as_bytes(), None, NOW, 1 << 20)
                     .unwrap_err()
                     .to_string()
                     .starts_with(cause),

@@ -44,6 +44,13 @@ impl MediaType {
             ("application" | "text", "csv" | "tsv" | "tab-separated-values") => Format::Csv,
             ("text", "plain") => Format::JsonOrLines,
             ("text", "log") => Format::Lines,
+            ("application", "vnd.fdo.journal") => {
+                return Err(Error::Unsupported(
+                    "the export format of systemd-journal-upload cannot be read: pipe `journalctl -f -o json` into \
+                     `loghold append NAME`"
+                        .to_owned(),
+                ));
+            }
             _ => {
                 return Err(Error::Unsupported(format!(
                     "a body of the type {kind} cannot be read: send {ACCEPTED_TYPES}"

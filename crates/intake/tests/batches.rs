@@ -18,6 +18,14 @@ fn each_element_is_a_record_and_keeps_the_rest_of_its_wrapper() {
     for (body, path, expected) in [
         (r#"{"R":[{"n":1.50},{ }]} {"R":[]} {"R":null}"#, "R", "{\"n\":1.50}\n{}\n"),
         (
+            r#"{"s":[{"k":1,"v":[[2],{}]},{"v":[]},{"v":[3]}]} {"s":[{"v":[{}]}],"top":4}"#,
+            "s[].v[]",
+            concat!(
+                "{\"value\":[2],\"_wrapper\":{\"k\":1}}\n{\"_wrapper\":{\"k\":1}}\n{\"value\":3}\n",
+                "{\"_wrapper\":{\"_wrapper\":{\"top\":4}}}\n"
+            ),
+        ),
+        (
             "{\"a\": \"]\\\"\",\n \"R\": [{}, 7], \"z\": NaN}",
             ".R[]",
             "{\"_wrapper\":{\"a\":\"]\\\"\",\"z\":NaN}}\n{\"value\":7,\"_wrapper\":{\"a\":\"]\\\"\",\"z\":NaN}}\n",
@@ -41,7 +49,7 @@ fn a_wrapper_without_the_array_is_rejected_with_its_keys() {
         r#"line 2: there is no array at R: the object has the keys "r", "n""#
     );
     assert!(error_message(r#"{"R":{"a":1}}"#, "R").ends_with("its value is something else"));
-    for path in ["", "a..b", "a[].b", "\"a", "a.b.c.d.e.f.g.h.i"] {
+    for path in ["", "a..b", "a[].b[].c", "a[]b", "\"a", "a.b.c.d.e.f.g.h.i"] {
         assert!(path.parse::<intake::BatchPath>().is_err(), "{path}");
     }
 }

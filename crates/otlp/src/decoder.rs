@@ -1,7 +1,9 @@
 //! Walks the resources and scopes of an export request, and collects a row for each item (log record, span or data
 //! point) within a memory limit.
 
-use intake::{Error, Format, raw_json};
+use std::ops::Range;
+
+use intake::Error;
 use prost::Message;
 use prost::bytes::Bytes;
 use serde::Deserialize;
@@ -30,13 +32,38 @@ pub(crate) const EXPANSION_FACTOR: usize = 8;
 /// takes a few hundred kilobytes at worst.
 const SMALL_ITEM_BYTES_MAX: usize = 2 << 10;
 
-/// The result of decoding an export request.
+/// A piece of a request ends with the row that takes it to this size.
+pub const PIECE_BYTES: usize = 8 << 20;
+
+/// The size limit of all rows of a request. It limits the work that a small request with a large resource can cause.
+const ROWS_BYTES_MAX: usize = 512 << 20;
+
+/// The place of a row in a request: the numbers of its resource, scope, item and data point, each counted from 1.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Position([usize; 4]);
+
+/// The nesting levels of a request, as indexes into a [`Position`].
+#[derive(Clone, Copy, Debug)]
+enum Level {
+    Resource,
+    Scope,
+    Item,
+    Row,
+}
+
+impl Position {
+    pub(crate) const FIRST: Position = Position([0; 4]);
+    pub(crate) const END: Position = Position([usize::MAX; 4]);
+}
+
 #[derive(Debug, Default)]
-pub struct Rows {
-    /// The rows, as newline-delimited JSON.
-    pub lines: Vec<u8>,
-    /// Describes the rejected items, if there are any.
-    pub rejected: Option<PartialSuccess>,
+pub(crate) struct Output {
+    /// The rows of the first piece.
+    pub(crate) lines: Vec<u8>,
+    /// Where the other pieces begin. Their rows are only measured.
+    pub(crate) piece_starts: Vec<Position>,
+    pub(crate) rejected: Option<PartialSuccess>,
+    pub(crate) has_arrival_time: bool,
 }
 
 /// Adds the rows of one log record, span or metric.
@@ -44,8 +71,15 @@ pub(crate) type AddItemFn = fn(&mut RequestDecoder, Bytes) -> Result<(), Error>;
 
 pub(crate) struct RequestDecoder {
     pub(crate) encoding: Encoding,
-    rows: Rows,
+    pub(crate) output: Output,
     bytes_max: usize,
+    /// The rows to convert. Messages without any of them are not decoded.
+    wanted: Range<Position>,
+    position: Position,
+    /// The time of an item that has none, or 0.
+    default_time: u64,
+    piece_bytes: usize,
+    total_bytes: usize,
     /// The encoded columns that all rows of the current scope share. The prefix follows the row's timestamp, and the
     /// suffix ends the row.
     pub(crate) row_prefix: Vec<u8>,
@@ -64,46 +98,55 @@ struct Wrapper {
 }
 
 impl RequestDecoder {
-    pub(crate) fn decode_request(
-        signal: Signal,
+    pub(crate) fn new(
         encoding: Encoding,
-        body: &Bytes,
+        wanted: Range<Position>,
+        default_time: u64,
         bytes_max: usize,
-        add: AddItemFn,
-    ) -> Result<Rows, Error> {
-        let mut decoder = RequestDecoder {
+    ) -> RequestDecoder {
+        RequestDecoder {
             encoding,
-            rows: Rows::default(),
+            output: Output::default(),
             bytes_max,
+            wanted,
+            position: Position::FIRST,
+            default_time,
+            piece_bytes: 0,
+            total_bytes: 0,
             row_prefix: Vec::new(),
             row_suffix: Vec::new(),
             parent_error: None,
-        };
-        decoder.rows.lines.reserve(bytes_max.min(3 * body.len()));
-        if encoding == Encoding::Protobuf {
-            decoder.add_resources(signal, body, add)?;
-        } else {
-            // A JSON body may hold several export requests, because the OpenTelemetry Collector's file exporter writes
-            // one per line.
-            let lines = Bytes::from(intake::lines(body, Format::Json.into(), bytes_max / 2)?.into_owned());
-            decoder.bytes_max = bytes_max.saturating_sub(lines.len());
-            for line in lines.split(|byte| *byte == b'\n').filter(|line| !line.is_empty()) {
-                ensure_signal(signal, line)?;
-                decoder.add_resources(signal, &lines.slice_ref(line), add)?;
-            }
-        }
-        match decoder.rows {
-            Rows { lines, rejected: Some(rejected) } if lines.is_empty() => {
-                Err(Error::Malformed(rejected.why))
-            }
-            rows => Ok(rows),
         }
     }
 
-    fn add_resources(&mut self, signal: Signal, request: &Bytes, add: AddItemFn) -> Result<(), Error> {
+    /// Allocates the likely size of the rows.
+    pub(crate) fn reserve_for(&mut self, body_bytes: usize) {
+        self.output.lines.reserve((3 * body_bytes).min(PIECE_BYTES + (1 << 20)).min(self.bytes_max));
+    }
+
+    /// Moves on to the next message of a level, and returns whether it can contain a wanted row.
+    fn advance(&mut self, level: Level) -> bool {
+        let depth = level as usize + 1;
+        let (outer, inner) = self.position.0.split_at_mut(depth);
+        inner.fill(0);
+        if let Some(number) = outer.last_mut() {
+            *number += 1;
+        }
+        outer.iter().ge(self.wanted.start.0.iter().take(depth)) && self.position < self.wanted.end
+    }
+
+    pub(crate) fn add_resources(
+        &mut self,
+        signal: Signal,
+        request: &Bytes,
+        add: AddItemFn,
+    ) -> Result<(), Error> {
         let [resources, scopes, items] = signal.fields();
         let encoding = self.encoding;
         encoding.for_each_message(request, &[resources], |_, resource_bytes| {
+            if !self.advance(Level::Resource) {
+                return Ok(());
+            }
             self.parent_error = None;
             let (resource, wrapper): (Resource, _) =
                 self.decode_header(&resource_bytes, &[Field::new(1, "resource")])?;
@@ -119,6 +162,9 @@ impl RequestDecoder {
                 &resource_bytes,
                 &[scopes, signal.legacy_scopes_field()],
                 |_, scope_bytes| {
+                    if !self.advance(Level::Scope) {
+                        return Ok(());
+                    }
                     self.parent_error.clone_from(&resource_error);
                     let (scope, wrapper): (Scope, _) = self.decode_header(
                         &scope_bytes,
@@ -128,7 +174,9 @@ impl RequestDecoder {
                     scope.write(&mut ObjectWriter(&mut self.row_suffix));
                     ObjectWriter(&mut self.row_suffix).string("scope_schema_url", &wrapper.schema_url);
                     drop(scope);
-                    encoding.for_each_message(&scope_bytes, &[items], |_, item| add(self, item))
+                    encoding.for_each_message(&scope_bytes, &[items], |_, item| {
+                        if self.advance(Level::Item) { add(self, item) } else { Ok(()) }
+                    })
                 },
             )
         })
@@ -184,18 +232,22 @@ impl RequestDecoder {
         Ok(self.encoding.decode(item))
     }
 
-    /// Appends the row for a decoded item, or counts the item as rejected.
-    pub(crate) fn add_row<T>(
+    /// Decodes an item and appends its row, or counts the item as rejected.
+    pub(crate) fn add_row<T: Message + Default + DeserializeOwned>(
         &mut self,
-        item: Result<T, String>,
+        item: Bytes,
+        validate: fn(T) -> Result<T, String>,
         time: fn(&T) -> u64,
         write: fn(&T, &mut ObjectWriter<'_>),
     ) -> Result<(), Error> {
+        if !self.advance(Level::Row) {
+            return Ok(());
+        }
         if let Some(error) = self.parent_error.clone() {
             self.reject(&error);
             return Ok(());
         }
-        let item = match item {
+        let item = match self.decode_item(item)?.and_then(validate) {
             Ok(item) => item,
             Err(error) => {
                 self.reject(&error);
@@ -203,54 +255,66 @@ impl RequestDecoder {
             }
         };
         self.ensure_memory(self.row_prefix.len() + self.row_suffix.len())?;
-        let start = self.rows.lines.len();
-        let lines = &mut self.rows.lines;
+        let mut time = time(&item);
+        if time == 0 && self.default_time > 0 {
+            time = self.default_time;
+            self.output.has_arrival_time = true;
+        }
+        let start = self.output.lines.len();
+        let lines = &mut self.output.lines;
         lines.push(b'{');
-        ObjectWriter(lines).row_timestamp(time(&item));
+        ObjectWriter(lines).row_timestamp(time);
         lines.extend_from_slice(&self.row_prefix);
         write(&item, &mut ObjectWriter(lines));
         lines.extend_from_slice(&self.row_suffix);
         close(lines, b'}');
         lines.push(b'\n');
-        if lines.len() - start > ROW_BYTES_MAX {
-            // An oversized row is discarded, but still counts against the request's memory limit. Otherwise a request
-            // could waste CPU time on any number of such rows.
-            self.bytes_max = self.bytes_max.saturating_sub(lines.len() - start);
-            lines.truncate(start);
-            self.reject(&format!("its row has more than {} MiB", ROW_BYTES_MAX >> 20));
+        self.finish_row(start)
+    }
+
+    /// Accounts for the row that was written from `start` on, and keeps it only if it belongs to the first piece.
+    fn finish_row(&mut self, start: usize) -> Result<(), Error> {
+        let row_bytes = self.output.lines.len() - start;
+        // An oversized row counts too. Otherwise a request could waste CPU time on any number of such rows.
+        self.total_bytes += row_bytes;
+        if self.total_bytes > ROWS_BYTES_MAX {
+            return Err(Error::TooLarge(format!(
+                "the rows of the request have more than {} MiB, because each repeats its resource: send smaller batches",
+                ROWS_BYTES_MAX >> 20
+            )));
         }
-        self.ensure_memory(0)
+        if row_bytes > ROW_BYTES_MAX {
+            self.output.lines.truncate(start);
+            self.reject(&format!("its row has more than {} MiB", ROW_BYTES_MAX >> 20));
+            return Ok(());
+        }
+        self.ensure_memory(0)?;
+        if self.piece_bytes >= PIECE_BYTES {
+            self.output.piece_starts.push(self.position);
+            self.piece_bytes = 0;
+        }
+        self.piece_bytes += row_bytes;
+        if !self.output.piece_starts.is_empty() {
+            self.output.lines.truncate(start);
+        }
+        Ok(())
     }
 
     fn reject(&mut self, reason: &str) {
         let message =
             || format!("an item was rejected: {}", reason.split_at(reason.floor_char_boundary(300)).0);
-        let rejected = self.rows.rejected.get_or_insert_with(|| PartialSuccess { count: 0, why: message() });
+        let rejected =
+            self.output.rejected.get_or_insert_with(|| PartialSuccess { count: 0, why: message() });
         rejected.count += 1;
     }
 
     pub(crate) fn ensure_memory(&self, bytes: usize) -> Result<(), Error> {
-        if self.rows.lines.len() + self.row_prefix.len() + self.row_suffix.len() + bytes > self.bytes_max {
-            return Err(Error::TooLarge("the rows of the request are too large, because each repeats its resource: send smaller batches".to_owned()));
+        if self.output.lines.len() + self.row_prefix.len() + self.row_suffix.len() + bytes > self.bytes_max {
+            return Err(Error::TooLarge(
+                "an item of the request needs too much memory, together with its resource and its scope"
+                    .to_owned(),
+            ));
         }
         Ok(())
     }
-}
-
-/// Rejects JSON that has keys, but not the signal's top-level key. OTLP requires ignoring unknown keys, but such a
-/// request was probably sent to the wrong path.
-fn ensure_signal(signal: Signal, request: &[u8]) -> Result<(), Error> {
-    let has_key =
-        |signal: &Signal| raw_json::entries(request).any(|entry| signal.fields()[0].matches(&entry));
-    if has_key(&signal) || raw_json::entries(request).next().is_none() {
-        return Ok(());
-    }
-    let suggested_path = Signal::ALL
-        .iter()
-        .find(|other| has_key(other))
-        .map_or("/v1/streams/NAME/records", |other| other.path());
-    Err(Error::Malformed(format!(
-        "the JSON has no key {}, which OTLP has here: it may be meant for {suggested_path}",
-        signal.fields()[0].json_key
-    )))
 }

@@ -110,9 +110,19 @@ pub(crate) fn texts<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<By
 /// Deserializes a trace or span id. OTLP specifies hexadecimal, but generic protobuf libraries write Base64, which ends
 /// with `=` for both id lengths.
 pub(crate) fn id<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Bytes, D::Error> {
-    let text = text(deserializer)?;
-    let bytes = if text.ends_with(b"=") { base64(&text) } else { hex::decode(text).ok().map(Bytes::from) };
-    bytes.ok_or_else(|| D::Error::custom("an id does not consist of hexadecimal digits"))
+    decode_id(&text(deserializer)?)
+        .ok_or_else(|| D::Error::custom("an id does not consist of hexadecimal digits"))
+}
+
+/// Like [`id`], but reads any value that is no id as absent.
+pub(crate) fn optional_id<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Bytes, D::Error> {
+    let raw = <&RawValue>::deserialize(deserializer)?;
+    let text = serde_json::from_str::<RawString>(raw.get()).ok();
+    Ok(text.and_then(|text| decode_id(&text.0)).unwrap_or_default())
+}
+
+fn decode_id(text: &[u8]) -> Option<Bytes> {
+    if text.ends_with(b"=") { base64(text) } else { hex::decode(text).ok().map(Bytes::from) }
 }
 
 pub(crate) fn optional<'de, D: Deserializer<'de>, T: FromStr>(

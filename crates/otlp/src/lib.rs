@@ -4,8 +4,8 @@
 //! use otlp::{Encoding, Signal};
 //!
 //! let request = br#"{"resourceLogs":[{"scopeLogs":[{"logRecords":[{"body":{"stringValue":"ready"}}]}]}]}"#;
-//! let rows = otlp::decode(Signal::Logs, Encoding::Json, &request[..].into(), 1 << 20)?;
-//! assert_eq!(rows.lines, b"{\"body\":\"ready\"}\n");
+//! let rows = otlp::decode(Signal::Logs, Encoding::Json, &request[..].into(), 1_000, 1 << 20)?;
+//! assert_eq!(rows.lines, b"{\"time\":\"1970-01-01T00:00:01.000000Z\",\"nanos\":0,\"body\":\"ready\"}\n");
 //! # Ok::<(), intake::Error>(())
 //! ```
 
@@ -19,32 +19,13 @@ mod metrics;
 mod object_writer;
 mod points;
 mod protobuf;
+mod request;
 mod response;
 mod signal;
 mod traces;
 
-pub use crate::decoder::Rows;
+pub use crate::decoder::PIECE_BYTES;
 pub use crate::encoding::Encoding;
+pub use crate::request::{Piece, Rows, decode};
 pub use crate::response::{PartialSuccess, encode_error, encode_success};
 pub use crate::signal::Signal;
-
-use intake::Error;
-use prost::bytes::Bytes;
-
-use crate::decoder::RequestDecoder;
-
-/// Converts an export request to rows. The rows and all temporary allocations together stay within `bytes_max`.
-///
-/// # Errors
-/// [`Error::Malformed`] if the request is malformed or all of its items are rejected, and [`Error::TooLarge`] if
-/// `bytes_max` is exceeded.
-pub fn decode(signal: Signal, encoding: Encoding, body: &Bytes, bytes_max: usize) -> Result<Rows, Error> {
-    let add = match signal {
-        Signal::Logs => logs::add_log_record,
-        Signal::Traces => traces::add_span,
-        Signal::Metrics => {
-            |decoder: &mut RequestDecoder, metric: Bytes| metrics::add_metric(decoder, &metric)
-        }
-    };
-    RequestDecoder::decode_request(signal, encoding, body, bytes_max, add)
-}

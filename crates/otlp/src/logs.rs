@@ -62,10 +62,10 @@ struct LogRecord {
     #[serde(deserialize_with = "json::number")]
     flags: u32,
     #[prost(bytes = "bytes", tag = "9")]
-    #[serde(deserialize_with = "json::id", alias = "trace_id")]
+    #[serde(deserialize_with = "json::optional_id", alias = "trace_id")]
     trace_id: Bytes,
     #[prost(bytes = "bytes", tag = "10")]
-    #[serde(deserialize_with = "json::id", alias = "span_id")]
+    #[serde(deserialize_with = "json::optional_id", alias = "span_id")]
     span_id: Bytes,
     #[prost(fixed64, tag = "11")]
     #[serde(deserialize_with = "json::number", alias = "observed_time_unix_nano")]
@@ -80,7 +80,7 @@ fn severity<'de, D: Deserializer<'de>>(deserializer: D) -> Result<i32, D::Error>
 }
 
 pub(crate) fn add_log_record(decoder: &mut RequestDecoder, record: Bytes) -> Result<(), Error> {
-    decoder.add_row(decoder.decode_item(record)?, LogRecord::time, LogRecord::write)
+    decoder.add_row(record, Ok, LogRecord::time, LogRecord::write)
 }
 
 impl LogRecord {
@@ -96,8 +96,7 @@ impl LogRecord {
         if let Some(body) = &self.body {
             body.write_as_body(row);
         }
-        row.id("trace_id", &self.trace_id);
-        row.id("span_id", &self.span_id);
+        row.trace_context(&self.trace_id, &self.span_id);
         row.attributes("attributes", &self.attributes);
         row.nonzero_integer("dropped_attributes_count", self.dropped_attributes_count);
         row.nonzero_integer("flags", self.flags);

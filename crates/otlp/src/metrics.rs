@@ -88,18 +88,10 @@ pub(crate) fn add_metric(decoder: &mut RequestDecoder, bytes: &Bytes) -> Result<
         decoder.row_prefix.truncate(metric_columns_len);
         data.write(name, &mut ObjectWriter(&mut decoder.row_prefix));
         encoding.for_each_message(&data_bytes, &[Field::new(1, "dataPoints")], |_, point| match name {
-            "gauge" | "sum" => {
-                decoder.add_row(decoder.decode_item(point)?, NumberPoint::time, NumberPoint::write)
-            }
-            "histogram" => {
-                decoder.add_row(decoder.decode_item(point)?, HistogramPoint::time, HistogramPoint::write)
-            }
-            "summary" => {
-                decoder.add_row(decoder.decode_item(point)?, SummaryPoint::time, SummaryPoint::write)
-            }
-            _ => {
-                decoder.add_row(decoder.decode_item(point)?, ExponentialPoint::time, ExponentialPoint::write)
-            }
+            "gauge" | "sum" => decoder.add_row(point, Ok, NumberPoint::time, NumberPoint::write),
+            "histogram" => decoder.add_row(point, Ok, HistogramPoint::time, HistogramPoint::write),
+            "summary" => decoder.add_row(point, Ok, SummaryPoint::time, SummaryPoint::write),
+            _ => decoder.add_row(point, Ok, ExponentialPoint::time, ExponentialPoint::write),
         })
     })?;
     decoder.row_prefix.truncate(scope_prefix_len);

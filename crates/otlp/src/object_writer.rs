@@ -45,6 +45,17 @@ impl ObjectWriter<'_> {
         }
     }
 
+    /// Writes the optional ids of a log record or an exemplar. By OTLP, an id of another length is invalid, and means
+    /// that there is no trace or no span.
+    pub(crate) fn trace_context(&mut self, trace_id: &[u8], span_id: &[u8]) {
+        if trace_id.len() == 16 {
+            self.id("trace_id", trace_id);
+        }
+        if span_id.len() == 8 {
+            self.id("span_id", span_id);
+        }
+    }
+
     /// Writes an integer or a boolean, even if it has the default value.
     pub(crate) fn scalar(&mut self, key: &str, value: impl Serialize) {
         self.entry(key, |out| write_scalar(out, value));

@@ -175,10 +175,10 @@ struct Exemplar {
     #[serde(deserialize_with = "json::optional", alias = "as_double")]
     as_double: Option<f64>,
     #[prost(bytes = "bytes", tag = "4")]
-    #[serde(deserialize_with = "json::id", alias = "span_id")]
+    #[serde(deserialize_with = "json::optional_id", alias = "span_id")]
     span_id: Bytes,
     #[prost(bytes = "bytes", tag = "5")]
-    #[serde(deserialize_with = "json::id", alias = "trace_id")]
+    #[serde(deserialize_with = "json::optional_id", alias = "trace_id")]
     trace_id: Bytes,
     #[prost(sfixed64, optional, tag = "6")]
     #[serde(deserialize_with = "json::optional", alias = "as_int")]
@@ -289,8 +289,7 @@ fn write_common_columns(
     row.objects("exemplars", exemplars, |exemplar, object| {
         object.timestamp_nanos(exemplar.time_unix_nano);
         write_value(object, exemplar.as_double, exemplar.as_int);
-        object.id("trace_id", &exemplar.trace_id);
-        object.id("span_id", &exemplar.span_id);
+        object.trace_context(&exemplar.trace_id, &exemplar.span_id);
         object.attributes("filtered_attributes", &exemplar.filtered_attributes);
     });
 }

@@ -126,8 +126,7 @@ fn code<'de, D: Deserializer<'de>>(deserializer: D) -> Result<i32, D::Error> {
 }
 
 pub(crate) fn add_span(decoder: &mut RequestDecoder, span: Bytes) -> Result<(), Error> {
-    let span = decoder.decode_item(span)?.and_then(Span::validate);
-    decoder.add_row(span, |span| span.start_time_unix_nano, Span::write)
+    decoder.add_row(span, Span::validate, |span| span.start_time_unix_nano, Span::write)
 }
 
 impl Span {

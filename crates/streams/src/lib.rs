@@ -62,6 +62,7 @@ pub use log::producers::BatchSequence;
 pub use log::read::{ReadSpec, StartPosition};
 pub use log::record_ref::RecordRef;
 pub use log::retention::LogRetention;
+pub use log::sources::{LoadMode, SourcePart};
 pub use log::state::{ConsumerState, LogState};
 pub use log::trim::{Trim, Trimmed, Truncate, trim, truncate};
 pub use node::NodeConfig;
@@ -83,10 +84,12 @@ pub use task::{Task, blocking};
 pub use write::consumers::{
     Commit, CommitGroup, Committed, CreateConsumer, RemoveConsumer, RemoveGroup, StoreMembers,
 };
+pub use write::declare::DeclareColumns;
 pub use write::log::OverrideLogRetention;
+pub use write::sources::{ListSources, SourceList};
 pub use write::streams::{Create, Remove, RemoveById, UpdateSettings};
 pub use write::tables::{AcceptLoss, CancelPins, EnsureSchema, Erase, Resume};
-pub use write::{Change, Preconditions, Target, WritePermit};
+pub use write::{Backoff, Change, Preconditions, Target, WritePermit};
 
 #[cfg(test)]
 #[path = "../tests/unit/simulation/mod.rs"]

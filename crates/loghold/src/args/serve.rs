@@ -159,6 +159,9 @@ pub(crate) struct ServeArguments {
     )]
     #[arg(long, value_name = "SIZE", env = "LOGHOLD_MEMORY", value_parser = parse_memory)]
     pub(crate) memory: Option<u64>,
+    /// Keep an append over HTTP waiting this long while the server is busy, such as on a full disk, before its client is told to retry
+    #[arg(help_heading = ADVANCED_HEADING, long, value_name = "TIME", default_value = "4s", env = "LOGHOLD_APPEND_WAIT", value_parser = parse_append_wait)]
+    pub(crate) append_wait: Duration,
     /// Run at most this many SQL queries at a time, each in a process of its own, plus one short query; 0 answers no SQL
     #[arg(help_heading = ADVANCED_HEADING, long, value_name = "COUNT", default_value = "2", env = "LOGHOLD_QUERIES", value_parser = parse_queries)]
     pub(crate) queries: usize,
@@ -168,7 +171,7 @@ pub(crate) struct ServeArguments {
     #[arg(help_heading = ADVANCED_HEADING, long, value_name = "SIZE", env = "LOGHOLD_QUERY_MEMORY", value_parser = parse_query_memory)]
     pub(crate) query_memory: Option<u64>,
     /// Let one SQL query spill this much to the data directory's disk; 0 disables spilling
-    #[arg(help_heading = ADVANCED_HEADING, long, value_name = "SIZE", default_value = "16GiB", env = "LOGHOLD_QUERY_DISK", value_parser = parse_bytes)]
+    #[arg(help_heading = ADVANCED_HEADING, long, value_name = "SIZE", default_value = "16GiB", env = "LOGHOLD_QUERY_DISK", value_parser = parse_query_disk)]
     pub(crate) query_disk: u64,
     /// End an SQL query after this time, which is 10m at most; unless it is set, a result that keeps flowing may take 10m
     #[arg(help_heading = ADVANCED_HEADING, long, value_name = "TIME", default_value = "30s", env = "LOGHOLD_QUERY_TIME", value_parser = parse_query_time)]
@@ -363,6 +366,16 @@ pub(crate) fn parse_memory(text: &str) -> Result<u64, String> {
     Ok(bytes)
 }
 
+pub(crate) fn parse_query_disk(text: &str) -> Result<u64, String> {
+    let bytes = parse_bytes(text)?;
+    let bytes_min = query_wire::SPILL_GRANT_BYTES as u64;
+    if (1..bytes_min).contains(&bytes) {
+        let least = show_bytes(bytes_min);
+        return Err(format!("spilling needs {least} at least; write a unit, as in 10GiB, or 0 to disable it"));
+    }
+    Ok(bytes)
+}
+
 /// The minimum memory of a query. With less, the engine cannot read a single Parquet row group.
 pub(crate) const QUERY_BYTES_MIN: u64 = 128 << 20;
 
@@ -380,6 +393,15 @@ pub(crate) fn parse_queries(text: &str) -> Result<usize, String> {
         .ok()
         .filter(|count| *count <= 256)
         .ok_or_else(|| "it is a number from 0 to 256".to_owned())
+}
+
+/// Parses how long an append waits under backpressure. Nearly all clients time out before the maximum.
+pub(crate) fn parse_append_wait(text: &str) -> Result<Duration, String> {
+    let wait = parse_duration(text)?;
+    if wait > Duration::from_mins(10) {
+        return Err("it is 10m at most".to_owned());
+    }
+    Ok(wait)
 }
 
 /// Parses the query timeout. The maximum is how long a table snapshot keeps the temporary Parquet files with its

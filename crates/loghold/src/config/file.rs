@@ -35,6 +35,7 @@ pub(super) struct ConfigFile {
     pub(super) group_expiry: Option<RawSetting>,
     pub(super) streams_max: Option<RawSetting>,
     pub(super) memory: Option<RawSetting>,
+    pub(super) append_wait: Option<RawSetting>,
     pub(super) queries: Option<RawSetting>,
     pub(super) query_memory: Option<RawSetting>,
     pub(super) query_disk: Option<RawSetting>,

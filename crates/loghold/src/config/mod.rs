@@ -18,8 +18,8 @@ use crate::args::apply::{ALL_BLOCKS, ApplyArguments, DEFAULT_CONSUMER, DEFAULT_R
 use crate::args::sealing::parse_store;
 use crate::args::serve::{
     ConfigCommand, ServeArguments, parse_ack, parse_address, parse_advertised, parse_advertised_url,
-    parse_bucket, parse_endpoint, parse_host, parse_kafka, parse_memory, parse_put_every, parse_queries,
-    parse_query_memory, parse_query_time,
+    parse_append_wait, parse_bucket, parse_endpoint, parse_host, parse_kafka, parse_memory, parse_put_every,
+    parse_queries, parse_query_disk, parse_query_memory, parse_query_time,
 };
 use crate::args::{Arguments, Command, GlobalArguments};
 use crate::config::file::{
@@ -142,7 +142,8 @@ fn merge_file(
     overlay.set("memory", &mut serve.memory, file.memory, parse_memory)?;
     overlay.set("queries", &mut serve.queries, file.queries, parse_queries)?;
     overlay.set("query-memory", &mut serve.query_memory, file.query_memory, parse_query_memory)?;
-    overlay.set("query-disk", &mut serve.query_disk, file.query_disk, parse_bytes)?;
+    overlay.set("query-disk", &mut serve.query_disk, file.query_disk, parse_query_disk)?;
+    overlay.set("append-wait", &mut serve.append_wait, file.append_wait, parse_append_wait)?;
     overlay.set("query-time", &mut serve.query_time, file.query_time, parse_query_time)?;
     overlay.set("s3-advertised", &mut serve.s3_advertised, file.s3_advertised, parse_advertised_url)?;
     overlay.set_list("bucket", &mut serve.bucket, file.bucket, parse_bucket)?;

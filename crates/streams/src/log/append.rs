@@ -8,6 +8,7 @@ use sha2::{Digest, Sha256};
 use crate::error::{Error, Limit};
 use crate::log::producers::BatchSequence;
 use crate::log::record_ref::RecordRef;
+use crate::log::sources::SourcePart;
 
 /// The maximum number of records in one append. Each record has a memory overhead until the append is written.
 pub const RECORDS_MAX: usize = 2 << 20;
@@ -25,10 +26,15 @@ pub struct Append {
     pub format: BodyFormat,
     /// The idempotency key, for deduplication. A retry of the append must carry the same key.
     pub key: Option<String>,
+    /// The digest of the request that the records were converted from. If set, a retry must repeat this instead of the
+    /// body, which may then contain the time of arrival.
+    pub request_digest: Option<[u8; 32]>,
     /// The sequence number of an idempotent producer. If set, deduplication uses it instead of `key`.
     pub sequence: Option<BatchSequence>,
     /// The target partition, if the records are Kafka envelopes with space reserved for their partition and offset.
     pub partition: Option<u32>,
+    /// Which records of which files these are, in order. Empty if the sender stores no progress. Needs a `key`.
+    pub sources: Vec<SourcePart>,
     /// The records.
     pub body: Bytes,
 }
@@ -69,8 +75,10 @@ impl Append {
             expected_last: None,
             format: BodyFormat::Whole,
             key: None,
+            request_digest: None,
             sequence: None,
             partition: None,
+            sources: Vec::new(),
             body: body.into(),
         }
     }
@@ -125,6 +133,13 @@ impl Append {
         Ok(batch.level(self.level))
     }
 
+    pub(crate) fn records(&self) -> Result<Vec<&[u8]>, Error> {
+        self.fold_records(Vec::new(), |mut records, record| {
+            records.push(record);
+            records
+        })
+    }
+
     fn fold_records<'a, T>(
         &'a self,
         mut accumulator: T,
@@ -154,7 +169,7 @@ impl Append {
         let content = Sha256::new()
             .chain_update(self.type_no.to_le_bytes())
             .chain_update([self.format as u8])
-            .chain_update(&self.body)
+            .chain_update(self.request_digest.as_ref().map_or(&self.body[..], |digest| &digest[..]))
             .finalize();
         Some(AppendKey { key: *key.first_chunk()?, digest: u32::from_le_bytes(*content.first_chunk()?) })
     }

@@ -2,20 +2,24 @@
 //!
 //! Each change takes these steps:
 //!
-//! 1. Admission, before anything is written: fencing, backpressure from the journal, validation, and disk space.
+//! 1. Admission, before anything is written: fencing, backpressure from the journal, validation, and disk space. Under
+//!    backpressure, a [`Backoff`] can repeat this step.
 //! 2. The stream is created, if the change needs that.
 //! 3. The change runs. It needs a [`WritePermit`], which only this module can construct.
 //! 4. The journal is notified. With `--ack bucket`, the response waits for the commit in the bucket.
 
 mod append;
 pub(crate) mod consumers;
+pub(crate) mod declare;
 pub(crate) mod log;
+pub(crate) mod sources;
 pub(crate) mod streams;
 pub(crate) mod tables;
 
 use std::sync::Arc;
 
 use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 
 use crate::error::{Completion, Error};
 use crate::metadata::dir::ChangeScope;
@@ -60,6 +64,12 @@ pub trait Change: Send + Sized + 'static {
         self,
         permit: WritePermit,
     ) -> impl Future<Output = Result<Completion<Self::Response>, Error>> + Send;
+}
+
+/// Decides how long a change waits for admission under backpressure.
+pub trait Backoff: Sync {
+    /// Waits until the next attempt. Returns `false` if the change should fail instead.
+    fn pause(&self) -> BoxFuture<'_, bool>;
 }
 
 /// The target of a change.
@@ -121,7 +131,22 @@ impl Streams {
         change: C,
         guard: impl Send,
     ) -> Result<C::Response, Error> {
-        self.begin_with_guard(target, change, guard).await?.await
+        self.begin_with_guard(target, change, guard, None).await?.await
+    }
+
+    /// Like [`Streams::change_with_guard`], but waits out backpressure for as long as `backoff` allows. Only admission
+    /// is repeated, so the change has no effect while it waits, and is never applied twice.
+    ///
+    /// # Errors
+    /// Same as [`Streams::change`].
+    pub async fn change_with_backoff<C: Change>(
+        &self,
+        target: Target<'_>,
+        change: C,
+        guard: impl Send,
+        backoff: &dyn Backoff,
+    ) -> Result<C::Response, Error> {
+        self.begin_with_guard(target, change, guard, Some(backoff)).await?.await
     }
 
     /// Like [`Streams::change`], but returns as soon as the order of the change is fixed. A caller can thus pipeline
@@ -134,7 +159,7 @@ impl Streams {
         target: Target<'_>,
         change: C,
     ) -> Result<impl Future<Output = Result<C::Response, Error>> + use<C>, Error> {
-        self.begin_with_guard(target, change, ()).await
+        self.begin_with_guard(target, change, (), None).await
     }
 
     async fn begin_with_guard<C: Change, G: Send>(
@@ -142,9 +167,16 @@ impl Streams {
         target: Target<'_>,
         change: C,
         guard: G,
+        backoff: Option<&dyn Backoff>,
     ) -> Result<impl Future<Output = Result<C::Response, Error>> + use<C, G>, Error> {
         let preconditions = change.preconditions();
-        let admitted = self.admit(target, preconditions, |stream| change.validate(stream));
+        let admitted = loop {
+            let admitted = self.admit(target, preconditions, |stream| change.validate(stream));
+            match backoff {
+                Some(backoff) if matches!(admitted, Err(Error::Unavailable(_))) && backoff.pause().await => {}
+                _ => break admitted,
+            }
+        };
         let stream = match (admitted, target) {
             (Ok(None), Target::Name(name)) => {
                 let settings = change.initial_settings().to_vec();

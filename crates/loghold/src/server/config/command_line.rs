@@ -65,6 +65,7 @@ pub(crate) fn read() -> CommandResult<ServerConfig> {
             tls_key: arguments.tls_key,
         },
         memory: arguments.memory,
+        append_wait: arguments.append_wait,
         query_concurrency: arguments.queries,
         query_memory: arguments.query_memory,
         query_disk: arguments.query_disk,

@@ -52,6 +52,8 @@ pub(crate) struct ServerConfig {
 
     /// The memory budget in bytes. `None` derives it from the machine or the cgroup.
     memory: Option<u64>,
+    /// How long an append over HTTP waits for the end of backpressure.
+    pub(crate) append_wait: Duration,
     query_concurrency: usize,
     query_memory: Option<u64>,
     query_disk: u64,

@@ -17,6 +17,17 @@ use crate::server::limits::reserved_bytes::UNRESERVED_BYTES_MAX;
 /// Larger Fetch requests do not long-poll, because they would hold their memory while they wait.
 const LONG_POLL_REQUEST_BYTES_MAX: usize = 512 << 10;
 
+/// The APIs with large responses that may be handled twice. If such a response finds no memory, it is dropped, and built
+/// again once the memory is reserved.
+const LISTING_APIS: [ApiKey; 6] = [
+    ApiKey::Metadata,
+    ApiKey::DescribeConfigs,
+    ApiKey::ListOffsets,
+    ApiKey::OffsetFetch,
+    ApiKey::ListGroups,
+    ApiKey::DescribeGroups,
+];
+
 const NO_TRANSACTIONS: &str = "transactions are not offered: leave out transactional.id";
 const NO_TOKEN: &str =
     "this daemon needs a token that it knows, as the password of SASL with the mechanism PLAIN";
@@ -107,6 +118,7 @@ impl Session {
         }
         let len = body.len();
         let mut memory = Reservation::default();
+        let listing_body = LISTING_APIS.contains(&api).then(|| body.clone());
         let response = match Request::decode(api, version, body)? {
             Request::Produce { acks, batches } => {
                 return Ok(produce::produce(&self.caller, &header, acks, batches, request_memory, len).await);
@@ -138,26 +150,29 @@ impl Session {
             ),
             request => Box::pin(dispatch(&self.caller, request)).await?,
         };
+        let is_last =
+            matches!(response, Response::SaslHandshake(Err(_)) | Response::SaslAuthenticate(Err(_)));
+        let mut bytes = response.encode(correlation, version);
+        drop(response);
+        let pool = &self.caller.broker.server.budget.responses;
+        if let Some(body) = listing_body {
+            while !pool.try_grow(&mut memory, reserved_bytes(&bytes)) {
+                let needed = std::mem::take(&mut bytes).len();
+                memory = Reservation::default();
+                pool.grow(&mut memory, needed).await.map_err(busy_error)?;
+                let request = Request::decode(api, version, body.clone())?;
+                bytes = Box::pin(dispatch(&self.caller, request)).await?.encode(correlation, version);
+            }
+        }
         // Check the token again: a fetch or a join may have waited for long, and must not return data that arrived
         // after a revocation.
         if needs_token && self.permissions().as_ref() != Some(&self.caller.sender.permissions) {
             return Err(ErrorCode::SaslAuthenticationFailed
                 .with_message("a reload has removed or changed its token while it waited"));
         }
-        let is_last =
-            matches!(response, Response::SaslHandshake(Err(_)) | Response::SaslAuthenticate(Err(_)));
-        let bytes = response.encode(correlation, version);
-        drop(response);
-        self.last_response_was_large = bytes.len() > UNRESERVED_BYTES_MAX;
-        let reserved_bytes = if self.last_response_was_large { bytes.len() } else { 0 };
-        memory.shrink(reserved_bytes);
-        self.caller
-            .broker
-            .server
-            .budget
-            .responses
-            .grow_or_reject(&mut memory, reserved_bytes)
-            .map_err(busy_error)?;
+        self.last_response_was_large = reserved_bytes(&bytes) > 0;
+        memory.shrink(reserved_bytes(&bytes));
+        pool.grow_or_reject(&mut memory, reserved_bytes(&bytes)).map_err(busy_error)?;
         respond(bytes, is_last, memory)
     }
 
@@ -174,6 +189,11 @@ impl Session {
         }
         Ok(())
     }
+}
+
+/// Returns how much memory an encoded response has to reserve.
+fn reserved_bytes(response: &[u8]) -> usize {
+    if response.len() > UNRESERVED_BYTES_MAX { response.len() } else { 0 }
 }
 
 /// Dispatches the requests that need neither session state nor a memory reservation.

@@ -80,6 +80,9 @@ impl TestServer {
         if !options.contains("query-time") {
             command.args(["--query-time", "10m"]);
         }
+        if !options.contains("append-wait") {
+            command.args(["--append-wait", "0"]);
+        }
         let mut process = Process::spawn(command.stdin(Stdio::null()).stderr(log));
         let addresses = process.with_timeout(|child| {
             let stdout = BufReader::new(child.stdout.as_mut().unwrap());

@@ -4,16 +4,22 @@ use budget::Reservation;
 use bytes::Bytes;
 use schemars::JsonSchema;
 use serde::Deserialize;
-use streams::{Append, BodyFormat, Target};
+use streams::{Append, BodyFormat, ListSources, Target};
 
 use crate::reports::protocol::Appended;
+use crate::reports::sources::{SOURCES_HEADER, SourcesReport, parse_parts};
+use crate::server::http::ingest::acknowledgement::Acknowledgement;
+use crate::server::http::ingest::append_wait::AppendWait;
+use crate::server::http::ingest::csv;
 use crate::server::http::ingest::event_headers::{EventHeaders, form_payload};
-use crate::server::http::response::{Created, Problem};
+use crate::server::http::response::{Json, Problem};
 use crate::server::http::routing::context::RequestContext;
-use crate::server::http::routing::headers::{IDEMPOTENCY_KEY, single_header};
+use crate::server::http::routing::headers::{IDEMPOTENCY_KEY, parse_header, single_header};
 use crate::server::http::routing::intake;
 use crate::server::http::routing::intake::CONVERTED_BYTES_MAX;
-use crate::server::http::routing::parameters::{DurabilityParam, EachParam, RecordParam, RecordTypeParam};
+use crate::server::http::routing::parameters::{
+    DurabilityParam, EachParam, NoParams, RecordParam, RecordTypeParam, SuccessStatusParam,
+};
 use crate::server::http::state::ApiState;
 use crate::server::http::streams::log::{LogAppendParams, body_bytes_max};
 
@@ -26,21 +32,25 @@ pub(crate) struct AppendParams {
     durability: Option<DurabilityParam>,
     /// Append only if this is the last record, given by its id or its `at`, even if it was trimmed; 0: if there has been none
     behind: Option<RecordParam>,
-    /// Make a record of each element of the array at this path, such as Records or data.items
+    /// Make a record of each element of the array at this path, such as Records, data.items or `streams[].values`
     each: Option<EachParam>,
+    /// The status of a success, for clients that take 201 for an error; 204 has no body
+    status: Option<SuccessStatusParam>,
 }
 
-pub(crate) async fn append(call: RequestContext, params: AppendParams) -> Result<Created<Appended>, Problem> {
+pub(crate) async fn append(call: RequestContext, params: AppendParams) -> Result<Acknowledgement, Problem> {
     // `{ call }` moves the request context, so that its unused fields are dropped now. Otherwise a slow upload would
     // keep the server state from before a configuration reload alive.
     let RequestContext { api, headers, body, client, stream, .. } = { call };
-    let AppendParams { type_no, durability, behind, each } = params;
+    let AppendParams { type_no, durability, behind, each, status } = params;
     let appended = async {
         let streams = api.streams();
         let key = single_header(&headers, IDEMPOTENCY_KEY)?.map(str::to_owned);
+        let sources = parse_header(&headers, SOURCES_HEADER, parse_parts)?.unwrap_or_default();
         streams.node_config().ok_or_else(Problem::no_streams)?;
         let event_headers = EventHeaders::extract(&headers);
         let bytes_max = body_bytes_max(client);
+        let mut notes = Vec::new();
         let (form, mut body, mut reservation) = match &event_headers {
             Some(event)
                 if event.is_github_form(&headers) || (event.is_binary_cloud_event() && each.is_none()) =>
@@ -50,6 +60,13 @@ pub(crate) async fn append(call: RequestContext, params: AppendParams) -> Result
                 let (form, body) =
                     Box::pin(event_records(&api, event, body, &mut reservation, bytes_max)).await?;
                 (form, body, reservation)
+            }
+            _ if let Some(declared) = csv::declared_format(&headers).filter(|_| each.is_none()) => {
+                let name = stream.as_deref().unwrap_or_default();
+                let csv =
+                    Box::pin(csv::read_records(&api, name, &headers, body, declared, bytes_max)).await?;
+                notes = csv.notes;
+                (BodyFormat::Lines, csv.lines, csv.reservation)
             }
             _ => intake::read_records(&api, &headers, body, bytes_max).await?,
         };
@@ -62,15 +79,32 @@ pub(crate) async fn append(call: RequestContext, params: AppendParams) -> Result
         if let Some(event) = &event_headers {
             append = Box::pin(wrap_in_envelope(&api, append, event, &mut reservation)).await?;
         }
+        append.sources = sources;
         let name = stream.unwrap_or_default();
-        let mut appended =
-            Appended::from(streams.change_with_guard(Target::Name(&name), append, reservation).await?);
+        let wait = AppendWait::new(&api);
+        let mut appended = Appended::from(
+            streams.change_with_backoff(Target::Name(&name), append, reservation, &wait).await?,
+        );
+        appended.notes = notes;
         if streams.acks_from_bucket() {
             appended.durability = "bucket".into();
         }
-        Ok(Created(appended))
+        Ok(Acknowledgement::new(appended, status, &headers))
     };
     appended.await.map_err(Problem::into_retryable)
+}
+
+/// Lists the files that were appended to a stream. One that does not exist yet has none.
+pub(crate) async fn sources(
+    RequestContext { api, stream, .. }: RequestContext,
+    _: NoParams,
+) -> Result<Json<SourcesReport>, Problem> {
+    api.streams().node_config().ok_or_else(Problem::no_streams)?;
+    match api.streams().change(Target::Name(&stream.unwrap_or_default()), ListSources).await {
+        Ok(list) => Ok(Json(list.into())),
+        Err(streams::Error::NoStream(_)) => Ok(Json(SourcesReport::default())),
+        Err(error) => Err(Problem::from(error).into_retryable()),
+    }
 }
 
 /// Extracts the records from a binary `CloudEvent` or a GitHub webhook form. For these requests, `Content-Type`

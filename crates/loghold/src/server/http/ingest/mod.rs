@@ -1,7 +1,10 @@
 //! The ingestion routes: native appends, OTLP, and Elasticsearch's bulk API.
 
+mod acknowledgement;
 pub(crate) mod append;
-#[expect(clippy::unnecessary_wraps, reason = "all routes have one signature")]
+mod append_keys;
+mod append_wait;
+mod csv;
 pub(crate) mod elasticsearch;
 pub(crate) mod event_headers;
 pub(crate) mod otlp;

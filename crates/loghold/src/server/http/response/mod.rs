@@ -1,6 +1,7 @@
 //! Response types, and [`Problem`]: the RFC 9457 error body. Clients should branch on `status` and `code`. The other
 //! fields are for humans.
 
+pub(crate) mod elastic_client;
 pub(crate) mod protocol;
 pub(crate) mod unbounded;
 

@@ -3,6 +3,8 @@
 //! All routes fail with a [`Problem`], so authorization, limits and the write path are independent of the protocol.
 
 use axum::body::Body;
+use futures_util::StreamExt;
+use futures_util::stream::{iter, once};
 use http_body_util::BodyExt;
 use http_server::header;
 use hyper::header::{
@@ -13,7 +15,8 @@ use otlp::{Encoding, Signal};
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use serde_json::{Value, json};
 
-use crate::server::http::response::{JSON, Problem};
+use crate::server::http::response::elastic_client::ElasticClient;
+use crate::server::http::response::{JSON, Problem, abort_error};
 
 pub(crate) const GRPC: &str = "application/grpc";
 pub(crate) const GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
@@ -31,7 +34,7 @@ pub(crate) enum Protocol {
     Native,
     Otlp(Encoding),
     Grpc,
-    Elastic,
+    Elastic(ElasticClient),
 }
 
 /// The stream that an append is for, as far as the request path tells.
@@ -67,7 +70,11 @@ impl Protocol {
                     || second.is_some_and(|second| second.starts_with('_') || second == "events")
             }
         };
-        if is_elastic { Protocol::Elastic } else { Protocol::Native }
+        if is_elastic {
+            Protocol::Elastic(ElasticClient::detect(request.headers()))
+        } else {
+            Protocol::Native
+        }
     }
 
     /// Returns the target stream if the request is an append, for counting rejected appends.
@@ -75,7 +82,7 @@ impl Protocol {
         let is_append = match self {
             Protocol::Native => method == Method::POST && path.ends_with("/records"),
             Protocol::Otlp(_) | Protocol::Grpc => method == Method::POST,
-            Protocol::Elastic => {
+            Protocol::Elastic(_) => {
                 matches!(*method, Method::POST | Method::PUT)
                     && path.split('/').any(|part| ["_bulk", "_doc", "_create", "events"].contains(&part))
             }
@@ -92,7 +99,7 @@ impl Protocol {
     /// Rejects HTTP/2 for everything but OTLP, whose responses are short. Over HTTP/2 the server cannot detect a client
     /// that has stopped reading, so a long response could hold its memory indefinitely.
     pub(crate) fn ensure_http_version(self, version: Version) -> Result<(), Problem> {
-        if version == Version::HTTP_2 && matches!(self, Protocol::Native | Protocol::Elastic) {
+        if version == Version::HTTP_2 && matches!(self, Protocol::Native | Protocol::Elastic(_)) {
             return Err(Problem::invalid("only OTLP is served over HTTP/2: use HTTP/1.1"));
         }
         Ok(())
@@ -142,7 +149,7 @@ impl Protocol {
                 head.headers.remove(CONTENT_LENGTH);
                 body = Body::new(body.with_trailers(std::future::ready(Some(Ok(trailers)))));
             }
-            (Protocol::Elastic, problem) => {
+            (Protocol::Elastic(client), problem) => {
                 set_header(HeaderName::from_static("x-elastic-product"), "Elasticsearch");
                 if let Some(problem) = problem {
                     set_header(CONTENT_TYPE, JSON);
@@ -154,13 +161,21 @@ impl Protocol {
                     // Elasticsearch clients display the reason of the first `root_cause`.
                     let cause = elastic_error(&problem);
                     let error = json!({ "type": cause.get("type"), "reason": cause.get("reason"), "root_cause": [cause] });
-                    body = json!({ "error": error, "status": problem.status }).to_string().into();
+                    let json = json!({ "error": error, "status": problem.status }).to_string();
+                    let needs_abort = client == ElasticClient::Rsyslog && problem.status == 503;
+                    body = if needs_abort { aborted_body(json) } else { json.into() };
                 }
             }
             _ => {}
         }
         Response::from_parts(head, body)
     }
+}
+
+/// Returns a body after which the connection is closed, without the end of the chunked encoding. The client sees a failed
+/// transfer.
+fn aborted_body(content: String) -> Body {
+    Body::from_stream(iter([Ok(content)]).chain(once(async { Err(abort_error().await) })))
 }
 
 /// Returns the Elasticsearch error object for a rejected request or bulk item.

@@ -64,8 +64,6 @@ async fn read_frames(
 ) -> Result<(Bytes, Reservation), Problem> {
     let (mut bytes, mut reservation, mut upload) =
         (Vec::new(), Reservation::default(), UploadTimer::default());
-    // A large body reserves an extra 50 % for per-record overhead.
-    let cost = |len: usize| COPIES * len + if len <= SMALL_BYTES_MAX { 0 } else { len / 2 };
     // `is_end_stream` is true as soon as a body of known length has delivered its last byte, which saves one more poll.
     while !body.is_end_stream() {
         let held_pool = (bytes.len() > UNRESERVED_PREFIX_BYTES).then_some(pool);
@@ -96,6 +94,11 @@ async fn read_frames(
     }
     reservation.shrink(cost(bytes.len()));
     Ok((bytes.into(), reservation))
+}
+
+/// Returns the memory to reserve for a body of this size. A large body reserves an extra 50 % for per-record overhead.
+pub(crate) fn cost(len: usize) -> usize {
+    COPIES * len + if len <= SMALL_BYTES_MAX { 0 } else { len / 2 }
 }
 
 fn too_large(bytes_max: usize) -> Problem {

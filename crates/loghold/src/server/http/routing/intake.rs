@@ -16,9 +16,14 @@ use crate::server::http::routing::body::SMALL_BYTES_MAX;
 use crate::server::http::routing::headers::{content_encoding, single_header};
 use crate::server::http::state::ApiState;
 
-/// The expected compression ratio of a request body. Also the factor by which `convert` raises its output limit when it
-/// retries.
-const EXPANSION_FACTOR: usize = 8;
+/// The expected compression ratio of a request body.
+pub(crate) const EXPANSION_FACTOR: usize = 8;
+
+/// The factor by which `convert` raises its output limit when it retries.
+const GROWTH_FACTOR: usize = 4;
+
+/// Size limit of an OTLP or bulk request, as OTLP recommends. Such a request is converted in pieces.
+pub(crate) const BATCH_BYTES_MAX: usize = 64 << 20;
 
 /// Size limit of a request body after its conversion to records. Conversion can inflate a body, because every record
 /// may repeat data that the body has only once.
@@ -49,14 +54,26 @@ pub(crate) async fn read_records(
         Cow::Borrowed(_) => Ok(body.clone()),
         Cow::Owned(lines) => Ok(lines.into()),
     };
+    let is_form =
+        content_type.is_some_and(|name| name.contains("form-urlencoded")) && starts_like_form(&body);
     match convert(api, &mut reservation, body, expected..bytes_max, split).await {
         Ok(lines) => Ok((BodyFormat::Lines, lines, reservation)),
+        // The cause is in the detail, which the server logs, because Python's handler never reads a response.
+        Err(problem) if problem.code == "invalid" && is_form => Err(Problem::invalid(format!(
+            "the body is a form, as from Python's HTTPHandler, but has to be JSON: {}",
+            problem.detail
+        ))),
         Err(problem) if problem.code == "invalid" => Err(problem.hint(
             "nothing was appended; for a body that is no JSON, send the Content-Type text/csv, text/x-log (a record \
              on each line) or application/octet-stream (one record)",
         )),
         Err(problem) => Err(problem),
     }
+}
+
+/// Returns whether a body starts with `name=`. The media type alone says nothing, because it is the default of curl.
+fn starts_like_form(body: &[u8]) -> bool {
+    body.iter().take(64).find(|byte| !byte.is_ascii_alphanumeric() && **byte != b'_') == Some(&b'=')
 }
 
 /// Unnests batches: returns one record for each element of the array at the path `each`.
@@ -99,11 +116,34 @@ pub(crate) async fn decompress(
     compression: Compression,
     bytes_max: usize,
 ) -> Result<Bytes, Problem> {
-    let sizes = EXPANSION_FACTOR * body.len()..bytes_max;
+    // gzip ends with the decompressed size of its last member, which is nearly always the only one. With the memory for
+    // the whole request reserved now, it need not wait later, when it holds much more.
+    let stated = body.last_chunk().filter(|_| compression == Compression::Gzip);
+    let stated = stated.map(|size| u32::from_le_bytes(*size) as usize);
+    let stated = stated.filter(|size| (body.len() / 2..=bytes_max).contains(size));
+    if let Some(size) = stated {
+        reserve(api, reservation, body.len(), body::cost(size)).await?;
+    }
+    let sizes = stated.unwrap_or(EXPANSION_FACTOR * body.len())..bytes_max;
     convert(api, reservation, body, sizes, move |body: &Bytes, limit| {
         compression.decompress(body, limit).map(Bytes::from)
     })
     .await
+}
+
+/// Grows a reservation to `needed` bytes. Before it waits, it releases all but the `used` bytes, so that the unused
+/// estimates of waiting requests keep no other request from running.
+pub(crate) async fn reserve(
+    api: &ApiState,
+    reservation: &mut Reservation,
+    used: usize,
+    needed: usize,
+) -> Result<(), Problem> {
+    if !api.body_pool.try_grow(reservation, needed) {
+        reservation.shrink(used);
+        api.body_pool.grow(reservation, needed).await?;
+    }
+    Ok(())
 }
 
 /// Runs a conversion whose output size is unknown. `sizes` ranges from the expected size to the limit.
@@ -121,7 +161,7 @@ pub(crate) async fn convert<T: Send + 'static>(
     loop {
         // A compressed body needs two output buffers: the decompressed bytes, and the split records.
         let copies = if Compression::detect(&body).is_some() { 2 } else { 1 };
-        api.body_pool.grow(reservation, body.len() + copies * limit).await?;
+        reserve(api, reservation, body.len(), body.len() + copies * limit).await?;
         let result = if limit.max(body.len()) <= SMALL_BYTES_MAX {
             work(&body, limit)
         } else {
@@ -131,7 +171,7 @@ pub(crate) async fn convert<T: Send + 'static>(
         };
         match result {
             Err(Error::TooLarge(_)) if limit < sizes.end => {
-                limit = limit.saturating_mul(EXPANSION_FACTOR).min(sizes.end);
+                limit = limit.saturating_mul(GROWTH_FACTOR).min(sizes.end);
             }
             result => return Ok(result?),
         }

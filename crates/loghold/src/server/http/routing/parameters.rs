@@ -8,6 +8,7 @@ use clap::ValueEnum;
 use data_manager::data_chunk::{ChunkId, hex_id, parse_hex_id};
 use data_manager::dataset::Dataset;
 use host::Clock;
+use hyper::StatusCode;
 use quantity::{parse_age, parse_bytes, parse_duration, parse_rate};
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::de::Error;
@@ -67,6 +68,7 @@ parameter!(RateParam(Option<u64>) = parse_rate_limit);
 parameter!(DurabilityParam(Durability) = parse_enum::<Durability>);
 parameter!(LogRetentionParam(LogRetention) = LogRetention::parse);
 parameter!(EachParam(intake::BatchPath) = str::parse::<intake::BatchPath>);
+parameter!(SuccessStatusParam(StatusCode) = parse_success_status, { "type": "integer", "enum": [200, 201, 204] });
 parameter!(StartParam(StartPosition) = parse_start);
 // A record id with its timeline, such as `10.1797897430123456`. `RecordParam` also accepts a bare id.
 parameter!(
@@ -122,6 +124,11 @@ fn parse_enum<T: ValueEnum>(text: &str) -> Result<T, String> {
         let names: Vec<String> = values.map(|value| value.get_name().to_owned()).collect();
         format!("it is one of {}", names.join(", "))
     })
+}
+
+fn parse_success_status(text: &str) -> Result<StatusCode, &'static str> {
+    let statuses = [StatusCode::OK, StatusCode::CREATED, StatusCode::NO_CONTENT];
+    statuses.into_iter().find(|status| status.as_str() == text).ok_or("it is 200, 201 or 204")
 }
 
 fn parse_start(text: &str) -> Result<StartPosition, String> {

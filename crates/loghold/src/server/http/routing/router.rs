@@ -155,7 +155,11 @@ fn build_axum_router(routes: Vec<Arc<Route>>, api: &Arc<ApiState>) -> axum::Rout
     let native = by_path.iter().filter(|(_, routes)| routes.iter().any(|route| !route.is_emulated));
     let native_paths = native.map(|(path, _)| *path).collect::<Vec<_>>().join(" ");
     let not_found = move |request: Request| {
-        let detail = format!("there is no {}, but {native_paths}", request.uri().path());
+        let path = request.uri().path();
+        let detail = match unsupported_protocol(path) {
+            Some(cause) => cause.to_owned(),
+            None => format!("there is no {path}, but {native_paths}"),
+        };
         ready(Problem::new("not_found", detail).to_response())
     };
     let mut axum_router = axum::Router::new().fallback(not_found.clone());
@@ -180,6 +184,19 @@ fn build_axum_router(routes: Vec<Arc<Route>>, api: &Arc<ApiState>) -> axum::Rout
     }
     // Without `with_state`, axum rebuilds a route's service for every request.
     axum_router.with_state(())
+}
+
+/// Explains a path that the clients of another log server append to their address.
+fn unsupported_protocol(path: &str) -> Option<&'static str> {
+    if path.ends_with("/loki/api/v1/push") {
+        return Some(
+            "Loki's API is not served: send its JSON to /v1/streams/NAME/records?each=streams[].values&status=204, \
+             or use OpenTelemetry",
+        );
+    }
+    path.ends_with("/upload").then_some(
+        "the protocol of systemd-journal-upload is not served: pipe `journalctl -f -o json` into `loghold append NAME`",
+    )
 }
 
 fn method_not_allowed(methods: &str, path: &str, method: &Method) -> Problem {

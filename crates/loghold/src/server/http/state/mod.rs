@@ -2,6 +2,7 @@
 
 pub(crate) mod events;
 pub(crate) mod history;
+pub(crate) mod unfinished;
 
 use std::sync::{Arc, Mutex};
 use std::time::UNIX_EPOCH;
@@ -17,6 +18,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use crate::server::http::response::Problem;
 use crate::server::http::state::events::EventBus;
 use crate::server::http::state::history::History;
+use crate::server::http::state::unfinished::UnfinishedRequests;
 use crate::server::limits::rejections::ClientInfo;
 use crate::server::s3::IcebergRest;
 use crate::server::state::ServerState;
@@ -29,6 +31,9 @@ const READERS_MAX: usize = 256;
 
 /// Limit of concurrent requests for the newest rows of a table.
 const PREVIEWS_MAX: usize = 4;
+
+/// Limit of requests that wait for the end of backpressure.
+const WAITING_APPENDS_MAX: usize = 1024;
 
 #[derive(Debug)]
 pub(crate) struct ApiState {
@@ -45,6 +50,8 @@ pub(crate) struct ApiState {
     /// Followers (tailing readers) are long-lived, so they have their own limit and cannot starve other readers.
     pub(crate) followers: RequestLimit,
     pub(crate) previews: RequestLimit,
+    pub(crate) waiting_appends: RequestLimit,
+    pub(crate) unfinished_requests: UnfinishedRequests,
 }
 
 /// A concurrency limit for one kind of long-running request. Requests beyond the limit are rejected, not queued.
@@ -82,6 +89,8 @@ impl ApiState {
             readers,
             followers,
             previews: limit(PREVIEWS_MAX, 1),
+            waiting_appends: limit(WAITING_APPENDS_MAX, 4),
+            unfinished_requests: UnfinishedRequests::default(),
         }
     }
 

@@ -33,6 +33,9 @@ pub(crate) fn hint(columns: &[ShapedColumn]) -> Option<String> {
             "records look like the actions of Elasticsearch's _bulk: send such a body to /_bulk".to_owned(),
         );
     }
+    if has("streams[].values") {
+        return Some("records look like whole requests for Loki: for a row of each line, send them with ?each=streams[].values".to_owned());
+    }
     let leaves = columns.iter().filter(|column| !matches!(column.kind, Kind::Struct | Kind::List));
     let is_batch = |key: &&str| {
         let prefix = format!("{key}[].");

@@ -33,7 +33,7 @@ use crate::server::http::routing::context::{ClientKind, RequestContext};
 use crate::server::http::routing::headers::{
     IDEMPOTENCY_KEY, LAST_EVENT_ID, accepts, parse_header, single_header,
 };
-use crate::server::http::routing::intake::read_decompressed;
+use crate::server::http::routing::intake::{read_decompressed, reserve};
 use crate::server::http::routing::parameters::{
     AgeParam, BoolParam, CountParam, DurabilityParam, LogRetentionParam, NoParams, RecordParam,
     RecordTypeParam, SizeParam, StartParam, is_on,
@@ -298,6 +298,11 @@ pub(crate) fn body_bytes_max(client: ClientKind) -> usize {
     }
 }
 
+/// Returns the memory that an append needs: its body, the log's write buffer, and the bookkeeping for each record.
+pub(crate) fn memory_until_written(append: &Append) -> Result<usize, Problem> {
+    Ok(2 * append.body.len() + RECORD_OVERHEAD * append.record_count()?)
+}
+
 impl LogAppendParams {
     /// Builds the append, and grows `reservation` to cover the records until they are written. Waits under
     /// backpressure.
@@ -310,22 +315,21 @@ impl LogAppendParams {
         key: Option<String>,
     ) -> Result<Append, Problem> {
         let append = self.build(form, body, key);
-        api.body_pool
-            .grow(reservation, 2 * append.body.len() + RECORD_OVERHEAD * append.record_count()?)
-            .await?;
+        reserve(api, reservation, append.body.len(), memory_until_written(&append)?).await?;
         Ok(append)
     }
 
-    /// Builds an `Append` from a request body, for a caller that has already reserved the memory for it.
-    pub(crate) fn build(self, form: BodyFormat, body: Bytes, key: Option<String>) -> Append {
+    fn build(self, form: BodyFormat, body: Bytes, key: Option<String>) -> Append {
         Append {
             type_no: self.type_no.map_or(0, |type_no| type_no.0),
             level: self.durability.map(|level| level.0).unwrap_or_default().into(),
             expected_last: self.behind.map(|behind| behind.0),
             format: form,
             key,
+            request_digest: None,
             sequence: None,
             partition: None,
+            sources: Vec::new(),
             body,
         }
     }
