@@ -72,7 +72,11 @@ impl Compression {
         Ok(output)
     }
 
-    pub(crate) fn reader<'a>(self, compressed: impl Read + 'a) -> Result<Box<dyn Read + 'a>, Error> {
+    /// Returns a reader of the decompressed bytes.
+    ///
+    /// # Errors
+    /// [`Error::Unreadable`] if the decoder cannot be created.
+    pub fn reader<'a>(self, compressed: impl Read + 'a) -> Result<Box<dyn Read + 'a>, Error> {
         Ok(match self {
             Compression::Gzip => {
                 Box::new(NamedDecoder { decoder: MultiGzDecoder::new(compressed), codec: "gzip" })

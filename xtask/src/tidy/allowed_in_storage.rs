@@ -218,6 +218,11 @@ pub(super) const ALLOWED_IN_STORAGE: &[Allowed] = &[
         reason: "the time of the record that is being copied",
     },
     Allowed {
+        file: "crates/streams/src/log/sources.rs",
+        kinds: &[Locks],
+        reason: "each append with sources is checked against the progress of all earlier ones",
+    },
+    Allowed {
         file: "crates/streams/src/log/stream_log.rs",
         kinds: &[Locks, Spawns],
         reason: "the writer that all requests share; an append ends even if its caller goes away",

@@ -4,4 +4,5 @@ pub(crate) mod block_range;
 pub(crate) mod id_prefix;
 pub(crate) mod mirror;
 pub(crate) mod record_range;
+pub(crate) mod shell;
 pub(crate) mod timestamp;

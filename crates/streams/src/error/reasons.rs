@@ -65,6 +65,11 @@ pub enum WrongLog {
         "the stream {0} has lost records or was replaced since these numbers were chosen, so they may mean other rows now: choose them again"
     )]
     ChangedSince(String),
+    /// An append continues a source, such as a file, whose earlier records the stream does not have.
+    #[error(
+        "the stream lacks earlier records of this file: a failover, a truncation or a removal has lost them"
+    )]
+    SourceGap,
 }
 
 /// Why a record id or an offset may no longer mean the record that the client has read.

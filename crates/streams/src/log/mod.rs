@@ -21,6 +21,7 @@ pub(crate) mod read;
 pub(crate) mod record_ref;
 pub(crate) mod renumbering;
 pub(crate) mod retention;
+pub(crate) mod sources;
 pub(crate) mod state;
 pub(crate) mod stream_log;
 pub(crate) mod trim;

@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use chunk_store::{Role, is_relay, is_sealer, open_consumer};
 use host::{Clock, TimeSource};
-use rtrans::{Batch, KeyedAppend, Level, Log, Record, TransId};
+use rtrans::{Batch, KeyedAppend, Level, Log, Record, SourceSpan, TransId};
 use sealer::Stamp;
 
 use crate::error::Error;
@@ -241,7 +241,18 @@ impl RenumberedLog {
         {
             self.log.finalize(TransId::new(self.shift.apply(last.get())).unwrap_or(TransId::FIRST))?;
         }
+        // Renumbering means that the table has had records which this log has not seen, so their sources are unknown.
+        let spans = old.reader().sources()?.spans().map(|span| self.renumber(span)).collect();
+        self.log.adopt_sources(spans, true)?;
         Ok(self.log.close()?)
+    }
+
+    /// Gives a span the new ids of its records. Those that were not copied are somewhere before the first copied one.
+    fn renumber(&self, span: SourceSpan) -> SourceSpan {
+        let new_id = |id: TransId| TransId::new(self.shift.apply(id.get())).unwrap_or(TransId::FIRST);
+        let first = if span.first < self.first { TransId::FIRST } else { new_id(span.first) };
+        let last = new_id(span.last.max(self.first.previous().unwrap_or(span.last)));
+        SourceSpan { first, last, ..span }
     }
 
     pub(crate) fn log(&self) -> &Log {

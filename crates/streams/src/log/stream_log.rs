@@ -24,6 +24,7 @@ use crate::log::leader_epochs::{LeaderEpochs, epoch_after};
 use crate::log::location::LogLocation;
 use crate::log::offset_assigner::OffsetAssigner;
 use crate::log::producers::Producers;
+use crate::log::sources::SourceAppender;
 use crate::task::blocking;
 
 #[derive(Debug)]
@@ -42,6 +43,7 @@ pub(crate) struct StreamLog {
     idempotency: Mutex<IdempotencyCache>,
     dedup_pools: DedupPools,
     producers: Mutex<Producers>,
+    pub(crate) source_appender: SourceAppender,
     ingest_rate: Arc<(Mutex<IngestRate>, Clock)>,
     /// The failure of the last append, unless the request itself was at fault.
     pub(crate) last_failure: ArcSwapOption<FailedAppend>,
@@ -88,6 +90,7 @@ impl StreamLog {
             idempotency: Mutex::default(),
             dedup_pools: dedup_pools.clone(),
             producers: Mutex::default(),
+            source_appender: SourceAppender::default(),
             ingest_rate: Arc::new((Mutex::default(), clock.clone())),
             last_failure: ArcSwapOption::default(),
             failed_appends: AtomicU64::new(0),
@@ -482,11 +485,16 @@ impl StreamLog {
         let opened = Arc::clone(opened);
         let log = log.clone();
         let append = append.clone();
+        let source_appender = self.source_appender.clone();
         // The append runs in its own task so that it survives cancellation, because the client may retry and wait for
         // the same outcome.
         let written = tokio::spawn(async move {
-            let write =
-                async || meter.track(log.enqueue(&opened.conditional_batch(&append)?.key(key)).await?).await;
+            let write = async || {
+                if !append.sources.is_empty() {
+                    return Box::pin(source_appender.append(&log, &append, key, meter)).await;
+                }
+                meter.track(log.enqueue(&opened.conditional_batch(&append)?.key(key)).await?).await
+            };
             let appended = *outcome.get_or_try_init(write).await?;
             if append.level != Level::Disk || appended.durability == Level::Disk {
                 return Ok(appended);

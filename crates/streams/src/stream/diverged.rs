@@ -17,6 +17,7 @@ use crate::log::index_entry::IndexEntry;
 use crate::log::journal_link::first_present;
 use crate::metadata::name::SEALER;
 use crate::stream::NamedStream;
+use crate::stream::diverged_sources::DivergedSources;
 use crate::stream::erasure_requests::ErasureRequest;
 
 impl NamedStream {
@@ -46,9 +47,11 @@ impl NamedStream {
             Some(_) => Origin::of(&mut chain)?.first_unsealed(&old),
             None => Some(TransId::FIRST),
         };
+        let mut has_lost_sealed = false;
         if let Some(lacking) = unsealed.map(|unsealed| unsealed.max(diverged_at))
             && lacking < old.first_id().min(sealer)
         {
+            has_lost_sealed = true;
             let last = old.first_id().get() - 1;
             tracing::warn!(
                 stream = state.name,
@@ -69,6 +72,7 @@ impl NamedStream {
             )));
         }
         let keyed_appends = log.keyed_appends()?;
+        let mut sources = DivergedSources::new(old.sources()?, &log.reader().sources()?, diverged_at);
         let mut count = 0;
         let mut end = None;
         for batch in old.batches(first_on_disk..old.next_id()) {
@@ -83,17 +87,20 @@ impl NamedStream {
             if keyed_appends.iter().any(|append| append.key == key) {
                 continue;
             }
-            let records = batch
-                .records()
-                .filter(|record| erased.binary_search(&record.id.get()).is_err())
-                .map(|record| self.reassign_offset(record, &mut end))
-                .collect::<Result<Vec<_>, _>>()?;
+            let mut records = Vec::new();
+            for record in batch.records() {
+                let is_kept = erased.binary_search(&record.id.get()).is_err();
+                if sources.take(record.id, records.len()..records.len() + usize::from(is_kept)) && is_kept {
+                    records.push(self.reassign_offset(record, &mut end)?);
+                }
+            }
             let mut copy = Batch::new().key(key);
             for (type_no, bytes) in &records {
                 copy = copy.push(*type_no, bytes);
             }
-            count += log.append_batch(&copy)?.count;
+            count += log.append_batch(&sources.add_progress(copy))?.count;
         }
+        sources.finish(&log, incomplete.is_some() || has_lost_sealed)?;
         if count > 0 {
             let records = counted(count, "record");
             tracing::warn!(

@@ -130,6 +130,7 @@ impl NamedStream {
             return Err(error);
         }
         if !losses.store.is_empty() {
+            self.doubt_sources_of(&losses.store)?;
             state.invalidate_stored();
             state.erasures.require_table_check()?;
             // Rebuilding chunks from the log may bring erased rows back. Wake the keeper (compactor) first, so that it
@@ -161,6 +162,27 @@ impl NamedStream {
             }
         }
         Ok(losses)
+    }
+
+    /// Marks the files whose rows may be among the lost ones, so that a resumed load does not take them for complete.
+    /// Records that are still in the log are sealed again.
+    fn doubt_sources_of(&self, loss: &Loss) -> Result<(), Error> {
+        let log = self.log().writer()?;
+        let Some(last_trimmed) = log.first_id().previous() else { return Ok(()) };
+        if log.reader().sources()?.all().next().is_none() {
+            return Ok(());
+        }
+        if loss.broken_chain.is_some() {
+            return Ok(log.doubt_sources(TransId::FIRST, last_trimmed)?);
+        }
+        for (chunk, _) in &loss.chunks {
+            if let Some(first) = TransId::new(chunk.first_transid).filter(|first| *first <= last_trimmed)
+                && let Some(last) = TransId::new(chunk.last_transid)
+            {
+                log.doubt_sources(first, last.min(last_trimmed))?;
+            }
+        }
+        Ok(())
     }
 
     fn repair_store(&self, loss: &Loss) -> Result<Vec<u64>, Error> {

@@ -9,6 +9,7 @@ use tokio::time::timeout;
 use crate::error::{Completion, Error};
 use crate::log::append::{Append, Appended, BodyFormat};
 use crate::log::record_ref::RecordRef;
+use crate::log::sources::validate_parts;
 use crate::stream::Stream;
 use crate::stream::named::CHUNK_BYTES;
 use crate::write::{Change, Preconditions, WritePermit};
@@ -45,6 +46,7 @@ impl Change for Append {
                 self.type_no
             )));
         }
+        validate_parts(self)?;
         if stream.is_some() {
             // An existing log checks the records and `expected_last` itself, atomically with the write.
             return Ok(());

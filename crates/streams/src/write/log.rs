@@ -39,9 +39,11 @@ impl Change for Truncate {
             return permit.run_blocking(move |stream| roll_back(stream, &stream.log().writer()?, self)).await;
         };
         let offset_assignment_lock = named.lock_offset_assigner().await;
+        let paused_loads = named.log().source_appender.pause().await;
         let roll_back_topic = move |stream: &NamedStream| {
             let writer = stream.log().writer()?;
             let _offset_assignment_lock = offset_assignment_lock;
+            let _paused_loads = paused_loads;
             let _commits = stream.prepare_groups_for_rollback()?;
             if !self.force {
                 ensure_not_used_by_kafka(writer.reader())?;

@@ -1,9 +1,10 @@
 //! `loghold append`: sends the records of files and pipes to a stream. Each batch has an idempotency key, so retries
-//! create no duplicates.
+//! create no duplicates, and says which records of which files it has, so that a later run can resume.
 
 use std::cell::Cell;
 use std::io::{self, IsTerminal};
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -12,33 +13,46 @@ use quantity::counted;
 use reqwest::Method;
 use reqwest::header::CONTENT_TYPE;
 use serde::Serialize;
+use serde::de::DeserializeOwned;
 
 use crate::args::OutputFormat;
 use crate::args::settings::Settings;
 use crate::args::stream::{AppendArguments, InputFormat};
 use crate::commands::log::meter::ProgressMeter;
-use crate::commands::stream::batches::BatchQueue;
+use crate::commands::stream::batches::{BatchQueue, Origin};
 use crate::commands::stream::client::{ApiClient, RESPONSE_TIMEOUT};
+use crate::commands::stream::csv::CsvColumns;
+use crate::commands::stream::input_files;
 use crate::commands::stream::inputs::Input;
+use crate::commands::stream::load_plan::{LoadPlan, fetch_known};
+use crate::commands::stream::parquet::ParquetLoad;
 use crate::commands::stream::report::StreamDetails;
+use crate::commands::stream::resume_hint::resume_hint;
 use crate::process::exit::{CommandError, CommandResult, Exit};
 use crate::process::runtime::{current_thread_runtime, run_until_stopped, spawn_detached};
 use crate::process::stop_signal::Cancellation;
 use crate::reports::protocol::{Appended, FRAMES};
+use crate::reports::sources::{SOURCES_HEADER, SourcesReport, format_parts};
 use crate::terminal::notes::Notes;
 use crate::terminal::output::{escape_control, print, print_object};
 
-/// The timeout of the final request that checks for misfits (values that do not match a column's type).
-const MISFITS_TIMEOUT: Duration = Duration::from_secs(5);
+/// The timeout of the requests after the last append, which only check its outcome.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// What the server has acknowledged. The JSON field names are a stable interface.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Default, Serialize)]
 struct AppendReport<'a> {
     stream: &'a str,
     records: u64,
     /// The ids of the first and the last record. Records of other producers may lie between them.
     first: Option<u64>,
     last: Option<u64>,
+    /// With `--resume`, the records that the stream already had.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    skipped: Option<u64>,
+    /// The name of the input that is being sent.
+    #[serde(skip)]
+    current_input: Option<String>,
     /// The number of records in a request that got no response. They may or may not have been appended.
     #[serde(skip)]
     in_doubt: u64,
@@ -51,32 +65,86 @@ pub(crate) fn run(arguments: &AppendArguments, settings: &Settings) -> CommandRe
     client.retry_timeout = arguments.patience;
     check_stdin_usage(arguments, &client.notes)?;
     runtime.block_on(client.preflight(name))?;
-    let mut sent = AppendReport { stream: name, records: 0, first: None, last: None, in_doubt: 0 };
-    let inputs = validate_inputs(arguments, &client.notes).map_err(|failure| sent.with_progress(failure))?;
+    let mut sent = AppendReport { stream: name, ..AppendReport::default() };
+    let prepare = || -> CommandResult<_> {
+        let files = input_files::expand(&arguments.files, &client.notes)?;
+        let mut parquet = runtime.block_on(ParquetLoad::new(&client, &files, arguments.like.as_deref()))?;
+        let csv = Arc::new(Mutex::new(CsvColumns::new(&client, name, runtime.handle())));
+        let inputs = validate_inputs(&files, arguments, &csv, &mut parquet, &client.notes)?;
+        parquet.finish_validation(&client.notes)?;
+        let known = runtime.block_on(fetch_known(&client, name, &inputs, arguments.resume))?;
+        let plan = LoadPlan::new(&inputs, known.as_ref(), arguments.resume, &client.notes)?;
+        runtime.block_on(parquet.declare(&client, name))?;
+        Ok((inputs, plan))
+    };
+    let (inputs, plan) = prepare().map_err(|failure| sent.with_progress(failure))?;
+    sent.skipped = arguments.resume.then_some(plan.skipped);
+    let reads_stdin = inputs.iter().any(Input::is_stdin);
     let result =
-        run_until_stopped(runtime, Cancellation::default(), send_batches(&client, inputs, &mut sent));
-    match result.map_err(|failure| sent.with_progress(failure))? {
-        Exit::Done if settings.format == OutputFormat::Table => print(|out| {
-            writeln!(out, "appended {} to {}", counted(sent.records, "record"), escape_control(name))
-        }),
-        Exit::Done => print_object(settings.format, &sent, Vec::new),
-        exit => Err(sent.with_progress(CommandError::new(exit, "stopped by a signal"))),
+        run_until_stopped(runtime, Cancellation::default(), send_batches(&client, inputs, &plan, &mut sent));
+    let failure = match result {
+        Ok(Exit::Done) => {
+            plan.ensure_clear(&client.notes).map_err(|failure| sent.with_total(failure))?;
+            return sent.print(settings.format);
+        }
+        Ok(exit) => CommandError::new(exit, "stopped by a signal"),
+        // The same command would only fail again if the very first request was rejected.
+        Err(failure) if sent.records == 0 && sent.in_doubt == 0 && !arguments.resume => {
+            return Err(sent.with_progress(failure));
+        }
+        Err(failure) => failure,
+    };
+    let mut failure = sent.with_progress(failure);
+    if plan.is_resumable() {
+        let resume = resume_hint(std::env::args_os().collect(), &client.server, reads_stdin);
+        failure.hint = Some(failure.hint.map_or_else(|| resume.clone(), |hint| format!("{hint}; {resume}")));
     }
+    Err(failure)
 }
 
 impl AppendReport<'_> {
+    fn print(&self, format: OutputFormat) -> CommandResult<Exit> {
+        if format != OutputFormat::Table {
+            return print_object(format, self, Vec::new);
+        }
+        let skipped = self.skipped.filter(|skipped| *skipped > 0);
+        let skipped =
+            skipped.map(|skipped| format!(", and skipped {skipped} that it had")).unwrap_or_default();
+        print(|out| {
+            writeln!(
+                out,
+                "appended {} to {}{skipped}",
+                counted(self.records, "record"),
+                escape_control(self.stream)
+            )
+        })
+    }
+
+    fn with_total(&self, failure: CommandError) -> CommandError {
+        let message =
+            format!("{}; appended {} of other files", failure.message, counted(self.records, "record"));
+        CommandError { message, ..failure }
+    }
+
     /// Extends an error message with the number of records that were appended before the error.
     fn with_progress(&self, failure: CommandError) -> CommandError {
         let done = match self.records {
             0 if self.in_doubt > 0 => "no record was acknowledged".to_owned(),
             0 => "nothing was appended".to_owned(),
+            records if self.skipped > Some(0) => format!("this run appended {}", counted(records, "record")),
             1 => "the first record was appended".to_owned(),
             records => format!("the first {records} records were appended"),
         };
         let doubt =
             (self.in_doubt > 0).then(|| format!(", and the next {} may have been appended", self.in_doubt));
+        let place = self.current_input.as_ref().map(|name| format!("; the load stopped in {name}"));
         CommandError {
-            message: format!("{}; {done}{}", failure.message, doubt.unwrap_or_default()),
+            message: format!(
+                "{}; {done}{}{}",
+                failure.message,
+                doubt.unwrap_or_default(),
+                place.unwrap_or_default()
+            ),
             ..failure
         }
     }
@@ -100,8 +168,14 @@ fn check_stdin_usage(arguments: &AppendArguments, notes: &Notes) -> CommandResul
 }
 
 /// Validates all input files before anything is sent.
-fn validate_inputs(arguments: &AppendArguments, notes: &Notes) -> CommandResult<Vec<Input>> {
-    let check = |path: &Path| {
+fn validate_inputs(
+    files: &[PathBuf],
+    arguments: &AppendArguments,
+    csv: &Arc<Mutex<CsvColumns>>,
+    parquet: &mut ParquetLoad,
+    notes: &Notes,
+) -> CommandResult<Vec<Input>> {
+    let mut check = |path: &Path| {
         let format = match arguments.format {
             InputFormat::Auto => {
                 Format::from_file_name(&path.file_name().unwrap_or_default().to_string_lossy())
@@ -111,39 +185,47 @@ fn validate_inputs(arguments: &AppendArguments, notes: &Notes) -> CommandResult<
             InputFormat::Lines => Format::Lines,
         };
         let mut meter = ProgressMeter::new(notes, "checked");
-        Input::validate(path, format, arguments.each.clone(), notes, |done, total| {
+        Input::validate(path, format, arguments.each.clone(), csv, parquet, notes, |done, total| {
             meter.show(done, Some(total), String::new);
         })
     };
-    arguments.files.iter().map(|path| check(path)).collect()
+    files.iter().map(|path| check(path)).collect()
 }
 
 async fn send_batches(
     client: &ApiClient,
     inputs: Vec<Input>,
+    plan: &LoadPlan,
     sent: &mut AppendReport<'_>,
 ) -> CommandResult<Exit> {
     let bytes_total: Option<u64> = inputs.iter().map(Input::bytes).sum();
     let is_unwrapped = inputs.iter().any(Input::is_unwrapped);
-    let batches = spawn_reader(inputs, client.notes.clone())?;
+    let names: Vec<_> = inputs.iter().map(|input| (!input.is_stdin()).then(|| input.name())).collect();
+    let batches = spawn_reader(inputs, plan.clone(), client.notes.clone())?;
     let mut meter = ProgressMeter::new(&client.notes, "appended").with_bar(bytes_total);
     // The random prefix of this run's idempotency keys.
     let mut run_id = [0; 16];
     getrandom::fill(&mut run_id).expect("Linux provides random bytes");
     let run_id = hex::encode(run_id);
-    loop {
+    for batch_number in 0_u64.. {
         let batches = batches.clone();
-        let Some(batch) = streams::blocking(move || batches.take()).await? else {
-            report_misfits(client, sent.stream, is_unwrapped).await;
-            return Ok(Exit::Done);
-        };
-        let key = format!("{run_id}-{}", sent.records);
+        // A read error names its file itself.
+        let next = streams::blocking(move || batches.take()).await.inspect_err(|_| sent.current_input = None);
+        let Some(batch) = next? else { break };
+        let key = format!("{run_id}-{batch_number}");
         let body = Bytes::from(batch.frames);
         let request = || {
             let request =
                 client.stream_request(Method::POST, &[sent.stream, "records"], &[]).timeout(RESPONSE_TIMEOUT);
-            request.header(CONTENT_TYPE, FRAMES).header("idempotency-key", &key).body(body.clone())
+            let request =
+                request.header(CONTENT_TYPE, FRAMES).header("idempotency-key", &key).body(body.clone());
+            if batch.parts.is_empty() {
+                request
+            } else {
+                request.header(SOURCES_HEADER, format_parts(&batch.parts))
+            }
         };
+        sent.current_input = names.get(batch.first_input).cloned().flatten();
         sent.in_doubt = batch.records;
         let response: CommandResult<Appended> = client.fetch_json(request).await;
         if response.is_ok() || !client.is_in_doubt.get() {
@@ -151,21 +233,32 @@ async fn send_batches(
         }
         let Appended { first, records, .. } = response?;
         sent.records += records;
+        // The server skips the records that another load of the same file has appended meanwhile.
+        sent.skipped = sent.skipped.map(|skipped| skipped + batch.records.saturating_sub(records));
         sent.first = sent.first.or(first);
-        sent.last = first.map(|first| (first + records).saturating_sub(1));
+        sent.last = first.map(|first| (first + records).saturating_sub(1)).or(sent.last);
         meter.show(batch.input_bytes, bytes_total, || format!(", {}", counted(sent.records, "record")));
     }
+    sent.current_input = None;
+    if plan.needs_final_check()
+        && let Some(report) = try_get::<SourcesReport>(client, &[sent.stream, "sources"]).await
+    {
+        plan.ensure_stored(&report.into())?;
+    }
+    report_misfits(client, sent.stream, is_unwrapped).await;
+    Ok(Exit::Done)
 }
 
-/// Tells the user about values that got no column, such as those under a CSV header like `km/h`. This is best effort:
-/// the records are already stored, so errors are ignored.
+/// Returns the JSON at a path below `/v1/streams`, without retries. Errors are ignored, because the records are already
+/// acknowledged.
+async fn try_get<T: DeserializeOwned>(client: &ApiClient, path: &[&str]) -> Option<T> {
+    let response = client.stream_request(Method::GET, path, &[]).timeout(CHECK_TIMEOUT).send().await.ok()?;
+    serde_json::from_slice(&response.bytes().await.ok()?).ok()
+}
+
+/// Tells the user about values that got no column, such as those under a JSON key like `km/h`.
 async fn report_misfits(client: &ApiClient, name: &str, is_unwrapped: bool) {
-    let response = async {
-        let response =
-            client.stream_request(Method::GET, &[name], &[]).timeout(MISFITS_TIMEOUT).send().await.ok()?;
-        serde_json::from_slice::<StreamDetails>(&response.bytes().await.ok()?).ok()
-    };
-    let Some(stream) = response.await else { return };
+    let Some(stream) = try_get::<StreamDetails>(client, &[name]).await else { return };
     for note in &stream.notes {
         if !is_unwrapped && note.contains("?each=") {
             client.notes.note(note);
@@ -179,13 +272,17 @@ async fn report_misfits(client: &ApiClient, name: &str, is_unwrapped: bool) {
     }
 }
 
-fn spawn_reader(inputs: Vec<Input>, notes: Notes) -> CommandResult<BatchQueue> {
+fn spawn_reader(inputs: Vec<Input>, plan: LoadPlan, notes: Notes) -> CommandResult<BatchQueue> {
     let batches = BatchQueue::default();
     let producer = batches.clone();
     spawn_detached("input", move || {
         let bytes_read = Cell::new(0);
-        let push = |record: &[u8]| producer.push(record, bytes_read.get());
-        producer.close(inputs.iter().try_for_each(|input| input.read(&notes, &bytes_read, push)));
+        let send = |(index, input)| {
+            plan.read((index, input), &notes, &bytes_read, |record, part| {
+                producer.push(record, &Origin { input: index, input_bytes: bytes_read.get(), part });
+            })
+        };
+        producer.close(inputs.iter().enumerate().try_for_each(send));
     })?;
     Ok(batches)
 }

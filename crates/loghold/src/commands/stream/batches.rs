@@ -6,8 +6,10 @@
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 
 use host::locked;
+use streams::SourcePart;
 
 use crate::process::exit::CommandResult;
+use crate::reports::sources::HEADER_KEYS_MAX;
 
 /// The size limit of a batch. A single larger record is sent as a batch of its own.
 const BATCH_BYTES_MAX: usize = 2 << 20;
@@ -25,6 +27,54 @@ pub(super) struct Batch {
     pub(super) records: u64,
     /// The input bytes read so far, including this batch, for the progress bar.
     pub(super) input_bytes: u64,
+    /// The index of the input that the first record is from.
+    pub(super) first_input: usize,
+    /// Which records of which files these are. Empty if no progress is stored for them.
+    pub(super) parts: Vec<SourcePart>,
+}
+
+/// Where a record comes from.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Origin {
+    /// The index of its input.
+    pub(super) input: usize,
+    /// The input bytes read so far.
+    pub(super) input_bytes: u64,
+    /// Its place in its file, if progress is stored.
+    pub(super) part: Option<SourcePart>,
+}
+
+impl Batch {
+    /// Returns whether a record may join those of this batch. Either all of them have a part, or none.
+    fn has_room(&self, record: &[u8], part: Option<&SourcePart>) -> bool {
+        let has_room_for_part = match (self.parts.last(), part) {
+            (Some(last), Some(part)) => {
+                last.key == part.key
+                    || self.parts.iter().chain([part]).map(key_count).sum::<usize>() <= HEADER_KEYS_MAX
+            }
+            (last, part) => last.is_none() && part.is_none(),
+        };
+        self.records == 0 || (has_room_for_part && self.frames.len() + record.len() <= BATCH_BYTES_MAX)
+    }
+
+    fn add(&mut self, record: &[u8], origin: &Origin) {
+        let length = u32::try_from(record.len()).expect("the reader limits the length of a record");
+        self.frames.extend(length.to_le_bytes());
+        self.frames.extend_from_slice(record);
+        if self.records == 0 {
+            self.first_input = origin.input;
+        }
+        self.records += 1;
+        self.input_bytes = origin.input_bytes;
+        match (self.parts.last_mut(), origin.part) {
+            (Some(last), Some(part)) if last.key == part.key => last.count += 1,
+            (_, part) => self.parts.extend(part),
+        }
+    }
+}
+
+fn key_count(part: &SourcePart) -> usize {
+    1 + usize::from(part.earlier.is_some())
 }
 
 #[derive(Debug, Default)]
@@ -36,17 +86,11 @@ struct QueueState {
 
 impl BatchQueue {
     /// Adds a record. Blocks while the current batch is full.
-    pub(super) fn push(&self, record: &[u8], input_bytes: u64) {
+    pub(super) fn push(&self, record: &[u8], origin: &Origin) {
         let (state, changed) = &*self.0;
-        let is_full = |state: &mut QueueState| {
-            state.batch.records > 0 && state.batch.frames.len() + record.len() > BATCH_BYTES_MAX
-        };
+        let is_full = |state: &mut QueueState| !state.batch.has_room(record, origin.part.as_ref());
         let mut state = changed.wait_while(locked(state), is_full).unwrap_or_else(PoisonError::into_inner);
-        let length = u32::try_from(record.len()).expect("the reader limits the length of a record");
-        state.batch.frames.extend(length.to_le_bytes());
-        state.batch.frames.extend_from_slice(record);
-        state.batch.records += 1;
-        state.batch.input_bytes = input_bytes;
+        state.batch.add(record, origin);
         let is_first = state.batch.records == 1;
         drop(state);
         if is_first {

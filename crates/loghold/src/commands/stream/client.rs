@@ -37,7 +37,7 @@ const RETRY_DELAY_MAX: Duration = Duration::from_secs(30);
 /// The size limit of a token file.
 const TOKEN_FILE_BYTES_MAX: usize = 1 << 20;
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct ApiClient {
     http: reqwest::Client,
     pub(crate) server: Url,
@@ -125,6 +125,17 @@ impl ApiClient {
     /// Returns the JSON at a path below `/v1/streams`.
     pub(super) async fn get<T: DeserializeOwned>(&self, path: &[&str]) -> CommandResult<T> {
         self.fetch_json(|| self.stream_request(Method::GET, path, &[]).timeout(RESPONSE_TIMEOUT)).await
+    }
+
+    /// Like [`ApiClient::get`], but returns `None` if the server is too old to have the route.
+    pub(super) async fn get_if_supported<T: DeserializeOwned>(
+        &self,
+        path: &[&str],
+    ) -> CommandResult<Option<T>> {
+        match self.get(path).await {
+            Err(failure) if failure.exit == Exit::NotFound => Ok(None),
+            response => response.map(Some),
+        }
     }
 
     /// Sends a request with retries, and parses its JSON response. The request must be idempotent.

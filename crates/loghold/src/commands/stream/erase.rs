@@ -7,18 +7,22 @@ use reqwest::Method;
 use reqwest::header::CONTENT_TYPE;
 use rtrans::Place;
 use serde::de::DeserializeOwned;
-use streams::ERASED_MAX;
+use streams::{ERASED_MAX, PENDING_ERASED_MAX};
 
 use crate::args::settings::Settings;
 use crate::args::stream::EraseArguments;
 use crate::commands::log::meter::ProgressMeter;
 use crate::commands::stream::client::{ApiClient, RETRY_DELAY};
 use crate::commands::stream::erase_selection::{self, Preview};
+use crate::commands::stream::record_set::RecordSet;
 use crate::commands::stream::report::{ErasureStatus, WithJson};
 use crate::process::exit::{CommandError, CommandResult, Exit};
 use crate::process::runtime::current_thread_runtime;
 use crate::terminal::confirm::{confirm, confirm_after_input};
 use crate::terminal::output::{print_message, print_object};
+
+/// How often the command asks whether earlier rounds are finished, which takes as long as the grace period.
+const ROUND_POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 pub(super) fn run(arguments: &EraseArguments, settings: &Settings) -> CommandResult<Exit> {
     let EraseArguments { stream, condition, yes, dry_run, server } = arguments;
@@ -39,6 +43,11 @@ pub(super) fn run(arguments: &EraseArguments, settings: &Settings) -> CommandRes
         None => erase_selection::from_stdin()?,
     };
     let as_of = current_thread_runtime()?.block_on(validate_ids(&connect()?, name, &records, before))?;
+    if records.len() > PENDING_ERASED_MAX as u64 {
+        print_message(&format!(
+            "warning: the rows are erased in rounds of {PENDING_ERASED_MAX}, and each further round waits for the grace period of the one before"
+        ));
+    }
     // With `--yes`, skip the preview of the rows to erase, because the output of a script may be logged.
     if *dry_run || !yes {
         let preview = current_thread_runtime()?.block_on(Preview::fetch(
@@ -65,14 +74,14 @@ pub(super) fn run(arguments: &EraseArguments, settings: &Settings) -> CommandRes
 async fn validate_ids(
     client: &ApiClient,
     name: &str,
-    records: &[u64],
+    records: &RecordSet,
     before: Option<Place>,
 ) -> CommandResult<Option<Place>> {
     let mut as_of = before;
     let mut others_leaving = 0;
     let mut keys_reverted = 0;
-    for (index, batch) in records.chunks(ERASED_MAX).enumerate() {
-        let Some(response) = dry_run_erasure(client, name, batch, before).await? else { break };
+    for (index, batch) in records.batches(ERASED_MAX).enumerate() {
+        let Some(response) = dry_run_erasure(client, name, &batch, before).await? else { break };
         as_of = response.as_of_position().or(before);
         others_leaving = response.others_leaving_log.unwrap_or(0).saturating_sub((index * ERASED_MAX) as u64);
         keys_reverted += response.keys_reverted;
@@ -82,14 +91,14 @@ async fn validate_ids(
     // may name other records.
     if let Some((before, after)) = before.zip(as_of)
         && before.timeline() != after.timeline()
-        && records.iter().any(|record| *record > before.id.get())
+        && records.last() > Some(before.id.get())
     {
         let message =
             format!("the newest records of {name} may have got other numbers meanwhile: choose them again");
         return Err(CommandError::new(Exit::Error, message));
     }
     if let Some(last) = as_of.map(|place| place.id.get())
-        && let Some(unknown_id) = records.iter().find(|record| !(1..=last).contains(record))
+        && let Some(unknown_id) = records.first_outside(last)
     {
         return Err(CommandError::usage(format!(
             "the stream {name} has no record {unknown_id}: its last one is {last}"
@@ -147,21 +156,57 @@ async fn dry_run_erasure(
 async fn erase(
     client: &ApiClient,
     name: &str,
-    records: &[u64],
+    records: &RecordSet,
     as_of: Option<Place>,
     settings: &Settings,
 ) -> CommandResult<Exit> {
-    let mut batches = records.chunks(ERASED_MAX);
-    let mut report = erase_batch(client, name, batches.next().unwrap_or_default(), as_of).await?;
+    let mut batches = records.batches(ERASED_MAX);
+    let mut report = erase_batch(client, name, &batches.next().unwrap_or_default(), as_of).await?;
     for batch in batches {
         if let Some(reason) = &report.parsed.failure {
             let message = format!("only a part of the rows was erased: {reason}");
             return Err(CommandError::new(Exit::Incomplete, message)
                 .hint("remove the cause, and run the command again"));
         }
-        report = erase_batch(client, name, batch, as_of).await?;
+        wait_for_room(client, name, batch.len(), report.parsed).await?;
+        report = erase_batch(client, name, &batch, as_of).await?;
     }
     print_report(name, records, &report, settings)
+}
+
+/// Waits until the stream's unfinished erasures leave room for `count` more records. They finish when the files that they
+/// have replaced are deleted, and the log has lost their records.
+async fn wait_for_room(
+    client: &ApiClient,
+    name: &str,
+    count: usize,
+    mut status: ErasureStatus,
+) -> CommandResult<()> {
+    let room = PENDING_ERASED_MAX.saturating_sub(count) as u64;
+    let mut has_noted = false;
+    while status.in_files.max(status.in_log) > room {
+        let pending = status.pending_lines().join("; ");
+        if let Some(reason) = &status.failure {
+            let message = format!("only a part of the rows was erased: {reason}");
+            return Err(CommandError::new(Exit::Incomplete, message)
+                .hint("remove the cause, and run the command again"));
+        }
+        if status.in_log > room && status.log_waits_for.is_some() {
+            let message =
+                format!("only a part of the rows was erased, and no more can be while there are {pending}");
+            return Err(CommandError::new(Exit::Incomplete, message)
+                .hint(format!("run the command again when `loghold stream show {name}` lists no erasure")));
+        }
+        if !has_noted {
+            has_noted = true;
+            client.notes.note(&format!(
+                "the next round waits for {pending}. You may stop the command, and run it again later"
+            ));
+        }
+        tokio::time::sleep(ROUND_POLL_INTERVAL).await;
+        status = client.get(&[name, "erasures"]).await?;
+    }
+    Ok(())
 }
 
 async fn erase_batch(
@@ -193,7 +238,7 @@ async fn erase_batch(
 
 fn print_report(
     name: &str,
-    records: &[u64],
+    records: &RecordSet,
     report: &WithJson<ErasureStatus>,
     settings: &Settings,
 ) -> CommandResult<Exit> {

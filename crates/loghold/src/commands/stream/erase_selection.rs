@@ -5,10 +5,10 @@ use std::path::Path;
 use quantity::counted;
 use query_wire::Format;
 use serde::{Deserialize, Serialize};
-use streams::PENDING_ERASED_MAX;
 
 use crate::commands::stream::client::ApiClient;
 use crate::commands::stream::query::{query_rows, stream_query};
+use crate::commands::stream::record_set::{RUNS_MAX, RecordSet, RecordSetBuilder, TooScattered};
 use crate::commands::stream::report::Column;
 use crate::commands::stream::{erase_ambiguity, record_ids};
 use crate::process::exit::{CommandError, CommandResult, Exit};
@@ -17,7 +17,7 @@ use crate::reports::table::StreamRow;
 use crate::terminal::output::{escape_control, print_message};
 
 const INPUT_BYTES_MAX: usize = 256 << 20;
-const SAMPLE_ROWS: usize = 5;
+const SAMPLE_ROWS: u64 = 5;
 const SAMPLE_COLUMNS: usize = 8;
 const VALUE_CHARS_MAX: usize = 60;
 
@@ -25,7 +25,7 @@ const VALUE_CHARS_MAX: usize = 60;
 #[derive(Debug, Serialize)]
 pub(super) struct Preview {
     pub(super) table: String,
-    selected: usize,
+    selected: u64,
     /// The table's total row count, if the server knows it.
     rows: Option<u64>,
     /// A sample of the selected rows, shortened for display.
@@ -36,7 +36,7 @@ impl Preview {
     pub(super) async fn fetch(
         client: &ApiClient,
         name: &str,
-        records: &[u64],
+        records: &RecordSet,
         condition: &str,
     ) -> CommandResult<Preview> {
         let StreamRow { table, rows, .. } = client.get(&[name]).await?;
@@ -60,11 +60,12 @@ impl Preview {
 async fn sample_rows(
     client: &ApiClient,
     name: &str,
-    records: &[u64],
+    records: &RecordSet,
     condition: &str,
 ) -> CommandResult<Vec<String>> {
     let positions = (0..SAMPLE_ROWS).map(|step| step * records.len().saturating_sub(1) / (SAMPLE_ROWS - 1));
-    let ids: Vec<_> = positions.filter_map(|position| records.get(position)).map(u64::to_string).collect();
+    let ids: Vec<_> =
+        positions.filter_map(|position| records.get(position)).map(|id| id.to_string()).collect();
     let (headings, rows) =
         query_rows(client, &format!("FROM \"{name}\" WHERE _record IN ({})", ids.join(", "))).await?;
     let words: Vec<_> = condition.split(|letter: char| !letter.is_alphanumeric() && letter != '_').collect();
@@ -90,7 +91,11 @@ fn truncate_value(value: Option<&str>) -> String {
 }
 
 /// Returns the sorted ids of the rows that match. A single query selects them all, so they come from one snapshot.
-pub(super) async fn by_condition(client: &ApiClient, name: &str, condition: &str) -> CommandResult<Vec<u64>> {
+pub(super) async fn by_condition(
+    client: &ApiClient,
+    name: &str,
+    condition: &str,
+) -> CommandResult<RecordSet> {
     #[derive(Deserialize)]
     struct Schema {
         #[serde(default)]
@@ -126,8 +131,7 @@ pub(super) async fn by_condition(client: &ApiClient, name: &str, condition: &str
     }
     let records = select(client, name, condition, "true").await?;
     ensure_no_misfit_selected(client, name, condition, &columns).await?;
-    if records.len() <= PENDING_ERASED_MAX
-        && let Some(partial) = erase_ambiguity::with_partial_matches(condition)
+    if let Some(partial) = erase_ambiguity::with_partial_matches(condition)
         && select(client, name, &partial, "true").await? != records
     {
         return Err(CommandError::usage("nothing was erased: engines disagree on whether ~ matches a part of a string, and that decides here")
@@ -136,23 +140,36 @@ pub(super) async fn by_condition(client: &ApiClient, name: &str, condition: &str
     if records.is_empty() {
         return Err(CommandError::new(Exit::NotFound, "no row fits the condition, so nothing was erased"));
     }
-    ensure_within_limit(records)
+    Ok(records)
 }
 
 /// Returns the sorted ids of the rows that match both the user's `condition` and the generated `filter`.
-async fn select(client: &ApiClient, name: &str, condition: &str, filter: &str) -> CommandResult<Vec<u64>> {
+async fn select(client: &ApiClient, name: &str, condition: &str, filter: &str) -> CommandResult<RecordSet> {
     // The condition is wrapped in CASE instead of parentheses, which a stray `)` in it could close.
-    let limit = PENDING_ERASED_MAX + 1;
-    let sql = format!(
-        "SELECT _record FROM \"{name}\" WHERE {filter} AND CASE WHEN\n{condition}\nTHEN true END LIMIT {limit}"
-    );
-    let mut csv = Vec::new();
+    let sql =
+        format!("SELECT _record FROM \"{name}\" WHERE {filter} AND CASE WHEN\n{condition}\nTHEN true END");
+    let mut records = RecordSetBuilder::default();
+    // A response that fails ends with its reason, which is no id. So a parse error counts only if the query succeeds.
+    let mut parse_error = None;
+    let mut add_lines = |lines: &[u8]| match record_ids::parse(&String::from_utf8_lossy(lines)) {
+        Ok(ids) => records.extend(&ids).map_err(too_scattered),
+        Err(reason) => {
+            parse_error.get_or_insert(reason);
+            Ok(())
+        }
+    };
+    let mut unparsed = Vec::new();
     let collect = |bytes: &[u8]| {
-        csv.extend_from_slice(bytes);
-        Ok(())
+        unparsed.extend_from_slice(bytes);
+        let lines_end = unparsed.iter().rposition(|byte| *byte == b'\n').map_or(0, |last| last + 1);
+        add_lines(unparsed.drain(..lines_end).as_slice())
     };
     stream_query(client, &sql, Format::Csv, collect).await.map_err(condition_error)?;
-    record_ids::parse(&String::from_utf8_lossy(&csv)).map_err(|reason| client.unexpected_response(&reason))
+    add_lines(&unparsed).map_err(condition_error)?;
+    match parse_error {
+        Some(reason) => Err(client.unexpected_response(&reason)),
+        None => records.finish().map_err(|error| condition_error(too_scattered(error))),
+    }
 }
 
 /// Fails if `condition` selects a row with a misfit (a value of the wrong type) in a column that the condition
@@ -185,7 +202,7 @@ async fn ensure_no_misfit_selected(
 }
 
 /// Returns the sorted ids on stdin.
-pub(super) fn from_stdin() -> CommandResult<Vec<u64>> {
+pub(super) fn from_stdin() -> CommandResult<RecordSet> {
     let text = read_text(Path::new("-"), INPUT_BYTES_MAX)?;
     let hint = "nothing was erased. Give --where CONDITION, or pipe `loghold query -o raw 'SELECT _record FROM … WHERE …'` into this command";
     let records = record_ids::parse(&String::from_utf8_lossy(&text))
@@ -194,19 +211,15 @@ pub(super) fn from_stdin() -> CommandResult<Vec<u64>> {
     if records.is_empty() {
         return Err(CommandError::new(Exit::NotFound, "stdin names no record, so nothing was erased"));
     }
-    ensure_within_limit(records)
+    let mut set = RecordSetBuilder::default();
+    set.extend(&records).and_then(|()| set.finish()).map_err(|error| condition_error(too_scattered(error)))
 }
 
-fn ensure_within_limit(records: Vec<u64>) -> CommandResult<Vec<u64>> {
-    match records.get(PENDING_ERASED_MAX) {
-        None => Ok(records),
-        Some(first_excess) => {
-            let message = format!("nothing was erased: more than {PENDING_ERASED_MAX} rows are selected");
-            Err(CommandError::usage(message).hint(format!(
-                "add `AND _record < {first_excess}`, and continue when `loghold stream show` lists no erasure"
-            )))
-        }
-    }
+fn too_scattered(TooScattered(first_excess): TooScattered) -> CommandError {
+    CommandError::usage(format!("the selected rows form more than {RUNS_MAX} separate ranges of records"))
+        .hint(format!(
+            "add `AND _record < {first_excess}`, and continue when `loghold stream show` lists no erasure"
+        ))
 }
 
 /// Converts a query error, and removes its line and column, which refer to the generated SQL instead of the user's

@@ -1,17 +1,21 @@
-//! The inputs of `loghold append`: files and pipes. A file is read twice: first to validate it, then to append it.
+//! The inputs of `loghold append`: files and pipes. A file is validated before it is read again to be appended.
 
 use std::cell::Cell;
-use std::fs::File;
+use std::fs::{File, Metadata};
 use std::io::{self, Cursor, Read, Seek, SeekFrom};
 use std::os::fd::AsFd;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use host::Clock;
+use host::{Clock, locked};
 use intake::{BatchPath, ColumnTypes, Format, RecordReader};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use crate::commands::stream::batches::LENGTH_PREFIX_BYTES;
+use crate::commands::stream::csv::{CsvColumns, GroupId};
+use crate::commands::stream::parquet::{ParquetFile, ParquetLoad, is_parquet};
 use crate::process::exit::{CommandError, CommandResult, Exit};
 use crate::process::input::{display_name, open};
 use crate::terminal::notes::Notes;
@@ -30,6 +34,8 @@ pub(super) struct Input {
     path: PathBuf,
     format: Format,
     each: Option<BatchPath>,
+    /// Shared by all inputs of the command.
+    csv: Arc<Mutex<CsvColumns>>,
     /// The result of validating the whole file up front. `None` for a pipe, which can be read only once.
     validated: Option<ValidatedFile>,
 }
@@ -41,7 +47,13 @@ struct ValidatedFile {
     /// file after validation are not read.
     start: u64,
     bytes: u64,
-    survey: ColumnTypes,
+    records: u64,
+    /// The format that was declared or detected.
+    format_name: &'static str,
+    /// The file's metadata before it was validated.
+    metadata: Metadata,
+    csv_group: Option<GroupId>,
+    parquet: Option<ParquetFile>,
 }
 
 /// A reader that adds the number of bytes it reads to a counter.
@@ -60,17 +72,19 @@ impl Input {
         path: &Path,
         format: Format,
         each: Option<BatchPath>,
+        csv: &Arc<Mutex<CsvColumns>>,
+        parquet: &mut ParquetLoad,
         notes: &Notes,
         mut on_progress: impl FnMut(u64, u64),
     ) -> CommandResult<Input> {
-        let mut input = Input { path: path.to_owned(), format, each, validated: None };
+        let mut input = Input { path: path.to_owned(), format, each, csv: Arc::clone(csv), validated: None };
         // Use `stat`: opening a named pipe would block until it has a writer, and closing it again would kill that
         // writer.
         let metadata = if input.is_stdin() { input.open()?.metadata() } else { path.metadata() };
         let metadata = metadata.map_err(|error| input.read_error(&error))?;
         if metadata.is_dir() {
             return Err(CommandError::usage(format!("{} is a directory", display_name(path)))
-                .hint("name the files in it"));
+                .hint("give it as an argument"));
         }
         if !metadata.is_file() {
             return Ok(input);
@@ -78,28 +92,112 @@ impl Input {
         let mut file = input.open()?;
         let bytes_read = Cell::new(0);
         let start = file.stream_position().map_err(|error| input.read_error(&error))?;
+        if start == 0 && is_parquet(&file).map_err(|error| input.read_error(&error))? {
+            input.validated = Some(input.validate_parquet(file, metadata, parquet, on_progress)?);
+            return Ok(input);
+        }
+        parquet.add_other_file(path);
         let mut records = input.records(CountingReader { inner: file, bytes_read: &bytes_read })?;
         let mut bytes_reported = 0;
-        let mut is_empty = true;
+        let mut count = 0;
         while records.next_record().map_err(|error| input.parse_error(&error))?.is_some() {
-            is_empty = false;
+            count += 1;
             if bytes_read.get() != bytes_reported {
                 bytes_reported = bytes_read.get();
                 on_progress(bytes_reported, metadata.len());
             }
         }
         input.print_remarks(&records, notes);
-        if is_empty {
+        if count == 0 {
             notes.note(&format!("{} has no records", display_name(path)));
         }
-        input.validated =
-            Some(ValidatedFile { start, bytes: bytes_read.get(), survey: records.column_types() });
+        let format_name = match records.format() {
+            Format::Json => "Json",
+            Format::Csv => "Csv",
+            Format::Lines | Format::JsonOrLines | Format::Unknown => "Lines",
+        };
+        let (bytes, csv_group) = (bytes_read.get(), locked(csv).add(&input.name(), records.column_types()));
+        input.validated = Some(ValidatedFile {
+            start,
+            bytes,
+            records: count,
+            format_name,
+            metadata,
+            csv_group,
+            parquet: None,
+        });
         Ok(input)
+    }
+
+    fn validate_parquet(
+        &self,
+        file: File,
+        metadata: Metadata,
+        load: &mut ParquetLoad,
+        mut on_progress: impl FnMut(u64, u64),
+    ) -> CommandResult<ValidatedFile> {
+        if self.each.is_some() {
+            return Err(CommandError::usage(format!(
+                "{} is a Parquet file, and --each needs JSON",
+                self.name()
+            )));
+        }
+        let bytes = metadata.len();
+        let file = load.validate(&self.path, file, record_bytes_max(), |done| on_progress(done, bytes))?;
+        let (records, csv_group, parquet) = (file.records, None, Some(file));
+        Ok(ValidatedFile { start: 0, bytes, records, format_name: "Parquet", metadata, csv_group, parquet })
+    }
+
+    /// Returns the values that a file's directories add to its records. They are part of the file's identity.
+    pub(super) fn partition(&self) -> String {
+        self.validated
+            .as_ref()
+            .and_then(|checked| checked.parquet.as_ref())
+            .map(ParquetFile::partition)
+            .unwrap_or_default()
     }
 
     /// Returns the size of a file, or `None` for a pipe.
     pub(super) fn bytes(&self) -> Option<u64> {
         self.validated.as_ref().map(|checked| checked.bytes)
+    }
+
+    pub(super) fn name(&self) -> String {
+        display_name(&self.path)
+    }
+
+    /// Returns the validated bytes of a file and its number of records, or `None` for a pipe.
+    pub(super) fn open_validated(&self) -> CommandResult<Option<(impl Read + use<>, u64)>> {
+        let Some(checked) = &self.validated else { return Ok(None) };
+        let mut file = self.open()?;
+        file.seek(SeekFrom::Start(checked.start)).map_err(|error| self.read_error(&error))?;
+        Ok(Some((file.take(checked.bytes), checked.records)))
+    }
+
+    /// Describes how the content is split into records. Streams store a digest of this text, so it must stay the same.
+    pub(super) fn split_options(&self) -> String {
+        let format = self.validated.as_ref().map_or("", |checked| checked.format_name);
+        self.each.as_ref().map_or_else(|| format.to_owned(), |each| format!("{format} {each}"))
+    }
+
+    /// Returns whether a file that ends within a line yields that part of the line as a record.
+    pub(super) fn splits_lines(&self) -> bool {
+        self.validated.as_ref().is_some_and(|checked| checked.format_name != "Json")
+    }
+
+    /// Fails if a file was replaced, truncated or overwritten since its validation. It may have grown.
+    pub(super) fn ensure_unchanged(&self) -> CommandResult<()> {
+        let Some(ValidatedFile { metadata: before, .. }) = &self.validated else { return Ok(()) };
+        let now = self.open()?.metadata().map_err(|error| self.read_error(&error))?;
+        let is_untouched = now.len() == before.len() && now.modified().ok() == before.modified().ok();
+        if now.ino() == before.ino() && (is_untouched || now.len() > before.len()) {
+            return Ok(());
+        }
+        Err(self.changed_error())
+    }
+
+    pub(super) fn changed_error(&self) -> CommandError {
+        CommandError::new(Exit::Error, format!("{} has changed since it was checked", self.name()))
     }
 
     pub(super) fn is_unwrapped(&self) -> bool {
@@ -114,17 +212,24 @@ impl Input {
         mut on_record: impl FnMut(&[u8]),
     ) -> CommandResult<()> {
         let mut file = self.open()?;
-        let (bytes, survey): (Box<dyn Read>, _) = if let Some(checked) = &self.validated {
+        if let Some(ValidatedFile { parquet: Some(parquet), .. }) = &self.validated {
+            let bytes_before = bytes_read.get();
+            return parquet.read(file, |record, bytes| {
+                bytes_read.set(bytes_before + bytes);
+                on_record(record);
+            });
+        }
+        let (bytes, csv_group): (Box<dyn Read>, _) = if let Some(checked) = &self.validated {
             file.seek(SeekFrom::Start(checked.start)).map_err(|error| self.read_error(&error))?;
-            (Box::new(file.take(checked.bytes)), checked.survey.clone())
+            (Box::new(file.take(checked.bytes)), checked.csv_group)
         } else {
             let (prefix, has_ended) = read_prefix(&mut file).map_err(|error| self.read_error(&error))?;
-            let survey = self.validate_prefix(&prefix, has_ended)?;
+            let csv_group = locked(&self.csv).add(&self.name(), self.validate_prefix(&prefix, has_ended)?);
             // Do not read again after EOF: a terminal would wait for a second Ctrl-D.
-            (Box::new(Cursor::new(prefix).chain(file.take(if has_ended { 0 } else { u64::MAX }))), survey)
+            (Box::new(Cursor::new(prefix).chain(file.take(if has_ended { 0 } else { u64::MAX }))), csv_group)
         };
-        let mut records =
-            self.records(CountingReader { inner: bytes, bytes_read })?.with_column_types(survey);
+        let types = locked(&self.csv).declared_types(csv_group);
+        let mut records = self.records(CountingReader { inner: bytes, bytes_read })?.with_column_types(types);
         // Print the notes on how a pipe's input is interpreted before reading its records, because it may never end.
         // Notes that arise later are printed at its end.
         let printed = if self.validated.is_some() { None } else { Some(self.print_remarks(&records, notes)) };
@@ -132,6 +237,7 @@ impl Input {
             on_record(record);
         }
         if let Some(printed) = printed {
+            locked(&self.csv).print_late_notes(csv_group, &records.column_types());
             for remark in self.remarks(&records) {
                 if !printed.contains(&remark) {
                     notes.note(&remark);
@@ -203,7 +309,7 @@ impl Input {
         remarks.iter().map(|remark| format!("{}: {remark}", display_name(&self.path))).collect()
     }
 
-    fn is_stdin(&self) -> bool {
+    pub(super) fn is_stdin(&self) -> bool {
         self.path.as_os_str() == "-"
     }
 
@@ -216,7 +322,7 @@ impl Input {
         file.map_err(|error| self.read_error(&error))
     }
 
-    fn read_error(&self, error: &io::Error) -> CommandError {
+    pub(super) fn read_error(&self, error: &io::Error) -> CommandError {
         CommandError::io(format!("reading {}", display_name(&self.path)), error)
     }
 

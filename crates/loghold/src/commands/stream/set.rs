@@ -1,6 +1,6 @@
 //! `loghold stream set`: updates stream settings, and asks for confirmation if they would delete rows.
 
-use quantity::counted;
+use quantity::{counted, parse_age};
 use reqwest::Method;
 use streams::Setting;
 
@@ -29,6 +29,12 @@ pub(super) fn run(
         }
         runtime.block_on(client.fetch_json(|| client.stream_request(Method::PATCH, &[name], &query)))
     };
+    if changes.iter().any(is_expiry_by_age) {
+        client.notes.note(&format!(
+            "expire counts from the arrival of a record, not from a time in it. To remove rows by event time, run \
+             `loghold stream erase {name} --where \"COLUMN < 'DATE'\"`"
+        ));
+    }
     let rows = if yes { 0 } else { send(Some("dry-run"))?.rows_removed_max };
     if rows > 0 {
         let action = format!("remove up to {} of {name} for good", counted(rows, "row"));
@@ -42,4 +48,8 @@ pub(super) fn run(
         }
         lines
     })
+}
+
+fn is_expiry_by_age(setting: &Setting) -> bool {
+    setting.name() == "expire" && setting.value().split(',').any(|limit| parse_age(limit.trim()).is_ok())
 }

@@ -28,7 +28,8 @@ const QUERY_SUMMARY: &str = "Answer SQL, which is the body, or `sql` in a JSON o
 
 const DECLARE_SUMMARY: &str = "Declare the types of columns that do not exist yet. Existing columns keep their types, and no row is rewritten";
 
-const DROP_SUMMARY: &str = "Remove the old and future values of a column from the table. It needs `yes`, and the log keeps them";
+const DROP_SUMMARY: &str =
+    "Remove the old and future values of a column from the table. It needs `yes`, and the log keeps them";
 
 const PIN_SUMMARY: &str = "Choose the type of a column. The answer comes when all rows have it";
 

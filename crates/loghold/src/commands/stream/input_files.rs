@@ -1,0 +1,107 @@
+//! Turns the arguments of `loghold append` into a list of files: directories are expanded, and nothing is opened.
+
+use std::ffi::OsStr;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use quantity::counted;
+
+use crate::process::exit::{CommandError, CommandResult};
+use crate::terminal::notes::Notes;
+
+/// How many names a note lists, unless `--verbose` is set.
+const NAMES_MAX: usize = 5;
+
+/// Replaces each directory by the files below it, sorted by name at each level. The arguments keep their order.
+pub(super) fn expand(arguments: &[PathBuf], notes: &Notes) -> CommandResult<Vec<PathBuf>> {
+    let mut files = Vec::new();
+    let mut skipped = Vec::new();
+    for path in arguments {
+        match path.metadata() {
+            _ if path.as_os_str() == "-" => files.push(path.clone()),
+            Ok(metadata) if metadata.is_dir() => {
+                let count_before = files.len();
+                walk(path, &mut files, &mut skipped)?;
+                if files.len() == count_before {
+                    note_skipped(&skipped, notes);
+                    return Err(CommandError::usage(format!(
+                        "the directory {} has no files to append",
+                        path.display()
+                    )));
+                }
+            }
+            Ok(_) => files.push(path.clone()),
+            Err(error) => return Err(missing_file_error(path, &error)),
+        }
+    }
+    note_skipped(&skipped, notes);
+    Ok(files)
+}
+
+#[expect(clippy::disallowed_methods, reason = "the user's own directory is no part of the server's disk")]
+fn walk(dir: &Path, files: &mut Vec<PathBuf>, skipped: &mut Vec<String>) -> CommandResult<()> {
+    let read_error = |path: &Path, error| CommandError::io(format!("reading {}", path.display()), &error);
+    let entries = std::fs::read_dir(dir).and_then(Iterator::collect::<io::Result<Vec<_>>>);
+    let mut entries = entries.map_err(|error| read_error(dir, error))?;
+    entries.sort_by_cached_key(std::fs::DirEntry::file_name);
+    for entry in entries {
+        let path = entry.path();
+        if is_auxiliary(&entry.file_name()) {
+            skipped.push(path.display().to_string());
+        } else if entry.file_type().map_err(|error| read_error(&path, error))?.is_dir() {
+            walk(&path, files, skipped)?;
+        } else if path.metadata().map_err(|error| read_error(&path, error))?.is_file() {
+            files.push(path);
+        } else {
+            // A link to a directory could form a cycle, and a named pipe could block for ever.
+            skipped.push(path.display().to_string());
+        }
+    }
+    Ok(())
+}
+
+/// Returns whether a name is hidden, or is one that Spark, Hadoop or an editor gives to a file that has no data. A Hive
+/// partition such as `_day=1` has data.
+fn is_auxiliary(name: &OsStr) -> bool {
+    let name = name.to_string_lossy();
+    name.starts_with('.')
+        || (name.starts_with('_') && !name.contains('='))
+        || ["~", ".crc", "_$folder$"].iter().any(|suffix| name.ends_with(suffix))
+}
+
+fn note_skipped(skipped: &[String], notes: &Notes) {
+    note_names(notes, skipped, "name", "skipped as hidden, auxiliary or no regular file");
+}
+
+/// Prints one note for all `names`, such as `2 files WHAT: a, b`. Prints nothing if there are none.
+pub(super) fn note_names(notes: &Notes, names: &[String], noun: &str, what: &str) {
+    if !names.is_empty() {
+        notes.note(&format!("{} {what}: {}", counted(names.len(), noun), list_names(notes, names)));
+    }
+}
+
+pub(super) fn list_names(notes: &Notes, names: &[String]) -> String {
+    match names.split_at_checked(NAMES_MAX) {
+        Some((first, rest)) if !rest.is_empty() && !notes.is_verbose() => {
+            format!("{} and {} more (--verbose lists them)", first.join(", "), rest.len())
+        }
+        _ => names.join(", "),
+    }
+}
+
+fn missing_file_error(path: &Path, error: &io::Error) -> CommandError {
+    let name = path.to_string_lossy();
+    let failure = CommandError::io(format!("reading {name}"), error);
+    if error.kind() != io::ErrorKind::NotFound {
+        failure
+    } else if name.contains("://") {
+        CommandError { message: format!("{name} is a URL, and append reads only local files"), ..failure }
+            .hint("download the files first, as with `aws s3 sync`, and append their directory")
+    } else if name.contains(['*', '?', '[']) {
+        let message = format!("there is no file {name}: the pattern was quoted, or the shell found no match");
+        CommandError { message, ..failure }
+            .hint("append expands no patterns: leave out the quotes, or give the directory")
+    } else {
+        failure
+    }
+}
