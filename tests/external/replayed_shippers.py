@@ -61,7 +61,8 @@ def logstash(messages: list[str]) -> list[str]:
 
 
 def collector(messages: list[str]) -> list[str]:
-    request = Logs(resource_logs=[{"scope_logs": [{"log_records": [{"body": {"string_value": message}} for message in messages]}]}])
+    resources: list[Any] = [{"scope_logs": [{"log_records": [{"body": {"string_value": message}} for message in messages]}]}]
+    request = Logs(resource_logs=resources)
     status, _ = post("/v1/logs", request.SerializeToString(), "OpenTelemetry Collector/0.140.0", "application/x-protobuf")
     return messages if status in (NO_RESPONSE, 429, 502, 503, 504) else []
 

@@ -10,7 +10,7 @@ import socket
 import subprocess
 import sys
 from collections.abc import Callable, Iterator
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import pytest
 from opentelemetry.proto.collector.logs.v1.logs_service_pb2 import ExportLogsServiceRequest as Logs
@@ -189,7 +189,8 @@ def test_the_recipe_for_winston_reports_no_error(idle: Daemon) -> None:
 def test_the_collectors_retry_after_a_disk_that_filled_up_between_pieces_adds_only_the_rest(small_disk: Daemon) -> None:
     resource = {"attributes": [{"key": "process.command_line", "value": {"string_value": "c" * 2500}}]}
     records = [{"body": {"string_value": f"event-{number}"}} for number in range(8192)]
-    body = Logs(resource_logs=[{"resource": resource, "scope_logs": [{"log_records": records}]}]).SerializeToString()
+    resources: list[Any] = [{"resource": resource, "scope_logs": [{"log_records": records}]}]
+    body = Logs(resource_logs=resources).SerializeToString()
     with filled(small_disk, available_mib=11):
         for _ in range(2):
             post(small_disk, "/v1/logs", body, 503)
