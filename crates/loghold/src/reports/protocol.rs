@@ -57,11 +57,19 @@ pub(crate) struct Appended {
     pub(crate) first: Option<u64>,
     pub(crate) records: u64,
     pub(crate) durability: Cow<'static, str>,
+    /// The decisions about a CSV body that may surprise its sender. Absent if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) notes: Vec<String>,
 }
 
 impl From<streams::Appended> for Appended {
     fn from(streams::Appended { first, records, durability: reached, .. }: streams::Appended) -> Appended {
-        Appended { first: first.map(rtrans::TransId::get), records, durability: reached.name().into() }
+        Appended {
+            first: first.map(rtrans::TransId::get),
+            records,
+            durability: reached.name().into(),
+            notes: Vec::new(),
+        }
     }
 }
 
