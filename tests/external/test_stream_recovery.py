@@ -110,16 +110,20 @@ def test_a_half_made_parsing_pin_and_drop_are_finished_by_the_next_daemon(idle: 
         assert troubles(idle) == []
 
 
-def test_a_half_made_drop_that_a_type_replaces_loses_no_value(idle: Daemon) -> None:
+@pytest.mark.parametrize("withdrawal", [("--cancel",), ("user", "auto")], ids=["cancelled", "accepted again"])
+def test_a_half_made_drop_that_is_withdrawn_loses_no_value(idle: Daemon, withdrawal: tuple[str, ...]) -> None:
     with spoiled_bucket(idle) as bucket:
         idle.serve(*STORE, *AT_ONCE)
-        seal_each(idle, "a", *({"n": number} for number in range(4)))
+        idle.run("stream", "pin", "a", "user.n", "long")
+        seal_each(idle, "a", *({"user": {"n": number}} for number in range(4)))
         bucket.fault = lambda method, path: (403, "AccessDenied") if method == "PUT" and "/chunks/2-" in path else None
-        idle.run("stream", "drop-column", "a", "n", "--yes", code=6)
-        idle.run("stream", "pin", "a", "n", "text", code=6)
+        idle.run("stream", "drop-column", "a", "user", "--yes", code=6)
+        assert "user is being dropped" in idle.run("stream", "pin", "a", "user", "json", code=2).stderr
+        # Accepting it again still removes the pin within it, and that rewrite fails too.
+        idle.run("stream", "pin", "a", *withdrawal, code=6 if "auto" in withdrawal else 0)
         bucket.fault = lambda *_: None
-        idle.run("stream", "pin", "a", "n", "text")
-        assert rows(idle, "a") == {number + 1: str(number) for number in range(4)}
+        seal_each(idle, "a", {"user": {"n": 4}})
+        assert rows(idle, "a", "user.n") == {number + 1: str(number) for number in range(5)}
 
 
 @pytest.mark.parametrize("before", [["long"], []], ids=["pinned", "not pinned"])

@@ -68,6 +68,14 @@ impl NamedStream {
                  is removed by pinning its path as auto"
             )));
         }
+        // The sealer would finish a pending drop first, and this pin would then accept the column again unnoticed.
+        let pending = self.state.metadata().pins().into_iter().find(|requested| requested.drops(&pin));
+        if let Some(dropped) = pending.filter(|_| !pin.is_dropped() && !pin.is_auto()) {
+            return Err(Error::Invalid(format!(
+                "{} is being dropped: `loghold stream pin {name} --cancel` stops that",
+                dropped.path()
+            )));
+        }
         let path = pin.path();
         if pin.is_auto() && !self.known_pins(table).iter().any(|known| known.path() == path) {
             return Err(Error::Invalid(format!("{name} has no pin of {path}, and has not dropped it")));
