@@ -59,8 +59,8 @@ QUERIES = [
     Query("group by a JSON path", "SELECT labels->>'variant' AS variant, count(*) AS n FROM big GROUP BY 1"),
     Query("all rows as CSV", "SELECT * FROM big", is_ordered=True, media_type=CSV),
     Query(
-        "sessions",
-        """SELECT count(*) AS sessions FROM (SELECT ts, lag(ts) OVER (PARTITION BY user_id ORDER BY ts) AS previous FROM big)
+        "visits",
+        """SELECT count(*) AS visits FROM (SELECT ts, lag(ts) OVER (PARTITION BY user_id ORDER BY ts) AS previous FROM big)
         WHERE previous IS NULL OR ts > previous + INTERVAL 30 MINUTE""",
     ),
     Query("a word by LIKE", "SELECT count(*) AS n FROM big WHERE message LIKE '%Deadlock%'"),

@@ -22,7 +22,7 @@ use crate::error::Error;
 use crate::insistence::Insistence;
 use crate::operation::Operation;
 use crate::place::{Created, Dated, Place};
-use crate::store::Reach;
+use crate::reach::Reach;
 use crate::throttling::Throttling;
 use crate::timeouts::{DEFAULT_TIMEOUT, Outcome, Timeouts};
 

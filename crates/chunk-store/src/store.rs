@@ -21,6 +21,7 @@ use crate::manifest::{
     FileEntry, MANIFEST_BYTES_MAX, MANIFESTS, Manifest, digest_of, manifest_name, sequence_of,
 };
 use crate::place::{Copies, Created, Nowhere, Place};
+use crate::reach::Reach;
 use crate::remote_place::RemotePlace;
 
 /// The number of simultaneous writers in a check, and of their clients. Some faults only show with several
@@ -43,20 +44,6 @@ pub struct Store {
     place: Arc<dyn Place>,
     copies: Option<Arc<dyn Copies>>,
     insistence: Insistence,
-}
-
-/// How to reach a store. The rest comes from the environment.
-#[derive(Clone, Debug, Default)]
-#[non_exhaustive]
-pub struct Reach {
-    /// Replaces the endpoint of the environment, for example to use another node of a cluster. A directory
-    /// has none.
-    pub endpoint: Option<String>,
-    /// PEM files of certificate authorities to trust, in addition to those of the system.
-    pub ca_files: Vec<PathBuf>,
-    /// How long a request may go without progress while the bucket does not respond to a probe either. An upload also
-    /// gets time for its bytes. The default is two minutes.
-    pub answer_max: Option<Duration>,
 }
 
 /// The result of checking a store.

@@ -132,6 +132,11 @@ pub(super) const ALLOWED_IN_STORAGE: &[Allowed] = &[
         reason: "when each file of a snapshot was named last, and reading one from the disk",
     },
     Allowed {
+        file: "crates/sealer/src/sharing.rs",
+        kinds: &[Locks],
+        reason: "the newest chain of manifests, which the sealer, the keeper and the live tables share",
+    },
+    Allowed {
         file: "crates/sealer/src/seal/ahead.rs",
         kinds: &[Spawns],
         reason: "the thread that makes the next chunk while one is published; it only reads the log",

@@ -71,7 +71,7 @@ impl Group {
         } else if self.is_empty() {
             self.state = GroupState::Empty;
         } else {
-            // Nobody can lead. Wait until a member rejoins, or until all sessions have expired.
+            // Nobody can lead. Wait until a member rejoins, or until each session has expired.
             self.state = GroupState::PreparingRebalance { deadline: now + self.rebalance_timeout() };
         }
     }
