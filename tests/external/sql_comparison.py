@@ -18,6 +18,8 @@ from sql_generator import Phrase
 Row = tuple[Any, ...]
 NANOSECONDS = {"s": 10**9, "ms": 10**6, "us": 10**3, "ns": 1}
 DAY = 86_400 * NANOSECONDS["s"]
+# These are equal keys, so either one can stand for a group.
+EQUAL_INTERVALS = {"INTERVAL 1 MONTH", "INTERVAL 30 DAY"}
 # What no message may show: Rust's debug output, a panic, or a broken invariant of the engine.
 INTERNALS = re.compile(r"\w \{ \w+: |\b(Some|Literal|Column|Field|ScalarUDF)\(|\bNone[,)]|panick|[Ii]nternal error|bug in DataFusion|Assertion failed")
 
@@ -79,6 +81,8 @@ def compare(query: Phrase, reference: Reference, expects_errors: bool = False) -
     if not isinstance(expected, Exception) and not mismatch(own, expected, query.is_sorted()):
         return Outcome(Verdict.EQUAL)
     templates = {phrase.template for phrase in query.walk()}
+    if templates >= EQUAL_INTERVALS and not isinstance(expected, Exception) and not mismatch(in_days(own), in_days(expected), query.is_sorted()):
+        return Outcome(Verdict.EQUAL)
     if listed := [difference for difference in reference.differences if templates & difference.rewrites.keys()]:
         expected = run_reference(query.sql({old: new for difference in listed for old, new in difference.rewrites.items()}), reference)
     if isinstance(expected, Exception):
@@ -134,6 +138,10 @@ def plain(cell: pyarrow.Scalar) -> Any:
             return "boolean", cell.as_py()
     value = cell.as_py()
     return ("NaN",) if isinstance(value, float) and math.isnan(value) else value
+
+
+def in_days(rows: list[Row]) -> list[Row]:
+    return [tuple(("interval", 0, 30 * DAY) if cell == ("interval", 1, 0) else cell for cell in row) for row in rows]
 
 
 def is_close(own: Any, expected: Any) -> bool:

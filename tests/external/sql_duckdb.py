@@ -46,6 +46,7 @@ DIFFERENCES = [
     ),
     Difference("names that differ in case", 'SELECT id FROM (SELECT 1 AS id) a, (SELECT 2 AS "ID") b'),
     Difference("`count_if`", "SELECT count_if(NULL::BOOLEAN)", {"count_if(<bool>)": "count(CASE WHEN $1 THEN 1 END)"}),
+    Difference("`corr` and `regr_slope`", "SELECT corr(1, id) FROM t"),
     Difference(
         "a list that is NULL",
         "SELECT [1] || NULL::BIGINT[]",
@@ -76,7 +77,7 @@ DIFFERENCES = [
     Difference("`~` and `!~`", "SELECT 'ab' ~ 'a'"),
     Difference("`strftime` and `strptime`", "SELECT strftime(TIMESTAMP '2026-03-02 09:30:00.5', '%f')", {"'%S.%f'": "'%S.%n'"}),
     Difference("`epoch_ms`", "SELECT epoch_ms(TIMESTAMP '2026-03-02 09:30:00.0009')", {"epoch_ms(<moment>)": "(epoch_us($1) // 1000)"}),
-    Difference("invalid JSON", "SELECT 'no JSON' -> 'a'"),
+    Difference("JSON", "SELECT 'no JSON' -> 'a'"),
 ]
 
 

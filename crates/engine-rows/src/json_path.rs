@@ -58,7 +58,7 @@ pub fn json_extract(array: &ArrayRef, paths: &ColumnarValue, mode: ExtractMode) 
     let mut paths = PathColumn {
         texts: ColumnEncoder::new(&path_field, &paths)?,
         is_constant,
-        is_index: paths.data_type().is_integer(),
+        is_index: paths.data_type().is_numeric(),
         parsed: None,
         steps: Vec::new(),
     };
@@ -96,7 +96,7 @@ impl PathColumn<'_> {
         }
         let Some(path) = self.texts.display(if self.is_constant { 0 } else { row }) else { return Ok(None) };
         if self.parsed.as_deref() != Some(&*path) {
-            self.steps = parse_path(&path, self.is_index)?.into_iter().map(Step::new).collect();
+            self.steps = parse_path(&path, self.is_index)?;
             self.parsed = Some(path.into_owned());
         }
         Ok(Some(&self.steps))
@@ -105,13 +105,20 @@ impl PathColumn<'_> {
 
 /// Splits a path into segments. Accepts a key, a zero-based array index, a path such as `$.items[0]."a.b"`, or a JSON
 /// Pointer such as `/items/0`.
-fn parse_path(path: &str, is_index: bool) -> Result<Vec<&str>> {
+fn parse_path(path: &str, is_index: bool) -> Result<Vec<Step>> {
+    if is_index {
+        return Ok(vec![Step::from_index(path)]);
+    }
     if let Some(pointer) = path.strip_prefix('/') {
-        return Ok(pointer.split('/').collect());
+        let step = |segment: &str| Step {
+            key: Some(segment.replace("~1", "/").replace("~0", "~")),
+            index: segment.parse().ok().filter(|index| *index >= 0),
+        };
+        return Ok(pointer.split('/').map(step).collect());
     }
     let mut rest = match path.strip_prefix('$') {
-        Some(rest) if !is_index && (rest.is_empty() || rest.starts_with(['.', '['])) => rest,
-        _ => return Ok(vec![path]),
+        Some(rest) if rest.is_empty() || rest.starts_with(['.', '[']) => rest,
+        _ => return Ok(vec![Step::from_key(path)]),
     };
     let mut steps = Vec::new();
     while !rest.is_empty() {
@@ -129,7 +136,7 @@ fn parse_path(path: &str, is_index: bool) -> Result<Vec<&str>> {
             let message = format!("{path} is no path such as $.items[0].qty");
             DataFusionError::External(Box::new(QueryError::new(QueryErrorKind::Query, message)))
         })?;
-        steps.push(step);
+        steps.push(if rest.starts_with('[') { Step::from_index(step) } else { Step::from_key(step) });
         rest = after;
     }
     Ok(steps)

@@ -6,15 +6,19 @@ use std::fmt;
 use serde::de::{DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde_json::value::RawValue;
 
-/// One segment of a path. It is a key in an object, and an index in an array if it is an integer.
+/// One segment of a path: a key in an object, or an index in an array. Only that of a JSON Pointer can be both.
 pub(crate) struct Step {
-    key: String,
-    index: Option<isize>,
+    pub(crate) key: Option<String>,
+    pub(crate) index: Option<isize>,
 }
 
 impl Step {
-    pub(crate) fn new(segment: &str) -> Step {
-        Step { key: segment.to_owned(), index: segment.parse().ok() }
+    pub(crate) fn from_key(key: &str) -> Step {
+        Step { key: Some(key.to_owned()), index: None }
+    }
+
+    pub(crate) fn from_index(index: &str) -> Step {
+        Step { key: None, index: index.parse().ok() }
     }
 }
 
@@ -22,7 +26,7 @@ impl Step {
 /// from the end, and the last of duplicate keys wins.
 pub(crate) fn value_at_path<'j>(json: &'j str, steps: &[Step]) -> Option<&'j str> {
     steps.iter().try_fold(json.trim(), |json, step| match json.as_bytes().first()? {
-        b'{' => scan(json, Member(&step.key)),
+        b'{' => scan(json, Member(step.key.as_deref()?)),
         b'[' => {
             let index = step.index?;
             let from_end =

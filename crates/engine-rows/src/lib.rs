@@ -8,7 +8,9 @@ mod json_path;
 mod json_scan;
 mod kernels;
 mod percentiles;
+mod rounding;
 mod sliding;
+mod sorted_lists;
 mod strings;
 mod timestamps;
 mod types;
@@ -20,9 +22,12 @@ pub use intervals::{divide_intervals, multiply_intervals, normalize_intervals, p
 pub use json_path::{ExtractMode, json_extract, to_json};
 pub use kernels::{canonical_nans, compare_nested, divide_integers, query_error};
 pub use percentiles::{PercentileKind, percentile_function};
+pub use rounding::{round_doubles, round_timestamps};
 pub use sliding::sliding_function;
+pub use sorted_lists::sorted_values_function;
 pub use strings::{
-    backslash_patterns, json_array_lengths, json_keys, parse_lists, regexp_extract, regexp_split, substring,
+    backslash_patterns, json_array_lengths, json_keys, parse_lists, regexp_extract, regexp_split,
+    regexp_templates, substring,
 };
 pub use timestamps::{at_time_zones, date_diff};
 pub use types::{is_string, sql_type_name};

@@ -213,7 +213,7 @@ impl Selection {
                 let integers = cast(values, &DataType::Int64)?;
                 let integers = integers.as_primitive::<Int64Type>();
                 let interpolate = |low: i64, high: i64, weight| {
-                    let between = interpolate_integers(low.into(), high.into(), weight, WEIGHT_SCALE / 2);
+                    let between = interpolate_integers(low.into(), high.into(), weight, Rounding::Nearest);
                     between.try_into().unwrap_or(high)
                 };
                 Arc::new(Int64Array::from(self.select(
@@ -225,14 +225,15 @@ impl Selection {
             }
             DataType::Decimal128(..) => {
                 let decimals = values.as_primitive::<Decimal128Type>();
-                let interpolate = |low, high, weight| interpolate_integers(low, high, weight, 0);
+                let interpolate =
+                    |low, high, weight| interpolate_integers(low, high, weight, Rounding::TowardZero);
                 let selected = self.select(lists, |row| decimals.value(row), Ord::cmp, interpolate);
                 Arc::new(Decimal128Array::from(selected).with_data_type(values.data_type().clone()))
             }
             DataType::Interval(IntervalUnit::MonthDayNano) => {
                 let intervals = values.as_primitive::<IntervalMonthDayNanoType>();
                 let interpolate =
-                    |low, high, weight| interpolate_integers(low, high, weight, WEIGHT_SCALE / 2);
+                    |low, high, weight| interpolate_integers(low, high, weight, Rounding::Nearest);
                 let lengths =
                     self.select(lists, |row| interval_length(intervals.value(row)), Ord::cmp, interpolate);
                 Arc::new(
@@ -317,13 +318,24 @@ fn interpolate_doubles(low: f64, high: f64, weight: f64) -> f64 {
     if distance.is_finite() { low + distance * weight } else { low * (1.0 - weight) + high * weight }
 }
 
-/// `rounding` is 0 to round down, and half of `WEIGHT_SCALE` to round to the nearest integer.
-fn interpolate_integers(low: i128, high: i128, weight: f64, rounding: i128) -> i128 {
+#[derive(Clone, Copy)]
+enum Rounding {
+    Nearest,
+    TowardZero,
+}
+
+fn interpolate_integers(low: i128, high: i128, weight: f64, rounding: Rounding) -> i128 {
     let weight = to_integer((weight * to_float(WEIGHT_SCALE)).round()).unwrap_or(0);
     // Split both values, because the distance between two decimals of 38 digits can overflow.
     let mix = |low: i128, high: i128| low * (WEIGHT_SCALE - weight) + high * weight;
-    let remainders = mix(low % WEIGHT_SCALE, high % WEIGHT_SCALE) + rounding;
-    mix(low / WEIGHT_SCALE, high / WEIGHT_SCALE) + remainders.div_euclid(WEIGHT_SCALE)
+    let remainders = mix(low % WEIGHT_SCALE, high % WEIGHT_SCALE);
+    let floor = mix(low / WEIGHT_SCALE, high / WEIGHT_SCALE) + remainders.div_euclid(WEIGHT_SCALE);
+    let fraction = remainders.rem_euclid(WEIGHT_SCALE);
+    let rounds_up = match rounding {
+        Rounding::Nearest => fraction >= WEIGHT_SCALE / 2,
+        Rounding::TowardZero => floor < 0 && fraction > 0,
+    };
+    floor + i128::from(rounds_up)
 }
 
 #[derive(Debug)]

@@ -78,6 +78,29 @@ pub fn regexp_split(texts: &StringArray, patterns: &StringArray) -> Result<ListA
     Ok(lists.finish())
 }
 
+/// Converts the replacements of `regexp_replace` to templates of the `regex` crate. In a replacement, `\1` is a capture
+/// group, `\\` is a backslash, and any other character is itself.
+pub fn regexp_templates(replacements: &StringArray) -> StringArray {
+    let convert = |replacement: &str| {
+        let mut template = String::new();
+        let mut characters = replacement.chars().peekable();
+        while let Some(character) = characters.next() {
+            match character {
+                '$' => template.push_str("$$"),
+                '\\' if let Some(group) = characters.next_if(char::is_ascii_digit) => {
+                    template.extend(['$', '{', group, '}']);
+                }
+                // `DataFusion` would take a backslash before a digit for a group. No group has the name `-`, so the
+                // reference between them is empty.
+                '\\' if characters.next_if_eq(&'\\').is_some() => template.push_str(r"\${-}"),
+                _ => template.push(character),
+            }
+        }
+        template
+    };
+    replacements.iter().map(|replacement| replacement.map(convert)).collect()
+}
+
 /// Converts `LIKE` patterns with any escape character, or none, to patterns whose escape character is the backslash.
 pub fn backslash_patterns(patterns: &StringArray, escapes: &StringArray) -> Result<StringArray> {
     let convert = |(pattern, escape): (&str, &str)| -> Result<String> {

@@ -55,9 +55,8 @@ pub fn run(memory: u64, mode: MemoryMode) -> io::Result<()> {
     panics::record();
     // Plan on a spawned thread. The main thread's stack size is read from a file, which the sandbox forbids, and
     // without that size `DataFusion` would map a new stack for each traversal of a plan.
-    let planner = std::thread::Builder::new()
-        .stack_size(2 * STACK_BYTES)
-        .spawn(move || serve_queries(budget))?;
+    let planner =
+        std::thread::Builder::new().stack_size(2 * STACK_BYTES).spawn(move || serve_queries(budget))?;
     planner.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }
 
@@ -70,7 +69,8 @@ fn serve_queries(budget: MemoryBudget) -> io::Result<()> {
     builder
         .on_thread_start(move || on_start.register_current_thread())
         .on_thread_stop(move || on_stop.unregister_current_thread());
-    let runtime = builder.worker_threads(budget.threads).thread_stack_size(STACK_BYTES).enable_time().build()?;
+    let runtime =
+        builder.worker_threads(budget.threads).thread_stack_size(STACK_BYTES).enable_time().build()?;
     let (pipes, queries) = Pipes::open(affinity)?;
     let session = Session::new(budget).map_err(io::Error::other)?;
     for query in queries {

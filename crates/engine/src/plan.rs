@@ -53,6 +53,9 @@ pub(crate) async fn execute(
             ..
         } => {
             let plan = logical_plan(&context, *statement, query, link).await?;
+            // Only the analyzer settles the type of a result that mixes types.
+            let state = context.state();
+            let plan = state.analyzer().execute_and_check(plan, state.config_options(), |_, _| {})?;
             return describe_schema(plan.schema().as_arrow());
         }
         statement => logical_plan(&context, statement, query, link).await?,

@@ -29,6 +29,7 @@ use crate::dialect::comparisons::{Operand, common_nested_type, nested_order};
 use crate::dialect::frames::rewrite_frame;
 use crate::dialect::json_path::as_json;
 use crate::dialect::keys::{merge_equal_keys, normalize, normalize_interval, normalize_zeros};
+use crate::dialect::rounding::{round_to_places, round_to_precision};
 use crate::dialect::strings::parse_list;
 use crate::dialect::temporal::{INTERVAL, parse_interval, try_parse_interval};
 use crate::dialect::udf::from_kernel;
@@ -127,9 +128,16 @@ impl Rewriter {
             }
             Expr::ScalarFunction(call) if call.name().starts_with("array_has") => {
                 self.rewrite_list_search(call)?;
+                // `DataFusion` does not look at the list if the other one is empty, and would miss that it is NULL.
+                if call.name() != "array_has"
+                    && let Some(list) = call.args.first()
+                {
+                    return when(list.clone().is_not_null(), expr).end();
+                }
             }
             Expr::ScalarFunction(call) => {
-                if let Some(replacement) = self.rewrite_comparing_function(call)? {
+                let replacement = self.rewrite_comparing_function(call)?;
+                if let Some(replacement) = replacement.or_else(|| round_to_places(call, &self.schema)) {
                     return Ok(cast(replacement, expr.get_type(&self.schema)?));
                 }
             }
@@ -160,6 +168,8 @@ impl Rewriter {
         }
         if to.is_integer() && from.is_numeric() && !from.is_integer() {
             *input = round(vec![expr]);
+        } else if let Some(rounded) = round_to_precision(&expr, &from, to, is_try_cast) {
+            *input = rounded;
         } else if *to == INTERVAL && is_string(&from) {
             *input = if is_try_cast { try_parse_interval(expr) } else { parse_interval(expr) };
         } else if let DataType::List(element) = to
@@ -341,6 +351,7 @@ impl Rewriter {
             call.params.distinct = false;
             call.func = first_value_udaf();
         }
+        self.rewrite_estimated_values(call.func.name(), &mut call.params.args);
         self.rewrite_sort_keys(&mut call.params.order_by);
         if call.params.distinct {
             self.rewrite_distinct_arguments(call.func.name(), &mut call.params.args);
@@ -350,6 +361,16 @@ impl Rewriter {
             }
         }
         Ok(())
+    }
+
+    /// Lets `approx_distinct` count floats by their text, because it does not take them.
+    fn rewrite_estimated_values(&self, function: &str, arguments: &mut [Expr]) {
+        if let ("approx_distinct", [value]) = (function, arguments)
+            && self.operand(value).data_type.is_floating()
+        {
+            normalize_zeros(value, &self.schema);
+            *value = cast(value.clone(), DataType::Utf8);
+        }
     }
 
     fn rewrite_distinct_arguments(&self, function: &str, arguments: &mut [Expr]) {
@@ -377,6 +398,15 @@ impl Rewriter {
                 format!("cast the value, as in {name}(x::DOUBLE, 1, 0.5)"),
             ));
         }
+        if let ("nth_value", [_, Expr::Literal(ScalarValue::Int64(Some(..0)), _)]) =
+            (call.fun.name(), call.params.args.as_slice())
+        {
+            return Err(query_error(
+                "nth_value takes no negative position",
+                "reverse the window's ORDER BY and its frame",
+            ));
+        }
+        self.rewrite_estimated_values(call.fun.name(), &mut call.params.args);
         if call.params.distinct {
             self.rewrite_distinct_arguments(call.fun.name(), &mut call.params.args);
         }

@@ -10,6 +10,7 @@
 use std::mem;
 use std::sync::Arc;
 
+use datafusion::common::tree_node::TreeNode;
 use datafusion::common::{DFSchema, not_impl_err};
 use datafusion::error::{DataFusionError, Result};
 use datafusion::execution::SessionState;
@@ -21,11 +22,12 @@ use datafusion::sql::sqlparser::ast::{
 };
 
 use crate::dialect::outputs::{Origin, Output, assign_names};
+use crate::dialect::parser::fill_template;
 use crate::dialect::scope::{Scope, is_same_name};
 use crate::dialect::syntax::{as_path, contains, function_name, is_aggregate, quoted, with_fields};
 use crate::dialect::volatility::is_volatile;
 use crate::dialect::walk::{Step, rewrite_scope};
-use crate::dialect::wildcards::{wildcard_columns, wildcard_outputs};
+use crate::dialect::wildcards::{check_wildcard_argument, wildcard_columns, wildcard_outputs};
 use crate::error::{invalid_name, invalid_query};
 
 pub(super) struct Binder<'s> {
@@ -65,12 +67,15 @@ impl Binder<'_> {
         self.bind_inputs(&mut select.named_window)?;
 
         let plan = &mut |expr| context.sql_to_expr(expr, schema);
-        let keys = self.bind_group_by(&mut select.group_by)?;
+        let keys = self.bind_group_by(&mut select.group_by, plan)?;
         if self.has_output_named_like_a_column() && (!keys.is_empty() || self.has_aggregate_output()?) {
             self.group_keys = Some(keys.into_iter().filter_map(|key| plan(key).ok()).collect());
         }
         for condition in select.having.iter_mut().chain(&mut select.qualify) {
             self.bind_results(condition, false, plan)?;
+        }
+        if let Some(condition) = &mut select.qualify {
+            self.mention_a_window(condition)?;
         }
         if let Some(Distinct::On(keys)) = &mut select.distinct {
             self.inlines_outputs = true;
@@ -142,6 +147,7 @@ impl Binder<'_> {
     /// Resolves the names in expressions over the rows of the `FROM` clause.
     pub(super) fn bind_inputs(&self, node: &mut impl VisitMut) -> Result<()> {
         rewrite_scope(node, |expr| {
+            check_wildcard_argument(expr, &self.scope)?;
             let Some(path) = as_path(expr) else { return Ok(Step::Descend) };
             *expr = match self.column(path)? {
                 Some(column) => column,
@@ -209,9 +215,9 @@ impl Binder<'_> {
     }
 
     /// Resolves the group keys, and returns their expressions.
-    fn bind_group_by(&self, group_by: &mut GroupByExpr) -> Result<Vec<Expr>> {
+    fn bind_group_by(&self, group_by: &mut GroupByExpr, plan: &mut PlanExpr<'_>) -> Result<Vec<Expr>> {
         if matches!(group_by, GroupByExpr::All(_)) {
-            *group_by = GroupByExpr::Expressions(self.implicit_group_keys()?, Vec::new());
+            *group_by = GroupByExpr::Expressions(self.implicit_group_keys(plan)?, Vec::new());
         }
         let GroupByExpr::Expressions(keys, _) = group_by else { return Ok(Vec::new()) };
         let mut bound = Vec::new();
@@ -233,16 +239,16 @@ impl Binder<'_> {
     }
 
     /// Returns the keys of `GROUP BY ALL`: the positions of the outputs that are neither aggregates nor constants.
-    fn implicit_group_keys(&self) -> Result<Vec<Expr>> {
+    fn implicit_group_keys(&self, plan: &mut PlanExpr<'_>) -> Result<Vec<Expr>> {
         let mut keys = Vec::new();
         for (index, Output { expr, .. }) in self.outputs.iter().enumerate() {
             let reads_rows = |expr: &Expr| {
                 as_path(expr).is_some()
-                    || matches!(expr, Expr::Subquery(_) | Expr::Exists { .. } | Expr::InSubquery { .. })
-                    || matches!(expr, Expr::Function(call) if call.over.is_some() || function_name(call) == "unnest")
+                    || is_window(expr)
+                    || matches!(expr, Expr::Function(call) if function_name(call) == "unnest")
             };
             if !contains(expr, |expr| is_aggregate(expr, self.state))?
-                && (contains(expr, reads_rows)? || is_volatile(expr))
+                && (contains(expr, reads_rows)? || is_volatile(expr) || has_correlated_subquery(expr, plan)?)
             {
                 keys.push(position_literal(index));
             }
@@ -273,6 +279,22 @@ impl Binder<'_> {
     fn has_aggregate_output(&self) -> Result<bool> {
         let has_aggregate = |output: &Output| contains(&output.expr, |expr| is_aggregate(expr, self.state));
         self.outputs.iter().try_fold(false, |found, output| Ok(found || has_aggregate(output)?))
+    }
+
+    /// Adds a term to `QUALIFY` that is always true, and refers to a window function of the select list. `DataFusion`
+    /// rejects a condition without one.
+    fn mention_a_window(&self, condition: &mut Expr) -> Result<()> {
+        if contains(condition, is_window)? {
+            return Ok(());
+        }
+        for output in &self.outputs {
+            if contains(&output.expr, is_window)? && !is_volatile(&output.expr) {
+                *condition =
+                    fill_template("($1) AND ($2 IS NULL OR true)", &[condition, &self.reference(output)])?;
+                break;
+            }
+        }
+        Ok(())
     }
 
     fn bind_sort_key(&self, key: &mut Expr, plan: &mut PlanExpr<'_>) -> Result<()> {
@@ -308,6 +330,7 @@ impl Binder<'_> {
                     _ => self.bind_inputs(expr)?,
                 }
             } else {
+                check_wildcard_argument(expr, &self.scope)?;
                 return Ok(Step::Descend);
             }
             Ok(Step::Skip)
@@ -351,6 +374,29 @@ impl Binder<'_> {
             Expr::Identifier(quoted(&output.label))
         }
     }
+}
+
+fn is_window(expr: &Expr) -> bool {
+    matches!(expr, Expr::Function(call) if call.over.is_some())
+}
+
+fn has_correlated_subquery(expr: &Expr, plan: &mut PlanExpr<'_>) -> Result<bool> {
+    use logical_expr::Expr::{Exists, InSubquery, ScalarSubquery, SetComparison};
+    if !contains(expr, |expr| {
+        matches!(expr, Expr::Subquery(_) | Expr::Exists { .. } | Expr::InSubquery { .. })
+    })? {
+        return Ok(false);
+    }
+    plan(expr.clone())?.exists(|expr| {
+        let subquery = match expr {
+            ScalarSubquery(subquery) => subquery,
+            Exists(exists) => &exists.subquery,
+            InSubquery(membership) => &membership.subquery,
+            SetComparison(comparison) => &comparison.subquery,
+            _ => return Ok(false),
+        };
+        Ok(!subquery.outer_ref_columns.is_empty())
+    })
 }
 
 fn position_literal(index: usize) -> Expr {

@@ -18,11 +18,13 @@ use datafusion::logical_expr::{
     AggregateUDF, ColumnarValue, Expr, ExprSchemable, ScalarUDF, Volatility, WindowFunctionDefinition, cast,
     create_udf, lit,
 };
-use engine_rows::{PercentileKind, arg_extreme_functions, percentile_function};
+use engine_rows::{PercentileKind, arg_extreme_functions, percentile_function, query_error};
 
+use crate::dialect::common_types::unify_expression;
 use crate::dialect::comparisons::Operand;
+use crate::dialect::json_path::plan_json_call;
 use crate::dialect::series::{self, SERIES_FUNCTIONS};
-use crate::dialect::temporal::{self, INTERVAL, interval_key};
+use crate::dialect::temporal::{self, INTERVAL, LOCAL_TIMESTAMP, interval_key};
 use crate::dialect::volatility::{between_once, volatile_operand_error};
 use crate::error::invalid_query;
 
@@ -58,7 +60,21 @@ impl ExprPlanner for CallPlanner {
             ("date_diff", [unit, start, end]) => {
                 Some(temporal::date_diff(unit.clone(), operand(start), operand(end))?)
             }
-            ("timezone", [zone, time]) => Some(temporal::at_time_zone(zone.clone(), operand(time))?),
+            ("timezone", [zone, time]) => {
+                let time = unify_expression(time.clone(), schema)?.data;
+                Some(temporal::at_time_zone(zone.clone(), operand(&time))?)
+            }
+            // `DataFusion` would give the date nanoseconds, which end in the year 2262.
+            ("date_trunc", [unit, date]) if operand(date).data_type == DataType::Date32 => {
+                Some(raw.func.call(vec![unit.clone(), cast(date.clone(), LOCAL_TIMESTAMP)]))
+            }
+            (name @ ("concat" | "concat_ws"), arguments) => {
+                reject_list_concatenation(name, arguments, schema)?;
+                None
+            }
+            (name @ ("json_extract" | "json_extract_string" | "to_json"), _) => {
+                plan_json_call(name, &mut raw.args, schema)?
+            }
             ("coalesce" | "nvl", _) => {
                 raw.args = with_typed_literals(&raw, schema)?;
                 None
@@ -167,11 +183,24 @@ fn plan_by_first_argument(raw: &RawScalarExpr, schema: &DFSchema) -> Result<Opti
             raw.func.call(vec![value, interval_key(duration.clone(), &INTERVAL)])
         }
         ("epoch_ms", [], _) if data_type.is_numeric() => cast(cast(value, DataType::Int64), milliseconds),
-        ("epoch_ms", [], _) => cast(cast(value, milliseconds), DataType::Int64),
+        ("epoch_ms", [], _) => cast(cast(value, LOCAL_TIMESTAMP), DataType::Int64) / lit(1000_i64),
         ("character_length", [], DataType::List(_)) => cast(array_length(value), DataType::Int64),
         ("contains", [item], DataType::List(_)) => array_has(value, item.clone()),
         _ => return Ok(None),
     }))
+}
+
+/// Rejects the calls in which `DuckDB` takes the elements of lists. `DataFusion` would take the text of each list.
+fn reject_list_concatenation(name: &str, arguments: &[Expr], schema: &DFSchema) -> Result<()> {
+    let is_list = |argument: &&Expr| matches!(argument.get_type(schema), Ok(DataType::List(_)));
+    let hint = match (name, arguments.iter().filter(is_list).count()) {
+        ("concat_ws", 1..) => "write array_to_string(list, ','), or cast the list to VARCHAR",
+        ("concat", lists @ 2..) if lists == arguments.len() => {
+            "write list_concat, or cast the lists to VARCHAR"
+        }
+        _ => return Ok(()),
+    };
+    Err(query_error(format!("{name} does not take lists"), hint))
 }
 
 fn is_epoch(part: &Expr) -> bool {

@@ -1,7 +1,8 @@
 //! An analyzer rule for values of different types that meet in one result, as in `CASE`, `coalesce` or `UNION`.
 //!
 //! `DataFusion` would round a double to a decimal with 15 places, and fail at a NaN or a large value. It would also turn
-//! the difference of two timestamps into an interval without days. This rule changes types, so it runs before all others.
+//! the difference of two timestamps into an interval without days, and give a date more precision than its year allows.
+//! This rule changes types, so it runs before all others.
 
 use std::sync::Arc;
 
@@ -17,6 +18,7 @@ use datafusion::optimizer::AnalyzerRule;
 
 use crate::dialect::comparisons::Operand;
 use crate::dialect::temporal::{INTERVAL, interval_key};
+use crate::dialect::time_range::in_microseconds;
 
 /// The functions whose arguments get one type.
 const MERGING_FUNCTIONS: [&str; 6] = ["coalesce", "greatest", "least", "make_array", "nullif", "nvl"];
@@ -54,11 +56,7 @@ fn unify_expressions(mut plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> 
     let names = NamePreserver::new(&plan);
     let rewrite = |expr: Expr| {
         let name = names.save(&expr);
-        let rewritten = expr.transform_up(|mut expr| {
-            let has_changed = unify(merged_values(&mut expr), &schema);
-            Ok(Transformed::new_transformed(expr, has_changed))
-        })?;
-        Ok(rewritten.update_data(|expr| name.restore(expr)))
+        Ok(unify_expression(expr, &schema)?.update_data(|expr| name.restore(expr)))
     };
     let mut rewritten = plan.map_expressions(|expr| match expr {
         Expr::GroupingSet(_) => expr.map_children(rewrite),
@@ -68,9 +66,17 @@ fn unify_expressions(mut plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> 
     Ok(rewritten)
 }
 
+/// Applies the rule to one expression. A planner hook needs this if its translation depends on the final type.
+pub(super) fn unify_expression(expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
+    expr.transform_up(|mut expr| {
+        let has_changed = unify(merged_values(&mut expr), schema);
+        Ok(Transformed::new_transformed(expr, has_changed))
+    })
+}
+
 /// Returns the operands of an expression that `DataFusion` coerces to one type.
 fn merged_values(expr: &mut Expr) -> Vec<&mut Expr> {
-    use Operator::{Eq, Gt, GtEq, Lt, LtEq, Minus, NotEq, Plus};
+    use Operator::{Eq, Gt, GtEq, IsDistinctFrom, IsNotDistinctFrom, Lt, LtEq, Minus, NotEq, Plus};
     match expr {
         Expr::Case(case) => {
             let results = case.when_then_expr.iter_mut().map(|(_, result)| &mut **result);
@@ -81,11 +87,12 @@ fn merged_values(expr: &mut Expr) -> Vec<&mut Expr> {
         }
         Expr::BinaryExpr(BinaryExpr {
             left,
-            op: Plus | Minus | Eq | NotEq | Lt | LtEq | Gt | GtEq,
+            op: Plus | Minus | Eq | NotEq | Lt | LtEq | Gt | GtEq | IsDistinctFrom | IsNotDistinctFrom,
             right,
         }) => {
             vec![&mut **left, &mut **right]
         }
+        Expr::InList(list) => list.list.iter_mut().chain([&mut *list.expr]).collect(),
         _ => Vec::new(),
     }
 }
@@ -113,7 +120,7 @@ fn convert(operand: &Operand, all: &[Operand]) -> Option<Expr> {
         duration @ DataType::Duration(_) if all.iter().any(|other| other.data_type == INTERVAL) => {
             Some(interval_key(operand.expr.clone(), duration))
         }
-        _ => None,
+        _ => in_microseconds(operand, all),
     }
 }
 

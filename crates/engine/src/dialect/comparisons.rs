@@ -10,6 +10,7 @@ use datafusion::logical_expr::{Expr, ExprSchemable, cast, lit};
 use engine_rows::{is_string, parse_interval, query_error, sql_type_name};
 
 use crate::dialect::temporal::{interval_key, is_interval, with_seconds};
+use crate::dialect::time_range::{is_distant, now_in_microseconds};
 use crate::dialect::udf::from_kernel;
 
 const BOOLEAN_LITERALS: [&str; 6] = ["true", "false", "t", "f", "1", "0"];
@@ -78,6 +79,9 @@ impl Operand {
         {
             return Ok(parsed);
         }
+        if let Some(now) = now_in_microseconds(self, other) {
+            return Ok(now);
+        }
         // Compare a decimal with a double as doubles. `DataFusion` would round the double to a decimal, and fail at a
         // NaN or a large value.
         if self.data_type.is_decimal() && other.data_type.is_floating() && other.as_exact_decimal().is_none()
@@ -101,12 +105,18 @@ impl Operand {
             return Ok(Some(lit(ScalarValue::IntervalMonthDayNano(Some(parse_interval(literal)?)))));
         }
         let text = with_seconds(literal);
+        let data_type = match &other.data_type {
+            DataType::Timestamp(_, zone) if is_distant(&text) => {
+                DataType::Timestamp(TimeUnit::Microsecond, zone.clone())
+            }
+            data_type => data_type.clone(),
+        };
         let is_valid = match family {
             TypeFamily::Boolean => BOOLEAN_LITERALS.contains(&text.to_lowercase().as_str()),
-            _ => ScalarValue::from(text.as_str()).cast_to(&other.data_type).is_ok(),
+            _ => ScalarValue::from(text.as_str()).cast_to(&data_type).is_ok(),
         };
         if is_valid {
-            return Ok(Some(cast(lit(text), other.data_type.clone())));
+            return Ok(Some(cast(lit(text), data_type)));
         }
         let hint = match (family, &other.expr) {
             (TypeFamily::DateTime, _) => "write it as '2026-01-01' or '2026-01-01 09:30:00'".to_owned(),

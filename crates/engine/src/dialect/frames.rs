@@ -34,6 +34,15 @@ pub(super) fn rewrite_frame(call: &mut WindowFunction, schema: &DFSchema) -> Res
         ));
     }
     if !frame.is_ever_expanding()
+        && params.distinct
+        && let name @ ("sum" | "avg") = call.fun.name()
+    {
+        return Err(query_error(
+            format!("{name}(DISTINCT …) takes no frame whose start moves"),
+            format!("write list_{name}(list_distinct(list(x) OVER (…)))"),
+        ));
+    }
+    if !frame.is_ever_expanding()
         && !params.distinct
         && let WindowFunctionDefinition::AggregateUDF(function) = &mut call.fun
         && let Some(Ok(argument)) = params.args.first().map(|argument| argument.get_type(schema))

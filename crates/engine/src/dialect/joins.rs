@@ -109,6 +109,12 @@ impl SelectPlanner {
         let both = Arc::new(Scope { columns: [&left.scope.columns[..], &right.scope.columns].concat() });
         self.binder(Arc::clone(&both)).bind_inputs(&mut operator)?;
         merge_keys(&mut left.scope, &mut right.scope, &mut operator)?;
+        if keeps_right_rows(&operator) {
+            left.scope.mark_as_padded();
+        }
+        if keeps_left_rows(&operator) {
+            right.scope.mark_as_padded();
+        }
         let columns = match operator {
             JoinOperator::LeftSemi(_) | JoinOperator::LeftAnti(_) => left.scope.columns,
             JoinOperator::RightSemi(_) | JoinOperator::RightAnti(_) => {
@@ -152,7 +158,11 @@ impl SelectPlanner {
             let hint = "to get the fields of a struct, write SELECT name.*";
             return Err(query_error("unnest in FROM takes a list", hint));
         };
-        let element = Column { table: Some(table.to_owned()), ..Column::new(None, field) };
+        let element = Column {
+            table: Some(table.to_owned()),
+            is_padded: keeps_left_rows(operator),
+            ..Column::new(None, field)
+        };
         let mut scope = Arc::unwrap_or_clone(scope);
         if let Some(name) = name {
             scope.columns.push(Column { name: name.to_owned(), ..element });
@@ -200,6 +210,11 @@ fn unnest_template(operator: &JoinOperator) -> Result<&'static str> {
 fn is_lateral(factor: &TableFactor) -> bool {
     matches!(factor, TableFactor::Derived { lateral: true, .. } | TableFactor::Function { lateral: true, .. })
         || Unnest::from_table(factor).is_some()
+}
+
+fn keeps_left_rows(operator: &JoinOperator) -> bool {
+    use JoinOperator::{AsOf, FullOuter, Left, LeftOuter};
+    matches!(operator, Left(_) | LeftOuter(_) | FullOuter(_) | AsOf { .. })
 }
 
 fn keeps_right_rows(operator: &JoinOperator) -> bool {

@@ -4,11 +4,15 @@ use std::sync::Arc;
 
 use datafusion::arrow::array::ArrayRef;
 use datafusion::arrow::datatypes::DataType;
+use datafusion::common::DFSchema;
 use datafusion::error::Result;
+use datafusion::functions::core::expr_fn::coalesce;
+use datafusion::functions::string::expr_fn::concat;
 use datafusion::logical_expr::{
-    ColumnarValue, Expr, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
+    ColumnarValue, Expr, ExprSchemable, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
+    lit,
 };
-use engine_rows::{ExtractMode, json_extract, to_json};
+use engine_rows::{ExtractMode, json_extract, query_error, to_json};
 
 use crate::error::invalid_query;
 
@@ -28,6 +32,53 @@ pub(super) fn functions() -> [ScalarUDF; 3] {
 
 pub(super) fn as_json(value: Expr) -> Expr {
     json_function(TO_JSON, 1).call(vec![value])
+}
+
+/// Plans a call of one of the functions. `None` if it needs no change.
+pub(super) fn plan_json_call(name: &str, arguments: &mut [Expr], schema: &DFSchema) -> Result<Option<Expr>> {
+    match (name, arguments) {
+        (TO_JSON, [value]) => return Ok(with_embedded_json(value)),
+        (JSON_EXTRACT | JSON_EXTRACT_STRING, [value, path]) => {
+            if path.get_type(schema).is_ok_and(|data_type| data_type.is_nested()) {
+                return Err(query_error(
+                    format!("{name} takes one path, and not a list"),
+                    "extract each path by itself, as in [j->>'a', j->>'b']",
+                ));
+            }
+            if let Some(json) = with_embedded_json(value) {
+                *value = json;
+            }
+        }
+        _ => {}
+    }
+    Ok(None)
+}
+
+/// Encodes a value that is JSON already, or a struct or list literal that contains such a value. `None` for any other.
+/// JSON has no type of its own, so only its expression tells it from a string that needs quotes.
+fn with_embedded_json(value: &Expr) -> Option<Expr> {
+    let Expr::ScalarFunction(call) = value.clone().unalias() else { return None };
+    let member = |pair: &[Expr]| {
+        let [key, value] = pair else { return None };
+        Some((format!("{}:", serde_json::Value::from(key.as_literal()?.try_as_str()??)), value.clone()))
+    };
+    let (open, close, members): (_, _, Vec<_>) = match call.name() {
+        JSON_EXTRACT | TO_JSON => return Some(value.clone()),
+        "named_struct" => ("{", "}", call.args.chunks(2).map(member).collect::<Option<_>>()?),
+        "make_array" => ("[", "]", call.args.iter().map(|value| (String::new(), value.clone())).collect()),
+        _ => return None,
+    };
+    let mut parts = vec![lit(open)];
+    let mut has_json = false;
+    for (index, (key, value)) in members.into_iter().enumerate() {
+        let embedded = with_embedded_json(&value);
+        has_json |= embedded.is_some();
+        parts.push(lit(if index == 0 { key } else { format!(",{key}") }));
+        parts.push(coalesce(vec![embedded.unwrap_or_else(|| as_json(value)), lit("null")]));
+    }
+    parts.push(lit(close));
+    // Extracting the root marks the string as JSON for an enclosing call.
+    has_json.then(|| json_function(JSON_EXTRACT, 2).call(vec![concat(parts), lit("$")]))
 }
 
 fn json_function(name: &'static str, arguments: usize) -> ScalarUDF {

@@ -7,7 +7,7 @@ use datafusion::error::Result;
 use datafusion::execution::SessionStateDefaults;
 use datafusion::sql::sqlparser::ast::{
     DuplicateTreatment, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentClause,
-    FunctionArguments, Ident, ObjectName, Statement,
+    FunctionArguments, Ident, ObjectName, Statement, Value,
 };
 
 use crate::dialect::operators;
@@ -112,6 +112,10 @@ fn expand_expr(expr: &mut Expr) -> Result<()> {
         function.name = ObjectName::from(vec![Ident::new(*target)]);
         name = target;
     }
+    if name == "regr_r2" {
+        *expr = expand_regr_r2(function)?;
+        return Ok(());
+    }
     let has_clauses = has_aggregate_clauses(function);
     if let Some(arguments) = positional_arguments(function)
         && let Some(sql) = template_for_call(name, &arguments, function)
@@ -157,7 +161,6 @@ fn positional_arguments(function: &Function) -> Option<Vec<&Expr>> {
 
 /// Returns the SQL template that a call expands to, with `$1` for its first argument.
 fn template_for_call(name: &str, arguments: &[&Expr], call: &Function) -> Option<String> {
-    let first = || arguments.first().map(|first| first.to_string().to_lowercase()).unwrap_or_default();
     let can_sort = || call.over.is_none() && !arguments.iter().copied().any(is_volatile);
     let sql = match (name, arguments.len()) {
         (_, 1) if let Some((_, part)) = DATE_PARTS.iter().find(|(function, _)| *function == name) => {
@@ -167,12 +170,7 @@ fn template_for_call(name: &str, arguments: &[&Expr], call: &Function) -> Option
         ("dayname", 1) => "to_char($1, '%A')",
         ("monthname", 1) => "to_char($1, '%B')",
         ("date", 1) => "$1::DATE",
-        // As in `DuckDB`, buckets of months are aligned to the start of a year, and all others to a Monday.
-        ("time_bucket", 2) if ["mon", "year", "quarter"].iter().any(|unit| first().contains(unit)) => {
-            "date_bin($1::INTERVAL, $2, '2000-01-01T00:00:00Z')"
-        }
-        ("time_bucket", 2) => "date_bin($1::INTERVAL, $2, '2000-01-03T00:00:00Z')",
-        ("time_bucket", 3) => "date_bin($1::INTERVAL, $2, $3::TIMESTAMPTZ)",
+        ("time_bucket", _) => &time_bucket_template(arguments)?,
         // `to_timestamp` drops the hour if the format has no minutes, so zero minutes are appended to the text and `%M`
         // to the format.
         ("to_timestamp", 2)
@@ -181,8 +179,8 @@ fn template_for_call(name: &str, arguments: &[&Expr], call: &Function) -> Option
             "to_timestamp($1 || ' 0', $2 || ' %M')"
         }
         ("avg" | "mean", 1) => "avg(double_if_decimal($1))",
-        ("regexp_replace", 3) => "regexp_replace($1, $2, replace($3, '$', '$$'))",
-        ("regexp_replace", 4) => "regexp_replace($1, $2, replace($3, '$', '$$'), $4)",
+        ("regexp_replace", 3) => "regexp_replace($1, $2, regexp_template($3))",
+        ("regexp_replace", 4) => "regexp_replace($1, $2, regexp_template($3), $4)",
         ("count" | "count_star", 0) => "count(*)",
         ("count_if" | "countif", 1) if is_distinct(call) => "count(true) FILTER (WHERE $1)",
         ("count_if" | "countif", 1) => "count(*) FILTER (WHERE $1)",
@@ -203,6 +201,43 @@ fn template_for_call(name: &str, arguments: &[&Expr], call: &Function) -> Option
         _ => return None,
     };
     Some(sql.to_owned())
+}
+
+/// As in `DuckDB`, buckets of months start with a month and are aligned to a year, and all others are aligned to a Monday.
+/// In a time zone, days and months follow its calendar, and shorter buckets keep their length.
+fn time_bucket_template(arguments: &[&Expr]) -> Option<String> {
+    let width = arguments.first()?.to_string().to_lowercase();
+    let has_months = ["mon", "year", "quarter"].iter().any(|unit| width.contains(unit));
+    let origin = if has_months { "2000-01-01T00:00:00" } else { "2000-01-03T00:00:00" };
+    Some(match arguments {
+        [_, _] => format!("date_bin($1::INTERVAL, $2, '{origin}Z')"),
+        [_, _, Expr::Value(third)] if is_time_zone(&third.value) => {
+            let has_no = |unit: &str| format!("date_part('{unit}', $1::INTERVAL) = 0");
+            format!(
+                "CASE WHEN {} \
+                 THEN date_bin($1::INTERVAL, $2::TIMESTAMPTZ, timezone($3, TIMESTAMP '{origin}')) \
+                 ELSE timezone($3, date_bin($1::INTERVAL, timezone($3, $2::TIMESTAMPTZ), TIMESTAMP '{origin}')) END",
+                ["year", "month", "day"].map(has_no).join(" AND ")
+            )
+        }
+        [_, _, _] if has_months => {
+            "date_bin($1::INTERVAL, $2, date_trunc('month', $3::TIMESTAMPTZ))".to_owned()
+        }
+        [_, _, _] => "date_bin($1::INTERVAL, $2, $3::TIMESTAMPTZ)".to_owned(),
+        _ => return None,
+    })
+}
+
+fn is_time_zone(literal: &Value) -> bool {
+    matches!(literal, Value::SingleQuotedString(text) if text.starts_with(char::is_alphabetic))
+}
+
+/// Expands `regr_r2`, which is 1 if only its first argument is constant. `DataFusion` would return NULL.
+fn expand_regr_r2(call: &Function) -> Result<Expr> {
+    let [sxx, syy, r2] = ["regr_sxx", "regr_syy", "regr_r2"].map(|name| {
+        Expr::Function(Function { name: ObjectName::from(vec![Ident::new(name)]), ..call.clone() })
+    });
+    fill_template("CASE WHEN $1 > 0 AND $2 = 0 THEN 1.0 ELSE $3 END", &[&sxx, &syy, &r2])
 }
 
 fn lacks_minutes(pattern: &str) -> bool {

@@ -10,6 +10,7 @@ use datafusion::sql::sqlparser::ast::{
 
 use crate::dialect::parser::fill_template;
 use crate::dialect::temporal::{expand_interval, with_seconds};
+use crate::dialect::time_range::widen_literal;
 use crate::dialect::volatility::{is_volatile, volatile_operand_error};
 
 /// The longest list literal in `ALL(…)` or `ANY(…)` that is expanded into a conjunction of comparisons. Each conjunct
@@ -18,6 +19,7 @@ const CONJUNCTS_MAX: usize = 16;
 
 pub(super) fn expand(expr: &mut Expr) -> Result<()> {
     let take_expr = |operand: &mut Expr| mem::replace(operand, Expr::value(Value::Null));
+    widen_literal(expr);
     match expr {
         Expr::BinaryOp { left, op, right } if let Some(sql) = template_for_operator(op) => {
             *expr = fill_template(sql, &[&take_expr(left), &take_expr(right)])?;

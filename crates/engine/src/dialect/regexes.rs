@@ -13,7 +13,7 @@ use datafusion::logical_expr::{
 
 use crate::dialect::udf::from_kernel;
 
-pub(super) fn functions() -> [ScalarUDF; 2] {
+pub(super) fn functions() -> [ScalarUDF; 3] {
     let extract = from_kernel("regexp_extract", [Utf8, Utf8, Int64], Utf8, |[texts, patterns, groups]| {
         Ok(Arc::new(engine_rows::regexp_extract(
             texts.as_string(),
@@ -21,7 +21,10 @@ pub(super) fn functions() -> [ScalarUDF; 2] {
             groups.as_primitive(),
         )?))
     });
-    [extract, ScalarUDF::new_from_impl(RegexpLike::default())]
+    let template = from_kernel("regexp_template", [Utf8], Utf8, |[replacements]| {
+        Ok(Arc::new(engine_rows::regexp_templates(replacements.as_string())))
+    });
+    [extract, template, ScalarUDF::new_from_impl(RegexpLike::default())]
 }
 
 /// `DataFusion`'s `regexp_like`, which the optimizer turns into `LIKE` only where that keeps its meaning.

@@ -23,6 +23,8 @@ pub(super) struct Column {
     pub(super) value: Expr,
     /// Whether only `table.name` and `table.*` reach it, as with both sides of a `USING` key.
     pub(super) is_hidden: bool,
+    /// Whether an outer join pads its table with NULLs.
+    pub(super) is_padded: bool,
 }
 
 impl Column {
@@ -40,6 +42,7 @@ impl Column {
             data_type: field.data_type().clone(),
             value,
             is_hidden: false,
+            is_padded: false,
         }
     }
 
@@ -63,6 +66,12 @@ impl Scope {
 
     pub(super) fn has_table(&self, table: &Ident) -> bool {
         self.columns.iter().any(|column| column.is_visible_in(Some(table)))
+    }
+
+    pub(super) fn mark_as_padded(&mut self) {
+        for column in &mut self.columns {
+            column.is_padded = true;
+        }
     }
 
     /// Returns the index of a column. If several tables have the name, but only one spells it so, that one counts.

@@ -16,7 +16,7 @@ use crate::dialect::udf::from_kernel;
 
 pub(super) const INTERVAL: DataType = DataType::Interval(IntervalUnit::MonthDayNano);
 
-const LOCAL_TIMESTAMP: DataType = DataType::Timestamp(TimeUnit::Microsecond, None);
+pub(super) const LOCAL_TIMESTAMP: DataType = DataType::Timestamp(TimeUnit::Microsecond, None);
 
 /// Turns `2026-03-01 09:00` into `2026-03-01 09:00:00`, and leaves any other string unchanged.
 pub(super) fn with_seconds(time: &str) -> String {

@@ -1,4 +1,4 @@
-//! Expands `*`, `table.*` and `struct.*`, with their `EXCLUDE` and `REPLACE`.
+//! Expands `*`, `table.*` and `struct.*`, with their `EXCLUDE` and `REPLACE`, and checks a wildcard in `count`.
 
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::DFSchema;
@@ -6,12 +6,14 @@ use datafusion::error::Result;
 use datafusion::logical_expr::ExprSchemable;
 use datafusion::logical_expr::planner::RelationPlannerContext;
 use datafusion::sql::sqlparser::ast::{
-    ExcludeSelectItem, Ident, ObjectName, ObjectNamePart, WildcardAdditionalOptions,
+    DuplicateTreatment, ExcludeSelectItem, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Ident,
+    ObjectName, ObjectNamePart, WildcardAdditionalOptions,
 };
+use engine_rows::query_error;
 
 use crate::dialect::outputs::{Origin, Output};
 use crate::dialect::scope::{Column, Scope, is_same_name};
-use crate::dialect::syntax::{quoted, with_fields};
+use crate::dialect::syntax::{function_name, quoted, with_fields};
 use crate::error::invalid_query;
 
 /// Returns the columns that `prefix.*` stands for, or `*` if there is no `prefix`.
@@ -73,6 +75,35 @@ pub(super) fn wildcard_outputs(mut scope: Scope, options: WildcardAdditionalOpti
         *output = Output::new(item.expr, Origin::Alias, &output.name);
     }
     Ok(outputs)
+}
+
+/// Rejects a wildcard in `count` unless it means all rows. `DataFusion` would count all rows whatever it means.
+pub(super) fn check_wildcard_argument(expr: &Expr, scope: &Scope) -> Result<()> {
+    let Expr::Function(call) = expr else { return Ok(()) };
+    let FunctionArguments::List(list) = &call.args else { return Ok(()) };
+    let (argument, table) = match list.args.as_slice() {
+        _ if function_name(call) != "count" => return Ok(()),
+        [argument @ FunctionArg::Unnamed(FunctionArgExpr::Wildcard)] => (argument, None),
+        [argument @ FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(table))] => {
+            (argument, identifiers(table).pop())
+        }
+        _ => return Ok(()),
+    };
+    if list.duplicate_treatment == Some(DuplicateTreatment::Distinct) {
+        return Err(query_error(
+            format!("count(DISTINCT {argument}) is not supported"),
+            format!("write SELECT count(*) FROM (SELECT DISTINCT {argument} FROM …)"),
+        ));
+    }
+    if let Some(table) = &table
+        && scope.columns.iter().any(|column| column.is_padded && column.is_visible_in(Some(table)))
+    {
+        return Err(query_error(
+            format!("count({argument}) is not supported after an outer join"),
+            format!("count a column of {table} that is never NULL, such as its join key or _record"),
+        ));
+    }
+    Ok(())
 }
 
 fn identifiers(name: &ObjectName) -> Vec<Ident> {

@@ -15,6 +15,16 @@ use crate::error::syntax::{invalid_limit_error, position_of, syntax_error};
 const MESSAGE_CHARS_MAX: usize = 600;
 const LISTED_NAMES_MAX: usize = 20;
 
+/// Parts of `DataFusion`'s messages, each with the hint that such a message gets.
+const HINTS: [(&str, &str); 4] = [
+    ("exceeds the representable i64 range", TIMESTAMP_RANGE_HINT),
+    ("can be represented as nanoseconds", TIMESTAMP_RANGE_HINT),
+    ("WITH query name", "a CTE needs a name of its own, also in a nested WITH"),
+    (" to UUID", "a UUID is a string here: cast it to VARCHAR"),
+];
+const TIMESTAMP_RANGE_HINT: &str =
+    "TIMESTAMP reaches from 1678 to 2261; cast all of the values to TIMESTAMP(6)";
+
 /// An error about an unknown name. The name's position in the query is looked up when the error is reported.
 #[derive(Debug)]
 struct UnknownNameError {
@@ -127,6 +137,7 @@ pub(crate) fn from_datafusion(error: &DataFusionError, sql: &str, functions: &[&
         }
         other if let Some(converted) = ungrouped_column_error(&other.message(), sql) => converted,
         other if let Some(converted) = argument_type_error(&other.message(), sql) => converted,
+        other if let Some(converted) = coercion_error(&other.message(), sql) => converted,
         other if let Some(converted) = invalid_limit_error(&other.message(), sql) => converted,
         DataFusionError::NotImplemented(message)
             if message.contains("ubquery") || message.contains("Exists") =>
@@ -149,6 +160,10 @@ pub(crate) fn from_datafusion(error: &DataFusionError, sql: &str, functions: &[&
             ..QueryError::new(QueryErrorKind::Query, readable(&other.message()))
         },
     };
+    if converted.hint.is_none() {
+        converted.hint =
+            HINTS.iter().find(|(part, _)| converted.what.contains(part)).map(|(_, hint)| (*hint).to_owned());
+    }
     converted.what = converted.what.chars().take(MESSAGE_CHARS_MAX).collect();
     converted
 }
@@ -196,8 +211,8 @@ fn quoted_path_hint(path: &str) -> String {
 
 /// Shortens the error for an argument of the wrong type, which lists every signature of the function.
 fn argument_type_error(message: &str, sql: &str) -> Option<QueryError> {
-    let (name, rest) = message.strip_prefix("Function '")?.split_once("' failed to match any signature")?;
-    let received = rest.split_once("but received ")?.1;
+    let (name, rest) = message.strip_prefix("Function '")?.split_once('\'')?;
+    let (expected, received) = rest.split_once("but received ")?;
     if received.starts_with(|ch: char| ch.is_ascii_digit()) {
         let error = QueryError::new(QueryErrorKind::Query, format!("{name} takes other arguments"));
         return Some(QueryError { place: position_of(name, sql), ..error });
@@ -209,10 +224,23 @@ fn argument_type_error(message: &str, sql: &str) -> Option<QueryError> {
         format!("a value of the type {}", readable(type_name).to_uppercase())
     };
     let error = QueryError::new(QueryErrorKind::Query, format!("{name} does not take {value}"));
-    Some(QueryError {
-        place: position_of(name, sql),
-        ..error.hint("convert the value first, as in TRY_CAST(x AS DOUBLE)")
-    })
+    let conversion = if expected.contains("Timestamp") {
+        "to_timestamp(x)"
+    } else if expected.contains("String") {
+        "x::VARCHAR"
+    } else {
+        "TRY_CAST(x AS DOUBLE)"
+    };
+    let hint = format!("convert the value first, as in {conversion}");
+    Some(QueryError { place: position_of(name, sql), ..error.hint(hint) })
+}
+
+/// Shortens the error for arguments that fit no signature, which ends with a debug dump of the signatures.
+fn coercion_error(message: &str, sql: &str) -> Option<QueryError> {
+    let (name, rest) = message.split_once("to satisfy a call to '")?.1.split_once('\'')?;
+    let types = readable(rest.split_once("coercion from ")?.1.split_once(" to the signature")?.0);
+    let error = QueryError::new(QueryErrorKind::Query, format!("{name} does not take {types}"));
+    Some(QueryError { place: position_of(name, sql), ..error })
 }
 
 /// Shortens the error for a column that is neither grouped nor aggregated. The original mentions wildcards even if the
@@ -224,7 +252,8 @@ fn ungrouped_column_error(message: &str, sql: &str) -> Option<QueryError> {
         QueryErrorKind::Query,
         format!("{name} is neither in GROUP BY nor within an aggregate"),
     );
-    Some(QueryError { place: position_of(name, sql), ..fault.hint("add GROUP BY ALL") })
+    let hint = format!("name the keys after GROUP BY, with {name} among them, or write any_value({name})");
+    Some(QueryError { place: position_of(name, sql), ..fault.hint(hint) })
 }
 
 /// Converts a panic message into a query error. Arrow panics when an allocation fails, so such a panic counts as out of

@@ -24,7 +24,7 @@ const SIMPLE_TYPES: [(&str, &str); 19] = [
 ];
 
 /// Arrow's types that have parameters, and their names in SQL without them.
-const PARAMETERIZED_TYPES: [(&str, &str); 13] = [
+const PARAMETERIZED_TYPES: [(&str, &str); 14] = [
     ("Timestamp", "TIMESTAMP"),
     ("Time32", "TIME"),
     ("Time64", "TIME"),
@@ -35,6 +35,7 @@ const PARAMETERIZED_TYPES: [(&str, &str); 13] = [
     ("List", "LIST"),
     ("LargeList", "LIST"),
     ("FixedSizeList", "LIST"),
+    ("FixedSizeBinary", "UUID"),
     ("Struct", "STRUCT"),
     ("Map", "MAP"),
     ("Dictionary", "DICTIONARY"),
@@ -61,6 +62,11 @@ pub(super) fn readable(message: &str) -> String {
             (None, Some(name)) => output.push_str(name),
             (Some((_, after)), None) if let Some(name) = sql_name(&PARAMETERIZED_TYPES) => {
                 output.push_str(name);
+                rest = after;
+            }
+            // A literal with its metadata, such as `Literal(Float64(0.1), None)`.
+            (Some((inside, after)), None) if word == "Literal" => {
+                output.push_str(&readable(inside.trim_end_matches(", None")));
                 rest = after;
             }
             // The suffix of a column's internal label, as in `total#output2`.

@@ -2,7 +2,7 @@
 //! would change that order.
 //!
 //! `first` and `last` get the order of a sorted subquery, or else of `_record`. Grouped `list` and `string_agg` get
-//! only that of a sorted subquery, because they are much slower with an `ORDER BY`. The sort keys reach the aggregate
+//! only that of a sorted subquery, because they are slower with an `ORDER BY`. The sort keys reach the aggregate
 //! as hidden columns.
 
 use std::sync::Arc;

@@ -5,6 +5,7 @@ mod field_pushdown;
 mod group_estimate;
 mod input_order;
 mod merge_joins;
+mod sorted_lists;
 mod top_k;
 mod windows;
 
@@ -28,6 +29,9 @@ pub(crate) fn with_rules(builder: SessionStateBuilder, mode: MemoryMode) -> Sess
         // This rule comes first, so that `DataFusion`'s rules add the sorts that its joins require.
         physical_rules.insert(0, Arc::new(merge_joins::MergeJoins));
         physical_rules.push(Arc::new(top_k::LargeTopKBySorting));
+    } else {
+        // This rule needs more memory than `DataFusion`'s plan, which can sort its input and finish one group at a time.
+        builder = builder.with_optimizer_rule(Arc::new(sorted_lists::SortListsAfterGrouping));
     }
     physical_rules.push(Arc::new(windows::StreamWindows));
     builder

@@ -71,6 +71,22 @@ fn a_grouping_that_spills_keeps_the_order_of_its_subquery() {
 }
 
 #[test]
+fn an_ordered_string_agg_spills() {
+    assert_spills(
+        WIDE,
+        "SELECT count(*) AS pairs FROM (
+           SELECT k % 10000 AS low, string_agg(text || ':' || k, ',' ORDER BY k DESC) AS texts FROM wide GROUP BY 1)
+         WHERE texts LIKE '%:' || (low + 10000) || ',%:' || low",
+        &json!([{"pairs": 10000}]),
+    );
+}
+
+#[test]
+fn a_disk_limit_below_one_grant_is_rejected() {
+    assert_contains(TestServer::start("").fail(2, "serve other --query-disk 10"), "as in 10GiB");
+}
+
+#[test]
 fn a_ranking_window_spills() {
     assert_spills(
         WIDE,
