@@ -29,6 +29,27 @@ impl ColumnTypes {
         }
         notes
     }
+
+    /// Returns why the rows must not be appended, if the table would swap the day and the month of a column.
+    pub fn conflict(&self, pin_command: impl Fn(&str, &str) -> String) -> Option<String> {
+        self.columns.iter().find_map(|column| {
+            let (Target::Time(stored), Reading::Pin(pin)) = (&column.target, column.dates.reading(self.locale.order)?)
+            else {
+                return None;
+            };
+            let format = format_of(&pin)?;
+            let swapped: Vec<_> = format.split("%d").map(|part| part.replace("%m", "%d")).collect();
+            let swapped = swapped.join("%m");
+            (swapped != format && format_of(stored) == Some(&swapped)).then(|| {
+                format!(
+                    "the column {:?} has the type {stored}, but its values here are {pin}, so days and months would be \
+                     swapped: use another stream, or if the column's type is wrong, run `{}`",
+                    column.name,
+                    pin_command(&column.name, &pin)
+                )
+            })
+        })
+    }
 }
 
 fn date_note(column: &Column, locale: Locale, command: &dyn Fn(&str) -> String) -> Option<String> {

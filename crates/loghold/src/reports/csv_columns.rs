@@ -43,8 +43,11 @@ pub(crate) fn adapt_to_table(
 }
 
 /// Returns the notes about the columns, with commands for this stream.
-pub(crate) fn column_notes(types: &ColumnTypes, stream: &str) -> Vec<String> {
-    types.notes(|name, kind| {
+///
+/// # Errors
+/// The reason why the table would misread the rows.
+pub(crate) fn column_notes(types: &ColumnTypes, stream: &str) -> Result<Vec<String>, String> {
+    let pin_command = |name: &str, kind: &str| {
         let path = Pin::path_of_key(name);
         // A word that begins with a dash would be taken for an option.
         let dashes = if stream.starts_with('-') || path.starts_with('-') { "-- " } else { "" };
@@ -54,5 +57,9 @@ pub(crate) fn column_notes(types: &ColumnTypes, stream: &str) -> Vec<String> {
             shell_word(&path),
             shell_word(kind)
         )
-    })
+    };
+    match types.conflict(pin_command) {
+        Some(conflict) => Err(conflict),
+        None => Ok(types.notes(pin_command)),
+    }
 }

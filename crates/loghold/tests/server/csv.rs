@@ -81,7 +81,12 @@ fn a_column_remembers_its_format_for_later_files() {
     append(&server, "s", "day;sum\n03/01/2026;1.300\n");
     assert_eq!(strings(&server, "s", "day"), json!([null, "2026-01-13", "2026-02-01", "2026-03-01"]));
     assert_eq!(server.column("s", "sum"), json!([null, 2.5, 1200.0, 1300.0]));
-    assert_contains(append(&server, "s", "day;sum\n13/04/2026;1\n"), "are date(%d/%m/%Y)");
+
+    let swapped = "day;sum\n12/04/2026;1\n13/04/2026;1\n";
+    server.post("s", swapped).header("content-type", "text/csv").expect(400);
+    server.write("a.csv", swapped);
+    assert_contains(server.fail(2, "append s a.csv"), "days and months would be swapped");
+    assert_eq!(server.records("s").len(), 4);
 }
 
 #[test]

@@ -7,6 +7,7 @@ use tokio::runtime::Handle;
 
 use crate::commands::stream::client::ApiClient;
 use crate::commands::stream::declare::declare_columns;
+use crate::process::exit::{CommandError, CommandResult, Exit};
 use crate::reports::csv_columns::{adapt_to_table, column_notes, wanted_columns};
 
 /// How long a declaration is retried. It may need the store, which an append does not.
@@ -59,25 +60,28 @@ impl CsvColumns {
 
     /// Returns the types for the second pass over an input. The first call for a group declares its columns and prints
     /// its notes. It blocks, and must not be made on the runtime's thread.
-    pub(super) fn declared_types(&mut self, id: Option<GroupId>) -> ColumnTypes {
-        let Some(group) = id.and_then(|id| self.groups.get_mut(id.0)) else { return ColumnTypes::default() };
+    pub(super) fn declared_types(&mut self, id: Option<GroupId>) -> CommandResult<ColumnTypes> {
+        let Some(group) = id.and_then(|id| self.groups.get_mut(id.0)) else {
+            return Ok(ColumnTypes::default());
+        };
         if group.printed.is_none() {
             let declaration = declare_columns(&self.client, &self.stream, wanted_columns(&group.types));
             let response = self.runtime.block_on(declaration).map_err(|error| error.message);
             let mut notes = adapt_to_table(&mut group.types, response);
-            notes.extend(column_notes(&group.types, &self.stream));
+            let conflict = |reason| CommandError::new(Exit::Usage, format!("{}: {reason}", group.first_file));
+            notes.extend(column_notes(&group.types, &self.stream).map_err(conflict)?);
             for note in &notes {
                 self.client.notes.note(&format!("{}: {note}", group.first_file));
             }
             group.printed = Some(notes);
         }
-        group.types.clone()
+        Ok(group.types.clone())
     }
 
     /// Prints the notes that arose in a pipe after its first bytes were judged. `types` has seen the whole pipe.
     pub(super) fn print_late_notes(&self, id: Option<GroupId>, types: &ColumnTypes) {
         let Some(group) = id.and_then(|id| self.groups.get(id.0)) else { return };
-        for note in column_notes(types, &self.stream) {
+        for note in column_notes(types, &self.stream).unwrap_or_else(|conflict| vec![conflict]) {
             if !group.printed.iter().flatten().any(|printed| *printed == note) {
                 self.client.notes.note(&format!("{}: {note}", group.first_file));
             }

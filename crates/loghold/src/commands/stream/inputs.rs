@@ -228,7 +228,7 @@ impl Input {
             // Do not read again after EOF: a terminal would wait for a second Ctrl-D.
             (Box::new(Cursor::new(prefix).chain(file.take(if has_ended { 0 } else { u64::MAX }))), csv_group)
         };
-        let types = locked(&self.csv).declared_types(csv_group);
+        let types = locked(&self.csv).declared_types(csv_group)?;
         let mut records = self.records(CountingReader { inner: bytes, bytes_read })?.with_column_types(types);
         // Print the notes on how a pipe's input is interpreted before reading its records, because it may never end.
         // Notes that arise later are printed at its end.

@@ -60,7 +60,8 @@ pub(super) async fn read_records(
         Err(_) => Err("the store does not respond".to_owned()),
     };
     notes.extend(adapt_to_table(&mut types, response));
-    notes.extend(column_notes(&types, stream));
+    let conflict = |reason| Problem::invalid(reason).hint("nothing was appended");
+    notes.extend(column_notes(&types, stream).map_err(conflict)?);
 
     let split = move |body: &Bytes, limit| intake::csv_lines(body, declared, types.clone(), limit);
     // Each record repeats the header's names.
