@@ -83,5 +83,8 @@ fn a_damaged_chunk_is_put_aside_whole_also_by_the_next_start() {
     let names = names_in(&aside);
     assert_eq!(names.len(), 1, "{names:?}");
     assert_eq!(names_in(&aside.join(&names[0])), ["_chunk.json", "blocks.parquet"]);
-    assert_eq!(listed(&program), 2);
+    // A `find` may have begun to download the chunk again, which leaves it partial.
+    let ready = program.run(&["chunk", "ls", "--state", "ready", "--json"]).json();
+    let ids: Vec<_> = ready.as_array().unwrap().iter().map(|chunk| chunk["id"].as_str().unwrap()).collect();
+    assert_eq!(ids, [id_of(2), id_of(3)]);
 }

@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
+use self::Step::{Index, Key, Pointer};
 use crate::harness::{TestServer, assert_contains, pluck};
 
 const DOCUMENTS: [&str; 12] = [
@@ -22,34 +23,50 @@ const DOCUMENTS: [&str; 12] = [
     "null",
 ];
 
-/// Each path in SQL, and its segments.
-const PATHS: [(&str, &[&str]); 12] = [
+/// One step of a path.
+#[derive(Clone, Copy)]
+enum Step {
+    /// Matches only in an object.
+    Key(&'static str),
+    /// Matches only in an array. A negative index counts from the end.
+    Index(isize),
+    /// A segment of a JSON Pointer, which matches in both.
+    Pointer(&'static str),
+}
+
+/// Each path in SQL, and its steps.
+const PATHS: [(&str, &[Step]); 14] = [
     ("'$'", &[]),
-    ("'a'", &["a"]),
-    ("'b'", &["b"]),
-    ("0", &["0"]),
-    ("'1'", &["1"]),
-    ("3", &["3"]),
-    ("(-1)", &["-1"]),
-    ("(-4)", &["-4"]),
-    ("'$.a.b'", &["a", "b"]),
-    ("'$.\"a\"[-1].b'", &["a", "-1", "b"]),
-    ("'/2/1'", &["2", "1"]),
-    ("'$[-1][-2]'", &["-1", "-2"]),
+    ("'a'", &[Key("a")]),
+    ("'b'", &[Key("b")]),
+    ("0", &[Index(0)]),
+    ("'0'", &[Key("0")]),
+    ("'/0'", &[Pointer("0")]),
+    ("'1'", &[Key("1")]),
+    ("3", &[Index(3)]),
+    ("(-1)", &[Index(-1)]),
+    ("(-4)", &[Index(-4)]),
+    ("'$.a.b'", &[Key("a"), Key("b")]),
+    ("'$.\"a\"[-1].b'", &[Key("a"), Index(-1), Key("b")]),
+    ("'/2/1'", &[Pointer("2"), Pointer("1")]),
+    ("'$[-1][-2]'", &[Index(-1), Index(-2)]),
 ];
 
-fn reference<'j>(json: &'j str, segments: &[&str]) -> Option<&'j str> {
-    segments.iter().try_fold(json.trim(), |json, segment| {
-        if json.starts_with('[') {
-            let items: Vec<&RawValue> = serde_json::from_str(json).ok()?;
-            let index: isize = segment.parse().ok()?;
-            let index = usize::try_from(index).ok().or_else(|| items.len().checked_add_signed(index))?;
-            items.get(index).map(|item| item.get())
-        } else {
+fn reference<'j>(json: &'j str, steps: &[Step]) -> Option<&'j str> {
+    steps.iter().try_fold(json.trim(), |json, step| match *step {
+        Index(index) => item(json, index),
+        Pointer(segment) if json.starts_with('[') => item(json, segment.parse().ok()?),
+        Key(key) | Pointer(key) => {
             let object: HashMap<String, &RawValue> = serde_json::from_str(json).ok()?;
-            object.get(*segment).map(|value| value.get())
+            object.get(key).map(|value| value.get())
         }
     })
+}
+
+fn item(json: &str, index: isize) -> Option<&str> {
+    let items: Vec<&RawValue> = serde_json::from_str(json).ok()?;
+    let index = usize::try_from(index).ok().or_else(|| items.len().checked_add_signed(index))?;
+    items.get(index).map(|item| item.get())
 }
 
 fn as_text(json: &str) -> Option<String> {
@@ -81,7 +98,7 @@ fn extraction_agrees_with_a_full_parse_of_valid_and_invalid_json() {
     // The prefix keeps schema inference from interpreting the strings.
     let records: Value = documents.iter().map(|document| json!({"text": format!("x{document}")})).collect();
     server.append("t", records.to_string());
-    for (path, segments) in PATHS {
+    for (path, steps) in PATHS {
         let rows = server.rows(&format!(
             "SELECT doc->{path} AS raw, doc->>{path} AS text, arrow_cast(doc, 'Binary')->>{path} AS bytes,
                     doc->>(CASE WHEN _record > 0 THEN {path} END) AS per_row
@@ -89,7 +106,7 @@ fn extraction_agrees_with_a_full_parse_of_valid_and_invalid_json() {
         ));
         assert_eq!(rows.as_array().unwrap().len(), documents.len());
         for (document, row) in documents.iter().zip(rows.as_array().unwrap()) {
-            let raw = reference(document, segments);
+            let raw = reference(document, steps);
             let text = raw.and_then(as_text);
             assert_eq!(
                 *row,
