@@ -11,6 +11,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+from pyiceberg.exceptions import ServiceUnavailableError
 
 from file_systems import mounted
 from hold import number_of, until
@@ -74,7 +75,9 @@ def test_a_new_machine_takes_the_streams_over_and_the_old_one_gives_them_up(idle
         until(lambda: troubles(idle) == ["namespace_lost"], "the old daemon notices it")
         assert idle.open("/readyz").status == 503
         assert str(new.place / "data") in send(idle, "Web.Orders", 3, status=503)["detail"]
-        assert column(idle, "default.web_orders", "n") == [1, 2, 2.5]
+        # Its tables would be stale, so it serves none.
+        with pytest.raises(ServiceUnavailableError, match="belongs to"):
+            column(idle, "default.web_orders", "n")
         idle.kill()
         assert "belongs to" in idle.run("serve", idle.place / "data", code=8).stderr
         # A removal that it had begun must not take the records of the other daemon when it comes back.

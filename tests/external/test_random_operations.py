@@ -220,7 +220,7 @@ def test_no_row_is_lost_doubled_changed_or_renumbered_and_no_erased_value_stays(
         with ThreadPoolExecutor(3) as pool:
             beside = [pool.submit(trial.produce, stream, own) for stream, own in zip(STREAMS, others, strict=False)] + [pool.submit(trial.read_on, others[2])]
             try:
-                until(lambda: trial.counts["reads"], "the first read")
+                until(lambda: trial.counts["reads"], "the first read", PATIENCE)
                 for operation in dice.choices(operations + [trial.outage] * bool(bucket), k=OPERATIONS):
                     trial.ending.wait(dice.uniform(0, 0.5))
                     assert not any(work.done() and work.result() for work in beside)
