@@ -60,12 +60,12 @@ impl NamedStream {
     }
 
     /// Suggests a pin for each text column of `schema` whose newest values in the log have a known format. Records that
-    /// cannot be read are skipped. Blocks on the disk.
+    /// cannot be read, or that a restore has left in the bucket, are skipped. Blocks on the disk.
     pub fn notes_on_formats(&self, schema: &Shape) -> Vec<String> {
         let Ok(log) = self.reader() else { return Vec::new() };
         let next = log.next_id().get();
-        let ids =
-            (next.saturating_sub(SAMPLE_RECORDS).max(log.first_id().get())..next).filter_map(TransId::new);
+        let first = next.saturating_sub(SAMPLE_RECORDS).max(log.first_id().get());
+        let ids = (first..next).filter_map(TransId::new).filter(|id| !log.is_absent(*id));
         let is_short =
             |id: &TransId| log.peek(*id).is_some_and(|record| record.len <= SAMPLE_RECORD_BYTES_MAX);
         let records: Vec<_> = ids.filter(is_short).filter_map(|id| log.read(id).ok()?).collect();
