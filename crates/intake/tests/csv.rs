@@ -34,7 +34,7 @@ fn column(cells: &[&str]) -> String {
 }
 
 fn pins(types: &ColumnTypes) -> Vec<String> {
-    types.declarations(|_| false).into_iter().filter_map(|declaration| declaration.pin).collect()
+    types.declarations(|_, _| false).into_iter().filter_map(|declaration| declaration.pin).collect()
 }
 
 #[test]
@@ -70,7 +70,7 @@ fn ambiguous_dates_and_versions_get_no_pin() {
     for cell in ["2026-03-01", "2026-03-01 09:30:00.5+01:00", "6.1.7601", "2024.1.5", "1.2.10", "May", "1.5"]
     {
         let types = survey(&format!("v,w\n{cell},1\n"));
-        assert_eq!((types.declarations(|_| false), notes(&types)), (vec![], String::new()), "{cell}");
+        assert_eq!((types.declarations(|_, _| false), notes(&types)), (vec![], String::new()), "{cell}");
     }
 }
 
@@ -109,12 +109,21 @@ fn values_keep_the_form_that_the_table_has() {
         ("v,w\n.097,\n", StoredType::Unknown, r#"{"v":".097"}"#),
         ("v,w\n31.03.2019,\nNA,\n", StoredType::Pinned("date(%d.%m.%Y)"), r#"{"v":"31.03.2019"} {}"#),
         ("v,w\n31.03.2019,\nNA,\n", StoredType::Inferred("text"), r#"{"v":"31.03.2019"} {"v":"NA"}"#),
-        ("v;w\n2,50;\n", StoredType::Inferred("text"), r#"{"v":"2,50"}"#),
+        (
+            "v;w\n1.234,50;\n(7,25);\nNA;1\n",
+            StoredType::Inferred("text"),
+            r#"{"v":1234.50} {"v":-7.25} {"w":1}"#,
+        ),
+        ("v,w\n\"1,200\",2.5\n", StoredType::Inferred("text"), r#"{"v":1200,"w":2.5}"#),
+        ("v;w\n1.200;\nNA;\n", StoredType::Inferred("text"), r#"{"v":"1.200"} {}"#),
+        ("v,w\n12E4,\n", StoredType::Inferred("double"), r#"{"v":12E4}"#),
+        ("v,w\n 2026-03-01,\n", StoredType::Absent, r#"{"v":"2026-03-01"}"#),
+        ("v,w\n 2026-03-01,\n", StoredType::Inferred("text"), r#"{"v":" 2026-03-01"}"#),
         ("v;w\n1.200;\n", StoredType::Pinned("double(1.234,5)"), r#"{"v":1200}"#),
         ("v;w\n1.200;\n", StoredType::Inferred("double"), r#"{"v":1.200}"#),
     ] {
         let mut types = survey(body);
-        assert_eq!(types.declarations(|_| false).len(), 1, "{body}");
+        assert_eq!(types.declarations(|_, _| false).len(), 1, "{body}");
         types.adapt([("v", stored)]);
         assert_eq!(convert(body, &types), expected, "{stored:?}");
     }
@@ -162,6 +171,79 @@ fn a_preamble_is_skipped_with_a_warning() {
         ["name,age\nAnn,3\n\nname,age,city\nBo,4,Oslo\n", "name,city\nAnn,Oslo\nBo,Rome,IT\nCy,Bern,CH\n"]
     {
         assert!(lines(body.as_bytes(), Format::Csv.into(), LIMIT).is_err(), "{body}");
+    }
+}
+
+#[test]
+fn a_narrow_first_table_is_not_skipped_as_titles() {
+    let second = "sku,qty,price,tax\na,2,3,1\nb,5,6,1\n";
+    for first in [
+        "Name,City\nAnn,Rome\nBob,Oslo\n",
+        "name,city\nann,rome\n",
+        "Name,City,Age\nAnn,Rome,3\n",
+        "Ann,3\nBob,4\nCy,5\n",
+        "name\nann\nbob\n",
+    ] {
+        for gap in ["", "\n"] {
+            let body = format!("{first}{gap}{second}");
+            assert!(lines(body.as_bytes(), Format::Csv.into(), LIMIT).is_err(), "{body}");
+        }
+    }
+    let body = format!("full name;city\nAnn Lee;Rome\nBob Ek;Oslo\n\n{second}c,7,8,1\n");
+    assert!(lines(body.as_bytes(), Format::Csv.into(), LIMIT).is_err());
+
+    let body = format!("Sales report\nShop:,North\nFrom:,March\nTo:,May\n\n{second}");
+    assert_eq!(read(&body), read(second));
+    assert!(warnings(&body).contains(r#"4 ("Sales report", "Shop:,North", "From:,March", "To:,May")"#));
+}
+
+#[test]
+fn exponents_are_numbers_only_beside_a_separator_or_a_sign() {
+    let codes = column(&["7", "0E123", "12E4"]);
+    assert_eq!(read(&codes), r#"{"v":"7"} {"v":"0E123"} {"v":"12E4"}"#);
+    assert!(notes(&survey(&codes)).contains(r#""0E123" in line 3 may be a code"#));
+    for other in ["2.5", "-2", "1e-05", "1E+05"] {
+        assert_eq!(read(&column(&["12E4", other])), format!(r#"{{"v":12E4}} {{"v":{other}}}"#));
+    }
+}
+
+#[test]
+fn a_column_is_pinned_if_its_first_value_would_choose_a_wrong_type() {
+    let (beyond_double, beyond_long) = ("9007199254740993", "9223372036854775808");
+    for (cells, pin) in [
+        (&["2024-03-08", "pending"][..], Some("text")),
+        (&["2024-03-08T10:00:00Z", "03/10/2024"], Some("text")),
+        (&["pending", "2024-03-08"], None),
+        (&[beyond_double, "1.5"], Some("decimal(38,9)")),
+        (&["0.123456789012", beyond_double], Some("decimal(38,12)")),
+        (&[beyond_double, "1.5e-7"], Some("double")),
+        (&["5", beyond_double], None),
+        (&["5", beyond_long], Some("decimal(38,0)")),
+        (&["5", &"9".repeat(39)], Some("text")),
+        (&["1.5", "1e999"], Some("text")),
+        (&["1.5", "1e308"], None),
+    ] {
+        assert_eq!(pins(&survey(&column(cells))).first().map(String::as_str), pin, "{cells:?}");
+    }
+}
+
+#[test]
+fn columns_of_one_name_are_judged_together_across_headers() {
+    for (first, second, expected) in [
+        ("v;w\n1.200;\n", "x;v\n1;2,50\n", r#"{"v":1200} {"x":1,"v":2.50}"#),
+        ("v;w\n1.200;\n", "x;v\n2,5;3.400\n", r#"{"v":1200} {"x":2.5,"v":3400}"#),
+        ("v,w\n10115,\n", "x;v\n1;01067\n", r#"{"v":"10115"} {"x":1,"v":"01067"}"#),
+        ("v,w\n1.200,\n", "x;v\n1;2,50\n", r#"{"v":1.200} {"x":1,"v":2.50}"#),
+        ("v;w\n1.5;\n", "v;w\n2,5;\n", r#"{"v":1.5} {"v":2.5}"#),
+    ] {
+        let (mut one, mut other) = (survey(first), survey(second));
+        ColumnTypes::share(&mut [(&mut one, "a.csv"), (&mut other, "b.csv")]);
+        assert_eq!(format!("{} {}", convert(first, &one), convert(second, &other)), expected);
+    }
+    for second in ["x,v\n1,13/02/2026\n", "x,v\n13/02/2026,03/04/2026\n"] {
+        let (mut one, mut other) = (survey("v,w\n01/02/2026,\n"), survey(second));
+        ColumnTypes::share(&mut [(&mut one, "a.csv"), (&mut other, "b.csv")]);
+        assert_eq!(pins(&one), ["date(%d/%m/%Y)"], "{second}");
     }
 }
 

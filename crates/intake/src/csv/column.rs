@@ -7,13 +7,10 @@ use crate::csv::cell::{CellKind, respell_number};
 use crate::csv::date::Date;
 use crate::csv::dates::{Dates, Order, Reading};
 use crate::csv::kinds::{CellKinds, DecimalSeparators, JsonType};
+use crate::csv::numbers::Numbers;
 
 /// The maximum number of characters of a cell that a note quotes.
 const SHOWN_CHARS_MAX: usize = 40;
-
-/// Every integer with so many digits fits into a `long`, and into a `decimal(38,0)`.
-const LONG_DIGITS_MAX: usize = 18;
-const DECIMAL_DIGITS_MAX: usize = 38;
 
 /// The pins that read text as numbers with a decimal comma, and with a decimal point.
 pub(super) const COMMA_NUMBER: &str = "double(1.234,5)";
@@ -28,7 +25,14 @@ pub(super) struct Column {
     pub(super) dates: Dates,
     /// The number of cells that are neither dates nor missing values.
     pub(super) other_cells: u64,
-    digits_max: usize,
+    pub(super) numbers: Numbers,
+    /// Whether the first cell of a file begins like a date in RFC 3339, from which a table would infer a type.
+    begins_with_iso_date: bool,
+    /// Whether a date has spaces around it, which a table does not read.
+    has_padded_date: bool,
+    /// Whether it needs no declaration if it is empty: its header cell is empty, or another file has values for it.
+    pub(super) may_stay_absent: bool,
+    pub(super) first_exponent: Option<Example>,
     pub(super) first_date: Option<Example>,
     pub(super) first_other: Option<Example>,
     /// The first cell that is not a plain number.
@@ -56,12 +60,15 @@ pub(super) enum Target {
     Unknown,
     /// It is pinned as text, and gets its values in the same form.
     PinnedText,
-    /// It is text because its first value was. Numbers keep their spelling, so that one pin can read all of them.
+    /// It is text because its first value was. It gets the same forms, except that an ambiguous number such as `1.200` is
+    /// a string, so that a later pin can still read it in both ways.
     Text,
     /// It has numbers. The decimal separator is the one that its pin names.
     Number(Option<u8>),
     /// It has dates or timestamps of this type.
     Time(String),
+    /// It has another type, such as `bool` or `json`.
+    Other,
 }
 
 /// What the columns of a file say about each other's ambiguous cells.
@@ -73,13 +80,30 @@ pub(super) struct Locale {
 }
 
 impl Column {
-    pub(super) fn new(name: String) -> Column {
-        Column { name, ..Column::default() }
+    pub(super) fn new(name: String, is_unnamed: bool) -> Column {
+        Column { name, may_stay_absent: is_unnamed, ..Column::default() }
     }
 
-    /// Records a trimmed cell that is not empty. Returns whether that may change the file's [`Locale`].
-    pub(super) fn observe(&mut self, text: &str, line: u64) -> bool {
-        let before = (self.written_kinds, self.respelled_kinds, self.dates.order());
+    pub(super) fn is_empty(&self) -> bool {
+        self.written_kinds == CellKinds::default()
+    }
+
+    /// Records a cell that is not blank. Returns whether that may change the file's [`Locale`].
+    pub(super) fn observe(&mut self, cell: &str, line: u64) -> bool {
+        let evidence = |column: &Column| {
+            (
+                column.written_kinds,
+                column.respelled_kinds,
+                column.dates.order(),
+                column.numbers.may_be_codes(),
+            )
+        };
+        let before = evidence(self);
+        let text = cell.trim();
+        if self.is_empty() {
+            self.begins_with_iso_date =
+                text.get(..10).and_then(Date::parse).is_some_and(|date| date.is_rfc_3339);
+        }
         let written = CellKind::classify(text);
         let kind = respell_number(text, written).map_or(written, |(_, kind)| kind);
         self.written_kinds.insert(written);
@@ -88,17 +112,19 @@ impl Column {
         if !matches!(kind, Missing | Year | Integer | DecimalPoint) {
             self.first_irregular.get_or_insert_with(example);
         }
-        if kind == Integer {
-            self.digits_max = self.digits_max.max(text.trim_start_matches('-').len());
+        self.numbers.observe(text, kind);
+        if self.numbers.has_exponent() {
+            self.first_exponent.get_or_insert_with(example);
         }
         if let Some(date) = Some(text).filter(|_| kind == Text).and_then(Date::parse) {
             self.dates.observe(date);
+            self.has_padded_date |= text.len() < cell.len();
             self.first_date.get_or_insert_with(example);
         } else if kind != Missing {
             self.other_cells += 1;
             self.first_other.get_or_insert_with(example);
         }
-        before != (self.written_kinds, self.respelled_kinds, self.dates.order())
+        before != evidence(self)
     }
 
     /// Adds the cells of the same column of another file.
@@ -107,16 +133,41 @@ impl Column {
         self.respelled_kinds.merge(other.respelled_kinds);
         self.dates.merge(&other.dates);
         self.other_cells += other.other_cells;
-        self.digits_max = self.digits_max.max(other.digits_max);
+        self.numbers.merge(&other.numbers);
+        self.begins_with_iso_date |= other.begins_with_iso_date;
+        self.has_padded_date |= other.has_padded_date;
         for (own, other) in [
+            (&mut self.first_exponent, &other.first_exponent),
             (&mut self.first_date, &other.first_date),
             (&mut self.first_other, &other.first_other),
             (&mut self.first_irregular, &other.first_irregular),
         ] {
             if own.is_none() {
-                *own = other.clone().map(|example| Example { file: Some(file.to_owned()), ..example });
+                own.clone_from(other);
+                if let Some(example) = own {
+                    example.file.get_or_insert_with(|| file.to_owned());
+                }
             }
         }
+    }
+
+    /// Returns a copy that itself shows what the other columns of its file say about its ambiguous cells.
+    pub(super) fn resolved(&self, locale: Locale) -> Column {
+        let mut column = self.clone();
+        let DecimalSeparators { has_points, has_commas } = locale.decimals;
+        if self.kinds().is_ambiguous() && has_points != has_commas {
+            let fraction = if has_points { DecimalPoint } else { DecimalComma };
+            column.written_kinds.insert(fraction);
+            column.respelled_kinds.insert(fraction);
+        }
+        if let Some(order) = locale.order {
+            column.dates.assume(order);
+        }
+        column
+    }
+
+    pub(super) fn replace_findings(&mut self, merged: &Column) {
+        *self = Column { name: std::mem::take(&mut self.name), ..merged.clone() };
     }
 
     pub(super) fn kinds(&self) -> CellKinds {
@@ -124,19 +175,20 @@ impl Column {
     }
 
     fn may_have_text(&self) -> bool {
-        matches!(self.target, Target::Unknown | Target::PinnedText | Target::Text)
+        matches!(self.target, Target::Unknown | Target::PinnedText | Target::Text | Target::Other)
     }
 
     pub(super) fn json_type(&self, locale: Locale) -> JsonType {
         let kinds = self.kinds();
         match (&self.target, kinds.json_type(locale.decimals)) {
-            (Target::Text, JsonType::Number(_)) => JsonType::Text,
+            (Target::Text, _) if self.is_doubtful(locale) => JsonType::Text,
             (Target::Number(Some(decimal)), inferred)
                 if kinds.fits(*decimal) && (inferred == JsonType::Text || self.is_doubtful(locale)) =>
             {
                 JsonType::Number(*decimal)
             }
             (Target::Number(_), inferred) => inferred,
+            _ if self.numbers.may_be_codes() => JsonType::Text,
             // Most files with semicolons come from locales with a decimal comma.
             _ if locale.delimiter == b';' && self.is_doubtful(locale) => JsonType::Text,
             (_, inferred) => inferred,
@@ -152,55 +204,85 @@ impl Column {
     }
 
     /// Returns whether cells such as `NA` count as empty.
-    pub(super) fn omits_missing(&self, json_type: JsonType) -> bool {
-        json_type != JsonType::Text || self.has_only_dates() && !self.may_have_text()
+    pub(super) fn omits_missing(&self, json_type: JsonType, locale: Locale) -> bool {
+        json_type != JsonType::Text
+            || self.sends_dates()
+            || self.is_doubtful(locale) && self.kinds().json_type(locale.decimals) != JsonType::Text
+    }
+
+    /// Returns whether the cells are dates, and the table's column does not hold them as text.
+    pub(super) fn sends_dates(&self) -> bool {
+        self.has_only_dates() && !self.may_have_text()
     }
 
     pub(super) fn has_only_dates(&self) -> bool {
         self.dates.count > 0 && self.other_cells == 0
     }
 
+    pub(super) fn has_mostly_dates(&self) -> bool {
+        self.dates.count > 0 && self.dates.count >= self.other_cells
+    }
+
     /// Returns the pin without which a table would not read the column correctly, now or in a later file.
     pub(super) fn required_pin(&self, locale: Locale) -> Option<String> {
-        match self.dates.reading(locale.order).filter(|_| self.has_only_dates()) {
-            Some(Reading::Pin(pin) | Reading::ConventionalPin(pin)) => Some(pin),
-            // The pin remembers the decimal comma for a later file that has only numbers such as `1.200`.
-            _ if self.json_type(locale) == JsonType::Number(b',') => {
+        match (self.dates.reading(locale.order).filter(|_| self.has_only_dates()), self.json_type(locale)) {
+            (Some(Reading::Pin(pin) | Reading::ConventionalPin(pin)), _) => Some(pin),
+            (Some(Reading::Inferred(_)), _) | (_, JsonType::Boolean) => None,
+            (_, JsonType::Text) => self.begins_with_iso_date.then(|| "text".to_owned()),
+            (_, JsonType::Number(decimal)) => self.numbers.wide_type().or_else(|| {
+                // The pin remembers the decimal comma for a later file that has only numbers such as `1.200`.
                 let has_fractions = self.kinds().has(DecimalComma) || self.kinds().has(CommaOrThousands);
-                has_fractions.then(|| COMMA_NUMBER.to_owned())
-            }
-            _ => None,
+                (decimal == b',' && has_fractions).then(|| COMMA_NUMBER.to_owned())
+            }),
         }
     }
 
     /// Returns the type that suits all cells, or `None` if there are none.
-    pub(super) fn table_type(&self, locale: Locale) -> Option<&'static str> {
-        if self.written_kinds == CellKinds::default() {
+    pub(super) fn table_type(&self, locale: Locale) -> Option<String> {
+        if self.is_empty() {
             return None;
         }
-        Some(match (self.json_type(locale), self.dates.reading(locale.order)) {
+        let inferred = match (self.json_type(locale), self.dates.reading(locale.order)) {
             (_, Some(Reading::Inferred(kind))) if self.has_only_dates() => kind,
-            (JsonType::Number(_), _) if !self.kinds().has_only_integers() => "double",
-            (JsonType::Number(_), _) if self.digits_max <= LONG_DIGITS_MAX => "long",
-            (JsonType::Number(_), _) if self.digits_max <= DECIMAL_DIGITS_MAX => "decimal(38,0)",
+            (JsonType::Number(_), _) if self.kinds().has_only_integers() => "long",
+            (JsonType::Number(_), _) => "double",
             (JsonType::Boolean, _) => "bool",
-            _ => "text",
-        })
+            (JsonType::Text, _) => "text",
+        };
+        Some(self.required_pin(locale).unwrap_or_else(|| inferred.to_owned()))
     }
 
-    /// Returns whether the conversion or the notes depend on the type of the table's column.
-    pub(super) fn depends_on_table(&self, locale: Locale) -> bool {
+    /// Returns JSON values that stand for the column's numbers. It is empty if the cells are not sent as numbers.
+    pub(super) fn samples(&self, locale: Locale) -> Vec<String> {
+        if matches!(self.json_type(locale), JsonType::Number(_)) {
+            self.numbers.samples()
+        } else {
+            Vec::new()
+        }
+    }
+
+    pub(super) fn has_decimal_comma(&self) -> bool {
+        self.respelled_kinds.has(DecimalComma)
+    }
+
+    /// Returns whether all cells are numbers, of which some are not in the standard spelling.
+    pub(super) fn has_irregular_numbers(&self, locale: Locale) -> bool {
         let kinds = self.respelled_kinds;
         let has_separators = kinds.has(DecimalComma)
             || kinds.has(CommaOrThousands)
             || kinds.has(PointOrThousands) && locale.delimiter != b',';
-        let has_irregular_numbers =
-            (kinds.fits(b'.') || kinds.fits(b',')) && (has_separators || kinds != self.written_kinds);
+        (kinds.fits(b'.') || kinds.fits(b','))
+            && (has_separators || kinds != self.written_kinds || self.numbers.may_be_codes())
+    }
+
+    /// Returns whether the conversion or the notes depend on the type of the table's column.
+    pub(super) fn depends_on_table(&self, locale: Locale) -> bool {
         let has_irregular_dates = match self.dates.reading(locale.order) {
-            Some(Reading::Inferred(_)) => self.has_only_dates() && kinds.has(Missing),
-            Some(_) => self.dates.count > self.other_cells,
-            None => false,
+            Some(Reading::Inferred(_)) if self.has_only_dates() => {
+                self.respelled_kinds.has(Missing) || self.has_padded_date
+            }
+            _ => self.has_mostly_dates(),
         };
-        has_irregular_numbers || has_irregular_dates
+        self.has_irregular_numbers(locale) || has_irregular_dates
     }
 }

@@ -76,6 +76,16 @@ impl Dates {
         }
     }
 
+    /// Records an order that other columns prove, unless these dates have their own.
+    pub(super) fn assume(&mut self, order: Order) {
+        if matches!(self.format, Some((Format::Numeric { .. }, _))) && self.order().is_none() {
+            self.findings |= bit(match order {
+                Order::DayFirst => Finding::NotMonthFirst,
+                Order::MonthFirst => Finding::NotDayFirst,
+            });
+        }
+    }
+
     /// Returns the order that these dates prove, if any.
     pub(super) fn order(&self) -> Option<Order> {
         match (self.has(Finding::NotDayFirst), self.has(Finding::NotMonthFirst)) {

@@ -1,7 +1,7 @@
 //! Detects the delimiter and the header row of CSV from its first rows.
 
 use crate::csv::cell::CellKind;
-use crate::csv::header::{SampleRow, preamble_rows, value_in_header};
+use crate::csv::header::{SampleRow, are_titles_a_table, preamble_rows, value_in_header};
 use crate::csv::row::RowReader;
 use crate::window::Window;
 
@@ -23,7 +23,7 @@ pub(super) struct Dialect {
     /// The number of non-empty title and preamble rows above the header.
     pub(super) title_rows: usize,
     /// Whether the first row could be either the header or a title, because no row below has a number that would tell
-    /// names from values.
+    /// names from values, or because the titles look like a table.
     pub(super) is_header_ambiguous: bool,
     /// A cell that shows that the first row is data, although it is not a number.
     pub(super) value_in_header: Option<String>,
@@ -92,13 +92,14 @@ impl Dialect {
             .take(TITLE_ROWS_MAX + 1)
             .position(|row| row.cells.iter().skip(1).any(|cell| !cell.is_empty()))?;
         let rest = sample.get(titles..)?;
+        let has_first_table = are_titles_a_table(sample.get(..titles)?, &DELIMITERS);
         let preamble = preamble_rows(rest);
         let titles = titles + if preamble > 0 { preamble } else { usize::from(has_group_names(rest)) };
         let (header, below) = sample.get(titles..)?.split_first()?;
         let fitting = below.iter().filter(|row| row.cells.len() == header.cells.len()).count();
         let has_numbers =
             below.iter().flat_map(|row| &row.cells).any(|cell| CellKind::classify(cell).is_data());
-        let is_in_doubt = titles > 0 && preamble == 0 && !has_numbers;
+        let is_in_doubt = has_first_table || titles > 0 && preamble == 0 && !has_numbers;
         let dialect = Dialect {
             delimiter,
             title_rows: titles,

@@ -5,6 +5,12 @@ use std::net::IpAddr;
 use crate::csv::cell::CellKind;
 use crate::csv::date::{Date, is_time_of_day};
 
+/// How many rows of a preamble may lack a colon after their label. More are taken for a table of their own.
+const PLAIN_LABELS_MAX: usize = 2;
+
+/// So many rows of one form are taken for a table, and not for titles.
+const TABLE_ROWS_MIN: usize = 3;
+
 /// A row of the sample at the start of a file. Its cells are trimmed.
 #[derive(Debug)]
 pub(super) struct SampleRow {
@@ -60,7 +66,7 @@ pub(super) fn preamble_rows(rows: &[SampleRow]) -> usize {
     let mut width = 0;
     for (position, row) in rows.iter().enumerate() {
         if position > 0 && row.width() > width && ends_preamble(rows.split_at(position)) {
-            return position;
+            return if may_be_table(rows.split_at(position).0) { 0 } else { position };
         }
         if !row.cell(0).is_some_and(is_name) {
             break;
@@ -68,6 +74,28 @@ pub(super) fn preamble_rows(rows: &[SampleRow]) -> usize {
         width = width.max(row.width());
     }
     0
+}
+
+/// Returns whether the rows of a preamble could also be a header with its data, which must not be skipped.
+fn may_be_table(preamble: &[SampleRow]) -> bool {
+    let is_plain = |row: &&SampleRow| !row.cell(0).is_some_and(|label| label.ends_with(':'));
+    let is_like_label = |row: &SampleRow| {
+        row.width() <= 2 && !row.cell(0).is_some_and(|label| label.starts_with(char::is_lowercase))
+    };
+    let mut plain = preamble.iter().filter(is_plain);
+    preamble.len() > 1 && (plain.clone().count() > PLAIN_LABELS_MAX || !plain.all(is_like_label))
+}
+
+/// Returns whether rows with one cell each look like a table: they are single words, or have equally many of another
+/// delimiter.
+pub(super) fn are_titles_a_table(titles: &[SampleRow], delimiters: &[u8]) -> bool {
+    let texts = || titles.iter().filter_map(|row| row.cell(0));
+    let has_columns = |delimiter: &u8| {
+        let mut counts = texts().map(|text| text.matches(char::from(*delimiter)).count());
+        counts.next().is_some_and(|first| first > 0 && counts.all(|count| count == first))
+    };
+    titles.len() >= TABLE_ROWS_MIN
+        && (texts().all(|text| !text.contains(char::is_whitespace)) || delimiters.iter().any(has_columns))
 }
 
 fn ends_preamble((preamble, rest): (&[SampleRow], &[SampleRow])) -> bool {

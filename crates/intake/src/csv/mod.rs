@@ -8,7 +8,9 @@ mod dialect;
 mod header;
 mod kinds;
 mod notes;
+mod numbers;
 mod row;
+mod sharing;
 mod types;
 
 use std::borrow::Cow;
@@ -17,6 +19,7 @@ use std::collections::HashSet;
 use encoding_rs::WINDOWS_1252;
 
 use crate::csv::cell::{CellKind, write_number};
+use crate::csv::column::Column;
 use crate::csv::dialect::{Dialect, is_column_name};
 use crate::csv::kinds::JsonType;
 use crate::csv::row::RowReader;
@@ -28,6 +31,9 @@ use crate::window::Window;
 /// Labels that spreadsheets use for a final totals row.
 const TOTAL_LABELS: [&str; 5] = ["total", "totals", "grand total", "sum", "summe"];
 
+/// The maximum number of characters of a title that a warning quotes.
+const TITLE_CHARS_MAX: usize = 120;
+
 #[derive(Debug)]
 pub(crate) struct CsvReader {
     rows: RowReader,
@@ -36,7 +42,8 @@ pub(crate) struct CsvReader {
     header: Vec<String>,
     types: ColumnTypes,
     charset: Charset,
-    title_rows: usize,
+    /// The rows above the header, as a warning quotes them.
+    titles: Vec<String>,
     /// The first line with fewer cells than the header, and the first that repeats the header.
     first_short_line: Option<u64>,
     first_repeated_header_line: Option<u64>,
@@ -82,13 +89,15 @@ impl CsvReader {
         if dialect.is_header_ambiguous {
             return Err(Error::Malformed(format!(
                 "line 1: the first row has one name, and the next rows have several cells: remove it if it is a title, \
-                 or else name all columns, or put cells that contain {:?} in quotes",
+                 or else name all columns, put cells that contain {:?} in quotes, or put each table in a file of its own",
                 char::from(dialect.delimiter)
             )));
         }
         let mut rows = rows.unwrap_or_else(|| RowReader::new(dialect.delimiter));
+        let mut titles = Vec::new();
         for _ in 0..dialect.title_rows {
             rows.advance(window)?;
+            titles.push(quoted_title(&rows, dialect.delimiter));
         }
         let mut charset = Charset::Undetermined;
         let mut header = Vec::new();
@@ -110,12 +119,14 @@ impl CsvReader {
                 rows.line
             )));
         }
+        let names = distinct_names(&header).into_iter().zip(&header);
+        let columns = names.map(|(name, original)| Column::new(name, original.is_empty())).collect();
         Ok(CsvReader {
             rows,
-            types: ColumnTypes::new(distinct_names(&header), dialect.delimiter),
+            types: ColumnTypes::new(columns, dialect.delimiter),
             header,
             charset,
-            title_rows: dialect.title_rows,
+            titles,
             first_short_line: None,
             first_repeated_header_line: None,
             first_invalid_utf8_line: None,
@@ -153,7 +164,7 @@ impl CsvReader {
             if cells.iter().skip(self.header.len()).any(|cell| !cell.trim().is_empty()) {
                 return Err(Error::Malformed(format!(
                     "line {line}: the row has {} cells, but the header has {}: put cells that contain {:?} in quotes, \
-                     name the other columns, or remove what stands above the header",
+                     name the other columns, remove what stands above the header, or put each table in a file of its own",
                     cells.len(),
                     self.header.len(),
                     char::from(self.types.locale.delimiter)
@@ -165,7 +176,7 @@ impl CsvReader {
             let mut affects_locale = false;
             for (position, (column, cell)) in self.types.columns.iter_mut().zip(&cells).enumerate() {
                 let text = cell.trim();
-                affects_locale |= !text.is_empty() && column.observe(text, line);
+                affects_locale |= !text.is_empty() && column.observe(cell, line);
                 if text == column.name && CellKind::classify(text) == CellKind::Text {
                     self.name_among_values.get_or_insert(position);
                 }
@@ -189,13 +200,15 @@ impl CsvReader {
             window.check(self.record.len())?;
             return Ok(Some(&self.record));
         }
+        self.types.is_complete = true;
         Ok(None)
     }
 
     pub(crate) fn warnings(&self) -> Vec<String> {
         let mut warnings = Vec::new();
-        if self.title_rows > 0 {
-            warnings.push(format!("rows above the header are left out as titles: {}", self.title_rows));
+        if !self.titles.is_empty() {
+            let (count, titles) = (self.titles.len(), self.titles.join(", "));
+            warnings.push(format!("rows above the header are left out as titles: {count} ({titles})"));
         }
         if self.charset == Charset::Windows1252 {
             warnings.push("the text is not in UTF-8, and is read as Windows-1252".to_owned());
@@ -237,6 +250,14 @@ fn declared_delimiter(head: &[u8]) -> Option<u8> {
         | [b'"', b's', b'e', b'p', b'=', delimiter, b'"', b'\r' | b'\n', ..] => Some(*delimiter),
         _ => None,
     }
+}
+
+fn quoted_title(rows: &RowReader, delimiter: u8) -> String {
+    let delimiter = char::from(delimiter);
+    let text = decode(rows, &mut Charset::Undetermined).0.join(delimiter.to_string().as_str());
+    let mut chars = text.trim_end_matches(delimiter).chars();
+    let shown: String = chars.by_ref().take(TITLE_CHARS_MAX).collect();
+    format!("{shown:?}{}", if chars.next().is_some() { "…" } else { "" })
 }
 
 /// Decodes the cells of the current row as UTF-8 or Windows-1252. Also returns whether invalid bytes were replaced with
@@ -293,7 +314,7 @@ fn write_object<'c>(
         let kind = column.json_type(types.locale);
         let trimmed = cell.trim();
         if trimmed.is_empty()
-            || column.omits_missing(kind) && CellKind::classify(trimmed) == CellKind::Missing
+            || column.omits_missing(kind, types.locale) && CellKind::classify(trimmed) == CellKind::Missing
         {
             continue;
         }
@@ -305,6 +326,7 @@ fn write_object<'c>(
         match kind {
             JsonType::Number(decimal) => write_number(record, trimmed, decimal),
             JsonType::Boolean => record.extend(trimmed.bytes().map(|byte| byte.to_ascii_lowercase())),
+            JsonType::Text if column.sends_dates() => quote(record, trimmed),
             JsonType::Text if let Some(raw) = raw => push_json_string(record, raw),
             JsonType::Text => quote(record, cell),
         }

@@ -21,11 +21,26 @@ impl ColumnTypes {
         }
         for column in &self.columns {
             let command = |kind: &str| format!("`{}`", pin_command(&column.name, kind));
-            notes.extend(if column.dates.count > column.other_cells {
+            notes.extend(if column.has_mostly_dates() {
                 date_note(column, self.locale, &command)
             } else {
                 number_note(column, self.locale, &command)
             });
+        }
+        let mut empty = self
+            .columns
+            .iter()
+            .filter(|column| self.is_declared_empty(column) && column.target == Target::PinnedText);
+        if let Some(Column { name, .. }) = empty.next() {
+            let others = match empty.count() {
+                0 => String::new(),
+                count => format!(", like {count} more"),
+            };
+            notes.push(format!(
+                "the column {name:?} has no values and is pinned as text{others}: to let its first value choose its \
+                 type, run `{}`",
+                pin_command(name, "auto")
+            ));
         }
         notes
     }
@@ -56,6 +71,13 @@ fn date_note(column: &Column, locale: Locale, command: &dyn Fn(&str) -> String) 
     let name = &column.name;
     let date = column.first_date.as_ref()?;
     let reading = column.dates.reading(locale.order)?;
+    let needs_text_pin = column.required_pin(locale).is_some_and(|pin| pin == "text");
+    let not_a_date = |other: &Example, pin: &str| {
+        format!(
+            "the column {name:?} stays text, because {other} is not a date: to read the others, run {}",
+            command(pin)
+        )
+    };
     match (&column.target, reading, &column.first_other) {
         (Target::Time(stored), Reading::Pin(pin), _)
             if format_of(&pin).is_some_and(|format| Some(format) != format_of(stored)) =>
@@ -68,7 +90,12 @@ fn date_note(column: &Column, locale: Locale, command: &dyn Fn(&str) -> String) 
         (Target::Time(stored), Reading::ConventionalPin(pin), _) if format_of(stored) == format_of(&pin) => {
             Some(format!("in the column {name:?}, {date} is read with the day first"))
         }
-        (Target::PinnedText | Target::Time(_), ..) | (_, Reading::Inferred(_), _) => None,
+        (Target::Time(_), _, Some(other)) => Some(misfit_note(name, other, "a date")),
+        // Somebody else has chosen the pin, or the declaration has failed and has its own note.
+        (Target::PinnedText, ..) if !needs_text_pin => None,
+        (Target::Unknown, ..) if needs_text_pin => None,
+        (Target::Time(_) | Target::Number(_) | Target::Other, ..) | (_, Reading::Inferred(_), None) => None,
+        (_, Reading::Inferred(kind), Some(other)) => Some(not_a_date(other, kind)),
         (_, Reading::Mixed, _) => {
             Some(format!("the column {name:?} stays text, because its dates differ in format"))
         }
@@ -79,14 +106,18 @@ fn date_note(column: &Column, locale: Locale, command: &dyn Fn(&str) -> String) 
                 commands.join(" or ")
             ))
         }
-        (_, Reading::Pin(pin) | Reading::ConventionalPin(pin), Some(other)) => Some(format!(
-            "the column {name:?} stays text, because {other} is not a date: to read the others, run {}",
-            command(&pin)
-        )),
+        (_, Reading::Pin(pin) | Reading::ConventionalPin(pin), Some(other)) => Some(not_a_date(other, &pin)),
         (_, Reading::Pin(pin) | Reading::ConventionalPin(pin), None) => {
             Some(format!("the column {name:?} keeps its type: to read its dates, run {}", command(&pin)))
         }
     }
+}
+
+fn misfit_note(name: &str, cell: &Example, expected: &str) -> String {
+    format!(
+        "in the column {name:?}, {cell} is not {expected}: `loghold stream show` counts the values that do not fit \
+         its type"
+    )
 }
 
 /// Returns the part of a type such as `date(%d.%m.%Y)` after its name. One type has several names.
@@ -102,7 +133,12 @@ fn number_note(column: &Column, locale: Locale, command: &dyn Fn(&str) -> String
     let thousands =
         |decimal| if decimal == b'.' { (CommaOrThousands, "comma") } else { (PointOrThousands, "point") };
     let is_doubtful = column.is_doubtful(locale);
+    let is_too_wide = column.numbers.wide_type().is_some_and(|kind| kind == "text");
     match (column.json_type(locale), &column.first_irregular) {
+        (JsonType::Text, cell) if matches!(column.target, Target::Number(_)) => {
+            cell.as_ref().map(|cell| misfit_note(name, cell, "clearly a number"))
+        }
+        (JsonType::Text, _) if matches!(column.target, Target::Time(_) | Target::Other) => None,
         (JsonType::Text, _) if column.target == Target::PinnedText && !is_doubtful => None,
         (JsonType::Text, Some(cell)) if is_doubtful => Some(format!(
             "the column {name:?} stays text, because {cell} is ambiguous: run {} if the decimal mark is a comma, or {} \
@@ -110,8 +146,16 @@ fn number_note(column: &Column, locale: Locale, command: &dyn Fn(&str) -> String
             command(COMMA_NUMBER),
             command(POINT_NUMBER)
         )),
-        (JsonType::Text, _) if column.target == Target::Text => {
-            let has_commas = kinds.json_type(locale.decimals) == JsonType::Number(b',');
+        (JsonType::Text, _) if column.numbers.may_be_codes() && kinds.fits(b'.') => Some(format!(
+            "the column {name:?} stays text, because {} may be a code: if it is a number, run {}",
+            column.first_exponent.as_ref()?,
+            command("double")
+        )),
+        (JsonType::Number(_), _) if is_too_wide && column.target == Target::PinnedText => {
+            Some(format!("the column {name:?} stays text, because no numeric type holds all its values"))
+        }
+        _ if column.target == Target::Text && column.has_irregular_numbers(locale) => {
+            let has_commas = column.has_decimal_comma() || column.json_type(locale) == JsonType::Number(b',');
             let pin = command(if has_commas { COMMA_NUMBER } else { POINT_NUMBER });
             Some(format!("the column {name:?} keeps its type: to read its numbers, run {pin}"))
         }
@@ -119,9 +163,9 @@ fn number_note(column: &Column, locale: Locale, command: &dyn Fn(&str) -> String
             "the column {name:?} stays text, because {cell} may be a list: if it is a number, run {}",
             command(COMMA_NUMBER)
         )),
-        (JsonType::Text, Some(cell)) if !is_plainly_text => {
-            Some(format!("the column {name:?} stays text, because {cell} is not clearly a number"))
-        }
+        (JsonType::Text, Some(cell)) if !is_plainly_text => Some(format!(
+            "the column {name:?} stays text if it is new, because {cell} is not clearly a number"
+        )),
         (JsonType::Number(b'.'), Some(cell))
             if is_doubtful && !matches!(column.target, Target::Number(Some(_))) =>
         {

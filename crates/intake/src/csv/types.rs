@@ -10,6 +10,9 @@ pub struct ColumnTypes {
     pub(super) columns: Vec<Column>,
     /// Follows from `columns`. Cached so that converting a row with few cells does not scan all columns.
     pub(super) locale: Locale,
+    /// Whether all rows have been seen. That is not so for the beginning of a pipe.
+    pub(super) is_complete: bool,
+    declares_empty_columns: bool,
 }
 
 /// A column about which the table has to be consulted before the rows are converted.
@@ -35,11 +38,8 @@ pub enum StoredType<'a> {
 }
 
 impl ColumnTypes {
-    pub(super) fn new(names: Vec<String>, delimiter: u8) -> ColumnTypes {
-        ColumnTypes {
-            columns: names.into_iter().map(Column::new).collect(),
-            locale: Locale { delimiter, ..Locale::default() },
-        }
+    pub(super) fn new(columns: Vec<Column>, delimiter: u8) -> ColumnTypes {
+        ColumnTypes { columns, locale: Locale { delimiter, ..Locale::default() }, ..ColumnTypes::default() }
     }
 
     /// Returns whether there are no columns, as for input that is not CSV.
@@ -58,16 +58,32 @@ impl ColumnTypes {
         for (column, other) in self.columns.iter_mut().zip(&other.columns) {
             column.merge(other, file);
         }
+        self.is_complete &= other.is_complete;
         self.update_locale();
         true
     }
 
-    /// Returns the columns about which the table has to be consulted. Most files have none. `needs_pin` says whether a
-    /// name gets a column only if it is pinned.
-    pub fn declarations(&self, needs_pin: impl Fn(&str) -> bool) -> Vec<Declaration> {
+    /// Makes [`ColumnTypes::declarations`] pin the named columns without any value as text, which takes every later
+    /// value. It has no effect if there are no rows, or if more may follow.
+    pub fn declare_empty_columns(&mut self) {
+        self.declares_empty_columns = self.is_complete && !self.columns.iter().all(Column::is_empty);
+    }
+
+    pub(super) fn is_declared_empty(&self, column: &Column) -> bool {
+        self.declares_empty_columns && column.is_empty() && !column.may_stay_absent
+    }
+
+    /// Returns the columns about which the table has to be consulted. Most files have none. `needs_pin` gets a name and
+    /// JSON values that stand for its numbers, and says whether only a pin gives them a column that holds them.
+    pub fn declarations(&self, needs_pin: impl Fn(&str, &[String]) -> bool) -> Vec<Declaration> {
         let declaration = |column: &Column| {
-            let for_name = || column.table_type(self.locale).filter(|_| needs_pin(&column.name));
-            let pin = column.required_pin(self.locale).or_else(|| for_name().map(str::to_owned));
+            let pin = if self.is_declared_empty(column) {
+                Some("text".to_owned())
+            } else if needs_pin(&column.name, &column.samples(self.locale)) {
+                column.table_type(self.locale)
+            } else {
+                column.required_pin(self.locale)
+            };
             (pin.is_some() || column.depends_on_table(self.locale))
                 .then(|| Declaration { name: column.name.clone(), pin })
         };
@@ -86,6 +102,17 @@ impl ColumnTypes {
         self.update_locale();
     }
 
+    /// Adapts the notes about a whole pipe to the types that its beginning has given to new columns.
+    pub fn adapt_to_beginning(&mut self, beginning: &ColumnTypes) {
+        for (column, earlier) in self.columns.iter_mut().zip(&beginning.columns) {
+            if column.target == Target::New
+                && let Some(kind) = earlier.table_type(beginning.locale).filter(|kind| kind != "text")
+            {
+                column.target = StoredType::Inferred(&kind).into();
+            }
+        }
+    }
+
     pub(super) fn has_same_header(&self, other: &ColumnTypes) -> bool {
         self.locale.delimiter == other.locale.delimiter
             && self
@@ -96,8 +123,8 @@ impl ColumnTypes {
     }
 
     pub(super) fn update_locale(&mut self) {
-        self.locale.decimals =
-            DecimalSeparators::detect(self.columns.iter().map(Column::kinds), self.locale.delimiter);
+        let kinds = self.columns.iter().filter(|column| !column.numbers.may_be_codes()).map(Column::kinds);
+        self.locale.decimals = DecimalSeparators::detect(kinds, self.locale.delimiter);
         let dates = self.columns.iter().filter(|column| column.has_only_dates());
         let mut orders = dates.filter_map(|column| column.dates.order());
         self.locale.order = orders.next().filter(|first| orders.all(|order| order == *first));
@@ -117,8 +144,9 @@ impl From<StoredType<'_>> for Target {
             _ if kind == POINT_NUMBER => Target::Number(Some(b'.')),
             "long" | "double" | "decimal" => Target::Number(None),
             "date" | "time" | "local_time" | "timestamp" => Target::Time(kind.to_owned()),
-            "text" if !is_pinned => Target::Text,
-            _ => Target::PinnedText,
+            "text" if is_pinned => Target::PinnedText,
+            "text" => Target::Text,
+            _ => Target::Other,
         }
     }
 }

@@ -9,8 +9,12 @@ use crate::reports::columns::{ColumnType, DECLARED_COLUMNS_MAX};
 
 /// Returns the columns to declare or to look up before the rows are converted. Most files have none.
 pub(crate) fn wanted_columns(types: &ColumnTypes) -> Vec<ColumnType> {
-    let declarations = types.declarations(Pin::is_needed_for).into_iter().take(DECLARED_COLUMNS_MAX);
+    let declarations = types.declarations(needs_pin).into_iter().take(DECLARED_COLUMNS_MAX);
     declarations.map(|column| ColumnType::new(Pin::path_of_key(&column.name), column.pin)).collect()
+}
+
+fn needs_pin(name: &str, samples: &[String]) -> bool {
+    Pin::is_needed_for(name) || Pin::is_needed_for_values(name, samples)
 }
 
 /// Adapts the conversion to the response for [`wanted_columns`], and returns notes about the declaration.
@@ -25,7 +29,7 @@ pub(crate) fn adapt_to_table(
         notes.push(format!("the table's columns could not be declared, so dates may stay text: {error}"));
         Vec::new()
     });
-    let declarations = types.declarations(Pin::is_needed_for);
+    let declarations = types.declarations(needs_pin);
     notes.extend(declarations.iter().zip(&columns).find_map(|(declaration, column)| {
         let (name, pin, obstacle) = (&declaration.name, declaration.pin.as_ref()?, column.obstacle.as_ref()?);
         Some(format!("the column {name:?} is the first that cannot be declared, as {pin}: {obstacle}"))

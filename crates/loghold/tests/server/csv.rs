@@ -142,6 +142,62 @@ fn existing_text_columns_keep_the_form_of_their_values() {
 }
 
 #[test]
+fn formatted_numbers_reach_an_existing_text_column_in_their_standard_spelling() {
+    let server = TestServer::start("");
+    append(&server, "s", "sum;ok\non request;maybe\n");
+    append(&server, "s", "sum;ok\n1.234,50;TRUE\n(7,25);FALSE\n");
+    assert_eq!(server.column("s", "sum"), json!(["on request", "1234.50", "-7.25"]));
+    assert_eq!(server.column("s", "ok"), json!(["maybe", "true", "false"]));
+}
+
+#[test]
+fn a_first_value_does_not_choose_a_type_that_loses_later_ones() {
+    let server = TestServer::start("");
+    let body =
+        "day,big,code,rule_id,ended_at\n2024-03-08,9007199254740993,0E123,1,1700000000\nTBD,1.5,12E4,1.5,0\n";
+    let notes = post(&server, "http", body);
+    assert_contains(append(&server, "file", body), "stays text, because \"TBD\" in line 3 is not a date");
+    for stream in ["http", "file"] {
+        assert_eq!(server.show(stream)["misfits"], 0);
+        assert_eq!(server.column(stream, "day"), json!(["2024-03-08", "TBD"]));
+        assert_eq!(strings(&server, stream, "big"), json!(["9007199254740993.000000000", "1.500000000"]));
+        assert_eq!(server.column(stream, "code"), json!(["0E123", "12E4"]));
+        assert_eq!(server.column(stream, "rule_id"), json!([1.0, 1.5]));
+        assert_eq!(server.column(stream, "ended_at"), json!([1_700_000_000, 0]));
+    }
+    assert_eq!(notes.len(), 2);
+    for note in &notes {
+        follow_hint(&server, note, 0);
+    }
+    assert_eq!(strings(&server, "http", "day"), json!(["2024-03-08", null]));
+    assert_eq!(server.column("http", "code"), json!([0.0, 120_000.0]));
+}
+
+#[test]
+fn files_with_different_headers_agree_on_their_common_columns() {
+    let server = TestServer::start("");
+    server.write("a.csv", "day;sum;zip;n\n01/02/2026;1.200;10115;\n");
+    server.write("b.csv", "n;zip;sum;day\n5;01067;2,50;13/02/2026\n");
+    server.run("append s a.csv b.csv");
+    assert_eq!(strings(&server, "s", "day"), json!(["2026-02-01", "2026-02-13"]));
+    assert_eq!(server.column("s", "sum"), json!([1200.0, 2.5]));
+    assert_eq!(server.column("s", "zip"), json!(["10115", "01067"]));
+    assert_eq!(server.column("s", "n"), json!([null, 5]));
+}
+
+#[test]
+fn a_name_without_values_becomes_a_text_column() {
+    let server = TestServer::start("");
+    let note = append(&server, "s", "id,phone,\n1,,\n");
+    assert_eq!(server.column("s", "phone"), json!([null]));
+    assert_contains(&note, "\"phone\" has no values and is pinned as text: ");
+    follow_hint(&server, &note, 0);
+    append(&server, "s", "id,phone\n2,5\n");
+    assert_eq!(append(&server, "s", "id,phone\n3,\n"), "");
+    assert_eq!(server.column("s", "phone"), json!([null, 5, null]));
+}
+
+#[test]
 fn a_retry_of_csv_is_deduplicated_after_its_columns_exist() {
     let server = TestServer::start("");
     for _ in 0..2 {

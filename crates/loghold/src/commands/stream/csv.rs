@@ -21,9 +21,11 @@ pub(super) struct CsvColumns {
     /// The runtime on which the command sends its batches. Declarations come from the thread that reads the inputs.
     runtime: Handle,
     groups: Vec<Group>,
+    /// Whether the groups have exchanged their findings, which they do before the first of them is declared.
+    are_shared: bool,
 }
 
-/// Identifies the files that are judged together.
+/// Identifies the files that have one header.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct GroupId(usize);
 
@@ -39,7 +41,8 @@ impl CsvColumns {
     pub(super) fn new(client: &ApiClient, stream: &str, runtime: &Handle) -> CsvColumns {
         let mut client = client.clone();
         client.retry_timeout = client.retry_timeout.min(DECLARE_TIMEOUT);
-        CsvColumns { client, stream: stream.to_owned(), runtime: runtime.clone(), groups: Vec::new() }
+        let (stream, runtime) = (stream.to_owned(), runtime.clone());
+        CsvColumns { client, stream, runtime, groups: Vec::new(), are_shared: false }
     }
 
     /// Adds what the first pass has found in an input. Returns `None` if that is not CSV.
@@ -61,10 +64,15 @@ impl CsvColumns {
     /// Returns the types for the second pass over an input. The first call for a group declares its columns and prints
     /// its notes. It blocks, and must not be made on the runtime's thread.
     pub(super) fn declared_types(&mut self, id: Option<GroupId>) -> CommandResult<ColumnTypes> {
+        if id.is_some() && !std::mem::replace(&mut self.are_shared, true) {
+            let groups = self.groups.iter_mut().map(|group| (&mut group.types, group.first_file.as_str()));
+            ColumnTypes::share(&mut groups.collect::<Vec<_>>());
+        }
         let Some(group) = id.and_then(|id| self.groups.get_mut(id.0)) else {
             return Ok(ColumnTypes::default());
         };
         if group.printed.is_none() {
+            group.types.declare_empty_columns();
             let declaration = declare_columns(&self.client, &self.stream, wanted_columns(&group.types));
             let response = self.runtime.block_on(declaration).map_err(|error| error.message);
             let mut notes = adapt_to_table(&mut group.types, response);
@@ -81,7 +89,9 @@ impl CsvColumns {
     /// Prints the notes that arose in a pipe after its first bytes were judged. `types` has seen the whole pipe.
     pub(super) fn print_late_notes(&self, id: Option<GroupId>, types: &ColumnTypes) {
         let Some(group) = id.and_then(|id| self.groups.get(id.0)) else { return };
-        for note in column_notes(types, &self.stream).unwrap_or_else(|conflict| vec![conflict]) {
+        let mut types = types.clone();
+        types.adapt_to_beginning(&group.types);
+        for note in column_notes(&types, &self.stream).unwrap_or_else(|conflict| vec![conflict]) {
             if !group.printed.iter().flatten().any(|printed| *printed == note) {
                 self.client.notes.note(&format!("{}: {note}", group.first_file));
             }
