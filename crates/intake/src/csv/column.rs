@@ -30,7 +30,7 @@ pub(super) struct Column {
     begins_with_iso_date: bool,
     /// Whether a date has spaces around it, which a table does not read.
     has_padded_date: bool,
-    /// Whether it needs no declaration if it is empty: its header cell is empty, or another file has values for it.
+    /// Whether it needs no note if it is empty: its header cell is empty, or another file has values for it.
     pub(super) may_stay_absent: bool,
     pub(super) first_exponent: Option<Example>,
     pub(super) first_date: Option<Example>,

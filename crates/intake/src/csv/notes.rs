@@ -30,16 +30,16 @@ impl ColumnTypes {
         let mut empty = self
             .columns
             .iter()
-            .filter(|column| self.is_declared_empty(column) && column.target == Target::PinnedText);
+            .filter(|column| self.is_reported_empty(column) && column.target == Target::New);
         if let Some(Column { name, .. }) = empty.next() {
             let others = match empty.count() {
                 0 => String::new(),
                 count => format!(", like {count} more"),
             };
             notes.push(format!(
-                "the column {name:?} has no values and is pinned as text{others}: to let its first value choose its \
-                 type, run `{}`",
-                pin_command(name, "auto")
+                "the column {name:?} has no values{others}, so it appears with its first value: to have it now, pin \
+                 its type, as in `{}`",
+                pin_command(name, "text")
             ));
         }
         notes

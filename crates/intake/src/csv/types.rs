@@ -12,7 +12,7 @@ pub struct ColumnTypes {
     pub(super) locale: Locale,
     /// Whether all rows have been seen. That is not so for the beginning of a pipe.
     pub(super) is_complete: bool,
-    declares_empty_columns: bool,
+    reports_empty_columns: bool,
 }
 
 /// A column about which the table has to be consulted before the rows are converted.
@@ -63,23 +63,24 @@ impl ColumnTypes {
         true
     }
 
-    /// Makes [`ColumnTypes::declarations`] pin the named columns without any value as text, which takes every later
-    /// value. It has no effect if there are no rows, or if more may follow.
-    pub fn declare_empty_columns(&mut self) {
-        self.declares_empty_columns = self.is_complete && !self.columns.iter().all(Column::is_empty);
+    /// Adds a note about the named columns that have no value and that the table lacks. They get no pin, because any
+    /// guess could be wrong for the values of a later load. It has no effect if there are no rows, or if more may follow.
+    pub fn report_empty_columns(&mut self) {
+        self.reports_empty_columns = self.is_complete && !self.columns.iter().all(Column::is_empty);
     }
 
-    pub(super) fn is_declared_empty(&self, column: &Column) -> bool {
-        self.declares_empty_columns && column.is_empty() && !column.may_stay_absent
+    pub(super) fn is_reported_empty(&self, column: &Column) -> bool {
+        self.reports_empty_columns && column.is_empty() && !column.may_stay_absent
     }
 
     /// Returns the columns about which the table has to be consulted. Most files have none. `needs_pin` gets a name and
     /// JSON values that stand for its numbers, and says whether only a pin gives them a column that holds them.
     pub fn declarations(&self, needs_pin: impl Fn(&str, &[String]) -> bool) -> Vec<Declaration> {
         let declaration = |column: &Column| {
-            let pin = if self.is_declared_empty(column) {
-                Some("text".to_owned())
-            } else if needs_pin(&column.name, &column.samples(self.locale)) {
+            if self.is_reported_empty(column) {
+                return Some(Declaration { name: column.name.clone(), pin: None });
+            }
+            let pin = if needs_pin(&column.name, &column.samples(self.locale)) {
                 column.table_type(self.locale)
             } else {
                 column.required_pin(self.locale)

@@ -186,12 +186,14 @@ fn files_with_different_headers_agree_on_their_common_columns() {
 }
 
 #[test]
-fn a_name_without_values_becomes_a_text_column() {
+fn a_name_without_values_is_reported_and_takes_the_type_of_its_first_value() {
     let server = TestServer::start("");
-    let note = append(&server, "s", "id,phone,\n1,,\n");
-    assert_eq!(server.column("s", "phone"), json!([null]));
-    assert_contains(&note, "\"phone\" has no values and is pinned as text: ");
+    let note = append(&server, "pinned", "id,phone,\n1,,\n");
+    assert_contains(&note, "\"phone\" has no values, so it appears with its first value: ");
     follow_hint(&server, &note, 0);
+    assert_eq!(server.column("pinned", "phone"), json!([null]));
+    append(&server, "s", "id,phone,\n1,,\n");
+
     append(&server, "s", "id,phone\n2,5\n");
     assert_eq!(append(&server, "s", "id,phone\n3,\n"), "");
     assert_eq!(server.column("s", "phone"), json!([null, 5, null]));

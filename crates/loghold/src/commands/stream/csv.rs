@@ -72,7 +72,7 @@ impl CsvColumns {
             return Ok(ColumnTypes::default());
         };
         if group.printed.is_none() {
-            group.types.declare_empty_columns();
+            group.types.report_empty_columns();
             let declaration = declare_columns(&self.client, &self.stream, wanted_columns(&group.types));
             let response = self.runtime.block_on(declaration).map_err(|error| error.message);
             let mut notes = adapt_to_table(&mut group.types, response);
