@@ -4,7 +4,7 @@
 
 #![no_main]
 
-use text_fields::{Edit, Field, LineFormat, TimeFormat};
+use text_fields::{Edit, Field, LineFormat, Splice, TimeFormat};
 
 /// 2026-03-01T09:30:00Z
 const RECEIVED: i64 = 1_772_357_400_000_000;
@@ -33,7 +33,8 @@ fn check_line(format: &LineFormat, line: &str) {
     }
     for key in before.iter().take(16).map(|field| field.key) {
         let remove = |field: &Field<'_>| if field.key == key { Edit::Remove } else { Edit::Keep };
-        let Some(edited) = format.edit(line, remove) else { continue };
+        let Some(edited) = Splice::apply(&format.edit(line, remove), line.as_bytes()) else { continue };
+        let edited = String::from_utf8(edited).expect("only whole characters are removed");
         let after = format.parse(&edited, Some(RECEIVED)).expect("the line still matches");
         let kept = before.iter().filter(|field| field.key != key && !field.text.is_empty());
         assert!(kept.eq(after.iter().filter(|field| !field.text.is_empty())));

@@ -82,6 +82,12 @@ pub(crate) fn word(text: &str) -> Option<(&str, &str)> {
     (!word.is_empty()).then(|| (word, rest.strip_prefix(' ').unwrap_or(rest)))
 }
 
+/// Like `split_once`, which prepares a search in each call.
+pub(crate) fn split_at_literal<'a>(text: &'a str, literal: &str) -> Option<(&'a str, &'a str)> {
+    memchr::memchr_iter(*literal.as_bytes().first()?, text.as_bytes())
+        .find_map(|at| Some((text.get(..at)?, text.get(at..)?.strip_prefix(literal)?)))
+}
+
 /// Splits a text that begins with a double quote into what the quotes enclose and what follows. A backslash escapes the
 /// next byte.
 pub(crate) fn quoted(text: &str) -> Option<(&str, &str)> {

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | [`LineFormat`], [`Pattern`] | splits a line: logfmt, an access log, syslog, or a pattern with placeholders |
 //! | [`Field`], [`Hint`] | one field of a line, and what its format says about its type |
-//! | [`Edit`] | removes or replaces the value of a field within its line |
+//! | [`Edit`], [`Splice`] | removes the value of a field, or parts of it, and keeps all other bytes of its line |
 //! | [`TimeFormat`], [`Timestamp`] | reads and writes timestamps with a strftime format |
 //!
 //! Stored rows depend on these parsers, so the fields that a format finds in a line must never change.
@@ -14,6 +14,7 @@ mod field;
 mod line_format;
 mod logfmt;
 mod pattern;
+mod splice;
 mod syslog;
 #[cfg(test)]
 mod tests;
@@ -23,4 +24,5 @@ mod timestamps;
 pub use field::{Field, Hint};
 pub use line_format::{Edit, LineFormat};
 pub use pattern::Pattern;
+pub use splice::{Splice, offset_in};
 pub use time_format::{TimeFormat, Timestamp};

@@ -1,10 +1,12 @@
 //! `LineFormat`: how a line splits into fields.
 
+use std::borrow::Cow;
 use std::fmt;
 use std::str::FromStr;
 
 use crate::field::Field;
 use crate::pattern::Pattern;
+use crate::splice::{Splice, offset_in};
 use crate::{access_log, logfmt, syslog};
 
 /// Most lines have fewer fields, so that parsing one allocates once.
@@ -30,8 +32,8 @@ pub enum Edit {
     Keep,
     /// The value becomes missing. The line still matches, and its other fields keep their values.
     Remove,
-    /// The value becomes this text.
-    Replace(String),
+    /// These parts of the field's `text` change.
+    Within(Vec<Splice>),
 }
 
 impl LineFormat {
@@ -51,23 +53,27 @@ impl LineFormat {
         Some(fields)
     }
 
-    /// Returns a line with other values, or `None` if it does not match or stays the same. Missing values are not offered,
+    /// Returns the splices that give a line other values, and none if it does not match. Missing values are not offered,
     /// and neither are syslog's facility and severity, which share one number.
-    pub fn edit(&self, line: &str, mut choose: impl FnMut(&Field<'_>) -> Edit) -> Option<String> {
-        let (mut edited, mut copied) = (None::<String>, 0);
-        for field in self.parse(line, None)? {
+    pub fn edit(&self, line: &str, mut choose: impl FnMut(&Field<'_>) -> Edit) -> Vec<Splice> {
+        let mut splices = Vec::new();
+        for field in self.parse(line, None).unwrap_or_default() {
             let Some(source) = field.source.filter(|_| !field.text.is_empty()) else { continue };
-            let value = match choose(&field) {
-                Edit::Keep => continue,
-                Edit::Remove => field.nil.to_owned(),
-                Edit::Replace(text) if *self == LineFormat::Logfmt => logfmt::quote(&text),
-                Edit::Replace(text) => text,
-            };
-            let start = source.as_ptr().addr() - line.as_ptr().addr();
-            edited.get_or_insert_default().extend([line.get(copied..start)?, &value]);
-            copied = start + source.len();
+            let start = offset_in(line, source);
+            match choose(&field) {
+                Edit::Keep => {}
+                Edit::Remove => splices.push(Splice { range: start..start + source.len(), text: field.nil }),
+                Edit::Within(mut within) => {
+                    match field.text {
+                        Cow::Borrowed(text) => Splice::relocate(&mut within, offset_in(line, text), []),
+                        // Only the quoted values of logfmt are decoded.
+                        Cow::Owned(_) => logfmt::relocate(&mut within, start, source),
+                    }
+                    splices.append(&mut within);
+                }
+            }
         }
-        Some(edited? + line.get(copied..)?)
+        splices
     }
 
     /// Returns whether some line can have a field with this key.

@@ -5,6 +5,7 @@
 use std::borrow::Cow;
 
 use crate::field::{Field, Hint, quoted};
+use crate::splice::Splice;
 
 /// The most pairs of a line. Callers compare each key with the others.
 const PAIRS_MAX: usize = 512;
@@ -32,26 +33,31 @@ pub(crate) fn parse<'a>(line: &'a str, fields: &mut Vec<Field<'a>>) -> Option<()
     (rest.is_empty() && !fields.is_empty()).then_some(())
 }
 
-/// An unknown escape keeps its backslash, as in a Windows path.
 fn unescape(mut rest: &str) -> Cow<'_, str> {
     if !rest.contains('\\') {
         return Cow::Borrowed(rest);
     }
     let mut text = String::with_capacity(rest.len());
     while let Some((before, escape)) = rest.split_once('\\') {
-        let (character, len) = match escape.as_bytes().first() {
-            Some(b'n') => ('\n', 1),
-            Some(b'r') => ('\r', 1),
-            Some(b't') => ('\t', 1),
-            Some(byte @ (b'"' | b'\\')) => (char::from(*byte), 1),
-            Some(b'u') => code_point(escape).map_or(('\\', 0), |character| (character, 5)),
-            _ => ('\\', 0),
-        };
+        let (character, len) = escaped(escape);
         text.push_str(before);
         text.push(character);
         rest = escape.split_at(len).1;
     }
     Cow::Owned(text + rest)
+}
+
+/// Returns the character that the text after a backslash begins with, and its length there. An unknown escape keeps its
+/// backslash, as in a Windows path.
+fn escaped(escape: &str) -> (char, usize) {
+    match escape.as_bytes().first() {
+        Some(b'n') => ('\n', 1),
+        Some(b'r') => ('\r', 1),
+        Some(b't') => ('\t', 1),
+        Some(byte @ (b'"' | b'\\')) => (char::from(*byte), 1),
+        Some(b'u') => code_point(escape).map_or(('\\', 0), |character| (character, 5)),
+        _ => ('\\', 0),
+    }
 }
 
 /// Reads `u` and four hexadecimal digits.
@@ -60,7 +66,10 @@ fn code_point(escape: &str) -> Option<char> {
     char::from_u32(digits.iter().try_fold(0, |sum, digit| Some(16 * sum + char::from(*digit).to_digit(16)?))?)
 }
 
-pub(crate) fn quote(text: &str) -> String {
-    let escaped = text.replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n").replace('\r', r"\r");
-    format!("\"{escaped}\"")
+/// Moves the splices of a value to its line, in which the value is `quoted` at `start`.
+pub(crate) fn relocate(splices: &mut [Splice], start: usize, quoted: &str) {
+    Splice::relocate_escaped(splices, start + 1, quoted.split_at(1).1, |escape| {
+        let (character, len) = escaped(escape.split_at(1).1);
+        (character.len_utf8(), 1 + len)
+    });
 }

@@ -3,12 +3,18 @@
 use std::fmt;
 use std::str::FromStr;
 
-use crate::field::{Field, Hint, NIL};
+use crate::field::{Field, Hint, NIL, split_at_literal};
 
 const BYTES_MAX: usize = 1024;
 
 /// The name of a placeholder whose text gets no field.
 const IGNORED: &str = "_";
+
+/// Parts of regular expressions that hardly any line has literally. `\d` alone may be in a Windows path.
+const REGEX_MARKS: [&str; 17] = [
+    "(?P<", "(?<", "(?:", ".*", ".+", "[^", r"\[", r"\]", r">\s<", r"\s+", r"\s*", r"\S+", r"\S*", r"\d+",
+    r"\d{", r"\w+", r"\w*",
+];
 
 /// Literal text with placeholders. It has to match a whole line.
 ///
@@ -33,6 +39,17 @@ impl Pattern {
         self.placeholders.iter().map(|placeholder| placeholder.name.as_str()).filter(|name| *name != IGNORED)
     }
 
+    /// Says why a new pattern is a mistake, if it is written like a regular expression. A stored one is not checked.
+    pub fn mistake(&self) -> Option<String> {
+        let text = self.to_string();
+        let anchor = text.starts_with('^').then_some("^");
+        let mark = REGEX_MARKS.into_iter().find(|mark| text.contains(mark)).or(anchor)?;
+        Some(format!(
+            "a pattern is no regular expression, so {mark} would be literal text: write <name> for a field and <_> \
+             to skip text, as in <level> [<_>] <message>"
+        ))
+    }
+
     pub(crate) fn parse<'a>(&'a self, line: &'a str, fields: &mut Vec<Field<'a>>) -> Option<()> {
         let (last, others) = self.placeholders.split_last()?;
         let mut rest = line.strip_prefix(&self.prefix)?.strip_suffix(&last.literal)?;
@@ -52,12 +69,6 @@ impl Placeholder {
         let nil = if self.literal.starts_with(NIL) { "" } else { NIL };
         (self.name != IGNORED).then(|| Field { nil, ..Field::new(&self.name, value, Hint::Bare) })
     }
-}
-
-/// Like `split_once`, which prepares a search in each call.
-fn split_at_literal<'a>(text: &'a str, literal: &str) -> Option<(&'a str, &'a str)> {
-    memchr::memchr_iter(*literal.as_bytes().first()?, text.as_bytes())
-        .find_map(|at| Some((text.get(..at)?, text.get(at..)?.strip_prefix(literal)?)))
 }
 
 /// Splits a text that begins with `<name>` into that name and the rest.

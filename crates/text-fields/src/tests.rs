@@ -16,7 +16,7 @@ fn fields(format: &str, line: &str) -> Option<String> {
 }
 
 /// Each has a format, a line, and its fields. The first lines of Apache and syslog are the examples of their specifications.
-const MATCHES: [(&str, &str, &str); 16] = [
+const MATCHES: [(&str, &str, &str); 20] = [
     (
         "apache",
         r#"127.0.0.1 - frank [10/Oct/2000:13:55:36 -0700] "GET /apache_pb.gif HTTP/1.0" 200 2326"#,
@@ -73,6 +73,26 @@ const MATCHES: [(&str, &str, &str); 16] = [
     ("<a>--<b>-<c>", "1--2-3-4", "a=1|b=2|c=3-4"),
     ("<größe>→<b>", "é→→", "größe=é|b=→"),
     ("<a> <b> <c>", "-  x", "c=x"),
+    (
+        "nginx",
+        r#"::1 - a [b] c [01/Mar/2026:09:30:00 +0000] "GET /[a] HTTP/1.1" 200 2 "[x] " "-""#,
+        "ip=::1|remote_user=a [b] c|time=@1772357400|method=GET|path=/[a]|protocol=HTTP/1.1|status=200|bytes=2|referer=[x] ",
+    ),
+    (
+        "apache",
+        r#"::1 - x [01/Jan/2000:00:00:00 +0000] \"a[ [01/Mar/2026:09:30:00 +0000] "-" 408 -"#,
+        r#"ip=::1|remote_user=x [01/Jan/2000:00:00:00 +0000] \"a[|time=@1772357400|status=408"#,
+    ),
+    (
+        "nginx",
+        r#"::1 - - [01/Mar/2026:09:30:00 +0000] "GET /r?token=1" 200 2"#,
+        "ip=::1|time=@1772357400|method=GET|path=/r?token=1|status=200|bytes=2",
+    ),
+    (
+        "nginx",
+        r#"::1 - - [01/Mar/2026:09:30:00 +0000] "GET /a b" 400 2"#,
+        "ip=::1|time=@1772357400|method=GET|path=/a b|status=400|bytes=2",
+    ),
 ];
 
 #[test]
@@ -103,6 +123,11 @@ fn a_line_of_another_form_does_not_match() {
     }
 }
 
+fn spliced(line: &str, splices: &[Splice]) -> String {
+    Splice::apply(splices, line.as_bytes())
+        .map_or_else(|| line.to_owned(), |bytes| String::from_utf8(bytes).unwrap())
+}
+
 #[test]
 fn removing_a_value_changes_no_other_field_of_any_line() {
     let mut removed = 0;
@@ -116,7 +141,7 @@ fn removing_a_value_changes_no_other_field_of_any_line() {
             let Some(before) = format.parse(&line, None) else { continue };
             for key in before.iter().filter(|field| field.source.is_some()).map(|field| field.key) {
                 let remove = |field: &Field<'_>| if field.key == key { Edit::Remove } else { Edit::Keep };
-                let edited = format.edit(&line, remove).unwrap_or_else(|| line.clone());
+                let edited = spliced(&line, &format.edit(&line, remove));
                 let after = format.parse(&edited, None).expect(&edited);
                 let kept = before.iter().filter(|field| field.key != key && !field.text.is_empty());
                 assert!(
@@ -131,10 +156,13 @@ fn removing_a_value_changes_no_other_field_of_any_line() {
 }
 
 #[test]
-fn a_replaced_value_of_logfmt_is_quoted() {
-    let text = "a \"b\" \\n\n";
-    let edited = LineFormat::Logfmt.edit("k=v", |_| Edit::Replace(text.to_owned())).unwrap();
-    assert_eq!(fields("logfmt", &edited), Some(format!("k={text}")));
+fn an_edit_within_a_value_keeps_its_quotes_and_escapes() {
+    let line = r#"a=xSy b="xSy" c="\u00e9\t\"C:\US\n" d="\\S""#;
+    let splices = LineFormat::Logfmt.edit(line, |field| {
+        let start = field.text.find('S').unwrap();
+        Edit::Within(vec![Splice { range: start..start + 1, text: "-" }])
+    });
+    assert_eq!(spliced(line, &splices), line.replace('S', "-"));
 }
 
 #[test]

@@ -41,6 +41,18 @@ impl TimeFormat {
         self.has_zone
     }
 
+    /// Says why a new format is a mistake, if it has a field twice. It would only read the texts in which both agree. A
+    /// stored format is not checked.
+    pub fn mistake(&self) -> Option<String> {
+        let fields: Vec<&str> = self.read_items.iter().filter_map(field_of).collect();
+        let twice = fields.iter().find(|field| fields.iter().filter(|other| other == field).count() > 1)?;
+        Some(format!(
+            "the time format {:?} has the {twice} twice: %m is the month and %M the minute; %d is the day and %D a \
+             whole date",
+            self.text
+        ))
+    }
+
     /// Reads a whole text. Without an offset it counts as UTC, and a missing day, hour or minute is the first one.
     pub fn read(&self, text: &str) -> Option<Timestamp> {
         let mut parsed = self.parse(text)?;
@@ -90,6 +102,21 @@ impl TimeFormat {
             time.naive_utc().format_with_items(items).write_to(out).ok()
         }
     }
+}
+
+/// Returns the field of a timestamp that a directive reads.
+fn field_of(item: &Item<'_>) -> Option<&'static str> {
+    Some(match item {
+        Item::Numeric(Numeric::Year | Numeric::YearMod100, _) => "year",
+        Item::Numeric(Numeric::Month, _) | Item::Fixed(Fixed::ShortMonthName | Fixed::LongMonthName) => {
+            "month"
+        }
+        Item::Numeric(Numeric::Day, _) => "day",
+        Item::Numeric(Numeric::Hour | Numeric::Hour12, _) => "hour",
+        Item::Numeric(Numeric::Minute, _) => "minute",
+        Item::Numeric(Numeric::Second, _) => "second",
+        _ => return None,
+    })
 }
 
 /// The text that has yet to be written. Writing anything else fails.

@@ -13,6 +13,8 @@ pub(crate) struct DropReport {
     pub(crate) dropped: String,
     /// Whether the table had a column with this path.
     pub(crate) had_column: bool,
+    /// Says which old values are removed, if any.
+    pub(crate) old_values: String,
     /// The stream's setting `keep`. The log has the values for that long, and until all consumers have read them.
     pub(crate) log_keeps: String,
     /// How long the replaced files of the table stay at most.

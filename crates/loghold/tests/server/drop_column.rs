@@ -84,6 +84,33 @@ fn a_dropped_field_also_leaves_its_line() {
 }
 
 #[test]
+fn a_drop_reaches_dotted_keys_and_says_what_it_leaves() {
+    let server = TestServer::start(SEAL_AT_ONCE);
+    server.run("stream pin s attributes json");
+    assert_contains(server.fail(2, "stream drop-column s _headers.x-token --yes"), "is a system column");
+    server.run("stream pin s _text 'fields(access_log)'");
+    server.run(r#"stream pin s '"a.b"' text"#);
+    server.seal("s", json!({"a.b": SECRET, "attributes": {"user.email": SECRET, "k": 1}}).to_string());
+    server.write(
+        "access.log",
+        format!("{SECRET} - a[b [01/Mar/2026:09:30:00 +0000] \"GET /{SECRET}\" 200 5\nother\n"),
+    );
+    server.run("append s access.log");
+    for (path, expected) in [
+        ("a.b", r#"removed with the column "a.b""#),
+        ("attributes.user.email", "removed from attributes"),
+        ("ip", "the whole text of 1 line that did not match"),
+        ("path", "removed with the column path"),
+        ("missing", "none found"),
+    ] {
+        assert_contains(server.run(&format!("stream drop-column s {path} --yes")).stdout, expected);
+    }
+    let kept = "{\"attributes\":{\"k\":1}}\n- - a[b [01/Mar/2026:09:30:00 +0000] \"GET -\" 200 5\nother\n";
+    assert_eq!(rebuilt(&server, "s"), kept);
+    assert_eq!(server.pins("s").get(r#""a.b""#), None);
+}
+
+#[test]
 fn a_mistyped_pin_is_removed() {
     let server = TestServer::start(SEAL_AT_ONCE);
     server.seal_each("s", [1]);

@@ -33,6 +33,17 @@ pub(super) enum Parser {
     Line(LineFormat),
 }
 
+impl Choice {
+    /// Says why a new pin would match hardly any value, although its type is valid.
+    pub(super) fn mistake(&self) -> Option<String> {
+        match self {
+            Choice::Formatted(_, format) => format.mistake(),
+            Choice::Fields(Parser::Line(LineFormat::Pattern(pattern))) => pattern.mistake(),
+            _ => None,
+        }
+    }
+}
+
 impl Parser {
     /// Returns whether some string can have a field with this key.
     pub(super) fn may_have(&self, key: &str) -> bool {

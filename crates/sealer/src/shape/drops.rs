@@ -1,15 +1,15 @@
 //! `Drops`: removes the values of dropped columns from a record, before its row is made.
 //!
 //! This works on the record's bytes, so no part of the row can have the values: neither a cell nor its twin, a JSON column,
-//! `_rest`, `_exact` or `_raw`. Removing them a second time changes nothing, which a rewrite relies on.
+//! `_rest`, `_exact` or `_raw`. All other bytes stay. Removing them a second time changes nothing, which a rewrite relies on.
 
 use rtrans::Record;
-use text_fields::Edit;
+use text_fields::{Edit, Splice, offset_in};
 
 use crate::shape::bounds::VALUES_MAX;
 use crate::shape::choice::Parser;
-use crate::shape::document::{parse, quoted};
-use crate::shape::lines::{as_text, may_be_line, repaired};
+use crate::shape::document::parse;
+use crate::shape::lines::{as_text, may_be_line, relocate_to_json, relocate_to_record, repaired};
 use crate::shape::names::TEXT;
 use crate::shape::pins::{Pin, keys_of};
 use crate::shape::sent::unframed;
@@ -72,12 +72,11 @@ impl Drops {
 impl Filter {
     fn of(pins: &[Pin]) -> Filter {
         let mut root = Filter::default();
-        for pin in pins.iter().filter(|pin| pin.is_dropped()) {
-            keys_of(&pin.path).fold(&mut root, Filter::field_or_new).is_dropped = true;
+        for keys in pins.iter().filter(|pin| pin.is_dropped()).flat_map(Pin::spellings) {
+            keys.iter().map(String::as_str).fold(&mut root, Filter::field_or_new).is_dropped = true;
         }
         for pin in pins.iter().filter(|pin| pin.parser().is_some()) {
-            let path = if pin.parses_lines() { &[] } else { pin.path.as_slice() };
-            if let Some(filter) = keys_of(path).try_fold(&mut root, Filter::field_mut) {
+            if let Some(filter) = keys_of(pin.parent_of_fields()).try_fold(&mut root, Filter::field_mut) {
                 filter.parser = pin.parser().cloned();
             }
         }
@@ -99,96 +98,92 @@ impl Filter {
         self.field_mut(key).expect("the field was just added")
     }
 
-    /// This and the next two methods return `None` if nothing is removed.
+    /// Returns `None` if nothing is removed.
     fn record(&self, value: &[u8], has_envelope: bool) -> Option<Vec<u8>> {
         let drops_lines = self.field(TEXT).is_some_and(|text| text.is_dropped);
         if (drops_lines || self.parser.is_some())
             && is_line(value, has_envelope)
             && let Some(line) = as_text(value)
         {
-            return if drops_lines {
-                Some(b"{}".to_vec())
-            } else {
-                self.string(&line).map(String::into_bytes)
-            };
+            if drops_lines {
+                return Some(b"{}".to_vec());
+            }
+            let mut splices = self.string(&line);
+            relocate_to_record(&mut splices, value);
+            return Splice::apply(&splices, value);
         }
         let json = unframed(value).filter(|_| has_envelope).map_or(value, |(_, json)| json);
-        let frame = value.get(..value.len() - json.len())?;
-        Some([frame, self.document(json)?.as_bytes()].concat())
+        let mut splices = self.document(json);
+        Splice::relocate(&mut splices, value.len() - json.len(), []);
+        Splice::apply(&splices, value)
     }
 
-    fn document(&self, json: &[u8]) -> Option<String> {
-        let mut kept = String::with_capacity(json.len());
-        let mut copy = |json: &[u8]| {
-            kept.clear();
-            let text = simdutf8::basic::from_utf8(json).ok()?;
-            self.copy(text.strip_prefix('\u{feff}').unwrap_or(text), &mut kept)
+    /// This and the next method return the splices that remove what is dropped.
+    fn document(&self, json: &[u8]) -> Vec<Splice> {
+        let find = |json: &[u8]| {
+            let (whole, mut splices) = (simdutf8::basic::from_utf8(json).ok()?, Vec::new());
+            let value = whole.strip_prefix('\u{feff}').unwrap_or(whole).trim_ascii_start();
+            self.value(whole, value, &mut splices).map(|()| splices)
         };
-        let is_changed = copy(json).or_else(|| copy(&repaired(json)?))?;
-        is_changed.then_some(kept)
+        let find_in_repaired = || {
+            let mut splices = find(&repaired(json)?)?;
+            relocate_to_record(&mut splices, json);
+            Some(splices)
+        };
+        find(json).or_else(find_in_repaired).unwrap_or_default()
     }
 
-    fn string(&self, text: &str) -> Option<String> {
-        match self.parser.as_ref()? {
-            Parser::Json => self.document(text.as_bytes()),
-            Parser::Line(format) => format.edit(text, |field| match self.field(field.key) {
+    fn string(&self, text: &str) -> Vec<Splice> {
+        match &self.parser {
+            None => Vec::new(),
+            Some(Parser::Json) => self.document(text.as_bytes()),
+            Some(Parser::Line(format)) => format.edit(text, |field| match self.field(field.key) {
                 Some(filter) if filter.is_dropped => Edit::Remove,
-                Some(filter) => filter.string(&field.text).map_or(Edit::Keep, Edit::Replace),
+                Some(filter) => Edit::Within(filter.string(&field.text)),
                 None => Edit::Keep,
             }),
         }
     }
 
-    /// Appends a JSON value to `out` without what is dropped. Returns whether there was any, or `None` for invalid JSON.
-    fn copy(&self, json: &str, out: &mut String) -> Option<bool> {
-        let kept = match json.trim_ascii_start().as_bytes().first()? {
-            b'{' => return self.copy_object(json, out),
-            b'[' => return self.copy_list(json, out),
-            b'"' if self.parser.is_some() => self.string(Json::single_at(json, 0)?.0.text()?),
-            _ => None,
-        };
-        out.push_str(kept.as_deref().map(quoted).as_deref().unwrap_or(json));
-        Some(kept.is_some())
+    /// Adds the splices for a JSON value, which is a slice of `whole`. Returns `None` for invalid JSON.
+    fn value(&self, whole: &str, json: &str, splices: &mut Vec<Splice>) -> Option<()> {
+        match json.as_bytes().first()? {
+            b'{' => self.object(whole, json, splices),
+            b'[' => Json::each_item(json, |item| self.valid_value(whole, item, splices)),
+            b'"' if self.parser.is_some() => {
+                let mut within = self.string(Json::single_at(json, 0)?.0.text()?);
+                relocate_to_json(&mut within, offset_in(whole, json), json);
+                splices.append(&mut within);
+                Some(())
+            }
+            _ => Some(()),
+        }
     }
 
-    fn copy_object(&self, json: &str, out: &mut String) -> Option<bool> {
-        let (mut rest, mut separator, mut is_changed) = (json, "", false);
-        out.push('{');
+    /// Like [`Filter::value`], for one that the scan of its list or object has already accepted.
+    fn valid_value(&self, whole: &str, json: &str, splices: &mut Vec<Splice>) {
+        let _is_valid = self.value(whole, json, splices);
+    }
+
+    fn object(&self, whole: &str, json: &str, splices: &mut Vec<Splice>) -> Option<()> {
+        let (mut end, mut has_kept) = (offset_in(whole, json) + 1, false);
         Json::each_entry(json, |key, value| {
-            let before = take_through(&mut rest, value);
+            // An entry begins with the comma before its key.
+            let start = std::mem::replace(&mut end, offset_in(whole, value) + value.len());
             let filter = self.field(&key);
             if filter.is_some_and(|filter| filter.is_dropped) {
-                is_changed = true;
+                splices.push(Splice { range: start..end, text: "" });
                 return;
             }
-            // The key and its colon follow a brace or a comma.
-            out.extend([separator, before.trim_ascii_start().get(1..).unwrap_or_default()]);
-            separator = ",";
-            match filter {
-                Some(filter) => is_changed |= filter.copy(value, out) == Some(true),
-                None => out.push_str(value),
+            if !has_kept && let Some(entry) = whole.split_at(start).1.trim_ascii_start().strip_prefix(',') {
+                splices.push(Splice { range: start..offset_in(whole, entry), text: "" });
             }
-        })?;
-        out.push_str(if rest.len() == json.len() { "}" } else { rest });
-        Some(is_changed)
+            has_kept = true;
+            if let Some(filter) = filter {
+                filter.valid_value(whole, value, splices);
+            }
+        })
     }
-
-    fn copy_list(&self, json: &str, out: &mut String) -> Option<bool> {
-        let (mut rest, mut is_changed) = (json, false);
-        Json::each_item(json, |item| {
-            out.push_str(take_through(&mut rest, item));
-            is_changed |= self.copy(item, out) == Some(true);
-        })?;
-        out.push_str(rest);
-        Some(is_changed)
-    }
-}
-
-/// Moves `rest` past `part`, which must be a slice of it, and returns the text before `part`.
-fn take_through<'t>(rest: &mut &'t str, part: &str) -> &'t str {
-    let (before, from_part) = rest.split_at(part.as_ptr().addr() - rest.as_ptr().addr());
-    *rest = from_part.split_at(part.len()).1;
-    before
 }
 
 fn is_line(value: &[u8], has_envelope: bool) -> bool {

@@ -2,6 +2,8 @@
 
 use std::borrow::Cow;
 
+use text_fields::Splice;
+
 use crate::shape::document::PARSED_BYTES_MAX;
 use crate::values::json::Json;
 
@@ -34,6 +36,27 @@ pub(super) fn repaired(record: &[u8]) -> Option<Vec<u8>> {
 fn escaped(bytes: &[u8], at: usize) -> Option<u32> {
     let digits = bytes.get(at..at + 6)?.strip_prefix(br"\u")?;
     digits.iter().try_fold(0, |unit, digit| Some(unit * 16 + char::from(*digit).to_digit(16)?))
+}
+
+/// Moves the splices of what [`repaired`] or [`as_text`] made of a record to the record itself.
+pub(super) fn relocate_to_record(splices: &mut [Splice], record: &[u8]) {
+    let pieces = record.utf8_chunks().flat_map(|chunk| {
+        let (valid, invalid) = (chunk.valid().len(), chunk.invalid().len());
+        [(valid, valid), (if invalid == 0 { 0 } else { char::REPLACEMENT_CHARACTER.len_utf8() }, invalid)]
+    });
+    Splice::relocate(splices, 0, pieces);
+}
+
+/// Moves the splices of a string to a JSON text, in which the string is `quoted` at `start`.
+pub(super) fn relocate_to_json(splices: &mut [Splice], start: usize, quoted: &str) {
+    Splice::relocate_escaped(splices, start + 1, quoted.split_at(1).1, |escape| {
+        match escaped(escape.as_bytes(), 0).map(char::from_u32) {
+            Some(Some(character)) => (character.len_utf8(), 6),
+            // A surrogate pair.
+            Some(None) => (4, 12),
+            None => (1, 2),
+        }
+    });
 }
 
 /// Returns a record as text, unless it is empty or binary. The text is borrowed unless it has a U+FFFD that the record lacks.

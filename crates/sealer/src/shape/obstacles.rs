@@ -8,7 +8,8 @@ use crate::shape::kind::Kind;
 use crate::shape::names::TEXT;
 use crate::shape::pinning::is_similar;
 use crate::shape::pins::{ITEMS, Pin, keys_of, path_text};
-use crate::shape::tree::{Node, Shape};
+use crate::shape::schema::{EXACT, RAW, REST, is_system_name};
+use crate::shape::tree::Shape;
 
 impl Shape {
     /// Says why the table cannot take a pin, if that is so.
@@ -51,10 +52,9 @@ impl Shape {
         }
         let new = pin.parser().filter(|parser| matches!(parser, Parser::Line(LineFormat::Pattern(_))));
         let parsers = [known.and_then(Pin::parser), new];
-        let parent: &[String] = if pin.path == [TEXT] { &[] } else { &pin.path };
         let dropped = self.pins.iter().filter(|other| other.is_dropped()).find(|dropped| {
-            let key = dropped.path.strip_prefix(parent).and_then(<[String]>::first);
-            key.is_some_and(|key| parsers.iter().flatten().any(|parser| parser.may_have(key)))
+            let keys = dropped.keys_within(pin.parent_of_fields());
+            keys.iter().any(|key| parsers.iter().flatten().any(|parser| parser.may_have(key)))
         })?;
         let (dropped, path) = (dropped.path(), pin.path());
         Some(format!(
@@ -65,11 +65,12 @@ impl Shape {
 
     fn obstacle_to_drop(&self, pin: &Pin) -> Option<String> {
         let path = pin.path();
-        let (last, parent) = pin.path.split_last()?;
-        let parsed = if parent.is_empty() { pin.path.as_slice() } else { parent };
-        if last == TEXT
-            && let Some(parsing) = self.pin_on(parsed).filter(|known| known.parser().is_some())
-        {
+        let spellings = pin.spellings();
+        let is_source = |known: &&Pin| {
+            let source = [known.parent_of_fields(), &[TEXT.to_owned()]].concat();
+            known.parser().is_some() && spellings.contains(&source)
+        };
+        if let Some(parsing) = self.pins.iter().find(is_source) {
             return Some(format!(
                 "{path} is the source of the fields that the pin of {parsing} finds: drop those one by one, or erase \
                  the rows in which {path} is not null"
@@ -79,29 +80,62 @@ impl Shape {
             return None;
         }
         let has_pin = self.pin_on(&pin.path).is_some();
-        if !has_pin && self.system_fields().iter().any(|field| field.name().eq_ignore_ascii_case(&path)) {
-            return Some(format!("{path} is a system column, which cannot be dropped"));
+        let columns = self.columns_dropped_by(pin);
+        // Without the columns whose paths differ only in their lists, these are the ones with a dot in a key.
+        if !has_pin && columns.iter().any(|column| keys_of(column).ne(keys_of(&pin.path))) {
+            return None;
         }
-        // A drop passes through lists, so it would also empty a column whose path differs only in those.
-        let is_at_risk = |column: &Vec<String>| !has_pin || keys_of(column).eq(keys_of(&pin.path));
-        let meant = self.columns_similar_to(&pin.path).into_iter().find(is_at_risk)?;
-        let meant = path_text(meant.iter().map(String::as_str));
-        let remark = if has_pin { "; to remove only the pin, pin it as auto" } else { "" };
-        Some(format!("the table has no column {path}, but it has {meant}{remark}"))
+        // The drop of a mistyped pin must not empty another column.
+        let meant = if has_pin { columns } else { self.columns_similar_to(&pin.path) };
+        if let Some(meant) = meant.first() {
+            let meant = path_text(meant.iter().map(String::as_str));
+            let remark = if has_pin { "; to remove only the pin, pin it as auto" } else { "" };
+            return Some(format!("the table has no column {path}, but it has {meant}{remark}"));
+        }
+        if has_pin { None } else { self.within_system_column(pin).or_else(|| self.within_text(pin)) }
+    }
+
+    /// A drop removes keys of a record's value, and no system column is made of those.
+    fn within_system_column(&self, pin: &Pin) -> Option<String> {
+        let first = pin.path.first().filter(|first| is_system_name(first))?;
+        if self.root.find(std::slice::from_ref(first)).is_some() {
+            return None;
+        }
+        let way = if [REST, EXACT, RAW].iter().any(|name| name.eq_ignore_ascii_case(first)) {
+            "drop a key by its path in the record, which also removes it there"
+        } else {
+            "to remove such values, erase their rows with `loghold stream erase`"
+        };
+        Some(format!("{first} is a system column, which cannot be dropped, not even in part: {way}"))
+    }
+
+    /// A drop does not look into a string that no pin splits.
+    fn within_text(&self, pin: &Pin) -> Option<String> {
+        if !self.places_without_columns(pin).is_empty() {
+            return None;
+        }
+        let path = pin.path();
+        if let [first, fields @ ..] = pin.path.as_slice()
+            && first == TEXT
+            && !fields.is_empty()
+        {
+            let field = path_text(fields.iter().map(String::as_str));
+            return Some(format!(
+                "the table has no column {path}: once {TEXT} is pinned as fields(FORMAT), drop its field as {field}"
+            ));
+        }
+        let (above, _) = self.columns_above(pin).into_iter().find(|(_, node)| node.kind == Kind::Text)?;
+        let above = path_text(above.iter().map(String::as_str));
+        Some(format!(
+            "{above} is text, so {path} would stay in its strings: first pin {above} as fields(FORMAT), or drop {above}"
+        ))
     }
 
     /// Returns the paths of the columns that a person could mean by a path.
     pub(super) fn columns_similar_to(&self, path: &[String]) -> Vec<Vec<String>> {
-        fn collect(node: &Node, above: &[String], all: &mut Vec<Vec<String>>) {
-            for field in &node.fields {
-                let path = [above, std::slice::from_ref(&field.key)].concat();
-                collect(field, &path, all);
-                all.extend((field.key != ITEMS).then_some(path));
-            }
-        }
-        let mut all = Vec::new();
-        collect(&self.root, &[], &mut all);
-        all.retain(|column| is_similar(column, path));
+        let dotted = |path: &[String]| keys_of(path).collect::<Vec<_>>().join(".").to_lowercase();
+        let mut all = self.column_paths();
+        all.retain(|column| is_similar(column, path) || dotted(column) == dotted(path));
         all
     }
 }

@@ -102,7 +102,11 @@ impl Shape {
             Choice::Auto => replaced.is_some() && self.remove_column(&pin.path),
             // Without a column, values may still be in JSON, in `_rest` or in `_raw`.
             Choice::Dropped => {
-                self.remove_column(&pin.path) || replaced.is_none() || !self.has_only_columns_above(&pin.path)
+                let columns = self.columns_dropped_by(pin);
+                for column in &columns {
+                    self.remove_column(column);
+                }
+                !columns.is_empty() || replaced.is_none() || !self.has_only_columns_above(pin)
             }
             _ => self.set_type(pin),
         };
@@ -154,15 +158,44 @@ impl Shape {
         is_removed
     }
 
-    /// Returns whether each value on the way to a path has gone into a struct or a list.
-    fn has_only_columns_above(&self, path: &[String]) -> bool {
+    /// Returns the paths of the columns that a drop removes, without those within them.
+    pub(super) fn columns_dropped_by(&self, pin: &Pin) -> Vec<Vec<String>> {
+        let spellings = pin.spellings();
+        let mut paths = self.column_paths();
+        paths.retain(|path| spellings.iter().any(|keys| keys_of(path).eq(keys)));
+        paths
+    }
+
+    /// Returns the paths of all columns but the items of lists.
+    pub(super) fn column_paths(&self) -> Vec<Vec<String>> {
+        let paths = self.root.with_descendants(&[]).into_iter().map(|(path, _)| path);
+        paths.filter(|path| path.len() == 1 || path.last().is_some_and(|step| step != ITEMS)).collect()
+    }
+
+    /// Returns the root, and the columns whose values may contain those that a pin drops.
+    pub(super) fn columns_above(&self, pin: &Pin) -> Vec<(Vec<String>, &Node)> {
+        let mut columns = self.root.with_descendants(&[]);
+        columns.retain(|(path, _)| !pin.keys_within(path).is_empty());
+        columns
+    }
+
+    /// Returns whether each value on the way to a dropped path has gone into a struct or a list.
+    fn has_only_columns_above(&self, pin: &Pin) -> bool {
         let is_plain = |node: &Node| node.kind.is_nested() && node.tally == Tally::default();
-        let mut above = (0..path.len()).filter_map(|depth| self.root.find(path.get(..depth)?));
-        self.unread.times == 0 && above.all(is_plain)
+        self.unread.times == 0 && self.columns_above(pin).iter().all(|(_, node)| is_plain(node))
     }
 }
 
 impl Node {
+    /// Returns this column, which is at `path`, and all columns within it.
+    fn with_descendants(&self, path: &[String]) -> Vec<(Vec<String>, &Node)> {
+        let mut all = vec![(path.to_vec(), self)];
+        for field in &self.fields {
+            all.extend(field.with_descendants(&[path, std::slice::from_ref(&field.key)].concat()));
+        }
+        all
+    }
+
     pub(super) fn find(&self, path: &[String]) -> Option<&Node> {
         path.iter().try_fold(self, |node, step| node.fields.iter().find(|field| field.key == *step))
     }

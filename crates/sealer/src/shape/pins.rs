@@ -39,7 +39,7 @@ impl Pin {
         if pin.is_dropped() {
             return Err("dropped is no type: `loghold stream drop-column` drops a column".to_owned());
         }
-        Ok(pin)
+        pin.choice.mistake().map_or(Ok(pin), Err)
     }
 
     /// Returns the pin that removes all old and future values of a column from the table.
@@ -128,8 +128,38 @@ impl Pin {
 
     /// Returns whether it drops the column of another pin, or one that contains that column.
     pub fn drops(&self, other: &Pin) -> bool {
-        let mut other_keys = keys_of(&other.path);
-        self.is_dropped() && keys_of(&self.path).all(|key| other_keys.next() == Some(key))
+        let other_keys = || keys_of(&other.path);
+        self.is_dropped() && self.spellings().iter().any(|keys| other_keys().take(keys.len()).eq(keys))
+    }
+
+    /// Returns each sequence of keys that a drop of its path removes. Adjacent keys may also be one key with a dot, so
+    /// `a.b` gives `a`, `b` and `"a.b"`. No key is ever split.
+    pub(super) fn spellings(&self) -> Vec<Vec<String>> {
+        let mut spellings = vec![Vec::<String>::new()];
+        for key in keys_of(&self.path) {
+            let joined = spellings.iter().filter_map(|keys| {
+                let (last, before) = keys.split_last()?;
+                Some([before, &[format!("{last}.{key}")]].concat())
+            });
+            let joined: Vec<_> = joined.collect();
+            for keys in &mut spellings {
+                keys.push(key.to_owned());
+            }
+            spellings.extend(joined);
+        }
+        spellings
+    }
+
+    /// Returns the keys that its spellings have directly within the column at `parent`.
+    pub(super) fn keys_within(&self, parent: &[String]) -> Vec<String> {
+        let parent: Vec<String> = keys_of(parent).map(str::to_owned).collect();
+        let spellings = self.spellings();
+        spellings.iter().filter_map(|keys| keys.strip_prefix(parent.as_slice())?.first().cloned()).collect()
+    }
+
+    /// Returns the path of the struct that gets the fields of its strings. Those of lines are at the top.
+    pub(super) fn parent_of_fields(&self) -> &[String] {
+        if self.path == [TEXT] { &[] } else { &self.path }
     }
 
     pub(super) fn parser(&self) -> Option<&Parser> {

@@ -25,6 +25,16 @@ pub(super) const RAW: &str = "_raw";
 
 const OFFSET: &str = "_offset";
 const SCHEMA_ID: &str = "_schema_id";
+const OTHER_OFFSET: &str = "kafka$offset";
+const OTHER_SCHEMA_ID: &str = "kafka$schema_id";
+
+/// Returns whether a table can have a system column with this name, now or after some later record.
+pub(super) fn is_system_name(name: &str) -> bool {
+    let always = [RECORD, APPENDED_AT, REST, EXACT, RAW];
+    let later =
+        [TYPE, KEY, HEADERS, SENT_AT, TOMBSTONE, PARTITION, OFFSET, SCHEMA_ID, OTHER_OFFSET, OTHER_SCHEMA_ID];
+    always.iter().chain(&later).any(|system| system.eq_ignore_ascii_case(name))
+}
 
 /// Whether twins are among the columns.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -82,11 +92,11 @@ impl Shape {
     }
 
     pub(super) fn offset_name(&self) -> &'static str {
-        self.unless_taken(OFFSET, "kafka$offset")
+        self.unless_taken(OFFSET, OTHER_OFFSET)
     }
 
     pub(super) fn schema_id_name(&self) -> &'static str {
-        self.unless_taken(SCHEMA_ID, "kafka$schema_id")
+        self.unless_taken(SCHEMA_ID, OTHER_SCHEMA_ID)
     }
 
     /// Returns the names that keys may have too, as far as system columns have them. Whichever comes first keeps a name.

@@ -1,3 +1,4 @@
+mod drops;
 mod parsing;
 
 use arrow_array::RecordBatch;

@@ -161,6 +161,11 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
 }
 
 impl Shape {
+    /// Returns the shape of a table without records and pins.
+    pub fn empty() -> Shape {
+        Shape::new(&[])
+    }
+
     /// Returns the shape of a table without records.
     pub(crate) fn new(pins: &[Pin]) -> Shape {
         let mut shape = Shape {

@@ -56,11 +56,11 @@ impl NamedStream {
     /// [`Error::Invalid`] if the stream cannot take the pin.
     pub fn resolve_pin(&self, table: &Dataset, mut pin: Pin) -> Result<Pin, Error> {
         let name = self.name();
-        if let Some(schema) = table.shape() {
-            pin = schema.with_keys(pin);
-            if let Some(reason) = schema.obstacle_to(&pin) {
-                return Err(Error::Invalid(reason));
-            }
+        let empty = Shape::empty();
+        let schema = table.shape().unwrap_or(&empty);
+        pin = schema.with_keys(pin);
+        if let Some(reason) = schema.obstacle_to(&pin) {
+            return Err(Error::Invalid(reason));
         }
         if pin.is_dropped() && self.is_compacted() {
             return Err(Error::Invalid(format!(

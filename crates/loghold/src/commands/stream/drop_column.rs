@@ -27,24 +27,30 @@ pub(super) fn run(
     let preview: DropReport = runtime.block_on(client.fetch_json(|| request(column, "dry-run")))?;
     // The request names the column by its keys, because its SQL name would mean nothing to a retry.
     let path = &preview.dropped;
-    if !preview.had_column {
-        client.notes.note(&format!(
-            "{name} has no column {path}, but JSON values and future records may have the key"
-        ));
-    }
     if !yes {
+        client.notes.note(&format!("old values: {}", preview.old_values));
+        for place in &preview.beyond_reach {
+            client.notes.note(&format!("not reached: {place}"));
+        }
         client.notes.note(&preview.log_line());
         let action = format!("remove all old and future values of {path} from the table of {name} for good");
         confirm_for_stream(name, |_| action, server, settings)?;
     }
     let report: DropReport =
         runtime.block_on(with_progress(&client, client.fetch_json(|| request(path, "yes"))))?;
+    // After a retry, the response describes a table that has already lost the column.
+    let report =
+        DropReport { had_column: preview.had_column, old_values: preview.old_values.clone(), ..report };
     for note in &report.notes {
         client.notes.note(note);
     }
     print_object(settings.format, &report, || {
-        let mut lines =
-            vec![("dropped", path.clone()), ("log", report.log_line()), ("store", report.files_line())];
+        let mut lines = vec![
+            ("old values", report.old_values.clone()),
+            ("new values", format!("the table leaves out {path} from now on")),
+            ("log", report.log_line()),
+            ("store", report.files_line()),
+        ];
         lines.extend(report.beyond_reach.iter().map(|place| ("not reached", place.clone())));
         lines
     })

@@ -275,6 +275,13 @@ impl Path<'_> {
         steps.iter().rev().map(String::as_str).eq(self.steps())
     }
 
+    pub(super) fn is_dropped_by(&self, pin: &Pin) -> bool {
+        // This runs for each line, so the spellings come last.
+        pin.is_dropped()
+            && pin.path.last().is_some_and(|last| self.step.ends_with(last.as_str()))
+            && (self.is(&pin.path) || pin.spellings().iter().any(|keys| self.is(keys)))
+    }
+
     fn steps(&self) -> impl Iterator<Item = &str> {
         std::iter::successors(Some(self), |path| path.above).map(|path| path.step)
     }

@@ -97,7 +97,7 @@ impl<'s> Fold<'s> {
             let is_expected = node.fields.get(expected).is_some_and(|column| column.key == field.key);
             let mut place = if is_expected { Some(expected) } else { slot.places.get(field.key).copied() };
             if place.is_none() {
-                if self.pins.iter().any(|pin| pin.is_dropped() && path.is(&pin.path)) {
+                if self.pins.iter().any(|pin| path.is_dropped_by(pin)) {
                     continue;
                 }
                 place = self.new_parsed_column((node, slot), &path, field);

@@ -14,7 +14,7 @@ const MOMENT: i64 = 1_772_357_400_000_000;
 type Table = (Shape, RecordBatch);
 
 /// Applies a pin as the sealer does: the rows are rewritten only if the shape says so.
-fn repin((mut shape, rows): Table, path: &str, kind: &str) -> Table {
+pub(super) fn repin((mut shape, rows): Table, path: &str, kind: &str) -> Table {
     let (pin, records) = (Pin::parse(path, kind).unwrap(), rebuilt(&shape, &rows));
     if shape.has_pin(&pin) || !shape.pin_after(&pin, records.len() as u64) {
         let rows = conform(&rows, &shape.file_schema()).unwrap();
@@ -28,7 +28,7 @@ fn first_micros(rows: &RecordBatch, name: &str) -> i64 {
     rows.column_by_name(name).unwrap().as_primitive::<TimestampMicrosecondType>().value(0)
 }
 
-fn obstacle((shape, _): &Table, path: &str, kind: &str) -> String {
+pub(super) fn obstacle((shape, _): &Table, path: &str, kind: &str) -> String {
     shape.obstacle_to(&shape.with_keys(Pin::parse(path, kind).unwrap())).unwrap_or_default()
 }
 
@@ -183,11 +183,15 @@ fn any_sequence_of_pins_keeps_each_string_byte_for_byte() {
 
 /// Removes a path from a parsed value. It shares no code with the rule, which works on bytes.
 fn remove(value: &mut Json<'_>, keys: &[&str]) {
-    match (value, keys) {
-        (Json::List(items), _) => items.iter_mut().for_each(|item| remove(item, keys)),
-        (Json::Map(entries), [last]) => entries.retain(|(key, _)| key != last),
-        (Json::Map(entries), [first, rest @ ..]) => {
-            entries.iter_mut().filter(|(key, _)| key == first).for_each(|(_, value)| remove(value, rest));
+    match value {
+        Json::List(items) => items.iter_mut().for_each(|item| remove(item, keys)),
+        Json::Map(entries) if !keys.is_empty() => {
+            entries.retain(|(key, _)| *key != keys.join("."));
+            for (key, value) in entries {
+                if let Some(len) = (1..keys.len()).find(|len| *key == keys[..*len].join(".")) {
+                    remove(value, &keys[len..]);
+                }
+            }
         }
         _ => {}
     }
@@ -198,6 +202,9 @@ fn a_drop_removes_exactly_its_values_from_random_records() {
     let values: Vec<&str> = VALUES.split_whitespace().collect();
     let without = |record: &str, keys: &[&str]| {
         let (mut value, _) = parse(record.as_bytes(), VALUES_MAX).unwrap();
+        if keys == ["_text"] && !matches!(value, Json::Map(_) | Json::List(_)) {
+            return "{}".to_owned();
+        }
         remove(&mut value, keys);
         canonical(&text_of(&value))
     };
@@ -207,7 +214,7 @@ fn a_drop_removes_exactly_its_values_from_random_records() {
         let before = fold(Shape::new(&[]), &records, &mut || false);
         let columns = before.0.columns();
         let paths: Vec<&str> =
-            columns.iter().map(|column| column.path.as_str()).chain(["2024", "a.id"]).collect();
+            columns.iter().map(|column| column.path.as_str()).chain(["2024", "a.id", "a.b"]).collect();
         let path = pick(&mut random, &paths);
         // The key `[]` cannot be told from the items of a list.
         let Some(pin) =
@@ -232,7 +239,7 @@ fn a_dropped_value_is_in_no_part_of_its_row() {
         (br#"{"n":1,"u":{"pw":"S","k":1}}"#, r#"{"n":1,"u":{"k":1}}"#),
         (br#"{"u":[{"pw":"S"},[{"pw":"S","k":2}]]}"#, r#"{"u":[{},[{"k":2}]]}"#),
         (br#"{"u":{"pw":"S"},"u":{"p\u0077":"S"}}"#, r#"{"u":{},"u":{}}"#),
-        (br#" { "u" : { "pw" : "S" , "k" : NaN } } "#, r#"{ "u" : { "k" : NaN } } "#),
+        (br#" { "u" : { "pw" : "S" , "k" : NaN } } "#, r#" { "u" : { "k" : NaN } } "#),
         (b"{\"u\":{\"pw\":\"S\xff\"}}", r#"{"u":{}}"#),
         (b"\xef\xbb\xbf{\"u\":{\"pw\":\"S\\ud800\"}}", r#"{"u":{}}"#),
         (br#"[{"u":{"pw":"S"}}]"#, r#"[{"u":{}}]"#),

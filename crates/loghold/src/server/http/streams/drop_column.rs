@@ -2,7 +2,7 @@
 
 use quantity::milliseconds;
 use schemars::JsonSchema;
-use sealer::{Dataset, Pin};
+use sealer::{Pin, Shape};
 use serde::Deserialize;
 use streams::Target;
 
@@ -11,8 +11,9 @@ use crate::server::http::response::{Json, Problem};
 use crate::server::http::routing::context::RequestContext;
 use crate::server::http::routing::parameters::{BoolParam, is_on};
 
-const BEYOND_REACH: [&str; 2] = [
+const BEYOND_REACH: [&str; 3] = [
     "records that are not valid JSON, and strings that no pin splits into fields",
+    "lines and strings that do not match their pin, which keep their whole text",
     "backups, old versions in the bucket, and what readers have stored",
 ];
 
@@ -36,7 +37,7 @@ pub(crate) async fn drop_column(
     let mut table = stream.snapshot().await?;
     let pin = stream.resolve_pin(&table, Pin::dropped(&column).map_err(Problem::invalid)?)?;
     let path = pin.path();
-    let had_column = has_column(&table, &path);
+    let effect = table.shape().unwrap_or(&Shape::empty()).effect_of_drop(&pin);
     if !is_on(dry_run.as_ref()) {
         if !is_on(yes.as_ref()) {
             let detail = format!("that would remove the values of {path} from {name} for good");
@@ -49,15 +50,12 @@ pub(crate) async fn drop_column(
     let keep = settings.views.into_iter().find(|view| view.name == "keep");
     Ok(Json(DropReport {
         dropped: path,
-        had_column,
+        had_column: effect.has_column,
+        old_values: effect.old_values,
         log_keeps: keep.map(|view| view.value).unwrap_or_default(),
         // The grace begins with the next epoch, which is at most one grace away.
         files_stay_ms: milliseconds(settings.maintenance.grace.saturating_mul(2)),
-        beyond_reach: BEYOND_REACH.map(str::to_owned).into(),
+        beyond_reach: effect.unreached.into_iter().chain(BEYOND_REACH.map(str::to_owned)).collect(),
         notes: table.shape().map(|schema| schema.notes_on(&name)).unwrap_or_default(),
     }))
-}
-
-fn has_column(table: &Dataset, path: &str) -> bool {
-    table.shape().is_some_and(|schema| schema.columns().iter().any(|column| column.path == path))
 }
