@@ -74,18 +74,11 @@ fn an_export_without_its_stream_has_the_same_cells_and_misfits() {
     let cells = |table| {
         server.rows(&format!("SELECT * EXCLUDE (_appended_at, _rest, _exact) FROM {table} ORDER BY _record"))
     };
-    // Without the stream, the misfit of the key `E` cannot be told to belong to the column `E_2`.
-    let mut copied = cells("new");
-    assert_eq!(pluck(&copied, "E_3")[4], "no");
-    copied
-        .as_array_mut()
-        .unwrap()
-        .iter_mut()
-        .for_each(|row| drop(row.as_object_mut().unwrap().remove("E_3")));
-    assert_eq!(copied, cells("old"));
+    assert_eq!(cells("new"), cells("old"));
     let copied = rows(&server, "new");
     assert_eq!(copied[0]["_exact"], json!({"timestamp": "789"}));
     assert_eq!(copied[1]["_rest"], json!({"user_agent": "curl"}));
+    assert_eq!(copied[4]["_rest"]["E_2"], "no");
     assert_eq!(copied[2]["_rest"], json!({"n": "three", "km/h": 5, "items": {"1": {"qty": "many"}}}));
 }
 
@@ -97,7 +90,106 @@ fn the_cells_of_a_changed_export_win_over_its_original_spellings() {
     assert_contains(server.run("append new a.parquet").stderr, "original spellings in _exact are not copied");
     assert_eq!(server.run("tail new").stdout, "{\"n\":10}\n{\"n\":20}\n{\"n\":\"x\"}\n");
     export(&server, "b.parquet", "SELECT coalesce(n, 0) AS n, _record, _rest FROM old ORDER BY _record");
-    assert_contains(server.fail(2, "append other b.parquet"), "b.parquet: row 3: _rest has a misfit");
+    for (stream, option) in [("b", ""), ("c", "--like old")] {
+        let notes = server.run(&format!("append {stream} b.parquet {option}")).stderr;
+        assert_contains(notes, "has changed or omitted their column: n (1 value)");
+        assert_eq!(server.column(stream, "n"), json!([1, 2, 0]));
+    }
+}
+
+/// Each `4111` is in a cell, or in `_raw`, `_rest` or `_exact`.
+const SECRETS: &str = r#"{"id":1,"card":4111,"pw":"4111","o":{"a":1,"card":4111},"l":[1],"at":"2026-03-01T09:30:00Z"}
+{"id":2,"card":"4111","pw":4111,"at":"2026-03-01T09:30:00.4111+01:00"}
+{"id":3,"card":"4111 x","o":{"card":"4111 x"},"l":[1,"4111 x"]}
+{"id":4,"pw":"4111","cut":"\ud83d"}
+{"id":5,"card":4111,"ratio":NaN}
+{"id":6,"card":4111,"card":null}
+"#;
+
+/// Returns the records of a stream as text.
+fn logged(server: &TestServer, stream: &str) -> String {
+    String::from_utf8(server.records(stream).join(&b'\n')).unwrap()
+}
+
+#[test]
+fn masked_and_omitted_values_do_not_come_back_through_system_columns() {
+    let server = TestServer::start("");
+    server.pipe(SECRETS, "append old --format lines").exit(0);
+    let masks = [
+        "* REPLACE (0 AS card, 'x' AS pw, 'x' AS o, [1] AS l, CAST(old.at AS DATE) AS at)",
+        "* EXCLUDE (at) REPLACE (NULL AS card, NULL AS pw, NULL AS o, NULL AS l)",
+        "* EXCLUDE (at, o, l) REPLACE (substr(CAST(card AS VARCHAR), 1, 1) AS card, length(pw) AS pw)",
+        "* EXCLUDE (card, pw, o, l, at, _rest)",
+        "* EXCLUDE (card, pw, o, l, at, _raw, _rest)",
+        "id, _exact",
+        "id, _raw",
+    ];
+    for (number, mask) in masks.into_iter().enumerate() {
+        export(&server, "a", &format!("SELECT {mask} FROM old ORDER BY _record"));
+        for (stream, option) in [(format!("a{number}"), ""), (format!("b{number}"), "--like old")] {
+            let command = format!("append {stream} a {option}");
+            if number == 2 && option.is_empty() {
+                assert_contains(
+                    server.fail(2, &command),
+                    "row 3: its _rest has a value of l, which the query may have omitted; add `--like",
+                );
+                continue;
+            }
+            server.run(&command);
+            let records = logged(&server, &stream);
+            assert!(!records.contains("4111") && !records.contains("\"_"), "{mask} {option}: {records}");
+            assert_eq!(server.column(&stream, "id"), json!([1, 2, 3, 4, 5, 6]));
+        }
+    }
+
+    // The misfits of a column that looks unchanged are copied, and named.
+    export(&server, "a", "SELECT id, card, named_struct('a', o.a) AS o, _rest FROM old");
+    let notes = server.run("append c a --like old").stderr;
+    assert_contains(&notes, "masks one of these columns: card (1 value)");
+    assert_contains(&notes, "omitted their column: l (1 value), o.card (1 value)");
+}
+
+#[test]
+fn a_line_is_copied_from_raw_only_if_its_text_is_unchanged() {
+    let server = TestServer::start("");
+    server.pipe(b"card 4111 \xff\n4111\n[1]\n\x01\x02\n", "append old --format lines").exit(0);
+    export(&server, "a", "SELECT * FROM old ORDER BY _record");
+    server.run("append same a");
+    assert_eq!(server.records("same"), server.records("old"));
+
+    export(&server, "a", "SELECT * REPLACE (replace(_text, '4111', 'x') AS _text) FROM old ORDER BY _record");
+    assert_contains(server.run("append masked a").stderr, "not from its original record");
+    assert_eq!(
+        logged(&server, "masked"),
+        "{\"_text\":\"card x \u{fffd}\"}\n{\"_text\":\"x\"}\n[1]\n\x01\x02"
+    );
+
+    export(&server, "a", "SELECT * EXCLUDE (_text) FROM old ORDER BY _record");
+    let error = server.fail(2, "append kept a --like old");
+    let quoted: Vec<&str> = error.split('`').skip(1).step_by(2).collect();
+    export(&server, "a", &format!("{} FROM old ORDER BY _record", quoted.concat()));
+    server.run("append kept a --like old");
+    assert_eq!(server.column("kept", "rest"), json!([null, "4111", "[1]", null]));
+}
+
+#[test]
+fn a_parsed_line_does_not_come_back_beside_its_masked_fields() {
+    let server = TestServer::start("");
+    server.run("stream pin old _text fields(logfmt)");
+    server.pipe("id=a card=4111\n", "append old --format lines").exit(0);
+    export(&server, "a", "SELECT * EXCLUDE (card) FROM old");
+    server.run("append new a --like old");
+    assert_eq!(logged(&server, "new"), r#"{"id":"a"}"#);
+}
+
+#[test]
+fn a_key_with_the_name_of_a_system_column_is_data() {
+    let server = TestServer::start("");
+    server.append("old", r#"{"_raw":"a","_exact":"b","_record":7,"n":1}"#);
+    server.append("old", r#"{"n":"4111"}"#);
+    export(&server, "a", "SELECT * EXCLUDE (n) FROM old ORDER BY _record");
+    server.run("append new a --like old");
+    assert_eq!(logged(&server, "new"), "{\"_raw\":\"a\",\"_exact\":\"b\",\"_record\":7}\n{}");
 }
 
 #[test]
@@ -150,6 +242,49 @@ fn partition_directories_become_columns_even_of_identical_files() {
 }
 
 #[test]
+fn a_known_file_with_other_partition_values_is_not_resumed() {
+    let server = TestServer::start("");
+    export(&server, "lake/day=1/part.parquet", "SELECT 1 AS n");
+    server.run("append s lake");
+    for moved in ["lake/day=2/part.parquet", "part.parquet"] {
+        export(&server, moved, "SELECT 1 AS n");
+        let error = server.fail(4, &format!("append s {moved} --resume"));
+        assert_contains(error, &format!("appended before with other key=value directories: {moved}"));
+    }
+    server.run("append s lake/day=2");
+    server.run("append s lake --resume");
+    assert_eq!(server.column("s", "day"), json!([1, 2]));
+
+    // A directory adds nothing to a file that has the column itself.
+    export(&server, "own/day=3/part.parquet", "SELECT 3 AS day");
+    export(&server, "own.parquet", "SELECT 3 AS day");
+    server.run("append s own");
+    server.run("append s own.parquet --resume");
+    assert_eq!(server.column("s", "day"), json!([1, 2, 3]));
+}
+
+#[test]
+fn the_directories_of_table_formats_are_rejected() {
+    let server = TestServer::start("");
+    for (format, marker) in [
+        ("Delta", "_delta_log/00000000000000000000.json"),
+        ("Iceberg", "metadata/00001-6f1c.metadata.json"),
+        ("Hudi", ".hoodie/hoodie.properties"),
+    ] {
+        server.write(&format!("{format}/t/{marker}"), "{}");
+        export(&server, &format!("{format}/t/data/a.parquet"), "SELECT 1 AS n");
+        let problem = format!("{format}/t is a table of {format}");
+        for below in ["", "/t", "/t/data"] {
+            assert_contains(server.fail(2, &format!("append s {format}{below}")), &problem);
+        }
+        assert_contains(server.run(&format!("append s {format}/t/data/a.parquet")).stderr, &problem);
+    }
+    server.write("plain/metadata/book.metadata.json", r#"{"n":2}"#);
+    server.run("append s plain");
+    assert_eq!(server.column("s", "n"), json!([1, 1, 1, 2]));
+}
+
+#[test]
 fn a_damaged_file_appends_nothing() {
     let server = TestServer::start("");
     export(&server, "good", "SELECT n, 'row ' || n AS label FROM range(3000) t(n)");
@@ -161,7 +296,15 @@ fn a_damaged_file_appends_nothing() {
         [&good[..200], &vec![0; good.len() / 2], &good[200 + good.len() / 2..]].concat(),
     );
     assert_contains(server.fail(2, "append s good overwritten"), "overwritten: the Parquet file is damaged");
+    for content in ["", "PAR1", "<html>Not Found</html>"] {
+        server.write("bad.parquet", content);
+        assert_contains(
+            server.fail(2, "append s good bad.parquet"),
+            "bad.parquet is named as a Parquet file",
+        );
+    }
     assert_eq!(server.stream_names(), json!([]));
+    server.run("append s bad.parquet --format lines");
 }
 
 #[test]

@@ -193,6 +193,21 @@ fn a_file_is_recognised_by_its_content() {
 }
 
 #[test]
+fn a_file_that_is_short_or_edited_at_its_start_is_named_as_new() {
+    let server = TestServer::start("");
+    for (file, padding) in [("short.jsonl", 0), ("long.jsonl", 2000)] {
+        server.write(file, padded_lines(0..2, padding));
+        server.run(&format!("append s {file}"));
+        server.write(file, padded_lines(1..3, padding));
+        let notes = server.run(&format!("append s {file} --resume")).stderr;
+        assert_contains(
+            notes,
+            &format!("taken for new, as an edited file is too, and appended whole: {file}"),
+        );
+    }
+}
+
+#[test]
 fn equal_files_and_prefixes_in_one_command_are_different_files() {
     let server = TestServer::start("");
     server.write("d/a.jsonl", lines(0..1));

@@ -12,9 +12,12 @@ use crate::reports::sources::{SourcesReport, decode_key};
 /// How many of a file's first bytes select the known files that it may have grown from.
 const HEAD_BYTES: u64 = 1024;
 
+/// How many bytes of a digest do not depend on the partition. The others do.
+const SHARED_DIGEST_BYTES: usize = 8;
+
 const BUFFER_BYTES: usize = 256 << 10;
 
-/// The decompressed bytes of a file.
+/// The decompressed bytes of a file, and the values that its directories add to its records.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Content {
     digest: [u8; 16],
@@ -64,6 +67,21 @@ struct HashingReader<R> {
     bytes: u64,
     /// The last byte that is not zero, so that it is the last character in UTF-16 too.
     last_byte: u8,
+}
+
+impl Content {
+    /// Returns the content with the partition's part of its digest set to `byte`, which bounds all its partitions.
+    fn partition_bound(mut self, byte: u8) -> Content {
+        self.digest.split_at_mut(SHARED_DIGEST_BYTES).1.fill(byte);
+        self
+    }
+
+    fn in_partition(mut self, partition: &str) -> Content {
+        let mut mixed =
+            blake3::Hasher::new().update(&self.digest).update(partition.as_bytes()).finalize_xof();
+        mixed.fill(self.digest.split_at_mut(SHARED_DIGEST_BYTES).1);
+        self
+    }
 }
 
 impl FileKey {
@@ -125,20 +143,28 @@ impl KnownFiles {
         self.with_content(&key.content).iter().find(|(known, _)| known == key).map(|(_, progress)| *progress)
     }
 
+    /// Returns the known files that have the same bytes, but other partition values.
+    pub(super) fn in_other_partitions(&self, content: Content) -> impl Iterator<Item = &FileKey> {
+        let similar = self.by_content.range(content.partition_bound(0)..=content.partition_bound(u8::MAX));
+        let others = similar.filter(move |(other, _)| other.bytes == content.bytes && **other != content);
+        others.flat_map(|(_, files)| files).map(|(key, _)| key)
+    }
+
     /// Returns whether a known file has the same first `HEAD_BYTES`.
     pub(super) fn has_head_of(&self, content: &Content) -> bool {
         content.head != 0 && self.lengths_by_head.contains_key(&content.head)
     }
 
-    /// Hashes a file in one pass. `context` is whatever else its records depend on, and counts as part of the content.
-    pub(super) fn fingerprint(&self, file: impl Read, context: &str) -> io::Result<Fingerprint> {
+    /// Hashes a file in one pass. `partition` has the values that its directories add to its records, if any.
+    pub(super) fn fingerprint(&self, file: impl Read, partition: &str) -> io::Result<Fingerprint> {
         let mut file = BufReader::new(file);
         let mut plain: Box<dyn Read + '_> = match Compression::detect(file.fill_buf()?) {
             Some(compression) => compression.reader(file).map_err(io::Error::other)?,
             None => Box::new(file),
         };
         let mut hasher = blake3::Hasher::new();
-        hasher.update(blake3::hash(context.as_bytes()).as_bytes());
+        // Stored keys depend on this prefix.
+        hasher.update(blake3::hash(b"").as_bytes());
         let mut start = Vec::new();
         let head = if plain.by_ref().take(HEAD_BYTES).read_to_end(&mut start)? as u64 == HEAD_BYTES {
             u32::from_le_bytes(digest_of(hasher.clone().update(&start))).max(1)
@@ -159,7 +185,12 @@ impl KnownFiles {
             }
         }
         reader.hash_up_to(u64::MAX)?;
-        Ok(Fingerprint { content: reader.content(head), prefixes })
+        let content = reader.content(head);
+        if partition.is_empty() {
+            return Ok(Fingerprint { content, prefixes });
+        }
+        // Only Parquet files have partition values, and they do not grow.
+        Ok(Fingerprint { content: content.in_partition(partition), prefixes: Vec::new() })
     }
 }
 

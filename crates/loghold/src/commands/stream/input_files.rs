@@ -1,11 +1,13 @@
 //! Turns the arguments of `loghold append` into a list of files: directories are expanded, and nothing is opened.
 
+use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::io;
 use std::path::{Path, PathBuf};
 
 use quantity::counted;
 
+use crate::commands::stream::table_formats::Table;
 use crate::process::exit::{CommandError, CommandResult};
 use crate::terminal::notes::Notes;
 
@@ -16,10 +18,14 @@ const NAMES_MAX: usize = 5;
 pub(super) fn expand(arguments: &[PathBuf], notes: &Notes) -> CommandResult<Vec<PathBuf>> {
     let mut files = Vec::new();
     let mut skipped = Vec::new();
+    let mut parquet_dirs = BTreeSet::new();
     for path in arguments {
         match path.metadata() {
             _ if path.as_os_str() == "-" => files.push(path.clone()),
             Ok(metadata) if metadata.is_dir() => {
+                if let Some(table) = Table::around(path) {
+                    return Err(table.error());
+                }
                 let count_before = files.len();
                 walk(path, &mut files, &mut skipped)?;
                 if files.len() == count_before {
@@ -30,12 +36,22 @@ pub(super) fn expand(arguments: &[PathBuf], notes: &Notes) -> CommandResult<Vec<
                     )));
                 }
             }
-            Ok(_) => files.push(path.clone()),
+            Ok(_) => {
+                parquet_dirs.extend(path.parent().filter(|_| is_named_parquet(path)));
+                files.push(path.clone());
+            }
             Err(error) => return Err(missing_file_error(path, &error)),
         }
     }
     note_skipped(&skipped, notes);
+    if let Some(table) = parquet_dirs.into_iter().find_map(Table::around) {
+        notes.print_line(&format!("warning: {}", table.description()));
+    }
     Ok(files)
+}
+
+pub(super) fn is_named_parquet(path: &Path) -> bool {
+    path.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("parquet"))
 }
 
 #[expect(clippy::disallowed_methods, reason = "the user's own directory is no part of the server's disk")]
@@ -49,6 +65,9 @@ fn walk(dir: &Path, files: &mut Vec<PathBuf>, skipped: &mut Vec<String>) -> Comm
         if is_auxiliary(&entry.file_name()) {
             skipped.push(path.display().to_string());
         } else if entry.file_type().map_err(|error| read_error(&path, error))?.is_dir() {
+            if let Some(table) = Table::at(&path) {
+                return Err(table.error());
+            }
             walk(&path, files, skipped)?;
         } else if path.metadata().map_err(|error| read_error(&path, error))?.is_file() {
             files.push(path);

@@ -15,6 +15,7 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use crate::commands::stream::batches::LENGTH_PREFIX_BYTES;
 use crate::commands::stream::csv::{CsvColumns, GroupId};
+use crate::commands::stream::input_files::is_named_parquet;
 use crate::commands::stream::parquet::{ParquetFile, ParquetLoad, is_parquet};
 use crate::process::exit::{CommandError, CommandResult, Exit};
 use crate::process::input::{display_name, open};
@@ -106,6 +107,15 @@ impl Input {
                 bytes_reported = bytes_read.get();
                 on_progress(bytes_reported, metadata.len());
             }
+        }
+        let has_structure = count > 0 && matches!(records.format(), Format::Json | Format::Csv);
+        if format == Format::Unknown && is_named_parquet(path) && !has_structure {
+            let problem = if metadata.len() == 0 { "is empty" } else { "does not begin like one" };
+            return Err(CommandError::usage(format!(
+                "{} is named as a Parquet file, but {problem}",
+                input.name()
+            ))
+            .hint("write or download it again; if it is text, add --format lines"));
         }
         input.print_remarks(&records, notes);
         if count == 0 {

@@ -51,6 +51,8 @@ enum History {
     },
     /// The stream has the content, but other options split it into other records.
     ReadDifferently,
+    /// The stream has the bytes with other partition values. The file was moved, or is named by another path, or is new.
+    OtherPartition,
     /// The stream may have lost records of the file.
     Doubtful,
 }
@@ -58,12 +60,14 @@ enum History {
 /// The files that each note names.
 #[derive(Debug, Default)]
 struct Findings {
+    new: Vec<String>,
     complete: Vec<String>,
     partial: Vec<String>,
     cut_lines: Vec<String>,
     changed: Vec<String>,
     copies: Vec<String>,
     read_differently: Vec<String>,
+    other_partitions: Vec<String>,
     doubtful: Vec<String>,
 }
 
@@ -89,6 +93,7 @@ impl LoadPlan {
             *step = match history {
                 History::New | History::Changed if resumes => Step::Send(*key, part(LoadMode::Resume, 0)),
                 History::New | History::Changed => Step::Send(*key, part(LoadMode::First, 0)),
+                History::OtherPartition if !resumes => Step::Send(*key, part(LoadMode::First, 0)),
                 _ if !resumes => Step::Send(*key, part(LoadMode::Again, 0)),
                 History::Known { records, earlier, .. } => {
                     plan.skipped += records;
@@ -96,7 +101,7 @@ impl LoadPlan {
                     let rest = SourcePart { earlier, ..part(LoadMode::Resume, records) };
                     if records < key.records { Step::Send(*key, rest) } else { Step::Skip }
                 }
-                History::ReadDifferently | History::Doubtful => {
+                History::ReadDifferently | History::OtherPartition | History::Doubtful => {
                     plan.unclear.push(input.name());
                     Step::Skip
                 }
@@ -177,7 +182,7 @@ impl LoadPlan {
             list_names(notes, &self.unclear)
         );
         Err(CommandError::new(Exit::Incomplete, message).hint(
-            "give the options of the first run, or append the file without --resume, which repeats the records that the stream still has",
+            "give the options and the key=value directories of the first run, or append the file without --resume, which repeats the records that the stream still has",
         ))
     }
 }
@@ -289,7 +294,12 @@ impl History {
             History::Known { records: own_records, earlier: None, has_cut_line: false }
         } else if !shorter.is_empty() || known.with_content(&key.content).iter().any(is_read_differently) {
             History::ReadDifferently
-        } else if known.has_head_of(&key.content) && known.with_content(&key.content).is_empty() {
+        } else if known.in_other_partitions(key.content).any(|other| !claimed.contains(other)) {
+            History::OtherPartition
+        } else if known.has_head_of(&key.content)
+            && known.with_content(&key.content).is_empty()
+            && known.in_other_partitions(key.content).next().is_none()
+        {
             History::Changed
         } else {
             History::New
@@ -301,6 +311,7 @@ impl Findings {
     fn add(&mut self, name: &str, key: &FileKey, history: History) {
         match history {
             History::New if key.copy > 0 && key.records > 0 => self.copies.push(name.to_owned()),
+            History::New if key.records > 0 => self.new.push(name.to_owned()),
             History::New => {}
             History::Changed => self.changed.push(name.to_owned()),
             History::Known { records, .. } if records == key.records => self.complete.push(name.to_owned()),
@@ -309,6 +320,7 @@ impl Findings {
                 self.cut_lines.extend(has_cut_line.then(|| name.to_owned()));
             }
             History::ReadDifferently => self.read_differently.push(name.to_owned()),
+            History::OtherPartition => self.other_partitions.push(name.to_owned()),
             History::Doubtful => self.doubtful.push(name.to_owned()),
         }
     }
@@ -316,6 +328,7 @@ impl Findings {
     fn print(self, resumes: bool, notes: &Notes) {
         let note = |names: &[String], what: &str| note_names(notes, names, "file", what);
         note(&self.copies, "equal to an earlier one of this command, and appended too");
+        note(&self.other_partitions, "appended before with other key=value directories");
         if !resumes {
             let repeated = [self.complete, self.partial, self.read_differently, self.doubtful].concat();
             return note(&repeated, "appended before, and now again (--resume sends only what is missing)");
@@ -323,6 +336,8 @@ impl Findings {
         note(&self.complete, "skipped as already appended");
         note(&self.partial, "continued after the records that the stream has");
         note(&self.cut_lines, "appended before up to the middle of a line, which now follows whole");
+        // A file that is short, or was edited near its start, has nothing in common with its earlier version.
+        note(&self.new, "taken for new, as an edited file is too, and appended whole");
         note(&self.changed, "with the beginning of a known file but other content, and appended whole");
         note(&self.read_differently, "appended before with another format or --each");
         note(&self.doubtful, "appended before, of which the stream may have lost records");

@@ -28,6 +28,7 @@ mod rm;
 mod set;
 mod show;
 pub(crate) mod sql;
+mod table_formats;
 pub(crate) mod tail;
 
 use crate::args::settings::Settings;

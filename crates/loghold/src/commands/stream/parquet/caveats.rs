@@ -29,7 +29,9 @@ pub(super) enum Caveat {
     Empty,
     NotCopied,
     CopiedAsData,
-    CopiedFromRaw,
+    MisfitCopied,
+    MisfitDropped,
+    RawDropped,
     OriginalDropped,
 }
 
@@ -77,8 +79,14 @@ impl Caveat {
                 "the records get new ids and times of arrival, so these columns are not copied"
             }
             Caveat::CopiedAsData => "these system columns become ordinary columns, with names such as _key_2",
-            Caveat::CopiedFromRaw => {
-                "a row whose _raw is JSON is copied from there, and not from its other columns"
+            Caveat::MisfitCopied => {
+                "misfits in _rest are copied where there is no cell, so export without _rest if the query masks one of these columns"
+            }
+            Caveat::MisfitDropped => {
+                "misfits in _rest are not copied where the query has changed or omitted their column"
+            }
+            Caveat::RawDropped => {
+                "a row is copied from its cells, and not from its original record, if that has other values or keys"
             }
             Caveat::OriginalDropped => {
                 "original spellings in _exact are not copied where they do not match a cell of the file"

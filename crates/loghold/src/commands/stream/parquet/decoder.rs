@@ -96,6 +96,15 @@ impl Decoder {
         &self.scalar_types
     }
 
+    /// Returns whether the file was written with the library that Loghold uses.
+    pub(super) fn may_be_from_loghold(&self) -> bool {
+        self.metadata
+            .metadata()
+            .file_metadata()
+            .created_by()
+            .is_some_and(|name| name.starts_with("parquet-rs"))
+    }
+
     pub(super) fn rows(&self) -> u64 {
         self.metadata.metadata().file_metadata().num_rows().cast_unsigned()
     }

@@ -1,19 +1,22 @@
 //! Files that `SELECT *` has exported from a table. Their system columns are not user data, but complete it: `_rest`
 //! has the misfits, `_exact` the original spellings, and `_raw` the records that were not valid JSON.
 //! `docs/formats/shape.md` describes them.
+//!
+//! The query may have masked or omitted columns, whose values the system columns then still have. So the cells count, and
+//! the system columns only add what agrees with them.
 
 use std::collections::BTreeMap;
 
 use arrow_array::{Array, RecordBatch};
-use sealer::Shape;
+use sealer::{RecordCells, Shape, WholeRecord};
 use serde_json::value::RawValue;
 
 use crate::commands::stream::parquet::caveats::{Caveat, Caveats};
 use crate::commands::stream::parquet::scalars::{Scalar, Value, as_text};
-use crate::commands::stream::parquet::schema::{Column, Layout};
+use crate::commands::stream::parquet::schema::{Column, Layout, SYSTEM_NAMES, SourceColumns};
 
 pub(super) const RAW: &str = "_raw";
-pub(super) const TEXT: &str = "_text";
+const TEXT: &str = "_text";
 const REST: &str = "_rest";
 const EXACT: &str = "_exact";
 
@@ -23,10 +26,35 @@ const ENVELOPE: [&str; 5] = ["_key", "_headers", "_sent_at", "_tombstone", "_typ
 /// The positions of an export's system columns in its batches.
 #[derive(Debug)]
 pub(super) struct Export {
-    rest: usize,
+    rest: Option<usize>,
     exact: Option<usize>,
     raw: Option<usize>,
     envelope: Vec<usize>,
+    text: Option<usize>,
+    /// The other columns.
+    cells: Vec<usize>,
+    /// Whether the exported stream is known to make no cells of lines, as under rule 1.
+    are_lines_only_raw: bool,
+}
+
+/// What is known about the origin of a file, apart from its columns.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Origin<'a> {
+    pub(super) source: Option<&'a SourceColumns>,
+    pub(super) may_be_from_loghold: bool,
+}
+
+/// What becomes of a record that a row has as a whole.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum WholeUse {
+    /// It is sent as it is, because it gives the same row again.
+    Record,
+    /// It becomes the value of a key, because the row has further cells, such as a Kafka key.
+    Key,
+    /// The cell of `_text` already has its bytes.
+    Redundant,
+    /// It does not agree with the cells.
+    Dropped,
 }
 
 /// A value's parts in `_rest` and in `_exact`, as JSON.
@@ -42,22 +70,29 @@ pub(super) struct OriginalsByKey<'a>(pub(super) BTreeMap<String, Originals<'a>>)
 
 impl Export {
     /// Recognises an export, and removes the columns that must not become keys of its records.
-    pub(super) fn extract(columns: &mut Vec<Column>, caveats: &mut Caveats) -> Option<Export> {
-        let find = |key: &str| columns.iter().find(|column| column.key == key);
-        let typed = |key: &str, wanted: Scalar| {
-            let column =
-                find(key).filter(|column| matches!(column.layout, Layout::Scalar(own) if own == wanted));
-            column.map(|column| column.index)
-        };
-        let export = Export {
-            rest: typed(REST, Scalar::Text)?,
-            exact: typed(EXACT, Scalar::Text),
-            raw: typed(RAW, Scalar::Binary),
-            envelope: ENVELOPE.into_iter().filter_map(find).map(|column| column.index).collect(),
-        };
-        if export.exact.is_none() && find("_record").is_none() && find("_appended_at").is_none() {
+    pub(super) fn extract(
+        columns: &mut Vec<Column>,
+        origin: Origin<'_>,
+        caveats: &mut Caveats,
+    ) -> Option<Export> {
+        if !is_export(columns, origin) {
             return None;
         }
+        let find = |name: &str| columns.iter().find(|column| column.name == name);
+        let bytes = |name: &str| {
+            let column = find(name)
+                .filter(|column| matches!(column.layout, Layout::Scalar(Scalar::Text | Scalar::Binary)));
+            column.map(|column| column.index)
+        };
+        let mut export = Export {
+            rest: bytes(REST),
+            exact: bytes(EXACT),
+            raw: bytes(RAW),
+            envelope: ENVELOPE.into_iter().filter_map(find).map(|column| column.index).collect(),
+            text: bytes(TEXT),
+            cells: Vec::new(),
+            are_lines_only_raw: origin.source.is_some_and(|source| !source.has_path(TEXT)),
+        };
         let mut positions = vec!["_record", "_appended_at"];
         if find("_partition").is_some() {
             // `_offset` is the user's column if the table had that first.
@@ -67,15 +102,17 @@ impl Export {
             ]);
         }
         columns.retain(|column| {
-            let is_position = positions.contains(&column.key.as_str());
+            let is_position = positions.contains(&column.name.as_str());
             if is_position {
-                caveats.mark(Caveat::NotCopied, &column.key);
+                caveats.mark(Caveat::NotCopied, &column.name);
             } else if export.envelope.contains(&column.index) {
                 caveats.mark(Caveat::CopiedAsData, &column.key);
             }
-            !is_position && ![Some(export.rest), export.exact, export.raw].contains(&Some(column.index))
+            !is_position && !SYSTEM_NAMES.contains(&column.name.as_str())
         });
         remove_twins(columns);
+        let is_other = |index: &usize| export.text != Some(*index) && !export.envelope.contains(index);
+        export.cells = columns.iter().map(|column| column.index).filter(is_other).collect();
         Some(export)
     }
 
@@ -86,15 +123,45 @@ impl Export {
         row: usize,
     ) -> Result<Originals<'a>, &'static str> {
         let text = |index| bytes_at(batch, index, row).map(as_text).transpose();
-        Ok(Originals { rest: text(Some(self.rest))?, exact: text(self.exact)? })
+        Ok(Originals { rest: text(self.rest)?, exact: text(self.exact)? })
     }
 
     pub(super) fn raw<'a>(&self, batch: &'a RecordBatch, row: usize) -> Option<&'a [u8]> {
         bytes_at(batch, self.raw, row)
     }
 
-    pub(super) fn has_envelope(&self, batch: &RecordBatch, row: usize) -> bool {
-        self.envelope.iter().any(|index| batch.column(*index).is_valid(row))
+    /// Decides about the `whole` record of a row. `from_cells` is the record that the rest of the row gives, and
+    /// `has_partition` says that its directories add values.
+    pub(super) fn use_of(
+        &self,
+        whole: &[u8],
+        from_cells: &str,
+        (batch, row): (&RecordBatch, usize),
+        has_partition: bool,
+    ) -> Result<WholeUse, &'static str> {
+        let has_any = |columns: &[usize]| columns.iter().any(|index| batch.column(*index).is_valid(row));
+        let (has_cells, has_envelope) = (has_any(&self.cells), has_any(&self.envelope));
+        let (record, line) = (WholeRecord(whole), bytes_at(batch, self.text, row));
+        let agrees = match (record.cells(has_envelope), line) {
+            (RecordCells::Keys, _) if record.has_values_of(from_cells.as_bytes()) => {
+                return Ok(WholeUse::Record);
+            }
+            (_, Some(line)) => record.is_line(line),
+            (RecordCells::Keys, None) => false,
+            (RecordCells::Line, None) => self.are_lines_only_raw,
+            (RecordCells::Nothing, None) => true,
+        };
+        match agrees {
+            true if !(has_cells || has_envelope || has_partition) => Ok(WholeUse::Record),
+            true if line == Some(whole) => Ok(WholeUse::Redundant),
+            true => Ok(WholeUse::Key),
+            false if has_cells || line.is_some() => Ok(WholeUse::Dropped),
+            // Either the query has removed all cells, or a table of rule 1 has made none, and this is the only copy.
+            false => Err(
+                "it has no cell, so its _raw or _rest may have what the query has removed; export without them: \
+                 `SELECT * EXCLUDE (_raw, _rest)`, and add `, _raw AS raw, _rest AS rest` to keep them as text",
+            ),
+        }
     }
 }
 
@@ -121,8 +188,14 @@ impl<'a> OriginalsByKey<'a> {
         let is_field = |key: &str| fields.iter().any(|field| field.key == key);
         let unmatched: Vec<String> = self.0.keys().filter(|key| !is_field(key)).cloned().collect();
         for key in unmatched {
-            if let Some(name) =
-                Shape::default_name(&key).filter(|name| is_field(name) && !self.0.contains_key(name))
+            // SQL ignores case, so `Id` after `id` is `Id_2`.
+            let numbered = |name: String| {
+                let is_taken = fields.iter().any(|field| field.key.eq_ignore_ascii_case(&name));
+                if is_taken && !is_field(&name) { name + "_2" } else { name }
+            };
+            if let Some(name) = Shape::default_name(&key)
+                .map(numbered)
+                .filter(|name| is_field(name) && !self.0.contains_key(name))
                 && let Some(originals) = self.0.remove(&key)
             {
                 self.0.insert(name, originals);
@@ -133,6 +206,20 @@ impl<'a> OriginalsByKey<'a> {
     pub(super) fn take(&mut self, key: &str) -> Originals<'a> {
         self.0.remove(key).unwrap_or_default()
     }
+}
+
+/// A query may omit any of the system columns. But a single one in the file of another program is that program's data.
+fn is_export(columns: &[Column], origin: Origin<'_>) -> bool {
+    let has_own_type = |column: &&Column| match column.name.as_str() {
+        REST | EXACT => matches!(column.layout, Layout::Scalar(Scalar::Text)),
+        RAW => matches!(column.layout, Layout::Scalar(Scalar::Binary)),
+        _ => true,
+    };
+    let mut system = columns.iter().filter(|column| SYSTEM_NAMES.contains(&column.name.as_str()));
+    if origin.source.is_some() {
+        return system.next().is_some();
+    }
+    system.filter(has_own_type).count() >= if origin.may_be_from_loghold { 1 } else { 2 }
 }
 
 fn bytes_at(batch: &RecordBatch, index: Option<usize>, row: usize) -> Option<&[u8]> {

@@ -19,6 +19,7 @@ use crate::commands::stream::client::ApiClient;
 use crate::commands::stream::declare::declare_columns;
 use crate::commands::stream::parquet::caveats::{Caveat, Caveats};
 use crate::commands::stream::parquet::decoder::Decoder;
+use crate::commands::stream::parquet::export::{Export, Origin};
 use crate::commands::stream::parquet::partitions::{PartitionTypes, PartitionValue};
 use crate::commands::stream::parquet::records::RecordBuilder;
 use crate::commands::stream::parquet::schema::{SourceColumns, file_columns};
@@ -89,6 +90,7 @@ impl ParquetLoad {
             records: 0,
         };
         let (decoder, mut builder) = validated.open(file, &mut self.caveats)?;
+        validated.partition = builder.partition().to_vec();
         self.types.add(builder.types(), &mut self.caveats);
         self.has_files = true;
         self.has_export |= builder.is_export();
@@ -150,7 +152,8 @@ impl ParquetFile {
 
     fn open(&self, file: File, caveats: &mut Caveats) -> CommandResult<(Decoder, RecordBuilder)> {
         let decoder = Decoder::open(file).map_err(|failure| self.error(failure))?;
-        let columns = file_columns(decoder.fields(), decoder.scalar_types(), self.source.as_deref(), caveats);
+        let source = self.source.as_deref();
+        let mut columns = file_columns(decoder.fields(), decoder.scalar_types(), source, caveats);
         let mut partition = Vec::new();
         for value in &self.partition {
             if columns.iter().any(|column| column.key == value.key) {
@@ -160,7 +163,9 @@ impl ParquetFile {
                 partition.push(value.clone());
             }
         }
-        Ok((decoder, RecordBuilder::new(columns, partition, self.source.is_some(), caveats)))
+        let origin = Origin { source, may_be_from_loghold: decoder.may_be_from_loghold() };
+        let export = Export::extract(&mut columns, origin, caveats);
+        Ok((decoder, RecordBuilder::new(columns, partition, export, self.source.clone())))
     }
 
     /// Returns the number of records.

@@ -1,15 +1,20 @@
 //! Turns the rows of a Parquet file into JSON records. A null field is left out.
 
+use std::sync::Arc;
+
 use arrow_array::cast::AsArray;
 use arrow_array::{Array, ArrayRef, RecordBatch};
-use sealer::Envelope;
+use sealer::{Envelope, Kind, Pin};
 
 use crate::commands::stream::parquet::caveats::{Caveat, Caveats};
-use crate::commands::stream::parquet::export::{Export, Originals, OriginalsByKey, RAW, TEXT};
+use crate::commands::stream::parquet::export::{Export, Originals, OriginalsByKey, RAW, WholeUse};
 use crate::commands::stream::parquet::partitions::PartitionValue;
 use crate::commands::stream::parquet::scalars::{Scalar, Value, write_string};
-use crate::commands::stream::parquet::schema::{Column, Layout, label_of};
+use crate::commands::stream::parquet::schema::{Column, Layout, SourceColumns, field_path, label_of};
 use crate::commands::stream::parquet::types::{Fields, Type};
+
+/// What a note calls the keys that have no column.
+const OTHER_KEYS: &str = "other keys";
 
 #[derive(Debug)]
 pub(super) struct RecordBuilder {
@@ -18,7 +23,7 @@ pub(super) struct RecordBuilder {
     /// The partition's values as the entries of a JSON object.
     partition_entries: Vec<String>,
     export: Option<Export>,
-    has_original_keys: bool,
+    source: Option<Arc<SourceColumns>>,
     record: String,
 }
 
@@ -27,8 +32,8 @@ struct RowWriter<'a> {
     out: &'a mut String,
     caveats: &'a mut Caveats,
     is_export: bool,
-    /// Whether the columns of an export have their records' keys, and not only SQL names.
-    has_original_keys: bool,
+    /// With it, the columns of an export have their records' keys, and not only SQL names.
+    source: Option<&'a SourceColumns>,
 }
 
 /// What was written for a cell.
@@ -42,26 +47,22 @@ enum Written {
 
 impl RecordBuilder {
     pub(super) fn new(
-        mut columns: Vec<Column>,
+        columns: Vec<Column>,
         partition: Vec<PartitionValue>,
-        has_original_keys: bool,
-        caveats: &mut Caveats,
+        export: Option<Export>,
+        source: Option<Arc<SourceColumns>>,
     ) -> RecordBuilder {
-        let export = Export::extract(&mut columns, caveats);
         let partition_entries =
             partition.iter().filter_map(|value| Some(label_of(&value.key) + &value.json()?)).collect();
-        RecordBuilder {
-            columns,
-            partition,
-            partition_entries,
-            export,
-            has_original_keys,
-            record: String::new(),
-        }
+        RecordBuilder { columns, partition, partition_entries, export, source, record: String::new() }
     }
 
     pub(super) fn is_export(&self) -> bool {
         self.export.is_some()
+    }
+
+    pub(super) fn partition(&self) -> &[PartitionValue] {
+        &self.partition
     }
 
     /// Returns the keys of the records, with their types.
@@ -80,68 +81,58 @@ impl RecordBuilder {
         row: usize,
         caveats: &mut Caveats,
     ) -> Result<&'a [u8], String> {
-        let (mut originals, mut unparsed) = (Originals::default(), None);
+        let (mut originals, mut whole) = (Originals::default(), None);
         if let Some(export) = &self.export {
             originals = export.originals(batch, row)?;
             let non_object = originals.rest.take_if(|rest| !rest.starts_with('{'));
-            unparsed = export.raw(batch, row).or(non_object.map(str::as_bytes));
-            if let Some(record) = unparsed.filter(|record| self.is_complete(record, batch, row, caveats)) {
-                return Ok(record);
-            }
+            whole = export.raw(batch, row).or(non_object.map(str::as_bytes));
         }
         self.record.clear();
-        let (is_export, has_original_keys) = (self.is_export(), self.has_original_keys);
-        let mut writer = RowWriter { out: &mut self.record, caveats, is_export, has_original_keys };
-        let originals = OriginalsByKey::parse(originals).ok_or("its _rest or _exact is not a JSON object")?;
+        let (is_export, source) = (self.is_export(), self.source.as_deref());
+        let mut writer = RowWriter { out: &mut self.record, caveats, is_export, source };
+        let originals = OriginalsByKey::parse(originals).ok_or(
+            "its _rest or _exact is not a JSON object; omit these columns, or give them other names",
+        )?;
         writer.out.push('{');
-        writer.entries(&self.columns, batch.columns(), row, originals)?;
+        writer.entries((&self.columns, ""), batch.columns(), row, originals)?;
         for entry in &self.partition_entries {
             writer.separate();
             writer.out.push_str(entry);
         }
-        let line = self.columns.iter().find(|column| column.key == TEXT);
-        let line =
-            line.filter(|_| unparsed.is_some()).and_then(|line| Value::at(batch.column(line.index), row));
-        if let Some(record) =
-            unparsed.filter(|record| !matches!(line, Some(Value::Bytes(line)) if line == *record))
-        {
-            writer.caveats.count(Caveat::CopiedAsData, RAW);
-            writer.separate();
-            writer.out.push_str(&label_of(RAW));
-            write_string(&Envelope::text_of(record), writer.out);
-        }
         writer.out.push('}');
+        if let Some((export, whole)) = self.export.as_ref().zip(whole) {
+            match export.use_of(whole, writer.out, (batch, row), !self.partition_entries.is_empty())? {
+                WholeUse::Record => return Ok(whole),
+                WholeUse::Key => writer.add_raw(whole),
+                WholeUse::Redundant => {}
+                WholeUse::Dropped => writer.caveats.count(Caveat::RawDropped, RAW),
+            }
+        }
         Ok(self.record.as_bytes())
-    }
-
-    /// Returns whether a record that an export has as a whole gives the same row again. Otherwise the row has cells
-    /// that do not come from these bytes, such as a Kafka key.
-    fn is_complete(&self, record: &[u8], batch: &RecordBatch, row: usize, caveats: &mut Caveats) -> bool {
-        let has_envelope = self.export.as_ref().is_some_and(|export| export.has_envelope(batch, row));
-        if has_envelope || !self.partition_entries.is_empty() {
-            return false;
-        }
-        let has_cell = |column: &Column| column.key != TEXT && batch.column(column.index).is_valid(row);
-        if !self.columns.iter().any(has_cell) {
-            return true;
-        }
-        let is_object =
-            record.trim_ascii_start().starts_with(b"{") && record.trim_ascii_end().ends_with(b"}");
-        if is_object {
-            caveats.count(Caveat::CopiedFromRaw, RAW);
-        }
-        is_object
     }
 }
 
 impl RowWriter<'_> {
+    /// Adds the key `_raw` to the finished record.
+    fn add_raw(&mut self, bytes: &[u8]) {
+        self.caveats.count(Caveat::CopiedAsData, RAW);
+        self.out.pop();
+        self.separate();
+        self.out.push_str(&label_of(RAW));
+        write_string(&Envelope::text_of(bytes), self.out);
+        self.out.push('}');
+    }
+
     fn cell(
         &mut self,
         column: &Column,
         array: &ArrayRef,
         row: usize,
-        originals: Originals<'_>,
+        mut originals: Originals<'_>,
     ) -> Result<Written, String> {
+        if originals.rest.take_if(|rest| !may_be_unchanged(column, array.is_null(row), rest)).is_some() {
+            self.caveats.count(Caveat::MisfitDropped, &column.path);
+        }
         if array.is_null(row) {
             return Ok(self.originals(originals, &column.path));
         }
@@ -150,7 +141,8 @@ impl RowWriter<'_> {
             Layout::Struct(fields) => {
                 let originals = self.nested_originals(column, originals)?;
                 self.out.push('{');
-                let written = self.entries(fields, array.as_struct().columns(), row, originals)?;
+                let written =
+                    self.entries((fields, &column.path), array.as_struct().columns(), row, originals)?;
                 self.out.push('}');
                 written
             }
@@ -181,9 +173,6 @@ impl RowWriter<'_> {
         value: Option<Value<'_>>,
         originals: Originals<'_>,
     ) -> Result<Written, String> {
-        if originals.rest.is_some() {
-            return Err(conflict(column));
-        }
         let start = self.out.len();
         let value = value.expect("the cell is not null");
         let caveat = scalar
@@ -210,7 +199,9 @@ impl RowWriter<'_> {
             }
             _ => exact.to_owned(),
         };
-        if scalar.kind().is_some_and(|kind| kind.gives_same_cell(&cell, &original)) {
+        // A query may have cut a time to its date, and a date column takes the whole time too.
+        let may_be_cut = scalar == Scalar::Date && (self.source.is_none() || column.is_retyped);
+        if !may_be_cut && scalar.kind().is_some_and(|kind| kind.gives_same_cell(&cell, &original)) {
             self.out.push_str(&original);
         } else {
             self.out.push_str(&cell);
@@ -218,15 +209,15 @@ impl RowWriter<'_> {
         }
     }
 
-    /// Writes the entries of an object, without its braces.
+    /// Writes the entries of the object at `path`, without its braces.
     fn entries(
         &mut self,
-        fields: &[Column],
+        (fields, path): (&[Column], &str),
         arrays: &[ArrayRef],
         row: usize,
         mut originals: OriginalsByKey<'_>,
     ) -> Result<Written, String> {
-        if !self.has_original_keys {
+        if self.source.is_none() {
             originals.match_names(fields);
         }
         let mut all = Written::Empty;
@@ -235,11 +226,33 @@ impl RowWriter<'_> {
             let own = originals.take(&field.key);
             all = all.max(self.entry(&field.label, |writer| writer.cell(field, array, row, own))?);
         }
-        // These keys have no column.
         for (key, own) in originals.0 {
-            all = all.max(self.entry(&label_of(&key), |writer| Ok(writer.originals(own, "other keys")))?);
+            all = all.max(self.entry_without_column(path, &key, own)?);
         }
         Ok(all)
+    }
+
+    /// Writes the originals of a key for which the file has no column, unless the query has omitted that column.
+    fn entry_without_column(
+        &mut self,
+        parent: &str,
+        key: &str,
+        own: Originals<'_>,
+    ) -> Result<Written, String> {
+        let path = field_path(parent, key);
+        match self.source {
+            Some(source) if source.has_path(&path) => {
+                let caveat = if own.rest.is_some() { Caveat::MisfitDropped } else { Caveat::OriginalDropped };
+                self.caveats.count(caveat, &path);
+                Ok(Written::Nothing)
+            }
+            // Such a key has a column, unless its table was full.
+            None if own.rest.is_some() && !Pin::is_needed_for(key) => Err(format!(
+                "its _rest has a value of {path}, which the query may have omitted; add `--like STREAM` with the \
+                 exported stream, or export without _rest"
+            )),
+            _ => self.entry(&label_of(key), |writer| Ok(writer.originals(own, OTHER_KEYS))),
+        }
     }
 
     /// Writes an entry of an object, unless it has no value.
@@ -277,7 +290,7 @@ impl RowWriter<'_> {
         }
         self.out.push(']');
         if originals.0.values().any(|own| own.rest.is_some()) {
-            return Err(conflict(column));
+            self.caveats.count(Caveat::MisfitDropped, &column.path);
         }
         Ok(all)
     }
@@ -325,7 +338,10 @@ impl RowWriter<'_> {
     /// Writes a value that has no cell.
     fn originals(&mut self, originals: Originals<'_>, path: &str) -> Written {
         let (json, written) = match originals {
-            Originals { rest: Some(misfit), .. } => (misfit, Written::Value),
+            Originals { rest: Some(misfit), .. } => {
+                self.caveats.count(Caveat::MisfitCopied, path);
+                (misfit, Written::Value)
+            }
             Originals { exact: Some(empty), .. } if is_empty_json(empty) => (empty, Written::Empty),
             // The value had a cell, which the query has removed.
             Originals { exact: Some(_), .. } => {
@@ -348,7 +364,8 @@ impl RowWriter<'_> {
         if originals.exact.take_if(|exact| !exact.starts_with('{')).is_some_and(|exact| exact != "[]") {
             self.caveats.count(Caveat::OriginalDropped, &column.path);
         }
-        OriginalsByKey::parse(originals).ok_or_else(|| conflict(column))
+        OriginalsByKey::parse(originals)
+            .ok_or_else(|| format!("its _rest or _exact has invalid JSON for {}", column.path))
     }
 
     /// Writes a comma, unless a list or an object has just begun.
@@ -365,12 +382,16 @@ impl RowWriter<'_> {
     }
 }
 
-fn conflict(column: &Column) -> String {
-    format!(
-        "_rest has a misfit that conflicts with the cell of {}; name the exported stream with --like, or export it \
-         without changing that column",
-        column.path
-    )
+/// Returns whether a table can have this cell beside this part of `_rest`. Otherwise the query has changed the cell.
+fn may_be_unchanged(column: &Column, is_null: bool, rest: &str) -> bool {
+    match column.layout.kind() {
+        _ if column.is_retyped => false,
+        // These take every value.
+        None | Some(Kind::Text | Kind::Json) => false,
+        // With a cell, `_rest` has an object with the misfits of its fields or items.
+        Some(Kind::Struct | Kind::List) => is_null || rest.starts_with('{'),
+        Some(_) => is_null,
+    }
 }
 
 /// Returns whether valid JSON has only nulls, lists and objects.

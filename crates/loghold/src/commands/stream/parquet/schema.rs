@@ -11,10 +11,15 @@ use crate::commands::stream::parquet::caveats::{Caveat, Caveats};
 use crate::commands::stream::parquet::scalars::{Scalar, write_string};
 use crate::commands::stream::report::StreamDetails;
 
+/// The system columns of every table. None of a user's columns has such a name, although it may have such a key.
+pub(super) const SYSTEM_NAMES: [&str; 5] = ["_record", "_appended_at", "_rest", "_exact", "_raw"];
+
 #[derive(Debug)]
 pub(super) struct Column {
     /// The position among the fields of its struct.
     pub(super) index: usize,
+    /// Its name in the file.
+    pub(super) name: String,
     pub(super) key: String,
     /// The key as JSON, with its colon.
     pub(super) label: String,
@@ -23,6 +28,8 @@ pub(super) struct Column {
     pub(super) layout: Layout,
     /// Whether it is part of a map, whose values are stored as JSON.
     pub(super) is_in_map: bool,
+    /// Whether the exported stream has another type for it, so that the query has replaced it.
+    pub(super) is_retyped: bool,
     /// Whether a row has had a value here. From then on the table has the column.
     pub(super) has_value: Cell<bool>,
 }
@@ -35,14 +42,18 @@ pub(super) enum Layout {
     Map { keys: Box<Column>, values: Box<Column> },
 }
 
-/// The columns of the stream from which a file was exported, by SQL name.
+/// The columns of the stream from which a file was exported.
 #[derive(Debug)]
-pub(super) struct SourceColumns(BTreeMap<String, SourceColumn>);
+pub(super) struct SourceColumns {
+    by_name: BTreeMap<String, SourceColumn>,
+    paths: BTreeSet<String>,
+}
 
 #[derive(Debug)]
 struct SourceColumn {
     path: String,
-    is_json: bool,
+    /// `None` for a pin that has a format, and no value yet.
+    kind: Option<Kind>,
 }
 
 /// Where a column is.
@@ -88,24 +99,42 @@ pub(super) fn label_of(key: &str) -> String {
 impl SourceColumns {
     pub(super) fn new(stream: &StreamDetails) -> SourceColumns {
         let entry = |name: &str, path: &str, kind: &str| {
-            let is_json = kind.parse() == Ok(Kind::Json);
-            (name.to_owned(), SourceColumn { path: path.to_owned(), is_json })
+            (name.to_owned(), SourceColumn { path: path.to_owned(), kind: kind.parse().ok() })
         };
         // An export also has a column for each pin without a value, which the stream does not list among its columns.
         let pins = stream.pins.iter().map(|pin| entry(&pin.path, &pin.path, &pin.kind));
         let columns = stream.columns.iter().map(|column| entry(&column.name, &column.path, &column.kind));
-        SourceColumns(pins.chain(columns).collect())
+        let entries = pins.chain(columns);
+        let paths = entries.clone().map(|(_, column)| column.path).collect();
+        SourceColumns { by_name: entries.collect(), paths }
+    }
+
+    /// Returns whether the stream has a column or a pin for the values at a path of keys.
+    pub(super) fn has_path(&self, path: &str) -> bool {
+        self.paths.contains(path)
     }
 
     /// Returns the key of a struct's field.
     fn key(&self, parent: &Position, names: &str) -> Option<String> {
-        let step = self.0.get(names)?.path.strip_prefix(&parent.path)?;
+        let step = self.by_name.get(names)?.path.strip_prefix(&parent.path)?;
         let step = step.strip_prefix('.').unwrap_or(step);
         if step.starts_with('"') { serde_json::from_str(step).ok() } else { Some(step.to_owned()) }
     }
 
-    fn is_json(&self, names: &str) -> bool {
-        self.0.get(names).is_some_and(|column| column.is_json)
+    fn kind(&self, names: &str) -> Option<Kind> {
+        self.by_name.get(names)?.kind
+    }
+}
+
+impl Layout {
+    /// Returns `None` for a column without a type.
+    pub(super) fn kind(&self) -> Option<Kind> {
+        match self {
+            Layout::Scalar(scalar) => scalar.kind(),
+            Layout::Struct(_) => Some(Kind::Struct),
+            Layout::List(_) => Some(Kind::List),
+            Layout::Map { .. } => Some(Kind::Json),
+        }
     }
 }
 
@@ -120,11 +149,17 @@ impl SchemaBuilder<'_> {
         let mut columns = Vec::new();
         for (index, (field, wanted)) in fields.iter().zip(&keys).enumerate() {
             let (mut key, mut number) = (wanted.clone(), 1);
-            while taken.contains(&key) || (number > 1 && keys.contains(&key)) {
-                number += 1;
-                key = format!("{wanted}_{number}");
+            // A system column of an export gives no key, so it does not compete with a user's key such as `_raw`.
+            let is_system = self.source.is_some()
+                && parent.names.is_empty()
+                && SYSTEM_NAMES.contains(&field.name().as_str());
+            if !is_system {
+                while taken.contains(&key) || (number > 1 && keys.contains(&key)) {
+                    number += 1;
+                    key = format!("{wanted}_{number}");
+                }
+                taken.insert(key.clone());
             }
-            taken.insert(key.clone());
             let position = Position {
                 path: field_path(&parent.path, &key),
                 names: field_path(&parent.names, field.name()),
@@ -149,9 +184,28 @@ impl SchemaBuilder<'_> {
             DataType::Map(entries, _) => self.map(entries, &position),
             _ => Layout::Scalar(self.scalar(&position)),
         };
+        let is_retyped = match (self.source_kind(&position), layout.kind()) {
+            // The column may have widened since the export.
+            (None, _) | (Some(Kind::Double), Some(Kind::Long)) => false,
+            (source, own) => source != own,
+        };
         let Position { path, is_in_map, .. } = position;
         let (index, key, label, has_value) = Default::default();
-        Column { index, key, label, path, layout, is_in_map, has_value }
+        Column {
+            index,
+            name: field.name().clone(),
+            key,
+            label,
+            path,
+            layout,
+            is_in_map,
+            is_retyped,
+            has_value,
+        }
+    }
+
+    fn source_kind(&self, position: &Position) -> Option<Kind> {
+        self.source.filter(|_| !position.is_in_map)?.kind(&position.names)
     }
 
     fn map(&mut self, entries: &Field, position: &Position) -> Layout {
@@ -172,8 +226,7 @@ impl SchemaBuilder<'_> {
         if let Some(caveat) = scalar.caveat() {
             self.caveats.mark(caveat, &position.path);
         }
-        let was_json =
-            !position.is_in_map && self.source.is_some_and(|source| source.is_json(&position.names));
+        let was_json = self.source_kind(position) == Some(Kind::Json);
         if scalar == Scalar::Text && was_json { Scalar::Json } else { scalar }
     }
 }
