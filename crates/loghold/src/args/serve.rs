@@ -371,7 +371,9 @@ pub(crate) fn parse_query_disk(text: &str) -> Result<u64, String> {
     let bytes_min = query_wire::SPILL_GRANT_BYTES as u64;
     if (1..bytes_min).contains(&bytes) {
         let least = show_bytes(bytes_min);
-        return Err(format!("spilling needs {least} at least; write a unit, as in 10GiB, or 0 to disable it"));
+        return Err(format!(
+            "spilling needs {least} at least; write a unit, as in 10GiB, or 0 to disable it"
+        ));
     }
     Ok(bytes)
 }

@@ -174,7 +174,7 @@ pub(crate) struct AppendArguments {
     /// Make a record of each element of the array at this path, such as Records or data.items
     #[arg(long, value_name = "PATH")]
     pub(crate) each: Option<intake::BatchPath>,
-        /// The Parquet files were exported from this stream: restore the keys and the JSON types of its columns
+    /// The Parquet files were exported from this stream: restore the keys and the JSON types of its columns
     #[arg(long, value_name = "STREAM")]
     pub(crate) like: Option<String>,
     /// Send only the records of these files that the stream does not have yet
@@ -232,7 +232,9 @@ pub(crate) enum StreamCommand {
         #[arg(help = "The path of the value in a record, such as total or items[].qty")]
         #[arg(required_unless_present = "cancel")]
         column: Option<String>,
-        #[arg(help = "text, json, bool, long, double, decimal(P,S), date, time, local_time, or one of those below")]
+        #[arg(
+            help = "text, json, bool, long, double, decimal(P,S), date, time, local_time, or one of those below"
+        )]
         #[arg(value_name = "TYPE", required_unless_present = "cancel")]
         kind: Option<String>,
         /// Stop the pins of this stream that are not finished, and remove their files

@@ -3,8 +3,8 @@
 
 pub(crate) mod chunk;
 pub(crate) mod columns;
-pub(crate) mod dropped;
 pub(crate) mod csv_columns;
+pub(crate) mod dropped;
 pub(crate) mod fleet;
 pub(crate) mod loss;
 pub(crate) mod not_found;

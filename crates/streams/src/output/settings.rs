@@ -37,7 +37,7 @@ pub trait PlanSource: fmt::Debug + Send + Sync {
         Ok(())
     }
 
-        /// Called after an output has taken a snapshot whose rows from record `first` on come from the log.
+    /// Called after an output has taken a snapshot whose rows from record `first` on come from the log.
     ///
     /// # Errors
     /// Fails if one of those records must not be served.
