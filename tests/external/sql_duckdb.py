@@ -16,6 +16,7 @@ DIFFERENCES = [
             "CAST(<number> AS DECIMAL)": "CAST($1 AS DECIMAL(38, 10))",
             "(<decimal> * <decimal>)": "(($1 + 0::DECIMAL(19, 0)) * $2)",
             "sign(<int>)": "sign($1)::DOUBLE",
+            "trunc(<decimal>)": "(trunc($1) + ($1 - $1))",
         },
     ),
     Difference("shifts", "SELECT 8::BIGINT >> 65"),
@@ -77,6 +78,14 @@ DIFFERENCES = [
     Difference("`~` and `!~`", "SELECT 'ab' ~ 'a'"),
     Difference("`strftime` and `strptime`", "SELECT strftime(TIMESTAMP '2026-03-02 09:30:00.5', '%f')", {"'%S.%f'": "'%S.%n'"}),
     Difference("`epoch_ms`", "SELECT epoch_ms(TIMESTAMP '2026-03-02 09:30:00.0009')", {"epoch_ms(<moment>)": "(epoch_us($1) // 1000)"}),
+    Difference(
+        "`greatest` and `least` of intervals",
+        "SELECT greatest(TIMESTAMP '2026-01-01' - TIMESTAMP '2024-01-01', INTERVAL 1 YEAR)",
+        {
+            f"{name}(<T>, <T>)": f"if(typeof($1) = 'INTERVAL' AND $1 IS NOT NULL AND $2 IS NOT NULL, if($2 {operator} $1, $2, $1), {name}($1, $2))"
+            for name, operator in (("greatest", ">"), ("least", "<"))
+        },
+    ),
     Difference("JSON", "SELECT 'no JSON' -> 'a'"),
 ]
 

@@ -42,7 +42,7 @@ COLUMNS = {
 
 LITERALS = {
     "int": words("1 | 0 | 2 | 3 | (-1) | (-7) | 10 | NULL::BIGINT | 9007199254740993"),
-    "double": words("0.5e0 | 0e0 | 2.5e0 | (-1.5e0) | 1e2 | NULL::DOUBLE | 'NaN'::DOUBLE | 'Infinity'::DOUBLE"),
+    "double": words("0.5::DOUBLE | 0::DOUBLE | 2.5::DOUBLE | (-1.5::DOUBLE) | 1e2::DOUBLE | NULL::DOUBLE | 'NaN'::DOUBLE | 'Infinity'::DOUBLE"),
     "decimal": words("1.25::DECIMAL(9, 2) | 0::DECIMAL(4, 1) | (-2.5)::DECIMAL(9, 3) | NULL::DECIMAL(9, 2)"),
     "text": words("'a' | '' | 'b' | 'A' | ',' | ' ' | 'ø' | '%' | '\\' | NULL::VARCHAR"),
     "digits": words("'1' | '-7' | '010'"),
@@ -525,6 +525,7 @@ QUERIES = {
     "windowing": lines("""
         SELECT id, <window> FROM <source> <where>
         SELECT id, <window>, <window> FROM <source> ORDER BY id <limit>
+        SELECT id, count(*) OVER (PARTITION BY <shared#1> ORDER BY id), <window>, count(*) OVER () FROM <source> ORDER BY <shared#1>, id <limit>
         SELECT id FROM <source> <where> QUALIFY row_number() OVER (<partition> ORDER BY <key>, id) <= <count>
         SELECT <shared#1>, sum(count(*)) OVER (ORDER BY <shared#1> <direction>) FROM <source> GROUP BY <shared#1>
         SELECT id, <aggregate> OVER w, count(*) OVER w FROM <source> WINDOW w AS (<frame>)

@@ -134,6 +134,13 @@ impl Rewriter {
                 {
                     return when(list.clone().is_not_null(), expr).end();
                 }
+                // It also simplifies a search in an empty constant to false, even if the value is NULL.
+                if let [list, wanted] = call.args.as_slice()
+                    && may_be_empty_constant(list)?
+                    && !wanted.is_volatile()
+                {
+                    return when(wanted.clone().is_not_null(), expr).end();
+                }
             }
             Expr::ScalarFunction(call) => {
                 let replacement = self.rewrite_comparing_function(call)?;
@@ -443,4 +450,15 @@ impl Rewriter {
         });
         canonical.call(vec![expr])
     }
+}
+
+/// Returns whether `list` is a constant whose elements are not written out. A search among written elements stays as it
+/// is, because it becomes an `IN` that prunes chunks.
+fn may_be_empty_constant(list: &Expr) -> Result<bool> {
+    let has_elements = |expr: &Expr| match expr {
+        Expr::ScalarFunction(call) => call.name() == "make_array" && !call.args.is_empty(),
+        Expr::Literal(ScalarValue::List(list), _) => !list.values().is_empty(),
+        _ => false,
+    };
+    Ok(!list.any_column_refs() && !list.exists(|expr| Ok(has_elements(expr)))?)
 }

@@ -5,6 +5,7 @@ mod field_pushdown;
 mod group_estimate;
 mod input_order;
 mod merge_joins;
+mod sort_limits;
 mod sorted_lists;
 mod top_k;
 mod windows;
@@ -24,6 +25,7 @@ pub(crate) fn with_rules(builder: SessionStateBuilder, mode: MemoryMode) -> Sess
     let estimates = StatisticsRegistry::with_providers(vec![Arc::new(group_estimate::GroupEstimate)]);
     let mut builder = builder.with_statistics_registry(estimates);
     let mut physical_rules = PhysicalOptimizer::new().rules;
+    physical_rules.insert(0, Arc::new(sort_limits::SeparateSortLimits));
     if mode == MemoryMode::LowMemory {
         builder = builder.with_optimizer_rule(Arc::new(distinct_counts::DistinctCountsBySorting));
         // This rule comes first, so that `DataFusion`'s rules add the sorts that its joins require.
