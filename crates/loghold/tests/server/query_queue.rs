@@ -119,14 +119,15 @@ fn a_panic_is_no_client_error_and_its_engine_is_replaced() {
 
 #[test]
 fn an_engine_that_stays_large_is_replaced() {
-    let server = TestServer::start("--query-memory 256MiB --query-disk 0");
+    // This limit allows one thread, so the query allocates the same blocks in every run.
+    let server = TestServer::start("--query-memory 144MiB --query-disk 0");
     server.rows("SELECT 1");
     server.rows("SELECT 2");
     let [engine] = engines(&server)[..] else { panic!("a small engine is kept") };
     // The allocator serves blocks of this size from its heap, which it does not unmap.
     let fragmenting = "SELECT count(text) AS n
-                       FROM (SELECT string_agg(repeat('x', 1000), '') AS text FROM range(100000) t(n) GROUP BY n % 1000)";
-    assert_eq!(server.rows(fragmenting), json!([{"n": 1000}]));
+                       FROM (SELECT string_agg(repeat('x', 1000), '') AS text FROM range(45000) t(n) GROUP BY n % 450)";
+    assert_eq!(server.rows(fragmenting), json!([{"n": 450}]));
     wait_until("the engine exits", || !is_alive(engine));
     assert_eq!(server.rows("SELECT 1 AS n"), json!([{"n": 1}]));
 }
