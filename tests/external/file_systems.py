@@ -144,5 +144,5 @@ def mounted(*words):
     try:
         yield
     finally:
-        done = run("umount", words[-1])
-        assert done.returncode == 0, f"umount failed: {done.stderr}"
+        # The query engines of a killed server have its spill directory open until they have exited too.
+        until(lambda: run("umount", words[-1]).returncode == 0, f"{words[-1]} can be unmounted")
