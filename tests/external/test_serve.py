@@ -4,7 +4,6 @@ is disturbed by changes."""
 import http.client
 import json
 import pathlib
-import re
 import signal
 import socket
 import ssl
@@ -302,8 +301,7 @@ def test_every_command_gives_the_same_answer_beside_it(binary, origin, serve, pl
 
     def looked():
         runs = [hold.run(*words, code=None) for words in looks]
-        # The scan after a start pins each chunk for a moment, which `chunk why` may show.
-        return [(run.code, re.sub(r"(?m)^pins .*\n", "", run.stdout), run.stderr) for run in runs]
+        return [(run.code, run.stdout, run.stderr) for run in runs]
 
     alone = looked()
     (place / "files").mkdir()

@@ -2,7 +2,7 @@
 
 use crate::args::WhyArguments;
 use crate::operations::operation::{Operation, OperationContext, RowSink};
-use crate::operations::scan::all_statuses;
+use crate::operations::scan::{RESCAN_CHUNKS_MAX, SCAN_TIMEOUT, all_statuses};
 use crate::process::exit::{CommandError, CommandResult, Exit};
 use crate::reports::chunk::ChunkReport;
 use crate::reports::not_found::{block_not_found, chunks_containing};
@@ -21,7 +21,12 @@ impl Operation for WhyArguments {
         OperationContext { hold, .. }: &OperationContext,
         _: &mut RowSink<'_, ()>,
     ) -> CommandResult<Vec<ChunkReport>> {
-        let statuses = match Subject::parse(self)? {
+        let subject = Subject::parse(self)?;
+        // The startup scan pins each chunk for a moment, and may find that it is gone.
+        if hold.list_chunks().len() <= RESCAN_CHUNKS_MAX {
+            hold.wait_looked(SCAN_TIMEOUT);
+        }
+        let statuses = match subject {
             Subject::Chunk(prefix) => vec![find_by_prefix(hold, &prefix)?],
             Subject::Block(dataset, block) => {
                 let statuses = chunks_containing(hold, &dataset, block);
