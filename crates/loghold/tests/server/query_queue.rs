@@ -4,6 +4,7 @@ use std::io::{BufRead, Read};
 use std::net::TcpStream;
 use std::thread;
 
+use rustix::process::Pid;
 use serde_json::json;
 
 use crate::harness::procfs::{engines, is_alive, memory_limit_bytes};
@@ -112,9 +113,8 @@ fn a_panic_is_no_client_error_and_its_engine_is_replaced() {
         server.query("SELECT missing").expect(400);
         let [engine] = engines(&server)[..] else { panic!("a client error keeps the engine") };
         assert!(!server.query(sql).expect(status).detail().contains("task"));
-        wait_until("the engine exits", || !is_alive(engine));
+        assert_is_replaced(&server, engine);
     }
-    assert_eq!(server.rows("SELECT 1 AS n"), json!([{"n": 1}]));
 }
 
 #[test]
@@ -128,8 +128,15 @@ fn an_engine_that_stays_large_is_replaced() {
     let fragmenting = "SELECT count(text) AS n
                        FROM (SELECT string_agg(repeat('x', 1000), '') AS text FROM range(45000) t(n) GROUP BY n % 450)";
     assert_eq!(server.rows(fragmenting), json!([{"n": 450}]));
-    wait_until("the engine exits", || !is_alive(engine));
+    assert_is_replaced(&server, engine);
+}
+
+/// The exit alone would prove nothing, because an engine that is kept also exits after its idle timeout.
+#[track_caller]
+fn assert_is_replaced(server: &TestServer, engine: Pid) {
     assert_eq!(server.rows("SELECT 1 AS n"), json!([{"n": 1}]));
+    assert!(engines(server).iter().any(|other| *other != engine), "the same engine has answered");
+    wait_until("the engine exits", || !is_alive(engine));
 }
 
 /// Keeps the only regular engine busy until the connection is dropped.
