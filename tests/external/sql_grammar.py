@@ -42,7 +42,7 @@ COLUMNS = {
 
 LITERALS = {
     "int": words("1 | 0 | 2 | 3 | (-1) | (-7) | 10 | NULL::BIGINT | 9007199254740993"),
-    "double": words("0.5::DOUBLE | 0::DOUBLE | 2.5::DOUBLE | (-1.5::DOUBLE) | 1e2::DOUBLE | NULL::DOUBLE | 'NaN'::DOUBLE | 'Infinity'::DOUBLE"),
+    "double": words("0.5e0 | 0e0 | 2.5e0 | (-1.5e0) | 1e2 | NULL::DOUBLE | 'NaN'::DOUBLE | 'Infinity'::DOUBLE"),
     "decimal": words("1.25::DECIMAL(9, 2) | 0::DECIMAL(4, 1) | (-2.5)::DECIMAL(9, 3) | NULL::DECIMAL(9, 2)"),
     "text": words("'a' | '' | 'b' | 'A' | ',' | ' ' | 'ø' | '%' | '\\' | NULL::VARCHAR"),
     "digits": words("'1' | '-7' | '010'"),
