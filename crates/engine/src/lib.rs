@@ -35,7 +35,7 @@ use std::sync::Arc;
 
 use engine_rows::ResultWriter;
 use futures_util::{FutureExt, TryStreamExt};
-use query_wire::{MemoryMode, Query};
+use query_wire::{MemoryMode, Protocol, Query};
 
 use crate::affinity::ThreadAffinity;
 use crate::ipc::{Pipes, ServerLink};
@@ -81,7 +81,7 @@ fn serve_queries(budget: MemoryBudget) -> io::Result<()> {
             (Ok(Err(error)), None) => Some(
                 link.server_error()
                     .or_else(|| spill::spill_error(&error))
-                    .unwrap_or_else(|| error::from_datafusion(&error, &query.sql, &session.function_names())),
+                    .unwrap_or_else(|| error::from_datafusion(&error, &query.sql, &session.function_names(&query.protocol))),
             ),
             (_, message) => Some(error::from_panic(message.as_deref().unwrap_or("it said nothing"))),
         };
@@ -91,8 +91,11 @@ fn serve_queries(budget: MemoryBudget) -> io::Result<()> {
 }
 
 async fn run_query(session: &Session, query: &Query, link: &ServerLink) -> datafusion::error::Result<()> {
+    let Protocol::Http { format, .. } = query.protocol else {
+        return Err(error::invalid_query("this protocol is not supported"));
+    };
     let mut rows = plan::execute(session, query, link).await?;
-    let mut writer = ResultWriter::new(query.format, &rows.schema())?;
+    let mut writer = ResultWriter::new(format, &rows.schema())?;
     while let Some(batch) = rows.try_next().await? {
         writer.write(&batch, &|bytes| link.send_result(bytes))?;
     }

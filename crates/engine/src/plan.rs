@@ -15,7 +15,7 @@ use datafusion::physical_plan::memory::MemoryStream;
 use datafusion::prelude::{SQLOptions, SessionContext};
 use datafusion::sql::sqlparser::ast::{DescribeAlias, Statement};
 use engine_rows::sql_type_name;
-use query_wire::{EngineRequest, Query, QueryError, QueryErrorKind, TableSnapshot};
+use query_wire::{EngineRequest, Protocol, Query, QueryError, QueryErrorKind, TableSnapshot};
 
 use crate::dialect::{self, Relation};
 use crate::error::{external_error, invalid_query, unknown_name};
@@ -33,7 +33,7 @@ pub(crate) async fn execute(
     query: &Query,
     link: &ServerLink,
 ) -> Result<SendableRecordBatchStream> {
-    let context = session.context(link)?;
+    let context = session.context(&query.protocol, link)?;
     let statement = match dialect::parse(&query.sql)? {
         Statement::ExplainTable { table_name, .. } => {
             dialect::parse(&format!("DESCRIBE SELECT * FROM {table_name}"))?
@@ -94,7 +94,11 @@ async fn logical_plan(
             context.register_table(TableReference::bare(relation.qualified_name), Arc::new(table))?;
         }
     }
-    let plan = Box::pin(dialect::plan(context.state(), statement, query.parameters.as_deref())).await?;
+    let parameters = match &query.protocol {
+        Protocol::Http { parameters, .. } => parameters.as_deref(),
+        Protocol::Postgres(_) => None,
+    };
+    let plan = Box::pin(dialect::plan(context.state(), statement, parameters)).await?;
     let read_only =
         SQLOptions::new().with_allow_ddl(false).with_allow_dml(false).with_allow_statements(false);
     read_only.verify_plan(&plan).map_err(|_| not_read_only())?;

@@ -1,6 +1,6 @@
 //! The settings, functions and caches that all queries share. Tables, the object store and spill files are per query.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use datafusion::catalog::MemoryCatalogProviderList;
 use datafusion::error::Result;
@@ -11,9 +11,9 @@ use datafusion::execution::{SessionState, SessionStateBuilder};
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::optimizer::Analyzer;
 use datafusion::prelude::{SessionConfig, SessionContext};
-use query_wire::MemoryMode;
+use query_wire::{MemoryMode, Protocol};
 
-use crate::dialect;
+use crate::dialect::{self, Semantics};
 use crate::ipc::ServerLink;
 use crate::memory::{MemoryBudget, OperatorPool};
 use crate::optimizer::{self, InputOrder};
@@ -31,7 +31,11 @@ const SETTINGS: [(&str, &str); 6] = [
 ];
 
 pub(crate) struct Session {
-    state: SessionState,
+    config: SessionConfig,
+    runtime: Arc<RuntimeEnv>,
+    /// Each of these states is built by the first query that has its semantics.
+    duckdb_state: OnceLock<SessionState>,
+    postgres_state: OnceLock<SessionState>,
     cache: Arc<RangeCache>,
     budget: MemoryBudget,
 }
@@ -49,16 +53,37 @@ impl Session {
             .with_disk_manager_builder(DiskManagerBuilder::default().with_mode(DiskManagerMode::Disabled))
             .build_arc()?;
         runtime.deregister_object_store(ObjectStoreUrl::local_filesystem().as_ref())?;
-        let builder =
-            SessionStateBuilder::new().with_config(config).with_runtime_env(runtime).with_default_features();
+        Ok(Session {
+            config,
+            runtime,
+            duckdb_state: OnceLock::new(),
+            postgres_state: OnceLock::new(),
+            cache: Arc::new(RangeCache::new(budget.cache_bytes)),
+            budget,
+        })
+    }
+
+    fn state(&self, protocol: &Protocol) -> &SessionState {
+        let semantics = Semantics::for_protocol(protocol);
+        let state = match semantics {
+            Semantics::DuckDb => &self.duckdb_state,
+            Semantics::Postgres => &self.postgres_state,
+        };
+        state.get_or_init(|| self.build_state(semantics))
+    }
+
+    fn build_state(&self, semantics: Semantics) -> SessionState {
+        let builder = SessionStateBuilder::new()
+            .with_config(self.config.clone())
+            .with_runtime_env(Arc::clone(&self.runtime))
+            .with_default_features();
         let mut rules = Analyzer::new().rules;
         rules.insert(0, Arc::new(InputOrder));
-        let builder = optimizer::with_rules(builder, budget.mode)
+        let builder = optimizer::with_rules(builder, self.budget.mode)
             .with_analyzer_rules(rules)
             .with_optimizer_rule(Arc::new(RecordLimitPushdown))
             .with_optimizer_rule(Arc::new(RecordOrder));
-        let state = dialect::register(builder, dialect::Semantics::from_environment()).build();
-        Ok(Session { state, cache: Arc::new(RangeCache::new(budget.cache_bytes)), budget })
+        dialect::register(builder, semantics).build()
     }
 
     /// Lets aggregates scan string views, unless memory is short: a view keeps its whole Parquet page alive.
@@ -66,25 +91,31 @@ impl Session {
         if self.budget.mode == MemoryMode::LowMemory { Ok(plan) } else { with_string_views(plan) }
     }
 
-    pub(crate) fn function_names(&self) -> Vec<&str> {
-        let registered = self
-            .state
+    pub(crate) fn function_names(&self, protocol: &Protocol) -> Vec<&str> {
+        let state = self.state(protocol);
+        let registered = state
+
             .scalar_functions()
             .keys()
-            .chain(self.state.aggregate_functions().keys())
-            .chain(self.state.window_functions().keys());
+            .chain(state.aggregate_functions().keys())
+            .chain(state.window_functions().keys());
         registered.map(String::as_str).chain(dialect::macro_names().map(|name| -> &str { name })).collect()
     }
 
     /// Returns a context with an empty catalog, so that a query never sees the tables of an earlier client.
-    pub(crate) fn context(&self, link: &ServerLink) -> Result<SessionContext> {
-        let config = self.state.config().clone().with_create_default_catalog_and_schema(true);
-        let mut builder = SessionStateBuilder::new_from_existing(self.state.clone()).with_config(config);
+    pub(crate) fn context(&self, protocol: &Protocol, link: &ServerLink) -> Result<SessionContext> {
+        let shared = self.state(protocol);
+        let mut config = shared.config().clone().with_create_default_catalog_and_schema(true);
+        if let Protocol::Postgres(request) = protocol {
+            config.options_mut().execution.time_zone = Some(request.session.time_zone.parse()?);
+            config.set_extension(Arc::new(request.session.clone()));
+        }
+        let mut builder = SessionStateBuilder::new_from_existing(shared.clone()).with_config(config);
         if self.budget.mode.spills() {
             let disk = DiskManagerBuilder::default()
                 .with_temp_file_factory(Arc::new(SpillFiles::new(link)))
                 .with_max_spill_merge_fan_in(self.budget.merge_fan_in);
-            let mut runtime = RuntimeEnv::clone(self.state.runtime_env());
+            let mut runtime = RuntimeEnv::clone(&self.runtime);
             runtime.disk_manager = Arc::new(disk.build()?);
             builder = builder.with_runtime_env(Arc::new(runtime));
         }

@@ -7,11 +7,13 @@
 
 mod frame;
 mod memory_mode;
+mod postgres;
 
 use std::ops::Range;
 
 pub use frame::{FrameHeader, encode_frame};
 pub use memory_mode::MemoryMode;
+pub use postgres::{PostgresAction, PostgresParameter, PostgresRequest, PostgresSession, ValueFormat};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use serde_json::value::RawValue;
@@ -54,11 +56,34 @@ pub enum FromEngine {
 pub struct Query {
     /// Exactly one SQL statement.
     pub sql: String,
-    /// The query parameters, as a JSON array or object. Only the engine parses them, because parsing can take fifty
-    /// times their size in memory.
-    pub parameters: Option<Box<RawValue>>,
-    /// The format of the result.
-    pub format: Format,
+        /// The protocol by which it arrived. That decides the semantics of the SQL, and the format of the result.
+    pub protocol: Protocol,
+}
+
+/// The part of a query that depends on the client's protocol.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum Protocol {
+    /// `POST /v1/query`.
+    Http {
+        /// The query parameters, as a JSON array or object. Only the engine parses them, because parsing can take fifty
+        /// times their size in memory.
+        parameters: Option<Box<RawValue>>,
+        /// The format of the result.
+        format: Format,
+    },
+    /// The `PostgreSQL` port.
+    Postgres(Box<PostgresRequest>),
+}
+
+impl Query {
+    /// Returns roughly how much memory it takes.
+    pub fn size_bytes(&self) -> usize {
+        let rest = match &self.protocol {
+            Protocol::Http { parameters, .. } => parameters.as_ref().map_or(0, |json| json.get().len()),
+            Protocol::Postgres(request) => request.size_bytes(),
+        };
+        self.sql.len() + rest
+    }
 }
 
 /// The format of a query result.
@@ -150,6 +175,8 @@ pub struct QueryError {
     pub hint: Option<String>,
     /// The 1-based line and column in the SQL text.
     pub place: Option<(u64, u64)>,
+    /// `PostgreSQL`'s five-character error code, if a more exact one is known than `cause` implies.
+    pub sql_state: Option<Box<str>>,
 }
 
 /// The kind of a [`QueryError`].
@@ -176,13 +203,19 @@ pub enum QueryErrorKind {
 impl QueryError {
     /// Creates an error without a hint or a position.
     pub fn new(cause: QueryErrorKind, message: impl Into<String>) -> QueryError {
-        QueryError { cause, what: message.into(), hint: None, place: None }
+        QueryError { cause, what: message.into(), hint: None, place: None, sql_state: None }
     }
 
     /// Adds a hint.
     #[must_use]
     pub fn hint(self, hint: impl Into<String>) -> QueryError {
         QueryError { hint: Some(hint.into()), ..self }
+    }
+
+    /// Adds `PostgreSQL`'s error code.
+    #[must_use]
+    pub fn sql_state(self, code: &str) -> QueryError {
+        QueryError { sql_state: Some(code.into()), ..self }
     }
 }
 

@@ -28,6 +28,7 @@ mod outputs;
 mod parameters;
 mod parser;
 mod planner;
+mod postgres;
 mod regexes;
 mod relations;
 mod rounding;
@@ -105,8 +106,7 @@ pub(crate) async fn plan(
     unsupported::check(&mut statement)?;
     outputs::name_expressions(&mut statement)?;
     parameters::bind(&mut statement, parameters)?;
-    macros::expand(&mut statement)?;
-    Semantics::of(&state).rewrite(&mut statement)?;
+        Semantics::of(&state).rewrite(&mut statement)?;
     relations::materialize_volatile_ctes(&mut statement)?;
     planner::prepare(&mut statement)?;
     state.register_relation_planner(Arc::new(planner::SelectPlanner::new(state.clone())))?;

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use hyper::Response;
 use hyper::header::HeaderMap;
-use query_wire::{Format, Query, QueryError, QueryErrorKind};
+use query_wire::{Format, Protocol, Query, QueryError, QueryErrorKind};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use tokio::sync::mpsc::Receiver;
@@ -114,7 +114,7 @@ fn parse_query(body: &[u8], format: Format) -> Result<Query, Problem> {
         .map_err(|_| Problem::invalid("the query is not UTF-8"))?
         .trim_start_matches('\u{feff}');
     if !body.trim_start().starts_with('{') {
-        return Ok(Query { sql: body.to_owned(), parameters: None, format });
+        return Ok(Query { sql: body.to_owned(), protocol: Protocol::Http { parameters: None, format } });
     }
     let invalid_body = |error: serde_json::Error| {
         Problem::invalid(format!("the body is no query: {error}"))
@@ -124,5 +124,5 @@ fn parse_query(body: &[u8], format: Format) -> Result<Query, Problem> {
     if parameters.as_ref().is_some_and(|json| !json.get().starts_with(['[', '{'])) {
         return Err(invalid_body(serde::de::Error::custom("the parameters must be an array or an object")));
     }
-    Ok(Query { sql, parameters, format })
+    Ok(Query { sql, protocol: Protocol::Http { parameters, format } })
 }

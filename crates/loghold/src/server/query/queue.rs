@@ -60,7 +60,7 @@ impl QueryQueue {
 
     /// Takes a place in the queue. Fails if it is full.
     pub(super) fn enter(&self, query: &Query) -> Result<Place<'_>, QueryError> {
-        let bytes = query.sql.len() + query.parameters.as_ref().map_or(0, |json| json.get().len());
+        let bytes = query.size_bytes();
         let places = u32::try_from(1 + bytes / BYTES_PER_PLACE).unwrap_or(u32::MAX);
         let permit = self.places.try_acquire_many(places).map_err(|_| self.busy("the queue is full"))?;
         Ok(Place { queue: self, _permit: permit, _queued: Counted::new(&self.queued) })
@@ -135,7 +135,8 @@ mod tests {
     }
 
     fn query(bytes: usize) -> Query {
-        Query { sql: " ".repeat(bytes), parameters: None, format: Format::Lines }
+        let protocol = query_wire::Protocol::Http { parameters: None, format: Format::Lines };
+        Query { sql: " ".repeat(bytes), protocol }
     }
 
     #[tokio::test(start_paused = true)]

@@ -8,8 +8,6 @@
 //!
 //! `LOGHOLD_SLT=NAME` runs only the files whose names contain `NAME`.
 
-mod semantics;
-
 use std::path::{Path, PathBuf};
 use std::{fmt, fs, io};
 

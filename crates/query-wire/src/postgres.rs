@@ -1,0 +1,83 @@
+//! What a query from the `PostgreSQL` port has besides its SQL.
+//!
+//! The result of such a query is a sequence of that protocol's backend messages, which the server passes on without
+//! decoding the values. A result frame may end in the middle of a message.
+//!
+//! | action | messages |
+//! |---|---|
+//! | `Describe` | `ParameterDescription`, then `RowDescription`, or `NoData` for a `COPY` |
+//! | `Execute` | `RowDescription`, a `DataRow` for each row, `CommandComplete` |
+//! | `Execute` of a `COPY` | `CopyOutResponse`, `CopyData` messages, `CopyDone`, `CommandComplete` |
+
+use serde::{Deserialize, Serialize};
+
+/// A statement's context on the `PostgreSQL` port, and what to do with the statement.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct PostgresRequest {
+    /// The state of the client's connection.
+    pub session: PostgresSession,
+    /// The type OID of each parameter, starting with `$1`. The engine infers a type that is 0 or missing.
+    pub parameter_types: Vec<u32>,
+    /// What to do with the statement.
+    pub action: PostgresAction,
+}
+
+/// The state of a connection that a query can observe.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct PostgresSession {
+    /// The user name that the client sent. It grants nothing: only the token does.
+    pub user: String,
+    /// The database name that the client sent. Every name leads to the same tables.
+    pub database: String,
+    /// The connection's id, as in its cancellation key.
+    pub process_id: i32,
+    /// The time zone, as an IANA name, or as an offset east of UTC such as `+05:30`.
+    pub time_zone: String,
+    /// Each setting's name and value, as `SHOW` prints them.
+    pub settings: Vec<(String, String)>,
+}
+
+/// What the engine does with a statement.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum PostgresAction {
+    /// Plans it, and returns the types of its parameters and columns. Reads no row.
+    Describe,
+    /// Runs it.
+    Execute {
+        /// The value of each parameter, starting with `$1`.
+        parameters: Vec<PostgresParameter>,
+        /// The format of each column. One entry applies to all columns, and none means text.
+        result_formats: Vec<ValueFormat>,
+    },
+}
+
+/// A parameter's value, as the client sent it.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct PostgresParameter {
+    /// The format of `value`.
+    pub format: ValueFormat,
+    /// The bytes of the value, or `None` for NULL.
+    pub value: Option<Vec<u8>>,
+}
+
+/// One of the two encodings that `PostgreSQL` defines for each type.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ValueFormat {
+    /// Format code 0.
+    Text,
+    /// Format code 1.
+    Binary,
+}
+
+impl PostgresRequest {
+    /// Returns roughly how much memory its strings and values take.
+    pub fn size_bytes(&self) -> usize {
+        let settings = self.session.settings.iter().map(|(name, value)| name.len() + value.len());
+        let parameters = match &self.action {
+            PostgresAction::Describe => &[][..],
+            PostgresAction::Execute { parameters, .. } => parameters,
+        };
+        let values = parameters.iter().map(|parameter| parameter.value.as_ref().map_or(0, Vec::len));
+        settings.chain(values).sum::<usize>() + size_of_val(parameters)
+    }
+}
