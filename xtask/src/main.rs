@@ -24,6 +24,7 @@ mod rust_tests;
     reason = "a development tool: it reports how long each step really took"
 )]
 mod steps;
+mod superset;
 mod test;
 mod tidy;
 mod tools;

@@ -32,12 +32,15 @@ impl Installer {
 
     /// Returns the command that installs the packages that are added to it.
     pub(crate) fn install(&self) -> Command {
+        self.install_for(&self.python)
+    }
+
+    /// Returns the same command for the interpreter of another virtual environment.
+    pub(crate) fn install_for(&self, python: &Path) -> Command {
         let mut command = Command::new(self.python.with_file_name("uv"));
         // A cache would keep a second copy of each package. A network may have an authority that only the
         // system trusts.
-        command
-            .args(["pip", "install", "--quiet", "--no-cache", "--native-tls", "--python"])
-            .arg(&self.python);
+        command.args(["pip", "install", "--quiet", "--no-cache", "--native-tls", "--python"]).arg(python);
         command.env("UV_DEFAULT_INDEX", &self.index);
         command
     }

@@ -7,7 +7,13 @@ use std::process::Command;
 use crate::apt::Apt;
 use crate::engines::{Age, Engines};
 use crate::python_packages::Installer;
+use crate::superset::Superset;
 use crate::{files, tools};
+
+mod table;
+
+pub(crate) use table::Gate;
+use table::{Install, Prerequisite, Probe, TABLE};
 
 /// The Python packages with their versions. The path starts at the root.
 const PYTHON_REQUIREMENTS: &str = "xtask/python-requirements.txt";
@@ -19,323 +25,25 @@ const PYTHON_OF_SYSTEM: &str = "/usr/bin/python3";
 /// Succeeds in a Python that can make virtual environments, and is of the release that the packages are pinned for.
 const IS_FIT: &str = "import ensurepip, sys, venv; assert sys.version_info[:2] == (3, 11)";
 
-/// Engines in a folder of their own. The newest `DuckDB` has no packaged clients for S3 and Iceberg.
-const BESIDE: [&str; 4] = [
-    "duckdb==1.5.5",
-    "duckdb-extension-httpfs==1.5.5",
-    "duckdb-extension-avro==1.5.5",
-    "duckdb-extension-iceberg==1.5.5",
+/// Packages that only some tests may import, and their folders in the virtual environment.
+const BESIDE: [(&str, &[&str]); 2] = [
+    // The newest `DuckDB` has no packaged clients for S3 and Iceberg.
+    (
+        "httpfs",
+        &[
+            "duckdb==1.5.5",
+            "duckdb-extension-httpfs==1.5.5",
+            "duckdb-extension-avro==1.5.5",
+            "duckdb-extension-iceberg==1.5.5",
+        ],
+    ),
+    // `PyArrow` and `DuckDB` import pandas if they find it, which would slow down each of their processes.
+    ("pandas", &["pandas==3.1.2"]),
 ];
 
 /// The certificates that the system trusts, and the variable that passes them to Node.js.
 const AUTHORITIES: &str = "/etc/ssl/certs/ca-certificates.crt";
 const AUTHORITIES_OF_NODE: &str = "NODE_EXTRA_CA_CERTS";
-
-/// A part of the tests that needs certain programs.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Gate {
-    /// The tests against real servers and engines.
-    External,
-    /// Programs that take minutes to build. The tests use them if micromamba can install them ready-made.
-    Prebuilt,
-    /// The test runner, which is built from source if necessary.
-    Runner,
-    /// Older releases of engines, for `prove`.
-    OlderEngines,
-    /// S3 servers for `prove`, which are built from source if necessary.
-    Stores,
-    /// The program that compares the public items of two commits, for `prove`.
-    Interface,
-    /// The engine Trino, which comes with Kafka's client in Java, for `prove`. It takes more than a gigabyte.
-    Trino,
-}
-
-/// How to find out whether a prerequisite is there.
-#[derive(Debug)]
-enum Probe {
-    /// This command succeeds.
-    Succeeds(&'static [&'static str]),
-    /// This command succeeds, or the user is not root. The tests that mount file systems need root.
-    SucceedsForRoot(&'static [&'static str]),
-    /// The virtual environment was made from the current requirements.
-    PythonPackages,
-    /// The folder of the npm packages has this one.
-    NpmPackage(&'static str),
-    /// The folder of the unpacked packages has this file.
-    Unpacked(&'static str),
-    /// Each release of an engine has its folder.
-    Engines(Age),
-}
-
-/// How a missing prerequisite is installed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Install {
-    /// Debian packages, which only root can install.
-    Debian(&'static [&'static str]),
-    /// Debian packages that would start a service of the machine. They are only unpacked, into a folder of the project.
-    Unpacked(&'static [&'static str]),
-    /// Packages from `PyPI`, in a virtual environment of the project.
-    PyPi,
-    /// Releases of engines from `PyPI`, each in a folder of its own.
-    Engines(Age),
-    /// npm packages, in a folder of the project.
-    Npm(&'static [&'static str]),
-    /// A package from conda-forge, in a folder of the project. This needs micromamba.
-    Conda(&'static str),
-    /// A program from the Rust registry, in the target directory.
-    Cargo { name: &'static str, version: &'static str, options: &'static [&'static str] },
-}
-
-impl Install {
-    /// Returns the Debian packages of this entry, if it is one.
-    fn debian(self) -> &'static [&'static str] {
-        if let Install::Debian(packages) = self { packages } else { &[] }
-    }
-}
-
-#[derive(Debug)]
-struct Prerequisite {
-    what: &'static str,
-    gate: Gate,
-    probe: Probe,
-    install: Install,
-}
-
-/// In the order of installation: the virtual environment needs Python.
-const TABLE: &[Prerequisite] = &[
-    Prerequisite {
-        what: "cargo-nextest",
-        gate: Gate::Prebuilt,
-        probe: Probe::Succeeds(&["cargo-nextest", "--version"]),
-        install: Install::Conda("cargo-nextest=0.9"),
-    },
-    Prerequisite {
-        what: "nginx",
-        gate: Gate::External,
-        probe: Probe::Succeeds(&["nginx", "-v"]),
-        install: Install::Debian(&["nginx"]),
-    },
-    Prerequisite {
-        what: "mkfs.ext4",
-        gate: Gate::External,
-        probe: Probe::SucceedsForRoot(&["mkfs.ext4", "-V"]),
-        install: Install::Debian(&["e2fsprogs"]),
-    },
-    Prerequisite {
-        what: "mkfs.xfs",
-        gate: Gate::External,
-        probe: Probe::SucceedsForRoot(&["mkfs.xfs", "-V"]),
-        install: Install::Debian(&["xfsprogs"]),
-    },
-    Prerequisite {
-        what: "mkfs.btrfs",
-        gate: Gate::External,
-        probe: Probe::SucceedsForRoot(&["mkfs.btrfs", "-V"]),
-        install: Install::Debian(&["btrfs-progs"]),
-    },
-    Prerequisite {
-        what: "bindfs",
-        gate: Gate::External,
-        probe: Probe::SucceedsForRoot(&["bindfs", "--version"]),
-        install: Install::Debian(&["bindfs"]),
-    },
-    Prerequisite {
-        what: "rclone",
-        gate: Gate::External,
-        probe: Probe::Succeeds(&["rclone", "version"]),
-        install: Install::Debian(&["rclone"]),
-    },
-    Prerequisite {
-        what: "strace",
-        gate: Gate::External,
-        probe: Probe::Succeeds(&["strace", "--version"]),
-        install: Install::Debian(&["strace"]),
-    },
-    Prerequisite {
-        what: "ip",
-        gate: Gate::External,
-        probe: Probe::SucceedsForRoot(&["ip", "-V"]),
-        install: Install::Debian(&["iproute2"]),
-    },
-    Prerequisite {
-        what: "faketime",
-        gate: Gate::External,
-        probe: Probe::SucceedsForRoot(&["faketime", "now", "true"]),
-        install: Install::Debian(&["faketime"]),
-    },
-    Prerequisite {
-        what: "openssl",
-        gate: Gate::External,
-        probe: Probe::Succeeds(&["openssl", "version"]),
-        install: Install::Debian(&["openssl"]),
-    },
-    Prerequisite {
-        what: "ruby",
-        gate: Gate::External,
-        probe: Probe::Succeeds(&["ruby", "-e", "require 'zlib'"]),
-        install: Install::Debian(&["ruby"]),
-    },
-    Prerequisite {
-        what: "kcat",
-        gate: Gate::External,
-        probe: Probe::Succeeds(&["kcat", "-V"]),
-        install: Install::Debian(&["kcat"]),
-    },
-    Prerequisite {
-        what: "java",
-        gate: Gate::External,
-        probe: Probe::Succeeds(&["java", "-version"]),
-        install: Install::Debian(&["default-jre-headless"]),
-    },
-    Prerequisite {
-        what: "Python 3 with venv",
-        gate: Gate::External,
-        probe: Probe::Succeeds(&["python3", "-c", "import ensurepip, venv"]),
-        install: Install::Debian(&["python3", "python3-venv"]),
-    },
-    Prerequisite {
-        what: "duckdb, polars, pyarrow, moto, boto3, playwright and pytest",
-        gate: Gate::External,
-        probe: Probe::PythonPackages,
-        install: Install::PyPi,
-    },
-    Prerequisite {
-        what: "the newest releases of engines",
-        gate: Gate::External,
-        probe: Probe::Engines(Age::Newest),
-        install: Install::Engines(Age::Newest),
-    },
-    Prerequisite {
-        what: "older releases of engines",
-        gate: Gate::OlderEngines,
-        probe: Probe::Engines(Age::Older),
-        install: Install::Engines(Age::Older),
-    },
-    Prerequisite {
-        what: "chromium",
-        gate: Gate::External,
-        probe: Probe::Succeeds(&["chromium", "--version"]),
-        install: Install::Debian(&["chromium"]),
-    },
-    Prerequisite {
-        what: "npm",
-        gate: Gate::External,
-        probe: Probe::Succeeds(&["npm", "--version"]),
-        install: Install::Debian(&["nodejs", "npm"]),
-    },
-    Prerequisite {
-        what: "biome and tsc",
-        gate: Gate::External,
-        probe: Probe::Succeeds(&["biome", "--version"]),
-        install: Install::Npm(&["@biomejs/biome@2.6.11", "typescript@7.1.2"]),
-    },
-    Prerequisite {
-        what: "kafkajs",
-        gate: Gate::External,
-        probe: Probe::NpmPackage("kafkajs"),
-        install: Install::Npm(&["kafkajs@2.2.4"]),
-    },
-    Prerequisite {
-        what: "loggers for Node.js",
-        gate: Gate::External,
-        probe: Probe::NpmPackage("pino-elasticsearch"),
-        install: Install::Npm(&["pino-elasticsearch@9.0.0", "winston@3.19.0"]),
-    },
-    Prerequisite {
-        what: "OpenTelemetry for Node.js",
-        gate: Gate::External,
-        probe: Probe::NpmPackage("@opentelemetry/sdk-node"),
-        install: Install::Npm(&["@opentelemetry/sdk-node@0.222.0", "@opentelemetry/api@1.9.0"]),
-    },
-    Prerequisite {
-        what: "Azurite",
-        gate: Gate::External,
-        probe: Probe::NpmPackage("azurite"),
-        // The newest release needs Node.js 22.
-        install: Install::Npm(&["azurite@3.35.0"]),
-    },
-    Prerequisite {
-        what: "curl",
-        gate: Gate::External,
-        probe: Probe::Succeeds(&["curl", "--version"]),
-        install: Install::Debian(&["curl"]),
-    },
-    Prerequisite {
-        what: "rsyslog",
-        gate: Gate::External,
-        probe: Probe::Unpacked("usr/sbin/rsyslogd"),
-        // The program comes last, so that an interrupted installation is repeated.
-        install: Install::Unpacked(&["libestr0", "libfastjson4", "rsyslog-elasticsearch", "rsyslog"]),
-    },
-    Prerequisite {
-        what: "rsyslog's omkafka",
-        gate: Gate::External,
-        probe: Probe::Unpacked("usr/share/doc/rsyslog-kafka"),
-        install: Install::Unpacked(&["librdkafka1", "rsyslog-kafka"]),
-    },
-    Prerequisite {
-        what: "cargo-deny",
-        gate: Gate::Prebuilt,
-        probe: Probe::Succeeds(&["cargo-deny", "--version"]),
-        install: Install::Conda("cargo-deny=0.19"),
-    },
-    Prerequisite {
-        what: "garage, ready-made",
-        gate: Gate::Prebuilt,
-        probe: Probe::Succeeds(&["garage", "--version"]),
-        install: Install::Conda("garage=2.2"),
-    },
-    Prerequisite {
-        what: "minio",
-        gate: Gate::Prebuilt,
-        probe: Probe::Succeeds(&["minio", "--version"]),
-        install: Install::Conda("minio-server=2025.01"),
-    },
-    Prerequisite {
-        what: "cargo-nextest",
-        gate: Gate::Runner,
-        probe: Probe::Succeeds(&["cargo-nextest", "--version"]),
-        install: Install::Cargo { name: "cargo-nextest", version: "0.9.143", options: &["--debug"] },
-    },
-    Prerequisite {
-        what: "s3s-fs",
-        gate: Gate::Stores,
-        probe: Probe::Succeeds(&["s3s-fs", "--version"]),
-        install: Install::Cargo { name: "s3s-fs", version: "0.14.1", options: &["--features", "binary"] },
-    },
-    Prerequisite {
-        what: "garage",
-        gate: Gate::Stores,
-        probe: Probe::Succeeds(&["garage", "--version"]),
-        // Unoptimised, because it answers only a few dozen requests and is the largest of these builds.
-        install: Install::Cargo {
-            name: "garage",
-            version: "2.5.0",
-            options: &[
-                "--debug",
-                "--config=profile.dev.debug=false",
-                "--no-default-features",
-                "--features=bundled-libs,sqlite",
-            ],
-        },
-    },
-    Prerequisite {
-        what: "trino-server",
-        gate: Gate::Trino,
-        probe: Probe::Succeeds(&["sh", "-c", "command -v trino-server"]),
-        install: Install::Conda("trino-server=434"),
-    },
-    Prerequisite {
-        what: "cargo-semver-checks",
-        gate: Gate::Interface,
-        probe: Probe::Succeeds(&["cargo-semver-checks", "--version"]),
-        install: Install::Cargo {
-            name: "cargo-semver-checks",
-            version: "0.51.0",
-            options: &["--debug", "--config=profile.dev.debug=false"],
-        },
-    },
-];
 
 /// The directories that tools are installed into.
 #[derive(Debug)]
@@ -449,6 +157,7 @@ impl Toolbox {
             Probe::NpmPackage(name) => self.web().join("node_modules").join(name).exists(),
             Probe::Unpacked(file) => self.unpacked().join(file).exists(),
             Probe::Engines(age) => self.engines(*age).are_there(),
+            Probe::Superset => self.superset().is_installed(),
         }
     }
 
@@ -464,6 +173,7 @@ impl Toolbox {
             Install::Unpacked(packages) => Apt::new(&self.tools)?.unpack(packages, &self.unpacked()),
             Install::PyPi => self.install_python_packages(),
             Install::Engines(age) => self.engines(age).install(&Installer::of(&self.python())?),
+            Install::Superset => self.superset().install(&self.python()),
             Install::Npm(packages) => {
                 let mut command = Command::new("npm");
                 // Node.js has its own list of authorities, but a network may have one that only the system
@@ -503,8 +213,10 @@ impl Toolbox {
         tools::run(Command::new(python).args(["-m", "venv"]).arg(self.venv()))?;
         let installer = Installer::of(&self.python())?;
         tools::run(installer.install().arg("--requirement").arg(&requirements))?;
-        let beside = self.venv().join("httpfs");
-        tools::run(installer.install().args(["--no-deps", "--target"]).arg(beside).args(BESIDE))?;
+        for (folder, packages) in BESIDE {
+            let target = self.venv().join(folder);
+            tools::run(installer.install().args(["--no-deps", "--target"]).arg(target).args(packages))?;
+        }
         let text = files::text(&requirements).ok_or_else(|| format!("{PYTHON_REQUIREMENTS} is gone"))?;
         files::write(&self.stamp(), &text)
     }
@@ -524,14 +236,21 @@ impl Toolbox {
                 let venv = self.venv();
                 // The copy of the requirements is the stamp.
                 let make = format!("python3 -m venv {0} && {0}/bin/pip install -r", venv.display());
-                let httpfs =
-                    format!("pip install --no-deps --target {}/httpfs {}", venv.display(), BESIDE.join(" "));
+                let beside = BESIDE.map(|(folder, packages)| {
+                    format!(
+                        "pip install --no-deps --target {}/{folder} {}",
+                        venv.display(),
+                        packages.join(" ")
+                    )
+                });
+                let beside = beside.join(" && ");
                 format!(
-                    "{make} {PYTHON_REQUIREMENTS} && {httpfs} && cp {PYTHON_REQUIREMENTS} {}",
+                    "{make} {PYTHON_REQUIREMENTS} && {beside} && cp {PYTHON_REQUIREMENTS} {}",
                     venv.display()
                 )
             }
             Install::Engines(age) => self.engines(age).advice(),
+            Install::Superset => self.superset().advice(),
             Install::Npm(packages) => {
                 format!("npm install --prefix {} {}", self.web().display(), packages.join(" "))
             }
@@ -550,6 +269,10 @@ impl Toolbox {
 
     fn engines(&self, age: Age) -> Engines {
         Engines::new(&self.root, &self.tools, age)
+    }
+
+    fn superset(&self) -> Superset {
+        Superset::new(&self.root, &self.tools)
     }
 
     fn venv(&self) -> PathBuf {
@@ -612,6 +335,8 @@ mod tests {
                 "openssl",
                 "ruby",
                 "kcat",
+                "psql",
+                "libxml2",
                 "java",
                 "Python 3 with venv",
                 "chromium",

@@ -1,0 +1,340 @@
+//! Lists the prerequisites, and which tests need each.
+
+use crate::engines::Age;
+
+/// A part of the tests that needs certain programs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Gate {
+    /// The tests against real servers and engines.
+    External,
+    /// Programs that take minutes to build. The tests use them if micromamba can install them ready-made.
+    Prebuilt,
+    /// The test runner, which is built from source if necessary.
+    Runner,
+    /// Older releases of engines, for `prove`.
+    OlderEngines,
+    /// S3 servers for `prove`, which are built from source if necessary.
+    Stores,
+    /// The program that compares the public items of two commits, for `prove`.
+    Interface,
+    /// The engine Trino, which comes with Kafka's client in Java, for `prove`. It takes more than a gigabyte.
+    Trino,
+    /// Superset, for `prove`.
+    Superset,
+}
+
+/// How to find out whether a prerequisite is there.
+#[derive(Debug)]
+pub(super) enum Probe {
+    /// This command succeeds.
+    Succeeds(&'static [&'static str]),
+    /// This command succeeds, or the user is not root. The tests that mount file systems need root.
+    SucceedsForRoot(&'static [&'static str]),
+    /// The virtual environment was made from the current requirements.
+    PythonPackages,
+    /// The folder of the npm packages has this one.
+    NpmPackage(&'static str),
+    /// The folder of the unpacked packages has this file.
+    Unpacked(&'static str),
+    /// Each release of an engine has its folder.
+    Engines(Age),
+    /// Superset's virtual environment was made from the current requirements.
+    Superset,
+}
+
+/// How a missing prerequisite is installed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Install {
+    /// Debian packages, which only root can install.
+    Debian(&'static [&'static str]),
+    /// Debian packages that would start a service of the machine. They are only unpacked, into a folder of the project.
+    Unpacked(&'static [&'static str]),
+    /// Packages from `PyPI`, in a virtual environment of the project.
+    PyPi,
+    /// Releases of engines from `PyPI`, each in a folder of its own.
+    Engines(Age),
+    /// Superset from `PyPI`, in a virtual environment of its own.
+    Superset,
+    /// npm packages, in a folder of the project.
+    Npm(&'static [&'static str]),
+    /// A package from conda-forge, in a folder of the project. This needs micromamba.
+    Conda(&'static str),
+    /// A program from the Rust registry, in the target directory.
+    Cargo { name: &'static str, version: &'static str, options: &'static [&'static str] },
+}
+
+impl Install {
+    /// Returns the Debian packages of this entry, if it is one.
+    pub(super) fn debian(self) -> &'static [&'static str] {
+        if let Install::Debian(packages) = self { packages } else { &[] }
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Prerequisite {
+    pub(super) what: &'static str,
+    pub(super) gate: Gate,
+    pub(super) probe: Probe,
+    pub(super) install: Install,
+}
+
+/// In the order of installation: the virtual environment needs Python.
+pub(super) const TABLE: &[Prerequisite] = &[
+    Prerequisite {
+        what: "cargo-nextest",
+        gate: Gate::Prebuilt,
+        probe: Probe::Succeeds(&["cargo-nextest", "--version"]),
+        install: Install::Conda("cargo-nextest=0.9"),
+    },
+    Prerequisite {
+        what: "nginx",
+        gate: Gate::External,
+        probe: Probe::Succeeds(&["nginx", "-v"]),
+        install: Install::Debian(&["nginx"]),
+    },
+    Prerequisite {
+        what: "mkfs.ext4",
+        gate: Gate::External,
+        probe: Probe::SucceedsForRoot(&["mkfs.ext4", "-V"]),
+        install: Install::Debian(&["e2fsprogs"]),
+    },
+    Prerequisite {
+        what: "mkfs.xfs",
+        gate: Gate::External,
+        probe: Probe::SucceedsForRoot(&["mkfs.xfs", "-V"]),
+        install: Install::Debian(&["xfsprogs"]),
+    },
+    Prerequisite {
+        what: "mkfs.btrfs",
+        gate: Gate::External,
+        probe: Probe::SucceedsForRoot(&["mkfs.btrfs", "-V"]),
+        install: Install::Debian(&["btrfs-progs"]),
+    },
+    Prerequisite {
+        what: "bindfs",
+        gate: Gate::External,
+        probe: Probe::SucceedsForRoot(&["bindfs", "--version"]),
+        install: Install::Debian(&["bindfs"]),
+    },
+    Prerequisite {
+        what: "rclone",
+        gate: Gate::External,
+        probe: Probe::Succeeds(&["rclone", "version"]),
+        install: Install::Debian(&["rclone"]),
+    },
+    Prerequisite {
+        what: "strace",
+        gate: Gate::External,
+        probe: Probe::Succeeds(&["strace", "--version"]),
+        install: Install::Debian(&["strace"]),
+    },
+    Prerequisite {
+        what: "ip",
+        gate: Gate::External,
+        probe: Probe::SucceedsForRoot(&["ip", "-V"]),
+        install: Install::Debian(&["iproute2"]),
+    },
+    Prerequisite {
+        what: "faketime",
+        gate: Gate::External,
+        probe: Probe::SucceedsForRoot(&["faketime", "now", "true"]),
+        install: Install::Debian(&["faketime"]),
+    },
+    Prerequisite {
+        what: "openssl",
+        gate: Gate::External,
+        probe: Probe::Succeeds(&["openssl", "version"]),
+        install: Install::Debian(&["openssl"]),
+    },
+    Prerequisite {
+        what: "ruby",
+        gate: Gate::External,
+        probe: Probe::Succeeds(&["ruby", "-e", "require 'zlib'"]),
+        install: Install::Debian(&["ruby"]),
+    },
+    Prerequisite {
+        what: "kcat",
+        gate: Gate::External,
+        probe: Probe::Succeeds(&["kcat", "-V"]),
+        install: Install::Debian(&["kcat"]),
+    },
+    Prerequisite {
+        what: "psql",
+        gate: Gate::External,
+        probe: Probe::Succeeds(&["psql", "--version"]),
+        install: Install::Debian(&["postgresql-client"]),
+    },
+    Prerequisite {
+        // The unpacked PostgreSQL needs it, and the ICU that comes with it. psql brings its other libraries.
+        what: "libxml2",
+        gate: Gate::External,
+        probe: Probe::Succeeds(&["sh", "-c", "ldconfig -p | grep -q libxml2.so.2"]),
+        install: Install::Debian(&["libxml2"]),
+    },
+    Prerequisite {
+        what: "java",
+        gate: Gate::External,
+        probe: Probe::Succeeds(&["java", "-version"]),
+        install: Install::Debian(&["default-jre-headless"]),
+    },
+    Prerequisite {
+        what: "Python 3 with venv",
+        gate: Gate::External,
+        probe: Probe::Succeeds(&["python3", "-c", "import ensurepip, venv"]),
+        install: Install::Debian(&["python3", "python3-venv"]),
+    },
+    Prerequisite {
+        what: "duckdb, polars, pyarrow, moto, boto3, playwright and pytest",
+        gate: Gate::External,
+        probe: Probe::PythonPackages,
+        install: Install::PyPi,
+    },
+    Prerequisite {
+        what: "the newest releases of engines",
+        gate: Gate::External,
+        probe: Probe::Engines(Age::Newest),
+        install: Install::Engines(Age::Newest),
+    },
+    Prerequisite {
+        what: "older releases of engines",
+        gate: Gate::OlderEngines,
+        probe: Probe::Engines(Age::Older),
+        install: Install::Engines(Age::Older),
+    },
+    Prerequisite {
+        what: "chromium",
+        gate: Gate::External,
+        probe: Probe::Succeeds(&["chromium", "--version"]),
+        install: Install::Debian(&["chromium"]),
+    },
+    Prerequisite {
+        what: "npm",
+        gate: Gate::External,
+        probe: Probe::Succeeds(&["npm", "--version"]),
+        install: Install::Debian(&["nodejs", "npm"]),
+    },
+    Prerequisite {
+        what: "biome and tsc",
+        gate: Gate::External,
+        probe: Probe::Succeeds(&["biome", "--version"]),
+        install: Install::Npm(&["@biomejs/biome@2.6.11", "typescript@7.1.2"]),
+    },
+    Prerequisite {
+        what: "kafkajs",
+        gate: Gate::External,
+        probe: Probe::NpmPackage("kafkajs"),
+        install: Install::Npm(&["kafkajs@2.2.4"]),
+    },
+    Prerequisite {
+        what: "loggers for Node.js",
+        gate: Gate::External,
+        probe: Probe::NpmPackage("pino-elasticsearch"),
+        install: Install::Npm(&["pino-elasticsearch@9.0.0", "winston@3.19.0"]),
+    },
+    Prerequisite {
+        what: "OpenTelemetry for Node.js",
+        gate: Gate::External,
+        probe: Probe::NpmPackage("@opentelemetry/sdk-node"),
+        install: Install::Npm(&["@opentelemetry/sdk-node@0.222.0", "@opentelemetry/api@1.9.0"]),
+    },
+    Prerequisite {
+        what: "Azurite",
+        gate: Gate::External,
+        probe: Probe::NpmPackage("azurite"),
+        // The newest release needs Node.js 22.
+        install: Install::Npm(&["azurite@3.35.0"]),
+    },
+    Prerequisite {
+        what: "curl",
+        gate: Gate::External,
+        probe: Probe::Succeeds(&["curl", "--version"]),
+        install: Install::Debian(&["curl"]),
+    },
+    Prerequisite {
+        what: "rsyslog",
+        gate: Gate::External,
+        probe: Probe::Unpacked("usr/sbin/rsyslogd"),
+        // The program comes last, so that an interrupted installation is repeated.
+        install: Install::Unpacked(&["libestr0", "libfastjson4", "rsyslog-elasticsearch", "rsyslog"]),
+    },
+    Prerequisite {
+        what: "rsyslog's omkafka",
+        gate: Gate::External,
+        probe: Probe::Unpacked("usr/share/doc/rsyslog-kafka"),
+        install: Install::Unpacked(&["librdkafka1", "rsyslog-kafka"]),
+    },
+    Prerequisite {
+        what: "PostgreSQL's JDBC driver and server",
+        gate: Gate::External,
+        probe: Probe::Unpacked("usr/lib/postgresql/15/bin/postgres"),
+        install: Install::Unpacked(&["libpostgresql-jdbc-java", "postgresql-15"]),
+    },
+    Prerequisite {
+        what: "cargo-deny",
+        gate: Gate::Prebuilt,
+        probe: Probe::Succeeds(&["cargo-deny", "--version"]),
+        install: Install::Conda("cargo-deny=0.19"),
+    },
+    Prerequisite {
+        what: "garage, ready-made",
+        gate: Gate::Prebuilt,
+        probe: Probe::Succeeds(&["garage", "--version"]),
+        install: Install::Conda("garage=2.2"),
+    },
+    Prerequisite {
+        what: "minio",
+        gate: Gate::Prebuilt,
+        probe: Probe::Succeeds(&["minio", "--version"]),
+        install: Install::Conda("minio-server=2025.01"),
+    },
+    Prerequisite {
+        what: "cargo-nextest",
+        gate: Gate::Runner,
+        probe: Probe::Succeeds(&["cargo-nextest", "--version"]),
+        install: Install::Cargo { name: "cargo-nextest", version: "0.9.143", options: &["--debug"] },
+    },
+    Prerequisite {
+        what: "s3s-fs",
+        gate: Gate::Stores,
+        probe: Probe::Succeeds(&["s3s-fs", "--version"]),
+        install: Install::Cargo { name: "s3s-fs", version: "0.14.1", options: &["--features", "binary"] },
+    },
+    Prerequisite {
+        what: "garage",
+        gate: Gate::Stores,
+        probe: Probe::Succeeds(&["garage", "--version"]),
+        // Unoptimised, because it answers only a few dozen requests and is the largest of these builds.
+        install: Install::Cargo {
+            name: "garage",
+            version: "2.5.0",
+            options: &[
+                "--debug",
+                "--config=profile.dev.debug=false",
+                "--no-default-features",
+                "--features=bundled-libs,sqlite",
+            ],
+        },
+    },
+    Prerequisite {
+        what: "trino-server",
+        gate: Gate::Trino,
+        probe: Probe::Succeeds(&["sh", "-c", "command -v trino-server"]),
+        install: Install::Conda("trino-server=434"),
+    },
+    Prerequisite {
+        what: "Superset",
+        gate: Gate::Superset,
+        probe: Probe::Superset,
+        install: Install::Superset,
+    },
+    Prerequisite {
+        what: "cargo-semver-checks",
+        gate: Gate::Interface,
+        probe: Probe::Succeeds(&["cargo-semver-checks", "--version"]),
+        install: Install::Cargo {
+            name: "cargo-semver-checks",
+            version: "0.51.0",
+            options: &["--debug", "--config=profile.dev.debug=false"],
+        },
+    },
+];
