@@ -1,0 +1,249 @@
+//! The extended query protocol: `Parse`, `Bind`, `Describe`, `Execute` and `Close`.
+
+use pgwire::messages::data::{NoData, ParameterDescription};
+use pgwire::messages::extendedquery::{Bind, BindComplete, CloseComplete, Execute, Parse, ParseComplete};
+use query_wire::{PostgresAction, PostgresParameter, ValueFormat};
+
+use super::Connection;
+use super::run::Goal;
+use crate::error::{INVALID_PARAMETER_VALUE, PROTOCOL_VIOLATION, SYNTAX_ERROR, SqlError};
+use crate::frontend::Frontend;
+use crate::prepared::{Binding, Portal, PortalState, Statement};
+use crate::result::{QueryResult, RowCount};
+use crate::sql::{Command, Route, count_statements, next_statement};
+
+/// A statement that the engine has not seen yet.
+///
+/// Only the engine can tell whether a statement is valid, and most clients execute it at once. So `ParseComplete` and
+/// `BindComplete` are withheld until that execution has started. If any other message comes first, the engine plans the
+/// statement before that message is handled. Either way, an error takes the place of `ParseComplete`.
+#[derive(Debug)]
+pub(super) struct Unchecked {
+    statement: String,
+    portal: Option<String>,
+}
+
+impl Unchecked {
+    fn is_continued_by(&self, message: &Frontend) -> bool {
+        let portal = self.portal.as_deref();
+        match message {
+            Frontend::Bind(bind) => {
+                portal.is_none() && bind.statement_name.as_deref().unwrap_or_default() == self.statement
+            }
+            Frontend::DescribeStatement(name) => *name == self.statement,
+            Frontend::DescribePortal(name) => portal == Some(name.as_str()),
+            Frontend::Execute(execute) => portal == Some(execute.name.as_deref().unwrap_or_default()),
+            _ => false,
+        }
+    }
+}
+
+impl Connection {
+    /// Starts the check of the unchecked statement, unless the next message leads to one. Returns whether it did.
+    pub(super) fn check_statement_before(&mut self, message: Option<&Frontend>) -> bool {
+        let Some(unchecked) = &self.unchecked else { return false };
+        if message.is_some_and(|message| unchecked.is_continued_by(message)) {
+            return false;
+        }
+        let Ok(statement) = self.prepared.statement(&unchecked.statement).cloned() else { return false };
+        let result = self.start_query(&statement, PostgresAction::Describe);
+        self.start_run(statement, result, Goal::Check);
+        true
+    }
+
+    /// Sends the withheld responses.
+    pub(super) fn acknowledge_unchecked(&mut self) {
+        let Some(unchecked) = self.unchecked.take() else { return };
+        self.output.send(&ParseComplete::new());
+        if unchecked.portal.is_some() {
+            self.output.send(&BindComplete::new());
+        }
+    }
+
+    /// Undoes the `Parse` and the `Bind` of the unchecked statement.
+    pub(super) fn reject_unchecked(&mut self) {
+        let Some(unchecked) = self.unchecked.take() else { return };
+        self.prepared.remove_statement(&unchecked.statement);
+        if let Some(portal) = unchecked.portal {
+            self.drop_portal(&portal);
+        }
+    }
+
+    pub(super) fn parse(&mut self, parse: Parse) -> Result<(), SqlError> {
+        let name = parse.name.unwrap_or_default();
+        if name.is_empty() {
+            self.prepared.remove_statement("");
+        }
+        if count_statements(&parse.query)? > 1 {
+            return Err(SqlError::new(
+                SYNTAX_ERROR,
+                "cannot insert multiple commands into a prepared statement",
+            ));
+        }
+        let span = next_statement(&parse.query, 0)?.unwrap_or_default();
+        let statement = Statement::new(parse.query.into(), span, parse.type_oids);
+        let route = statement.route()?;
+        self.session.ensure_allowed(&route)?;
+        self.prepared.add_statement(&name, statement)?;
+        if matches!(route, Route::Engine) {
+            self.unchecked = Some(Unchecked { statement: name, portal: None });
+        } else {
+            self.output.send(&ParseComplete::new());
+        }
+        Ok(())
+    }
+
+    pub(super) fn bind(&mut self, bind: Bind) -> Result<(), SqlError> {
+        let statement_name = bind.statement_name.as_deref().unwrap_or_default();
+        let statement = self.prepared.statement(statement_name)?;
+        let (supplied, required) = (bind.parameters.len(), statement.parameter_count());
+        if supplied != required {
+            let message = format!(
+                "bind message supplies {supplied} parameters, but prepared statement \"{statement_name}\" \
+                 requires {required}"
+            );
+            return Err(SqlError::new(PROTOCOL_VIOLATION, message));
+        }
+        self.session.ensure_allowed(&statement.route()?)?;
+        let binding = Binding {
+            parameters: decode_parameters(&bind)?,
+            result_formats: decode_formats(&bind.result_column_format_codes)?,
+        };
+        let name = bind.portal_name.unwrap_or_default();
+        if name.is_empty() {
+            self.drop_portal("");
+        }
+        self.prepared.add_portal(&name, statement_name, binding)?;
+        match &mut self.unchecked {
+            Some(unchecked) => unchecked.portal = Some(name),
+            None => self.output.send(&BindComplete::new()),
+        }
+        Ok(())
+    }
+
+    pub(super) fn describe_statement(&mut self, name: String) -> Result<(), SqlError> {
+        let statement = self.prepared.statement(&name)?.clone();
+        let route = statement.route()?;
+        let parameters = ParameterDescription::new(statement.parameter_types.clone());
+        match &route {
+            Route::Command(_) => {
+                self.output.send(&parameters);
+                self.output.send(&NoData::new());
+            }
+            Route::Show(setting) => {
+                self.session.ensure_allowed(&route)?;
+                let mut result = QueryResult::complete(self.session.show(setting.as_deref(), &[])?);
+                self.output.send(&parameters);
+                if let Some(shape) = result.read_shape()? {
+                    shape.describe(&mut self.output);
+                }
+            }
+            Route::Engine => {
+                self.session.ensure_allowed(&route)?;
+                let result = self.start_query(&statement, PostgresAction::Describe);
+                self.start_run(statement, result, Goal::DescribeStatement(name));
+            }
+        }
+        Ok(())
+    }
+
+    /// Starts the query and reads its first message, so that `Execute` needs no second run of the engine.
+    pub(super) fn describe_portal(&mut self, name: String) -> Result<(), SqlError> {
+        let route = self.prepared.portal(&name)?.statement.route()?;
+        if matches!(route, Route::Command(_)) {
+            self.output.send(&NoData::new());
+            return Ok(());
+        }
+        self.session.ensure_allowed(&route)?;
+        let (statement, result) = self.take_result(&name, &route)?;
+        self.start_run(statement, result, Goal::DescribePortal(name));
+        Ok(())
+    }
+
+    pub(super) fn execute(&mut self, execute: Execute) -> Result<(), SqlError> {
+        let name = execute.name.unwrap_or_default();
+        let portal = self.prepared.portal(&name)?;
+        let route = portal.statement.route()?;
+        self.session.ensure_allowed(&route)?;
+        if let Route::Command(command) = route {
+            let state = std::mem::replace(&mut portal.state, PortalState::Used);
+            if matches!(state, PortalState::Used) && !matches!(command, Command::Empty) {
+                return Err(cannot_run(&name));
+            }
+            return self.run_command(command);
+        }
+        let (statement, result) = self.take_result(&name, &route)?;
+        let limit = u64::try_from(execute.max_rows).ok().filter(|limit| *limit > 0);
+        self.start_run(statement, result, Goal::Execute(name, RowCount { limit, sent: 0 }));
+        Ok(())
+    }
+
+    /// Moves a portal's result out of it for one run, and opens it if this is the first.
+    fn take_result(&mut self, name: &str, route: &Route) -> Result<(Statement, QueryResult), SqlError> {
+        let portal = self.prepared.portal(name)?;
+        let statement = portal.statement.clone();
+        let result = match std::mem::replace(&mut portal.state, PortalState::Used) {
+            PortalState::Bound(binding) => self.open_result(&statement, route, binding)?,
+            PortalState::Open(result) => result,
+            PortalState::Used => return Err(cannot_run(name)),
+        };
+        Ok((statement, result))
+    }
+
+    pub(super) fn close_statement(&mut self, name: &str) {
+        self.prepared.remove_statement(name);
+        self.output.send(&CloseComplete::new());
+    }
+
+    pub(super) fn close_portal(&mut self, name: &str) {
+        self.drop_portal(name);
+        self.output.send(&CloseComplete::new());
+    }
+
+    pub(super) fn drop_portal(&mut self, name: &str) {
+        if let Some(Portal { state: PortalState::Open(result), .. }) = self.prepared.remove_portal(name) {
+            self.drop_result(result.id);
+        }
+    }
+
+    pub(super) fn drop_portals(&mut self) {
+        for portal in self.prepared.remove_portals() {
+            if let PortalState::Open(result) = portal.state {
+                self.drop_result(result.id);
+            }
+        }
+    }
+}
+
+fn cannot_run(portal: &str) -> SqlError {
+    SqlError::new("55000", format!("portal \"{portal}\" cannot be run"))
+}
+
+fn decode_parameters(bind: &Bind) -> Result<Vec<PostgresParameter>, SqlError> {
+    let formats = decode_formats(&bind.parameter_format_codes)?;
+    let (format_count, count) = (formats.len(), bind.parameters.len());
+    if format_count > 1 && format_count != count {
+        let message = format!("bind message has {format_count} parameter formats but {count} parameters");
+        return Err(SqlError::new(PROTOCOL_VIOLATION, message));
+    }
+    let mut parameters = Vec::with_capacity(count);
+    for (index, value) in bind.parameters.iter().enumerate() {
+        let format = formats.get(index).or(formats.first()).copied().unwrap_or(ValueFormat::Text);
+        let value = value.as_deref();
+        let is_invalid = |bytes: &[u8]| bytes.contains(&0) || std::str::from_utf8(bytes).is_err();
+        if format == ValueFormat::Text && value.is_some_and(is_invalid) {
+            return Err(SqlError::invalid_utf8());
+        }
+        parameters.push(PostgresParameter { format, value: value.map(<[u8]>::to_vec) });
+    }
+    Ok(parameters)
+}
+
+fn decode_formats(codes: &[i16]) -> Result<Vec<ValueFormat>, SqlError> {
+    let decode = |code: &i16| match code {
+        0 => Ok(ValueFormat::Text),
+        1 => Ok(ValueFormat::Binary),
+        _ => Err(SqlError::new(INVALID_PARAMETER_VALUE, format!("unsupported format code: {code}"))),
+    };
+    codes.iter().map(decode).collect()
+}

@@ -1,0 +1,258 @@
+//! The prepared statements and portals of a connection.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use query_wire::{PostgresParameter, QueryError, ValueFormat};
+
+use crate::error::{FEATURE_NOT_SUPPORTED, PROGRAM_LIMIT_EXCEEDED, SqlError};
+use crate::result::QueryResult;
+use crate::sql::{Route, Span};
+
+/// Twice the size of the largest statement cache that a common driver has by default.
+const STATEMENTS_MAX: usize = 1024;
+
+/// Each portal may have a half-read result, which the server has to buffer.
+const PORTALS_MAX: usize = 64;
+
+/// The limit for the texts and parameters of all statements and portals together.
+const PREPARED_BYTES_MAX: usize = 16 << 20;
+
+/// One SQL statement of a `Parse` or `Query` message.
+#[derive(Clone, Debug)]
+pub(crate) struct Statement {
+    /// The message's whole text, to which error positions refer. Its address identifies a prepared statement.
+    pub(crate) text: Arc<str>,
+    pub(crate) span: Span,
+    pub(crate) parameter_types: Vec<u32>,
+    known_columns: KnownColumns,
+}
+
+/// The column types that the client has been told. It decodes later results by them, so a change must not go unnoticed.
+#[derive(Clone, Debug)]
+enum KnownColumns {
+    None,
+    /// From `Describe` of the statement. They hold for each of its portals.
+    OfStatement(Vec<u32>),
+    /// From `Describe` of an earlier portal. They hold for each portal that the client does not describe.
+    OfPortal(Vec<u32>),
+}
+
+/// A statement with values for its parameters.
+#[derive(Debug)]
+pub(crate) struct Portal {
+    statement_name: String,
+    /// A copy, because a portal outlives the statement's name.
+    pub(crate) statement: Statement,
+    pub(crate) state: PortalState,
+    size_bytes: usize,
+}
+
+#[derive(Debug)]
+pub(crate) enum PortalState {
+    Bound(Binding),
+    Open(QueryResult),
+    /// It is running, has failed, or was a command without rows.
+    Used,
+}
+
+/// The values and formats of a `Bind` message.
+#[derive(Debug, Default)]
+pub(crate) struct Binding {
+    pub(crate) parameters: Vec<PostgresParameter>,
+    pub(crate) result_formats: Vec<ValueFormat>,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Prepared {
+    statements: BTreeMap<String, Statement>,
+    /// The size of all `statements`.
+    statement_bytes: usize,
+    portals: BTreeMap<String, Portal>,
+}
+
+impl Statement {
+    pub(crate) fn new(text: Arc<str>, span: Span, parameter_types: Vec<u32>) -> Statement {
+        Statement { text, span, parameter_types, known_columns: KnownColumns::None }
+    }
+
+    pub(crate) fn sql(&self) -> &str {
+        &self.text[self.span.start..self.span.end]
+    }
+
+    pub(crate) fn route(&self) -> Result<Route, SqlError> {
+        Route::of(&self.text, self.span)
+    }
+
+    pub(crate) fn parameter_count(&self) -> usize {
+        self.parameter_types.len().max(usize::from(self.span.highest_parameter))
+    }
+
+    /// Converts the engine's error, whose position is a line and a column in this statement.
+    pub(crate) fn locate(&self, error: QueryError) -> SqlError {
+        let Some((line, column)) = error.place else { return error.into() };
+        let count_before = |number: u64| usize::try_from(number.saturating_sub(1)).unwrap_or(usize::MAX);
+        let sql = self.sql();
+        let line_start: usize = sql.split_inclusive('\n').take(count_before(line)).map(str::len).sum();
+        let in_line: usize = sql[line_start..].chars().take(count_before(column)).map(char::len_utf8).sum();
+        SqlError::from(error).at(&self.text, self.span.start + line_start + in_line)
+    }
+
+    fn size_bytes(&self) -> usize {
+        let column_count = match &self.known_columns {
+            KnownColumns::None => 0,
+            KnownColumns::OfStatement(types) | KnownColumns::OfPortal(types) => types.len(),
+        };
+        size_of::<Statement>() + self.text.len() + size_of::<u32>() * (self.parameter_count() + column_count)
+    }
+}
+
+impl Prepared {
+    pub(crate) fn add_statement(&mut self, name: &str, statement: Statement) -> Result<(), SqlError> {
+        if self.statements.contains_key(name) {
+            return Err(SqlError::new("42P05", format!("prepared statement \"{name}\" already exists")));
+        }
+        // The unnamed statement is exempt, so that a client at the limit can still send DEALLOCATE.
+        if !name.is_empty() {
+            if self.statements.len() - usize::from(self.statements.contains_key("")) >= STATEMENTS_MAX {
+                return Err(limit_error(&format!("{STATEMENTS_MAX} prepared statements")));
+            }
+            self.ensure_space(name.len() + statement.size_bytes())?;
+        }
+        self.statements.insert(name.to_owned(), statement);
+        self.count_statement_bytes();
+        Ok(())
+    }
+
+    pub(crate) fn statement(&self, name: &str) -> Result<&Statement, SqlError> {
+        let missing = || SqlError::new("26000", format!("prepared statement \"{name}\" does not exist"));
+        self.statements.get(name).ok_or_else(missing)
+    }
+
+    /// Records the response to `Describe` of a statement. The client encodes parameters by these types from now on.
+    pub(crate) fn set_description(&mut self, name: &str, parameter_types: Vec<u32>, column_types: Vec<u32>) {
+        if let Some(statement) = self.statements.get_mut(name) {
+            statement.parameter_types = parameter_types;
+            statement.known_columns = KnownColumns::OfStatement(column_types);
+            self.count_statement_bytes();
+        }
+    }
+
+    pub(crate) fn remove_statement(&mut self, name: &str) {
+        if self.statements.remove(name).is_some() {
+            self.count_statement_bytes();
+        }
+    }
+
+    pub(crate) fn remove_named_statements(&mut self) {
+        self.statements.retain(|name, _| name.is_empty());
+        self.count_statement_bytes();
+    }
+
+    pub(crate) fn add_portal(
+        &mut self,
+        name: &str,
+        statement_name: &str,
+        binding: Binding,
+    ) -> Result<(), SqlError> {
+        let statement = self.statement(statement_name)?.clone();
+        if self.portals.contains_key(name) {
+            return Err(SqlError::new("42P03", format!("cursor \"{name}\" already exists")));
+        }
+        let values = binding.parameters.iter().filter_map(|parameter| parameter.value.as_ref());
+        let size_bytes = size_of::<Portal>()
+            + name.len()
+            + statement_name.len()
+            + statement.size_bytes()
+            + values.map(Vec::len).sum::<usize>()
+            + size_of_val(binding.parameters.as_slice())
+            + binding.result_formats.len();
+        // The unnamed portal is exempt, so that a client at the limit can still end its transaction.
+        if !name.is_empty() {
+            if self.portals.len() - usize::from(self.portals.contains_key("")) >= PORTALS_MAX {
+                return Err(limit_error(&format!("{PORTALS_MAX} open portals")));
+            }
+            self.ensure_space(size_bytes)?;
+        }
+        let statement_name = statement_name.to_owned();
+        let portal = Portal { statement_name, statement, state: PortalState::Bound(binding), size_bytes };
+        self.portals.insert(name.to_owned(), portal);
+        Ok(())
+    }
+
+    pub(crate) fn portal(&mut self, name: &str) -> Result<&mut Portal, SqlError> {
+        let missing = || SqlError::new("34000", format!("portal \"{name}\" does not exist"));
+        self.portals.get_mut(name).ok_or_else(missing)
+    }
+
+    pub(crate) fn remove_portal(&mut self, name: &str) -> Option<Portal> {
+        self.portals.remove(name)
+    }
+
+    pub(crate) fn remove_portals(&mut self) -> Vec<Portal> {
+        std::mem::take(&mut self.portals).into_values().collect()
+    }
+
+    /// Records the column types that `Describe` of a portal is about to report, unless the statement's are fixed.
+    pub(crate) fn announce_columns(&mut self, portal_name: &str, types: &[u32]) {
+        if let Some(known) = self.known_columns(portal_name)
+            && !matches!(known, KnownColumns::OfStatement(_))
+        {
+            *known = KnownColumns::OfPortal(types.to_vec());
+            self.count_statement_bytes();
+        }
+    }
+
+    /// Fails if the client expects other column types from a portal. Drivers recognize the error, and prepare again.
+    pub(crate) fn ensure_columns(&mut self, portal_name: &str, types: &[u32]) -> Result<(), SqlError> {
+        match self.known_columns(portal_name) {
+            Some(KnownColumns::OfStatement(known) | KnownColumns::OfPortal(known)) if known != types => {
+                let error = SqlError::new(FEATURE_NOT_SUPPORTED, "cached plan must not change result type")
+                    .hint("the table's columns have changed: prepare the statement again");
+                Err(SqlError { routine: Some("RevalidateCachedQuery"), ..error })
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Prefers the original statement to the portal's copy, because it may have been described after `Bind`.
+    fn known_columns(&mut self, portal_name: &str) -> Option<&mut KnownColumns> {
+        let portal = self.portals.get_mut(portal_name)?;
+        match self.statements.get_mut(&portal.statement_name) {
+            Some(original) if Arc::ptr_eq(&original.text, &portal.statement.text) => {
+                Some(&mut original.known_columns)
+            }
+            _ => Some(&mut portal.statement.known_columns),
+        }
+    }
+
+    pub(crate) fn held_bytes(&self) -> usize {
+        let result_bytes = self.portals.values().map(|portal| match &portal.state {
+            PortalState::Open(result) => result.held_bytes(),
+            _ => 0,
+        });
+        self.size_bytes() + result_bytes.sum::<usize>()
+    }
+
+    fn size_bytes(&self) -> usize {
+        self.statement_bytes + self.portals.values().map(|portal| portal.size_bytes).sum::<usize>()
+    }
+
+    fn count_statement_bytes(&mut self) {
+        let sizes = self.statements.iter().map(|(name, statement)| name.len() + statement.size_bytes());
+        self.statement_bytes = sizes.sum();
+    }
+
+    fn ensure_space(&self, more_bytes: usize) -> Result<(), SqlError> {
+        if self.size_bytes() + more_bytes > PREPARED_BYTES_MAX {
+            let limit = format!("{} MiB of prepared statements and portals", PREPARED_BYTES_MAX >> 20);
+            return Err(limit_error(&limit));
+        }
+        Ok(())
+    }
+}
+
+fn limit_error(limit: &str) -> SqlError {
+    SqlError::new(PROGRAM_LIMIT_EXCEEDED, format!("a connection may have at most {limit}"))
+        .hint("close those that are no longer needed")
+}
