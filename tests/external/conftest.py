@@ -22,6 +22,9 @@ from own_network import raise_loopback
 from servers import Garage, Moto, OtherMoto, S3sFs
 from spoiled_bucket import Minio, Spoiler
 
+# It compares results, so its failures must show both sides.
+pytest.register_assert_rewrite("postgres_events")
+
 # Python's servers let five connections wait, and reset further ones. A check of a store opens sixteen at once.
 socketserver.TCPServer.request_queue_size = 1024
 

@@ -41,6 +41,8 @@ for line in sys.stdin:
 """
 
 CHDB = pathlib.Path(sys.prefix).with_name("engines") / "chdb==4.5.1"
+# pandas has a folder of its own. PyArrow and DuckDB would otherwise import it in each of their processes.
+PANDAS = pathlib.Path(sys.prefix, "pandas")
 
 
 class DuckDb:

@@ -69,6 +69,7 @@ pub(super) const SHORT: &[Part] = &[
         tests: Tests::Marked,
         variables: &[],
     },
+    Part { name: "Superset", minutes: 2, needs: &[Gate::Superset], tests: Tests::Marked, variables: &[] },
     Part { name: PACKAGES, minutes: 5, needs: &[], tests: Tests::Marked, variables: &[] },
 ];
 
