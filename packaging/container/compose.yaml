@@ -16,7 +16,7 @@ services:
     depends_on: [minio]
     restart: unless-stopped
     # The journal makes records durable, so sealing can wait, which saves requests to the bucket.
-    command: [/data, --seal-after, 15m, --kafka, "0.0.0.0:9092", --keys, /run/secrets/keys, --http-token, /run/secrets/token]
+    command: [/data, --seal-after, 15m, --kafka, "0.0.0.0:9092", --postgres, "0.0.0.0:5432", --keys, /run/secrets/keys, --http-token, /run/secrets/token]
     environment:
       LOGHOLD_STREAMS_STORE: s3://lake/tables
       LOGHOLD_ACK: bucket
@@ -26,7 +26,8 @@ services:
       AWS_ACCESS_KEY_ID: loghold
       AWS_SECRET_ACCESS_KEY: ${MINIO_PASSWORD:?}
     secrets: [keys, token]
-    ports: ["127.0.0.1:9000:9000", "127.0.0.1:9092:9092", "127.0.0.1:9700:9700"]
+    # On the host, 5432 is left to a PostgreSQL that may run there.
+    ports: ["127.0.0.1:5433:5432", "127.0.0.1:9000:9000", "127.0.0.1:9092:9092", "127.0.0.1:9700:9700"]
 secrets:
   keys: {environment: LOGHOLD_CATALOG_KEY}
   token: {environment: LOGHOLD_TOKEN}

@@ -43,7 +43,7 @@ spec:
             - -c
             - |
               case "$POD_IPS" in *:*) any='[::]' ;; *) any=0.0.0.0 ;; esac
-              exec /usr/bin/loghold serve --s3 "$any:9000" --kafka "$any:9092" --http "$any:9700" "$@"
+              exec /usr/bin/loghold serve --s3 "$any:9000" --kafka "$any:9092" --postgres "$any:5432" --http "$any:9700" "$@"
             - sh
           args:
             # The volume belongs to root, so the daemon makes a directory of its own in it.
@@ -78,6 +78,7 @@ spec:
           ports:
             - {name: engines, containerPort: 9000}
             - {name: kafka, containerPort: 9092}
+            - {name: postgres, containerPort: 5432}
             - {name: http, containerPort: 9700}
           startupProbe:
             httpGet: {path: /livez, port: http}
@@ -117,6 +118,7 @@ spec:
   ports:
     - {name: engines, port: 9000}
     - {name: kafka, port: 9092}
+    - {name: postgres, port: 5432}
     - {name: http, port: 9700}
 ---
 # Draining nodes evicts one pod at a time, so the other one can take over.

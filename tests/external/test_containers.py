@@ -11,6 +11,7 @@ import tempfile
 import typing
 from collections.abc import Iterator
 
+import psycopg
 import pytest
 import yaml
 from confluent_kafka import Producer
@@ -37,6 +38,7 @@ class Container(Operator):
 
     def __init__(self, binary: pathlib.Path, moved_by: int, variables: dict[str, str], command: list[str], host: str = "127.0.0.1") -> None:
         self.root, self.address = pathlib.Path(tempfile.mkdtemp()), f"{host}:{9700 + moved_by}"
+        self.postgres_url = f"postgresql://any:{TOKEN}@{host}:{5432 + moved_by}/any"
         self.root.chmod(0o755)
         user = int(IMAGE["USER"].split(":")[0]) if IS_ROOT else os.geteuid()
         for folder in ("usr/bin", "data", "secrets", "run/secrets"):
@@ -63,6 +65,11 @@ class Container(Operator):
     def append(self) -> tuple[int, str]:
         answer = self.ask("/v1/streams/orders/records", 201, "POST", "{}", **BEARER)
         return answer["first"], answer["durability"]
+
+    def count_over_postgres(self) -> int:
+        with psycopg.connect(self.postgres_url, autocommit=True) as connection:
+            [(count,)] = connection.execute("SELECT count(*) FROM orders").fetchall()
+        return int(count)
 
     def seal_after(self) -> str:
         return {one["name"]: one["value"] for one in self.ask("/v1/streams/orders", **BEARER)["settings"]}["seal-after"]
@@ -108,6 +115,7 @@ def test_the_compose_file_keeps_its_streams_without_a_volume(binary: pathlib.Pat
     for number in (1, 2):
         container = ready(ending, Container(binary, 0, loghold["environment"], json.loads(IMAGE["ENTRYPOINT"]) + loghold["command"]))
         assert container.append() == (number, "bucket") and container.seal_after() == "15m"
+        assert container.count_over_postgres() == number
         container.stop()
 
 
@@ -138,7 +146,7 @@ def test_the_deployment_takes_records_through_a_rolling_update(
         if len(pods) > replicas:
             pods.pop(0).stop()
         assert pods[-1].append() == (number + 1, "bucket") and all(one.passes(POD_CONTAINER["livenessProbe"]["httpGet"]["path"]) for one in pods)
-    assert pods[-1].seal_after() == "15m"
+    assert pods[-1].seal_after() == "15m" and pods[-1].count_over_postgres() == 2 * replicas
     host = pods[-1].address.rpartition(":")[0]
     [broker] = AdminClient({"bootstrap.servers": f"{host}:{9092 + number}"} | LOGIN).list_topics(timeout=20).brokers.values()
     assert (broker.host, broker.port) == (f"{MANIFEST['Service']['metadata']['name']}.shop.svc", 9092)

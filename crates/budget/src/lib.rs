@@ -15,7 +15,7 @@ const CONNECTION_BYTES: u64 = 64 << 10;
 
 /// The memory pools of a process. Cloning is cheap.
 ///
-/// The pools add up to two thirds of the budget. The rest is left for connections, stream state, and freed memory that
+/// The pools add up to about two thirds of the budget. The rest is left for connections, stream state, and freed memory that
 /// the allocator has not yet returned to the OS.
 #[derive(Clone, Debug)]
 pub struct Budget {
@@ -31,6 +31,8 @@ pub struct Budget {
     pub keys: MemoryPool,
     /// Pool for the state of Kafka producers and consumer group members.
     pub clients: MemoryPool,
+    /// Pool for the prepared statements and half-read results of `PostgreSQL` clients.
+    pub statements: MemoryPool,
     /// Memory limit for the finished Parquet parts of unsealed records. Parts beyond the limit spill to disk.
     pub unsealed_bytes: u64,
     /// Connection limit of each port.
@@ -52,6 +54,7 @@ impl Budget {
             tables: MemoryPool::new(fraction(22, u64::MAX), 4 << 20),
             keys: MemoryPool::undivided(fraction(2, 70_000_000)),
             clients: MemoryPool::undivided(fraction(1, 256 * MIB)),
+            statements: MemoryPool::undivided(fraction(2, 128 * MIB)),
             unsealed_bytes: fraction(1, 64 * MIB),
             connections: usize::try_from(fraction(4, 4096 * CONNECTION_BYTES) / CONNECTION_BYTES)
                 .unwrap_or(1),
@@ -59,13 +62,14 @@ impl Budget {
     }
 
     /// Returns the pools with their metric labels.
-    pub fn pools(&self) -> [(&'static str, &MemoryPool); 5] {
+    pub fn pools(&self) -> [(&'static str, &MemoryPool); 6] {
         [
             ("bodies", &self.bodies),
             ("answers", &self.responses),
             ("tables", &self.tables),
             ("keys", &self.keys),
             ("clients", &self.clients),
+            ("statements", &self.statements),
         ]
     }
 }

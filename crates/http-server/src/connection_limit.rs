@@ -93,7 +93,8 @@ impl Default for Slot {
 }
 
 impl Slot {
-    pub(crate) fn set_idle(&self, is_idle: bool) {
+    /// Says whether the connection waits for request headers or a login, and so is the first to be evicted.
+    pub fn set_idle(&self, is_idle: bool) {
         self.0.is_idle.store(is_idle, Ordering::Relaxed);
         self.record_activity();
     }

@@ -136,7 +136,7 @@ pub(crate) struct ServeArguments {
         help = "The address for Kafka's clients, or off [default with DIR: 127.0.0.1:9092, if that is free]"
     )]
     #[arg(long, value_name = "ADDRESS", env = "LOGHOLD_KAFKA", value_parser = parse_kafka)]
-    pub(crate) kafka: Option<KafkaAddress>,
+    pub(crate) kafka: Option<ListenAddress>,
     #[arg(
         help = "Tell Kafka's clients to connect to this address [default: the address of their first connection]"
     )]
@@ -148,6 +148,11 @@ pub(crate) struct ServeArguments {
     /// Accept topics that ask for several replicas without --ack bucket, although only this disk has their newest records
     #[arg(help_heading = ADVANCED_HEADING, long)]
     pub(crate) kafka_accept_replicas: bool,
+    #[arg(
+        help = "The address for PostgreSQL's clients, which run read-only SQL, such as 5433 [default: off]"
+    )]
+    #[arg(long, value_name = "ADDRESS", env = "LOGHOLD_POSTGRES", value_parser = parse_postgres)]
+    pub(crate) postgres: Option<ListenAddress>,
     /// Remove a group of Kafka's consumers when it has had no member for this long [default: 7d]
     #[arg(help_heading = ADVANCED_HEADING, long, value_name = "TIME", value_parser = parse_age)]
     pub(crate) group_expiry: Option<Duration>,
@@ -205,7 +210,7 @@ pub(crate) struct ServeArguments {
     pub(crate) http: Option<SocketAddr>,
     #[arg(help_heading = ACCESS_HEADING)]
     #[arg(
-        help = "Require a token of this file at --http and at --kafka; name=NAME and scopes may follow it: append, read, administer, monitor, or one for some streams, such as append=orders* [default: any client on this machine may connect]"
+        help = "Require a token of this file at --http, --kafka and --postgres; name=NAME and scopes may follow it: append, read, administer, monitor, or one for some streams, such as append=orders* [default: any client on this machine may connect]"
     )]
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, requires = "operators", env = "LOGHOLD_HTTP_TOKEN_FILE")]
     pub(crate) http_token: Option<PathBuf>,
@@ -277,9 +282,9 @@ impl ServeArguments {
     }
 }
 
-/// The value of `--kafka`: the listen address of the Kafka listener, or `off`.
+/// The value of `--kafka` or `--postgres`: a listener's address, or `off`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum KafkaAddress {
+pub(crate) enum ListenAddress {
     At(SocketAddr),
     Off,
 }
@@ -325,12 +330,20 @@ pub(crate) fn parse_host(text: &str) -> Result<String, String> {
     parse_advertised(&format!("{host}:1")).map(|advertised| advertised.host).map_err(invalid)
 }
 
-pub(crate) fn parse_kafka(text: &str) -> Result<KafkaAddress, String> {
+pub(crate) fn parse_kafka(text: &str) -> Result<ListenAddress, String> {
+    parse_listen_address(text, 9092)
+}
+
+pub(crate) fn parse_postgres(text: &str) -> Result<ListenAddress, String> {
+    parse_listen_address(text, 5433)
+}
+
+fn parse_listen_address(text: &str, example_port: u16) -> Result<ListenAddress, String> {
     match text.trim() {
-        "off" => Ok(KafkaAddress::Off),
+        "off" => Ok(ListenAddress::Off),
         text => parse_address(text)
-            .map(KafkaAddress::At)
-            .map_err(|_| "it is an address such as 127.0.0.1:9092, or off".to_owned()),
+            .map(ListenAddress::At)
+            .map_err(|_| format!("it is an address such as 127.0.0.1:{example_port}, or off")),
     }
 }
 

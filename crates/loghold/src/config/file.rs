@@ -32,6 +32,7 @@ pub(super) struct ConfigFile {
     pub(super) kafka_advertised: Option<RawSetting>,
     pub(super) kafka_partitions: Option<RawSetting>,
     pub(super) kafka_accept_replicas: bool,
+    pub(super) postgres: Option<RawSetting>,
     pub(super) group_expiry: Option<RawSetting>,
     pub(super) streams_max: Option<RawSetting>,
     pub(super) memory: Option<RawSetting>,

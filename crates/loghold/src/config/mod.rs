@@ -18,8 +18,8 @@ use crate::args::apply::{ALL_BLOCKS, ApplyArguments, DEFAULT_CONSUMER, DEFAULT_R
 use crate::args::sealing::parse_store;
 use crate::args::serve::{
     ConfigCommand, ServeArguments, parse_ack, parse_address, parse_advertised, parse_advertised_url,
-    parse_append_wait, parse_bucket, parse_endpoint, parse_host, parse_kafka, parse_memory, parse_put_every,
-    parse_queries, parse_query_disk, parse_query_memory, parse_query_time,
+    parse_append_wait, parse_bucket, parse_endpoint, parse_host, parse_kafka, parse_memory, parse_postgres,
+    parse_put_every, parse_queries, parse_query_disk, parse_query_memory, parse_query_time,
 };
 use crate::args::{Arguments, Command, GlobalArguments};
 use crate::config::file::{
@@ -137,6 +137,7 @@ fn merge_file(
         streams::parse_partitions,
     )?;
     overlay.set_flag("kafka-accept-replicas", &mut serve.kafka_accept_replicas, file.kafka_accept_replicas);
+    overlay.set("postgres", &mut serve.postgres, file.postgres, parse_postgres)?;
     overlay.set("group-expiry", &mut serve.group_expiry, file.group_expiry, parse_age)?;
     overlay.set("streams-max", &mut serve.streams_max, file.streams_max, str::parse::<usize>)?;
     overlay.set("memory", &mut serve.memory, file.memory, parse_memory)?;

@@ -20,6 +20,8 @@ pub(crate) struct StreamsReport {
     pub(crate) engines: Option<String>,
     /// The address for Kafka's clients.
     pub(crate) kafka: Option<String>,
+    /// The address of the port of `--postgres`.
+    pub(crate) postgres: Option<String>,
     /// Whether the catalog asks for one of the daemon's `--keys`.
     pub(crate) needs_key: bool,
     /// Whether answers wait for the bucket.

@@ -31,7 +31,7 @@ pub(super) const CERTIFICATE_POLL_INTERVAL: Duration = Duration::from_secs(5);
 pub(super) struct Credentials {
     /// Authentication on the S3 port. Without keys, any local process may read the buckets.
     pub(super) keys: Option<AccessKeys>,
-    /// Authentication on the HTTP API port and the Kafka port.
+    /// Authentication on the other ports.
     pub(super) tokens: Option<Tokens>,
     /// The TLS configuration of all ports.
     pub(super) tls: Option<Tls>,
@@ -119,6 +119,7 @@ pub(super) struct PerPort<T> {
     pub(super) s3: Option<T>,
     pub(super) http: Option<T>,
     pub(super) kafka: Option<T>,
+    pub(super) postgres: Option<T>,
 }
 
 /// The error text for a port that would be exposed to the network without authentication.
@@ -135,6 +136,7 @@ pub(super) struct Sockets {
     s3: Option<Socket>,
     http: Option<Socket>,
     kafka: Option<Socket>,
+    postgres: Option<Socket>,
     /// Whether systemd passed in a socket (socket activation).
     pub(super) is_socket_activated: bool,
 }
@@ -162,10 +164,18 @@ impl Sockets {
             };
             listen(address, "--http", inherited.http, credentials.tokens.is_some(), exposure)
         });
+        let postgres = config.postgres.map(|address| {
+            let exposure = Exposure {
+                danger: "read all tables",
+                hint: "let it listen at 127.0.0.1, or name a file with a token with --http-token",
+            };
+            listen(address, "--postgres", inherited.postgres, credentials.tokens.is_some(), exposure)
+        });
         Ok(Sockets {
             s3: s3.transpose()?,
             http: http.transpose()?,
             kafka: listen_kafka(config, credentials, notes)?,
+            postgres: postgres.transpose()?,
             is_socket_activated: is_inherited,
         })
     }
@@ -181,20 +191,30 @@ impl Sockets {
         if self.is_socket_activated {
             return;
         }
-        for socket in [&self.s3, &self.http, &self.kafka].into_iter().flatten() {
+        for socket in [&self.s3, &self.http, &self.kafka, &self.postgres].into_iter().flatten() {
             let _ends_with_the_process = rustix::net::shutdown(socket, rustix::net::Shutdown::Read);
         }
     }
 
     pub(super) fn addresses(&self) -> PerPort<SocketAddr> {
         let address = |socket: &Option<Socket>| socket.as_ref()?.local_addr().ok();
-        PerPort { s3: address(&self.s3), http: address(&self.http), kafka: address(&self.kafka) }
+        PerPort {
+            s3: address(&self.s3),
+            http: address(&self.http),
+            kafka: address(&self.kafka),
+            postgres: address(&self.postgres),
+        }
     }
 
     /// Clones the sockets as async listeners. Must be called within a tokio runtime.
     pub(super) fn listeners(&self) -> CommandResult<PerPort<TcpListener>> {
         let listener = |socket: &Option<Socket>| socket.as_ref().map(async_listener).transpose();
-        Ok(PerPort { s3: listener(&self.s3)?, http: listener(&self.http)?, kafka: listener(&self.kafka)? })
+        Ok(PerPort {
+            s3: listener(&self.s3)?,
+            http: listener(&self.http)?,
+            kafka: listener(&self.kafka)?,
+            postgres: listener(&self.postgres)?,
+        })
     }
 }
 
@@ -226,8 +246,8 @@ fn listen_kafka(
     }
 }
 
-/// Returns the sockets passed by systemd (socket activation): first the S3 port, then the HTTP API port. A single
-/// socket is the S3 port if buckets are served, and the HTTP API port otherwise.
+/// Returns the sockets passed by systemd (socket activation): the S3 port, the HTTP API port, and the `PostgreSQL`
+/// port. A single socket is the S3 port if buckets are served, and the HTTP API port otherwise.
 fn inherited_sockets(serves_s3: bool) -> CommandResult<PerPort<Socket>> {
     let mut inherited = ListenFd::from_env();
     let mut take = |index| {
@@ -235,8 +255,8 @@ fn inherited_sockets(serves_s3: bool) -> CommandResult<PerPort<Socket>> {
         taken.map_err(|error| CommandError::io("taking over a socket of LISTEN_FDS", &error))
     };
     match take(1)? {
-        None if !serves_s3 => Ok(PerPort { s3: None, http: take(0)?, kafka: None }),
-        second => Ok(PerPort { s3: take(0)?, http: second, kafka: None }),
+        None if !serves_s3 => Ok(PerPort { s3: None, http: take(0)?, kafka: None, postgres: None }),
+        second => Ok(PerPort { s3: take(0)?, http: second, kafka: None, postgres: take(2)? }),
     }
 }
 

@@ -1,5 +1,5 @@
 //! `loghold serve`: the server's startup, main loop and shutdown. The server owns the streams and a hold (chunk cache),
-//! and translates HTTP, S3, Kafka and command-line requests into calls on them.
+//! and translates HTTP, S3, Kafka, `PostgreSQL` and command-line requests into calls on them.
 
 pub(crate) mod auth;
 pub(crate) mod chunks;
@@ -11,6 +11,7 @@ mod kafka;
 pub(crate) mod limits;
 mod listeners;
 mod mounts;
+mod postgres;
 mod proxy;
 mod query;
 mod s3;
@@ -80,6 +81,9 @@ struct StartupReport {
     /// The address of the Kafka port.
     #[serde(skip_serializing_if = "Option::is_none")]
     kafka: Option<SocketAddr>,
+    /// The address of the `PostgreSQL` port.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    postgres: Option<SocketAddr>,
     buckets: Vec<ServedBucket>,
 }
 
@@ -130,9 +134,7 @@ fn start(runtime: &Runtime) -> CommandResult<Exit> {
             Some(promoted) => promoted.complete_failover(),
             None => StopSignal::listen()?,
         };
-        if let Some(kafka) = sockets.addresses().kafka {
-            supervisor.server.kafka_address.get_or_init(|| kafka);
-        }
+        supervisor.server.addresses.get_or_init(|| sockets.addresses());
         if !has_reported {
             report_startup(&config, &sockets)?;
             print_usage_hint(&supervisor.server, &sockets);
@@ -159,7 +161,8 @@ async fn serve(
     mut stop: StopSignal,
     hangups: Signals,
 ) -> Result<Exit, streams::Error> {
-    let PerPort { s3: s3_listener, http: http_listener, kafka: kafka_listener } = listeners;
+    let PerPort { s3: s3_listener, http: http_listener, kafka: kafka_listener, postgres: postgres_listener } =
+        listeners;
     let server = Arc::clone(&supervisor.server);
     let http = supervisor.http.clone();
     let proxy = Arc::clone(&supervisor.namespace_proxy);
@@ -195,7 +198,12 @@ async fn serve(
         s3_server.serve(listener, handler, wait_closed(server.shutdown_signal())).await;
     };
     let mut listening = pin!(maybe_done(async {
-        tokio::join!(s3, http.serve_tcp(http_listener), kafka::serve(&server, kafka_listener))
+        tokio::join!(
+            s3,
+            http.serve_tcp(http_listener),
+            kafka::serve(&server, kafka_listener),
+            postgres::serve(&server, postgres_listener)
+        )
     }));
     let result = tokio::select! {
         exit = stop.received() => Ok(exit),
@@ -278,9 +286,9 @@ async fn run_on_supervisor(
 /// Prints the startup report with the addresses, and notifies systemd that the server is ready.
 fn report_startup(config: &ServerConfig, sockets: &Sockets) -> CommandResult<()> {
     let settings = &config.settings;
-    let PerPort { s3, http, kafka } = sockets.addresses();
-    if config.auth.tls_cert.is_none() && http.iter().chain(&kafka).any(|address| !address.ip().is_loopback())
-    {
+    let PerPort { s3, http, kafka, postgres } = sockets.addresses();
+    let is_exposed = [http, kafka, postgres].iter().flatten().any(|address| !address.ip().is_loopback());
+    if config.auth.tls_cert.is_none() && is_exposed {
         Notes::new(settings)
             .note("tokens and records cross the network unencrypted: --tls-cert protects them");
     }
@@ -292,7 +300,7 @@ fn report_startup(config: &ServerConfig, sockets: &Sockets) -> CommandResult<()>
     let url = |address: SocketAddr| format!("{}://{address}", config.scheme());
     // Under socket activation, the S3 socket exists even if no bucket is served.
     let s3 = if config.buckets.is_empty() { None } else { s3.map(url) };
-    let serving = StartupReport { s3, http: http.map(url), kafka, buckets: served.collect() };
+    let serving = StartupReport { s3, http: http.map(url), kafka, postgres, buckets: served.collect() };
     // A server that restarted after being fenced does not print its addresses again: the process that read them from
     // stdout at the first start may have closed the pipe.
     if !was_fenced() {
@@ -302,7 +310,12 @@ fn report_startup(config: &ServerConfig, sockets: &Sockets) -> CommandResult<()>
             let address = serving.s3.clone().map(|address| ("address", address));
             let http = serving.http.clone().map(|address| ("operators", address));
             let kafka = serving.kafka.map(|address| ("kafka", address.to_string()));
-            address.into_iter().chain(http).chain(kafka).chain(buckets.map(|line| ("bucket", line))).collect()
+            let postgres = serving.postgres.map(|address| ("postgres", address.to_string()));
+            [address, http, kafka, postgres]
+                .into_iter()
+                .flatten()
+                .chain(buckets.map(|line| ("bucket", line)))
+                .collect()
         })?;
     }
     // The readiness notification does nothing without systemd.

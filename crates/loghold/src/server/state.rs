@@ -1,6 +1,7 @@
 //! `ServerState`: the state that all request handlers share.
 
 use std::net::SocketAddr;
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 
@@ -25,7 +26,7 @@ use crate::server::chunks::worker::Worker;
 use crate::server::config::ServerConfig;
 use crate::server::config::single_logs::SingleLogs;
 use crate::server::limits::rejections::{ClientInfo, RejectionStats};
-use crate::server::listeners::{CERTIFICATE_POLL_INTERVAL, Credentials};
+use crate::server::listeners::{CERTIFICATE_POLL_INTERVAL, Credentials, PerPort};
 use crate::server::query::QueryPool;
 use crate::server::s3::S3State;
 use crate::terminal::notes::Notes;
@@ -47,8 +48,10 @@ pub(super) struct ServerState {
     pub(super) budget: Budget,
     pub(super) rejections: RejectionStats,
     pub(super) queries: Arc<QueryPool>,
-    /// The address of the Kafka port. Set before the listener starts.
-    pub(super) kafka_address: OnceLock<SocketAddr>,
+    /// The addresses of the ports. Set before the listeners start.
+    pub(super) addresses: OnceLock<PerPort<SocketAddr>>,
+    /// How many clients are logged in on the `PostgreSQL` port.
+    pub(super) postgres_connections: AtomicU64,
     /// The HTTP server of the S3 port.
     pub(super) s3_server: Server,
     /// Why the last configuration reload was rejected. `None` if it succeeded.
@@ -99,7 +102,8 @@ impl ServerState {
             rejections: RejectionStats::default(),
             queries: QueryPool::new(current.config.query_limits(), &budget.responses),
             budget,
-            kafka_address: OnceLock::new(),
+            addresses: OnceLock::new(),
+            postgres_connections: AtomicU64::new(0),
             s3_server,
             reload_error: Mutex::default(),
             standby_failed_at: Mutex::default(),
@@ -203,16 +207,20 @@ impl ServerState {
     pub(super) fn streams_report(&self) -> Option<StreamsReport> {
         let current = self.current();
         let streams = &self.streams;
+        let addresses = self.addresses.get();
         streams.node_config().map(|node| StreamsReport {
             namespace: node.namespace.clone(),
             store: redact_urls(node.store.url()),
             dir: std::path::absolute(&node.dir).unwrap_or_else(|_| node.dir.clone()).display().to_string(),
             free_bytes: streams.free_bytes(),
             engines: current.s3_url(),
-            kafka: self.kafka_address.get().map(|address| match &current.config.kafka.advertised {
-                Some(advertised) => advertised.to_string(),
-                None => address.to_string(),
+            kafka: addresses.and_then(|ports| ports.kafka).map(|address| {
+                match &current.config.kafka.advertised {
+                    Some(advertised) => advertised.to_string(),
+                    None => address.to_string(),
+                }
             }),
+            postgres: addresses.and_then(|ports| ports.postgres).map(|address| address.to_string()),
             needs_key: current.config.auth.keys.is_some(),
             warnings: current.config.warnings(),
             waits_for_bucket: streams.acks_from_bucket(),

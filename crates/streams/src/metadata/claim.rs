@@ -64,6 +64,9 @@ pub struct Endpoints {
     pub engines: Option<String>,
     /// The address of the Kafka listener.
     pub kafka: Option<String>,
+    /// The address of the `PostgreSQL` listener.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub postgres: Option<String>,
     /// The TLS certificate that the owner started with, in hexadecimal. `None` without TLS.
     pub certificate: Option<String>,
     /// Whether the owner requires a token.

@@ -127,6 +127,13 @@ impl Permissions {
         self.patterns(scope).next().is_some()
     }
 
+    /// Returns whether `scope` is granted on all streams on which `other` has it.
+    pub(crate) fn includes(&self, other: &Permissions, scope: Scope) -> bool {
+        // Only a `*` of one of these patterns can match a `*` of the other's.
+        self.allows_all(scope)
+            || other.patterns(scope).all(|pattern| pattern != ALL && self.allows(scope, pattern))
+    }
+
     /// Returns whether the client may read `table`, or see the namespace if `table` is `None`. A client that is limited
     /// to stream patterns sees only the matching tables of this node's namespace.
     pub(crate) fn can_read_table(&self, streams: &Streams, namespace: &str, table: Option<&str>) -> bool {
@@ -193,6 +200,21 @@ mod tests {
             [("a", "ab"), ("a*", "ba"), ("a*", "A"), ("a.*", "a_b"), ("a*a", "a"), ("a*b*c", "ac")]
         {
             assert!(!matches(pattern, name), "{pattern} {name}");
+        }
+    }
+
+    #[test]
+    fn permissions_include_those_with_narrower_patterns() {
+        let widening = ["append", "read=ab", "read=a*b", "read=a*", "read=a*,b", "read=**", "administer"]
+            .map(|words| Permissions::parse(words).unwrap());
+        for (index, permissions) in widening.iter().enumerate() {
+            for (other_index, other) in widening.iter().enumerate() {
+                assert_eq!(
+                    permissions.includes(other, Scope::Read),
+                    index >= other_index,
+                    "{index} {other_index}"
+                );
+            }
         }
     }
 

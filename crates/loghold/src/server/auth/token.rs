@@ -1,4 +1,4 @@
-//! Token authentication for the HTTP API and Kafka: the `--http-token` file, and each token's permissions.
+//! Token authentication for all ports but the S3 port: the `--http-token` file, and each token's permissions.
 
 use std::sync::Arc;
 

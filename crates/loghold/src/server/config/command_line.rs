@@ -9,7 +9,7 @@ use sealer::Plan;
 use streams::{Ack, Identity, path_in};
 use url::Url;
 
-use crate::args::serve::{DEFAULT_NAMESPACE, KafkaAddress, ServeArguments};
+use crate::args::serve::{DEFAULT_NAMESPACE, ListenAddress, ServeArguments};
 use crate::args::settings::DATA_DIR_VARIABLE;
 use crate::args::{self, Arguments, Command, GlobalArguments};
 use crate::config;
@@ -38,9 +38,9 @@ pub(crate) fn read() -> CommandResult<ServerConfig> {
         _ => failure,
     })?;
     let listener = match arguments.kafka {
-        Some(KafkaAddress::At(address)) => KafkaListener::At(address),
+        Some(ListenAddress::At(address)) => KafkaListener::At(address),
         None if arguments.dir.is_some() => KafkaListener::DefaultIfFree,
-        Some(KafkaAddress::Off) | None => KafkaListener::Off,
+        Some(ListenAddress::Off) | None => KafkaListener::Off,
     };
     Ok(ServerConfig {
         location,
@@ -57,6 +57,10 @@ pub(crate) fn read() -> CommandResult<ServerConfig> {
             advertised: arguments.kafka_advertised,
             default_partitions: arguments.kafka_partitions.unwrap_or(1),
             accepts_replicas: arguments.kafka_accept_replicas,
+        },
+        postgres: match arguments.postgres {
+            Some(ListenAddress::At(address)) => Some(address),
+            Some(ListenAddress::Off) | None => None,
         },
         auth: AuthConfig {
             keys: arguments.keys,
@@ -186,7 +190,7 @@ fn ensure_no_stream_options(arguments: &ServeArguments) -> CommandResult<()> {
         ("grace", arguments.grace.is_some()),
         ("namespace", arguments.namespace.is_some()),
         ("take-over", arguments.take_over),
-        ("kafka", matches!(arguments.kafka, Some(KafkaAddress::At(_)))),
+        ("kafka", matches!(arguments.kafka, Some(ListenAddress::At(_)))),
         ("kafka-advertised", arguments.kafka_advertised.is_some()),
         ("kafka-partitions", arguments.kafka_partitions.is_some()),
         ("kafka-accept-replicas", arguments.kafka_accept_replicas),

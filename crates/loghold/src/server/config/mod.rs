@@ -48,6 +48,8 @@ pub(crate) struct ServerConfig {
     /// The host at which other servers reach this one.
     pub(crate) advertised_host: Option<String>,
     pub(crate) kafka: KafkaConfig,
+    /// The address of the `PostgreSQL` port.
+    pub(crate) postgres: Option<SocketAddr>,
     pub(crate) auth: AuthConfig,
 
     /// The memory budget in bytes. `None` derives it from the machine or the cgroup.
@@ -106,7 +108,7 @@ pub(crate) enum KafkaListener {
 pub(crate) struct AuthConfig {
     /// Access keys for the S3 port.
     pub(crate) keys: Option<PathBuf>,
-    /// Tokens for the HTTP API port and the Kafka port.
+    /// Tokens for all ports but the S3 port.
     pub(crate) tokens: Option<PathBuf>,
     pub(crate) tls_cert: Option<PathBuf>,
     pub(crate) tls_key: Option<PathBuf>,
@@ -164,6 +166,7 @@ impl ServerConfig {
         let has_same_ports = newer.s3 == self.s3
             && newer.http == self.http
             && newer.kafka.listener == self.kafka.listener
+            && newer.postgres == self.postgres
             && newer.buckets.is_empty() == self.buckets.is_empty()
             && newer.auth.keys.is_some() == self.auth.keys.is_some()
             && newer.auth.tokens.is_some() == self.auth.tokens.is_some()

@@ -27,6 +27,7 @@ use crate::server::config::location::{is_store_outage, startup_error};
 use crate::server::failover::monitor::FailoverMonitor;
 use crate::server::http::standby::handle_request;
 use crate::server::listeners::{CERTIFICATE_POLL_INTERVAL, Credentials, PerPort, Sockets};
+use crate::server::postgres::reject_on_standby;
 use crate::server::proxy::endpoints::{advertised_endpoints, loopback_endpoints};
 use crate::server::proxy::{OwnerPorts, Port, ProxyRoute, proxy_tcp};
 use crate::terminal::notes::Notes;
@@ -154,11 +155,29 @@ async fn run_standby(
     });
     let running = watch::Sender::new(());
     let (bucket_error, bucket_errors) = watch::channel(None);
-    let PerPort { s3, http, kafka } = sockets.listeners()?;
+    let PerPort { s3, http, kafka, postgres } = sockets.listeners()?;
     let budget = Budget::new(config.memory());
     for (listener, port) in [(s3, Port::S3), (kafka, Port::Kafka)] {
-        tokio::spawn(proxy_tcp(listener, port, route.subscribe(), running.subscribe(), budget.connections));
+        let close = |_, _| async {};
+        tokio::spawn(proxy_tcp(
+            listener,
+            port,
+            route.subscribe(),
+            running.subscribe(),
+            budget.connections,
+            close,
+        ));
     }
+    let tls = credentials.tls.clone();
+    let reject = move |client, reason| reject_on_standby(client, tls, reason);
+    tokio::spawn(proxy_tcp(
+        postgres,
+        Port::Postgres,
+        route.subscribe(),
+        running.subscribe(),
+        budget.connections,
+        reject,
+    ));
     let server = credentials.http_server(&budget).with_http2();
     let shared_credentials = Arc::clone(&credentials);
     let routes = route.subscribe();

@@ -130,7 +130,7 @@ pub(super) async fn probe(probes: Probes) {
 }
 
 /// Returns why this standby must not proxy to the owner, if so. Only the owner performs authentication, so it must be
-/// at least as strict. The S3 and Kafka ports pass TLS through, so both servers must use TLS or neither.
+/// at least as strict. All ports but the HTTP API pass TLS through, so both servers must use TLS or neither.
 pub(super) fn proxy_incompatibility(local: &Endpoints, owner: &Endpoints) -> Option<&'static str> {
     if local.has_tokens && !owner.has_tokens {
         Some("it asks for no token, and this one has --http-token")

@@ -1,12 +1,9 @@
 //! The state that all Kafka connections share, the per-client request context with its authorization checks, and the
 //! mapping from stream errors to Kafka error codes.
 
-use std::collections::HashMap;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::sync::Arc;
 
-use host::{Clock, locked};
 use kafka_wire::{BrokerAddress, ErrorCode, KafkaError, KafkaResult, PerPartition};
 use quantity::counted;
 use rtrans::Error as Log;
@@ -15,16 +12,9 @@ use tokio::sync::Semaphore;
 
 use crate::server::auth::permissions::Scope;
 use crate::server::kafka::coordinator::GroupCoordinator;
+use crate::server::limits::rate_limited_log::RateLimitedLog;
 use crate::server::limits::rejections::ClientInfo;
 use crate::server::state::ServerState;
-
-/// Log rate limiting. Clients retry rejected requests many times a second, so each message is logged once per window,
-/// and the number of distinct messages per window is limited.
-const LOG_WINDOW: Duration = Duration::from_mins(10);
-const LOG_MESSAGES_MAX: usize = 100;
-
-/// Log messages are truncated to this length, because they may quote client input.
-const MESSAGE_CHARACTERS_MAX: usize = 600;
 
 /// The maximum number of requests that use a blocking thread concurrently.
 const BLOCKING_THREADS_MAX: usize = 64;
@@ -34,7 +24,7 @@ pub(super) struct Broker {
     pub(super) server: Arc<ServerState>,
     pub(super) streams: Streams,
     pub(super) coordinator: GroupCoordinator,
-    recent_messages: Mutex<HashMap<String, Duration>>,
+    log: RateLimitedLog,
     blocking_permits: Semaphore,
 }
 
@@ -59,22 +49,14 @@ impl Broker {
             server: Arc::clone(server),
             streams: server.streams.clone(),
             coordinator: GroupCoordinator::default(),
-            recent_messages: Mutex::default(),
+            log: RateLimitedLog::default(),
             blocking_permits: Semaphore::new(BLOCKING_THREADS_MAX),
         }
     }
 
     /// Logs a message, unless it was logged recently or too many others were.
-    pub(super) fn log_rate_limited(&self, mut message: String) {
-        message.truncate(message.floor_char_boundary(MESSAGE_CHARACTERS_MAX));
-        let now = Clock::system().monotonic();
-        let mut recent = locked(&self.recent_messages);
-        recent.retain(|_, logged_at| now.saturating_sub(*logged_at) < LOG_WINDOW);
-        if recent.len() < LOG_MESSAGES_MAX && !recent.contains_key(&message) {
-            recent.insert(message.clone(), now);
-            drop(recent);
-            self.server.notes().note(&message);
-        }
+    pub(super) fn log_rate_limited(&self, message: String) {
+        self.log.note(&self.server.notes(), message);
     }
 }
 

@@ -8,6 +8,8 @@ use std::time::Duration;
 use budget::MemoryPool;
 use futures_util::future::poll_immediate;
 use http_server::Timeouts;
+use rustix::net::sockopt;
+use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout_at};
 
 /// How much of a request is read before memory is reserved for it. A client that only announces a body reserves
@@ -22,6 +24,19 @@ const UPLOAD_TIMEOUT: Duration = Duration::from_mins(1);
 /// second.
 const WINDOW_BYTES_MIN: usize = 96 << 10;
 const WINDOW_DURATION: Duration = Duration::from_secs(3);
+
+/// TCP keepalive closes the connection of a client that has vanished after about two minutes.
+const KEEPALIVE_IDLE: Duration = Duration::from_mins(1);
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
+const KEEPALIVE_PROBES: u32 = 6;
+
+/// Turns on TCP keepalive, for a connection that has no idle timeout.
+pub(crate) fn enable_keepalive(socket: &TcpStream) {
+    let _best_effort = sockopt::set_socket_keepalive(socket, true)
+        .and_then(|()| sockopt::set_tcp_keepidle(socket, KEEPALIVE_IDLE))
+        .and_then(|()| sockopt::set_tcp_keepintvl(socket, KEEPALIVE_INTERVAL))
+        .and_then(|()| sockopt::set_tcp_keepcnt(socket, KEEPALIVE_PROBES));
+}
 
 /// Returns the write timeouts for responses that may hold reservations in `pools`.
 pub(crate) fn response_timeouts<const N: usize>(pools: [&MemoryPool; N]) -> Timeouts {

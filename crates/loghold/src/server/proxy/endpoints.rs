@@ -57,6 +57,7 @@ fn build_endpoints(
         http: addresses.http.map(&format_address),
         engines: addresses.s3.map(&format_address),
         kafka: addresses.kafka.map(&format_address),
+        postgres: addresses.postgres.map(&format_address),
         certificate,
         has_tokens: config.auth.tokens.is_some(),
         has_keys: config.auth.keys.is_some(),

@@ -1,4 +1,4 @@
-//! The standby's proxy: where clients are currently routed, and the TCP passthrough for the S3 and Kafka ports.
+//! The standby's proxy: where clients are currently routed, and the TCP passthrough for all ports but the HTTP API.
 
 pub(crate) mod client;
 pub(crate) mod endpoints;
@@ -9,12 +9,13 @@ use std::time::Duration;
 
 use streams::Endpoints;
 use tokio::io::copy_bidirectional;
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::process::stop_signal::wait_closed;
 use crate::server::config::ServerConfig;
+use crate::server::limits::timeouts::enable_keepalive;
 use crate::server::listeners::PerPort;
 use crate::server::proxy::client::Upstream;
 
@@ -33,6 +34,7 @@ pub(crate) enum Port {
     S3,
     Http,
     Kafka,
+    Postgres,
 }
 
 #[derive(Clone, Debug)]
@@ -56,6 +58,7 @@ impl OwnerPorts {
             s3: peer(&endpoints.engines),
             http: peer(&endpoints.http),
             kafka: peer(&endpoints.kafka),
+            postgres: peer(&endpoints.postgres),
         })
     }
 
@@ -64,12 +67,13 @@ impl OwnerPorts {
             Port::S3 => self.0.s3.as_ref(),
             Port::Http => self.0.http.as_ref(),
             Port::Kafka => self.0.kafka.as_ref(),
+            Port::Postgres => self.0.postgres.as_ref(),
         }
     }
 
     /// Closes all proxy connections to this owner. Otherwise a hung owner would block their clients forever.
     pub(crate) fn disconnect(&self) {
-        for peer in [&self.0.s3, &self.0.http, &self.0.kafka].into_iter().flatten() {
+        for peer in [&self.0.s3, &self.0.http, &self.0.kafka, &self.0.postgres].into_iter().flatten() {
             peer.disconnect();
         }
     }
@@ -119,13 +123,14 @@ pub(crate) async fn connect_to_owner<T>(
 }
 
 /// Runs a TCP proxy to the owner's `port`. Stops accepting when the sender of `running` is dropped, but leaves
-/// established connections open.
-pub(crate) async fn proxy_tcp(
+/// established connections open. `reject` gets each client for which the owner cannot be reached, and the reason.
+pub(crate) async fn proxy_tcp<F: Future<Output = ()> + Send>(
     listener: Option<TcpListener>,
     port: Port,
     route: watch::Receiver<ProxyRoute>,
     running: watch::Receiver<()>,
     connections_max: usize,
+    reject: impl FnOnce(TcpStream, String) -> F + Clone + Send + 'static,
 ) {
     let Some(listener) = listener else { return };
     let slots = Arc::new(tokio::sync::Semaphore::new(connections_max));
@@ -135,19 +140,22 @@ pub(crate) async fn proxy_tcp(
             accepted = listener.accept() => accepted,
         };
         // `slots` limits the number of proxied connections. They need no idle timeout here: the owner closes idle
-        // connections, which frees their slots.
+        // connections, or else TCP keepalive finds dead clients.
         let (Ok((mut client, _)), Ok(slot)) = (accepted, Arc::clone(&slots).try_acquire_owned()) else {
             sleep(RETRY_DELAY).await;
             continue;
         };
         let route = route.clone();
         let running = running.clone();
+        let reject = reject.clone();
         tokio::spawn(async move {
-            let Ok((mut owner, ports)) = connect_to_owner(route, running, port, Upstream::dial).await else {
-                return;
-            };
             // Keep the semaphore permit, so that the connection counts against the limit for as long as it is open.
             let _slot = slot;
+            let (mut owner, ports) = match connect_to_owner(route, running, port, Upstream::dial).await {
+                Ok(connected) => connected,
+                Err(reason) => return reject(client, reason).await,
+            };
+            enable_keepalive(&client);
             let _only_affects_latency = client.set_nodelay(true);
             let Some(disconnected) = ports.get(port).map(Upstream::until_disconnected) else { return };
             tokio::select! {

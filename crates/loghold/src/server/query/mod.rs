@@ -13,6 +13,7 @@ mod idle_engines;
 mod queue;
 mod short_lane;
 mod spill_quota;
+mod spool;
 mod tables;
 
 use std::ops::Range;
@@ -25,6 +26,7 @@ use bytes::Bytes;
 use host::locked;
 use quantity::show_bytes;
 use query_wire::{PAYLOAD_BYTES_MAX, Query, QueryError, QueryErrorKind};
+use streams::Streams;
 use tokio::sync::{SemaphorePermit, mpsc, watch};
 use tokio::time::{sleep, timeout};
 
@@ -127,6 +129,17 @@ impl QueryPool {
             }
         });
         receiver
+    }
+
+    /// Buffers the rest of a result, which is `unread` and then `pieces`, so that its query need not wait for the client.
+    pub(super) fn spool(
+        &self,
+        unread: Bytes,
+        pieces: mpsc::Receiver<ResultPiece>,
+        streams: &Streams,
+        memory: &MemoryPool,
+    ) -> mpsc::Receiver<ResultPiece> {
+        spool::start(unread, pieces, streams.clone(), self.limits, memory.clone())
     }
 
     async fn run(

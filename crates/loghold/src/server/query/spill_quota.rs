@@ -28,7 +28,7 @@ impl SpillQuota<'_> {
     pub(super) async fn grant(&self, used: u64) -> Result<(), QueryError> {
         self.is_used.store(true, Ordering::Relaxed);
         let QueryLimits { memory, disk, .. } = self.limits;
-        if used.saturating_add(SPILL_GRANT_BYTES as u64) > disk {
+        if !self.allows_more(used) {
             let message = format!(
                 "the query needs more than {} of memory and {} of disk space",
                 show_bytes(memory),
@@ -42,6 +42,11 @@ impl SpillQuota<'_> {
             Ok(true) => Ok(()),
             Ok(false) | Err(_) => Err(self.disk_full_error()),
         }
+    }
+
+    /// Returns whether `--query-disk` allows another grant.
+    pub(super) fn allows_more(&self, used: u64) -> bool {
+        used.saturating_add(SPILL_GRANT_BYTES as u64) <= self.limits.disk
     }
 
     /// Returns whether the query has tried to spill.

@@ -16,6 +16,7 @@ mod command;
 mod files;
 mod http;
 pub(crate) mod kafka;
+pub(crate) mod postgres;
 pub(crate) mod procfs;
 pub(crate) mod samples;
 
@@ -49,6 +50,7 @@ pub(crate) struct TestServer {
     address: String,
     catalog_url: String,
     kafka_address: String,
+    postgres_address: String,
     dir: TempDir,
 }
 
@@ -67,6 +69,7 @@ impl TestServer {
             address: NO_ADDRESS.to_owned(),
             catalog_url: String::new(),
             kafka_address: NO_ADDRESS.to_owned(),
+            postgres_address: NO_ADDRESS.to_owned(),
             dir,
         }
     }
@@ -92,6 +95,7 @@ impl TestServer {
         text(&addresses["http"]).trim_start_matches("http://").clone_into(&mut self.address);
         text(&addresses["s3"]).clone_into(&mut self.catalog_url);
         addresses["kafka"].as_str().unwrap_or(NO_ADDRESS).clone_into(&mut self.kafka_address);
+        addresses["postgres"].as_str().unwrap_or(NO_ADDRESS).clone_into(&mut self.postgres_address);
         self.process = Some(process);
     }
 
@@ -106,6 +110,7 @@ impl TestServer {
         self.process = None;
         NO_ADDRESS.clone_into(&mut self.address);
         NO_ADDRESS.clone_into(&mut self.kafka_address);
+        NO_ADDRESS.clone_into(&mut self.postgres_address);
     }
 
     /// Sends `SIGTERM`, and expects a clean exit.

@@ -22,6 +22,10 @@ pub(crate) fn peak_memory_bytes(pid: Pid) -> usize {
     status(pid, "VmHWM:").unwrap().parse::<usize>().unwrap() << 10
 }
 
+pub(crate) fn anonymous_memory_bytes(pid: Pid) -> usize {
+    status(pid, "RssAnon:").unwrap().parse::<usize>().unwrap() << 10
+}
+
 /// Returns the kernel's limit for the heap of a process, if it has one.
 pub(crate) fn memory_limit_bytes(pid: Pid) -> Option<u64> {
     let limits = fs::read_to_string(format!("/proc/{pid}/limits")).ok()?;

@@ -37,7 +37,7 @@ enum Storage {
 
 fn run_files(storage: Storage) {
     let mut failures = Vec::new();
-    for file in files() {
+    for file in files("sql") {
         let mut runner = Runner::new(|| async { Ok(Database::start(storage)) });
         for record in sqllogictest::parse_file(&file).unwrap() {
             if let Err(error) = runner.run(record) {
@@ -48,9 +48,9 @@ fn run_files(storage: Storage) {
     assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
 
-fn files() -> Vec<PathBuf> {
+pub(crate) fn files(folder: &str) -> Vec<PathBuf> {
     let filter = std::env::var("LOGHOLD_SLT").unwrap_or_default();
-    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/server/sql");
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/server").join(folder);
     let mut files: Vec<_> = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path()).collect();
     files.retain(|file| file.extension().is_some_and(|extension| extension == "slt"));
     files.retain(|file| file.file_name().unwrap().to_string_lossy().contains(&filter));
@@ -76,16 +76,10 @@ impl DB for Database {
     type ColumnType = DefaultColumnType;
 
     fn run(&mut self, sql: &str) -> io::Result<DBOutput<DefaultColumnType>> {
-        if let Some(append) = sql.strip_prefix(".append ") {
-            let (stream, records) = append.split_once('\n').expect("records follow the stream's name");
-            self.server.append(stream, records);
-            if self.storage == Storage::Chunks {
+        if run_setup_statement(&self.server, sql) {
+            if self.storage == Storage::Chunks && sql.starts_with(".append ") {
                 self.server.wait_sealed();
             }
-            return Ok(DBOutput::StatementComplete(0));
-        }
-        if let Some(arguments) = sql.strip_prefix(".loghold ") {
-            self.server.run(arguments);
             return Ok(DBOutput::StatementComplete(0));
         }
         let response = self.server.query(sql).send();
@@ -96,6 +90,19 @@ impl DB for Database {
         let parse = |line| serde_json::Deserializer::from_str(line).deserialize_map(RowValues).expect(line);
         Ok(DBOutput::Rows { types: Vec::new(), rows: body.lines().map(parse).collect() })
     }
+}
+
+/// Runs `.append` or `.loghold`. Returns false for any other statement.
+pub(crate) fn run_setup_statement(server: &TestServer, statement: &str) -> bool {
+    if let Some(append) = statement.strip_prefix(".append ") {
+        let (stream, records) = append.split_once('\n').expect("records follow the stream's name");
+        server.append(stream, records);
+    } else if let Some(arguments) = statement.strip_prefix(".loghold ") {
+        server.run(arguments);
+    } else {
+        return false;
+    }
+    true
 }
 
 fn format_error(problem: &Value) -> String {

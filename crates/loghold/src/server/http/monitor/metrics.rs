@@ -4,6 +4,7 @@
 use std::borrow::Cow;
 use std::collections::HashMap;
 use std::fmt;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use axum::body::Body;
@@ -80,6 +81,7 @@ pub(crate) struct MetricsSnapshot {
     pub(crate) queries: Vec<(&'static str, u64)>,
     pub(crate) query_states: Vec<(&'static str, u64)>,
     pub(crate) query_engines_started: u64,
+    pub(crate) postgres_connections: u64,
     pub(crate) rejections: Vec<(RejectionKey, u64)>,
     pub(crate) catalog_responses: [u64; 3],
     pub(crate) followers: Vec<FollowerLag>,
@@ -144,6 +146,7 @@ impl MetricsSnapshot {
             queries: server.queries.outcomes(),
             query_states: server.queries.states(),
             query_engines_started: server.queries.engines_started(),
+            postgres_connections: server.postgres_connections.load(Ordering::Relaxed),
             rejections: server.rejections.counts(),
             catalog_responses: api.rest_catalog.responses(),
             followers: server.jobs().iter().filter_map(|job| job.lag()).collect(),
@@ -265,6 +268,8 @@ impl MetricsSnapshot {
     }
 
     fn write_queries(&self, writer: &mut MetricsWriter<'_>) -> fmt::Result {
+        let help = "Clients that are logged in on the PostgreSQL port";
+        writer.write(&[("postgres_connections", help, None, &gauge(self.postgres_connections))])?;
         let help = "SQL queries that are running or queued";
         writer.gauges("queries_in_progress", help, None, "state", self.query_states.iter().copied())?;
         let help = "SQL engine processes that were started";

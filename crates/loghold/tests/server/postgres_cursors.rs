@@ -1,0 +1,99 @@
+//! Half-read results on the `PostgreSQL` port: they hold no engine, and take limited memory and disk space.
+
+use crate::harness::postgres::PostgresClient;
+use crate::harness::procfs::open_files;
+use crate::harness::{TestServer, assert_contains, wait_until};
+use crate::postgres::wait_for_running_queries;
+
+#[test]
+fn half_read_results_free_their_engine_and_go_on_from_memory_or_disk() {
+    let server = TestServer::start("--postgres 0 --queries 1");
+    let mut small = open_cursor(&server, 500);
+    wait_for_running_queries(&server, 0);
+    assert_eq!(spill_files(&server), 0);
+    let mut large = open_cursor(&server, 9000);
+    wait_for_running_queries(&server, 0);
+    assert_eq!(spill_files(&server), 1);
+    assert_eq!(server.list("data/query-spill"), [""; 0]);
+    assert!(reserved(&server, "statements") < 3 << 20);
+    wait_until("no query has memory", || reserved(&server, "answers") == 0);
+
+    assert_eq!(large.rows("SELECT 1"), [["1"]]);
+    assert_eq!(read_in_order(&mut small), (500, None));
+    assert_eq!(read_in_order(&mut large), (9000, None));
+    wait_until("the buffers are gone", || (spill_files(&server), reserved(&server, "statements")) == (0, 0));
+
+    // This client reads while its result is being buffered.
+    assert_eq!(read_in_order(&mut open_cursor(&server, 9000)), (9000, None));
+}
+
+#[test]
+fn the_end_of_a_transaction_or_a_connection_frees_its_results() {
+    let server = TestServer::start("--postgres 0");
+    let (mut committed, disconnected) = (open_cursor(&server, 3000), open_cursor(&server, 1_000_000_000));
+    wait_until("both results spill", || spill_files(&server) == 2);
+    drop(disconnected);
+    committed.rows("COMMIT");
+    wait_for_running_queries(&server, 0);
+    wait_until("the buffers are gone", || (spill_files(&server), reserved(&server, "statements")) == (0, 0));
+}
+
+#[test]
+fn a_result_fails_where_it_exceeds_the_disk_limit() {
+    for (limit, rows) in [("0", 900..1200), ("4MiB", 4900..5400)] {
+        let server = TestServer::start(&format!("--postgres 0 --query-disk {limit}"));
+        let mut client = open_cursor(&server, 1_000_000_000);
+        wait_for_running_queries(&server, 0);
+        let (count, error) = read_in_order(&mut client);
+        assert!(rows.contains(&count), "{count} rows with {limit}");
+        assert_contains(error.unwrap(), "53100 the unread rows of this result need more than");
+        assert_eq!(client.rows("ROLLBACK; SELECT 1"), [["1"]]);
+    }
+}
+
+#[test]
+fn a_nearly_full_disk_is_left_to_appends() {
+    let mut server = TestServer::stopped();
+    let disk = rustix::fs::statvfs(server.path("")).unwrap();
+    let reserve = (disk.f_blocks * disk.f_frsize / 10).clamp(128 << 20, 1 << 30);
+    server.restart(&format!("--postgres 0 --keep-free {}B", disk.f_bavail * disk.f_frsize - reserve));
+    let mut client = open_cursor(&server, 1_000_000_000);
+    wait_for_running_queries(&server, 0);
+    assert_contains(read_in_order(&mut client).1.unwrap(), "53100 the disk has no space to spare");
+    server.append_numbers("t", [1]);
+}
+
+/// Reads row 0 of a result with rows of about 1,000 bytes.
+fn open_cursor(server: &TestServer, rows: usize) -> PostgresClient {
+    let mut client = server.postgres("");
+    client.rows("BEGIN");
+    client.parse("", &format!("SELECT n, repeat('x', 1000) FROM range({rows}) t(n)"));
+    client.bind("cursor", "");
+    let first = client.fetch("cursor", 1);
+    assert!(first.is_suspended, "{first:?}");
+    assert_eq!(first.rows[0][0], "0");
+    client
+}
+
+/// Reads the other rows in parts, and checks that none is lost. Returns the number of all rows, and the error.
+fn read_in_order(client: &mut PostgresClient) -> (usize, Option<String>) {
+    let (mut count, text) = (1, "x".repeat(1000));
+    loop {
+        let part = client.fetch("cursor", 300);
+        for row in &part.rows {
+            assert_eq!((&row[0], &row[1]), (&count.to_string(), &text));
+            count += 1;
+        }
+        if !part.is_suspended {
+            return (count, part.error);
+        }
+    }
+}
+
+fn spill_files(server: &TestServer) -> usize {
+    open_files(server.process().pid()).iter().filter(|file| file.contains("/query-spill/")).count()
+}
+
+fn reserved(server: &TestServer, pool: &str) -> u64 {
+    server.metric(&format!(r#"loghold_memory_reserved_bytes{{use="{pool}"}}"#)).unwrap()
+}
