@@ -120,6 +120,11 @@ pub struct ResultColumn {
 pub enum EngineRequest {
     /// The names of the tables that the client may read, as a JSON array.
     Names,
+    /// The same tables as a [`TableList`].
+    List,
+    /// The Iceberg schema of a table, by its namespace and name, or `null` if it cannot be read now. It does not count
+    /// as one of the query's tables.
+    Schema(String, String),
     /// A [`TableSnapshot`] by its namespace and name. The query sees the same snapshot of it until the end.
     Table(Option<String>, String),
     /// Requests the [`DataFile`]s of a table, oldest first. Holds the table's handle from its `TableSnapshot`, and the
@@ -129,6 +134,17 @@ pub enum EngineRequest {
     Read(String, Range<u64>),
     /// Disk space for spill files. Holds the size of those that the query has now.
     SpillSpace(u64),
+}
+
+/// The tables that a client may read.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct TableList {
+    /// The namespace of the server's named streams, if it has one.
+    pub own_namespace: Option<String>,
+    /// The tables of that namespace, oldest first.
+    pub own: Vec<String>,
+    /// The namespace and name of each other table.
+    pub others: Vec<(String, String)>,
 }
 
 /// A snapshot of a table.

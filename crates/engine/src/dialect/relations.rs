@@ -11,7 +11,7 @@ use crate::dialect::scope::is_same_name;
 use crate::dialect::syntax::table_alias;
 use crate::dialect::volatility::is_volatile;
 use crate::dialect::walk::{Visitor, walk};
-use crate::error::invalid_query;
+use crate::error::{invalid_query, unsupported};
 
 /// A table reference in a query.
 pub(crate) struct Relation {
@@ -24,26 +24,27 @@ pub(crate) struct Relation {
 }
 
 /// Returns the table references of a statement. Rewrites each `namespace.name` to one quoted identifier, and the name
-/// of each CTE to one spelling.
-pub(crate) fn resolve_relations(statement: &mut Statement) -> Result<Vec<Relation>> {
-    let mut resolver = Resolver::default();
+/// of each CTE to one spelling. If the client has named a `database`, that may precede a namespace.
+pub(crate) fn resolve_relations(statement: &mut Statement, database: Option<&str>) -> Result<Vec<Relation>> {
+    let mut resolver = Resolver { database, ..Resolver::default() };
     walk(statement, &mut resolver)?;
     Ok(resolver.found)
 }
 
 #[derive(Default)]
-struct Resolver {
+struct Resolver<'d> {
+    database: Option<&'d str>,
     cte_names: Vec<String>,
     found: Vec<Relation>,
 }
 
-impl Resolver {
+impl Resolver<'_> {
     fn cte_name(&self, name: &Ident) -> Option<String> {
         self.cte_names.iter().find(|cte| is_same_name(cte, &name.value)).cloned()
     }
 }
 
-impl Visitor for Resolver {
+impl Visitor for Resolver<'_> {
     fn enter_query(&mut self, query: &mut Query) -> Result<()> {
         for cte in query.with.iter_mut().flat_map(|with| &mut with.cte_tables) {
             match self.cte_name(&cte.alias.name) {
@@ -60,6 +61,14 @@ impl Visitor for Resolver {
         let (namespace, name) = match &parts[..] {
             [name] => (None, name),
             [namespace, name] => (Some(namespace.value.clone()), name),
+            [database, namespace, name] if let Some(own) = self.database => {
+                if !is_same_name(own, &database.value) {
+                    return Err(unsupported(format!(
+                        "cross-database references are not implemented: {full_name}"
+                    )));
+                }
+                (Some(namespace.value.clone()), name)
+            }
             _ => {
                 return Err(invalid_query(format!("a table is NAME or NAMESPACE.NAME, and not {full_name}")));
             }
@@ -109,7 +118,8 @@ impl Visitor for Materializer {
     }
 }
 
-fn table_names(query: &mut Query) -> Result<Vec<String>> {
+
+pub(super) fn table_names(query: &mut Query) -> Result<Vec<String>> {
     let mut resolver = Resolver::default();
     walk(query, &mut resolver)?;
     Ok(resolver.found.into_iter().map(|relation| relation.qualified_name).collect())

@@ -28,6 +28,7 @@ pub(super) fn wildcard_columns(
         [] if scope.columns.is_empty() => return Err(invalid_query("SELECT * needs a FROM")),
         [] => None,
         [table] if scope.has_table(table) => Some(table),
+        [.., table] if scope.has_table(table) && scope.resolve(&path)?.is_none() => Some(table),
         [.., name] => {
             let value = scope.resolve(&path)?.ok_or_else(|| scope.unknown(&path))?;
             let DataType::Struct(fields) = context.sql_to_expr(value.clone(), schema)?.get_type(schema)?

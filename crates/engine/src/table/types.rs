@@ -3,22 +3,38 @@
 use datafusion::arrow::datatypes::{DataType, Field, Fields, TimeUnit};
 use serde_json::Value;
 
-/// Returns the fields of an Iceberg struct, each with its id.
-pub(super) fn arrow_fields(iceberg_type: &Value) -> Option<Vec<(u32, Field)>> {
+use crate::dialect::Semantics;
+
+/// The key by which the server marks a `decimal(38, 0)` column whose values all fit in 64 bits.
+const FITS_LONG: &str = "fits-long";
+
+/// Returns the ids of the fields that have that mark.
+pub(super) fn narrowable_ids(schema: &Value) -> Vec<u32> {
+    let fields = schema.get("fields").and_then(Value::as_array).into_iter().flatten();
+    let marked = fields.filter(|field| field.get(FITS_LONG).is_some());
+    marked.filter_map(|field| u32::try_from(field.get("id")?.as_u64()?).ok()).collect()
+}
+
+/// Returns the fields of an Iceberg struct, each with its id. On the `PostgreSQL` port, a column of large integers is a
+/// `bigint` while its values fit, because pandas and others turn a `numeric` into a double.
+pub(crate) fn arrow_fields(iceberg_type: &Value, semantics: Semantics) -> Option<Vec<(u32, Field)>> {
     let field = |field: &Value| {
         let id = u32::try_from(field.get("id")?.as_u64()?).ok()?;
-        Some((id, Field::new(field.get("name")?.as_str()?, arrow_type(field.get("type")?)?, true)))
+        let is_narrowed = semantics == Semantics::Postgres && field.get(FITS_LONG).is_some();
+        let data_type =
+            if is_narrowed { DataType::Int64 } else { arrow_type(field.get("type")?, semantics)? };
+        Some((id, Field::new(field.get("name")?.as_str()?, data_type, true)))
     };
     iceberg_type.get("fields")?.as_array()?.iter().map(field).collect()
 }
 
-fn arrow_type(iceberg_type: &Value) -> Option<DataType> {
+fn arrow_type(iceberg_type: &Value, semantics: Semantics) -> Option<DataType> {
     if let Some(items) = iceberg_type.get("element") {
-        return Some(DataType::List(Field::new("element", arrow_type(items)?, true).into()));
+        return Some(DataType::List(Field::new("element", arrow_type(items, semantics)?, true).into()));
     }
     let Some(name) = iceberg_type.as_str() else {
         return Some(DataType::Struct(
-            arrow_fields(iceberg_type)?.into_iter().map(|(_, field)| field).collect::<Fields>(),
+            arrow_fields(iceberg_type, semantics)?.into_iter().map(|(_, field)| field).collect::<Fields>(),
         ));
     };
     Some(match name {

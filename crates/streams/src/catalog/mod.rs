@@ -167,6 +167,19 @@ impl Catalog {
         dataset.open(table).await
     }
 
+    /// Like [`Catalog::open_table`], but returns only the table's Iceberg schema, and keeps no snapshot.
+    ///
+    /// # Errors
+    /// Those of [`Catalog::load`].
+    pub async fn table_schema(
+        &self,
+        namespace: &str,
+        table: &str,
+    ) -> Result<Option<serde_json::Value>, Error> {
+        let Some((dataset, table)) = self.resolve_table(namespace, table).await? else { return Ok(None) };
+        dataset.schema(table).await
+    }
+
     /// Returns the dataset that would contain `table`, and the table's name within that dataset.
     async fn resolve_table<'t>(
         &self,

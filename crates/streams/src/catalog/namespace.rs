@@ -59,14 +59,14 @@ pub struct OpenTable {
     cache: Arc<TableMetadataCache>,
 }
 
-/// Converts an opened table into the form that the caller of a table load asked for. Runs on the blocking thread that
-/// opened the table.
-type ConvertTable<T> = fn(&Namespace, OpenTable) -> Result<Option<T>, Error>;
+/// Converts a table, given by its name and a snapshot, into the form that the caller of a table load asked for. Runs on
+/// the blocking thread that took the snapshot.
+type ConvertTable<T> = fn(&Namespace, String, Dataset) -> Result<Option<T>, Error>;
 
 impl OpenTable {
-    /// Returns the table's Iceberg schema.
+    /// Returns the table's Iceberg schema, with the hints of [`Dataset::schema_with_hints`].
     pub fn schema(&self) -> serde_json::Value {
-        self.dataset.schema_of(&self.name).unwrap_or_default()
+        self.dataset.schema_with_hints(&self.name).unwrap_or_default()
     }
 
     /// Returns the table's data files, with value ranges for the field ids in `columns`. May block while manifests are
@@ -129,13 +129,22 @@ impl Namespace {
     /// # Errors
     /// [`Error::Tables`] if the store is damaged or unreachable, or the log does not continue it.
     pub async fn load(self: &Arc<Self>, name: &str) -> Result<Option<IcebergTable>, Error> {
-        self.with_table(name, Namespace::to_iceberg).await
+        self.with_table(name, |namespace, name, dataset| {
+            namespace.to_iceberg(namespace.open_snapshot(name, dataset))
+        })
+        .await
     }
 
     /// Like [`Namespace::load`], for an engine that needs only the table's schema and data files, and no Iceberg
     /// manifests.
     pub(super) async fn open(self: &Arc<Self>, name: &str) -> Result<Option<OpenTable>, Error> {
-        self.with_table(name, |_, table| Ok(Some(table))).await
+        self.with_table(name, |namespace, name, dataset| Ok(Some(namespace.open_snapshot(name, dataset))))
+            .await
+    }
+
+    /// Returns a table's Iceberg schema. Unlike [`Namespace::open`], it keeps no file readable, and reads no footers.
+    pub(super) async fn schema(self: &Arc<Self>, name: &str) -> Result<Option<serde_json::Value>, Error> {
+        self.with_table(name, |_, name, dataset| Ok(dataset.schema_with_hints(&name))).await
     }
 
     async fn with_table<T: Send + 'static>(
@@ -167,10 +176,8 @@ impl Namespace {
         blocking(move || {
             let dataset =
                 if let Contents::Live(output) = &namespace.contents { output.snapshot()? } else { sealed };
-            let result = match namespace.open_snapshot(name, dataset) {
-                Some(table) => convert(&namespace, table),
-                None => Ok(None),
-            };
+            let exists = dataset.all_tables().any(|table| table == name);
+            let result = if exists { convert(&namespace, name, dataset) } else { Ok(None) };
             drop(permit);
             result
         })
@@ -179,10 +186,7 @@ impl Namespace {
 
     /// Opens a table of `dataset`: keeps the files of its head (the unsealed records) readable, and starts reading the
     /// uncached Parquet footers in the background.
-    fn open_snapshot(&self, name: String, dataset: Dataset) -> Option<OpenTable> {
-        if !dataset.all_tables().any(|table| table == name) {
-            return None;
-        }
+    fn open_snapshot(&self, name: String, dataset: Dataset) -> OpenTable {
         let described = Arc::clone(locked(&self.table_caches).entry(name.clone()).or_default());
         self.objects.keep_head(&self.location, &dataset);
         // Listing the uncached Parquet footers visits every chunk, so it is skipped while a task is already reading
@@ -202,7 +206,7 @@ impl Namespace {
                 });
             }
         }
-        Some(OpenTable { location: self.location.clone(), name, dataset, cache: described })
+        OpenTable { location: self.location.clone(), name, dataset, cache: described }
     }
 
     fn to_iceberg(

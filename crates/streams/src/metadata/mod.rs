@@ -49,7 +49,7 @@ pub(crate) struct StreamMetadata {
     pub(crate) id: Option<String>,
     /// The table's folder in the namespace. `None` until the metadata has been merged with the store's.
     folder: Option<String>,
-    made_ms: u64,
+    pub(crate) made_ms: u64,
     /// The ids of the removed streams that had the same table name, oldest first.
     earlier: Vec<String>,
     pub(crate) is_removed: bool,

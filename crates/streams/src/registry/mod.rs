@@ -291,6 +291,11 @@ impl Streams {
         self.lookup(&StreamKey::Table(table_of(table))).map(|stream| stream.name().to_owned())
     }
 
+    /// Returns when the stream of a table was created, in milliseconds since 1970. Does not block.
+    pub fn creation_time_of_table(&self, table: &str) -> Option<u64> {
+        Some(self.by_table(table).ok()??.state.metadata().made_ms)
+    }
+
     /// Returns the name of the stream whose table is in this folder of the namespace. Does not block.
     pub fn name_of_folder(&self, folder: &str) -> Option<String> {
         let candidates = match table_of_folder(folder) {

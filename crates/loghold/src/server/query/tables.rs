@@ -9,10 +9,12 @@ use bytes::Bytes;
 use host::locked;
 use object_store::ObjectStoreExt;
 use query_wire::{
-    ColumnBounds, DataFile, EngineRequest, PAYLOAD_BYTES_MAX, QueryError, QueryErrorKind, TableSnapshot,
+    ColumnBounds, DataFile, EngineRequest, PAYLOAD_BYTES_MAX, QueryError, QueryErrorKind, TableList,
+    TableSnapshot,
 };
 use sealer::TableFile;
 use serde::Serialize;
+use serde_json::Value;
 use sha2::{Digest, Sha256};
 use streams::{Catalog, OpenTable, Streams, table_of};
 
@@ -74,6 +76,8 @@ impl QueryTables {
     ) -> Result<Bytes, QueryError> {
         match request {
             EngineRequest::Names => self.names().await.map(|names| json(&names)),
+            EngineRequest::List => self.list().await.map(|list| json(&list)),
+            EngineRequest::Schema(namespace, name) => Ok(json(&self.schema(&namespace, &name).await)),
             EngineRequest::Table(namespace, name) => {
                 self.table(namespace, &name).await.map(|table| json(&table))
             }
@@ -102,12 +106,20 @@ impl QueryTables {
     /// Returns the readable table names: first the streams' tables, then those of plans and buckets as
     /// `namespace.table`.
     async fn names(&self) -> Result<Vec<String>, QueryError> {
+        let TableList { own: mut names, others, .. } = self.list().await?;
+        names.sort();
+        names.extend(others.iter().map(|(namespace, table)| format!("{namespace}.{table}")));
+        Ok(names)
+    }
+
+    async fn list(&self) -> Result<TableList, QueryError> {
         let catalog = &self.catalog;
-        let mut names = Vec::new();
+        let mut list = TableList::default();
         if let Some(local) = self.local_namespace() {
-            names = catalog.tables(local).await.map_err(|error| to_query_error(&error))?;
-            names.retain(|table| self.may_read(local, table));
-            names.sort();
+            list.own_namespace = Some(local.to_owned());
+            list.own = catalog.tables(local).await.map_err(|error| to_query_error(&error))?;
+            list.own.retain(|table| self.may_read(local, table));
+            list.own.sort_by_cached_key(|table| self.streams.creation_time_of_table(table));
         }
         let others =
             if self.permissions.allows_all(Scope::Read) { catalog.names().await } else { Vec::new() };
@@ -115,10 +127,19 @@ impl QueryTables {
         {
             if matches!(catalog.owner_of(namespace).await, Ok(None)) {
                 let tables = catalog.tables(namespace).await.unwrap_or_default();
-                names.extend(tables.iter().map(|table| format!("{namespace}.{table}")));
+                list.others.extend(tables.into_iter().map(|table| (namespace.clone(), table)));
             }
         }
-        Ok(names)
+        Ok(list)
+    }
+
+    /// Returns a table's schema. An error is ignored, so that one damaged table does not keep a client from browsing the
+    /// others. A query that reads the table reports it.
+    async fn schema(&self, namespace: &str, name: &str) -> Option<Value> {
+        if !self.may_read(namespace, name) {
+            return None;
+        }
+        self.catalog.table_schema(namespace, name).await.ok()?
     }
 
     async fn table(&self, namespace: Option<String>, name: &str) -> Result<TableSnapshot, QueryError> {

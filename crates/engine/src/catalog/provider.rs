@@ -1,0 +1,166 @@
+//! The `TableProvider` for system tables. A scan computes only the columns that the query reads.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use datafusion::arrow::array::{
+    ArrayRef, AsArray, RecordBatch, RecordBatchOptions, StringArray, new_null_array,
+};
+use datafusion::arrow::compute::cast;
+use datafusion::arrow::datatypes::{Field, Schema, SchemaRef};
+use datafusion::catalog::{Session, TableProvider};
+use datafusion::common::{Constraint, Constraints, DFSchema, ScalarValue, internal_datafusion_err};
+use datafusion::datasource::memory::MemorySourceConfig;
+use datafusion::error::Result;
+use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, TableType};
+use datafusion::physical_plan::ExecutionPlan;
+use futures_util::future::try_join_all;
+use query_wire::EngineRequest;
+use serde_json::Value;
+
+use crate::catalog::rows::{Row, attribute, is_table_attribute};
+use crate::catalog::system_tables::{ColumnValue, Source, SystemTable};
+use crate::catalog::{Catalog, Origin};
+use crate::dialect::Semantics;
+use crate::error::external_error;
+use crate::ipc::ServerLink;
+use crate::table::arrow_fields;
+
+/// How many schemas are requested from the server at once.
+const SCHEMA_REQUESTS_MAX: usize = 8;
+
+#[derive(Debug)]
+pub(crate) struct CatalogTable {
+    table: &'static SystemTable,
+    catalog: Arc<Catalog>,
+    link: ServerLink,
+    schema: SchemaRef,
+    constraints: Constraints,
+}
+
+impl CatalogTable {
+    pub(crate) fn new(table: &'static SystemTable, catalog: Arc<Catalog>, link: &ServerLink) -> CatalogTable {
+        let mut fields = table.fields();
+        if catalog.is_http {
+            fields = fields.iter().map(|it| Field::new(it.name(), it.data_type().clone(), true)).collect();
+        }
+        // `DataFusion` plans a correlated scalar subquery without an aggregate only if it looks up a key.
+        let key = table.columns.iter().position(|column| column.name == "oid");
+        let keys = key.map(|index| Constraint::PrimaryKey(vec![index])).into_iter().collect();
+        let schema = Arc::new(Schema::new(fields));
+        CatalogTable {
+            table,
+            catalog,
+            link: link.clone(),
+            schema,
+            constraints: Constraints::new_unverified(keys),
+        }
+    }
+
+    /// Returns whether a filter on a table of columns selects whole tables, whose schemas alone are then requested.
+    fn selects_tables(&self, filter: &Expr) -> bool {
+        let is_known = |name: &str| match self.table.column(name).map(|column| column.value) {
+            Some(ColumnValue::Attribute(attribute)) => is_table_attribute(attribute),
+            value => value.is_some(),
+        };
+        self.table.source == Source::Columns
+            && filter.column_refs().iter().all(|column| is_known(&column.name))
+    }
+
+    fn matching<'c>(&self, rows: Vec<Row<'c>>, filter: &Expr, state: &dyn Session) -> Result<Vec<Row<'c>>> {
+        let indices = filter.column_refs().into_iter().map(|column| self.schema.index_of(&column.name));
+        let batch = self.batch(&rows, &indices.collect::<Result<Vec<_>, _>>()?)?;
+        let predicate = state.create_physical_expr(filter.clone(), &DFSchema::try_from(batch.schema())?)?;
+        let matches = predicate.evaluate(&batch)?.into_array(rows.len())?;
+        let Some(matches) = matches.as_boolean_opt() else { return Ok(rows) };
+        Ok(rows
+            .into_iter()
+            .zip(matches)
+            .filter(|(_, matches)| *matches == Some(true))
+            .map(|(row, _)| row)
+            .collect())
+    }
+
+    /// Returns the columns of a row's table. One that cannot be read now has none, so that it hides no other table.
+    async fn fields_of(&self, row: &Row<'_>) -> Result<Vec<Field>> {
+        let Some(table) = row.table else { return Ok(Vec::new()) };
+        let request = match &table.origin {
+            Origin::System(system) => return Ok(system.fields()),
+            Origin::Server(namespace) => EngineRequest::Schema(namespace.clone(), table.name.clone()),
+        };
+        let schema: Value = self.link.request_json(request).await.map_err(external_error)?;
+        let semantics = if self.catalog.is_http { Semantics::DuckDb } else { Semantics::Postgres };
+        Ok(arrow_fields(&schema, semantics).into_iter().flatten().map(|(_, field)| field).collect())
+    }
+
+    fn batch(&self, rows: &[Row<'_>], indices: &[usize]) -> Result<RecordBatch> {
+        let schema = Arc::new(self.schema.project(indices)?);
+        let values = indices.iter().filter_map(|index| self.table.columns.get(*index));
+        let arrays = values.zip(schema.fields()).map(|(column, field)| array(column.value, field, rows));
+        let arrays = arrays.collect::<Result<_>>()?;
+        let options = RecordBatchOptions::new().with_row_count(Some(rows.len()));
+        Ok(RecordBatch::try_new_with_options(schema, arrays, &options)?)
+    }
+}
+
+fn array(value: ColumnValue, field: &Field, rows: &[Row<'_>]) -> Result<ArrayRef> {
+    match value {
+        ColumnValue::Null => Ok(new_null_array(field.data_type(), rows.len())),
+        ColumnValue::Constant(text) => {
+            ScalarValue::from(text).cast_to(field.data_type())?.to_array_of_size(rows.len())
+        }
+        ColumnValue::Attribute(name) => {
+            let compute =
+                attribute(name).ok_or_else(|| internal_datafusion_err!("there is no attribute {name}"))?;
+            Ok(cast(&rows.iter().map(compute).collect::<StringArray>(), field.data_type())?)
+        }
+    }
+}
+
+#[async_trait]
+impl TableProvider for CatalogTable {
+    fn schema(&self) -> SchemaRef {
+        Arc::clone(&self.schema)
+    }
+
+    fn constraints(&self) -> Option<&Constraints> {
+        Some(&self.constraints)
+    }
+
+    fn table_type(&self) -> TableType {
+        TableType::Base
+    }
+
+    fn supports_filters_pushdown(&self, filters: &[&Expr]) -> Result<Vec<TableProviderFilterPushDown>> {
+        use TableProviderFilterPushDown::{Inexact, Unsupported};
+        Ok(filters
+            .iter()
+            .map(|filter| if self.selects_tables(filter) { Inexact } else { Unsupported })
+            .collect())
+    }
+
+    async fn scan(
+        &self,
+        state: &dyn Session,
+        projection: Option<&[usize]>,
+        filters: &[Expr],
+        _limit: Option<usize>,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
+        let mut rows = Row::all(&self.catalog, self.table.source);
+        let mut fields = Vec::new();
+        if self.table.source == Source::Columns {
+            for filter in filters {
+                rows = self.matching(rows, filter, state)?;
+            }
+            for tables in rows.chunks(SCHEMA_REQUESTS_MAX) {
+                let requests: Vec<_> = tables.iter().map(|table| self.fields_of(table)).collect();
+                fields.extend(try_join_all(requests).await?);
+            }
+            rows = rows.iter().zip(&fields).flat_map(|(table, fields)| table.columns(fields)).collect();
+        }
+        let indices = projection.map_or_else(|| (0..self.table.columns.len()).collect(), <[usize]>::to_vec);
+        let batch = self.batch(&rows, &indices)?;
+        let schema = batch.schema();
+        Ok(MemorySourceConfig::try_new_exec(&[vec![batch]], schema, None)?)
+    }
+}
