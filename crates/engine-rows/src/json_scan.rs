@@ -6,7 +6,7 @@ use std::fmt;
 use serde::de::{DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde_json::value::RawValue;
 
-/// One segment of a path: a key in an object, or an index in an array. Only that of a JSON Pointer can be both.
+/// One segment of a path: a key in an object, or an index in an array. That of a JSON Pointer or a list can be both.
 pub(crate) struct Step {
     pub(crate) key: Option<String>,
     pub(crate) index: Option<isize>,

@@ -28,7 +28,7 @@ use engine_rows::{is_string, query_error, sql_type_name};
 use crate::dialect::comparisons::{Operand, common_nested_type, nested_order};
 use crate::dialect::frames::rewrite_frame;
 use crate::dialect::json_path::as_json;
-use crate::dialect::keys::{merge_equal_keys, normalize, normalize_interval, normalize_zeros};
+use crate::dialect::keys::{merge_equal_keys, normalize, normalize_zeros, replace_by_key};
 use crate::dialect::rounding::{round_to_places, round_to_precision};
 use crate::dialect::strings::parse_list;
 use crate::dialect::temporal::{INTERVAL, parse_interval, try_parse_interval};
@@ -345,7 +345,7 @@ impl Rewriter {
 
     fn rewrite_aggregate(&self, call: &mut AggregateFunction) -> Result<()> {
         if let ("arg_min" | "arg_max", [_, key]) = (call.func.name(), call.params.args.as_mut_slice()) {
-            normalize_interval(key, &self.schema);
+            replace_by_key(key, &self.schema);
         }
         if let [value] = call.params.args.as_slice()
             && matches!(call.func.name(), "min" | "max")
@@ -385,7 +385,7 @@ impl Rewriter {
             normalize_zeros(argument, &self.schema);
             // The other aggregates return the intervals, which must keep their months.
             if function == "count" {
-                normalize_interval(argument, &self.schema);
+                replace_by_key(argument, &self.schema);
             }
         }
     }
@@ -394,7 +394,7 @@ impl Rewriter {
         if let ("min" | "max", [key]) | ("arg_min" | "arg_max", [_, key]) =
             (call.fun.name(), call.params.args.as_mut_slice())
         {
-            normalize_interval(key, &self.schema);
+            replace_by_key(key, &self.schema);
         }
         if let (name @ ("lag" | "lead"), [value, _, default]) = (call.fun.name(), call.params.args.as_slice())
             && self.operand(value).data_type.is_integer()
@@ -427,7 +427,7 @@ impl Rewriter {
     /// The last key keeps its zeros, whose order is then free, so that a sort by one column can still prune files.
     fn rewrite_sort_keys(&self, keys: &mut [Sort]) {
         let Some((last, others)) = keys.split_last_mut() else { return };
-        normalize_interval(&mut last.expr, &self.schema);
+        replace_by_key(&mut last.expr, &self.schema);
         for key in others {
             normalize(&mut key.expr, &self.schema);
         }

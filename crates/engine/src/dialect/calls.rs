@@ -4,8 +4,8 @@ use std::mem;
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::{DataType, TimeUnit};
+use datafusion::common::DFSchema;
 use datafusion::common::tree_node::TreeNode;
-use datafusion::common::{DFSchema, plan_err};
 use datafusion::error::Result;
 use datafusion::functions_aggregate::first_last::first_value_udaf;
 use datafusion::functions_nested::expr_fn::{array_has, array_length};
@@ -15,8 +15,7 @@ use datafusion::logical_expr::planner::{
 };
 use datafusion::logical_expr::type_coercion::binary::comparison_coercion;
 use datafusion::logical_expr::{
-    AggregateUDF, ColumnarValue, Expr, ExprSchemable, ScalarUDF, Volatility, WindowFunctionDefinition, cast,
-    create_udf, lit,
+    AggregateUDF, Expr, ExprSchemable, ScalarUDF, WindowFunctionDefinition, cast, lit,
 };
 use engine_rows::{PercentileKind, arg_extreme_functions, percentile_function, query_error};
 
@@ -25,6 +24,7 @@ use crate::dialect::comparisons::Operand;
 use crate::dialect::json_path::plan_json_call;
 use crate::dialect::series::{self, SERIES_FUNCTIONS};
 use crate::dialect::temporal::{self, INTERVAL, LOCAL_TIMESTAMP, interval_key};
+use crate::dialect::udf::placeholder;
 use crate::dialect::volatility::{between_once, volatile_operand_error};
 use crate::error::invalid_query;
 
@@ -36,10 +36,7 @@ const PLACEHOLDER_FUNCTIONS: [&str; 6] =
 const SUMMAND: DataType = DataType::Decimal128(28, 0);
 
 pub(super) fn functions() -> [ScalarUDF; 6] {
-    PLACEHOLDER_FUNCTIONS.map(|name| {
-        let run = move |_: &[ColumnarValue]| plan_err!("{name} takes other arguments");
-        create_udf(name, Vec::new(), DataType::Null, Volatility::Immutable, Arc::new(run))
-    })
+    PLACEHOLDER_FUNCTIONS.map(placeholder)
 }
 
 pub(super) fn aggregates() -> impl Iterator<Item = AggregateUDF> {

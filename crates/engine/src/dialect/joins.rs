@@ -18,6 +18,7 @@ use crate::dialect::planner::SelectPlanner;
 use crate::dialect::scope::{Column, Scope, is_same_name};
 use crate::dialect::syntax::{derived_table, query_of, quoted, select_all, single_table};
 use crate::error::invalid_query;
+use crate::semantics::Semantics;
 
 const CROSS_JOIN: JoinOperator = JoinOperator::CrossJoin(JoinConstraint::None);
 
@@ -108,7 +109,7 @@ impl SelectPlanner {
     ) -> Result<Input> {
         let both = Arc::new(Scope { columns: [&left.scope.columns[..], &right.scope.columns].concat() });
         self.binder(Arc::clone(&both)).bind_inputs(&mut operator)?;
-        merge_keys(&mut left.scope, &mut right.scope, &mut operator)?;
+        merge_keys(&mut left.scope, &mut right.scope, &mut operator, Semantics::of(&self.state))?;
         if keeps_right_rows(&operator) {
             left.scope.mark_as_padded();
         }
@@ -161,6 +162,7 @@ impl SelectPlanner {
         let element = Column {
             table: Some(table.to_owned()),
             is_padded: keeps_left_rows(operator),
+            is_whole_row: Semantics::of(&self.state) == Semantics::Postgres,
             ..Column::new(None, field)
         };
         let mut scope = Arc::unwrap_or_clone(scope);
@@ -233,11 +235,22 @@ fn nested_join(relation: TableFactor, join: Join) -> TableFactor {
 
 /// Turns `USING` and `NATURAL` into `ON`, and merges both columns of each key into one. `DataFusion` would take a key
 /// from either table, even from the side that an outer join has padded with NULLs.
-fn merge_keys(left: &mut Scope, right: &mut Scope, operator: &mut JoinOperator) -> Result<()> {
+///
+/// In `PostgreSQL`, the merged keys are the first columns, and have the common type of both sides.
+fn merge_keys(
+    left: &mut Scope,
+    right: &mut Scope,
+    operator: &mut JoinOperator,
+    semantics: Semantics,
+) -> Result<()> {
     use JoinOperator as Op;
+    let (left_value, right_value) = match semantics {
+        Semantics::DuckDb => ("$1", "$2"),
+        Semantics::Postgres => ("pg_call('with_common_type', $1, $2)", "pg_call('with_common_type', $2, $1)"),
+    };
     let (merged, constraint) = match operator {
         Op::FullOuter(constraint) => ("coalesce($1, $2)", constraint),
-        Op::Right(constraint) | Op::RightOuter(constraint) => ("$2", constraint),
+        Op::Right(constraint) | Op::RightOuter(constraint) => (right_value, constraint),
         Op::Join(constraint)
         | Op::Inner(constraint)
         | Op::Left(constraint)
@@ -246,7 +259,7 @@ fn merge_keys(left: &mut Scope, right: &mut Scope, operator: &mut JoinOperator) 
         | Op::LeftAnti(constraint)
         | Op::RightSemi(constraint)
         | Op::RightAnti(constraint)
-        | Op::AsOf { constraint, .. } => ("$1", constraint),
+        | Op::AsOf { constraint, .. } => (left_value, constraint),
         _ => return Ok(()),
     };
     let names: Vec<Ident> = match constraint {
@@ -265,6 +278,7 @@ fn merge_keys(left: &mut Scope, right: &mut Scope, operator: &mut JoinOperator) 
     for name in names {
         let (index, left_key) = hide_key(left, &name)?;
         let (_, right_key) = hide_key(right, &name)?;
+        let index = if semantics == Semantics::Postgres { equalities.len() } else { index };
         let sides = [&left_key.value, &right_key.value];
         equalities.push(fill_template("$1 = $2", &sides)?);
         left.columns.insert(index, Column { table: None, value: fill_template(merged, &sides)?, ..left_key });

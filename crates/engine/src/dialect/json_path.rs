@@ -1,4 +1,5 @@
-//! The functions behind `->` and `->>`, and `to_json`.
+//! The functions behind `->` and `->>`, and `to_json`, and the parts of `PostgreSQL`'s JSON types that the common
+//! dialect needs.
 
 use std::sync::Arc;
 
@@ -12,8 +13,10 @@ use datafusion::logical_expr::{
     ColumnarValue, Expr, ExprSchemable, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
     lit,
 };
-use engine_rows::{ExtractMode, json_extract, query_error, to_json};
+use engine_rows::postgres::{JsonKind, json};
+use engine_rows::{ExtractMode, PathSyntax, json_extract, query_error, to_json};
 
+use crate::dialect::udf::from_kernel;
 use crate::error::invalid_query;
 
 #[derive(Debug, PartialEq, Eq, Hash)]
@@ -25,6 +28,8 @@ struct JsonFunction {
 const JSON_EXTRACT: &str = "json_extract";
 const TO_JSON: &str = "to_json";
 const JSON_EXTRACT_STRING: &str = "json_extract_string";
+const JSON_MEMBER: &str = "json_member";
+const JSONB_MEMBER: &str = "jsonb_member";
 
 pub(super) fn functions() -> [ScalarUDF; 3] {
     [json_function(JSON_EXTRACT, 2), json_function(JSON_EXTRACT_STRING, 2), json_function(TO_JSON, 1)]
@@ -32,6 +37,21 @@ pub(super) fn functions() -> [ScalarUDF; 3] {
 
 pub(super) fn as_json(value: Expr) -> Expr {
     json_function(TO_JSON, 1).call(vec![value])
+}
+
+/// Takes one step into a JSON text, as `PostgreSQL`'s `->` or `#>` does for this type.
+pub(super) fn json_member(text: Expr, step: Expr, kind: JsonKind) -> Expr {
+    json_function(if kind == JsonKind::Json { JSON_MEMBER } else { JSONB_MEMBER }, 2).call(vec![text, step])
+}
+
+/// Returns the text of a value of this type.
+pub(super) fn unwrap_json(value: Expr, kind: JsonKind) -> Expr {
+    from_kernel("unwrap_json", [kind.data_type()], DataType::Utf8, json::unwrap).call(vec![value])
+}
+
+/// Returns bytes that compare as the `jsonb` values of JSON texts do.
+pub(super) fn json_sort_key(text: Expr) -> Expr {
+    from_kernel("jsonb_key", [DataType::Utf8], DataType::Binary, json::sort_keys).call(vec![text])
 }
 
 /// Plans a call of one of the functions. `None` if it needs no change.
@@ -47,6 +67,8 @@ pub(super) fn plan_json_call(name: &str, arguments: &mut [Expr], schema: &DFSche
             }
             if let Some(json) = with_embedded_json(value) {
                 *value = json;
+            } else if let Some(kind) = value.get_type(schema).ok().as_ref().and_then(JsonKind::of) {
+                *value = unwrap_json(value.clone(), kind);
             }
         }
         _ => {}
@@ -101,8 +123,13 @@ impl ScalarUDFImpl for JsonFunction {
 
     fn invoke_with_args(&self, call: ScalarFunctionArgs) -> Result<ColumnarValue> {
         let mode = if self.name == JSON_EXTRACT_STRING { ExtractMode::Text } else { ExtractMode::Json };
+        let syntax = match self.name {
+            JSON_MEMBER => PathSyntax::Json,
+            JSONB_MEMBER => PathSyntax::Jsonb,
+            _ => PathSyntax::DuckDb,
+        };
         let strings: ArrayRef = match call.args.as_slice() {
-            [values, paths] => json_extract(&values.to_array(call.number_rows)?, paths, mode)?,
+            [values, paths] => json_extract(&values.to_array(call.number_rows)?, paths, syntax, mode)?,
             [values] => Arc::new(to_json(&values.to_array(call.number_rows)?)?),
             _ => return Err(invalid_query(format!("{} needs a value", self.name))),
         };

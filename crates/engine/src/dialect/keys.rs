@@ -1,5 +1,5 @@
-//! Keys for sorting, grouping and joining values that are equal although their bits differ: -0.0 and 0.0, or one day and
-//! 24 hours.
+//! Keys for sorting, grouping and joining values that are equal although their bits differ: -0.0 and 0.0, one day and
+//! 24 hours, or `1.0` and `1` in JSON.
 
 use std::sync::Arc;
 
@@ -12,19 +12,25 @@ use datafusion::logical_expr::utils::grouping_set_to_exprlist;
 use datafusion::logical_expr::{
     Aggregate, Distinct, DistinctOn, Expr, ExprSchemable, LogicalPlan, Projection,
 };
+use engine_rows::postgres::JsonKind;
 use engine_rows::query_error;
 
+use crate::dialect::json_path::{json_sort_key, unwrap_json};
 use crate::dialect::temporal::{INTERVAL, interval_key};
 use crate::dialect::udf::from_kernel;
 
 /// Replaces a value by a key that has the same bits for all equal values.
 pub(super) fn normalize(value: &mut Expr, schema: &DFSchema) {
-    normalize_interval(value, schema);
+    replace_by_key(value, schema);
     normalize_zeros(value, schema);
 }
 
-pub(super) fn normalize_interval(value: &mut Expr, schema: &DFSchema) {
-    if is_interval(value, schema) {
+/// Replaces an interval or a JSON value by its key, from which the value cannot be recovered.
+pub(super) fn replace_by_key(value: &mut Expr, schema: &DFSchema) {
+    let Ok(data_type) = value.get_type(schema) else { return };
+    if let Some(kind) = JsonKind::of(&data_type) {
+        *value = json_sort_key(unwrap_json(value.clone().unalias(), kind));
+    } else if data_type == INTERVAL {
         *value = interval_key(value.clone().unalias(), &INTERVAL);
     }
 }
@@ -41,8 +47,8 @@ pub(super) fn normalize_zeros(value: &mut Expr, schema: &DFSchema) {
     }
 }
 
-fn is_interval(value: &Expr, schema: &DFSchema) -> bool {
-    value.get_type(schema).is_ok_and(|data_type| data_type == INTERVAL)
+fn has_key(value: &Expr, schema: &DFSchema) -> bool {
+    value.get_type(schema).is_ok_and(|data_type| data_type == INTERVAL || JsonKind::of(&data_type).is_some())
 }
 
 /// Makes `GROUP BY`, `DISTINCT` and set operations treat equal values alike. `schema` has the columns of the node's inputs.
@@ -50,13 +56,11 @@ fn is_interval(value: &Expr, schema: &DFSchema) -> bool {
 pub(super) fn merge_equal_keys(plan: LogicalPlan, schema: &DFSchema) -> Result<LogicalPlan> {
     let columns = || schema.columns().into_iter().map(Expr::Column);
     match plan {
-        LogicalPlan::Aggregate(aggregate) => group_by_length(aggregate),
-        LogicalPlan::Distinct(Distinct::All(input))
-            if columns().any(|column| is_interval(&column, schema)) =>
-        {
+        LogicalPlan::Aggregate(aggregate) => group_by_keys(aggregate),
+        LogicalPlan::Distinct(Distinct::All(input)) if columns().any(|column| has_key(&column, schema)) => {
             let mut keys: Vec<_> = columns().collect();
             for key in &mut keys {
-                normalize_interval(key, schema);
+                replace_by_key(key, schema);
             }
             let distinct = DistinctOn::try_new(keys, columns().collect(), None, input)?;
             Ok(LogicalPlan::Distinct(Distinct::On(distinct)))
@@ -68,8 +72,8 @@ pub(super) fn merge_equal_keys(plan: LogicalPlan, schema: &DFSchema) -> Result<L
         }
         LogicalPlan::Join(mut join) => {
             for (left, right) in &mut join.on {
-                normalize_interval(left, join.left.schema());
-                normalize_interval(right, join.right.schema());
+                replace_by_key(left, join.left.schema());
+                replace_by_key(right, join.right.schema());
             }
             Ok(LogicalPlan::Join(join))
         }
@@ -77,14 +81,19 @@ pub(super) fn merge_equal_keys(plan: LogicalPlan, schema: &DFSchema) -> Result<L
     }
 }
 
-/// Groups intervals by their length. Each group shows one of its intervals, because its key would turn a month into days.
-fn group_by_length(aggregate: Aggregate) -> Result<LogicalPlan> {
+/// Groups intervals and JSON values by their keys. Each group shows one of its values, because a key would turn a month
+/// into days.
+fn group_by_keys(aggregate: Aggregate) -> Result<LogicalPlan> {
     let input = Arc::clone(aggregate.input.schema());
-    if !grouping_set_to_exprlist(&aggregate.group_expr)?.into_iter().any(|key| is_interval(key, &input)) {
+    if !grouping_set_to_exprlist(&aggregate.group_expr)?.into_iter().any(|key| has_key(key, &input)) {
         return Ok(LogicalPlan::Aggregate(aggregate));
     }
     let Aggregate { input: rows, mut group_expr, mut aggr_expr, schema, .. } = aggregate;
     if group_expr.iter().any(|key| matches!(key, Expr::GroupingSet(_))) {
+        if schema.fields().iter().any(|field| JsonKind::of(field.data_type()).is_some()) {
+            let message = "ROLLUP, CUBE and GROUPING SETS cannot group by a JSON value";
+            return Err(query_error(message, "group by its text, as in x->>'a'"));
+        }
         return Err(query_error(
             "ROLLUP, CUBE and GROUPING SETS cannot group by an interval",
             "group by its seconds, as in epoch(x)",
@@ -92,11 +101,11 @@ fn group_by_length(aggregate: Aggregate) -> Result<LogicalPlan> {
     }
     let mut outputs: Vec<_> = schema.columns().into_iter().map(Expr::Column).collect();
     for (position, (key, output)) in group_expr.iter_mut().zip(&mut outputs).enumerate() {
-        if is_interval(key, &input) {
-            let shown = format!("__interval_{position}");
-            let interval = key.clone().unalias();
-            aggr_expr.push(first_value_udaf().call(vec![interval.clone()]).alias(&shown));
-            *key = interval_key(interval, &INTERVAL).alias(format!("__length_{position}"));
+        if has_key(key, &input) {
+            let shown = format!("__value_{position}");
+            aggr_expr.push(first_value_udaf().call(vec![key.clone().unalias()]).alias(&shown));
+            replace_by_key(key, &input);
+            *key = key.clone().alias(format!("__key_{position}"));
             let (table, field) = schema.qualified_field(position);
             *output =
                 Expr::Column(Column::new_unqualified(shown)).alias_qualified(table.cloned(), field.name());

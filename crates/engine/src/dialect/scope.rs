@@ -25,6 +25,8 @@ pub(super) struct Column {
     pub(super) is_hidden: bool,
     /// Whether an outer join pads its table with NULLs.
     pub(super) is_padded: bool,
+    /// Whether the bare name of its table means it too, as for a function in `PostgreSQL`'s `FROM`.
+    pub(super) is_whole_row: bool,
 }
 
 impl Column {
@@ -43,6 +45,7 @@ impl Column {
             value,
             is_hidden: false,
             is_padded: false,
+            is_whole_row: false,
         }
     }
 
@@ -96,10 +99,10 @@ impl Scope {
         Ok(matches.first().map(|(index, _)| *index))
     }
 
-    /// Resolves `[[namespace.]table.]column[.field…]`. Returns `None` if the scope has no such column.
+    /// Resolves `[[[database.]namespace.]table.]column[.field…]`. Returns `None` if the scope has no such column.
     pub(super) fn resolve(&self, path: &[Ident]) -> Result<Option<Expr>> {
         // The number of identifiers before the column's name, by priority.
-        for qualifiers in [1, 0, 2] {
+        for qualifiers in [1, 0, 2, 3] {
             if let Some((qualifiers, [name, fields @ ..])) = path.split_at_checked(qualifiers)
                 && let Some(column) =
                     self.position(qualifiers.last(), name)?.and_then(|at| self.columns.get(at))
@@ -107,7 +110,10 @@ impl Scope {
                 return Ok(Some(with_fields(column.value.clone(), fields)));
             }
         }
-        Ok(None)
+        let [table] = path else { return Ok(None) };
+        let whole_row =
+            self.columns.iter().find(|column| column.is_whole_row && column.is_visible_in(Some(table)));
+        Ok(whole_row.map(|column| column.value.clone()))
     }
 
     /// Returns the error for a path that does not resolve.

@@ -1,13 +1,15 @@
 //! Scalar functions that are a plain array kernel.
 
 use std::hash::{Hash, Hasher};
+use std::sync::Arc;
 
 use datafusion::arrow::array::ArrayRef;
 use datafusion::arrow::datatypes::DataType;
+use datafusion::common::plan_err;
 use datafusion::common::utils::take_function_args;
 use datafusion::error::Result;
 use datafusion::logical_expr::{
-    ColumnarValue, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
+    ColumnarValue, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility, create_udf,
 };
 
 type Kernel<const N: usize> = fn([&ArrayRef; N]) -> Result<ArrayRef>;
@@ -24,6 +26,12 @@ pub(super) fn from_kernel<const N: usize>(
 ) -> ScalarUDF {
     let signature = Signature::exact(inputs.into(), Volatility::Immutable);
     ScalarUDF::new_from_impl(KernelFunction { name, signature, output, kernel })
+}
+
+/// Returns a function whose calls a planner hook replaces. It is registered only so that its name resolves.
+pub(super) fn placeholder(name: &'static str) -> ScalarUDF {
+    let run = move |_: &[ColumnarValue]| plan_err!("{name} takes other arguments");
+    create_udf(name, Vec::new(), DataType::Null, Volatility::Immutable, Arc::new(run))
 }
 
 #[derive(Debug)]
