@@ -6,11 +6,13 @@ use datafusion::arrow::datatypes::{DataType, Fields, Schema, SchemaRef};
 use datafusion::catalog::Session;
 use datafusion::common::pruning::PrunableStatistics;
 use datafusion::common::stats::Precision;
+use datafusion::common::tree_node::TreeNode;
 use datafusion::common::{ColumnStatistics, DFSchema, ScalarValue, Statistics};
 use datafusion::datasource::listing::PartitionedFile;
 use datafusion::logical_expr::Expr;
 use datafusion::physical_expr::conjunction_opt;
 use datafusion::physical_optimizer::pruning::PruningPredicateBuilder;
+use engine_rows::is_string;
 use query_wire::DataFile;
 
 use crate::table::LARGE_INPUT_ROWS;
@@ -18,6 +20,9 @@ use crate::table::record_order::{RECORD_COLUMN, RECORD_FIELD_ID};
 
 /// A guess at the decoded size of a string or a list. Manifests have only the compressed size of whole files.
 const VARIABLE_WIDTH_BYTES: usize = 32;
+
+/// The longest `IN` list by which `DataFusion` prunes by default.
+const SHORT_LIST_MAX: usize = 20;
 
 /// Returns the row count of a scan, and an estimate of its size if it is large.
 pub(super) fn scan_statistics(rows: u64, schema: &Schema) -> Statistics {
@@ -76,10 +81,11 @@ pub(super) fn prune_files(
         let columns = DFSchema::try_from(Arc::clone(schema)).ok()?;
         let conjuncts =
             filters.iter().filter_map(|filter| state.create_physical_expr(filter.clone(), &columns).ok());
-        let predicate = PruningPredicateBuilder::new()
-            .with_file_schema(Arc::clone(schema))
-            .try_build(conjunction_opt(conjuncts)?)
-            .ok()?;
+        let mut builder = PruningPredicateBuilder::new().with_file_schema(Arc::clone(schema));
+        if !filters.iter().any(|filter| matches!(filter.exists(|expr| Ok(is_costly_list(expr))), Ok(true))) {
+            builder = builder.with_max_in_list_size(usize::MAX);
+        }
+        let predicate = builder.try_build(conjunction_opt(conjuncts)?).ok()?;
         let bounds = files.iter().map(|file| file.statistics.clone()).collect::<Option<_>>()?;
         predicate.prune(&PrunableStatistics::new(bounds, Arc::clone(schema))).ok()
     };
@@ -88,4 +94,16 @@ pub(super) fn prune_files(
         files.retain(|_| may_match.next().unwrap_or(true));
     }
     files
+}
+
+/// Returns whether pruning by an `IN` list would need one comparison for each of its many values. `DataFusion` has a
+/// compact form only for a column among constants of some types.
+fn is_costly_list(expr: &Expr) -> bool {
+    let Expr::InList(list) = expr else { return false };
+    let is_compact = |value: &Expr| {
+        let data_type = value.as_literal().map(ScalarValue::data_type);
+        data_type.is_some_and(|it| it.is_integer() || is_string(&it) || matches!(it, DataType::Timestamp(..)))
+    };
+    list.list.len() > SHORT_LIST_MAX
+        && !(matches!(*list.expr, Expr::Column(_)) && list.list.iter().all(is_compact))
 }

@@ -23,6 +23,7 @@ mod parsing;
 mod postgres;
 mod postgres_catalog;
 mod postgres_cursors;
+mod postgres_large_integers;
 mod postgres_pushdown;
 mod postgres_sql;
 mod query;
