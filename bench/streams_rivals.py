@@ -1,6 +1,7 @@
 """The databases beside which `bench streams` measures Loghold. Each function stores the batches durably, and returns
 the processor seconds that this took."""
 
+import contextlib
 import dataclasses
 import os
 import pathlib
@@ -8,6 +9,7 @@ import shutil
 import subprocess
 import sys
 import tempfile
+from collections.abc import Iterator
 
 from serve_kit import free_port, processor_seconds, running
 
@@ -75,35 +77,47 @@ def duckdb(work: Work) -> float:
 
 
 def postgres_folder() -> pathlib.Path | None:
-    found = max(pathlib.Path("/usr/lib/postgresql").glob("*/bin/initdb"), default=None) or shutil.which("initdb")
+    """Prefers the PostgreSQL that `cargo xtask test` has unpacked."""
+    roots = [pathlib.Path(sys.prefix).with_name("debian"), pathlib.Path("/")]
+    packaged = [path for root in roots for path in sorted(root.glob("usr/lib/postgresql/*/bin/initdb"), reverse=True)]
+    found = packaged[0] if packaged else shutil.which("initdb")
     return pathlib.Path(found).resolve().parent if found else None
+
+
+@contextlib.contextmanager
+def postgres_server(programs: pathlib.Path, home: str) -> Iterator[tuple[int, int]]:
+    """Gives the port and the process id of an empty PostgreSQL, whose superuser is `bench`."""
+    # PostgreSQL refuses to run as root. In a user namespace it gets another id.
+    user = ["unshare", "--map-user=65534", "--map-group=65534"] if os.geteuid() == 0 else []
+    port = free_port()
+    subprocess.run([*user, programs / "initdb", "-D", f"{home}/data", "-U", "bench", "-E", "UTF8", "--auth=trust"], check=True, capture_output=True)
+    server = [*user, f"{programs}/postgres", "-D", f"{home}/data", "-p", str(port), "-k", home, "--log_min_messages=panic", "--autovacuum=off", "--jit=off"]
+    with running(server, port) as pid:
+        while subprocess.run([*psql(home, port), "-c", ""], capture_output=True, check=False).returncode:
+            pass
+        yield port, pid
+
+
+def psql(home: str, port: int) -> list[str]:
+    return ["psql", "-X", "-q", "-v", "ON_ERROR_STOP=1", "-h", home, "-p", str(port), "-U", "bench", "postgres"]
 
 
 def postgres(work: Work, size: int, programs: pathlib.Path) -> float:
     """Copies each batch into a column of the type `jsonb`, in a transaction of its own."""
     copy = b"COPY t%d FROM STDIN (FORMAT csv, QUOTE e'\\x01', DELIMITER e'\\x02');\n%s\\.\n"
     script = b"".join(copy % (number % work.tables, batch) for number, batch in enumerate(work.batches(size))) + b"CHECKPOINT;\n"
-    # PostgreSQL refuses to run as root.
-    user = ["setpriv", "--reuid=65534", "--regid=65534", "--clear-groups", "env", "--chdir=/"] if os.geteuid() == 0 else []
-    with tempfile.TemporaryDirectory(prefix="loghold-bench-") as home:
-        os.chmod(home, 0o777)
-        port = free_port()
-        subprocess.run([*user, programs / "initdb", "-D", f"{home}/data", "-U", "bench", "-E", "UTF8", "--auth=trust"], check=True, capture_output=True)
-        server = [*user, f"{programs}/postgres", "-D", f"{home}/data", "-p", str(port), "-k", home, "--log_min_messages=panic", "--autovacuum=off"]
-        client = [f"{programs}/psql", "-q", "-v", "ON_ERROR_STOP=1", "-h", home, "-p", str(port), "-U", "bench", "postgres"]
-        with running(server, port) as pid:
-            while subprocess.run([*client, "-c", ""], capture_output=True, check=False).returncode:
-                pass
-            subprocess.run(client, input=b"".join(b"CREATE TABLE t%d (event jsonb);" % table for table in range(work.tables)), check=True)
-            # The connection stays open, so that its process does not end while its time is read.
-            with subprocess.Popen([*client, "-At"], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as connection:
+    with tempfile.TemporaryDirectory(prefix="loghold-bench-") as home, postgres_server(programs, home) as (port, pid):
+        client = psql(home, port)
+        subprocess.run(client, input=b"".join(b"CREATE TABLE t%d (event jsonb);" % table for table in range(work.tables)), check=True)
+        # The connection stays open, so that its process does not end while its time is read.
+        with subprocess.Popen([*client, "-At"], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as connection:
 
-                def seconds_after(commands: bytes) -> float:
-                    assert connection.stdin and connection.stdout
-                    connection.stdin.write(commands + b"SELECT 1;\n")
-                    connection.stdin.flush()
-                    assert connection.stdout.readline() == b"1\n"
-                    return processor_seconds(pid)
+            def seconds_after(commands: bytes) -> float:
+                assert connection.stdin and connection.stdout
+                connection.stdin.write(commands + b"SELECT 1;\n")
+                connection.stdin.flush()
+                assert connection.stdout.readline() == b"1\n"
+                return processor_seconds(pid)
 
-                began = seconds_after(b"SELECT pg_sleep(0.2) \\g /dev/null\n")
-                return seconds_after(script) - began
+            began = seconds_after(b"SELECT pg_sleep(0.2) \\g /dev/null\n")
+            return seconds_after(script) - began

@@ -9,8 +9,19 @@ use crate::prerequisites::{Gate, Toolbox};
 use crate::tools;
 
 /// Benchmarks that are Python programs.
-const PROGRAMS: [&str; 10] =
-    ["streams", "query", "serve", "operators", "growth", "relay", "year", "kafka", "memory", "journal"];
+const PROGRAMS: [&str; 11] = [
+    "streams",
+    "query",
+    "serve",
+    "operators",
+    "growth",
+    "relay",
+    "year",
+    "kafka",
+    "memory",
+    "journal",
+    "postgres",
+];
 
 /// Processor instructions that decide how fast bytes are hashed and compressed.
 const INSTRUCTIONS: [&str; 4] = ["avx2", "avx512f", "sha_ni", "vpclmulqdq"];

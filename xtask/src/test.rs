@@ -153,6 +153,7 @@ fn python(root: &Path, toolbox: &Toolbox) -> Result<(), String> {
         "bench/kafka.py",
         "bench/memory.py",
         "bench/journal.py",
+        "bench/postgres.py",
         "packaging/build.py",
         "packaging/python/loghold",
         "xtask/fetch_source.py",
