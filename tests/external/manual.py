@@ -9,7 +9,7 @@ import subprocess
 import sys
 import typing
 
-from engines import CHDB
+from engines import CHDB, PANDAS
 from stream_daemon import Daemon
 
 ROOT = pathlib.Path(__file__).parents[2]
@@ -38,7 +38,7 @@ class Example(typing.NamedTuple):
         if self.language == "sh":
             return self.code.replace(" &\n", " &\nawait_daemon\n")
         if self.language == "python":
-            program = "python3 -"
+            program = 'PYTHONPATH="$PANDAS_PACKAGES" python3 -' if "import pandas" in self.code else "python3 -"
         else:
             program = f'PYTHONPATH="$CLICKHOUSE_PACKAGES" python3 -c "{CLICKHOUSE}"' if "DataLakeCatalog" in self.code else "duckdb -bail"
         return f"{program} <<'END_OF_EXAMPLE'\n{self.code}END_OF_EXAMPLE\n"
@@ -61,6 +61,7 @@ def programs(reader: Daemon) -> dict[str, str]:
         "PATH": f"{folder}:{pathlib.Path(sys.executable).parent}:{reader.environment['PATH']}",
         "PYTHONPATH": str(ROOT / "packaging/python"),
         "CLICKHOUSE_PACKAGES": str(CHDB),
+        "PANDAS_PACKAGES": str(PANDAS),
         "AWS_EC2_METADATA_DISABLED": "true",
         "TZ": "UTC",
         "POLARS_ICEBERG_PLANNER": "pyiceberg",
