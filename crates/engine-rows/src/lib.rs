@@ -8,6 +8,7 @@ mod json_path;
 mod json_scan;
 mod kernels;
 mod percentiles;
+pub mod postgres;
 mod rounding;
 mod sliding;
 mod sorted_lists;
@@ -19,7 +20,7 @@ mod writer;
 
 pub use arg_extreme::arg_extreme_functions;
 pub use intervals::{divide_intervals, multiply_intervals, normalize_intervals, parse_interval};
-pub use json_path::{ExtractMode, json_extract, to_json};
+pub use json_path::{ExtractMode, PathSyntax, json_extract, to_json};
 pub use kernels::{canonical_nans, compare_nested, divide_integers, query_error};
 pub use percentiles::{PercentileKind, percentile_function};
 pub use rounding::{round_doubles, round_timestamps};

@@ -8,23 +8,30 @@
 //! | `affinity` | restricts the query threads to the cores that the server allows |
 //! | `ipc` | the pipes to the server, which supplies all tables and file contents |
 //! | `table/` | exposes those tables to `DataFusion` |
+//! | `catalog/` | `pg_catalog` and `information_schema`, which describe those tables |
 //! | `dialect/` | resolves names, and adds to `DataFusion`'s SQL dialect |
 //! | `optimizer/` | rewrites plans to run in bounded memory |
+//! | `lookup` | finds the tables that a statement names |
 //! | `plan` | plans and executes a statement |
+//! | `postgres/` | the statements and messages of the `PostgreSQL` port |
 //! | `panics` | records the panics of all threads |
 //! | `error/` | converts errors into messages with a position and a hint |
 //!
 //! Per-row code belongs in `engine_rows`, because this crate is always compiled without optimisation.
 
 mod affinity;
+mod catalog;
 mod dialect;
 mod error;
 mod ipc;
+mod lookup;
 mod memory;
 mod optimizer;
 mod panics;
 mod plan;
+mod postgres;
 mod sandbox;
+mod semantics;
 mod session;
 mod spill;
 mod table;
@@ -38,8 +45,10 @@ use futures_util::{FutureExt, TryStreamExt};
 use query_wire::{MemoryMode, Protocol, Query};
 
 use crate::affinity::ThreadAffinity;
+use crate::dialect::Parameters;
 use crate::ipc::{Pipes, ServerLink};
 use crate::memory::MemoryBudget;
+use crate::plan::Plan;
 use crate::session::Session;
 
 const STACK_BYTES: usize = 4 << 20;
@@ -78,11 +87,11 @@ fn serve_queries(budget: MemoryBudget) -> io::Result<()> {
         let outcome = runtime.block_on(AssertUnwindSafe(run_query(&session, &query, &link)).catch_unwind());
         let error = match (outcome, panics::take_message()) {
             (Ok(Ok(())), _) => None,
-            (Ok(Err(error)), None) => Some(
-                link.server_error()
-                    .or_else(|| spill::spill_error(&error))
-                    .unwrap_or_else(|| error::from_datafusion(&error, &query.sql, &session.function_names(&query.protocol))),
-            ),
+            (Ok(Err(error)), None) => {
+                Some(link.server_error().or_else(|| spill::spill_error(&error)).unwrap_or_else(|| {
+                    error::from_datafusion(&error, &query.sql, &session.function_names(&query.protocol))
+                }))
+            }
             (_, message) => Some(error::from_panic(message.as_deref().unwrap_or("it said nothing"))),
         };
         link.finish(error)?;
@@ -91,10 +100,15 @@ fn serve_queries(budget: MemoryBudget) -> io::Result<()> {
 }
 
 async fn run_query(session: &Session, query: &Query, link: &ServerLink) -> datafusion::error::Result<()> {
-    let Protocol::Http { format, .. } = query.protocol else {
-        return Err(error::invalid_query("this protocol is not supported"));
+    let (mut parameters, format) = match &query.protocol {
+        Protocol::Http { parameters, format } => (Parameters::Json(parameters.as_deref()), *format),
+        Protocol::Postgres(request) => {
+            return Box::pin(postgres::run_query(session, query, request, link)).await;
+        }
     };
-    let mut rows = plan::execute(session, query, link).await?;
+    let context = session.context(&query.protocol, link)?;
+    let plan = Box::pin(Plan::new(&context, dialect::parse(&query.sql)?, &mut parameters, link)).await?;
+    let mut rows = plan.execute(session, &context).await?;
     let mut writer = ResultWriter::new(format, &rows.schema())?;
     while let Some(batch) = rows.try_next().await? {
         writer.write(&batch, &|bytes| link.send_result(bytes))?;

@@ -1,11 +1,9 @@
-//! Plans and executes a query: from SQL text to a stream of record batches.
+//! Plans and executes a query: from a syntax tree to a stream of record batches.
 
-use std::collections::HashSet;
 use std::sync::Arc;
 
 use datafusion::arrow::array::{ArrayRef, RecordBatch, StringArray};
-use datafusion::arrow::datatypes::Schema;
-use datafusion::common::TableReference;
+use datafusion::arrow::datatypes::{Field, Fields};
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::error::Result;
 use datafusion::execution::SendableRecordBatchStream;
@@ -14,67 +12,99 @@ use datafusion::physical_plan::execute_stream;
 use datafusion::physical_plan::memory::MemoryStream;
 use datafusion::prelude::{SQLOptions, SessionContext};
 use datafusion::sql::sqlparser::ast::{DescribeAlias, Statement};
+use engine_rows::postgres::PgType;
 use engine_rows::sql_type_name;
-use query_wire::{EngineRequest, Protocol, Query, QueryError, QueryErrorKind, TableSnapshot};
+use query_wire::EngineRequest;
 
-use crate::dialect::{self, Relation};
-use crate::error::{external_error, invalid_query, unknown_name};
+use crate::dialect::{self, Parameters};
+use crate::error::{external_error, invalid_query};
 use crate::ipc::ServerLink;
+use crate::lookup::register_tables;
 use crate::optimizer::physical_plan;
 use crate::session::Session;
-use crate::table::ServerTable;
 
 /// The largest limit for which top-k aggregation is used. `DataFusion` allocates a kilobyte for each row of the limit
 /// up front, however few groups there are.
 const TOP_K_LIMIT_MAX: usize = 10_000;
 
-pub(crate) async fn execute(
-    session: &Session,
-    query: &Query,
-    link: &ServerLink,
-) -> Result<SendableRecordBatchStream> {
-    let context = session.context(&query.protocol, link)?;
-    let statement = match dialect::parse(&query.sql)? {
-        Statement::ExplainTable { table_name, .. } => {
-            dialect::parse(&format!("DESCRIBE SELECT * FROM {table_name}"))?
-        }
-        statement => statement,
-    };
-    let plan = match statement {
-        Statement::ShowTables { .. } if statement.to_string() == "SHOW TABLES" => {
-            return string_result([(
+/// A statement that has been planned. No table has been read yet.
+pub(crate) enum Plan {
+    /// The result of a statement that needs no query.
+    Rows(RecordBatch),
+    Query(Box<LogicalPlan>),
+}
+
+impl Plan {
+    /// Plans a statement, and fills in the types that `parameters` leaves open.
+    pub(crate) async fn new(
+        context: &SessionContext,
+        statement: Statement,
+        parameters: &mut Parameters<'_>,
+        link: &ServerLink,
+    ) -> Result<Plan> {
+        let statement = match statement {
+            Statement::ExplainTable { table_name, .. } => {
+                dialect::parse(&format!("DESCRIBE SELECT * FROM {table_name}"))?
+            }
+            statement => statement,
+        };
+        match statement {
+            Statement::ShowTables { .. } if statement.to_string() == "SHOW TABLES" => string_result([(
                 "name",
                 link.request_json(EngineRequest::Names).await.map_err(external_error)?,
-            )]);
+            )]),
+            Statement::Explain {
+                describe_alias: DescribeAlias::Desc | DescribeAlias::Describe,
+                statement,
+                ..
+            } => {
+                let plan = logical_plan(context, *statement, parameters, link).await?;
+                let describe = |field: &Arc<Field>| match parameters {
+                    Parameters::Json(_) => (field.name().clone(), sql_type_name(field.data_type())),
+                    _ => (dialect::result_name(field.name()).to_owned(), PgType::of(field).sql_name()),
+                };
+                let (names, types) = analyzed_fields(plan, context)?.iter().map(describe).unzip();
+                string_result([("column_name", names), ("column_type", types)])
+            }
+            statement => Ok(Plan::Query(Box::new(logical_plan(context, statement, parameters, link).await?))),
         }
-        Statement::Explain {
-            describe_alias: DescribeAlias::Desc | DescribeAlias::Describe,
-            statement,
-            ..
-        } => {
-            let plan = logical_plan(&context, *statement, query, link).await?;
-            // Only the analyzer settles the type of a result that mixes types.
-            let state = context.state();
-            let plan = state.analyzer().execute_and_check(plan, state.config_options(), |_, _| {})?;
-            return describe_schema(plan.schema().as_arrow());
+    }
+
+    /// Returns the columns of the result.
+    pub(crate) fn fields(&self, context: &SessionContext) -> Result<Fields> {
+        match self {
+            Plan::Rows(rows) => Ok(rows.schema_ref().fields().clone()),
+            Plan::Query(plan) => analyzed_fields(LogicalPlan::clone(plan), context),
         }
-        statement => logical_plan(&context, statement, query, link).await?,
-    };
-    let mut state = context.state();
-    if dialect::has_sorted_subquery(&plan)? || needs_record_order(&plan)? {
-        state.config_mut().options_mut().execution.target_partitions = 1;
     }
-    if has_large_limit(&plan)? {
-        state.config_mut().options_mut().optimizer.enable_topk_aggregation = false;
+
+    pub(crate) async fn execute(
+        self,
+        session: &Session,
+        context: &SessionContext,
+    ) -> Result<SendableRecordBatchStream> {
+        let plan = match self {
+            Plan::Rows(rows) => {
+                return Ok(Box::pin(MemoryStream::try_new(vec![rows.clone()], rows.schema(), None)?));
+            }
+            Plan::Query(plan) => *plan,
+        };
+        let mut state = context.state();
+        if dialect::has_sorted_subquery(&plan)? || needs_record_order(&plan)? {
+            state.config_mut().options_mut().execution.target_partitions = 1;
+        }
+        if has_large_limit(&plan)? {
+            state.config_mut().options_mut().optimizer.enable_topk_aggregation = false;
+        }
+        let plan = physical_plan(&mut state, &session.with_string_views(plan)?).await?;
+        execute_stream(plan, state.task_ctx())
     }
-    let plan = physical_plan(&mut state, &session.with_string_views(plan)?).await?;
-    execute_stream(plan, state.task_ctx())
 }
 
 async fn logical_plan(
     context: &SessionContext,
     mut statement: Statement,
-    query: &Query,
+    parameters: &mut Parameters<'_>,
     link: &ServerLink,
 ) -> Result<LogicalPlan> {
     let inner = if let Statement::Explain { statement, .. } = &statement { statement } else { &statement };
@@ -86,42 +116,17 @@ async fn logical_plan(
     if !matches!(inner, Statement::Query(_)) {
         return Err(not_read_only());
     }
-    let mut seen = HashSet::new();
-    for relation in dialect::resolve_relations(&mut statement)? {
-        if seen.insert(relation.qualified_name.clone())
-            && let Some(table) = fetch_table(&relation, link).await?
-        {
-            context.register_table(TableReference::bare(relation.qualified_name), Arc::new(table))?;
-        }
+    Box::pin(register_tables(context, &mut statement, link)).await?;
+    if let Parameters::Types(types) = parameters
+        && types.contains(&None)
+    {
+        Box::pin(dialect::infer_parameter_types(context.state(), statement.clone(), types)).await?;
     }
-    let parameters = match &query.protocol {
-        Protocol::Http { parameters, .. } => parameters.as_deref(),
-        Protocol::Postgres(_) => None,
-    };
     let plan = Box::pin(dialect::plan(context.state(), statement, parameters)).await?;
     let read_only =
         SQLOptions::new().with_allow_ddl(false).with_allow_dml(false).with_allow_statements(false);
     read_only.verify_plan(&plan).map_err(|_| not_read_only())?;
     Ok(plan)
-}
-
-/// Requests a table from the server. Returns `None` for a name that only a CTE defines.
-async fn fetch_table(relation: &Relation, link: &ServerLink) -> Result<Option<ServerTable>> {
-    match link
-        .request_json::<TableSnapshot>(EngineRequest::Table(
-            relation.namespace.clone(),
-            relation.name.clone(),
-        ))
-        .await
-    {
-        Ok(table) => ServerTable::new(link, &table).map(Some),
-        Err(QueryError { cause: QueryErrorKind::NoTable, .. }) if relation.is_cte => Ok(None),
-        Err(error @ QueryError { cause: QueryErrorKind::NoTable, .. }) => {
-            let names: Vec<String> = link.request_json(EngineRequest::Names).await.map_err(external_error)?;
-            Err(unknown_name(error, &relation.name, names.iter().map(String::as_str)))
-        }
-        Err(error) => Err(external_error(error)),
-    }
 }
 
 /// Returns whether the plan has no aggregate, sort or `DISTINCT`. Such a query returns rows in record order, so it must
@@ -152,15 +157,15 @@ fn has_large_limit(plan: &LogicalPlan) -> Result<bool> {
     Ok(recursion == TreeNodeRecursion::Stop)
 }
 
-fn describe_schema(schema: &Schema) -> Result<SendableRecordBatchStream> {
-    let (names, types) =
-        schema.fields().iter().map(|field| (field.name().clone(), sql_type_name(field.data_type()))).unzip();
-    string_result([("column_name", names), ("column_type", types)])
+/// Only the analyzer settles the type of a result that mixes types.
+fn analyzed_fields(plan: LogicalPlan, context: &SessionContext) -> Result<Fields> {
+    let state = context.state_ref();
+    let state = state.read();
+    let plan = state.analyzer().execute_and_check(plan, state.config_options(), |_, _| {})?;
+    Ok(plan.schema().fields().clone())
 }
 
-fn string_result<const N: usize>(columns: [(&str, Vec<String>); N]) -> Result<SendableRecordBatchStream> {
-    let batch = RecordBatch::try_from_iter(
-        columns.map(|(name, values)| (name, Arc::new(StringArray::from(values)) as ArrayRef)),
-    )?;
-    Ok(Box::pin(MemoryStream::try_new(vec![batch.clone()], batch.schema(), None)?))
+fn string_result<const N: usize>(columns: [(&str, Vec<String>); N]) -> Result<Plan> {
+    let columns = columns.map(|(name, values)| (name, Arc::new(StringArray::from(values)) as ArrayRef));
+    Ok(Plan::Rows(RecordBatch::try_from_iter(columns)?))
 }

@@ -4,14 +4,34 @@ use std::collections::{BTreeMap, HashSet};
 
 use datafusion::error::Result;
 use datafusion::sql::sqlparser::ast::{Array, Expr, Statement, Value};
+use engine_rows::postgres::PgType;
 use query_wire::{QueryError, QueryErrorKind};
 use serde_json::value::RawValue;
 
 use crate::dialect::parser::parse_expr;
+use crate::dialect::postgres::parameters::{Parameter, bind_types, bind_values};
 use crate::dialect::walk::rewrite_exprs;
 use crate::error::{invalid_query, unknown_name};
 
-pub(super) fn bind(statement: &mut Statement, parameters: Option<&RawValue>) -> Result<()> {
+/// The parameters of a statement. Those of the `PostgreSQL` port are in order, starting with `$1`.
+pub(crate) enum Parameters<'a> {
+    /// Those of an HTTP request: a JSON array or object.
+    Json(Option<&'a RawValue>),
+    /// Those of a statement that is executed.
+    Values(Vec<Parameter>),
+    /// Those of a statement that is only described. `None` is a type that is yet to be inferred.
+    Types(Vec<Option<PgType>>),
+}
+
+pub(super) fn bind(statement: &mut Statement, parameters: &Parameters<'_>) -> Result<()> {
+    match parameters {
+        Parameters::Json(json) => bind_json(statement, *json),
+        Parameters::Values(values) => bind_values(statement, values),
+        Parameters::Types(types) => bind_types(statement, types),
+    }
+}
+
+fn bind_json(statement: &mut Statement, parameters: Option<&RawValue>) -> Result<()> {
     let parameters = parse_parameters(parameters.map_or("{}", RawValue::get))
         .map_err(|error| invalid_query(format!("the parameters cannot be read: {error}")))?;
     let mut used = HashSet::new();

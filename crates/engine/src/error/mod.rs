@@ -1,6 +1,7 @@
 //! Converts `DataFusion` errors into messages for users, with a position in the query and a "did you mean" hint.
 
 mod readable;
+mod sql_state;
 mod syntax;
 
 use datafusion::common::{Column, Diagnostic, SchemaError, Span};
@@ -9,6 +10,7 @@ use datafusion::sql::sqlparser::ast::Ident;
 use query_wire::{QueryError, QueryErrorKind};
 
 use crate::error::readable::readable;
+use crate::error::sql_state::sql_state;
 use crate::error::syntax::{invalid_limit_error, position_of, syntax_error};
 
 /// Messages are truncated to this length, because they may quote a whole query or value.
@@ -46,6 +48,16 @@ pub(crate) fn external_error(error: QueryError) -> DataFusionError {
 
 pub(crate) fn invalid_query(message: impl Into<String>) -> DataFusionError {
     external_error(QueryError::new(QueryErrorKind::Query, message))
+}
+
+/// Returns the error for a valid form that the engine lacks, with `PostgreSQL`'s code for that.
+pub(crate) fn unsupported(message: impl Into<String>) -> DataFusionError {
+    engine_rows::postgres::sql_error("0A000", message)
+}
+
+/// Returns an error with `PostgreSQL`'s code for it, and a hint.
+pub(crate) fn rejected(code: &str, message: impl Into<String>, hint: impl Into<String>) -> DataFusionError {
+    external_error(QueryError::new(QueryErrorKind::Query, message).hint(hint).sql_state(code))
 }
 
 /// Returns an error at the position of an identifier.
@@ -96,9 +108,22 @@ fn suggestion<'k>(name: &str, candidates: impl Iterator<Item = &'k str>) -> Opti
 
 pub(crate) fn from_datafusion(error: &DataFusionError, sql: &str, functions: &[&str]) -> QueryError {
     let error = error.iter().next().unwrap_or(error);
+    let mut converted = convert(error, sql, functions);
+    if converted.hint.is_none() {
+        converted.hint =
+            HINTS.iter().find(|(part, _)| converted.what.contains(part)).map(|(_, hint)| (*hint).to_owned());
+    }
+    if converted.sql_state.is_none() && converted.cause == QueryErrorKind::Query {
+        converted.sql_state = sql_state(error.find_root(), &converted.what).map(Box::from);
+    }
+    converted.what = converted.what.chars().take(MESSAGE_CHARS_MAX).collect();
+    converted
+}
+
+fn convert(error: &DataFusionError, sql: &str, functions: &[&str]) -> QueryError {
     let span = error.diagnostic().and_then(|diagnostic| diagnostic.span);
     let position = span.map(|span| (span.start.line, span.start.column)).filter(|(line, _)| *line > 0);
-    let mut converted = match error.find_root() {
+    match error.find_root() {
         DataFusionError::External(inner)
             if let Some(UnknownNameError { error, name }) = inner.downcast_ref() =>
         {
@@ -159,13 +184,7 @@ pub(crate) fn from_datafusion(error: &DataFusionError, sql: &str, functions: &[&
             place: position,
             ..QueryError::new(QueryErrorKind::Query, readable(&other.message()))
         },
-    };
-    if converted.hint.is_none() {
-        converted.hint =
-            HINTS.iter().find(|(part, _)| converted.what.contains(part)).map(|(_, hint)| (*hint).to_owned());
     }
-    converted.what = converted.what.chars().take(MESSAGE_CHARS_MAX).collect();
-    converted
 }
 
 fn unknown_column_error(
