@@ -126,16 +126,20 @@ fn multiply_exactly(interval: IntervalMonthDayNano, factor: f64) -> Option<Inter
     ))
 }
 
-/// Scales each part of an interval. As in `DuckDB` and `PostgreSQL`, a fraction of a month becomes days, a fraction of a
-/// day becomes seconds, and each step rounds to six decimal places.
 fn scale(interval: IntervalMonthDayNano, operation: impl Fn(f64) -> f64) -> Option<IntervalMonthDayNano> {
+    let microseconds = to_float(interval.nanoseconds.into()) / 1e3;
+    scale_parts([interval.months.into(), interval.days.into(), microseconds], operation)
+}
+
+/// Scales months, days and microseconds. As in `DuckDB` and `PostgreSQL`, a fraction of a month becomes days, a fraction of a
+/// day becomes seconds, and each step rounds to six decimal places.
+pub(crate) fn scale_parts(parts: [f64; 3], operation: impl Fn(f64) -> f64) -> Option<IntervalMonthDayNano> {
     let round = |number: f64| (number * 1e6).round_ties_even() / 1e6;
-    let months = operation(interval.months.into());
-    let days = operation(interval.days.into());
+    let [months, days, microseconds] = parts.map(operation);
     let days_of_month = round(months.fract() * 30.0);
     let seconds = round((days.fract() + days_of_month.fract()) * 86_400.0);
     let whole_days = days.trunc() + days_of_month.trunc() + (seconds / 86_400.0).trunc();
-    let microseconds = operation(to_float(interval.nanoseconds.into()) / 1e3) + seconds % 86_400.0 * 1e6;
+    let microseconds = microseconds + seconds % 86_400.0 * 1e6;
     Some(IntervalMonthDayNano::new(
         to_integer(months)?.try_into().ok()?,
         to_integer(whole_days)?.try_into().ok()?,

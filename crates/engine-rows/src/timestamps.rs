@@ -88,7 +88,7 @@ pub fn at_time_zones(zones: &StringArray, times: &ArrayRef) -> Result<ArrayRef> 
 
 /// Calls `kernel` once for each distinct key, with the indexes of its rows, and puts the results back in row order. A
 /// NULL key gives NULL.
-fn for_each_key(
+pub(crate) fn for_each_key(
     keys: &StringArray,
     output: &DataType,
     kernel: impl Fn(&str, &UInt64Array) -> Result<ArrayRef>,

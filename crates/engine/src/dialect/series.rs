@@ -9,7 +9,7 @@ use datafusion::logical_expr::planner::{
     PlannedRelation, RelationPlanner, RelationPlannerContext, RelationPlanning,
 };
 use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, LogicalPlanBuilder, cast};
-use datafusion::sql::sqlparser::ast::{FunctionArg, FunctionArgExpr, TableFactor};
+use datafusion::sql::sqlparser::ast::{FunctionArg, FunctionArgExpr, TableFactor, TableFunctionArgs};
 use engine_rows::{is_string, query_error};
 
 use crate::dialect::analyzer::rewrite_constant;
@@ -20,7 +20,7 @@ use crate::error::invalid_query;
 pub(super) const SERIES_FUNCTIONS: [&str; 2] = ["generate_series", "range"];
 
 /// The name that `DataFusion`'s table functions give their column.
-const COLUMN: &str = "value";
+pub(super) const COLUMN: &str = "value";
 
 #[derive(Debug)]
 pub(super) struct SeriesPlanner;
@@ -44,44 +44,59 @@ impl RelationPlanner for SeriesPlanner {
                 "select row_number() OVER ()",
             ));
         }
-        let no_columns = DFSchema::empty();
-        let mut planned = Vec::new();
-        for argument in &arguments.args {
-            let FunctionArg::Unnamed(FunctionArgExpr::Expr(argument)) = argument else {
-                return Err(invalid_query(format!("{name} takes no named arguments")));
-            };
-            planned.push(context.sql_expr_to_logical_expr(argument.clone(), &no_columns)?);
-        }
-        let plan = plan_series(&name, coerce_arguments(planned, &no_columns), context)?;
+        let planned = plan_arguments(&name, arguments, &format!("unnest({name}(…))"), context)?;
+        let plan = plan_series(&name, coerce_arguments(planned, &DFSchema::empty()), context)?;
         Ok(RelationPlanning::Planned(Box::new(PlannedRelation::new(plan, alias.clone()))))
     }
 }
 
-fn plan_series(
+/// Plans the arguments of a call in `FROM`. `in_select` is how a `SELECT` list spells it, for the hint.
+pub(super) fn plan_arguments(
+    name: &str,
+    arguments: &TableFunctionArgs,
+    in_select: &str,
+    context: &mut dyn RelationPlannerContext,
+) -> Result<Vec<Expr>> {
+    let mut planned = Vec::new();
+    for argument in &arguments.args {
+        let FunctionArg::Unnamed(FunctionArgExpr::Expr(argument)) = argument else {
+            return Err(invalid_query(format!("{name} takes no named arguments")));
+        };
+        planned.push(context.sql_expr_to_logical_expr(argument.clone(), &DFSchema::empty())?);
+    }
+    if planned.iter().any(|argument| argument.any_column_refs() || argument.contains_outer()) {
+        return Err(query_error(
+            format!("{name} in FROM cannot use the columns of another table"),
+            format!("write {in_select} in SELECT"),
+        ));
+    }
+    Ok(planned)
+}
+
+pub(super) fn plan_series(
     name: &str,
     arguments: Vec<Expr>,
     context: &dyn RelationPlannerContext,
 ) -> Result<LogicalPlan> {
-    if arguments.iter().any(|argument| argument.any_column_refs() || argument.contains_outer()) {
-        return Err(query_error(
-            format!("{name} in FROM cannot use the columns of another table"),
-            format!("write unnest({name}(…)) in SELECT"),
-        ));
-    }
     let has_subquery = |argument: &Expr| {
         matches!(argument.exists(|expr| Ok(matches!(expr, Expr::ScalarSubquery(_)))), Ok(true))
     };
     if arguments.iter().any(has_subquery) {
         // The table function streams its rows, but needs its bounds while planning. The scalar function builds a list.
         let function = if name == "range" { range_udf() } else { gen_series_udf() };
-        return LogicalPlanBuilder::empty(true)
-            .project([function.call(arguments).alias(COLUMN)])?
-            .unnest_column_with_options(COLUMN, UnnestOptions::new().with_preserve_nulls(false))?
-            .build();
+        return unnested(function.call(arguments));
     }
     let arguments = arguments.into_iter().map(rewrite_constant).collect::<Result<_>>()?;
     let source = context.context_provider().get_table_function_source(name, arguments)?;
     LogicalPlanBuilder::scan(TableReference::bare(format!("{name}()")), source, None)?.build()
+}
+
+/// Returns a table with a row for each element of a list.
+pub(super) fn unnested(list: Expr) -> Result<LogicalPlan> {
+    LogicalPlanBuilder::empty(true)
+        .project([list.alias(COLUMN)])?
+        .unnest_column_with_options(COLUMN, UnnestOptions::new().with_preserve_nulls(false))?
+        .build()
 }
 
 /// Returns whether the bounds are dates, and the step is a literal of whole days. The scalar functions then give dates.
