@@ -11,9 +11,10 @@ use datafusion::sql::sqlparser::ast::Statement;
 use query_wire::{EngineRequest, PostgresSession, QueryError, QueryErrorKind, TableList, TableSnapshot};
 
 use crate::catalog::{self, Catalog, CatalogTable, SystemTable};
-use crate::dialect::{self, Relation, Semantics};
+use crate::dialect::{self, Relation};
 use crate::error::{external_error, unknown_name};
 use crate::ipc::ServerLink;
+use crate::semantics::Semantics;
 use crate::table::ServerTable;
 
 /// Registers the tables of a statement, and the catalog's functions if it needs them.

@@ -13,10 +13,11 @@ use datafusion::optimizer::Analyzer;
 use datafusion::prelude::{SessionConfig, SessionContext};
 use query_wire::{MemoryMode, Protocol};
 
-use crate::dialect::{self, Semantics};
+use crate::dialect;
 use crate::ipc::ServerLink;
 use crate::memory::{MemoryBudget, OperatorPool};
 use crate::optimizer::{self, InputOrder};
+use crate::semantics::Semantics;
 use crate::spill::SpillFiles;
 use crate::table::{RangeCache, RecordLimitPushdown, RecordOrder, STORE_URL, ServerStore, with_string_views};
 
@@ -94,7 +95,6 @@ impl Session {
     pub(crate) fn function_names(&self, protocol: &Protocol) -> Vec<&str> {
         let state = self.state(protocol);
         let registered = state
-
             .scalar_functions()
             .keys()
             .chain(state.aggregate_functions().keys())

@@ -21,9 +21,9 @@ use serde_json::Value;
 use crate::catalog::rows::{Row, attribute, is_table_attribute};
 use crate::catalog::system_tables::{ColumnValue, Source, SystemTable};
 use crate::catalog::{Catalog, Origin};
-use crate::dialect::Semantics;
 use crate::error::external_error;
 use crate::ipc::ServerLink;
+use crate::semantics::Semantics;
 use crate::table::arrow_fields;
 
 /// How many schemas are requested from the server at once.

@@ -6,6 +6,9 @@
 //! | `GROUP BY` | a column, an output |
 //! | `HAVING`, `QUALIFY` | a column (only a grouped one if the query has groups), an output |
 //! | `ORDER BY`, `DISTINCT ON` | an alias or a selected column, and then as in `HAVING` |
+//!
+//! On the `PostgreSQL` port, a name in an expression of `ORDER BY` is as in `HAVING`, and an exact spelling comes before
+//! one that differs in case.
 
 use std::mem;
 use std::sync::Arc;
@@ -29,6 +32,7 @@ use crate::dialect::volatility::is_volatile;
 use crate::dialect::walk::{Step, rewrite_scope};
 use crate::dialect::wildcards::{check_wildcard_argument, wildcard_columns, wildcard_outputs};
 use crate::error::{invalid_name, invalid_query};
+use crate::semantics::Semantics;
 
 pub(super) struct Binder<'s> {
     state: &'s SessionState,
@@ -61,7 +65,7 @@ impl Binder<'_> {
         for item in mem::take(&mut select.projection) {
             self.add_outputs(item, schema, context)?;
         }
-        assign_names(&mut self.outputs, schema);
+        assign_names(&mut self.outputs, schema, Semantics::of(self.state));
         select.projection = self.outputs.iter().map(Output::select_item).collect();
         self.bind_inputs(&mut select.selection)?;
         self.bind_inputs(&mut select.named_window)?;
@@ -159,8 +163,32 @@ impl Binder<'_> {
 
     /// Resolves a path that begins with a column of this query or of an outer one.
     fn column(&self, path: &[Ident]) -> Result<Option<Expr>> {
-        let mut scopes = [&self.scope].into_iter().chain(self.outer_scopes.iter().rev());
-        scopes.find_map(|scope| scope.resolve(path).transpose()).transpose()
+        let scopes = [&self.scope].into_iter().chain(self.outer_scopes.iter().rev());
+        let exact =
+            scopes.clone().filter(|scope| matches!(path, [name] if self.has_exact_column(scope, name)));
+        exact.chain(scopes).find_map(|scope| scope.resolve(path).transpose()).transpose()
+    }
+
+    /// Returns whether a column has a name in the spelling that `PostgreSQL` would demand. Always false over HTTP.
+    fn has_exact_column(&self, scope: &Scope, name: &Ident) -> bool {
+        self.is_postgres()
+            && scope.columns.iter().any(|column| !column.is_hidden && column.name == name.value)
+    }
+
+    fn has_exact_output(&self, name: &Ident) -> bool {
+        self.is_postgres() && self.outputs.iter().any(|output| output.name == name.value)
+    }
+
+    fn is_postgres(&self) -> bool {
+        Semantics::of(self.state) == Semantics::Postgres
+    }
+
+    /// Returns whether `name` can mean an output that is called `own`.
+    fn is_named(&self, own: &str, name: &Ident) -> bool {
+        own == name.value
+            || (is_same_name(own, &name.value)
+                && !self.has_exact_output(name)
+                && !self.has_exact_column(&self.scope, name))
     }
 
     /// Resolves a path that begins with the name of an output to the expression of that output.
@@ -183,13 +211,13 @@ impl Binder<'_> {
 
     /// Finds an output by its alias, or else by its name in the result.
     fn output(&self, name: &Ident) -> Result<Option<&Output>> {
-        let by_name = || self.outputs.iter().find(|output| is_same_name(&output.final_name, &name.value));
+        let by_name = || self.outputs.iter().find(|output| self.is_named(&output.final_name, name));
         Ok(self.alias(name)?.or_else(by_name))
     }
 
     fn alias(&self, name: &Ident) -> Result<Option<&Output>> {
         let has_alias =
-            |output: &&Output| output.origin == Origin::Alias && is_same_name(&output.name, &name.value);
+            |output: &&Output| output.origin == Origin::Alias && self.is_named(&output.name, name);
         let mut outputs = self.outputs.iter().filter(has_alias);
         let first = outputs.next();
         if outputs.any(|other| first.is_some_and(|first| first.expr != other.expr)) {
@@ -258,7 +286,12 @@ impl Binder<'_> {
 
     fn group_key(&self, key: &Expr) -> Result<Expr> {
         let output = match key {
-            Expr::Identifier(name) if self.scope.position(None, name)?.is_none() => self.output(name)?,
+            Expr::Identifier(name)
+                if (self.has_exact_output(name) && !self.has_exact_column(&self.scope, name))
+                    || self.scope.position(None, name)?.is_none() =>
+            {
+                self.output(name)?
+            }
             _ => self.output_at(key)?,
         };
         if let Some(output) = output {
@@ -307,7 +340,7 @@ impl Binder<'_> {
             *key = self.reference(output);
             return Ok(());
         }
-        self.bind_results(key, true, plan)?;
+        self.bind_results(key, !self.is_postgres() || is_bare_name(key), plan)?;
         // With `DISTINCT`, `DataFusion` can sort by an output only if the key refers to it.
         if let Some(output) = self.outputs.iter().find(|output| output.expr == *key) {
             *key = self.reference(output);
@@ -342,7 +375,7 @@ impl Binder<'_> {
         let is_selected_column = |output: &&Output| {
             matches!(output.origin, Origin::Path | Origin::QualifiedColumn)
                 && matches!(output.expr, Expr::CompoundIdentifier(_))
-                && is_same_name(&output.name, &name.value)
+                && self.is_named(&output.name, name)
         };
         Ok(self.alias(name)?.or_else(|| self.outputs.iter().find(is_selected_column)))
     }
@@ -373,6 +406,13 @@ impl Binder<'_> {
         } else {
             Expr::Identifier(quoted(&output.label))
         }
+    }
+}
+
+fn is_bare_name(expr: &Expr) -> bool {
+    match expr {
+        Expr::Nested(inner) => is_bare_name(inner),
+        other => matches!(other, Expr::Identifier(_)),
     }
 }
 

@@ -77,6 +77,20 @@ fn offset_for_key(offset: &str, key_type: &DataType, is_outward: bool) -> Result
         DataType::Date32 | DataType::Timestamp(..) if is_number => {
             mismatch(offset, "give the offset a unit, as in INTERVAL 15 MINUTE PRECEDING")
         }
+        // `DataFusion` would round the offset to the places of the key, and so take in rows that are too far away.
+        DataType::Decimal128(_, scale)
+            if is_number
+                && let Some((whole, places)) = offset.trim_end_matches('0').split_once('.')
+                && let Some((kept, dropped)) = places.split_at_checked(usize::from(scale.unsigned_abs()))
+                && !dropped.is_empty()
+                && !offset.contains(['e', 'E']) =>
+        {
+            if is_outward {
+                Ok(format!("0{whole}.{kept}0"))
+            } else {
+                mismatch(offset, "give the offset no more places than the sort key has")
+            }
+        }
         _ if key_type.is_numeric() && !is_number => {
             mismatch("an interval", "write a number, as in 6 PRECEDING")
         }

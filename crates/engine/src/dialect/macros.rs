@@ -47,7 +47,7 @@ const FUNCTION_ALIASES: [(&str, &str); 27] = [
 ];
 
 /// Functions that extract one part of a timestamp, each with the name of that part in `date_part`.
-const DATE_PARTS: [(&str, &str); 16] = [
+pub(super) const DATE_PARTS: [(&str, &str); 16] = [
     ("year", "year"),
     ("quarter", "quarter"),
     ("month", "month"),
@@ -130,12 +130,12 @@ fn expand_expr(expr: &mut Expr) -> Result<()> {
     Ok(())
 }
 
-fn is_scalar(expr: &Expr) -> bool {
+pub(super) fn is_scalar(expr: &Expr) -> bool {
     let Expr::Function(call) = expr else { return true };
     SCALAR_FUNCTIONS.contains(&call.name.to_string().to_lowercase())
 }
 
-fn has_aggregate_clauses(call: &Function) -> bool {
+pub(super) fn has_aggregate_clauses(call: &Function) -> bool {
     is_distinct(call)
         || matches!(&call.args, FunctionArguments::List(list) if !list.clauses.is_empty())
         || call.filter.is_some()
@@ -144,11 +144,11 @@ fn has_aggregate_clauses(call: &Function) -> bool {
         || !call.within_group.is_empty()
 }
 
-fn is_distinct(call: &Function) -> bool {
+pub(super) fn is_distinct(call: &Function) -> bool {
     matches!(&call.args, FunctionArguments::List(list) if list.duplicate_treatment == Some(DuplicateTreatment::Distinct))
 }
 
-fn positional_arguments(function: &Function) -> Option<Vec<&Expr>> {
+pub(super) fn positional_arguments(function: &Function) -> Option<Vec<&Expr>> {
     let FunctionArguments::List(list) = &function.args else { return None };
     list.args
         .iter()
@@ -237,7 +237,7 @@ fn expand_regr_r2(call: &Function) -> Result<Expr> {
     let [sxx, syy, r2] = ["regr_sxx", "regr_syy", "regr_r2"].map(|name| {
         Expr::Function(Function { name: ObjectName::from(vec![Ident::new(name)]), ..call.clone() })
     });
-    fill_template("CASE WHEN $1 > 0 AND $2 = 0 THEN 1.0 ELSE $3 END", &[&sxx, &syy, &r2])
+    fill_template("CASE WHEN $1 > 0 AND $2 = 0 THEN 1::DOUBLE ELSE $3 END", &[&sxx, &syy, &r2])
 }
 
 fn lacks_minutes(pattern: &str) -> bool {

@@ -9,7 +9,7 @@
 //! | planning an expression | `struct_fields`, `expr_planner`, `calls`, `series` | rewrites that depend on types |
 //! | after planning | `common_types`, `analyzer`, `keys`, `subquery_order` | rewrites for which `DataFusion` has no hook |
 //!
-//! All of that is valid for any client. `semantics` has the forms to which `DuckDB` gives a meaning of its own.
+//! All of that is valid for any client. `semantics` adds the meanings of `DuckDB` or those of `postgres`.
 
 mod analyzer;
 mod binder;
@@ -57,12 +57,17 @@ use datafusion::logical_expr::{LogicalPlan, ScalarUDF};
 use datafusion::optimizer::AnalyzerRule;
 use datafusion::sql::parser::Statement as Parsed;
 use datafusion::sql::sqlparser::ast::Statement;
-use serde_json::value::RawValue;
+
+use crate::semantics::Semantics;
 
 pub(crate) use crate::dialect::macros::macro_names;
+pub(crate) use crate::dialect::outputs::result_name;
+pub(crate) use crate::dialect::parameters::Parameters;
 pub(crate) use crate::dialect::parser::parse;
+pub(crate) use crate::dialect::postgres::catalog::catalog_functions;
+pub(crate) use crate::dialect::postgres::parameters::{Parameter, infer_parameter_types, parameter_number};
+pub(crate) use crate::dialect::postgres::{parse_postgres, tokenize_postgres};
 pub(crate) use crate::dialect::relations::{Relation, resolve_relations};
-pub(crate) use crate::dialect::semantics::Semantics;
 pub(crate) use crate::dialect::subquery_order::has_sorted_subquery;
 
 /// Adds the dialect to a session whose configuration, planners and rules are set. The dialect's come before those.
@@ -101,16 +106,18 @@ fn functions() -> Vec<Arc<ScalarUDF>> {
 pub(crate) async fn plan(
     mut state: SessionState,
     mut statement: Statement,
-    parameters: Option<&RawValue>,
+    parameters: &Parameters<'_>,
 ) -> Result<LogicalPlan> {
+    let semantics = Semantics::of(&state);
     unsupported::check(&mut statement)?;
     outputs::name_expressions(&mut statement)?;
     parameters::bind(&mut statement, parameters)?;
-        Semantics::of(&state).rewrite(&mut statement)?;
+    semantics.rewrite(&mut statement)?;
     relations::materialize_volatile_ctes(&mut statement)?;
-    planner::prepare(&mut statement)?;
+    planner::prepare(&mut statement, semantics)?;
     state.register_relation_planner(Arc::new(planner::SelectPlanner::new(state.clone())))?;
     let plan = state.statement_to_plan(Parsed::Statement(Box::new(statement))).await?;
     let plan = subquery_order::without_unused_sorts(planner::without_wrappers(plan)?)?;
-    outputs::with_unique_names(plan)
+    let plan = subquery_order::with_projected_keys(plan)?;
+    outputs::with_unique_names(plan, semantics)
 }

@@ -12,6 +12,10 @@ use datafusion::sql::sqlparser::ast::{AccessExpr, Expr, Select, SelectItem, Stat
 
 use crate::dialect::syntax::{as_path, function_name, quoted};
 use crate::dialect::walk::{Visitor, walk};
+use crate::semantics::Semantics;
+
+/// What follows a name that repeats an earlier one on the `PostgreSQL` port, whose results may have duplicate names.
+const DUPLICATE: &str = "#duplicate";
 
 /// Where the name of an output comes from.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -85,22 +89,22 @@ impl Visitor for ExpressionNamer {
 }
 
 /// Sets the final name and the label of each output. `input` is the schema of the `FROM` clause.
-pub(super) fn assign_names(outputs: &mut [Output], input: &DFSchema) {
+pub(super) fn assign_names(outputs: &mut [Output], input: &DFSchema, semantics: Semantics) {
     let names_from = |origin| -> HashSet<String> {
         outputs
             .iter()
             .filter(|output| output.origin == origin)
-            .map(|output| output.name.to_lowercase())
+            .map(|output| name_key(&output.name, semantics))
             .collect()
     };
     let (mut taken, wildcard_names) = (names_from(Origin::Alias), names_from(Origin::Wildcard));
     // An implicit name gives way to an alias, and unless it has a qualifier, also to a wildcard.
     for output in outputs.iter_mut() {
         if output.origin == Origin::Path {
-            taken.extend(wildcard_names.get(&output.name.to_lowercase()).cloned());
+            taken.extend(wildcard_names.get(&name_key(&output.name, semantics)).cloned());
         }
         if matches!(output.origin, Origin::Path | Origin::QualifiedColumn) {
-            output.final_name = unique_name(&output.name, &mut taken);
+            output.final_name = unique_name(&output.name, &mut taken, semantics);
         }
     }
     taken.extend(wildcard_names);
@@ -109,12 +113,12 @@ pub(super) fn assign_names(outputs: &mut [Output], input: &DFSchema) {
     for (index, output) in
         outputs.iter_mut().enumerate().filter(|(_, output)| output.origin != Origin::Unnest)
     {
-        let namesakes = named.entry(output.final_name.to_lowercase()).or_default();
+        let namesakes = named.entry(name_key(&output.final_name, semantics)).or_default();
         let may_share = |other: &&Output| {
             output.is_plain_column() && other.is_plain_column() && other.expr != output.expr
         };
         if !namesakes.iter().all(may_share) {
-            output.final_name = unique_name(&output.final_name, &mut taken);
+            output.final_name = unique_name(&output.final_name, &mut taken, semantics);
         }
         output.label = output.final_name.clone();
         if !output.is_plain_column() && input.has_column_with_unqualified_name(&output.label) {
@@ -126,12 +130,18 @@ pub(super) fn assign_names(outputs: &mut [Output], input: &DFSchema) {
 
 /// Replaces the labels in the plan of a `SELECT` with the final names, and gives the fields of an unnested struct their
 /// bare names.
-pub(super) fn with_final_names(plan: LogicalPlan, outputs: &[Output]) -> Result<LogicalPlan> {
+pub(super) fn with_final_names(
+    plan: LogicalPlan,
+    outputs: &[Output],
+    semantics: Semantics,
+) -> Result<LogicalPlan> {
     let final_names: HashMap<&str, &str> =
         outputs.iter().map(|output| (output.label.as_str(), output.final_name.as_str())).collect();
     let is_field = |name: &str| !final_names.contains_key(name) && !name.ends_with(')');
     // The name of a field was unknown so far, and may be a duplicate.
     let has_fields = plan.schema().fields().iter().any(|field| is_field(field.name()));
+    // Around a subquery, `DataFusion` would give duplicates a suffix that `result_name` does not know.
+    let makes_unique = has_fields || semantics == Semantics::Postgres;
     let mut taken = HashSet::new();
     rename_columns(plan, |column| {
         let name = match final_names.get(column.name.as_str()) {
@@ -139,14 +149,14 @@ pub(super) fn with_final_names(plan: LogicalPlan, outputs: &[Output]) -> Result<
             None if is_field(&column.name) => column.name.rsplit('.').next().unwrap_or_default(),
             None => column.name.as_str(),
         };
-        if has_fields { unique_name(name, &mut taken) } else { name.to_owned() }
+        if makes_unique { unique_name(name, &mut taken, semantics) } else { name.to_owned() }
     })
 }
 
 /// Gives duplicate column names, as from a join, a numeric suffix, because a JSON object would keep only one of them.
-pub(super) fn with_unique_names(plan: LogicalPlan) -> Result<LogicalPlan> {
+pub(super) fn with_unique_names(plan: LogicalPlan, semantics: Semantics) -> Result<LogicalPlan> {
     let mut taken = HashSet::new();
-    rename_columns(plan, |column| unique_name(&column.name, &mut taken))
+    rename_columns(plan, |column| unique_name(&column.name, &mut taken, semantics))
 }
 
 pub(super) fn rename_columns(
@@ -166,8 +176,20 @@ pub(super) fn rename_columns(
     LogicalPlanBuilder::from(plan).project(renamed)?.build()
 }
 
-/// Returns the first of `name`, `name_1`, `name_2` and so on that is not in `taken`, ignoring case, and adds it there.
-fn unique_name(name: &str, taken: &mut HashSet<String>) -> String {
-    let mut names = [name.to_owned()].into_iter().chain((1..).map(|number| format!("{name}_{number}")));
-    names.find(|name| taken.insert(name.to_lowercase())).unwrap_or_default()
+/// Returns the first of `name`, `name_1`, `name_2` and so on whose key is not in `taken`, and adds that there.
+fn unique_name(name: &str, taken: &mut HashSet<String>, semantics: Semantics) -> String {
+    let separator = if semantics == Semantics::Postgres { DUPLICATE } else { "_" };
+    let mut names =
+        [name.to_owned()].into_iter().chain((1..).map(|number| format!("{name}{separator}{number}")));
+    names.find(|name| taken.insert(name_key(name, semantics))).unwrap_or_default()
+}
+
+/// Returns what the names that count as duplicates have in common.
+fn name_key(name: &str, semantics: Semantics) -> String {
+    if semantics == Semantics::Postgres { name.to_owned() } else { name.to_lowercase() }
+}
+
+/// Returns the name under which a client of the `PostgreSQL` port gets a column of a plan.
+pub(crate) fn result_name(name: &str) -> &str {
+    name.split_once(DUPLICATE).map_or(name, |(name, _)| name)
 }

@@ -7,7 +7,7 @@ use datafusion::sql::sqlparser::ast::{Expr, Select, Statement, UnaryOperator, Va
 use datafusion::sql::sqlparser::dialect::{Dialect, DuckDbDialect, Precedence};
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::parser::{Parser, ParserError};
-use datafusion::sql::sqlparser::tokenizer::{Token, Tokenizer};
+use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer};
 
 use crate::dialect::shorthands::{expand_shorthands, keyword};
 use crate::dialect::walk::rewrite_exprs;
@@ -16,13 +16,40 @@ use crate::error::invalid_query;
 /// `DuckDB`'s grammar, except that `->` and `->>` are always JSON operators and bind tighter than arithmetic. Otherwise
 /// `f(_rest->'a')` would parse as a lambda, and `_rest->>'a' || 'b'` would look up the key `ab`.
 #[derive(Debug)]
-struct LogholdDialect;
+pub(super) struct LogholdDialect;
 
 macro_rules! with_syntax {
     ($($name:ident)*) => {
         $(fn $name(&self) -> bool { true })*
     };
 }
+
+/// The syntax that both grammars have.
+macro_rules! loghold_syntax {
+    () => {
+        with_syntax! {
+            supports_trailing_commas
+            supports_filter_during_aggregation
+            supports_group_by_expr
+            supports_bitwise_shift_operators
+            supports_named_fn_args_with_assignment_operator
+            supports_dictionary_syntax
+            allow_extract_single_quotes
+            supports_array_typedef_with_brackets
+            supports_from_first_select
+            supports_order_by_all
+            supports_select_wildcard_exclude
+            supports_select_wildcard_replace
+            supports_notnull_operator
+            supports_comma_separated_trim
+            supports_numeric_literal_underscores
+            supports_string_escape_constant
+            supports_window_function_null_treatment_arg
+        }
+    };
+}
+
+pub(super) use {loghold_syntax, with_syntax};
 
 impl Dialect for LogholdDialect {
     fn dialect(&self) -> TypeId {
@@ -80,25 +107,7 @@ impl Dialect for LogholdDialect {
         Some(parser.parse_subexpr(precedence).and_then(|list| list_membership(value, list, negated)))
     }
 
-    with_syntax! {
-        supports_trailing_commas
-        supports_filter_during_aggregation
-        supports_group_by_expr
-        supports_bitwise_shift_operators
-        supports_named_fn_args_with_assignment_operator
-        supports_dictionary_syntax
-        allow_extract_single_quotes
-        supports_array_typedef_with_brackets
-        supports_from_first_select
-        supports_order_by_all
-        supports_select_wildcard_exclude
-        supports_select_wildcard_replace
-        supports_notnull_operator
-        supports_comma_separated_trim
-        supports_numeric_literal_underscores
-        supports_string_escape_constant
-        supports_window_function_null_treatment_arg
-    }
+    loghold_syntax!();
 }
 
 /// Builds `value IN list`. Unlike `IN (…)`, it ignores the NULLs of the list. A list of constants has none, and becomes
@@ -118,9 +127,12 @@ fn list_membership(value: &Expr, list: Expr, negated: bool) -> Result<Expr, Pars
 
 pub(crate) fn parse(sql: &str) -> Result<Statement> {
     let tokens = Tokenizer::new(&LogholdDialect, sql).tokenize_with_location().map_err(ParserError::from)?;
+    parse_statement(&LogholdDialect, tokens)
+}
+
+pub(super) fn parse_statement(grammar: &dyn Dialect, tokens: Vec<TokenWithSpan>) -> Result<Statement> {
     let tokens = expand_shorthands(tokens);
-    let mut statements =
-        Parser::new(&LogholdDialect).with_tokens_with_locations(tokens).parse_statements()?;
+    let mut statements = Parser::new(grammar).with_tokens_with_locations(tokens).parse_statements()?;
     match (statements.pop(), statements.len()) {
         (Some(statement), 0) => Ok(statement),
         (Some(_), others) => {

@@ -4,8 +4,8 @@
 //! `SELECT * FROM TABLE((SELECT …))`, which `DataFusion` hands to [`SelectPlanner`] when the CTEs and the outer queries
 //! are known. The hook hands a finished plan back to `DataFusion` as `TABLE(index)`.
 
-use std::mem;
 use std::sync::{Arc, Mutex};
+use std::{mem, ptr};
 
 use datafusion::common::internal_datafusion_err;
 use datafusion::common::tree_node::Transformed;
@@ -22,12 +22,15 @@ use datafusion::sql::sqlparser::ast::{
 use crate::dialect::binder::Binder;
 use crate::dialect::outputs::{rename_columns, with_final_names};
 use crate::dialect::parser::parse_select;
+use crate::dialect::postgres::plan_set_operation;
+use crate::dialect::relations::table_names;
 use crate::dialect::scope::{Scope, is_same_name};
 use crate::dialect::syntax::{
     derived_table, field_access, query_of, select_all, set_operations, single_table, table_alias,
 };
 use crate::dialect::walk::{Visitor, walk};
 use crate::ipc::locked;
+use crate::semantics::Semantics;
 
 /// The hook for one statement.
 #[derive(Debug)]
@@ -70,10 +73,13 @@ impl SelectPlanner {
         mut query: Box<Query>,
         context: &mut dyn RelationPlannerContext,
     ) -> Result<LogicalPlan> {
+        let semantics = Semantics::of(&self.state);
         let Query { body, order_by, .. } = &mut *query;
         let SetExpr::Select(select) = &mut **body else {
             if has_union_by_name(body) {
                 self.unify_spellings(body, &mut Vec::new(), context)?;
+            } else if semantics == Semantics::Postgres {
+                return plan_set_operation(*query.body, context);
             }
             return context.plan(derived_table(query, None));
         };
@@ -84,7 +90,7 @@ impl SelectPlanner {
         let binder = self.binder(Arc::clone(&scope));
         let outputs = self.within(&scope, || binder.bind_select(select, order_by, &schema, context))?;
         let plan = self.within(&scope, || context.plan(derived_table(query, None)))?;
-        with_final_names(plan, &outputs)
+        with_final_names(plan, &outputs, semantics)
     }
 
     /// Plans each operand of a set operation, and spells its columns as the `earlier` ones do. `DataFusion` would not
@@ -129,12 +135,15 @@ impl SelectPlanner {
 }
 
 /// Brings a statement into the form that [`SelectPlanner`] expects. No rewrite of the syntax tree may follow.
-pub(super) fn prepare(statement: &mut Statement) -> Result<()> {
-    walk(statement, &mut Preparer { anonymous_subqueries: 0 })
+pub(super) fn prepare(statement: &mut Statement, semantics: Semantics) -> Result<()> {
+    walk(statement, &mut Preparer { semantics, anonymous_subqueries: 0, recursive_ctes: Vec::new() })
 }
 
 struct Preparer {
+    semantics: Semantics,
     anonymous_subqueries: u32,
+    /// The addresses of the queries that read their own result. `DataFusion` must see their `UNION` itself.
+    recursive_ctes: Vec<*const Query>,
 }
 
 impl Visitor for Preparer {
@@ -147,6 +156,11 @@ impl Visitor for Preparer {
         {
             let body = inner.body.clone();
             query.body = body;
+        }
+        for cte in query.with.iter_mut().filter(|with| with.recursive).flat_map(|with| &mut with.cte_tables) {
+            if table_names(&mut cte.query)?.contains(&cte.alias.name.value) {
+                self.recursive_ctes.push(ptr::from_ref(&*cte.query));
+            }
         }
         Ok(())
     }
@@ -191,8 +205,11 @@ impl Visitor for Preparer {
 
     /// Moves the `ORDER BY` to the inner `SELECT`, whose tables it may refer to. A set operation gets a `SELECT` for that.
     fn leave_query(&mut self, query: &mut Query) -> Result<()> {
+        let needs_common_types = self.semantics == Semantics::Postgres
+            && matches!(*query.body, SetExpr::SetOperation { .. } | SetExpr::Values(_))
+            && !self.recursive_ctes.contains(&ptr::from_ref(query));
         if !matches!(*query.body, SetExpr::Select(_))
-            && (query.order_by.is_some() || has_union_by_name(&query.body))
+            && (query.order_by.is_some() || has_union_by_name(&query.body) || needs_common_types)
         {
             let mut select = through_hook((*query.body).clone())?;
             self.leave_select(&mut select)?;

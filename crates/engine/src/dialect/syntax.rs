@@ -5,8 +5,8 @@ use std::{iter, slice};
 use datafusion::error::Result;
 use datafusion::execution::SessionState;
 use datafusion::sql::sqlparser::ast::{
-    AccessExpr, Expr, Function, Ident, Query, Select, SetExpr, SetOperator, SetQuantifier, TableAlias,
-    TableFactor, TableWithJoins, Value,
+    AccessExpr, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentList, FunctionArguments, Ident,
+    Query, Select, SetExpr, SetOperator, SetQuantifier, TableAlias, TableFactor, TableWithJoins, Value,
 };
 
 use crate::dialect::parser::parse_select;
@@ -25,9 +25,36 @@ pub(super) fn quoted(name: &str) -> Ident {
     Ident::with_quote('"', name)
 }
 
+pub(super) fn string(text: &str) -> Expr {
+    Expr::value(Value::SingleQuotedString(text.to_owned()))
+}
+
+pub(super) fn number(integer: u64) -> Expr {
+    Expr::value(Value::Number(integer.to_string(), false))
+}
+
+/// Builds a call. Unlike a template, it does not copy the arguments.
+pub(super) fn call_of(name: &str, arguments: impl IntoIterator<Item = Expr>) -> Expr {
+    let args = arguments.into_iter().map(|expr| FunctionArg::Unnamed(FunctionArgExpr::Expr(expr))).collect();
+    Expr::Function(Function {
+        name: Ident::new(name).into(),
+        uses_odbc_syntax: false,
+        parameters: FunctionArguments::None,
+        args: FunctionArguments::List(FunctionArgumentList {
+            duplicate_treatment: None,
+            args,
+            clauses: Vec::new(),
+        }),
+        filter: None,
+        null_treatment: None,
+        over: None,
+        within_group: Vec::new(),
+    })
+}
+
 /// Builds the access to a struct field in the form that `DataFusion` can apply to any expression.
 pub(super) fn field_access(name: &str) -> AccessExpr {
-    AccessExpr::Dot(Expr::value(Value::SingleQuotedString(name.to_owned())))
+    AccessExpr::Dot(string(name))
 }
 
 /// Builds `root.field1.field2`, or just `root` if there are no fields.

@@ -1,7 +1,8 @@
 //! The `TableProvider` for the server's tables.
 //!
 //! Columns of files are matched with the table's schema by name, at every depth. That is correct because columns are
-//! never renamed: an older file can only lack columns, or have a long where the table now has a double.
+//! never renamed: an older file can only lack columns, or have a long where the table now has a double. On the
+//! `PostgreSQL` port, files can also have a decimal where the table has a long.
 
 mod limit_pushdown;
 mod page_index;
@@ -30,6 +31,7 @@ use query_wire::{DataFile, EngineRequest, TableSnapshot};
 
 use crate::error::external_error;
 use crate::ipc::ServerLink;
+use crate::semantics::Semantics;
 use crate::table::limit_pushdown::RecordLimit;
 pub(crate) use crate::table::limit_pushdown::RecordLimitPushdown;
 use crate::table::page_index::WithPageIndex;
@@ -39,6 +41,7 @@ use crate::table::record_order::{RECORD_COLUMN, record_ordering};
 pub(crate) use crate::table::record_order::{RecordOrder, record_column};
 pub(crate) use crate::table::store::{STORE_URL, ServerStore};
 pub(crate) use crate::table::string_views::with_string_views;
+pub(crate) use crate::table::types::arrow_fields;
 
 /// From this many rows on, an input gets estimates of its size, so that a join builds its hash table from the smaller
 /// side. Below, either side fits in memory.
@@ -61,6 +64,8 @@ pub(crate) struct ServerTable {
     schema: SchemaRef,
     /// The Iceberg field id of each column.
     field_ids: Vec<u32>,
+    /// The ids of the columns that files store as decimals, and whose bounds are thus no integers.
+    narrowable_ids: Vec<u32>,
     /// The pushed-down `ORDER BY _record LIMIT n`, if the query needs no other rows.
     record_limit: Option<RecordLimit>,
     /// Whether each partition of the scan must be sorted by `_record`.
@@ -68,8 +73,8 @@ pub(crate) struct ServerTable {
 }
 
 impl ServerTable {
-    pub(crate) fn new(link: &ServerLink, table: &TableSnapshot) -> Result<ServerTable> {
-        let fields = types::arrow_fields(&table.schema)
+    pub(crate) fn new(link: &ServerLink, table: &TableSnapshot, semantics: Semantics) -> Result<ServerTable> {
+        let fields = arrow_fields(&table.schema, semantics)
             .ok_or_else(|| internal_datafusion_err!("a column has an unknown type"))?;
         let (ids, fields): (_, Vec<_>) = fields.into_iter().unzip();
         Ok(ServerTable {
@@ -77,6 +82,7 @@ impl ServerTable {
             handle: table.number,
             schema: Arc::new(Schema::new(fields)),
             field_ids: ids,
+            narrowable_ids: types::narrowable_ids(&table.schema),
             record_limit: None,
             is_ordered: false,
         })
@@ -114,9 +120,10 @@ impl TableProvider for ServerTable {
                 || [RECORD_COLUMN, "_appended_at"].contains(&name)
                 || filters.iter().flat_map(Expr::column_refs).any(|column| column.name == name)
         };
-        let bounded = schema.fields().iter().zip(&field_ids).filter(|(field, _)| {
+        let bounded = schema.fields().iter().zip(&field_ids).filter(|(field, id)| {
             matches!(field.data_type(), DataType::Int64 | DataType::Timestamp(..))
                 && needs_bounds(field.name())
+                && !self.narrowable_ids.contains(id)
         });
         let request = EngineRequest::Files(self.handle, bounded.map(|(_, id)| *id).collect());
         let mut files: Vec<DataFile> = self.link.request_json(request).await.map_err(external_error)?;

@@ -3,7 +3,7 @@
 use datafusion::arrow::datatypes::{DataType, Field, Fields, TimeUnit};
 use serde_json::Value;
 
-use crate::dialect::Semantics;
+use crate::semantics::Semantics;
 
 /// The key by which the server marks a `decimal(38, 0)` column whose values all fit in 64 bits.
 const FITS_LONG: &str = "fits-long";
