@@ -13,7 +13,7 @@ use crate::files::field_ids::TableColumn;
 use crate::files::parquet_file::{CREATED_WITHOUT_NAN, unread};
 
 /// How many columns of a file have ranges. Each takes memory for each chunk.
-const COLUMNS_MAX: usize = 200;
+pub(crate) const COLUMNS_MAX: usize = 200;
 
 /// A single value, encoded as Iceberg does it.
 type Value = Vec<u8>;

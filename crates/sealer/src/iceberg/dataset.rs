@@ -46,6 +46,8 @@ impl RefUnwindSafe for Dataset {}
 pub(crate) struct PartFiles {
     pub(crate) manifest: Manifest,
     pub(crate) files: Vec<(String, Blob)>,
+    /// The field ids of the columns that have a bound of more than 64 bits.
+    pub(crate) wide_columns: Vec<u32>,
 }
 
 impl Dataset {

@@ -3,6 +3,7 @@
 pub(crate) mod avro;
 pub(crate) mod dataset;
 pub(crate) mod footers;
+pub(crate) mod large_integers;
 pub(crate) mod listing;
 pub(crate) mod manifests;
 pub(crate) mod schema;

@@ -338,7 +338,11 @@ mod tests {
         let sealed = dataset(3);
         let with_head = Dataset {
             chunks: Arc::new(sealed.chunks.iter().take(2).cloned().collect()),
-            head: vec![Arc::new(PartFiles { manifest: sealed.chunks[2].clone(), files: Vec::new() })],
+            head: vec![Arc::new(PartFiles {
+                manifest: sealed.chunks[2].clone(),
+                files: Vec::new(),
+                wide_columns: Vec::new(),
+            })],
             ..sealed
         };
         let table = with_head.iceberg("readings", LOCATION, &mut known).expect("the table is there");

@@ -8,9 +8,11 @@ use chunk_store::{Error, Manifest};
 use rtrans::{Place, Reader, TransId};
 
 use crate::files::field_ids::FieldIds;
+use crate::files::ranges::ranges_of;
 use crate::files::scratch::Scratch;
 use crate::files::work::Job;
 use crate::iceberg::dataset::PartFiles;
+use crate::iceberg::large_integers::wide_columns;
 use crate::plan::Plan;
 use crate::read::objects::unkept;
 use crate::rows::stretches::stretches;
@@ -212,11 +214,12 @@ impl Ground {
         let top = self.top.unwrap_or(manifest.first_block);
         set_id_and_path(&self.plan, &mut manifest, top)?;
         manifest.path += "-head";
+        let wide_columns = ranges_of(&files)?.values().flat_map(|ranges| wide_columns(ranges)).collect();
         // The walk has the shape, and no engine reads it.
         let files = files.into_iter().filter(|(name, _)| name.ends_with(".parquet"));
         let files = files.map(|(name, bytes)| Ok((name, scratch.keep(&bytes)?)));
         let files = files.collect::<std::io::Result<_>>().map_err(|error| unkept(&error))?;
-        let files = Arc::new(PartFiles { manifest, files });
+        let files = Arc::new(PartFiles { manifest, files, wide_columns });
         Ok(Part { files, first, last, bytes, walk_before, walk, misfits: trial.misfits })
     }
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures_util::future::try_join_all;
 use host::locked;
 use sealer::{Dataset, IcebergManifests, IcebergTable, Objects, Store, TableFile};
+use serde_json::Value;
 use tokio::sync::{Mutex as AsyncMutex, Semaphore};
 
 use crate::catalog::sealed::SealedDataset;
@@ -18,6 +19,10 @@ use crate::task::blocking;
 const FIRST_FOOTER_BATCH: usize = 256;
 /// How many threads read Parquet footers from an object store.
 const FOOTER_READERS: usize = 8;
+
+/// How many uncached Parquet footers a query waits for, to learn the type of a column. Usually only a table's first chunk
+/// has no ranges in its manifest.
+const AWAITED_FOOTERS_MAX: usize = 8;
 
 /// The limit on concurrent loads of one dataset. Further loads wait without a thread, and then reuse the cached work.
 const LOADS_MAX: usize = 2;
@@ -55,6 +60,7 @@ pub struct OpenTable {
     /// The URL of the folder that contains all objects of the table.
     pub location: String,
     name: String,
+    schema: Value,
     dataset: Dataset,
     cache: Arc<TableMetadataCache>,
 }
@@ -64,9 +70,9 @@ pub struct OpenTable {
 type ConvertTable<T> = fn(&Namespace, String, Dataset) -> Result<Option<T>, Error>;
 
 impl OpenTable {
-    /// Returns the table's Iceberg schema, with the hints of [`Dataset::schema_with_hints`].
-    pub fn schema(&self) -> serde_json::Value {
-        self.dataset.schema_with_hints(&self.name).unwrap_or_default()
+    /// Returns the table's Iceberg schema, in which a column has `"fits-long": true` if [`Dataset::fits_long`].
+    pub fn schema(&self) -> Value {
+        self.schema.clone()
     }
 
     /// Returns the table's data files, with value ranges for the field ids in `columns`. May block while manifests are
@@ -130,7 +136,8 @@ impl Namespace {
     /// [`Error::Tables`] if the store is damaged or unreachable, or the log does not continue it.
     pub async fn load(self: &Arc<Self>, name: &str) -> Result<Option<IcebergTable>, Error> {
         self.with_table(name, |namespace, name, dataset| {
-            namespace.to_iceberg(namespace.open_snapshot(name, dataset))
+            namespace.open_snapshot(&name, &dataset);
+            namespace.to_iceberg(&name, &dataset)
         })
         .await
     }
@@ -138,13 +145,45 @@ impl Namespace {
     /// Like [`Namespace::load`], for an engine that needs only the table's schema and data files, and no Iceberg
     /// manifests.
     pub(super) async fn open(self: &Arc<Self>, name: &str) -> Result<Option<OpenTable>, Error> {
-        self.with_table(name, |namespace, name, dataset| Ok(Some(namespace.open_snapshot(name, dataset))))
-            .await
+        self.with_table(name, |namespace, name, dataset| {
+            let schema = namespace.schema_of(&name, &dataset).unwrap_or_default();
+            namespace.open_snapshot(&name, &dataset);
+            let (location, cache) = (namespace.location.clone(), namespace.cache_of(&name));
+            Ok(Some(OpenTable { location, name, schema, dataset, cache }))
+        })
+        .await
     }
 
-    /// Returns a table's Iceberg schema. Unlike [`Namespace::open`], it keeps no file readable, and reads no footers.
-    pub(super) async fn schema(self: &Arc<Self>, name: &str) -> Result<Option<serde_json::Value>, Error> {
-        self.with_table(name, |_, name, dataset| Ok(dataset.schema_with_hints(&name))).await
+    /// Returns [`OpenTable::schema`]. Unlike [`Namespace::open`], it keeps no file readable.
+    pub(super) async fn schema(self: &Arc<Self>, name: &str) -> Result<Option<Value>, Error> {
+        self.with_table(name, |namespace, name, dataset| Ok(namespace.schema_of(&name, &dataset))).await
+    }
+
+    fn cache_of(&self, table: &str) -> Arc<TableMetadataCache> {
+        Arc::clone(locked(&self.table_caches).entry(table.to_owned()).or_default())
+    }
+
+    /// Blocks while it reads the footers that decide whether a column fits in a long. If they cannot be read, it does not.
+    fn schema_of(&self, table: &str, dataset: &Dataset) -> Option<Value> {
+        let mut schema = dataset.schema_of(table)?;
+        let mut columns = dataset.large_integer_columns(table);
+        if columns.is_empty() {
+            return Some(schema);
+        }
+        let cache = self.cache_of(table);
+        let missing = locked(&cache.manifests).footers.missing(table, dataset);
+        if (1..=AWAITED_FOOTERS_MAX).contains(&missing.len())
+            && let Ok(footers) = dataset.footers(table, &self.footer_store(), &missing)
+        {
+            locked(&cache.manifests).footers.add(footers);
+        }
+        columns.retain(|column| dataset.fits_long(table, *column, &locked(&cache.manifests).footers));
+        for field in schema.get_mut("fields")?.as_array_mut()?.iter_mut().filter_map(Value::as_object_mut) {
+            if columns.iter().any(|column| field.get("id").is_some_and(|id| *id == *column)) {
+                field.insert("fits-long".to_owned(), true.into());
+            }
+        }
+        Some(schema)
     }
 
     async fn with_table<T: Send + 'static>(
@@ -186,17 +225,17 @@ impl Namespace {
 
     /// Opens a table of `dataset`: keeps the files of its head (the unsealed records) readable, and starts reading the
     /// uncached Parquet footers in the background.
-    fn open_snapshot(&self, name: String, dataset: Dataset) -> OpenTable {
-        let described = Arc::clone(locked(&self.table_caches).entry(name.clone()).or_default());
-        self.objects.keep_head(&self.location, &dataset);
+    fn open_snapshot(&self, name: &str, dataset: &Dataset) {
+        let described = self.cache_of(name);
+        self.objects.keep_head(&self.location, dataset);
         // Listing the uncached Parquet footers visits every chunk, so it is skipped while a task is already reading
         // footers.
         if let Ok(reading) = Arc::clone(&described.footer_lock).try_lock_owned() {
-            let missing = locked(&described.manifests).footers.missing(&name, &dataset);
+            let missing = locked(&described.manifests).footers.missing(name, dataset);
             if !missing.is_empty() {
                 let store = self.footer_store();
                 let cache = Arc::clone(&described);
-                let name = name.clone();
+                let name = name.to_owned();
                 let dataset = dataset.clone();
                 // Parquet footers are read in the background, so that queries do not wait for them. After an error, the
                 // next query restarts the read.
@@ -206,14 +245,10 @@ impl Namespace {
                 });
             }
         }
-        OpenTable { location: self.location.clone(), name, dataset, cache: described }
     }
 
-    fn to_iceberg(
-        &self,
-        OpenTable { name, dataset, cache: described, .. }: OpenTable,
-    ) -> Result<Option<IcebergTable>, Error> {
-        let table = dataset.iceberg(&name, &self.location, &mut locked(&described.manifests));
+    fn to_iceberg(&self, name: &str, dataset: &Dataset) -> Result<Option<IcebergTable>, Error> {
+        let table = dataset.iceberg(name, &self.location, &mut locked(&self.cache_of(name).manifests));
         if let Some(table) = &table {
             self.objects.keep_table(&self.location, table)?;
         }

@@ -1,0 +1,49 @@
+//! Finds the inferred `decimal(38, 0)` columns whose values all fit in 64 bits.
+//!
+//! A column gets that type if its first value is above 2^53, like most snowflake ids and nanosecond timestamps. Some
+//! clients turn every decimal into a double, which rounds them, so they are better served with a 64-bit integer.
+
+use chunk_store::{ColumnRange, Manifest};
+
+use crate::files::field_ids::TableColumn;
+use crate::files::ranges::COLUMNS_MAX;
+use crate::iceberg::dataset::Dataset;
+use crate::iceberg::footers::Footers;
+
+const LARGE_INTEGER: &str = "decimal(38, 0)";
+
+/// Returns the field ids of the ranges that need more than 64 bits, if they are those of decimals. Iceberg stores a
+/// decimal in as few bytes as possible.
+pub(crate) fn wide_columns(ranges: &[ColumnRange]) -> impl Iterator<Item = u32> {
+    let is_wide = |range: &&ColumnRange| range.least.len().max(range.greatest.len()) > size_of::<i64>();
+    ranges.iter().filter(is_wide).map(|range| range.column)
+}
+
+impl Dataset {
+    /// Returns the field ids of a table's top-level columns that were inferred as `decimal(38, 0)`, as far as files have
+    /// ranges for them.
+    pub fn large_integer_columns(&self, table: &str) -> Vec<u32> {
+        let (Some(shape), Some(columns)) = (self.shape(), self.columns(&format!("{table}.parquet"))) else {
+            return Vec::new();
+        };
+        let is_pinned = |name: &str| shape.columns().iter().any(|it| it.is_pinned && it.name == name);
+        let is_inferred = |column: &&TableColumn| {
+            column.kind == LARGE_INTEGER && !column.name.contains('.') && !is_pinned(&column.name)
+        };
+        columns.iter().take(COLUMNS_MAX).filter(is_inferred).map(|column| column.id).collect()
+    }
+
+    /// Returns whether all values of one of [those columns](Dataset::large_integer_columns) are known to fit in 64 bits.
+    pub fn fits_long(&self, table: &str, column: u32, footers: &Footers) -> bool {
+        let file = format!("{table}.parquet");
+        // A file with ranges lacks that of this column only if it has no value in it.
+        let fits =
+            |ranges: &[ColumnRange]| !ranges.is_empty() && !wide_columns(ranges).any(|id| id == column);
+        let fits_in_chunk = |chunk: &Manifest| {
+            chunk.files.get(&file).is_none_or(|entry| entry.rows == 0)
+                || self.ranges(chunk, &file).or_else(|| footers.of(chunk)).is_some_and(fits)
+        };
+        self.chunks.iter().all(fits_in_chunk)
+            && self.head.iter().all(|part| !part.wide_columns.contains(&column))
+    }
+}
