@@ -1,25 +1,23 @@
 """Runs a generated query on Loghold and on a reference engine, and compares the results."""
 
 import collections
-import contextlib
 import dataclasses
 import decimal
 import enum
-import json
 import math
 import re
 from typing import Any, Protocol
 
 import pyarrow
 
-from query_client import ARROW, send
 from sql_generator import Phrase
+from sql_grammar import Grammar
 
 Row = tuple[Any, ...]
 NANOSECONDS = {"s": 10**9, "ms": 10**6, "us": 10**3, "ns": 1}
 DAY = 86_400 * NANOSECONDS["s"]
 # These are equal keys, so either one can stand for a group.
-EQUAL_INTERVALS = {"INTERVAL 1 MONTH", "INTERVAL 30 DAY"}
+EQUAL_INTERVALS = [{"INTERVAL 1 MONTH", "INTERVAL 30 DAY"}, {"INTERVAL '1 month'", "INTERVAL '30 days'"}]
 # What no message may show: Rust's debug output, a panic, or a broken invariant of the engine.
 INTERNALS = re.compile(r"\w \{ \w+: |\b(Some|Literal|Column|Field|ScalarUDF)\(|\bNone[,)]|panick|[Ii]nternal error|bug in DataFusion|Assertion failed")
 
@@ -43,14 +41,18 @@ class Difference:
 
 
 class Reference(Protocol):
-    """An engine whose results count as right."""
+    """An engine whose results count as right, and the protocol by which Loghold follows its dialect."""
 
+    grammar: Grammar
     differences: list[Difference]
 
     def load(self, name: str, table: pyarrow.Table) -> None: ...
 
-    def run(self, sql: str) -> pyarrow.Table:
+    def run(self, sql: str) -> list[Row]:
         """Raises `InvalidQuery` or `EvaluationError`."""
+
+    def run_own(self, sql: str) -> "list[Row] | Outcome":
+        """Runs a query on Loghold."""
 
 
 class Verdict(enum.Enum):
@@ -74,14 +76,15 @@ class Outcome:
 
 def compare(query: Phrase, reference: Reference, expects_errors: bool = False) -> Outcome:
     """Engines may skip different parts of a query, and so an error. Set `expects_errors` if nothing can be skipped."""
-    own = run_own(query.sql())
+    own = reference.run_own(query.sql())
     expected = run_reference(query.sql(), reference)
     if isinstance(own, Outcome):
         return Outcome(Verdict.NO_REFERENCE, str(expected)) if own.verdict == Verdict.REFUSED and isinstance(expected, Exception) else own
     if not isinstance(expected, Exception) and not mismatch(own, expected, query.is_sorted()):
         return Outcome(Verdict.EQUAL)
     templates = {phrase.template for phrase in query.walk()}
-    if templates >= EQUAL_INTERVALS and not isinstance(expected, Exception) and not mismatch(in_days(own), in_days(expected), query.is_sorted()):
+    has_equal_intervals = any(templates >= pair for pair in EQUAL_INTERVALS)
+    if has_equal_intervals and not isinstance(expected, Exception) and not mismatch(in_days(own), in_days(expected), query.is_sorted()):
         return Outcome(Verdict.EQUAL)
     if listed := [difference for difference in reference.differences if templates & difference.rewrites.keys()]:
         expected = run_reference(query.sql({old: new for difference in listed for old, new in difference.rewrites.items()}), reference)
@@ -93,51 +96,11 @@ def compare(query: Phrase, reference: Reference, expects_errors: bool = False) -
     return Outcome(Verdict.LISTED, ", ".join(difference.subject for difference in listed))
 
 
-def run_own(sql: str) -> list[Row] | Outcome:
-    with contextlib.closing(send(sql, Accept=ARROW)) as connection:
-        response = connection.getresponse()
-        body = response.read()
-    if response.status == 200:
-        return rows_of(pyarrow.ipc.open_stream(body).read_all())
-    problem = json.loads(body)
-    message = f"{response.status} {problem['detail']} {problem.get('hint', '')}"
-    return Outcome(Verdict.REFUSED if response.status == 400 and not INTERNALS.search(message) else Verdict.BROKEN, message)
-
-
 def run_reference(sql: str, reference: Reference) -> list[Row] | InvalidQuery | EvaluationError:
     try:
-        return rows_of(reference.run(sql))
+        return reference.run(sql)
     except (InvalidQuery, EvaluationError) as error:
         return error
-
-
-def rows_of(table: pyarrow.Table) -> list[Row]:
-    return list(zip(*([plain(cell) for cell in column] for column in table.columns), strict=True))
-
-
-def plain(cell: pyarrow.Scalar) -> Any:
-    """Returns a value without the details of its type. A date equals its midnight, and a local timestamp that instant in UTC."""
-    if not cell.is_valid:
-        return None
-    match cell:
-        case pyarrow.TimestampScalar():
-            return "timestamp", cell.value * NANOSECONDS[cell.type.unit]
-        case pyarrow.Date32Scalar():
-            return "timestamp", cell.value * DAY
-        case pyarrow.Time64Scalar():
-            return "time", cell.value * NANOSECONDS[cell.type.unit]
-        case pyarrow.DurationScalar():
-            return "interval", 0, cell.value * NANOSECONDS[cell.type.unit]
-        case pyarrow.MonthDayNanoIntervalScalar():
-            return "interval", cell.value.months, cell.value.days * DAY + cell.value.nanoseconds
-        case pyarrow.ListScalar():
-            return "list", *map(plain, cell.values)
-        case pyarrow.StructScalar():
-            return "struct", *((name, plain(cell[name])) for name in cell)
-        case pyarrow.BooleanScalar():
-            return "boolean", cell.as_py()
-    value = cell.as_py()
-    return ("NaN",) if isinstance(value, float) and math.isnan(value) else value
 
 
 def in_days(rows: list[Row]) -> list[Row]:

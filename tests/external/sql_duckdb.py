@@ -1,9 +1,16 @@
 """DuckDB as the reference engine, and where `docs/sql.md` says that Loghold differs from it."""
 
+import contextlib
+import json
+import math
+from typing import Any
+
 import duckdb
 import pyarrow
 
-from sql_comparison import Difference, EvaluationError, InvalidQuery
+from query_client import ARROW, send
+from sql_comparison import DAY, INTERNALS, NANOSECONDS, Difference, EvaluationError, InvalidQuery, Outcome, Row, Verdict
+from sql_grammar import GRAMMAR
 
 RFC_3339 = r"strftime($1, '%Y-%m-%dT%H:%M:%S') || regexp_replace(strftime($1, '.%f'), '\.000000$|000$', '')"
 
@@ -90,7 +97,37 @@ DIFFERENCES = [
 ]
 
 
+def rows_of(table: pyarrow.Table) -> list[Row]:
+    return list(zip(*([plain(cell) for cell in column] for column in table.columns), strict=True))
+
+
+def plain(cell: pyarrow.Scalar) -> Any:
+    """Returns a value without the details of its type. A date equals its midnight, and a local timestamp that instant in UTC."""
+    if not cell.is_valid:
+        return None
+    match cell:
+        case pyarrow.TimestampScalar():
+            return "timestamp", cell.value * NANOSECONDS[cell.type.unit]
+        case pyarrow.Date32Scalar():
+            return "timestamp", cell.value * DAY
+        case pyarrow.Time64Scalar():
+            return "time", cell.value * NANOSECONDS[cell.type.unit]
+        case pyarrow.DurationScalar():
+            return "interval", 0, cell.value * NANOSECONDS[cell.type.unit]
+        case pyarrow.MonthDayNanoIntervalScalar():
+            return "interval", cell.value.months, cell.value.days * DAY + cell.value.nanoseconds
+        case pyarrow.ListScalar():
+            return "list", *map(plain, cell.values)
+        case pyarrow.StructScalar():
+            return "struct", *((name, plain(cell[name])) for name in cell)
+        case pyarrow.BooleanScalar():
+            return "boolean", cell.as_py()
+    value = cell.as_py()
+    return ("NaN",) if isinstance(value, float) and math.isnan(value) else value
+
+
 class DuckDb:
+    grammar = GRAMMAR
     differences = DIFFERENCES
 
     def __init__(self) -> None:
@@ -100,10 +137,20 @@ class DuckDb:
     def load(self, name: str, table: pyarrow.Table) -> None:
         self.connection.from_arrow(table).create(name)
 
-    def run(self, sql: str) -> pyarrow.Table:
+    def run(self, sql: str) -> list[Row]:
         try:
-            return self.connection.sql(sql).to_arrow_table()
+            return rows_of(self.connection.sql(sql).to_arrow_table())
         except (duckdb.DataError, duckdb.InvalidInputException) as error:
             raise EvaluationError(str(error).splitlines()[0]) from error
         except duckdb.Error as error:
             raise InvalidQuery(str(error).splitlines()[0]) from error
+
+    def run_own(self, sql: str) -> list[Row] | Outcome:
+        with contextlib.closing(send(sql, Accept=ARROW)) as connection:
+            response = connection.getresponse()
+            body = response.read()
+        if response.status == 200:
+            return rows_of(pyarrow.ipc.open_stream(body).read_all())
+        problem = json.loads(body)
+        message = f"{response.status} {problem['detail']} {problem.get('hint', '')}"
+        return Outcome(Verdict.REFUSED if response.status == 400 and not INTERNALS.search(message) else Verdict.BROKEN, message)

@@ -1,4 +1,4 @@
-"""Draws queries from `sql_grammar`, and shrinks them."""
+"""Draws queries from a grammar, and shrinks them."""
 
 import dataclasses
 import random
@@ -6,9 +6,11 @@ import re
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
-from sql_grammar import COLUMNS, GENERIC, LITERALS, OPERATIONS, PHRASES, QUERIES, SCALAR_TYPES
+from sql_grammar import COLUMNS, LITERALS, QUERIES, SCALAR_TYPES, Grammar
 
 PLACEHOLDER = re.compile(r"<([A-Za-z_]+)(#\d)?(?:@([a-z]+))?>")
+# What precedes each name of a column in an entry of `Grammar.columns`.
+COLUMN_START = re.compile(r"^(?:\(|ARRAY\[)?|, ")
 VALUE_TYPES = COLUMNS.keys() | LITERALS.keys() | {"inexact"}
 SHRINK_ATTEMPTS_MAX = 80
 
@@ -50,37 +52,35 @@ def slots(template: str) -> tuple[list[re.Match[str]], list[int]]:
 
 
 class Generator:
-    def __init__(self, dice: random.Random) -> None:
-        self.dice = dice
+    def __init__(self, grammar: Grammar, dice: random.Random) -> None:
+        self.grammar, self.dice = grammar, dice
 
     def query(self) -> Phrase:
         return self.phrase(self.dice.choice([*QUERIES]), self.dice.choice([0, 1, 1, 2]), "")
 
     def operations(self) -> list[Phrase]:
         """Returns a query for each operation of the grammar, with columns and literals as its operands."""
-        found = [(kind, template) for kind in OPERATIONS for template in operations_of(kind)]
+        found = [(kind, template) for kind in self.grammar.operations for template in self.grammar.operations_of(kind)]
         return [projection(self.fill(kind, template, 0, "")) for kind, template in found]
 
     def phrase(self, kind: str, depth: int, tables: str) -> Phrase:
         """`depth` limits how deeply operations nest."""
-        if kind in PHRASES:
-            return self.fill(kind, self.dice.choice(PHRASES[kind]), depth, tables)
+        grammar = self.grammar
+        if kind in grammar.phrases:
+            return self.fill(kind, self.dice.choice(grammar.phrases[kind]), depth, tables)
         kind, _, form = kind.partition("_")
-        if not form and depth > 0 and kind in OPERATIONS and self.dice.random() < 0.8:
-            return self.fill(kind, self.dice.choice(operations_of(kind)), depth - 1, tables)
-        if form == "literal" or kind not in COLUMNS or (not form and kind in LITERALS and self.dice.random() < 0.25):
-            return Phrase(f"{kind}_{form}" if form else kind, self.dice.choice(LITERALS[kind]), tables=tables)
+        if not form and depth > 0 and kind in grammar.operations and self.dice.random() < 0.8:
+            return self.fill(kind, self.dice.choice(grammar.operations_of(kind)), depth - 1, tables)
+        if form == "literal" or kind not in grammar.columns or (not form and kind in grammar.literals and self.dice.random() < 0.25):
+            return Phrase(f"{kind}_{form}" if form else kind, self.dice.choice(grammar.literals[kind]), tables=tables)
         qualifier = f"{self.dice.choice(tables)}." if tables else ""
-        return Phrase(f"{kind}_{form}" if form else kind, qualifier + self.dice.choice(COLUMNS[kind]), tables=tables)
+        column = COLUMN_START.sub(lambda found: found[0] + qualifier, self.dice.choice(grammar.columns[kind]))
+        return Phrase(f"{kind}_{form}" if form else kind, column, tables=tables)
 
     def fill(self, kind: str, template: str, depth: int, tables: str) -> Phrase:
-        types = {"T": kind if template in GENERIC else self.dice.choice(SCALAR_TYPES), "U": self.dice.choice(SCALAR_TYPES)}
+        types = {"T": kind if template in self.grammar.generic else self.dice.choice(SCALAR_TYPES), "U": self.dice.choice(SCALAR_TYPES)}
         parts = [self.phrase(types.get(found[1][0], found[1][0]) + found[1][1:], depth, found[3] or tables) for found in slots(template)[0]]
         return Phrase(kind, template, tuple(parts), tables)
-
-
-def operations_of(kind: str) -> list[str]:
-    return OPERATIONS[kind] + (GENERIC if kind in SCALAR_TYPES else [])
 
 
 def projection(value: Phrase) -> Phrase:
@@ -97,13 +97,13 @@ class FirstChoice(random.Random):
         return 0.99
 
 
-def simpler(phrase: Phrase) -> Iterator[Phrase]:
+def simpler(grammar: Grammar, phrase: Phrase) -> Iterator[Phrase]:
     """Yields the phrase with one of its parts, or itself, replaced by the simplest of that kind or by a phrase inside it."""
     if phrase.kind not in QUERIES:
-        yield Generator(FirstChoice()).phrase(phrase.kind, 0, phrase.tables)
+        yield Generator(grammar, FirstChoice()).phrase(phrase.kind, 0, phrase.tables)
         yield from (inner for inner in phrase.walk() if inner.kind == phrase.kind)
     for index, part in enumerate(phrase.parts):
-        for other in simpler(part):
+        for other in simpler(grammar, part):
             yield dataclasses.replace(phrase, parts=(*phrase.parts[:index], other, *phrase.parts[index + 1 :]))
 
 
@@ -111,12 +111,12 @@ def size(query: Phrase) -> tuple[int, int]:
     return sum(1 for _ in query.walk()), len(query.sql())
 
 
-def shrink(query: Phrase, still_fails: Callable[[Phrase], bool]) -> Phrase:
+def shrink(grammar: Grammar, query: Phrase, still_fails: Callable[[Phrase], bool]) -> Phrase:
     """Returns the smallest failing query that it finds within a limited number of attempts."""
     tried: set[str] = set()
     while True:
         alone = [projection(phrase) for phrase in query.walk() if phrase.kind in VALUE_TYPES and phrase.parts]
-        for candidate in sorted([*alone, *simpler(query)], key=size):
+        for candidate in sorted([*alone, *simpler(grammar, query)], key=size):
             if size(candidate) >= size(query) or len(tried) >= SHRINK_ATTEMPTS_MAX:
                 return query
             if candidate.sql() not in tried:

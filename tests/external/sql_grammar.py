@@ -12,6 +12,22 @@ The first template of a kind is its simplest, and the shrinker tries it. Every q
 a value that depends on the order of additions or on the maths library has the kind `inexact`, which no operator takes.
 """
 
+import dataclasses
+
+
+@dataclasses.dataclass(frozen=True)
+class Grammar:
+    """The templates of one dialect, by kind. All dialects have the same `SCALAR_TYPES`, and the kinds of `QUERIES`."""
+
+    columns: dict[str, list[str]]
+    literals: dict[str, list[str]]
+    generic: list[str]
+    operations: dict[str, list[str]]
+    phrases: dict[str, list[str]]
+
+    def operations_of(self, kind: str) -> list[str]:
+        return self.operations[kind] + (self.generic if kind in SCALAR_TYPES else [])
+
 
 def lines(text: str) -> list[str]:
     return [line.strip() for line in text.strip().splitlines()]
@@ -592,4 +608,4 @@ QUERIES = {
     """),
 }
 
-PHRASES = CHOICES | AGGREGATES | CLAUSES | QUERIES
+GRAMMAR = Grammar(COLUMNS, LITERALS, GENERIC, OPERATIONS, CHOICES | AGGREGATES | CLAUSES | QUERIES)

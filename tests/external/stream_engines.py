@@ -34,10 +34,11 @@ class Streams:
         self.sent: dict[str, list[Any]] = {}
         self.checked: dict[tuple[str, str], tuple[stream_rows.Column, list[Any], pyarrow.Table]] = {}
         self.readers: dict[str, subprocess.Popen[bytes]] = {}
+        self.options: list[str] = []
 
     def restart(self, seal_after: str) -> None:
         self.daemon.kill()
-        self.daemon.serve("--seal-after", seal_after)
+        self.daemon.serve("--seal-after", seal_after, *self.options)
 
     def connect(self, *engines: str) -> None:
         access = {"AWS_ENDPOINT_URL": CATALOG, "AWS_ACCESS_KEY_ID": "local", "AWS_SECRET_ACCESS_KEY": "local", "AWS_EC2_METADATA_DISABLED": "true"}
