@@ -101,6 +101,7 @@ def test_random_floats_are_printed_exactly(servers: Servers) -> None:
         "SELECT id FROM events WHERE time BETWEEN $1 AND $2 AND body LIKE $3 AND status IN ($4, 5) AND $5 < ms AND ok = $6 LIMIT $7 OFFSET $8",
         "SELECT id + $1, ms * $2, time + $3, $4, $5::date, $6::numeric(5, 2), body || $7 FROM events WHERE id = ANY($8) AND day <> ALL($9)",
         "SELECT coalesce(status, $1), CASE WHEN $2 THEN ms ELSE $3 END, date_trunc($4, time), substr(body, $5), customer ->> $6 FROM events",
+        "SELECT id FROM events WHERE time > $1 AND time < $1 + $2::interval AND ms::numeric(9, 2) = ANY($3)",
         "SELECT lag(n, $1) OVER (ORDER BY n) FROM generate_series($2::int, $3::int) n",
         "SELECT service, sum(id) FROM events WHERE id IN (SELECT status FROM events WHERE day = $1) GROUP BY 1 HAVING count(*) > $2 AND sum(id) > $3",
     ],
@@ -113,6 +114,20 @@ def test_describe_infers_the_same_types(servers: Servers, sql: str) -> None:
         return [result.param_type(index) for index in range(result.nparams)], [result.ftype(index) for index in range(result.nfields)]
 
     servers.same(describe)
+
+
+def test_a_statement_is_stale_once_its_inferred_parameter_type_has_changed(servers: Servers) -> None:
+    administrator = {"Authorization": f"Bearer {ADMINISTRATOR}"}
+    servers.daemon.post("widened", b'{"id":1,"k":1}', **administrator)
+    with Endpoint(servers.loghold.port, ADMINISTRATOR).connect() as connection:
+        for name, types in [(b"inferred", []), (b"declared", [20])]:
+            checked(connection.pgconn.prepare(name, b"SELECT id FROM widened WHERE k = $1", types))
+            checked(connection.pgconn.describe_prepared(name))
+            assert checked(connection.pgconn.exec_prepared(name, [b"1"])).ntuples == 1
+        servers.daemon.post("widened", b'{"id":2,"k":1.5}', **administrator)
+        assert checked(connection.pgconn.exec_prepared(b"declared", [b"1"])).ntuples == 1
+        stale = connection.pgconn.exec_prepared(b"inferred", [b"1"])
+        assert [stale.error_field(field) for field in (DiagnosticField.SQLSTATE, DiagnosticField.SOURCE_FUNCTION)] == [b"0A000", b"RevalidateCachedQuery"]
 
 
 def test_describe_runs_nothing(servers: Servers) -> None:

@@ -122,6 +122,9 @@ async fn logical_plan(
     {
         Box::pin(dialect::infer_parameter_types(context.state(), statement.clone(), types)).await?;
     }
+    if let Parameters::Values(values) = parameters {
+        Box::pin(dialect::check_inferred_types(context, &statement, values)).await?;
+    }
     let plan = Box::pin(dialect::plan(context.state(), statement, parameters)).await?;
     let read_only =
         SQLOptions::new().with_allow_ddl(false).with_allow_dml(false).with_allow_statements(false);

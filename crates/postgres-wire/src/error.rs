@@ -1,6 +1,6 @@
 //! Errors and warnings, with their SQLSTATE codes.
 
-use query_wire::{QueryError, QueryErrorKind};
+use query_wire::{QueryError, QueryErrorKind, STALE_STATEMENT};
 
 pub(crate) const PROTOCOL_VIOLATION: &str = "08P01";
 pub(crate) const FEATURE_NOT_SUPPORTED: &str = "0A000";
@@ -48,6 +48,13 @@ impl SqlError {
         SqlError { position: text.get(..offset).map(|before| before.chars().count() + 1), ..self }
     }
 
+    /// Drivers recognize this error by its routine, and prepare the statement again.
+    pub(crate) fn stale_statement() -> SqlError {
+        let error = SqlError::new(FEATURE_NOT_SUPPORTED, STALE_STATEMENT)
+            .hint("the table's columns have changed: prepare the statement again");
+        SqlError { routine: Some("RevalidateCachedQuery"), ..error }
+    }
+
     pub(crate) fn invalid_utf8() -> SqlError {
         SqlError::new("22021", "invalid byte sequence for encoding \"UTF8\"")
     }
@@ -60,6 +67,9 @@ impl SqlError {
 
 impl From<QueryError> for SqlError {
     fn from(error: QueryError) -> SqlError {
+        if error.what == STALE_STATEMENT {
+            return SqlError::stale_statement();
+        }
         let code = error.sql_state.as_deref().unwrap_or(match error.cause {
             QueryErrorKind::Query => "42000",
             QueryErrorKind::NoTable => "42P01",

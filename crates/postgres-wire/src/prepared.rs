@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use query_wire::{PostgresParameter, QueryError, ValueFormat};
 
-use crate::error::{FEATURE_NOT_SUPPORTED, PROGRAM_LIMIT_EXCEEDED, SqlError};
+use crate::error::{PROGRAM_LIMIT_EXCEEDED, SqlError};
+use crate::request::ResultId;
 use crate::result::QueryResult;
 use crate::sql::{Route, Span};
 
@@ -24,7 +25,9 @@ pub(crate) struct Statement {
     /// The message's whole text, to which error positions refer. Its address identifies a prepared statement.
     pub(crate) text: Arc<str>,
     pub(crate) span: Span,
+    /// The types that the client has declared, and after `Describe` also the inferred ones.
     pub(crate) parameter_types: Vec<u32>,
+    pub(crate) declared_types: Vec<u32>,
     known_columns: KnownColumns,
 }
 
@@ -52,6 +55,8 @@ pub(crate) struct Portal {
 pub(crate) enum PortalState {
     Bound(Binding),
     Open(QueryResult),
+    /// The rest of its result is lost, for this reason.
+    Discarded(QueryError),
     /// It is running, has failed, or was a command without rows.
     Used,
 }
@@ -73,7 +78,8 @@ pub(crate) struct Prepared {
 
 impl Statement {
     pub(crate) fn new(text: Arc<str>, span: Span, parameter_types: Vec<u32>) -> Statement {
-        Statement { text, span, parameter_types, known_columns: KnownColumns::None }
+        let declared_types = parameter_types.clone();
+        Statement { text, span, parameter_types, declared_types, known_columns: KnownColumns::None }
     }
 
     pub(crate) fn sql(&self) -> &str {
@@ -103,7 +109,8 @@ impl Statement {
             KnownColumns::None => 0,
             KnownColumns::OfStatement(types) | KnownColumns::OfPortal(types) => types.len(),
         };
-        size_of::<Statement>() + self.text.len() + size_of::<u32>() * (self.parameter_count() + column_count)
+        let type_count = self.parameter_count() + self.declared_types.len() + column_count;
+        size_of::<Statement>() + self.text.len() + size_of::<u32>() * type_count
     }
 }
 
@@ -207,9 +214,7 @@ impl Prepared {
     pub(crate) fn ensure_columns(&mut self, portal_name: &str, types: &[u32]) -> Result<(), SqlError> {
         match self.known_columns(portal_name) {
             Some(KnownColumns::OfStatement(known) | KnownColumns::OfPortal(known)) if known != types => {
-                let error = SqlError::new(FEATURE_NOT_SUPPORTED, "cached plan must not change result type")
-                    .hint("the table's columns have changed: prepare the statement again");
-                Err(SqlError { routine: Some("RevalidateCachedQuery"), ..error })
+                Err(SqlError::stale_statement())
             }
             _ => Ok(()),
         }
@@ -226,12 +231,28 @@ impl Prepared {
         }
     }
 
+    /// Discards the results of all portals, and returns their ids.
+    pub(crate) fn discard_results(&mut self, error: &QueryError) -> Vec<Option<ResultId>> {
+        let mut ids = Vec::new();
+        for portal in self.portals.values_mut() {
+            if let PortalState::Open(result) = &portal.state {
+                ids.push(result.id);
+                portal.state = PortalState::Discarded(error.clone());
+            }
+        }
+        ids
+    }
+
     pub(crate) fn held_bytes(&self) -> usize {
+        self.size_bytes() + self.result_bytes()
+    }
+
+    pub(crate) fn result_bytes(&self) -> usize {
         let result_bytes = self.portals.values().map(|portal| match &portal.state {
             PortalState::Open(result) => result.held_bytes(),
             _ => 0,
         });
-        self.size_bytes() + result_bytes.sum::<usize>()
+        result_bytes.sum()
     }
 
     fn size_bytes(&self) -> usize {

@@ -13,7 +13,9 @@ use std::ops::Range;
 
 pub use frame::{FrameHeader, encode_frame};
 pub use memory_mode::MemoryMode;
-pub use postgres::{PostgresAction, PostgresParameter, PostgresRequest, PostgresSession, ValueFormat};
+pub use postgres::{
+    PostgresAction, PostgresParameter, PostgresRequest, PostgresSession, STALE_STATEMENT, ValueFormat,
+};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use serde_json::value::RawValue;
@@ -56,7 +58,7 @@ pub enum FromEngine {
 pub struct Query {
     /// Exactly one SQL statement.
     pub sql: String,
-        /// The protocol by which it arrived. That decides the semantics of the SQL, and the format of the result.
+    /// The protocol by which it arrived. That decides the semantics of the SQL, and the format of the result.
     pub protocol: Protocol,
 }
 

@@ -11,6 +11,9 @@
 
 use serde::{Deserialize, Serialize};
 
+/// The message of the error after which drivers prepare a statement again.
+pub const STALE_STATEMENT: &str = "cached plan must not change result type";
+
 /// A statement's context on the `PostgreSQL` port, and what to do with the statement.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct PostgresRequest {
@@ -18,6 +21,8 @@ pub struct PostgresRequest {
     pub session: PostgresSession,
     /// The type OID of each parameter, starting with `$1`. The engine infers a type that is 0 or missing.
     pub parameter_types: Vec<u32>,
+    /// Those that the client has declared. The others of `parameter_types` were inferred by an earlier `Describe`.
+    pub declared_types: Vec<u32>,
     /// What to do with the statement.
     pub action: PostgresAction,
 }

@@ -13,6 +13,7 @@ use datafusion::arrow::datatypes::{
 };
 use datafusion::error::Result;
 
+use crate::postgres::json::{is_stored_json, json_key, stored_as_jsonb};
 use crate::postgres::time::Zone;
 use crate::postgres::types::{PgType, element_field};
 use crate::postgres::{json_texts, sql_error};
@@ -50,7 +51,7 @@ pub(super) enum Values {
     List(Vec<usize>, Box<Column>),
     /// The offsets of the rows, and the keys and the values.
     Map(Vec<usize>, Box<[Column; 2]>),
-    /// The members in the order of `jsonb`: by the length of their name, and then by its bytes.
+    /// The members in the order of `jsonb`: by the length of their key, and then by its bytes.
     Struct(Vec<(String, Column)>),
 }
 
@@ -65,6 +66,14 @@ impl Column {
     /// `pg_type` must fit the type of the array.
     pub(super) fn new(array: &dyn Array, pg_type: PgType, zone: Zone) -> Result<Column> {
         Ok(Column { pg_type, values: Values::new(array, pg_type, zone)?, nulls: array.logical_nulls() })
+    }
+
+    /// Returns the values of a field within a JSON value.
+    fn of_part(values: &ArrayRef, field: &Field, zone: Zone) -> Result<Column> {
+        if is_stored_json(field) {
+            return Column::new(&stored_as_jsonb(values)?, PgType::Jsonb, zone);
+        }
+        Column::new(values, PgType::of(field), zone)
     }
 
     pub(super) fn is_null(&self, row: usize) -> bool {
@@ -131,13 +140,13 @@ impl Values {
     fn list(array: &dyn Array, element: &Field, pg_type: PgType, zone: Zone) -> Result<Values> {
         let lists = convert(array, &DataType::LargeList(element.clone().into()))?;
         let lists = lists.as_list::<i64>();
-        let element_type = match pg_type {
-            PgType::Array(element_type) => *element_type,
-            PgType::Int2Vector => PgType::Int2,
-            PgType::OidVector => PgType::Oid,
-            _ => PgType::of(element),
+        let elements = match pg_type {
+            PgType::Array(element_type) => Column::new(lists.values(), *element_type, zone)?,
+            PgType::Int2Vector => Column::new(lists.values(), PgType::Int2, zone)?,
+            PgType::OidVector => Column::new(lists.values(), PgType::Oid, zone)?,
+            _ => Column::of_part(lists.values(), element, zone)?,
         };
-        Ok(Values::List(offsets(lists.offsets()), Box::new(Column::new(lists.values(), element_type, zone)?)))
+        Ok(Values::List(offsets(lists.offsets()), Box::new(elements)))
     }
 }
 
@@ -206,7 +215,7 @@ fn intervals(array: &dyn Array) -> Result<Vec<Interval>> {
 fn members(array: &StructArray, zone: Zone) -> Result<Vec<(String, Column)>> {
     let mut members = Vec::new();
     for (field, values) in array.fields().iter().zip(array.columns()) {
-        members.push((field.name().clone(), Column::new(values, PgType::of(field), zone)?));
+        members.push((json_key(field).to_owned(), Column::of_part(values, field, zone)?));
     }
     members.sort_by(|(left, _), (right, _)| (left.len(), left).cmp(&(right.len(), right)));
     Ok(members)

@@ -5,7 +5,7 @@ use datafusion::error::Result;
 use crate::postgres::sql_error;
 
 /// The keywords of `PostgreSQL` 15 that cannot be a name everywhere. Each has a blank on both sides.
-const KEYWORDS: &str = " all analyse analyze and any array as asc asymmetric authorization between bigint binary bit \
+pub const KEYWORDS: &str = " all analyse analyze and any array as asc asymmetric authorization between bigint binary bit \
     boolean both case cast char character check coalesce collate collation column concurrently constraint create cross \
     current_catalog current_date current_role current_schema current_time current_timestamp current_user dec decimal \
     default deferrable desc distinct do else end except exists extract false fetch float for foreign freeze from full \

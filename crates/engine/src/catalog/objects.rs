@@ -37,7 +37,7 @@ fn function_names() -> impl Iterator<Item = String> {
     listed_types().flat_map(of_type).chain(["heap_tableam_handler".to_owned()])
 }
 
-fn function_oid(name: &str) -> u32 {
+pub(super) fn function_oid(name: &str) -> u32 {
     hash(name) % OTHER_OIDS.start
 }
 

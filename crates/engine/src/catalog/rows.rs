@@ -1,10 +1,11 @@
 //! `Row`: the object that a row of a system table describes, and its attributes as text.
 
 use datafusion::arrow::datatypes::{DataType, Field};
+use engine_rows::postgres::time::Zone;
 use engine_rows::postgres::{PgType, type_modifier};
 use engine_rows::sql_type_name;
 
-use crate::catalog::objects::{io_function, listed_types};
+use crate::catalog::objects::{function_oid, io_function, listed_types};
 use crate::catalog::system_tables::Source;
 use crate::catalog::{Catalog, Schema, Table};
 
@@ -18,6 +19,7 @@ pub(super) struct Row<'c> {
     column: Option<(usize, &'c Field)>,
     pg_type: Option<PgType>,
     setting: Option<&'c (String, String)>,
+    time_zone: Option<&'static str>,
 }
 
 pub(super) type Attribute = fn(&Row<'_>) -> Option<String>;
@@ -25,7 +27,15 @@ pub(super) type Attribute = fn(&Row<'_>) -> Option<String>;
 impl<'c> Row<'c> {
     /// Returns the rows of a source. For columns, it returns those of their tables.
     pub(super) fn all(catalog: &'c Catalog, source: Source) -> Vec<Row<'c>> {
-        let row = Row { catalog, schema: None, table: None, column: None, pg_type: None, setting: None };
+        let row = Row {
+            catalog,
+            schema: None,
+            table: None,
+            column: None,
+            pg_type: None,
+            setting: None,
+            time_zone: None,
+        };
         match source {
             Source::None => Vec::new(),
             Source::One => vec![row],
@@ -36,6 +46,12 @@ impl<'c> Row<'c> {
                 .map(|it| Row { schema: Some(&it.schema), table: Some(it), ..row })
                 .collect(),
             Source::Types => listed_types().map(|it| Row { pg_type: Some(it), ..row }).collect(),
+            // All arrays have the same function.
+            Source::ReceiveFunctions => listed_types()
+                .filter(|it| it.element().is_none_or(|element| element == PgType::Text))
+                .map(|it| Row { pg_type: Some(it), ..row })
+                .collect(),
+            Source::TimeZones => Zone::names().map(|it| Row { time_zone: Some(it), ..row }).collect(),
             Source::Settings => {
                 catalog.session.settings.iter().map(|it| Row { setting: Some(it), ..row }).collect()
             }
@@ -87,6 +103,7 @@ pub(super) fn attribute(name: &str) -> Option<Attribute> {
         "database" => |row| Some(row.catalog.session.database.clone()),
         "setting" => |row| Some(row.setting?.0.clone()),
         "setting_value" => |row| Some(row.setting?.1.clone()),
+        "time_zone" => |row| Some(row.time_zone?.to_owned()),
         "schema" => |row| Some(row.schema?.name.clone()),
         "schema_oid" => |row| Some(row.schema?.oid.to_string()),
         "table" => |row| Some(row.table?.name.clone()),
@@ -111,6 +128,7 @@ pub(super) fn attribute(name: &str) -> Option<Attribute> {
         "type_input" => |row| Some(io_function(row.pg_type?, "in")),
         "type_output" => |row| Some(io_function(row.pg_type?, "out")),
         "type_receive" => |row| Some(io_function(row.pg_type?, "recv")),
+        "type_receive_oid" => |row| Some(function_oid(&io_function(row.pg_type?, "recv")).to_string()),
         "type_send" => |row| Some(io_function(row.pg_type?, "send")),
         "type_category" => |row| Some(category(row.pg_type?).to_string()),
         "type_alignment" => |row| Some(alignment(row.pg_type?).to_string()),

@@ -28,7 +28,10 @@ pub(super) enum Source {
     Tables,
     Columns,
     Types,
+    /// Each function that `pg_type.typreceive` names.
+    ReceiveFunctions,
     Settings,
+    TimeZones,
 }
 
 #[derive(Debug)]
@@ -67,6 +70,10 @@ impl SystemTable {
 
     pub(crate) fn is_always_empty(&self) -> bool {
         self.source == Source::None
+    }
+
+    pub(crate) fn has_only_receive_functions(&self) -> bool {
+        self.source == Source::ReceiveFunctions
     }
 
     pub(crate) fn is_always_null(&self, column: &str) -> bool {
@@ -133,7 +140,9 @@ fn parse(text: &'static str) -> Option<Vec<SystemTable>> {
             "tables" => Source::Tables,
             "columns" => Source::Columns,
             "types" => Source::Types,
+            "receive_functions" => Source::ReceiveFunctions,
             "settings" => Source::Settings,
+            "time_zones" => Source::TimeZones,
             _ => return None,
         };
         tables.push(SystemTable { schema, name, oid, source, columns: Vec::new() });

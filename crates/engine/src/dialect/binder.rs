@@ -31,7 +31,7 @@ use crate::dialect::syntax::{as_path, contains, function_name, is_aggregate, quo
 use crate::dialect::volatility::is_volatile;
 use crate::dialect::walk::{Step, rewrite_scope};
 use crate::dialect::wildcards::{check_wildcard_argument, wildcard_columns, wildcard_outputs};
-use crate::error::{invalid_name, invalid_query};
+use crate::error::{invalid_name, invalid_query, rejected};
 use crate::semantics::Semantics;
 
 pub(super) struct Binder<'s> {
@@ -205,6 +205,13 @@ impl Binder<'_> {
     /// Returns the error for a path that does not resolve, with the candidates of the query that has its table.
     fn unknown(&self, path: &[Ident]) -> DataFusionError {
         let mut scopes = [&self.scope].into_iter().chain(self.outer_scopes.iter().rev());
+        if let [table] = path
+            && self.is_postgres()
+            && scopes.clone().any(|scope| scope.has_table(table))
+        {
+            let message = format!("the whole row of {} as a value is not supported", table.value);
+            return rejected("0A000", message, "name its columns, as in jsonb_build_object('id', id, …)");
+        }
         let with_table = scopes.find(|scope| matches!(path, [table, _, ..] if scope.has_table(table)));
         with_table.unwrap_or(&self.scope).unknown(path)
     }

@@ -7,7 +7,7 @@
 //! | syntax tree | `relations`, `unsupported`, `parameters`, `macros`, `operators` | rewrites that need neither scopes nor types |
 //! | planning a `SELECT` | `planner`, `joins`, `scope`, `binder`, `wildcards`, `outputs` | resolves names, and names the outputs |
 //! | planning an expression | `struct_fields`, `expr_planner`, `calls`, `series` | rewrites that depend on types |
-//! | after planning | `common_types`, `analyzer`, `keys`, `subquery_order` | rewrites for which `DataFusion` has no hook |
+//! | after planning | `common_types`, `analyzer`, `keys`, `subquery_order`, `grouped_subqueries` | rewrites for which `DataFusion` has no hook |
 //!
 //! All of that is valid for any client. `semantics` adds the meanings of `DuckDB` or those of `postgres`.
 
@@ -19,6 +19,7 @@ mod comparisons;
 mod duckdb_operators;
 mod expr_planner;
 mod frames;
+mod grouped_subqueries;
 mod joins;
 mod json_path;
 mod keys;
@@ -65,7 +66,9 @@ pub(crate) use crate::dialect::outputs::result_name;
 pub(crate) use crate::dialect::parameters::Parameters;
 pub(crate) use crate::dialect::parser::parse;
 pub(crate) use crate::dialect::postgres::catalog::catalog_functions;
-pub(crate) use crate::dialect::postgres::parameters::{Parameter, infer_parameter_types, parameter_number};
+pub(crate) use crate::dialect::postgres::parameters::{
+    Parameter, check_inferred_types, infer_parameter_types, parameter_number,
+};
 pub(crate) use crate::dialect::postgres::{parse_postgres, tokenize_postgres};
 pub(crate) use crate::dialect::relations::{Relation, resolve_relations};
 pub(crate) use crate::dialect::subquery_order::has_sorted_subquery;
@@ -118,6 +121,7 @@ pub(crate) async fn plan(
     state.register_relation_planner(Arc::new(planner::SelectPlanner::new(state.clone())))?;
     let plan = state.statement_to_plan(Parsed::Statement(Box::new(statement))).await?;
     let plan = subquery_order::without_unused_sorts(planner::without_wrappers(plan)?)?;
-    let plan = subquery_order::with_projected_keys(plan)?;
+        let plan = subquery_order::with_projected_keys(plan)?;
+    let plan = grouped_subqueries::with_projected_subqueries(plan)?;
     outputs::with_unique_names(plan, semantics)
 }

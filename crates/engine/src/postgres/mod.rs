@@ -11,6 +11,8 @@ mod explain;
 mod statement;
 mod tokens;
 
+use std::iter;
+
 use datafusion::arrow::datatypes::{DataType, Field, Fields};
 use datafusion::error::Result;
 use engine_rows::postgres::{MessageWriter, PgType, binary_to_text, describe_statement, normalized_text};
@@ -36,7 +38,9 @@ pub(crate) async fn run_query(
     let mut parameters = match &request.action {
         PostgresAction::Describe => Parameters::Types(oids.iter().copied().map(declared_type).collect()),
         PostgresAction::Execute { parameters, .. } => {
-            let values = parameters.iter().zip(&oids).map(|(value, oid)| decode(value, *oid));
+            let declared_oids = request.declared_types.iter().chain(iter::repeat(&0));
+            let values = parameters.iter().zip(&oids).zip(declared_oids);
+            let values = values.map(|((value, oid), declared_oid)| decode(value, *oid, *declared_oid));
             Parameters::Values(values.collect::<Result<_>>()?)
         }
     };
@@ -86,7 +90,7 @@ fn declared_type(oid: u32) -> Option<PgType> {
     (oid != 0 && oid != PgType::Unknown.oid()).then(|| PgType::from_oid(oid).unwrap_or(PgType::Text))
 }
 
-fn decode(parameter: &PostgresParameter, oid: u32) -> Result<Parameter> {
+fn decode(parameter: &PostgresParameter, oid: u32, declared_oid: u32) -> Result<Parameter> {
     let text = match (&parameter.value, parameter.format) {
         (None, _) => None,
         (Some(bytes), ValueFormat::Text) => Some(normalized_text(bytes, declared_type(oid))?),
@@ -95,7 +99,7 @@ fn decode(parameter: &PostgresParameter, oid: u32) -> Result<Parameter> {
             Some(binary_to_text(bytes, PgType::from_oid(oid).ok_or_else(unknown)?)?)
         }
     };
-    Ok(Parameter { pg_type: declared_type(oid), text })
+    Ok(Parameter { pg_type: declared_type(oid), text, is_inferred: oid != declared_oid })
 }
 
 /// Returns a column of the plan as the client sees it.

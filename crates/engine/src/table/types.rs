@@ -1,6 +1,7 @@
 //! Converts Iceberg types to Arrow types.
 
 use datafusion::arrow::datatypes::{DataType, Field, Fields, TimeUnit};
+use engine_rows::postgres::json::with_json_hints;
 use serde_json::Value;
 
 use crate::semantics::Semantics;
@@ -23,14 +24,26 @@ pub(crate) fn arrow_fields(iceberg_type: &Value, semantics: Semantics) -> Option
         let is_narrowed = semantics == Semantics::Postgres && field.get(FITS_LONG).is_some();
         let data_type =
             if is_narrowed { DataType::Int64 } else { arrow_type(field.get("type")?, semantics)? };
-        Some((id, Field::new(field.get("name")?.as_str()?, data_type, true)))
+        let arrow_field = Field::new(field.get("name")?.as_str()?, data_type, true);
+        Some((id, with_hints(arrow_field, field.get("key"), field.get("json"), semantics)))
     };
     iceberg_type.get("fields")?.as_array()?.iter().map(field).collect()
 }
 
+/// Keeps the server's hints on a field's key and on strings that are JSON. Only the `PostgreSQL` port reads them.
+fn with_hints(field: Field, key: Option<&Value>, json: Option<&Value>, semantics: Semantics) -> Field {
+    if semantics != Semantics::Postgres {
+        return field;
+    }
+    with_json_hints(field, key.and_then(Value::as_str), json.is_some())
+}
+
 fn arrow_type(iceberg_type: &Value, semantics: Semantics) -> Option<DataType> {
     if let Some(items) = iceberg_type.get("element") {
-        return Some(DataType::List(Field::new("element", arrow_type(items, semantics)?, true).into()));
+        let element = Field::new("element", arrow_type(items, semantics)?, true);
+        return Some(DataType::List(
+            with_hints(element, None, iceberg_type.get("element-json"), semantics).into(),
+        ));
     }
     let Some(name) = iceberg_type.as_str() else {
         return Some(DataType::Struct(

@@ -46,6 +46,7 @@ impl Connection {
         let request = PostgresRequest {
             session: self.session.for_engine(self.options.key.process_id),
             parameter_types: statement.parameter_types.clone(),
+            declared_types: statement.declared_types.clone(),
             action,
         };
         let query =
@@ -58,6 +59,12 @@ impl Connection {
     }
 
     pub(super) fn start_run(&mut self, statement: Statement, result: QueryResult, goal: Goal) {
+        // The driver learns of each fetch, even if the rows that have arrived are enough for it.
+        if let Some(id) = result.id.filter(|id| self.active_result != Some(*id)) {
+            self.activate(id);
+            self.requests
+                .push_back(Request::Resume { result: id, timeout: self.session.statement_timeout() });
+        }
         self.run = Some(Run { statement, result, goal });
     }
 
@@ -80,13 +87,8 @@ impl Connection {
             return None;
         }
         let result = id.expect("a result that has ended needs no further piece");
-        if self.active_result == id {
-            // The rows that were just added may have filled the output.
-            return Some(self.output.take_due().map_or(Request::Fetch(result), Request::Write));
-        }
-        self.activate(result);
-        self.requests.push_back(Request::Resume { result, timeout: self.session.statement_timeout() });
-        None
+        // The rows that were just added may have filled the output.
+        Some(self.output.take_due().map_or(Request::Fetch(result), Request::Write))
     }
 
     /// Returns whether the goal is reached.

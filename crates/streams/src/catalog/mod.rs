@@ -4,6 +4,7 @@
 //! served buckets. A failing bucket or store affects only its own datasets.
 
 mod bucket;
+mod json_hints;
 mod names;
 mod namespace;
 mod sealed;

@@ -10,6 +10,7 @@ use sealer::{Dataset, IcebergManifests, IcebergTable, Objects, Store, TableFile}
 use serde_json::Value;
 use tokio::sync::{Mutex as AsyncMutex, Semaphore};
 
+use crate::catalog::json_hints::add_json_hints;
 use crate::catalog::sealed::SealedDataset;
 use crate::error::Error;
 use crate::output::Output;
@@ -71,6 +72,7 @@ type ConvertTable<T> = fn(&Namespace, String, Dataset) -> Result<Option<T>, Erro
 
 impl OpenTable {
     /// Returns the table's Iceberg schema, in which a column has `"fits-long": true` if [`Dataset::fits_long`].
+    /// It also has the keys of renamed fields, and marks the columns of JSON.
     pub fn schema(&self) -> Value {
         self.schema.clone()
     }
@@ -166,6 +168,9 @@ impl Namespace {
     /// Blocks while it reads the footers that decide whether a column fits in a long. If they cannot be read, it does not.
     fn schema_of(&self, table: &str, dataset: &Dataset) -> Option<Value> {
         let mut schema = dataset.schema_of(table)?;
+        if let Some(shape) = dataset.shape() {
+            add_json_hints(&mut schema, shape);
+        }
         let mut columns = dataset.large_integer_columns(table);
         if columns.is_empty() {
             return Some(schema);

@@ -1,5 +1,6 @@
 //! The types `json` and `jsonb`, and the kernels of their functions. Each kernel takes JSON as `Utf8`.
 
+mod stored;
 mod value;
 
 use std::sync::Arc;
@@ -18,6 +19,9 @@ use crate::json::unquote;
 use crate::postgres::json::value::{Jsonb, deserialize, validated};
 use crate::postgres::sql_error;
 use crate::strings::json_keys;
+
+pub(super) use stored::stored_as_jsonb;
+pub use stored::{is_stored_json, json_key, with_json_hints};
 
 /// The type of a JSON value that a query computes.
 ///
@@ -101,11 +105,13 @@ pub fn validate([texts]: [&ArrayRef; 1]) -> Result<ArrayRef> {
 
 /// The cast to `jsonb`: sorts the keys, keeps the last of duplicates, and respells numbers and strings.
 pub fn normalize([texts]: [&ArrayRef; 1]) -> Result<ArrayRef> {
-    map::<StringArray, _>(texts, |json| {
-        let mut text = Vec::with_capacity(json.len());
-        Jsonb::parse(json)?.write(&mut text);
-        String::from_utf8(text).map_err(|error| sql_error("XX000", error.to_string()))
-    })
+    map::<StringArray, _>(texts, normalized)
+}
+
+fn normalized(json: &str) -> Result<String> {
+    let mut text = Vec::with_capacity(json.len());
+    Jsonb::parse(json)?.write(&mut text);
+    String::from_utf8(text).map_err(|error| sql_error("XX000", error.to_string()))
 }
 
 /// Returns bytes that compare as `jsonb` values do.

@@ -52,6 +52,11 @@ impl Zone {
     /// Coordinated Universal Time.
     pub const UTC: Zone = Zone::Fixed(0);
 
+    /// Returns the names of the IANA database.
+    pub fn names() -> impl Iterator<Item = &'static str> {
+        TZ_VARIANTS.iter().map(|zone| zone.name())
+    }
+
     /// Parses a session's zone: an IANA name, or an offset east of UTC.
     pub fn of_session(name: &str) -> Result<Zone> {
         match name {

@@ -22,8 +22,8 @@ const COMPARED: &str = "avg bit_and bit_or bit_xor bool_and bool_or coalesce cor
 
 /// The functions of `arrays` and `json`. `all` and `some` are parts of `LIKE ALL (…)`.
 const JSON_AND_ARRAYS: &str = "all array array_agg array_append array_cat array_length array_lower array_position \
-    array_prepend array_remove array_to_json array_to_string array_upper cardinality some string_to_array to_json \
-    to_jsonb unnest";
+    array_prepend array_remove array_to_json array_to_string array_upper cardinality row_to_json some \
+    string_to_array to_json to_jsonb unnest";
 
 /// Those that have both `json_` and `jsonb_` before this name.
 const JSON_ACTIONS: &str = "agg array_elements array_elements_text array_length build_array build_object extract_path \

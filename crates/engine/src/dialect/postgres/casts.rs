@@ -10,6 +10,7 @@ use datafusion::common::{DFSchema, ScalarValue, internal_err};
 use datafusion::error::Result;
 use datafusion::logical_expr::{Expr, ExprSchemable, cast, lit};
 use engine_rows::is_string;
+use engine_rows::postgres::json::is_stored_json;
 use engine_rows::postgres::{
     PgType, RowFunction, TRUNCATE_BYTES, TYPE_KEY, VARIABLE_NUMERIC, numeric_type, parse_numeric, sql_error,
 };
@@ -46,8 +47,10 @@ pub(super) fn plan_cast(value: Expr, target: &str, modifiers: &[i64], schema: &D
         Ok(call_kernel(&TRUNCATE_BYTES, vec![cast_to_text(value, schema)?.expr, lit(bytes)], DataType::Utf8)
             .expr)
     };
-    // A value that is declared as a `name` or a `regclass` must pass through a function to become a plain text.
-    let is_declared = value.to_field(schema).is_ok_and(|(_, field)| field.metadata().contains_key(TYPE_KEY));
+    // A value that is declared as a `name`, a `regclass` or JSON must pass through a function to become a plain text.
+    let is_declared = value
+        .to_field(schema)
+        .is_ok_and(|(_, field)| field.metadata().contains_key(TYPE_KEY) || is_stored_json(&field));
     let to = match (target, modifiers) {
         ("text" | "varchar", _) if is_declared => return truncated(value, i64::MAX),
         ("text" | "varchar", _) => return Ok(cast_to_text(value, schema)?.expr),

@@ -22,6 +22,7 @@ mod overloads;
 pub(super) mod parameters;
 mod parser;
 mod planner;
+mod recursive_metadata;
 mod rewrites;
 mod rows;
 mod set_operations;
@@ -46,6 +47,10 @@ pub(super) fn register(builder: &mut SessionStateBuilder) {
     let placeholders = [planner::CALL, planner::CAST].map(|name| Arc::new(placeholder(name)));
     builder.scalar_functions().get_or_insert_default().extend(placeholders);
     builder.expr_planners().get_or_insert_default().insert(0, Arc::new(planner::PostgresPlanner));
+    // Simplification drops some field metadata, such as that of `coalesce`, and this check would reject the plan.
+    builder.config().get_or_insert_default().options_mut().execution.skip_physical_aggregate_schema_check =
+        true;
+    builder.analyzer().get_or_insert_default().rules.push(Arc::new(recursive_metadata::RecursiveMetadata));
     // These come last, so that their planners see an expression first.
     time::register(builder);
     arrays::register(builder);
@@ -58,6 +63,7 @@ pub(super) fn rewrite(statement: &mut Statement) -> Result<()> {
     catalog::rewrite(statement)?;
     allowed::check_calls(statement)?;
     // These passes see the statement as it was written, and may expand to any form of `PostgreSQL`.
+    rewrite_exprs(statement, aggregates::sort_distinct_strings)?;
     arrays::rewrite(statement)?;
     json::rewrite(statement)?;
     rewrite_exprs(statement, time::rewrite_expr)?;

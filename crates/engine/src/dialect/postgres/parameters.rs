@@ -4,21 +4,24 @@
 //! Types are inferred by planning the statement with its placeholders. Whatever would convert an untyped literal in
 //! that place gives the placeholder a type or a cast, and that is the parameter's type.
 
+use std::collections::HashMap;
+
 use datafusion::arrow::datatypes::Field;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::error::Result;
 use datafusion::execution::SessionState;
 use datafusion::logical_expr::{self, LogicalPlan};
+use datafusion::prelude::SessionContext;
 use datafusion::sql::sqlparser::ast::{
-    CastKind, DataType, ExactNumberInfo, Expr, LimitClause, Query, Statement, Value,
+    BinaryOperator, CastKind, DataType, ExactNumberInfo, Expr, LimitClause, Query, Statement, Value,
 };
 use engine_rows::postgres::PgType;
-use query_wire::{QueryError, QueryErrorKind};
+use query_wire::{QueryError, QueryErrorKind, STALE_STATEMENT};
 
 use crate::dialect::postgres::types::{pg_type, spelling};
 use crate::dialect::walk::{Visitor, rewrite_exprs, walk};
 use crate::dialect::{self, Parameters};
-use crate::error::unknown_name;
+use crate::error::{unknown_name, unsupported};
 
 /// The value of a parameter.
 pub(crate) struct Parameter {
@@ -26,6 +29,8 @@ pub(crate) struct Parameter {
     pub(crate) pg_type: Option<PgType>,
     /// The value in the text format, or `None` for NULL.
     pub(crate) text: Option<String>,
+    /// Whether its type is not the client's choice, but was inferred when the statement was described.
+    pub(crate) is_inferred: bool,
 }
 
 /// Returns the `n` of `$n`, if the protocol can have such a parameter.
@@ -40,6 +45,26 @@ pub(in crate::dialect) fn bind_values(statement: &mut Statement, parameters: &[P
 /// Binds a NULL of each type. A parameter without a type stays a placeholder.
 pub(in crate::dialect) fn bind_types(statement: &mut Statement, types: &[Option<PgType>]) -> Result<()> {
     bind(statement, types, |pg_type| pg_type.is_some().then(|| literal(*pg_type, None)))
+}
+
+/// Fails if a change of a table has outdated an inferred type. Only integers and dates are checked, because that plans
+/// the statement once more, and because for these types drivers silently drop the fraction or the time of a value.
+pub(crate) async fn check_inferred_types(
+    context: &SessionContext,
+    statement: &Statement,
+    parameters: &[Parameter],
+) -> Result<()> {
+    let is_checked = |parameter: &Parameter| {
+        let scalar = parameter.pg_type.map(|pg_type| pg_type.element().unwrap_or(pg_type));
+        parameter.is_inferred && matches!(scalar, Some(PgType::Int8 | PgType::Date))
+    };
+    if !parameters.iter().any(is_checked) {
+        return Ok(());
+    }
+    let mut types: Vec<_> = parameters.iter().map(|it| it.pg_type.filter(|_| !it.is_inferred)).collect();
+    infer_parameter_types(context.state(), statement.clone(), &mut types).await?;
+    let has_changed = parameters.iter().zip(types).any(|(it, now)| is_checked(it) && it.pg_type != now);
+    if has_changed { Err(unsupported(STALE_STATEMENT)) } else { Ok(()) }
 }
 
 /// Fills in the types that are `None`. A parameter is `text` if nothing demands another type, or if planning fails.
@@ -58,6 +83,48 @@ pub(crate) async fn infer_parameter_types(
         }
         Ok(())
     })?;
+    let mut first_uses = statement.clone();
+    if remove_later_sums(&mut first_uses, types)? {
+        infer_by_planning(&state, first_uses, types).await?;
+    }
+    infer_by_planning(&state, statement, types).await?;
+    for pg_type in types {
+        pg_type.get_or_insert(PgType::Text);
+    }
+    Ok(())
+}
+
+/// Replaces by NULL each sum or difference with an untyped parameter that was used before, and returns whether there was
+/// one. The first use decides, so in `time > $1 AND time < $1 + interval '1 day'`, `$1` is not an interval.
+fn remove_later_sums(statement: &mut Statement, types: &[Option<PgType>]) -> Result<bool> {
+    let untyped = |expr: &Expr| {
+        parameter_number(as_placeholder(expr)?).filter(|number| types.get(number - 1) == Some(&None))
+    };
+    let mut uses = HashMap::<usize, usize>::new();
+    let mut has_removed = false;
+    rewrite_exprs(statement, |expr| {
+        match &*expr {
+            Expr::Value(_) if let Some(number) = untyped(expr) => *uses.entry(number).or_default() += 1,
+            Expr::BinaryOp { left, op: BinaryOperator::Plus | BinaryOperator::Minus, right }
+                if [left, right]
+                    .into_iter()
+                    .filter_map(|side| uses.get(&untyped(side)?))
+                    .any(|count| *count > 1) =>
+            {
+                (*expr, has_removed) = (Expr::value(Value::Null), true);
+            }
+            _ => {}
+        }
+        Ok(())
+    })?;
+    Ok(has_removed)
+}
+
+async fn infer_by_planning(
+    state: &SessionState,
+    statement: Statement,
+    types: &mut [Option<PgType>],
+) -> Result<()> {
     let partial = Parameters::Types(types.to_vec());
     if types.contains(&None)
         && let Ok(plan) = Box::pin(dialect::plan(state.clone(), statement, &partial)).await
@@ -69,9 +136,6 @@ pub(crate) async fn infer_parameter_types(
         {
             collect_types(&plan, types)?;
         }
-    }
-    for pg_type in types {
-        pg_type.get_or_insert(PgType::Text);
     }
     Ok(())
 }

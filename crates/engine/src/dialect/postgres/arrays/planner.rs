@@ -1,5 +1,6 @@
 //! Plans the functions, operators and subscripts of arrays.
 
+use datafusion::arrow::datatypes::DECIMAL256_MAX_PRECISION;
 use datafusion::arrow::datatypes::DataType::{self, Boolean, Int32, Int64, Utf8};
 use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::error::Result;
@@ -17,7 +18,8 @@ use crate::dialect::postgres::arrays::PLACEHOLDER;
 use crate::dialect::postgres::arrays::types::{
     as_array, as_element, common_type, element_type, list_of, printed_elements,
 };
-use crate::dialect::postgres::casts::{is_untyped, operand};
+use crate::dialect::postgres::casts::{converted, is_untyped, operand, to_numeric};
+use crate::dialect::postgres::common_types::scale;
 use crate::dialect::temporal::is_interval;
 use crate::dialect::udf::from_kernel;
 use crate::error::{invalid_query, rejected};
@@ -109,11 +111,8 @@ fn plan_call(operation: &str, first: Operand, others: &[Operand]) -> Result<Expr
             first.expr
         }
         ("unnest", []) => with_own_type(first)?.0,
-        ("candidates", [value]) => {
-            let element = element_type(&first)?;
-            let element = if element.is_null() { common_type(&element, &value.data_type)? } else { element };
-            as_array(first, comparable(&element)?)?
-        }
+        ("candidates", [value]) => quantified_operands(first, value.clone())?.0,
+        ("sought", [value]) => quantified_operands(first, value.clone())?.1,
         ("cardinality", []) => length(first)?,
         ("array_length" | "array_upper", [dimension]) => {
             when(is_first(dimension), nullif(length(first)?, lit(0_i32))).end()?
@@ -158,6 +157,27 @@ fn plan_call(operation: &str, first: Operand, others: &[Operand]) -> Result<Expr
         }
         _ => return Err(invalid_query(format!("{PLACEHOLDER} takes other arguments"))),
     })
+}
+
+/// Prepares the array and the value of `value operator ANY (array)` or `ALL`.
+fn quantified_operands(array: Operand, mut value: Operand) -> Result<(Expr, Expr)> {
+    let mut element = element_type(&array)?;
+    if element.is_null() {
+        element = common_type(&element, &value.data_type)?;
+    } else if value.as_string_literal().is_some() && (element.is_numeric() || element == Boolean) {
+        value = if element.is_decimal() { to_numeric(value)? } else { converted(value, &element)? };
+    }
+    // `DataFusion` finds no common type for a decimal and a list of floats, or of another kind of decimals.
+    if element.is_floating() && value.data_type.is_decimal() {
+        return Ok((as_array(array, &DataType::Float64)?, converted(value, &DataType::Float64)?.expr));
+    }
+    let types = [&element, &value.data_type];
+    if types.iter().any(|it| it.is_decimal()) && types.iter().all(|it| it.is_decimal() || it.is_integer()) {
+        let places = i8::try_from(scale(&element).max(scale(&value.data_type))).unwrap_or(i8::MAX);
+        let common = DataType::Decimal256(DECIMAL256_MAX_PRECISION, places);
+        return Ok((as_array(array, &common)?, as_element(value, &common)?));
+    }
+    Ok((as_array(array, comparable(&element)?)?, value.expr))
 }
 
 /// Plans `array @> wanted` if `needs_all`, and otherwise `array && wanted`.

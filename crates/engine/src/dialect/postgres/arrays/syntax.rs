@@ -196,7 +196,12 @@ fn cast_array(array: &Expr, element: &DataType) -> Result<Expr> {
 }
 
 /// Rewrites `value operator ANY (array)` or `ALL`. A constant array becomes conditions that can prune files.
-fn compare(value: &Expr, operator: &BinaryOperator, array: &mut Expr, is_any: bool) -> Result<Option<Expr>> {
+fn compare(
+    value: &mut Expr,
+    operator: &BinaryOperator,
+    array: &mut Expr,
+    is_any: bool,
+) -> Result<Option<Expr>> {
     use BinaryOperator::{Eq, Gt, GtEq, Lt, LtEq, NotEq};
     if matches!(array, Expr::Subquery(_)) {
         return Ok(None);
@@ -206,7 +211,7 @@ fn compare(value: &Expr, operator: &BinaryOperator, array: &mut Expr, is_any: bo
             Ok(Some(Expr::InList { expr: Box::new(value.clone()), list, negated: !is_any }))
         }
         (None, Eq | NotEq | Lt | LtEq | Gt | GtEq, _) => {
-            *array = call(PLACEHOLDER, "candidates", &[array, value]);
+            [*array, *value] = ["candidates", "sought"].map(|side| call(PLACEHOLDER, side, &[array, value]));
             Ok(None)
         }
         (elements, ..) => {

@@ -10,7 +10,7 @@ use datafusion::sql::sqlparser::ast::{
     SelectItem, SetExpr, SetOperator, Statement, TableFactor, TableWithJoins, Value,
 };
 
-use crate::catalog::{SystemTable, is_function};
+use crate::catalog::is_function;
 use crate::dialect::macros::is_scalar;
 use crate::dialect::parser::{fill_template, parse_select};
 use crate::dialect::postgres::catalog::facts::Facts;
@@ -114,7 +114,7 @@ impl Simplifier<'_> {
                 let list = call.only_argument().and_then(|list| self.facts.column(list));
                 call.name == "unnest" && list.is_some_and(|(table, column)| table.is_always_null(column))
             }
-            _ => self.facts.system_table(factor).is_some_and(SystemTable::is_always_empty),
+            _ => self.facts.system_table(factor).is_some_and(|table| self.facts.is_empty(table)),
         }
     }
 

@@ -10,12 +10,14 @@ use engine_rows::postgres::PgType;
 
 use crate::catalog::SystemTable;
 use crate::dialect::postgres::catalog::table_function;
+use crate::dialect::syntax::as_path;
 use crate::dialect::walk::{Visitor, walk};
 
 #[derive(Default)]
 pub(super) struct Facts {
     cte_names: HashSet<String>,
     system_tables: Vec<&'static SystemTable>,
+    names_typreceive: bool,
     /// The system table that each qualifier stands for, or `None` if it may stand for anything else.
     qualifiers: HashMap<String, Option<&'static SystemTable>>,
 }
@@ -36,6 +38,12 @@ impl Facts {
         SystemTable::find(&name)
     }
 
+    /// Returns whether a table has no rows for this statement. `pg_proc` has them only for the drivers that find the arrays
+    /// by their `typreceive`. Other statements about functions need much that the engine lacks.
+    pub(super) fn is_empty(&self, table: &SystemTable) -> bool {
+        table.is_always_empty() || (table.has_only_receive_functions() && !self.names_typreceive)
+    }
+
     /// Returns the system table and the name of a column with a qualifier.
     pub(super) fn column<'e>(&self, expr: &'e Expr) -> Option<(&'static SystemTable, &'e str)> {
         let Expr::CompoundIdentifier(path) = expr else { return None };
@@ -52,6 +60,12 @@ impl Visitor for Facts {
     fn enter_query(&mut self, query: &mut Query) -> Result<()> {
         let ctes = query.with.iter().flat_map(|with| &with.cte_tables);
         self.cte_names.extend(ctes.map(|cte| cte.alias.name.value.to_lowercase()));
+        Ok(())
+    }
+
+    fn enter_expr(&mut self, expr: &mut Expr) -> Result<()> {
+        let name = as_path(expr).and_then(<[_]>::last);
+        self.names_typreceive |= name.is_some_and(|name| name.value.eq_ignore_ascii_case("typreceive"));
         Ok(())
     }
 

@@ -72,6 +72,12 @@ impl Visitor for Rewriter {
         if SET_RETURNING_PREFIXES.iter().any(|prefix| call.name.starts_with(prefix)) {
             return Ok(());
         }
+        if call.name == "pg_get_keywords" {
+            let words = engine_rows::postgres::KEYWORDS.trim();
+            let select = parse_select(&format!("SELECT unnest(string_to_array('{words}', ' ')) AS word"))?;
+            *factor = derived_table(query_of(SetExpr::Select(Box::new(select))), Some(call.alias()));
+            return Ok(());
+        }
         let mut expr = parse_expr("f()")?;
         if let Expr::Function(function) = &mut expr
             && let FunctionArguments::List(list) = &mut function.args

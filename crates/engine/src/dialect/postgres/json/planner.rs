@@ -9,7 +9,7 @@ use datafusion::logical_expr::planner::{ExprPlanner, PlannerResult, RawBinaryExp
 use datafusion::logical_expr::{Expr, ExprSchemable, cast, lit, when};
 use datafusion::sql::sqlparser::ast::BinaryOperator;
 use engine_rows::is_string;
-use engine_rows::postgres::{JsonKind, PgType, json, sql_error};
+use engine_rows::postgres::{JsonKind, PgType, arrays, json, sql_error};
 
 use crate::dialect::comparisons::Operand;
 use crate::dialect::json_path::json_member;
@@ -17,7 +17,8 @@ use crate::dialect::postgres::arrays::{as_array, is_array, printed_as_jsonb};
 use crate::dialect::postgres::json::PLACEHOLDER;
 use crate::dialect::postgres::json::syntax::split_name;
 use crate::dialect::postgres::json::values::{
-    apply, cast_text, comparison_key, converted_text, is_json, json_text, normalize, wrap,
+    apply, cast_text, comparison_key, converted_text, is_json, is_json_column, json_text, normalize,
+    with_column_as_jsonb, wrap,
 };
 use crate::dialect::udf::from_kernel;
 use crate::error::{invalid_query, rejected, unsupported};
@@ -106,9 +107,9 @@ fn plan_call(operation: &str, arguments: &[Operand], schema: &DFSchema) -> Resul
     let keys = |keys: &Operand| as_array(keys.clone(), &Utf8);
     Ok(match (action, arguments) {
         ("cast", [value]) => wrap(kind, cast_text(value.clone(), kind)?),
-        ("from", [value]) => wrap(kind, converted_text(value.clone(), kind)?),
-        ("agg", [list]) if kind == JsonKind::Json => wrap(kind, printed_as_jsonb(list.expr.clone())),
-        ("agg", [list]) => wrap(kind, normalize(printed_as_jsonb(list.expr.clone()))),
+        ("from", [value]) => wrap(kind, converted_text(with_column_as_jsonb(value, schema), kind)?),
+        ("agg", [list]) if kind == JsonKind::Json => wrap(kind, aggregated_text(list, schema)),
+        ("agg", [list]) => wrap(kind, normalize(aggregated_text(list, schema))),
         ("extract" | "extract_text", [value, steps @ ..]) => {
             extract(value.clone(), steps, action == "extract_text", schema)?
         }
@@ -134,9 +135,30 @@ fn plan_call(operation: &str, arguments: &[Operand], schema: &DFSchema) -> Resul
             .call(vec![cast_text(value.clone(), kind)?]),
         ("array_elements", [value]) => array_elements(cast_text(value.clone(), kind)?, Some(kind)),
         ("array_elements_text", [value]) => array_elements(cast_text(value.clone(), kind)?, None),
-        ("build_array" | "build_object", _) => build(arguments, kind, action == "build_object")?,
+        ("build_array" | "build_object", _) => {
+            let values: Vec<_> = arguments.iter().map(|value| with_column_as_jsonb(value, schema)).collect();
+            build(&values, kind, action == "build_object")?
+        }
         _ => return Err(invalid_query(format!("{PLACEHOLDER} takes other arguments"))),
     })
+}
+
+/// Returns the JSON text of a call of `array_agg`.
+fn aggregated_text(list: &Operand, schema: &DFSchema) -> Expr {
+    let arguments = match &list.expr {
+        Expr::AggregateFunction(call) => &call.params.args[..],
+        Expr::WindowFunction(call) => &call.params.args[..],
+        _ => &[],
+    };
+    if !matches!(arguments, [value] if is_json_column(value, schema)) {
+        return printed_as_jsonb(list.expr.clone());
+    }
+    let [texts, values] =
+        [Utf8, JsonKind::Jsonb.data_type()].map(|element| DataType::new_list(element, true));
+    let parse = from_kernel("as_jsonb_elements", [texts], values, |[lists]| {
+        arrays::map_elements(lists, |texts| JsonKind::Jsonb.wrap(&json::normalize([texts])?))
+    });
+    printed_as_jsonb(parse.call(vec![list.expr.clone()]))
 }
 
 /// Returns a list of JSON values of this kind, or else of their texts.
@@ -184,13 +206,17 @@ fn build(arguments: &[Operand], kind: JsonKind, is_object: bool) -> Result<Expr>
 fn extract(value: Operand, mut steps: &[Operand], as_text: bool, schema: &DFSchema) -> Result<Expr> {
     let mut value = without_cast(value, schema);
     let kind = JsonKind::of(&value.data_type).unwrap_or(JsonKind::Jsonb);
-    let is_normalized_or_json = is_json(&value.data_type);
+    let mut is_normalized_or_json = is_json(&value.data_type);
     let mut is_field = false;
     while let (DataType::Struct(fields), [step, rest @ ..]) = (&value.data_type, steps)
         && JsonKind::of(&value.data_type).is_none()
-        && let Some(key) = constant_key(&step.expr).filter(|key| fields.find(key).is_some())
+        && let Some(key) = constant_key(&step.expr)
+        && let Some(field) = fields.iter().find(|field| json::json_key(field) == key)
     {
-        (value, steps, is_field) = (Operand::new(get_field(value.expr, key), schema), rest, true);
+        // The steps continue in a column of JSON as they do in any text.
+        is_field = !json::is_stored_json(field);
+        is_normalized_or_json = is_field;
+        (value, steps) = (Operand::new(get_field(value.expr, field.name()), schema), rest);
     }
     if is_field && as_text && steps.is_empty() && is_string(&value.data_type) {
         return Ok(value.expr);

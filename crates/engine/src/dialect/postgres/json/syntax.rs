@@ -112,7 +112,9 @@ fn extract(value: &Expr, steps: &[Expr], as_text: bool) -> Expr {
 
 fn rewrite_call(function: &mut Function) -> Result<Option<Expr>> {
     let name = match function_name(function) {
-        name if name == "to_json" || name == "array_to_json" => "json_from".to_owned(),
+        name if matches!(name.as_str(), "to_json" | "array_to_json" | "row_to_json") => {
+            "json_from".to_owned()
+        }
         name if name == "to_jsonb" => "jsonb_from".to_owned(),
         name => name,
     };

@@ -2,8 +2,9 @@
 
 use datafusion::arrow::array::ArrayRef;
 use datafusion::arrow::datatypes::DataType::{self, Utf8};
+use datafusion::common::DFSchema;
 use datafusion::error::Result;
-use datafusion::logical_expr::{Expr, cast};
+use datafusion::logical_expr::{Expr, ExprSchemable, cast};
 use engine_rows::is_string;
 use engine_rows::postgres::{JsonKind, PgType, json};
 
@@ -23,6 +24,22 @@ pub(super) fn is_json(data_type: &DataType) -> bool {
 fn is_row(data_type: &DataType) -> bool {
     matches!(data_type, DataType::Struct(fields)
         if fields.iter().enumerate().all(|(index, field)| *field.name() == format!("c{index}")))
+}
+
+/// Returns whether a value is a table's column of the type `json`. Clients get that as `text`.
+pub(super) fn is_json_column(value: &Expr, schema: &DFSchema) -> bool {
+    value.to_field(schema).is_ok_and(|(_, field)| json::is_stored_json(&field))
+}
+
+/// Converts such a column to `jsonb`, so that it is not quoted as a string. Returns any other value unchanged.
+pub(super) fn with_column_as_jsonb(value: &Operand, schema: &DFSchema) -> Operand {
+    if !is_json_column(&value.expr, schema) {
+        return value.clone();
+    }
+    Operand {
+        expr: wrap(JsonKind::Jsonb, normalize(value.expr.clone())),
+        data_type: JsonKind::Jsonb.data_type(),
+    }
 }
 
 /// Applies a kernel from strings to strings.
