@@ -203,6 +203,12 @@ def test_with_a_certificate_a_client_needs_tls_and_a_token(idle: Daemon) -> None
     with Endpoint(5433, READER).connect(**verified) as connection:
         assert connection.pgconn.ssl_in_use
         assert len(connection.execute("SELECT repeat('x', 1000) FROM generate_series(1, 1000)").fetchall()) == 1000
+        with concurrent.futures.ThreadPoolExecutor(1) as pool:
+            running = pool.submit(connection.execute, ENDLESS)
+            # A request that precedes the query has no effect.
+            while not concurrent.futures.wait([running], 0.1).done:
+                connection.cancel_safe()
+        assert "user request" in str(running.exception())
     with pytest.raises(psycopg.OperationalError, match="TLS"):
         Endpoint(5433, READER).connect(sslmode="disable")
     with pytest.raises(psycopg.OperationalError, match="token"):

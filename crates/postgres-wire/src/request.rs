@@ -25,6 +25,8 @@ pub enum Request {
     },
     /// Cancel the running query of the connection that has this key.
     Cancel(CancelKey),
+    /// Let other connections use the thread. A client can send a long series of commands that need no I/O.
+    Yield,
     /// Start a query. If that fails, pass the error to `deliver`.
     Start {
         /// The id by which later requests refer to its result.

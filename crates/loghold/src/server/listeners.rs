@@ -1,6 +1,7 @@
 //! The listening sockets, and the credentials for authentication and TLS. A port without authentication may only listen
 //! on a loopback address.
 
+use std::collections::BTreeMap;
 use std::net::{SocketAddr, TcpListener as Socket};
 use std::path::Path;
 use std::time::{Duration, SystemTime};
@@ -130,6 +131,9 @@ struct Exposure {
     hint: &'static str,
 }
 
+/// The ports that the server has opened so far, each with its option.
+type OwnPorts = BTreeMap<u16, &'static str>;
+
 /// The listening sockets. A socket stays open until this struct and all listeners cloned from it are dropped.
 #[derive(Debug)]
 pub(super) struct Sockets {
@@ -150,31 +154,39 @@ impl Sockets {
         let serves_s3 = !config.buckets.is_empty();
         let inherited = inherited_sockets(serves_s3)?;
         let is_inherited = inherited.s3.is_some() || inherited.http.is_some();
+        let mut ports = OwnPorts::new();
         let s3 = (serves_s3 || inherited.s3.is_some()).then(|| {
             let exposure = Exposure {
                 danger: "read the buckets with your credentials",
                 hint: "use an address at 127.0.0.1, or limit access with --keys",
             };
-            listen(config.s3, "--s3", inherited.s3, credentials.keys.is_some(), exposure)
+            listen(config.s3, "--s3", inherited.s3, credentials.keys.is_some(), exposure, &mut ports)
         });
         let http = config.http.map(|address| {
             let exposure = Exposure {
                 danger: "see what is here",
                 hint: "let it listen at 127.0.0.1, or name a file with a token with --http-token",
             };
-            listen(address, "--http", inherited.http, credentials.tokens.is_some(), exposure)
+            listen(address, "--http", inherited.http, credentials.tokens.is_some(), exposure, &mut ports)
         });
         let postgres = config.postgres.map(|address| {
             let exposure = Exposure {
                 danger: "read all tables",
                 hint: "let it listen at 127.0.0.1, or name a file with a token with --http-token",
             };
-            listen(address, "--postgres", inherited.postgres, credentials.tokens.is_some(), exposure)
+            listen(
+                address,
+                "--postgres",
+                inherited.postgres,
+                credentials.tokens.is_some(),
+                exposure,
+                &mut ports,
+            )
         });
         Ok(Sockets {
             s3: s3.transpose()?,
             http: http.transpose()?,
-            kafka: listen_kafka(config, credentials, notes)?,
+            kafka: listen_kafka(config, credentials, notes, &mut ports)?,
             postgres: postgres.transpose()?,
             is_socket_activated: is_inherited,
         })
@@ -224,12 +236,13 @@ fn listen_kafka(
     config: &ServerConfig,
     credentials: &Credentials,
     notes: &Notes,
+    ports: &mut OwnPorts,
 ) -> CommandResult<Option<Socket>> {
     let exposure = Exposure {
         danger: "read and write all streams",
         hint: "let it listen at 127.0.0.1, or name a file with a token with --http-token",
     };
-    let open = |address| listen(address, "--kafka", None, credentials.tokens.is_some(), exposure);
+    let mut open = |address| listen(address, "--kafka", None, credentials.tokens.is_some(), exposure, ports);
     match config.kafka.listener {
         KafkaListener::At(address) => open(address).map(Some),
         KafkaListener::DefaultIfFree => match open(SocketAddr::from(([127, 0, 0, 1], KAFKA_PORT))) {
@@ -264,10 +277,11 @@ fn inherited_sockets(serves_s3: bool) -> CommandResult<PerPort<Socket>> {
 /// connection is rejected. Without authentication, the address must be a loopback address.
 fn listen(
     address: SocketAddr,
-    option: &str,
+    option: &'static str,
     inherited: Option<Socket>,
     has_authentication: bool,
     exposure: Exposure,
+    ports: &mut OwnPorts,
 ) -> CommandResult<Socket> {
     // A socket inherited from systemd may be bound to a different address than the command line names, so check its
     // actual address.
@@ -281,17 +295,21 @@ fn listen(
         let Exposure { danger, hint } = exposure;
         return Err(CommandError::usage(format!("whoever reaches {bound} would {danger}")).hint(hint));
     }
-    match inherited {
-        Some(socket) => Ok(socket),
-        None => bind(address, option),
-    }
+    let socket = inherited.map_or_else(|| bind(address, option, ports), Ok)?;
+    ports.insert(bound.port(), option);
+    Ok(socket)
 }
 
-fn bind(address: SocketAddr, option: &str) -> CommandResult<Socket> {
+fn bind(address: SocketAddr, option: &str, ports: &OwnPorts) -> CommandResult<Socket> {
     Socket::bind(address).map_err(|error| {
         let failure = CommandError::io(format_args!("listening at {address}"), &error);
         if error.kind() == std::io::ErrorKind::AddrInUse {
-            failure.hint(format!("another program has this port: end it, or give another one with {option}"))
+            failure.hint(match ports.get(&address.port()) {
+                Some(other) => {
+                    format!("{other} has this port too: give another one with {option} or {other}")
+                }
+                None => format!("another program has this port: end it, or give another one with {option}"),
+            })
         } else {
             failure
         }

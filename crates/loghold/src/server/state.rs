@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use budget::Budget;
+use budget::{Budget, MemoryPool};
 use host::locked;
 use http_server::Server;
 use streams::{Catalog, Streams, ensure_stream_name};
@@ -38,6 +38,10 @@ const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// How long a standby's report of its failure counts. It repeats the report with every probe.
 const STANDBY_REPORT_TTL: Duration = Duration::from_secs(5);
 
+/// The limit of [`ServerState::read_requests`], and the size of a small reservation in it.
+const READ_REQUESTS_BYTES_MAX: u64 = 160 << 20;
+const SMALL_READ_REQUEST_BYTES: usize = 128 << 10;
+
 /// The shared state that lives as long as the process.
 #[derive(Debug)]
 pub(super) struct ServerState {
@@ -46,6 +50,9 @@ pub(super) struct ServerState {
     pub(super) credentials: Credentials,
     pub(super) health: Health,
     pub(super) budget: Budget,
+    /// Pool for the text of queries, and for the requests of clients that cannot append. However slowly they arrive,
+    /// they take nothing that appends need.
+    pub(super) read_requests: MemoryPool,
     pub(super) rejections: RejectionStats,
     pub(super) queries: Arc<QueryPool>,
     /// The addresses of the ports. Set before the listeners start.
@@ -101,6 +108,10 @@ impl ServerState {
             health: Health::for_server(Weak::clone(weak) as _),
             rejections: RejectionStats::default(),
             queries: QueryPool::new(current.config.query_limits(), &budget.responses),
+            read_requests: MemoryPool::new(
+                (budget.bytes / 64 * 3).min(READ_REQUESTS_BYTES_MAX),
+                SMALL_READ_REQUEST_BYTES,
+            ),
             budget,
             addresses: OnceLock::new(),
             postgres_connections: AtomicU64::new(0),

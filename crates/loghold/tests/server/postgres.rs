@@ -1,7 +1,7 @@
 //! The `PostgreSQL` port's connections: options, tokens, limits, cancellation and shutdown.
 
-use std::io::Read;
-use std::net::TcpStream;
+use std::io::{Read, Write};
+use std::net::{TcpListener, TcpStream};
 
 use rustix::process::Signal;
 use serde_json::json;
@@ -13,7 +13,7 @@ const ADMIN: &str = "token-of-the-admin";
 const READER: &str = "token-of-the-reader";
 const WRITER: &str = "token-of-the-writer";
 
-const ENDLESS: &str = "SELECT count(*) FROM range(1000000000000) t(n) WHERE n % 7 = 9";
+pub(crate) const ENDLESS: &str = "SELECT count(*) FROM range(1000000000000) t(n) WHERE n % 7 = 9";
 const ENDLESS_EXPORT: &str = "SELECT repeat('x', 1000) FROM range(1000000000000)";
 
 #[test]
@@ -27,6 +27,10 @@ fn the_port_is_off_by_default_and_needs_a_token_beyond_localhost() {
     assert_eq!(server.get("/v1/streams").expect(200).json()["postgres"], server.postgres_address());
     let taken = format!("other --postgres {}", server.postgres_address());
     assert_contains(server.fail_to_start(1, &taken), "give another one with --postgres");
+
+    let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+    let twice = format!("serve other --s3 0 --kafka off --http {port} --postgres {port}");
+    assert_contains(server.fail(1, &twice), "--http has this port too");
 }
 
 #[test]
@@ -119,6 +123,15 @@ fn a_cancellation_a_timeout_and_a_disconnect_end_the_query() {
     wait_for_running_queries(&server, 1);
     drop(client);
     wait_for_running_queries(&server, 0);
+
+    let mut pipelining = server.postgres("");
+    pipelining.begin(ENDLESS);
+    wait_for_running_queries(&server, 1);
+    pipelining.send_bytes(&b"Q\0\0\0\x0dSELECT 1\0".repeat(4000));
+    drop(pipelining);
+    wait_until("its query is cancelled", || {
+        server.metric(r#"loghold_queries_total{outcome="left"}"#) == Some(4)
+    });
     wait_until("the engines exit", || engines(&server).is_empty());
     assert_eq!(server.metric("loghold_postgres_connections"), Some(0));
 }
@@ -193,11 +206,36 @@ fn prepared_statements_cannot_starve_appends_or_queries() {
         assert!(clients.len() < 10, "the pool has 8 MiB");
     };
     assert_contains(error, "53200 prepared statements");
-    assert!(reserved() > 4 << 20);
+    assert!(reserved() > 2 << 20);
     server.append_numbers("t", 0..100_000);
     assert_eq!(server.postgres("").rows("SELECT count(*) FROM t"), [["100000"]]);
+    let mut cursor = server.postgres("");
+    cursor.rows("BEGIN");
+    cursor.parse("", "SELECT n FROM t");
+    cursor.bind("p", "");
+    assert_eq!(cursor.fetch("p", 10).expect_rows().len() + cursor.fetch("p", 0).expect_rows().len(), 100_000);
+    drop(cursor);
     clients.clear();
     wait_until("the memory is free", || reserved() == 0);
+}
+
+#[test]
+fn half_sent_queries_take_no_memory_from_appends() {
+    let server = TestServer::start("--postgres 0 --memory 256MiB");
+    let metric = |name, pool| server.metric(&format!(r#"loghold_memory_{name}{{use="{pool}"}}"#)).unwrap();
+    let text = vec![b' '; 40_000];
+    let head = b"POST /v1/query HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1000000\r\n\r\n";
+    let stall = |_| {
+        let (mut postgres, mut http) = (server.postgres(""), server.connect());
+        postgres.send_bytes(&[&b"Q"[..], &1_000_000_u32.to_be_bytes(), &text].concat());
+        http.write_all(&[&head[..], &text].concat()).unwrap();
+        (postgres, http)
+    };
+    let _stalled: Vec<_> = (0..20).map(stall).collect();
+    wait_until("they wait for memory", || metric("waiting", "reads") > 20);
+    assert_eq!([metric("reserved_bytes", "bodies"), metric("waiting", "bodies")], [0, 0]);
+    server.append_numbers("t", 0..100_000);
+    assert_eq!(server.postgres("").rows("SELECT count(*) FROM t"), [["100000"]]);
 }
 
 #[test]

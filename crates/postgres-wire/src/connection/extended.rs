@@ -185,6 +185,7 @@ impl Connection {
         let result = match std::mem::replace(&mut portal.state, PortalState::Used) {
             PortalState::Bound(binding) => self.open_result(&statement, route, binding)?,
             PortalState::Open(result) => result,
+            PortalState::Discarded(error) => return Err(error.into()),
             PortalState::Used => return Err(cannot_run(name)),
         };
         Ok((statement, result))

@@ -21,6 +21,9 @@ use crate::prepared::Prepared;
 use crate::request::{CancelKey, Request, ResultId};
 use crate::session::Session;
 
+/// How many messages and statements are handled between two [`Request::Yield`].
+const STEPS_PER_YIELD: u8 = 16;
+
 /// What the server offers to a connection and demands of it.
 #[derive(Clone, Copy, Debug)]
 pub struct ConnectionOptions {
@@ -63,6 +66,7 @@ pub struct Connection {
     deferred: Option<Incoming>,
     /// After an error in the extended protocol, all messages up to `Sync` are ignored.
     is_skipping: bool,
+    steps_since_yield: u8,
     results_started: u64,
     /// The only open result that the driver does not regard as suspended.
     active_result: Option<ResultId>,
@@ -106,6 +110,7 @@ impl Connection {
             unchecked: None,
             deferred: None,
             is_skipping: false,
+            steps_since_yield: 0,
             results_started: 0,
             active_result: None,
         }
@@ -193,6 +198,18 @@ impl Connection {
             + self.deferred.as_ref().map_or(0, |incoming| incoming.size_bytes)
     }
 
+    /// Returns the part of [`Connection::held_bytes`] that the half-read results of portals take.
+    pub fn suspended_bytes(&self) -> usize {
+        self.prepared.result_bytes()
+    }
+
+    /// Frees those results. The next use of each of their portals fails with `error`.
+    pub fn discard_suspended(&mut self, error: &QueryError) {
+        for id in self.prepared.discard_results(error) {
+            self.drop_result(id);
+        }
+    }
+
     /// Returns whether the client has logged in, and the connection is still open.
     pub fn is_authenticated(&self) -> bool {
         matches!(self.phase, Phase::Ready)
@@ -209,6 +226,10 @@ impl Connection {
     fn step(&mut self) -> Result<Option<Request>, SqlError> {
         if self.run.is_some() {
             return Ok(self.continue_run());
+        }
+        self.steps_since_yield = (self.steps_since_yield + 1) % STEPS_PER_YIELD;
+        if self.steps_since_yield == 0 {
+            return Ok(Some(Request::Yield));
         }
         if self.batch.is_some() {
             if let Err(error) = self.continue_batch() {

@@ -21,6 +21,12 @@ const GSS_REQUEST: u32 = 80_877_104;
 /// The size of a startup packet's length and version.
 const STARTUP_HEADER_BYTES: usize = 8;
 
+/// The first four bytes of HTTP requests. None is a valid length of a startup packet.
+const HTTP_STARTS: [&[u8]; 7] = [b"GET ", b"POST", b"PUT ", b"HEAD", b"DELE", b"PATC", b"OPTI"];
+
+const HTTP_RESPONSE: &str = "HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\nConnection: close\r\n\r\n\
+                             this is the PostgreSQL port: send HTTP requests to the port of --http\n";
+
 const INVALID_AUTHORIZATION: &str = "28000";
 
 impl Connection {
@@ -50,6 +56,11 @@ impl Connection {
         let Some(message_bytes) = read_length(self.input.bytes()) else {
             return Ok(Some(Request::Read { message_bytes: 0 }));
         };
+        if HTTP_STARTS.iter().any(|start| self.input.bytes().starts_with(start)) {
+            self.output.forward(HTTP_RESPONSE.as_bytes());
+            self.close();
+            return Ok(None);
+        }
         if !(STARTUP_HEADER_BYTES..=STARTUP_BYTES_MAX).contains(&message_bytes) {
             return Err(SqlError::new(PROTOCOL_VIOLATION, "invalid length of startup packet"));
         }

@@ -20,9 +20,10 @@ pub(crate) struct Driver {
     pub(crate) piece_bytes: usize,
     /// The type of the column of each result.
     pub(crate) column_type: u32,
-    /// Each request other than `Read`, `Write` and `Fetch`. A result that is dropped before its end shows as `Abandon`.
+    /// Each request other than `Read`, `Write`, `Fetch` and `Yield`. A result that is dropped before its end shows as `Abandon`.
     pub(crate) log: Vec<&'static str>,
     pub(crate) queries: Vec<(Query, Option<Duration>)>,
+    pub(crate) yields: usize,
     pub(crate) is_closed: bool,
     /// From the last `Read`.
     pub(crate) needed_bytes: usize,
@@ -48,6 +49,7 @@ impl Driver {
             column_type: 23,
             log: Vec::new(),
             queries: Vec::new(),
+            yields: 0,
             is_closed: false,
             needed_bytes: 0,
             results: BTreeMap::new(),
@@ -78,8 +80,12 @@ impl Driver {
                     self.needed_bytes = message_bytes;
                     break;
                 }
+                Request::Write(bytes) if bytes.starts_with(b"HTTP/1.1 400 ") => {
+                    responses.push("HTTP(400)".to_owned());
+                }
                 Request::Write(bytes) => responses.extend(summarize_all(&bytes, self.is_admitted)),
                 Request::Fetch(id) => self.fetch(id),
+                Request::Yield => self.yields += 1,
                 other => {
                     let entry = self.serve(other);
                     self.log.push(entry);

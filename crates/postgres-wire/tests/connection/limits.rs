@@ -78,6 +78,15 @@ fn large_settings_are_limited_alone_and_in_savepoints() {
 fn a_client_that_does_not_read_stops_the_output() {
     let mut driver = Driver::logged_in();
     driver.connection.receive(&encode(&format!("Q {}", "SHOW ALL;".repeat(5000))));
-    let Request::Write(bytes) = driver.connection.poll() else { panic!("it writes first") };
+    let first = std::iter::repeat_with(|| driver.connection.poll())
+        .find(|request| !matches!(request, Request::Yield));
+    let Some(Request::Write(bytes)) = first else { panic!("it writes first") };
     assert!(bytes.len() + driver.connection.held_bytes() < 100_000);
+}
+
+#[test]
+fn a_long_batch_of_commands_yields_the_thread() {
+    let mut driver = Driver::logged_in();
+    assert!(driver.exchange(&format!("Q {}", "RESET ALL;".repeat(1000))).ends_with("C(RESET) Z(I)"));
+    assert!(driver.yields > 50, "{}", driver.yields);
 }

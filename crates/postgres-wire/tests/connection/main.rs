@@ -66,6 +66,20 @@ fn a_half_read_result_is_suspended_until_its_portal_is_executed_or_dropped() {
 }
 
 #[test]
+fn each_fetch_resumes_a_result_and_a_discarded_one_fails_alone() {
+    let mut driver = Driver::logged_in();
+    driver.exchange("Q BEGIN | P - SELECT generate_series(1,9) | B a - | E a 2 | S");
+    assert_eq!(driver.exchange("E a 2 | S"), "D(3) D(4) s Z(T)");
+    assert_eq!(driver.take_log(), "Execute Suspend Resume Suspend");
+    assert!(driver.connection.suspended_bytes() > 0);
+    driver.connection.discard_suspended(&error("53200"));
+    assert_eq!(driver.connection.suspended_bytes(), 0);
+    assert_eq!(driver.exchange("E a 2 | S"), "E(53200) Z(E)");
+    assert_eq!(driver.take_log(), "Abandon");
+    assert_eq!(driver.exchange("Q ROLLBACK"), "C(ROLLBACK) Z(I)");
+}
+
+#[test]
 fn an_error_in_the_middle_of_a_row_follows_the_last_whole_row() {
     let mut driver = Driver::logged_in();
     assert_eq!(driver.exchange("Q SELECT generate_series(1,3) torn"), "T(n:23) D(1) D(2) E(53200) Z(I)");

@@ -103,7 +103,8 @@ fn an_unacceptable_startup_message_is_fatal() {
     for (bytes, response) in [
         (packet(2 << 16, b"\0"), "E(FATAL,0A000)"),
         (packet(3 << 16, b"user\0\xff\0\0"), "E(FATAL,22021)"),
-        (b"GET / HTTP/1.1".to_vec(), "E(FATAL,08P01)"),
+        (b"SSH-2.0-OpenSSH".to_vec(), "E(FATAL,08P01)"),
+        (b"GET / HTTP/1.1".to_vec(), "HTTP(400)"),
     ] {
         assert_eq!(Driver::new(Tls::Unavailable, false).send(&bytes), [response]);
     }

@@ -38,8 +38,9 @@ pub(super) async fn run_query(
     _: NoParams,
 ) -> Result<Response<Body>, Problem> {
     let format = negotiate_format(&headers)?;
-    let (body, _reservation) = read_decompressed(&api, &headers, body, BODY_BYTES_MAX).await?;
     let server = &api.server;
+    let (body, _reservation) =
+        read_decompressed(&server.read_requests, &headers, body, BODY_BYTES_MAX).await?;
     let tables = QueryTables::new(&server.streams, &server.catalog, now.s3.files(), sender.permissions);
     // The request body is dropped after parsing, so its memory reservation also covers the parsed query.
     let query = parse_query(&body, format)?;

@@ -17,6 +17,7 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 use crate::process::stop_signal::wait_closed;
+use crate::server::auth::permissions::Scope;
 use crate::server::kafka::broker::{Broker, Caller, busy_error};
 use crate::server::kafka::produce::{BATCH_BYTES_MAX, MEMORY_COPIES};
 use crate::server::kafka::session::{EncodedResponse, PendingResponse, Session};
@@ -49,7 +50,8 @@ pub(super) async fn serve(broker: Arc<Broker>, socket: TcpStream, slot: Slot) {
     let _best_effort = socket.set_nodelay(true);
     let node = BrokerAddress { host: local.ip().to_canonical().to_string(), port: local.port() };
     let budget = &broker.server.budget;
-    let socket = TimeoutSocket::new(socket, slot, response_timeouts([&budget.responses, &budget.bodies]));
+    let timeouts = response_timeouts([&budget.responses, &budget.bodies, &broker.server.read_requests]);
+    let socket = TimeoutSocket::new(socket, slot, timeouts);
     let sender = ClientInfo { address: Some(peer.ip().to_canonical()), ..ClientInfo::default() };
     let mut caller = Caller {
         broker,
@@ -150,7 +152,8 @@ async fn read_request(
     session: &Session,
     reader: &mut (impl AsyncRead + Unpin),
 ) -> KafkaResult<Option<(Bytes, Reservation)>> {
-    let (bytes_max, idle_max) = if session.is_unauthenticated() {
+    let permissions = session.permissions();
+    let (bytes_max, idle_max) = if permissions.is_none() {
         (UNAUTHENTICATED_BYTES_MAX, UNAUTHENTICATED_TIMEOUT)
     } else {
         (REQUEST_BYTES_MAX, IDLE_TIMEOUT)
@@ -165,7 +168,9 @@ async fn read_request(
             "a request has at most {bytes_max} bytes, or this is not Kafka's protocol"
         )));
     }
-    let pool = &session.caller.broker.server.budget.bodies;
+    let server = &session.caller.broker.server;
+    let may_append = permissions.is_some_and(|permissions| permissions.allows_any(Scope::Append));
+    let pool = if may_append { &server.budget.bodies } else { &server.read_requests };
     let mut reservation = Reservation::default();
     let mut upload = UploadTimer::default();
     let mut request = Vec::with_capacity(len.min(UNRESERVED_PREFIX_BYTES));

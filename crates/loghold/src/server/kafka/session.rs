@@ -67,12 +67,8 @@ impl Session {
         }
     }
 
-    /// Returns whether the client still has to authenticate.
-    pub(super) fn is_unauthenticated(&self) -> bool {
-        self.permissions().is_none()
-    }
-
-    fn permissions(&self) -> Option<Arc<Permissions>> {
+    /// Returns `None` if the client still has to authenticate.
+    pub(super) fn permissions(&self) -> Option<Arc<Permissions>> {
         match &self.caller.broker.server.credentials.tokens {
             Some(tokens) => tokens.permissions_of(self.token.as_ref()?),
             None => Some(Permissions::all()),

@@ -1,8 +1,13 @@
 //! `SessionMemory`: reserves what one connection's state machine holds.
 //!
-//! What a client can keep while it is idle has a pool of its own, so it cannot starve appends or queries.
+//! What a client can keep while it is idle has a pool of its own, so it cannot starve appends or queries. No token can
+//! fill that pool: the more it holds, the more it must leave free. So the error goes to a token that holds much, and
+//! within a token first to its largest connections.
 
-use budget::{Budget, PoolExhaustedError, Reservation};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use budget::{Budget, MemoryPool, PoolExhaustedError, Reservation};
 use query_wire::{QueryError, QueryErrorKind};
 
 use crate::server::limits::reserved_bytes::UNRESERVED_BYTES_MAX;
@@ -17,10 +22,16 @@ const PREFIX_BUFFER_BYTES: usize = 4 * UNRESERVED_PREFIX_BYTES;
 /// The output buffers for ordinary rows, which are part of their query's reservation.
 const OUTPUT_BYTES: usize = 256 << 10;
 
-#[derive(Default)]
+/// A token may hold this many times what it leaves free.
+const SHARE_RATIO: usize = 3;
+
 pub(super) struct SessionMemory {
     /// For prepared statements, portals and settings.
-    state: Reservation,
+    statements: Reservation,
+    /// For the rows of suspended portals that the state machine has and the client has not fetched.
+    results: Reservation,
+    /// The sum of those two reservations over all connections with this one's token.
+    token_bytes: Arc<AtomicUsize>,
     /// For a large message, until it has been handled.
     message: Reservation,
     /// For a large row, until it has been sent.
@@ -28,9 +39,19 @@ pub(super) struct SessionMemory {
 }
 
 impl SessionMemory {
-    /// Reserves the state of a connection that waits for input, and releases all else but the memory for the incomplete
-    /// message, which has `message_bytes`.
-    pub(super) fn reserve_state(
+    pub(super) fn new(token_bytes: Arc<AtomicUsize>) -> SessionMemory {
+        SessionMemory {
+            statements: Reservation::default(),
+            results: Reservation::default(),
+            token_bytes,
+            message: Reservation::default(),
+            row: Reservation::default(),
+        }
+    }
+
+    /// Reserves the state of a connection that waits for input, apart from its half-read results. Releases the memory
+    /// for rows and messages, except for the incomplete message, which has `message_bytes`.
+    pub(super) fn reserve_statements(
         &mut self,
         budget: &Budget,
         held_bytes: usize,
@@ -44,29 +65,79 @@ impl SessionMemory {
             message_bytes
         });
         let bytes = held_bytes.saturating_sub(input_bytes + UNRESERVED_BYTES_MAX);
-        self.state.shrink(bytes);
-        if budget.statements.try_grow(&mut self.state, bytes) {
+        let pool = &budget.statements;
+        // The last quarter of the pool is for half-read results.
+        if resize(&mut self.statements, bytes, &self.token_bytes, pool, pool.capacity_bytes() / 4) {
             return Ok(());
         }
-        let message = "prepared statements and half-read results take all memory that there is for them";
+        let message = "prepared statements exceed this client's share of the memory for them";
         Err(QueryError::new(QueryErrorKind::Memory, message)
             .hint("close statements and cursors that are no longer needed, or raise --memory"))
     }
 
-    pub(super) async fn reserve_message(&mut self, budget: &Budget, bytes: usize) -> Result<(), QueryError> {
-        budget.bodies.grow(&mut self.message, MESSAGE_COPIES * bytes).await.map_err(exhausted_error)
+    /// Reserves what the state machine of a connection that waits for input has of its half-read results.
+    pub(super) fn reserve_results(&mut self, budget: &Budget, bytes: usize) -> Result<(), QueryError> {
+        if resize(&mut self.results, bytes, &self.token_bytes, &budget.statements, 0) {
+            return Ok(());
+        }
+        let message = "the rest of this result was discarded, because half-read results exceed this client's \
+                       share of the memory for them";
+        Err(QueryError::new(QueryErrorKind::Memory, message)
+            .hint("close cursors that are no longer needed, read the result in one piece, or raise --memory"))
+    }
+
+    pub(super) async fn reserve_message(
+        &mut self,
+        pool: &MemoryPool,
+        bytes: usize,
+    ) -> Result<(), QueryError> {
+        pool.grow(&mut self.message, MESSAGE_COPIES * bytes).await.map_err(exhausted_error)
     }
 
     /// Reserves what has been added since the last input, which is mostly an incomplete row. Does not wait, because the
     /// query's own reservation is in the same pool.
     pub(super) fn reserve_row(&mut self, budget: &Budget, held_bytes: usize) -> Result<(), QueryError> {
-        let bytes = held_bytes.saturating_sub(self.state.bytes() + self.message.bytes() + OUTPUT_BYTES);
+        let bytes = held_bytes.saturating_sub(self.state_bytes() + self.message.bytes() + OUTPUT_BYTES);
         self.row.shrink(bytes);
         budget.responses.grow_or_reject(&mut self.row, bytes).map_err(|_| {
             QueryError::new(QueryErrorKind::Memory, "a row of the result needs more memory than is free")
                 .hint("select fewer or smaller values, or raise --memory")
         })
     }
+
+    fn state_bytes(&self) -> usize {
+        self.statements.bytes() + self.results.bytes()
+    }
+}
+
+impl Drop for SessionMemory {
+    fn drop(&mut self) {
+        self.token_bytes.fetch_sub(self.state_bytes(), Ordering::Relaxed);
+    }
+}
+
+/// Resizes a reservation that counts in `token_bytes`. Returns false if its token would exceed its share of what the
+/// pool has beyond `spare_bytes`.
+fn resize(
+    reservation: &mut Reservation,
+    bytes: usize,
+    token_bytes: &AtomicUsize,
+    pool: &MemoryPool,
+    spare_bytes: usize,
+) -> bool {
+    let before = reservation.bytes();
+    if bytes <= before {
+        reservation.shrink(bytes);
+        token_bytes.fetch_sub(before - reservation.bytes(), Ordering::Relaxed);
+        return true;
+    }
+    let more = bytes - before;
+    let left_free = pool.capacity_bytes().saturating_sub(pool.reserved_bytes() + more + spare_bytes);
+    // This reservation counts twice, so a large one leaves room for the token's small ones.
+    let held = token_bytes.load(Ordering::Relaxed) + more + bytes;
+    let is_granted = held <= SHARE_RATIO * left_free && pool.try_grow(reservation, bytes);
+    token_bytes.fetch_add(reservation.bytes() - before, Ordering::Relaxed);
+    is_granted
 }
 
 pub(super) fn is_large(message_bytes: usize) -> bool {
@@ -75,4 +146,27 @@ pub(super) fn is_large(message_bytes: usize) -> bool {
 
 fn exhausted_error(error: PoolExhaustedError) -> QueryError {
     QueryError::new(QueryErrorKind::Memory, error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_token_at_its_share_leaves_room_for_its_own_results_and_for_other_tokens() {
+        let (budget, token) = (Budget::new(Budget::BYTES_MIN), Arc::default());
+        let mut holders = Vec::new();
+        for bytes in [1 << 20, 100 << 10, 17 << 10] {
+            holders.extend(std::iter::from_fn(|| {
+                let mut memory = SessionMemory::new(Arc::clone(&token));
+                memory.reserve_statements(&budget, bytes, 0).ok().map(|()| memory)
+            }));
+        }
+        assert!(budget.statements.reserved_bytes() > budget.statements.capacity_bytes() / 2);
+        holders[0].reserve_results(&budget, 256 << 10).unwrap();
+        SessionMemory::new(Arc::default()).reserve_statements(&budget, 512 << 10, 0).unwrap();
+        holders[0].reserve_statements(&budget, 0, 0).unwrap();
+        holders.clear();
+        assert_eq!((token.load(Ordering::Relaxed), budget.statements.reserved_bytes()), (0, 0));
+    }
 }

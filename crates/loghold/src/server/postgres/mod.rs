@@ -6,6 +6,7 @@ mod memory;
 mod port;
 mod results;
 mod session;
+mod shared_socket;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,7 +1,7 @@
-//! `Port`: what all connections share, which is their number and their cancellation keys.
+//! `Port`: what all connections share, which is their number, their cancellation keys and their tokens' memory.
 
 use std::collections::HashMap;
-use std::sync::atomic::{AtomicI32, Ordering};
+use std::sync::atomic::{AtomicI32, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
 use host::locked;
@@ -22,6 +22,8 @@ pub(super) struct Port {
     /// The clients that have logged in. The map's hash is keyed at random, and a secret is compared as one integer, so
     /// the time of a lookup reveals nothing about the secrets.
     clients: Mutex<HashMap<CancelKey, watch::Sender<()>>>,
+    /// The memory that the connections of each token hold together.
+    token_bytes: Mutex<HashMap<String, Arc<AtomicUsize>>>,
     next_process_id: AtomicI32,
     log: RateLimitedLog,
 }
@@ -40,6 +42,7 @@ impl Port {
             server: Arc::clone(server),
             clients_max: (connections_max - connections_max.div_ceil(SPARE_RATIO)).max(1),
             clients: Mutex::default(),
+            token_bytes: Mutex::default(),
             next_process_id: AtomicI32::new(1),
             log: RateLimitedLog::default(),
         }
@@ -65,6 +68,13 @@ impl Port {
         clients.insert(key, sender);
         self.server.postgres_connections.fetch_add(1, Ordering::Relaxed);
         Ok(Registration { port: self, key, cancellations })
+    }
+
+    /// Returns the counter of the memory that the connections of a valid token hold.
+    pub(super) fn token_bytes(&self, token: &str) -> Arc<AtomicUsize> {
+        let mut tokens = locked(&self.token_bytes);
+        tokens.retain(|_, bytes| Arc::strong_count(bytes) > 1);
+        Arc::clone(tokens.entry(token.to_owned()).or_default())
     }
 
     /// Cancels the running statement of the client with this key, if there is one.

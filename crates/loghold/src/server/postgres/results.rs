@@ -10,6 +10,7 @@ use bytes::Bytes;
 use quantity::show_duration;
 use query_wire::{QueryError, QueryErrorKind};
 use tokio::sync::mpsc::Receiver;
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
 use crate::server::auth::permissions::Permissions;
@@ -41,7 +42,8 @@ struct Source {
     /// The rest of a piece that exceeds [`PIECE_BYTES_MAX`].
     unread: Bytes,
     pieces: Receiver<ResultPiece>,
-    is_spooled: bool,
+    /// Tells the spool whether the client is fetching. `None` until the first suspension.
+    is_fetching: Option<watch::Sender<bool>>,
 }
 
 impl<Id: Copy + Ord> Results<Id> {
@@ -50,7 +52,7 @@ impl<Id: Copy + Ord> Results<Id> {
     }
 
     pub(super) fn insert(&mut self, id: Id, pieces: Receiver<ResultPiece>, permissions: Arc<Permissions>) {
-        let source = Ok(Source { unread: Bytes::new(), pieces, is_spooled: false });
+        let source = Ok(Source { unread: Bytes::new(), pieces, is_fetching: None });
         self.open.insert(id, OpenResult { source, permissions, expires_at: None });
     }
 
@@ -59,6 +61,9 @@ impl<Id: Copy + Ord> Results<Id> {
         self.deadline = timeout.map(|timeout| Instant::now() + timeout);
         if let Some(result) = self.open.get_mut(&id) {
             result.expires_at = None;
+            if let Ok(Source { is_fetching: Some(is_fetching), .. }) = &result.source {
+                is_fetching.send_replace(true);
+            }
         }
     }
 
@@ -68,20 +73,23 @@ impl<Id: Copy + Ord> Results<Id> {
         }
     }
 
-    /// Starts a result's timeout. On its first suspension, `spool` gets the unread bytes and the query's receiver, and
-    /// returns the receiver to use from then on.
+    /// Starts a result's timeout. On its first suspension, `spool` gets the unread bytes, the query's receiver, and
+    /// whether the client is fetching. It returns the receiver to use from then on.
     pub(super) fn suspend(
         &mut self,
         id: Id,
-        spool: impl FnOnce(Bytes, Receiver<ResultPiece>) -> Receiver<ResultPiece>,
+        spool: impl FnOnce(Bytes, Receiver<ResultPiece>, watch::Receiver<bool>) -> Receiver<ResultPiece>,
     ) {
         self.deactivate(id);
         let Some(mut result) = self.open.remove(&id) else { return };
         result.source = result.source.map(|source| {
-            if source.is_spooled {
+            if let Some(is_fetching) = &source.is_fetching {
+                is_fetching.send_replace(false);
                 return source;
             }
-            Source { unread: Bytes::new(), pieces: spool(source.unread, source.pieces), is_spooled: true }
+            let (is_fetching, watched) = watch::channel(false);
+            let pieces = spool(source.unread, source.pieces, watched);
+            Source { unread: Bytes::new(), pieces, is_fetching: Some(is_fetching) }
         });
         result.expires_at = Some(Instant::now() + SUSPENSION_TIMEOUT);
         self.open.insert(id, result);
@@ -171,7 +179,7 @@ mod tests {
         let started_at = Instant::now();
         for _ in 0..3 {
             results.activate(1, Some(Duration::from_secs(1)));
-            results.suspend(1, |_, pieces| pieces);
+            results.suspend(1, |_, pieces, _| pieces);
             timeout(Duration::from_mins(9), results.next_timeout()).await.unwrap_err();
             results.enforce_timeouts();
             assert!(!query.is_closed());

@@ -9,9 +9,12 @@ use http_server::{Slot, TimeoutSocket, Timeouts};
 use postgres_wire::{CancelKey, Request, ResultId};
 use query_wire::{Query, QueryError, QueryErrorKind};
 use tokio::net::TcpStream;
+use tokio::task::yield_now;
+use tokio::time::sleep;
 
 use crate::process::stop_signal::wait_closed;
 use crate::server::auth::permissions::{Permissions, Scope};
+use crate::server::limits::reserved_bytes::UNRESERVED_BYTES_MAX;
 use crate::server::limits::timeouts::{
     UNRESERVED_PREFIX_BYTES, UploadTimer, enable_keepalive, response_timeouts,
 };
@@ -19,14 +22,18 @@ use crate::server::postgres::connection::{Connection, Greeting};
 use crate::server::postgres::memory::{SessionMemory, is_large};
 use crate::server::postgres::port::{Port, Registration};
 use crate::server::postgres::results::Results;
+use crate::server::postgres::shared_socket::SharedSocket;
 use crate::server::query::QueryTables;
 use crate::server::state::ServerState;
 
 /// How long a write may stay blocked while nobody else waits for memory.
 const WRITE_TIMEOUT: Duration = Duration::from_mins(10);
 
-/// How much input is read ahead during a query. Only a read notices that the client has disconnected.
+/// How much input is read ahead during a query. A read notices at once that the client has disconnected.
 const READ_AHEAD_BYTES_MAX: usize = 32 << 10;
+
+/// How often a query checks for a disconnect behind more input than that.
+const DISCONNECT_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Why a connection ends.
 enum End {
@@ -39,6 +46,7 @@ enum End {
 struct Session<'s> {
     server: &'s ServerState,
     connection: &'s mut Connection,
+    socket: &'s SharedSocket,
     registration: Registration<'s>,
     /// The client's password. It is checked again for all input and each piece of a result, because a reload may
     /// revoke it.
@@ -51,20 +59,21 @@ struct Session<'s> {
 }
 
 pub(super) async fn serve(port: Arc<Port>, socket: TcpStream, peer: IpAddr, slot: Slot) {
-    let ServerState { budget, credentials, .. } = &*port.server;
+    let ServerState { budget, read_requests, credentials, .. } = &*port.server;
     let _best_effort = socket.set_nodelay(true);
     enable_keepalive(&socket);
     let timeouts = Timeouts {
         write_timeout: Some(WRITE_TIMEOUT),
-        ..response_timeouts([&budget.responses, &budget.bodies])
+        ..response_timeouts([&budget.responses, read_requests])
     };
-    let socket = TimeoutSocket::new(socket, slot.clone(), timeouts);
+    let socket = SharedSocket::new(socket);
+    let timed = TimeoutSocket::new(socket.clone(), slot.clone(), timeouts);
     let key = port.new_key();
-    let mut connection = Connection::new(socket, credentials.tls.clone(), credentials.tokens.is_some(), key);
+    let mut connection = Connection::new(timed, credentials.tls.clone(), credentials.tokens.is_some(), key);
     let end = tokio::select! {
         biased;
         () = wait_closed(port.server.shutdown_signal()) => End::Shutdown,
-        end = log_in_and_run(&port, &mut connection, key, &slot) => end,
+        end = log_in_and_run(&port, &mut connection, &socket, key, &slot) => end,
     };
     let error = match end {
         End::Closed => None,
@@ -81,7 +90,13 @@ pub(super) async fn serve(port: Arc<Port>, socket: TcpStream, peer: IpAddr, slot
     connection.close(error).await;
 }
 
-async fn log_in_and_run(port: &Port, connection: &mut Connection, key: CancelKey, slot: &Slot) -> End {
+async fn log_in_and_run(
+    port: &Port,
+    connection: &mut Connection,
+    socket: &SharedSocket,
+    key: CancelKey,
+    slot: &Slot,
+) -> End {
     let token = match connection.greet().await {
         Some(Greeting::Login { password }) => password.unwrap_or_default(),
         Some(Greeting::Cancel(key)) => {
@@ -99,10 +114,11 @@ async fn log_in_and_run(port: &Port, connection: &mut Connection, key: CancelKey
     let mut session = Session {
         server: &port.server,
         connection,
+        socket,
         registration,
+        memory: SessionMemory::new(port.token_bytes(&token)),
         token,
         results: Results::new(),
-        memory: SessionMemory::default(),
         upload: Default::default(),
         read_ahead_bytes: 0,
     };
@@ -130,19 +146,26 @@ fn permission_denied(reason: &str) -> QueryError {
     QueryError::new(QueryErrorKind::Query, format!("permission denied: {reason}")).sql_state("42501")
 }
 
+async fn wait_for_disconnect(socket: &SharedSocket) {
+    while !socket.is_closed_by_peer() {
+        sleep(DISCONNECT_POLL_INTERVAL).await;
+    }
+}
+
 impl Session<'_> {
     async fn handle_next_request(&mut self) -> Result<(), End> {
         let server = self.server;
         match self.connection.protocol.poll() {
             Request::Read { message_bytes } => self.read(message_bytes).await?,
             Request::Write(bytes) => self.write(bytes).await?,
+            Request::Yield => yield_now().await,
             Request::Start { result, query, timeout } => {
                 self.start(result, query)?;
                 self.results.activate(result, timeout);
             }
             Request::Fetch(result) => self.fetch(result).await?,
-            Request::Suspend(result) => self.results.suspend(result, |unread, pieces| {
-                server.queries.spool(unread, pieces, &server.streams, &server.budget.statements)
+            Request::Suspend(result) => self.results.suspend(result, |unread, pieces, is_fetching| {
+                server.queries.spool(unread, pieces, is_fetching, &server.streams, &server.budget.statements)
             }),
             Request::Resume { result, timeout } => self.results.activate(result, timeout),
             Request::Drop(result) => self.results.remove(result),
@@ -176,8 +199,16 @@ impl Session<'_> {
 
     /// Waits for more input. `message_bytes` is the size of the incomplete message.
     async fn read(&mut self, message_bytes: usize) -> Result<(), End> {
-        let held_bytes = self.connection.protocol.held_bytes();
-        self.memory.reserve_state(&self.server.budget, held_bytes, message_bytes).map_err(End::Fatal)?;
+        let (budget, protocol) = (&self.server.budget, &mut self.connection.protocol);
+        let result_bytes = protocol.suspended_bytes();
+        let statement_bytes = protocol.held_bytes() - result_bytes;
+        self.memory.reserve_statements(budget, statement_bytes, message_bytes).map_err(End::Fatal)?;
+        let unreserved_bytes = UNRESERVED_BYTES_MAX.saturating_sub(statement_bytes);
+        if let Err(error) = self.memory.reserve_results(budget, result_bytes.saturating_sub(unreserved_bytes))
+        {
+            protocol.discard_suspended(&error);
+            return Ok(());
+        }
         self.read_ahead_bytes = 0;
         if is_large(message_bytes) {
             self.read_large_message(message_bytes).await?;
@@ -197,14 +228,14 @@ impl Session<'_> {
     }
 
     async fn read_large_message(&mut self, message_bytes: usize) -> Result<(), End> {
-        let budget = &self.server.budget;
+        let pool = &self.server.read_requests;
         let (timer, received_bytes) = &mut self.upload;
         let needs_memory = *received_bytes >= UNRESERVED_PREFIX_BYTES;
-        if needs_memory && let Err(error) = self.memory.reserve_message(budget, message_bytes).await {
+        if needs_memory && let Err(error) = self.memory.reserve_message(pool, message_bytes).await {
             self.connection.protocol.reject_message(error);
             return Ok(());
         }
-        let read = timer.read(needs_memory.then_some(&budget.bodies), self.connection.read()).await;
+        let read = timer.read(needs_memory.then_some(pool), self.connection.read()).await;
         let bytes = read.and_then(Result::ok).ok_or(End::Closed)?;
         timer.record_bytes(bytes);
         *received_bytes += bytes;
@@ -232,6 +263,7 @@ impl Session<'_> {
             self.results.fail_active(error);
         }
         let piece = loop {
+            let may_read = self.read_ahead_bytes < READ_AHEAD_BYTES_MAX;
             tokio::select! {
                 biased;
                 Ok(()) = self.registration.cancellations.changed() => {
@@ -239,9 +271,10 @@ impl Session<'_> {
                 }
                 () = self.results.next_timeout() => self.results.enforce_timeouts(),
                 piece = self.results.next_piece(result) => break piece.ok_or(End::Shutdown)?,
-                read = self.connection.read(), if self.read_ahead_bytes < READ_AHEAD_BYTES_MAX => {
+                read = self.connection.read(), if may_read => {
                     self.read_ahead_bytes += read.map_err(|_| End::Closed)?;
                 }
+                () = wait_for_disconnect(self.socket), if !may_read => return Err(End::Closed),
             }
         };
         self.permissions()?;

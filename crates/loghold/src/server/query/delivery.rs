@@ -6,7 +6,7 @@ use bytes::Bytes;
 use quantity::show_duration;
 use query_wire::{QueryError, QueryErrorKind};
 use tokio::sync::mpsc::{Receiver, Sender};
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::server::query::engine_process::ResultPiece;
 
@@ -51,25 +51,27 @@ async fn send(
     bytes: Bytes,
     has_waiters: &impl Fn() -> bool,
 ) -> Result<(), QueryError> {
-    let mut patience = STALL_TIMEOUT;
-    loop {
-        match timeout(patience, client.reserve()).await {
-            Ok(Ok(slot)) => {
-                slot.send(Ok(Some(bytes)));
-                return Ok(());
-            }
+    tokio::select! {
+        biased;
+        slot = client.reserve() => {
             // The pool cancels the query of a client that has disconnected.
-            Ok(Err(_)) => return std::future::pending().await,
-            Err(_) if has_waiters() => {
-                let stalled_for = show_duration(STALL_TIMEOUT);
-                let message =
-                    format!("the client read nothing for {stalled_for} while other queries were waiting");
-                return Err(QueryError::new(QueryErrorKind::Busy, message)
-                    .hint("write the result to a file, and read it from there"));
-            }
-            Err(_) => patience = POLL_INTERVAL,
+            let Ok(slot) = slot else { return std::future::pending().await };
+            slot.send(Ok(Some(bytes)));
+            Ok(())
         }
+        error = stalled(has_waiters) => Err(error.hint("write the result to a file, and read it from there")),
     }
+}
+
+/// Waits until a client that makes no progress from now on must give way to other queries.
+pub(super) async fn stalled(has_waiters: &impl Fn() -> bool) -> QueryError {
+    sleep(STALL_TIMEOUT).await;
+    while !has_waiters() {
+        sleep(POLL_INTERVAL).await;
+    }
+    let stalled_for = show_duration(STALL_TIMEOUT);
+    let message = format!("the client read nothing for {stalled_for} while other queries were waiting");
+    QueryError::new(QueryErrorKind::Busy, message)
 }
 
 /// Collects a whole result. Fails if it has more than `bytes_max`.

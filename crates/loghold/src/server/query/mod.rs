@@ -133,13 +133,16 @@ impl QueryPool {
 
     /// Buffers the rest of a result, which is `unread` and then `pieces`, so that its query need not wait for the client.
     pub(super) fn spool(
-        &self,
+        self: &Arc<QueryPool>,
         unread: Bytes,
         pieces: mpsc::Receiver<ResultPiece>,
+        is_fetching: watch::Receiver<bool>,
         streams: &Streams,
         memory: &MemoryPool,
     ) -> mpsc::Receiver<ResultPiece> {
-        spool::start(unread, pieces, streams.clone(), self.limits, memory.clone())
+        let pool = Arc::clone(self);
+        let has_waiters = move || pool.queue.has_overdue_queries() || pool.memory.waiters() > 0;
+        spool::start(unread, pieces, is_fetching, has_waiters, streams.clone(), self.limits, memory.clone())
     }
 
     async fn run(

@@ -37,15 +37,25 @@ impl SpillQuota<'_> {
             return Err(QueryError::new(QueryErrorKind::Disk, message)
                 .hint("sort, group or join fewer rows or columns, or raise --query-disk"));
         }
+        if self.reserve(SPILL_GRANT_BYTES).await { Ok(()) } else { Err(self.disk_full_error()) }
+    }
+
+    /// Like [`SpillQuota::grant`], for a file that may stay for long: it leaves others as much spare space as it has.
+    pub(super) async fn try_grant_half(&self, used: u64) -> bool {
+        // The next measurement of the disk releases the part that is not written.
+        let bytes = usize::try_from(used).unwrap_or(usize::MAX).saturating_add(SPILL_GRANT_BYTES);
+        let is_granted = self.allows_more(used) && self.reserve(bytes).await;
+        self.is_used.fetch_or(is_granted, Ordering::Relaxed);
+        is_granted
+    }
+
+    async fn reserve(&self, bytes: usize) -> bool {
         let streams = self.streams.clone();
-        match chunk_store::spawn_store_work(move || streams.reserve_spill_space(SPILL_GRANT_BYTES)).await {
-            Ok(true) => Ok(()),
-            Ok(false) | Err(_) => Err(self.disk_full_error()),
-        }
+        chunk_store::spawn_store_work(move || streams.reserve_spill_space(bytes)).await.unwrap_or(false)
     }
 
     /// Returns whether `--query-disk` allows another grant.
-    pub(super) fn allows_more(&self, used: u64) -> bool {
+    fn allows_more(&self, used: u64) -> bool {
         used.saturating_add(SPILL_GRANT_BYTES as u64) <= self.limits.disk
     }
 

@@ -90,6 +90,11 @@ impl PostgresClient {
         self.query(sql).error.expect("an error")
     }
 
+    /// Sends bytes that need not be whole messages.
+    pub(crate) fn send_bytes(&mut self, bytes: &[u8]) {
+        self.socket.get_mut().write_all(bytes).unwrap();
+    }
+
     /// Sends `Parse`, whose response is part of the next one.
     pub(crate) fn parse(&mut self, statement: &str, sql: &str) {
         self.write(b"P", &[statement.as_bytes(), b"\0", sql.as_bytes(), b"\0", &[0; 2]]);

@@ -56,7 +56,7 @@ pub(crate) async fn append(call: RequestContext, params: AppendParams) -> Result
                 if event.is_github_form(&headers) || (event.is_binary_cloud_event() && each.is_none()) =>
             {
                 let (body, mut reservation) =
-                    Box::pin(intake::read_decompressed(&api, &headers, body, bytes_max)).await?;
+                    Box::pin(intake::read_decompressed(&api.body_pool, &headers, body, bytes_max)).await?;
                 let (form, body) =
                     Box::pin(event_records(&api, event, body, &mut reservation, bytes_max)).await?;
                 (form, body, reservation)
@@ -124,7 +124,8 @@ async fn event_records(
         let lines = ::intake::lines(json.as_deref().unwrap_or(form), ::intake::Format::Json.into(), limit)?;
         Ok(Bytes::from(lines.into_owned()))
     };
-    let lines = intake::convert(api, reservation, body.clone(), 2 * body.len()..bytes_max, split).await?;
+    let lines =
+        intake::convert(&api.body_pool, reservation, body.clone(), 2 * body.len()..bytes_max, split).await?;
     Ok((BodyFormat::Lines, lines))
 }
 

@@ -45,14 +45,16 @@ pub(super) async fn read_records(
     declared: DeclaredFormat,
     bytes_max: usize,
 ) -> Result<CsvRecords, Problem> {
-    let (body, mut reservation) = read_decompressed(api, headers, body, bytes_max).await?;
+    let (body, mut reservation) = read_decompressed(&api.body_pool, headers, body, bytes_max).await?;
     let plain_bytes =
         if Compression::detect(&body).is_some() { EXPANSION_FACTOR * body.len() } else { body.len() };
     let survey = move |body: &Bytes, limit| intake::survey_csv(body, declared, limit);
     let (mut types, mut notes) =
-        convert(api, &mut reservation, body.clone(), plain_bytes..bytes_max, survey).await.map_err(
-            |problem| if problem.code == "invalid" { problem.hint("nothing was appended") } else { problem },
-        )?;
+        convert(&api.body_pool, &mut reservation, body.clone(), plain_bytes..bytes_max, survey)
+            .await
+            .map_err(|problem| {
+                if problem.code == "invalid" { problem.hint("nothing was appended") } else { problem }
+            })?;
 
     let declaration = declare_in(api.streams(), stream, wanted_columns(&types));
     let response = match timeout(DECLARE_TIMEOUT, declaration).await {
@@ -65,6 +67,6 @@ pub(super) async fn read_records(
 
     let split = move |body: &Bytes, limit| intake::csv_lines(body, declared, types.clone(), limit);
     // Each record repeats the header's names.
-    let lines = convert(api, &mut reservation, body, 4 * plain_bytes..bytes_max, split).await?;
+    let lines = convert(&api.body_pool, &mut reservation, body, 4 * plain_bytes..bytes_max, split).await?;
     Ok(CsvRecords { lines: lines.into(), reservation, notes })
 }

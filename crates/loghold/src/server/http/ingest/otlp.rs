@@ -54,7 +54,8 @@ pub(crate) async fn export_grpc(mut call: RequestContext, signal: Signal) -> Res
                 Problem::invalid("the message is compressed, but grpc-encoding does not say how")
             })?;
             let bytes_max = bytes_max(&call);
-            message = decompress(&call.api, &mut reservation, message, compression, bytes_max).await?;
+            message =
+                decompress(&call.api.body_pool, &mut reservation, message, compression, bytes_max).await?;
         }
         let reply = ingest(call, signal, Encoding::Protobuf, message, reservation).await?;
         let mut response = text(GRPC, otlp::grpc::frame(&reply));
@@ -77,7 +78,7 @@ async fn authorize_and_read(
     call.api.streams().node_config().ok_or_else(Problem::no_streams)?;
     let body = std::mem::take(&mut call.body);
     let bytes_max = bytes_max(call);
-    read_decompressed(&call.api, &call.headers, body, bytes_max).await
+    read_decompressed(&call.api.body_pool, &call.headers, body, bytes_max).await
 }
 
 fn bytes_max(call: &RequestContext) -> usize {
@@ -103,7 +104,8 @@ async fn ingest(
     let arrival_ms = unix_ms();
     let decode = move |body: &Bytes, limit| otlp::decode(signal, encoding, body, arrival_ms, limit);
     let Rows { lines, later_pieces, rejected, has_arrival_time } =
-        convert(&api, &mut reservation, body.clone(), estimate..copies + PIECE_MEMORY.end, decode).await?;
+        convert(&api.body_pool, &mut reservation, body.clone(), estimate..copies + PIECE_MEMORY.end, decode)
+            .await?;
     if !later_pieces.is_empty() || (has_arrival_time && keys.has_key()) {
         keys.recognise_retries(&api.unfinished_requests, name, body).await?;
     } else {
@@ -143,7 +145,7 @@ async fn append_pieces(
         let next = later_pieces.next();
         let body_bytes = next.as_ref().map_or(0, |piece| piece.body().len());
         let needed = body_bytes + memory_until_written(&append)?;
-        reserve(api, &mut reservation, body_bytes + append.body.len(), needed).await?;
+        reserve(&api.body_pool, &mut reservation, body_bytes + append.body.len(), needed).await?;
         reservation.shrink(needed);
         let Some(piece) = next else {
             api.streams().change_with_backoff(target, append, reservation, wait).await?;
@@ -152,7 +154,7 @@ async fn append_pieces(
         api.streams().change_with_backoff(target, append, (), wait).await?;
         let body = piece.body().clone();
         let decode = move |_: &Bytes, limit| piece.lines(limit);
-        lines = convert(api, &mut reservation, body, PIECE_MEMORY, decode).await?;
+        lines = convert(&api.body_pool, &mut reservation, body, PIECE_MEMORY, decode).await?;
         number += 1;
     }
 }

@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use axum::body::Body;
-use budget::Budget;
+use budget::{Budget, MemoryPool};
 use data_manager::status::{DataDirStatus, SourceStatus, Totals};
 use fleet::Outlook;
 use http_server::{LatencyHistogram, LatencySnapshot};
@@ -78,6 +78,7 @@ pub(crate) struct MetricsSnapshot {
     /// Bytes of snapshot files spilled to disk.
     pub(crate) scratch_disk_bytes: u64,
     pub(crate) budget: Budget,
+    pub(crate) read_requests: Option<MemoryPool>,
     pub(crate) queries: Vec<(&'static str, u64)>,
     pub(crate) query_states: Vec<(&'static str, u64)>,
     pub(crate) query_engines_started: u64,
@@ -143,6 +144,7 @@ impl MetricsSnapshot {
             scratch_memory_bytes: scratch.memory_bytes(),
             scratch_disk_bytes: scratch.disk_bytes(),
             budget: server.budget.clone(),
+            read_requests: Some(server.read_requests.clone()),
             queries: server.queries.outcomes(),
             query_states: server.queries.states(),
             query_engines_started: server.queries.engines_started(),
@@ -252,7 +254,7 @@ impl Collector for MetricsSnapshot {
         self.write_syncs(&mut writer)?;
         self.write_rejections(&mut writer)?;
         self.write_queries(&mut writer)?;
-        memory_metrics::write(&self.budget, &mut writer)?;
+        memory_metrics::write(&self.budget, self.read_requests.as_ref(), &mut writer)?;
         self.write_lags(&mut writer)
     }
 }

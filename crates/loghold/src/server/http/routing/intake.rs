@@ -4,7 +4,7 @@
 use std::borrow::Cow;
 
 use axum::body::Body;
-use budget::Reservation;
+use budget::{MemoryPool, Reservation};
 use bytes::Bytes;
 use hyper::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
 use intake::{BatchPath, Compression, Error, MediaType};
@@ -40,7 +40,7 @@ pub(crate) async fn read_records(
     let is_untyped = headers.get_all(CONTENT_TYPE).iter().all(HeaderValue::is_empty);
     let content_type = if is_untyped { None } else { single_header(headers, CONTENT_TYPE.as_str())? };
     let media = MediaType::parse(content_type.unwrap_or_default())?;
-    let (body, mut reservation) = read_decompressed(api, headers, body, bytes_max).await?;
+    let (body, mut reservation) = read_decompressed(&api.body_pool, headers, body, bytes_max).await?;
     let declared = match media {
         MediaType::SingleRecord => return Ok((BodyFormat::Whole, body, reservation)),
         MediaType::LengthPrefixed => return Ok((BodyFormat::Frames, body, reservation)),
@@ -56,7 +56,7 @@ pub(crate) async fn read_records(
     };
     let is_form =
         content_type.is_some_and(|name| name.contains("form-urlencoded")) && starts_like_form(&body);
-    match convert(api, &mut reservation, body, expected..bytes_max, split).await {
+    match convert(&api.body_pool, &mut reservation, body, expected..bytes_max, split).await {
         Ok(lines) => Ok((BodyFormat::Lines, lines, reservation)),
         // The cause is in the detail, which the server logs, because Python's handler never reads a response.
         Err(problem) if problem.code == "invalid" && is_form => Err(Problem::invalid(format!(
@@ -88,7 +88,7 @@ pub(crate) async fn unnest(
         return Err(Problem::invalid("each needs a body of JSON, and this one has another Content-Type"));
     }
     let sizes = 2 * body.len()..CONVERTED_BYTES_MAX;
-    convert(api, reservation, body, sizes, move |lines: &Bytes, limit| {
+    convert(&api.body_pool, reservation, body, sizes, move |lines: &Bytes, limit| {
         intake::unwrap_batches(lines, &each, limit).map(Bytes::from)
     })
     .await
@@ -97,20 +97,20 @@ pub(crate) async fn unnest(
 /// Reads a body, and decompresses it according to `Content-Encoding`. `bytes_max` limits both the compressed and the
 /// decompressed size.
 pub(crate) async fn read_decompressed(
-    api: &ApiState,
+    pool: &MemoryPool,
     headers: &HeaderMap,
     body: Body,
     bytes_max: usize,
 ) -> Result<(Bytes, Reservation), Problem> {
     let compression = content_encoding(headers)?;
-    let (body, mut reservation) = body::read(&api.body_pool, headers, body, bytes_max).await?;
+    let (body, mut reservation) = body::read(pool, headers, body, bytes_max).await?;
     let Some(compression) = compression else { return Ok((body, reservation)) };
-    let plain = Box::pin(decompress(api, &mut reservation, body, compression, bytes_max)).await?;
+    let plain = Box::pin(decompress(pool, &mut reservation, body, compression, bytes_max)).await?;
     Ok((plain, reservation))
 }
 
 pub(crate) async fn decompress(
-    api: &ApiState,
+    pool: &MemoryPool,
     reservation: &mut Reservation,
     body: Bytes,
     compression: Compression,
@@ -122,10 +122,10 @@ pub(crate) async fn decompress(
     let stated = stated.map(|size| u32::from_le_bytes(*size) as usize);
     let stated = stated.filter(|size| (body.len() / 2..=bytes_max).contains(size));
     if let Some(size) = stated {
-        reserve(api, reservation, body.len(), body::cost(size)).await?;
+        reserve(pool, reservation, body.len(), body::cost(size)).await?;
     }
     let sizes = stated.unwrap_or(EXPANSION_FACTOR * body.len())..bytes_max;
-    convert(api, reservation, body, sizes, move |body: &Bytes, limit| {
+    convert(pool, reservation, body, sizes, move |body: &Bytes, limit| {
         compression.decompress(body, limit).map(Bytes::from)
     })
     .await
@@ -134,14 +134,14 @@ pub(crate) async fn decompress(
 /// Grows a reservation to `needed` bytes. Before it waits, it releases all but the `used` bytes, so that the unused
 /// estimates of waiting requests keep no other request from running.
 pub(crate) async fn reserve(
-    api: &ApiState,
+    pool: &MemoryPool,
     reservation: &mut Reservation,
     used: usize,
     needed: usize,
 ) -> Result<(), Problem> {
-    if !api.body_pool.try_grow(reservation, needed) {
+    if !pool.try_grow(reservation, needed) {
         reservation.shrink(used);
-        api.body_pool.grow(reservation, needed).await?;
+        pool.grow(reservation, needed).await?;
     }
     Ok(())
 }
@@ -151,7 +151,7 @@ pub(crate) async fn reserve(
 /// Each attempt reserves its memory first. An attempt that exceeds its reservation is retried with a larger one. So no
 /// blocking thread waits for memory, and a small request never reserves as much as a large one.
 pub(crate) async fn convert<T: Send + 'static>(
-    api: &ApiState,
+    pool: &MemoryPool,
     reservation: &mut Reservation,
     body: Bytes,
     sizes: std::ops::Range<usize>,
@@ -161,7 +161,7 @@ pub(crate) async fn convert<T: Send + 'static>(
     loop {
         // A compressed body needs two output buffers: the decompressed bytes, and the split records.
         let copies = if Compression::detect(&body).is_some() { 2 } else { 1 };
-        reserve(api, reservation, body.len(), body.len() + copies * limit).await?;
+        reserve(pool, reservation, body.len(), body.len() + copies * limit).await?;
         let result = if limit.max(body.len()) <= SMALL_BYTES_MAX {
             work(&body, limit)
         } else {

@@ -284,7 +284,8 @@ pub(crate) async fn append(
     let key = single_header(&headers, IDEMPOTENCY_KEY)?.map(str::to_owned);
     // Unwrap the stream lookup only now, so that invalid headers are reported before a missing log.
     let stream = stream?;
-    let (body, mut reservation) = read_decompressed(&api, &headers, body, body_bytes_max(client)).await?;
+    let (body, mut reservation) =
+        read_decompressed(&api.body_pool, &headers, body, body_bytes_max(client)).await?;
     let append = params.reserve_and_build(&api, form, body, &mut reservation, key).await?;
     Ok(Created(api.streams().change(Target::Stream(&stream), append).await?.into()))
 }
@@ -315,7 +316,7 @@ impl LogAppendParams {
         key: Option<String>,
     ) -> Result<Append, Problem> {
         let append = self.build(form, body, key);
-        reserve(api, reservation, append.body.len(), memory_until_written(&append)?).await?;
+        reserve(&api.body_pool, reservation, append.body.len(), memory_until_written(&append)?).await?;
         Ok(append)
     }
 

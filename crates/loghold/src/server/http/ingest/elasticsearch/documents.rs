@@ -163,16 +163,17 @@ async fn read(
     let api = &call.api;
     api.streams().node_config().ok_or_else(Problem::no_streams)?;
     let body = std::mem::take(&mut call.body);
-    let (body, mut reservation) = read_decompressed(api, &call.headers, body, bytes_max).await?;
+    let (body, mut reservation) = read_decompressed(&api.body_pool, &call.headers, body, bytes_max).await?;
     if pipeline.is_some_and(|name| !["", "_none"].contains(&name.as_str())) {
         return Err(Problem::invalid(BulkRequest::NO_PIPELINE));
     }
     let estimate = (EXPANSION_FACTOR * body.len()).clamp(ESTIMATE_BYTES_MIN, ESTIMATE_BYTES_MAX);
-    let bulk = convert(api, &mut reservation, body.clone(), estimate..CONVERTED_BYTES_MAX, parse).await?;
+    let bulk =
+        convert(&api.body_pool, &mut reservation, body.clone(), estimate..CONVERTED_BYTES_MAX, parse).await?;
     let used = body.len() + bulk.memory_bytes;
     // The records of a piece are in memory twice: as lines, and in the log's write buffer.
     let needed = used + 2 * bulk.piece_bytes_max();
-    reserve(api, &mut reservation, used, needed).await?;
+    reserve(&api.body_pool, &mut reservation, used, needed).await?;
     reservation.shrink(needed);
     Ok((Documents { bulk: Arc::new(bulk), body }, reservation))
 }

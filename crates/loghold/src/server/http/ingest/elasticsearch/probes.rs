@@ -231,7 +231,8 @@ pub(crate) async fn index(call: RequestContext, params: Params) -> ProbeResult {
 async fn ensure_no_pipeline(
     RequestContext { api, headers, body, client, .. }: RequestContext,
 ) -> Result<(), Problem> {
-    let (body, _reservation) = read_decompressed(&api, &headers, body, body_bytes_max(client)).await?;
+    let (body, _reservation) =
+        read_decompressed(&api.body_pool, &headers, body, body_bytes_max(client)).await?;
     if BulkRequest::sets_pipeline(&body) {
         return Err(Problem::invalid(BulkRequest::NO_PIPELINE));
     }
