@@ -6,10 +6,10 @@
 use std::sync::Arc;
 
 use datafusion::arrow::array::{ArrayRef, AsArray, StringArray};
+use datafusion::arrow::compute::cast;
 use datafusion::arrow::datatypes::{DataType, Field};
 use datafusion::error::Result;
 
-use crate::postgres::column::convert;
 use crate::postgres::json::normalized;
 use crate::types::is_string;
 
@@ -38,7 +38,7 @@ pub fn is_stored_json(field: &Field) -> bool {
 /// Returns the values of such a column as `jsonb`. One that `jsonb` cannot hold stays as it is, so that its row can
 /// still be read.
 pub(in crate::postgres) fn stored_as_jsonb(values: &ArrayRef) -> Result<ArrayRef> {
-    let texts = convert(values, &DataType::Utf8)?;
+    let texts = cast(values, &DataType::Utf8)?;
     let respell = |json: &str| normalized(json).unwrap_or_else(|_| json.to_owned());
     Ok(Arc::new(texts.as_string::<i32>().iter().map(|json| json.map(respell)).collect::<StringArray>()))
 }

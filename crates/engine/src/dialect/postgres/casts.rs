@@ -142,3 +142,11 @@ pub(super) fn output_text(value: Expr, schema: &DFSchema) -> Result<Operand> {
         other => Ok(call_text_output(other.expr)),
     }
 }
+
+/// Returns the number of places of a decimal, and 0 for an integer.
+pub(super) fn scale(number: &DataType) -> i64 {
+    match *number {
+        DataType::Decimal128(_, scale) | DataType::Decimal256(_, scale) => scale.into(),
+        _ => 0,
+    }
+}

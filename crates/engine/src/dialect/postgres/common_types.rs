@@ -10,17 +10,9 @@ use engine_rows::postgres::{numeric_type, sql_error, time};
 
 use crate::dialect::comparisons::Operand;
 use crate::dialect::postgres::arrays::with_array_literals;
-use crate::dialect::postgres::casts::{converted, is_untyped, to_numeric, type_name};
+use crate::dialect::postgres::casts::{converted, is_untyped, scale, to_numeric, type_name};
 use crate::dialect::postgres::json::{with_comparison_keys, with_one_json_type};
 use crate::dialect::postgres::kernel::readable_type;
-
-/// Returns the number of places of a decimal, and 0 for an integer.
-pub(super) fn scale(number: &DataType) -> i64 {
-    match *number {
-        DataType::Decimal128(_, scale) | DataType::Decimal256(_, scale) => scale.into(),
-        _ => 0,
-    }
-}
 
 /// Returns `None` if there are no types, if they do not fit together, or if they are different nested types.
 pub(super) fn common_type<'t>(types: impl Iterator<Item = &'t DataType>) -> Option<DataType> {

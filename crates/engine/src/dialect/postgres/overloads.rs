@@ -10,8 +10,8 @@ use engine_rows::postgres::{
 };
 
 use crate::dialect::comparisons::Operand;
-use crate::dialect::postgres::casts::{converted, is_untyped, to_numeric, type_name};
-use crate::dialect::postgres::common_types::{operator_type, scale};
+use crate::dialect::postgres::casts::{converted, is_untyped, scale, to_numeric, type_name};
+use crate::dialect::postgres::common_types::operator_type;
 use crate::dialect::postgres::kernel::{call_kernel, is_call_of};
 use crate::error::rejected;
 

@@ -18,8 +18,7 @@ use crate::dialect::postgres::arrays::PLACEHOLDER;
 use crate::dialect::postgres::arrays::types::{
     as_array, as_element, common_type, element_type, list_of, printed_elements,
 };
-use crate::dialect::postgres::casts::{converted, is_untyped, operand, to_numeric};
-use crate::dialect::postgres::common_types::scale;
+use crate::dialect::postgres::casts::{converted, is_untyped, operand, scale, to_numeric};
 use crate::dialect::temporal::is_interval;
 use crate::dialect::udf::from_kernel;
 use crate::error::{invalid_query, rejected};
