@@ -6,7 +6,9 @@ use datafusion::arrow::datatypes::i256;
 use datafusion::error::{DataFusionError, Result};
 
 use crate::postgres::conversions::{Value, float_out_of_range, integer_out_of_range};
-use crate::postgres::decimal::{DOUBLE_DIGITS, Decimal, Rounding, division_by_zero, out_of_range};
+use crate::postgres::decimal::{
+    DOUBLE_DIGITS, Decimal, Rounding, VARIABLE_SCALE, division_by_zero, out_of_range,
+};
 use crate::postgres::scalar::Kind::{Common, First, Float, Int, Integral, Numeric, Product, Rounded};
 use crate::postgres::scalar::{Row, RowFunction, function};
 use crate::postgres::sql_error;
@@ -34,6 +36,10 @@ pub static MATH_FUNCTIONS: &[RowFunction] = &[
     function("mod", &[Numeric, Numeric], Common, |row| numeric(row, Decimal::modulo)),
     function("div", &[Numeric, Numeric], Integral, |row| integer_quotient(row, Rounding::TowardZero)),
     function("floor_div", &[Numeric, Numeric], Integral, |row| integer_quotient(row, Rounding::Down)),
+    function("gcd", &[Int, Int], Common, |row| numeric(row, greatest_common_divisor)),
+    function("gcd", &[Numeric, Numeric], Common, |row| numeric(row, greatest_common_divisor)),
+    function("lcm", &[Int, Int], Common, |row| numeric(row, least_common_multiple)),
+    function("lcm", &[Numeric, Numeric], Common, |row| numeric(row, least_common_multiple)),
     function("&", &[Int, Int], Common, |row| Ok(Value::Int(row.int(0)? & row.int(1)?))),
     function("|", &[Int, Int], Common, |row| Ok(Value::Int(row.int(0)? | row.int(1)?))),
     function("#", &[Int, Int], Common, |row| Ok(Value::Int(row.int(0)? ^ row.int(1)?))),
@@ -61,7 +67,7 @@ pub static MATH_FUNCTIONS: &[RowFunction] = &[
     function("ceil", &[Float], Float, |row| unary(row, f64::ceil)),
     function("ceil", &[Numeric], Rounded, |row| round(row, Rounding::Up)),
     function("sqrt", &[Float], Float, square_root),
-    function("sqrt", &[Numeric], Numeric, |row| approximate(&square_root(row)?)),
+    function("sqrt", &[Numeric], Numeric, numeric_square_root),
     function("power", &[Float, Float], Float, power),
     function("power", &[Numeric, Numeric], Numeric, numeric_power),
     function("exp", &[Float], Float, |row| product(row, row.float(0)?.exp())),
@@ -89,12 +95,48 @@ pub static MATH_FUNCTIONS: &[RowFunction] = &[
     function("width_bucket", &[Numeric, Numeric, Numeric, Int], Int, numeric_bucket),
 ];
 
+/// The square of a numeric.
+pub const SQUARE: RowFunction = function("square", &[Numeric], Numeric, |row| {
+    let value = row.decimal(0)?;
+    value.times(value).map(Value::Decimal)
+});
+
+/// The variance, from the count, the sum, the sum of squares, and 1 for a sample or 0 for a population. It is one function
+/// because its intermediate results can have more digits than a column holds.
+pub const VARIANCE: RowFunction = function("variance", &[Int, Numeric, Numeric, Int], Numeric, |row| {
+    let (count, sum) = (row.decimal(0)?, row.decimal(1)?);
+    let pairs = count.times(count.minus(row.decimal(3)?)?)?;
+    if pairs.digits == i256::ZERO {
+        return Ok(Value::Null);
+    }
+    let squared_sum = sum.times(sum)?.round(VARIABLE_SCALE.into(), Rounding::HalfAwayFromZero)?;
+    let spread = count.times(row.decimal(2)?)?.minus(squared_sum)?.trimmed()?;
+    // Only the rounding of the squares can make it negative.
+    Decimal { digits: spread.digits.max(i256::ZERO), ..spread }.divided_by(pairs).map(Value::Decimal)
+});
+
 fn integer<'a>(result: Option<i64>) -> Result<Value<'a>> {
     result.map(Value::Int).ok_or_else(|| integer_out_of_range("bigint"))
 }
 
 fn divisor(row: &Row<'_>) -> Result<i64> {
     Some(row.int(1)?).filter(|divisor| *divisor != 0).ok_or_else(division_by_zero)
+}
+
+fn greatest_common_divisor(mut first: Decimal, mut second: Decimal) -> Result<Decimal> {
+    while second.digits != i256::ZERO {
+        (first, second) = (second, first.modulo(second)?);
+    }
+    Ok(Decimal { digits: first.digits.wrapping_abs(), ..first })
+}
+
+fn least_common_multiple(first: Decimal, second: Decimal) -> Result<Decimal> {
+    if first.digits == i256::ZERO {
+        return Ok(first);
+    }
+    let factor = first.integer_quotient(greatest_common_divisor(first, second)?, Rounding::TowardZero)?;
+    let multiple = factor.times(second)?;
+    Ok(Decimal { digits: multiple.digits.wrapping_abs(), ..multiple })
 }
 
 /// As in C, a `smallint` is shifted as an `integer`, and the count wraps around.
@@ -157,6 +199,17 @@ fn square_root<'a>(row: &Row<'a>) -> Result<Value<'a>> {
         return Err(invalid_power("cannot take square root of a negative number"));
     }
     Ok(Value::Float(argument.sqrt()))
+}
+
+/// A root with more integer digits than a double keeps gets them from one step of Newton's method.
+fn numeric_square_root<'a>(row: &Row<'a>) -> Result<Value<'a>> {
+    let estimate = square_root(row)?;
+    if estimate.to_float()? < 10_f64.powi(DOUBLE_DIGITS.into()) {
+        return approximate(&estimate);
+    }
+    let root = estimate.to_decimal()?;
+    let dividend = root.times(root)?.plus(row.decimal(0)?)?;
+    dividend.integer_quotient(root.plus(root)?, Rounding::HalfAwayFromZero).map(Value::Decimal)
 }
 
 fn power<'a>(row: &Row<'a>) -> Result<Value<'a>> {

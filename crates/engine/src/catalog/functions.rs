@@ -93,7 +93,7 @@ static SESSION_FUNCTIONS: &[Definition] = &[
     }),
     define("pg_my_temp_schema", 0..=0, Oid, |_| text("0")),
     define("pg_advisory_unlock_all pg_tablespace_location", 0..=1, Text, |_| text("")),
-    define("pg_size_pretty", 1..=1, Text, |call| text(pretty_size(call.number(0)?))),
+    define("pg_size_pretty", 1..=1, Text, |call| text(pretty_size(call.first())?)),
     define("quote_ident", 1..=1, Text, |call| text(quote_ident(call.first()))),
     define("quote_literal", 1..=1, Text, |call| text(quote_literal(call.first()))),
     define("quote_nullable", 1..=1, Text, |call| match call.arguments {
@@ -279,9 +279,13 @@ fn format_type(call: &Call<'_>) -> Result<Option<String>> {
     text(if scalar == pg_type { name } else { format!("{name}[]") })
 }
 
-fn pretty_size(bytes: i64) -> String {
+fn pretty_size(size: &str) -> Result<String> {
+    let (whole, fraction) = size.split_once('.').unwrap_or((size, ""));
+    let bytes = whole.parse::<i128>().ok().filter(|_| fraction.bytes().all(|byte| byte.is_ascii_digit()));
+    let bytes = bytes
+        .ok_or_else(|| sql_error("22P02", format!("invalid input syntax for type numeric: \"{size}\"")))?;
     if bytes.unsigned_abs() < 10 << 10 {
-        return format!("{bytes} bytes");
+        return Ok(format!("{size} bytes"));
     }
     let mut halves = bytes / 512;
     let mut unit = "kB";
@@ -291,5 +295,5 @@ fn pretty_size(bytes: i64) -> String {
         }
         (halves, unit) = (halves / 1024, larger);
     }
-    format!("{} {unit}", halves.midpoint(halves.signum()))
+    Ok(format!("{} {unit}", halves.midpoint(halves.signum())))
 }

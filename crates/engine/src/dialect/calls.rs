@@ -21,6 +21,7 @@ use engine_rows::{PercentileKind, arg_extreme_functions, percentile_function, qu
 
 use crate::dialect::common_types::unify_expression;
 use crate::dialect::comparisons::Operand;
+use crate::dialect::grouped_subqueries::name_subqueries;
 use crate::dialect::json_path::plan_json_call;
 use crate::dialect::series::{self, SERIES_FUNCTIONS};
 use crate::dialect::temporal::{self, INTERVAL, LOCAL_TIMESTAMP, interval_key};
@@ -95,6 +96,7 @@ impl ExprPlanner for CallPlanner {
 
     fn plan_aggregate(&self, mut raw: RawAggregateExpr) -> Result<PlannerResult<RawAggregateExpr>> {
         name_casts(&mut raw.args);
+        raw.args.iter_mut().chain(raw.filter.as_deref_mut()).for_each(name_subqueries);
         let is_descending = raw.order_by.first().is_some_and(|key| !key.asc);
         if let Some(percentile) = exact_percentile(raw.func.name(), &raw.args, is_descending) {
             raw.func = percentile;

@@ -13,7 +13,9 @@ use datafusion::config::ConfigOptions;
 use datafusion::error::Result;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::merge_schema;
-use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlan, Operator, Projection, Union, cast};
+use datafusion::logical_expr::{
+    BinaryExpr, Expr, ExprSchemable, LogicalPlan, Operator, Projection, Union, cast,
+};
 use datafusion::optimizer::AnalyzerRule;
 
 use crate::dialect::comparisons::Operand;
@@ -69,9 +71,16 @@ fn unify_expressions(mut plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> 
 /// Applies the rule to one expression. A planner hook needs this if its translation depends on the final type.
 pub(super) fn unify_expression(expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
     expr.transform_up(|mut expr| {
-        let has_changed = unify(merged_values(&mut expr), schema);
+        let has_changed = !is_real_arithmetic(&expr, schema) && unify(merged_values(&mut expr), schema);
         Ok(Transformed::new_transformed(expr, has_changed))
     })
+}
+
+/// A `REAL` plus a decimal is a `REAL`, as in `DuckDB`, and `DataFusion` plans it so.
+fn is_real_arithmetic(expr: &Expr, schema: &DFSchema) -> bool {
+    let is_real = |operand: &Expr| matches!(operand.get_type(schema), Ok(DataType::Float32));
+    matches!(expr, Expr::BinaryExpr(BinaryExpr { left, op: Operator::Plus | Operator::Minus, right })
+        if is_real(left) || is_real(right))
 }
 
 /// Returns the operands of an expression that `DataFusion` coerces to one type.

@@ -3,7 +3,7 @@
 use std::iter;
 use std::sync::Arc;
 
-use datafusion::common::internal_err;
+use datafusion::common::{TableReference, internal_err};
 use datafusion::error::Result;
 use datafusion::logical_expr::planner::RelationPlannerContext;
 use datafusion::logical_expr::{LogicalPlan, LogicalPlanBuilder};
@@ -11,8 +11,10 @@ use datafusion::sql::sqlparser::ast::{
     BinaryOperator, Expr, FunctionArg, FunctionArgExpr, Ident, Join, JoinConstraint, JoinOperator,
     SelectItem, SetExpr, TableAlias, TableFactor, TableWithJoins, Value,
 };
+use engine_rows::postgres::sql_error;
 use engine_rows::query_error;
 
+use crate::dialect::outputs::rename_columns;
 use crate::dialect::parser::fill_template;
 use crate::dialect::planner::SelectPlanner;
 use crate::dialect::scope::{Column, Scope, is_same_name};
@@ -71,9 +73,16 @@ impl SelectPlanner {
         tables.joins.into_iter().try_fold(first, |left, join| self.plan_join(left, join, context))
     }
 
-    fn plan_table(&self, factor: TableFactor, context: &mut dyn RelationPlannerContext) -> Result<Input> {
+    fn plan_table(&self, mut factor: TableFactor, context: &mut dyn RelationPlannerContext) -> Result<Input> {
         if let Some(unnest) = Unnest::from_table(&factor) {
             return self.plan_unnest(Input::single_row()?, unnest, &CROSS_JOIN, context);
+        }
+        if Semantics::of(&self.state) == Semantics::Postgres
+            && let TableFactor::Table { alias, args: None, .. } | TableFactor::Derived { alias, .. } =
+                &mut factor
+            && let Some(alias) = alias.take_if(|alias| !alias.columns.is_empty())
+        {
+            return with_alias(context.plan(factor)?, alias).map(Input::new);
         }
         match factor {
             TableFactor::NestedJoin { table_with_joins, .. } => self.plan_tables(*table_with_joins, context),
@@ -175,6 +184,17 @@ impl SelectPlanner {
         }
         Ok(Input { plan, scope })
     }
+}
+
+/// Applies an alias that may name only the first columns. `DataFusion` needs a name for each.
+fn with_alias(plan: LogicalPlan, alias: TableAlias) -> Result<LogicalPlan> {
+    let (table, count) = (alias.name.value, plan.schema().fields().len());
+    if alias.columns.len() > count {
+        return Err(sql_error("42P10", format!("{table} has fewer columns than its alias names")));
+    }
+    let mut names = alias.columns.into_iter().map(|column| column.name.value);
+    let plan = rename_columns(plan, |column| names.next().unwrap_or_else(|| column.name.clone()))?;
+    LogicalPlanBuilder::from(plan).alias(TableReference::bare(table))?.build()
 }
 
 /// `unnest(list) AS alias` in a `FROM` clause.

@@ -1,5 +1,6 @@
 //! Converts `DataFusion` errors into messages for users, with a position in the query and a "did you mean" hint.
 
+mod limitations;
 mod readable;
 mod sql_state;
 mod syntax;
@@ -9,6 +10,7 @@ use datafusion::error::DataFusionError;
 use datafusion::sql::sqlparser::ast::Ident;
 use query_wire::{QueryError, QueryErrorKind};
 
+use crate::error::limitations::limitation_error;
 use crate::error::readable::readable;
 use crate::error::sql_state::sql_state;
 use crate::error::syntax::{invalid_limit_error, position_of, syntax_error};
@@ -18,10 +20,15 @@ const MESSAGE_CHARS_MAX: usize = 600;
 const LISTED_NAMES_MAX: usize = 20;
 
 /// Parts of `DataFusion`'s messages, each with the hint that such a message gets.
-const HINTS: [(&str, &str); 4] = [
+const HINTS: [(&str, &str); 6] = [
     ("exceeds the representable i64 range", TIMESTAMP_RANGE_HINT),
     ("can be represented as nanoseconds", TIMESTAMP_RANGE_HINT),
     ("WITH query name", "a CTE needs a name of its own, also in a nested WITH"),
+    ("given as column alias", "give each column one name"),
+    (
+        "duplicate unqualified field",
+        "give the columns different aliases, in a subquery if they are group keys",
+    ),
     (" to UUID", "a UUID is a string here: cast it to VARCHAR"),
 ];
 const TIMESTAMP_RANGE_HINT: &str =
@@ -86,7 +93,9 @@ pub(crate) fn unknown_name<'k>(
 
 fn suggestion<'k>(name: &str, candidates: impl Iterator<Item = &'k str>) -> Option<String> {
     let name = name.to_lowercase();
-    let candidates: Vec<&str> = candidates.collect();
+    let mut candidates: Vec<&str> = candidates.collect();
+    // The overloads of a function have one name.
+    candidates.dedup();
     // A path such as `properties.mag` is also similar to its last part. Of equally similar candidates, the last one wins.
     let similarity = |other: &&str| {
         let other = other.to_lowercase();
@@ -170,6 +179,7 @@ fn convert(error: &DataFusionError, sql: &str, functions: &[&str]) -> QueryError
             QueryError::new(QueryErrorKind::Query, "the engine cannot answer a subquery of this form")
                 .hint("write it as a join")
         }
+        other if let Some(converted) = limitation_error(&other.message()) => converted,
         DataFusionError::NotImplemented(message) => {
             let message = readable(message);
             QueryError {

@@ -31,7 +31,7 @@ const MESSAGES: [(&str, &[&str]); 15] = [
     // windowing_error
     ("42P20", &["window functions are not allowed", "window function calls c"]),
     // invalid_column_reference
-    ("42P10", &["there is no output", "must appear in select list"]),
+    ("42P10", &["there is no output", "must appear in select list", "given as column alias"]),
     // cardinality_violation
     ("21000", &["more than one row"]),
     // invalid_regular_expression
@@ -59,7 +59,16 @@ const MESSAGES: [(&str, &[&str]); 15] = [
     // cannot_coerce
     ("42846", &["cannot cast ", "unsupported cast"]),
     // datatype_mismatch
-    ("42804", &["non-boolean predicate", "takes conditions", "failed to coerce", "incompatible inputs"]),
+    (
+        "42804",
+        &[
+            "non-boolean predicate",
+            "takes conditions",
+            "failed to coerce",
+            "incompatible inputs",
+            "non-recursive term but",
+        ],
+    ),
     // feature_not_supported
     ("0A000", &["not supported", "unsupported", "loghold only answers", "works here only", " takes no "]),
 ];

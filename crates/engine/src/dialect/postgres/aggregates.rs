@@ -1,21 +1,55 @@
-//! The aggregates of integers and numerics whose results are exact: `sum`, `avg`, the variance and the standard deviation.
+//! The aggregates whose results differ from `DataFusion`'s: `string_agg` with `DISTINCT`, which is sorted, and the exact
+//! `sum`, `avg`, variance and standard deviation of integers and numerics.
 //!
 //! The hook for aggregates sees no types. So a call expands to all the aggregates that it may need, and the hook for the
 //! scalar function around them keeps those that fit.
 
 use datafusion::arrow::datatypes::DataType;
 use datafusion::error::Result;
-use datafusion::functions::core::expr_fn::nullif;
+
 use datafusion::logical_expr::lit;
-use engine_rows::postgres::VARIABLE_NUMERIC;
+use datafusion::sql::sqlparser::ast::{Expr, FunctionArguments, Ident, Value};
+use engine_rows::postgres::{SQUARE, VARIABLE_NUMERIC, VARIANCE};
 
 use crate::dialect::comparisons::Operand;
+use crate::dialect::macros::{is_distinct, positional_arguments};
+use crate::dialect::parser::fill_template;
 use crate::dialect::postgres::casts::{converted, to_numeric};
+use crate::dialect::postgres::kernel::call_kernel;
 use crate::dialect::postgres::overloads::call;
+use crate::dialect::syntax::{call_of, function_name};
 use crate::dialect::volatility::volatile_operand_error;
 
 /// The digits that `DataFusion` adds to the precision of a decimal for its sum. It does not check for an overflow.
 const SUM_DIGITS: u8 = 10;
+
+/// The most places that a square keeps.
+const SQUARE_SCALE_MAX: i8 = 36;
+
+/// Rewrites `string_agg(DISTINCT …)` to use `array_agg`, which `arrays` then sorts. An `ORDER BY` on the call itself would
+/// not do, because `DataFusion` rejects a query in which two of them have different orders.
+pub(super) fn sort_distinct_strings(expr: &mut Expr) -> Result<()> {
+    if let Expr::Function(function) = expr
+        && function_name(function) == "string_agg"
+        && is_distinct(function)
+        && function.over.is_none()
+        && let Some([value, separator @ Expr::Value(literal)]) = positional_arguments(function).as_deref()
+        && matches!(literal.value, Value::SingleQuotedString(_))
+    {
+        let mut values = function.clone();
+        values.name = Ident::new("array_agg").into();
+        if let FunctionArguments::List(list) = &mut values.args {
+            list.args.truncate(1);
+        }
+        // Without any string, the result is NULL and not empty.
+        values.filter = Some(Box::new(match &function.filter {
+            Some(filter) => fill_template("($1) IS NOT NULL AND ($2)", &[value, filter])?,
+            None => fill_template("($1) IS NOT NULL", &[value])?,
+        }));
+        *expr = call_of("array_to_string", [Expr::Function(values), (*separator).clone()]);
+    }
+    Ok(())
+}
 
 fn is_exact(number: &Operand) -> bool {
     number.data_type.is_integer() || number.data_type.is_decimal()
@@ -37,11 +71,15 @@ pub(super) fn summand(value: Operand) -> Result<Option<Operand>> {
 }
 
 /// Returns the summand for a sum of squares. That of a float is never used.
-pub(super) fn square(value: Operand) -> Result<Operand> {
-    if !is_exact(&value) {
-        return Ok(value);
-    }
-    call("*", vec![converted(value.clone(), &VARIABLE_NUMERIC)?, value])
+pub(super) fn square(value: Operand) -> Operand {
+    let scale = match value.data_type {
+        DataType::Decimal128(_, scale) | DataType::Decimal256(_, scale) => {
+            scale.min(SQUARE_SCALE_MAX / 2) * 2
+        }
+        _ if is_exact(&value) => 0,
+        _ => return value,
+    };
+    call_kernel(&SQUARE, vec![value.expr], DataType::Decimal256(76 - SUM_DIGITS, scale))
 }
 
 /// Plans `avg`, a variance or a standard deviation. `approximate` is the aggregate of `DataFusion`.
@@ -56,13 +94,8 @@ pub(super) fn statistic(name: &str, [approximate, count, sum, squares]: [Operand
         // Without rows the sum is NULL, so nothing is divided by zero.
         return call("/", vec![to_numeric(sum)?, count]);
     }
-    let integer =
-        |value: i32| converted(Operand { expr: lit(value), data_type: DataType::Int32 }, &VARIABLE_NUMERIC);
-    let (count, sum) = (converted(count, &VARIABLE_NUMERIC)?, converted(sum, &VARIABLE_NUMERIC)?);
-    let spread =
-        call("-", vec![call("*", vec![count.clone(), squares])?, call("*", vec![sum.clone(), sum])?])?;
-    let freedom = call("-", vec![count.clone(), integer(name.ends_with("_samp").into())?])?;
-    let pairs = call("*", vec![count, freedom])?;
-    let variance = call("/", vec![spread, Operand { expr: nullif(pairs.expr, integer(0)?.expr), ..pairs }])?;
+    let lost_degrees = lit(i32::from(name.ends_with("_samp")));
+    let variance =
+        call_kernel(&VARIANCE, vec![count.expr, sum.expr, squares.expr, lost_degrees], VARIABLE_NUMERIC);
     if name.starts_with("stddev") { call("sqrt", vec![variance]) } else { Ok(variance) }
 }

@@ -7,7 +7,7 @@ use datafusion::sql::sqlparser::ast::{
     BinaryOperator, Expr, LimitClause, Query, Select, Statement, TypedString, UnaryOperator,
 };
 use datafusion::sql::sqlparser::dialect::{Dialect, PostgreSqlDialect, Precedence};
-use datafusion::sql::sqlparser::keywords::Keyword;
+use datafusion::sql::sqlparser::keywords::{Keyword, RESERVED_FOR_COLUMN_ALIAS, RESERVED_FOR_TABLE_ALIAS};
 use datafusion::sql::sqlparser::parser::{Parser, ParserError};
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer};
 
@@ -36,6 +36,21 @@ const UNRESERVED: [Keyword; 12] = [
     Keyword::SORT,
     Keyword::TOP,
     Keyword::XOR,
+];
+
+/// The keywords that the parser needs elsewhere, and that `PostgreSQL` allows as an alias without `AS`.
+const BARE_ALIASES: [Keyword; 11] = [
+    Keyword::CONNECT,
+    Keyword::EXCLUDE,
+    Keyword::EXPLAIN,
+    Keyword::FORMAT,
+    Keyword::GLOBAL,
+    Keyword::OPEN,
+    Keyword::OUTPUT,
+    Keyword::PARTITION,
+    Keyword::SETTINGS,
+    Keyword::START,
+    Keyword::VIEW,
 ];
 
 /// The names of types that are also frequent names of columns.
@@ -96,6 +111,16 @@ impl Dialect for Grammar {
 
     fn prec_value(&self, precedence: Precedence) -> u8 {
         PostgreSqlDialect {}.prec_value(precedence)
+    }
+
+    fn is_column_alias(&self, word: &Keyword, _: &mut Parser<'_>) -> bool {
+        BARE_ALIASES.contains(word)
+            || matches!(word, Keyword::END | Keyword::VALUES)
+            || !RESERVED_FOR_COLUMN_ALIAS.contains(word)
+    }
+
+    fn is_table_alias(&self, word: &Keyword, _: &mut Parser<'_>) -> bool {
+        BARE_ALIASES.contains(word) || !RESERVED_FOR_TABLE_ALIAS.contains(word)
     }
 
     fn get_next_precedence(&self, parser: &Parser<'_>) -> Option<Result<u8, ParserError>> {
@@ -165,13 +190,52 @@ impl Dialect for Grammar {
 
 /// Parses a statement of the port. Each output but a column gets its name, so no later rewrite can change that.
 pub(crate) fn parse_postgres(tokens: Vec<TokenWithSpan>) -> Result<Statement> {
-    let mut statement = parse_statement(&Grammar, tokens)?;
+    let mut statement = parse_statement(&Grammar, enclose_grouping_keys(tokens))?;
     walk(&mut statement, &mut Normalizer)?;
     Ok(statement)
 }
 
+/// Puts a key such as the one of `ROLLUP ((a + 1) * 2)` in parentheses. The parser would take `(a + 1)` for a list of keys.
+fn enclose_grouping_keys(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
+    let mut output = Vec::<TokenWithSpan>::new();
+    // For each open bracket that has such keys, the index at which the current one starts.
+    let mut starts = Vec::<Option<usize>>::new();
+    for next in tokens {
+        if matches!(next.token, Token::Comma | Token::RParen)
+            && let Some(Some(start)) = starts.last_mut()
+        {
+            if output.get(*start..).is_some_and(continues_after_parentheses) {
+                output.insert(*start, TokenWithSpan::new(Token::LParen, next.span));
+                output.push(TokenWithSpan::new(Token::RParen, next.span));
+            }
+            *start = output.len() + 1;
+        }
+        match next.token {
+            Token::LParen | Token::LBracket => {
+                let before = output.last().map(|before| keyword(&before.token));
+                let has_keys = matches!(before, Some(Keyword::ROLLUP | Keyword::CUBE | Keyword::SETS));
+                starts.push(has_keys.then_some(output.len() + 1));
+            }
+            Token::RParen | Token::RBracket => _ = starts.pop(),
+            _ => {}
+        }
+        output.push(next);
+    }
+    output
+}
+
+fn continues_after_parentheses(key: &[TokenWithSpan]) -> bool {
+    let mut depth = 0;
+    let first_outside = key.iter().position(|next| {
+        depth += i32::from(next.token == Token::LParen) - i32::from(next.token == Token::RParen);
+        depth == 0
+    });
+    first_outside.is_some_and(|index| index > 0 && index + 1 < key.len())
+}
+
 /// Returns the tokens without whitespace. Words without quotes are in lower case, all strings are plain ones, and what
-/// cannot change the meaning is removed: a collation, and `pg_catalog.` before a function or an operator.
+/// cannot change the meaning is removed: a collation, `ONLY`, `MATERIALIZED`, and `pg_catalog.` before a function or an
+/// operator.
 pub(crate) fn tokenize_postgres(sql: &str) -> Result<Vec<TokenWithSpan>> {
     let mut tokens = Tokenizer::new(&Tokens, sql).tokenize_with_location().map_err(ParserError::from)?;
     tokens.retain(|token| !matches!(token.token, Token::Whitespace(_)));
@@ -254,12 +318,36 @@ fn simplify_tail(tokens: &mut Vec<TokenWithSpan>) {
         {
             (1, vec![Token::SingleQuotedString(" ".to_owned()), from.clone()])
         }
+        // No table inherits from another.
+        [before, start, only, table @ Token::Word(_)]
+            if keyword(only) == Keyword::ONLY
+                && matches!(keyword(start), Keyword::FROM | Keyword::JOIN)
+                && keyword(before) != Keyword::DISTINCT
+                && !RESERVED_FOR_TABLE_ALIAS.contains(&keyword(table)) =>
+        {
+            (2, vec![table.clone()])
+        }
+        // A CTE whose evaluations could differ is materialized anyway.
+        [before, hint, Token::LParen, first]
+            if keyword(hint) == Keyword::MATERIALIZED && starts_query(first) =>
+        {
+            match keyword(before) {
+                Keyword::AS => (3, vec![Token::LParen, first.clone()]),
+                Keyword::NOT => (4, vec![Token::LParen, first.clone()]),
+                _ => return,
+            }
+        }
         [.., Token::Div, Token::Div] if previous_end == span.start => (2, vec![Token::DuckIntDiv]),
         _ => return,
     };
     let span = back(count - 1).map_or(span, |first| first.span.union(&span));
     tokens.truncate(tokens.len() - count);
     tokens.extend(replacement.into_iter().map(|token| TokenWithSpan::new(token, span)));
+}
+
+fn starts_query(token: &Token) -> bool {
+    use Keyword::{FROM, SELECT, TABLE, VALUES, WITH};
+    *token == Token::LParen || matches!(keyword(token), FROM | SELECT | TABLE | VALUES | WITH)
 }
 
 /// Gives each form of a parsed statement one spelling, and names its outputs.

@@ -11,7 +11,7 @@ use datafusion::functions_nested::expr_fn::array_length;
 use datafusion::logical_expr::planner::{ExprPlanner, PlannerResult, RawBinaryExpr, RawScalarExpr};
 use datafusion::logical_expr::{BinaryExpr, Expr, Operator, binary_expr, cast};
 use datafusion::sql::sqlparser::ast::BinaryOperator;
-use engine_rows::postgres::FORMAT;
+use engine_rows::postgres::{FORMAT, VARIABLE_NUMERIC};
 
 use crate::dialect::comparisons::Operand;
 use crate::dialect::postgres::aggregates::{square, statistic, summand};
@@ -151,8 +151,12 @@ fn plan_call(name: &str, arguments: Vec<Expr>, schema: &DFSchema) -> Result<Expr
         ("float_if_number", [value]) if value.data_type.is_numeric() => {
             converted(value.clone(), &DataType::Float64)?
         }
-        ("float_if_number", [value]) => value.clone(),
-        ("square", [value]) => square(value.clone())?,
+
+        ("square", [value]) => square(value.clone()),
+        ("any_scale", [value]) if value.data_type.is_decimal() => {
+            converted(value.clone(), &VARIABLE_NUMERIC)?
+        }
+        ("any_scale" | "float_if_number", [value]) => value.clone(),
         (
             "avg" | "stddev_pop" | "stddev_samp" | "var_pop" | "var_samp",
             [approximate, count, sum, squares],

@@ -5,8 +5,8 @@ use std::mem;
 use datafusion::error::Result;
 use datafusion::sql::sqlparser::ast::{
     BinaryOperator, CastKind, CeilFloorKind, CharacterLength, DataType, DateTimeField, ExactNumberInfo, Expr,
-    Function, FunctionArg, FunctionArgExpr, FunctionArgumentClause, FunctionArguments, Ident, Select,
-    SelectItem, Statement, UnaryOperator, Value, ValueWithSpan,
+    Function, FunctionArg, FunctionArgExpr, FunctionArgumentClause, FunctionArguments, Ident, Query, Select,
+    SelectItem, SetExpr, Statement, UnaryOperator, Value, ValueWithSpan,
 };
 use engine_rows::postgres::{PgType, sql_error};
 
@@ -17,7 +17,8 @@ use crate::dialect::postgres::overloads::overloads;
 use crate::dialect::postgres::planner::{CALL, CAST};
 use crate::dialect::postgres::rows::compare_rows;
 use crate::dialect::postgres::types::{canonicalize, pg_type};
-use crate::dialect::syntax::{call_of, function_name, number, string};
+use crate::dialect::relations::table_names;
+use crate::dialect::syntax::{as_path, call_of, function_name, number, string};
 use crate::dialect::walk::{Visitor, walk};
 use crate::error::{rejected, unsupported};
 
@@ -50,6 +51,17 @@ pub(super) fn rewrite(statement: &mut Statement) -> Result<()> {
 struct Rewriter;
 
 impl Visitor for Rewriter {
+    fn enter_query(&mut self, query: &mut Query) -> Result<()> {
+        for cte in query.with.iter_mut().filter(|with| with.recursive).flat_map(|with| &mut with.cte_tables) {
+            if table_names(&mut cte.query)?.contains(&cte.alias.name.value)
+                && let SetExpr::SetOperation { left, .. } = &mut *cte.query.body
+            {
+                widen_numerics(left);
+            }
+        }
+        Ok(())
+    }
+
     /// An output that is just a number has no context that would make it an `integer`.
     fn leave_select(&mut self, select: &mut Select) -> Result<()> {
         for item in &mut select.projection {
@@ -79,6 +91,29 @@ impl Visitor for Rewriter {
             *expr = replacement;
         }
         Ok(())
+    }
+}
+
+/// The first term of a recursive CTE decides the types of its columns. So a numeric that has no declared scale there must
+/// allow any, whichever its first value has.
+fn widen_numerics(first_term: &mut SetExpr) {
+    let outputs: Vec<_> = match first_term {
+        SetExpr::Query(query) => return widen_numerics(&mut query.body),
+        SetExpr::Values(values) => values.rows.iter_mut().flat_map(|row| &mut row.content).collect(),
+        SetExpr::Select(select) => {
+            let computed = select.projection.iter_mut().filter_map(|item| match item {
+                SelectItem::ExprWithAlias { expr, .. } if as_path(expr).is_none() => Some(expr),
+                _ => None,
+            });
+            computed.collect()
+        }
+        _ => return,
+    };
+    for output in outputs {
+        if !matches!(output, Expr::Cast { data_type: DataType::Numeric(digits), .. } if *digits != ExactNumberInfo::None)
+        {
+            *output = call("any_scale", [take(output)]);
+        }
     }
 }
 
