@@ -76,6 +76,13 @@ def plain(value: Any) -> Any:
     return value
 
 
+def as_sent(value: Any) -> Any:
+    """Returns a struct or list as the records have it. Arrow has a NULL for each key that they lack."""
+    if isinstance(value, dict):
+        return {name: as_sent(member) for name, member in value.items() if member is not None}
+    return list(map(as_sent, value)) if isinstance(value, list) else value
+
+
 def with_tolerance(value: Any) -> Any:
     """Turns a rounded quotient into a double, which the comparison gives a tolerance."""
     if isinstance(value, decimal.Decimal):
@@ -100,7 +107,7 @@ class Postgres:
         self.reference.execute(f"CREATE TABLE {name} ({columns})")
         with self.reference.cursor().copy(f"COPY {name} FROM STDIN") as copy:
             for row in table.to_pylist():
-                copy.write_row([Jsonb(value) if isinstance(value, list | dict) else value for value in row.values()])
+                copy.write_row([Jsonb(as_sent(value)) if isinstance(value, list | dict) else value for value in row.values()])
 
     def set_time_zone(self, zone: str) -> None:
         for connection in self.reference, self.own:
