@@ -121,7 +121,7 @@ pub(crate) async fn plan(
     state.register_relation_planner(Arc::new(planner::SelectPlanner::new(state.clone())))?;
     let plan = state.statement_to_plan(Parsed::Statement(Box::new(statement))).await?;
     let plan = subquery_order::without_unused_sorts(planner::without_wrappers(plan)?)?;
-        let plan = subquery_order::with_projected_keys(plan)?;
+    let plan = subquery_order::with_projected_keys(plan)?;
     let plan = grouped_subqueries::with_projected_subqueries(plan)?;
     outputs::with_unique_names(plan, semantics)
 }

@@ -118,7 +118,6 @@ impl Visitor for Materializer {
     }
 }
 
-
 pub(super) fn table_names(query: &mut Query) -> Result<Vec<String>> {
     let mut resolver = Resolver::default();
     walk(query, &mut resolver)?;
