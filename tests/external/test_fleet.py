@@ -55,6 +55,11 @@ class Fleet:
         is_whole = there == set(workers) and sum(row["chunks"] for row in rows.values()) == 2 * BLOCKS // 10
         return is_whole and follow_last_plan(self.plain, self.url, [rows[name] for name in there])
 
+    def has_last_plan(self) -> bool:
+        """Whether all workers follow the last plan, and lack none of its chunks."""
+        rows = list(self.status().values())
+        return all(row["chunks_missing"] == 0 for row in rows) and follow_last_plan(self.plain, self.url, rows)
+
     def blocks_of(self, name):
         """Returns the first blocks of the chunks on a worker's disk."""
         paths = (self.place / name).glob("dataset_id=*/first_block=*")
@@ -493,6 +498,8 @@ def test_people_say_what_they_want_once_and_for_all_planners(fleet):
 
     fleet.run("pause", "a")
     until(lambda: fleet.status()["a"]["state"] == "paused", "a planner knows")
+    # A planner that read the signs of life just before may still have assigned a third copy.
+    until(fleet.has_last_plan, "the workers have what the plan with the pause assigns")
     had = {name: fleet.blocks_of(name) for name in "abc"}
     fleet.workers["a"].kill()
     threading.Event().wait(8)
@@ -505,6 +512,22 @@ def test_people_say_what_they_want_once_and_for_all_planners(fleet):
     assert min(fleet.copies("bc")) == 2
     fleet.workers["a"].kill()
     assert fleet.run("status").code == 0
+
+
+@pytest.mark.waits
+def test_a_drain_waits_for_a_planner_that_has_seen_a_lost_worker(fleet):
+    for name in "abc":
+        fleet.join(name)
+    fleet.plan()
+    until(lambda: fleet.is_settled("abc"), "all is in place")
+    fleet.workers["a"].kill()
+    until(lambda: fleet.status()["a"]["state"] == "lost", "it is lost")
+    fleet.planners[0].kill()
+    drain = fleet.plain.start("fleet", "drain", "--fleet", fleet.url, "a", "--wait")
+    until(lambda: "no planner has seen it yet" in drain.said(), "the old plan does not count")
+    fleet.plan()
+    until(lambda: "may be switched off" in drain.said(), "the planner has forgotten it")
+    assert drain.process.wait() == 0
 
 
 def test_wrong_calls_say_what_is_wrong(fleet):
