@@ -43,7 +43,7 @@ pub static STRING_FUNCTIONS: &[RowFunction] = &[
     function("translate", &[Text, Text, Text], Text, |row| Ok(owned(translate(row)))),
     function("reverse", &[Text], Text, |row| Ok(owned(row.text(0).chars().rev().collect()))),
     function("repeat", &[Text, Int], Text, |row| {
-        Ok(owned(row.text(0).repeat(repetitions(row.int(1)?, row.text(0).len())?)))
+        Ok(owned(row.text(0).repeat(bounded_count(row.int(1)?, row.text(0).len())?)))
     }),
     function("lpad", &[Text, Int], Text, |row| pad(row, true)),
     function("lpad", &[Text, Int, Text], Text, |row| pad(row, true)),
@@ -180,7 +180,7 @@ fn translate(row: &Row<'_>) -> String {
 }
 
 /// Checks how often a string of this many bytes is repeated.
-fn repetitions(count: i64, bytes: usize) -> Result<usize> {
+fn bounded_count(count: i64, bytes: usize) -> Result<usize> {
     let count = unsigned(count);
     if count.saturating_mul(bytes) >= STRING_BYTES_MAX {
         return Err(sql_error("54000", "requested length too large"));
@@ -191,7 +191,7 @@ fn repetitions(count: i64, bytes: usize) -> Result<usize> {
 fn pad<'a>(row: &Row<'a>, is_left: bool) -> Result<Value<'a>> {
     let width = row.int(1)?.max(0);
     let text = split_after(row.text(0), width).0;
-    let count = repetitions(width - length(text), char::MAX.len_utf8())?;
+    let count = bounded_count(width - length(text), char::MAX.len_utf8())?;
     let padding: String = row.optional_text(2).unwrap_or(" ").chars().cycle().take(count).collect();
     Ok(owned(if is_left { [padding.as_str(), text] } else { [text, padding.as_str()] }.concat()))
 }
@@ -261,7 +261,7 @@ fn format_arguments<'a>(row: &Row<'a>) -> Result<Value<'a>> {
                 ));
             }
         };
-        let padding = " ".repeat(repetitions(width.unwrap_or(0) - length(&text), 1)?);
+        let padding = " ".repeat(bounded_count(width.unwrap_or(0) - length(&text), 1)?);
         output.extend(if specifier.starts_with('-') { [text, padding] } else { [padding, text] });
         rest = chars.as_str();
     }
