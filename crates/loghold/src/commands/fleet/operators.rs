@@ -115,7 +115,7 @@ fn remaining_chunks(board: &Board, name: &str) -> CommandResult<Option<u64>> {
     let Some(plan) = board.newer_plan(0)? else { return Ok(None) };
     // The planner drops a worker that was declared lost and then drained. Such a worker has no chunks to hand over.
     let Some(seat) = plan.workers.iter().find(|seat| seat.name == name) else { return Ok(Some(0)) };
-        // A lost worker has no share, but it may have returned since, with chunks that others still lack.
+    // A lost worker has no share, but it may have returned since, with chunks that others still lack.
     if seat.state != fleet::State::Leaving {
         return Ok(None);
     }
