@@ -21,6 +21,10 @@ DIFFERENCES = [
     Difference("result types", "SELECT pg_typeof('a'::varchar)::text"),
     Difference("`ILIKE` and `~*`", "SELECT 'ς' ILIKE 'Σ'"),  # noqa: RUF001 - Greek on purpose
     Difference("groups in a pattern", "SELECT regexp_match('ab', '(?:(a)|b)+')::text"),
+        Difference(
+        "`RANGE` beyond `bigint`",
+        "SELECT count(*) OVER (ORDER BY n RANGE BETWEEN CURRENT ROW AND 1 FOLLOWING) FROM (VALUES (9223372036854775807), (NULL)) t(n)",
+    ),
     Difference("JSON as text", "SELECT to_json(1e20::float8)::text"),
 ]
 
@@ -77,7 +81,10 @@ def plain(value: Any) -> Any:
 
 
 def as_sent(value: Any) -> Any:
-    """Returns a struct or list as the records have it. Arrow has a NULL for each key that they lack."""
+    """Returns a struct or list as the records have it. Arrow has a NULL for each key that they lack. A double is
+    spelled as by PostgreSQL's `to_jsonb`, without `.0`."""
+    if isinstance(value, float) and value.is_integer():
+        return int(value)
     if isinstance(value, dict):
         return {name: as_sent(member) for name, member in value.items() if member is not None}
     return list(map(as_sent, value)) if isinstance(value, list) else value

@@ -5,6 +5,7 @@ use std::mem;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::DFSchema;
 use datafusion::error::Result;
+use datafusion::functions::core::expr_fn::nullif;
 use datafusion::functions::math::expr_fn::{round, trunc};
 use datafusion::functions::string::expr_fn::{concat, concat_ws};
 use datafusion::functions_nested::expr_fn::array_length;
@@ -80,6 +81,9 @@ impl ExprPlanner for PostgresPlanner {
             ("widened_if_whole", [value]) if let Some(widened) = summand(operand(value.clone(), schema))? => {
                 widened.expr
             }
+            ("nullif", [value, other]) if let Some(planned) = nullif_of_integers(value, other, schema)? => {
+                planned
+            }
             (name @ ("coalesce" | "greatest" | "least" | "nullif" | "nvl"), arguments) => {
                 convert_all(arguments.iter_mut().collect(), schema, |values| {
                     merged(values, &name.to_uppercase())
@@ -90,6 +94,17 @@ impl ExprPlanner for PostgresPlanner {
         };
         Ok(PlannerResult::Planned(planned))
     }
+}
+
+/// Plans `NULLIF` of a narrow integer and another integer. Unlike `COALESCE`, it has the type of its first argument.
+fn nullif_of_integers(value: &Expr, other: &Expr, schema: &DFSchema) -> Result<Option<Expr>> {
+    let (value, other) = (operand(value.clone(), schema), operand(other.clone(), schema));
+    let result_type = value.data_type.clone();
+    if !matches!(result_type, DataType::Int16 | DataType::Int32) || !other.data_type.is_signed_integer() {
+        return Ok(None);
+    }
+    let widened = |side| converted(side, &DataType::Int64).map(|side| side.expr);
+    Ok(Some(cast(nullif(widened(value)?, widened(other)?), result_type)))
 }
 
 fn constant_text(expr: &Expr) -> &str {
