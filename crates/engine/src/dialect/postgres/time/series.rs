@@ -92,7 +92,7 @@ fn number_type(arguments: &[Operand]) -> Result<DataType> {
                 let hint = "cast the arguments to bigint, and multiply the result by a fraction";
                 return Err(rejected(
                     "0A000",
-                    format!("{NAME} takes whole numbers, or two times and an interval"),
+                    format!("{NAME} takes integers, or two timestamps and an interval"),
                     hint,
                 ));
             }
