@@ -14,6 +14,10 @@ import zipfile
 
 ROOT = pathlib.Path(__file__).parents[1]
 SUMMARY = "Takes events, and shows them to SQL engines at once as Iceberg tables"
+
+# The optional packages of the Python client.
+EXTRAS = {"arrow": ["pyarrow>=18"], "pandas": ["pandas>=2.1", "pyarrow>=18"], "polars": ["polars", "pyarrow>=18"]}
+
 SHELLS = {
     "bash": "usr/share/bash-completion/completions/loghold",
     "zsh": "usr/share/zsh/vendor-completions/_loghold",
@@ -85,9 +89,11 @@ def wheel(program: pathlib.Path, folder: pathlib.Path) -> pathlib.Path:
     version, platform = version_of(program), re.sub(r"[-.]", "_", sysconfig.get_platform())
     tag, info = f"py3-none-{platform}", f"loghold-{version}.dist-info"
     metadata = f"Metadata-Version: 2.1\nName: loghold\nVersion: {version}\nSummary: {SUMMARY}\nRequires-Python: >=3.10\n"
-    extras = "Provides-Extra: polars\nRequires-Dist: polars; extra == 'polars'\n"
+    extras = "".join(f"Provides-Extra: {extra}\n" for extra in EXTRAS)
+    extras += "".join(f"Requires-Dist: {package}; extra == '{extra}'\n" for extra, packages in EXTRAS.items() for package in packages)
     kind = f"Wheel-Version: 1.0\nGenerator: loghold\nRoot-Is-Purelib: false\nTag: {tag}\n"
     files = {f"loghold/{path.name}": (path.read_bytes(), 0o644) for path in sorted((ROOT / "packaging/python/loghold").glob("*.py*"))}
+    files["loghold/py.typed"] = (b"", 0o644)
     files[f"loghold-{version}.data/scripts/loghold"] = (program.read_bytes(), 0o755)
     files[f"{info}/METADATA"] = ((metadata + extras).encode(), 0o644)
     files[f"{info}/WHEEL"] = (kind.encode(), 0o644)

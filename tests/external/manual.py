@@ -38,7 +38,7 @@ class Example(typing.NamedTuple):
         if self.language == "sh":
             return self.code.replace(" &\n", " &\nawait_daemon\n")
         if self.language == "python":
-            program = 'PYTHONPATH="$PANDAS_PACKAGES" python3 -' if "import pandas" in self.code else "python3 -"
+            program = 'PYTHONPATH="$PYTHONPATH:$PANDAS_PACKAGES" python3 -' if "import pandas" in self.code else "python3 -"
         else:
             program = f'PYTHONPATH="$CLICKHOUSE_PACKAGES" python3 -c "{CLICKHOUSE}"' if "DataLakeCatalog" in self.code else "duckdb -bail"
         return f"{program} <<'END_OF_EXAMPLE'\n{self.code}END_OF_EXAMPLE\n"

@@ -8,6 +8,9 @@
     print(daemon.query("SELECT * FROM orders WHERE id = ?", 7))
     print(orders.frame())                                   # a frame of Polars, with the record already in it
 
+    frame = daemon.query_pandas("SELECT id, total FROM orders")    # or query_polars, or query_arrow
+    daemon.stream("copy").extend(frame)                     # new columns get the frame's types
+
     with daemon.scan("blocks", 5000, 15000, table="logs") as logs:
         print(logs.select("address").unique().collect())    # a lazy frame of Polars; a lease holds its files
 
@@ -21,8 +24,6 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
-import datetime
-import decimal
 import http.client
 import json
 import os
@@ -33,8 +34,13 @@ import urllib.parse
 import uuid
 from collections.abc import Callable, Iterable, Iterator, Mapping
 
+from loghold._optional import library_of, require
+from loghold._values import as_json, parse_rows
+
 if typing.TYPE_CHECKING:
+    import pandas  # type: ignore[import-not-found, import-untyped, unused-ignore]
     import polars
+    import pyarrow  # type: ignore[import-untyped, unused-ignore]
 
 __all__ = ["Client", "Hold", "Problem", "Record", "Stream"]
 
@@ -47,6 +53,15 @@ GATEWAY_STATUSES = (502, 503, 504)
 
 # `Stream.extend` sends a batch when it has this size.
 BATCH_BYTES = 2 << 20
+
+# The most columns in one request to `POST /columns`.
+DECLARED_COLUMNS_MAX = 4096
+
+
+class ArrowStream(typing.Protocol):
+    """Anything that exports rows through Arrow's C stream interface, such as a frame, a table or a reader."""
+
+    def __arrow_c_stream__(self, requested_schema: typing.Any = None) -> object: ...
 
 
 class Problem(Exception):
@@ -112,22 +127,33 @@ class Client:
     def query(self, sql: str, *values: object, **named: object) -> list[dict[str, typing.Any]]:
         """The rows that answer SQL. `?` or `$1` in it stands for one of `values`, and `$name` for one of `named`.
 
-        The rows have the values of JSON, so a time is a text. An answer that breaks off raises an exception.
+        The rows have the values of JSON, so a time is a text. A decimal is a float, or a `Decimal` if a float would lose digits.
+        An answer that breaks off raises an exception.
         """
-        if values and named:
-            raise ValueError("give the parameters either in order or by name")
-        body = json.dumps({"sql": sql, "parameters": named or values}, default=_as_json, allow_nan=False).encode()
-        with self._ask("POST", "query", {}, body, {"Content-Type": "application/json", "Accept": "application/json"}) as answer:
-            try:
-                text = answer.read()
-            except http.client.IncompleteRead as broken:
-                text = broken.partial
-        try:
-            return list(json.loads(text))
-        except ValueError:
-            _, has_reason, reason = text.rpartition(b'"Loghold broke this answer off: ')
-            why = reason.decode(errors="replace") if has_reason else "the connection was lost"
-            raise Problem(answer.status, "incomplete", f"the answer is incomplete: {why}") from None
+        return self._query(sql, values, named, "application/json", parse_rows)
+
+    def query_arrow(self, sql: str, /, *values: object, **named: object) -> pyarrow.Table:
+        """Like `query`, but returns an Arrow table with the exact types. It needs pyarrow."""
+        require("pyarrow", "a result as a table or frame")
+        from loghold._results import read_table
+
+        return self._query(sql, values, named, "application/vnd.apache.arrow.stream", read_table)
+
+    def query_pandas(self, sql: str, /, *values: object, **named: object) -> pandas.DataFrame:
+        """Like `query`, but returns a pandas frame. Timestamps are `datetime64`, and other columns have an `ArrowDtype`. It needs pyarrow too."""
+        require("pandas", "query_pandas")
+        table = self.query_arrow(sql, *values, **named)
+        from loghold._results import to_pandas
+
+        return to_pandas(table)
+
+    def query_polars(self, sql: str, /, *values: object, **named: object) -> polars.DataFrame:
+        """Like `query`, but returns a Polars frame. It needs pyarrow too."""
+        require("polars", "query_polars")
+        table = self.query_arrow(sql, *values, **named)
+        from loghold._results import to_polars
+
+        return to_polars(table)
 
     def find(self, dataset: str, block: int) -> dict[str, typing.Any]:
         """The chunk that holds a block."""
@@ -239,6 +265,23 @@ class Client:
         path, position = f"log/consumers/{urllib.parse.quote(consumer, safe='')}", getattr(id, "at", id)
         self._again(lambda: self._json("PUT", path, {"position": position}))
 
+    def _query(self, sql: str, values: tuple[object, ...], named: dict[str, object], media_type: str, parse: Callable[[bytes], T]) -> T:
+        """`parse` has to raise `ValueError` for an incomplete result, because a proxy may hide that the connection broke."""
+        if values and named:
+            raise ValueError("give the parameters either in order or by name")
+        body = json.dumps({"sql": sql, "parameters": named or values}, default=as_json, allow_nan=False).encode()
+        with self._ask("POST", "query", {}, body, {"Content-Type": "application/json", "Accept": media_type}) as answer:
+            try:
+                result = answer.read()
+            except http.client.IncompleteRead as broken:
+                result = broken.partial
+        try:
+            return parse(result)
+        except ValueError:
+            _, has_reason, reason = result.rpartition(b'"Loghold broke this answer off: ')
+            why = reason.decode(errors="replace") if has_reason else "the connection was lost"
+            raise Problem(answer.status, "incomplete", f"the answer is incomplete: {why}") from None
+
     def _again(self, call: Callable[[], T]) -> T:
         """Calls until the server answers, or the time is over."""
         ends = time.monotonic() + self._timeout
@@ -287,16 +330,24 @@ class Stream:
     def append(self, *records: Mapping[str, object] | bytes) -> int:
         """Appends records, all or none, and gives the id of the first. They are there once, also when the answer is lost or the server is busy.
 
-        A mapping becomes JSON: times and dates in RFC 3339, and a `Decimal` or `UUID` as text. Bytes are stored as they are.
+        A mapping becomes JSON: times and dates in RFC 3339, and a `Decimal` or `UUID` as text. NumPy's values become those of Python,
+        and `NaT` and `NA` become null. Bytes are stored as they are.
         """
         if not records:
             raise ValueError("give at least one record")
         return self._send(b"".join(map(_framed, records)))
 
-    def extend(self, records: Iterable[Mapping[str, object] | bytes]) -> int:
-        """Appends any number of records in batches, and gives their number. After an exception, the earlier batches are there."""
+    def extend(self, records: Iterable[Mapping[str, object] | bytes] | ArrowStream | polars.LazyFrame, *, strict: bool = True) -> int:
+        """Appends any number of records in batches, and gives their number. After an exception, the earlier batches are there.
+
+        `records` may be a pandas or Polars frame, or an Arrow table, batch or reader. That needs pyarrow. New columns get the frame's types.
+        If the table would not return a value unchanged, this raises `ValueError` before it sends anything. With `strict=False`, it
+        appends such values as `loghold append` does those of a Parquet file.
+        """
+        if library := library_of(records):
+            return self._extend_with_frame(records, library, strict)
         batch, count = bytearray(), 0
-        for frame in map(_framed, records):
+        for frame in map(_framed, typing.cast("Iterable[Mapping[str, object] | bytes]", records)):
             if batch and len(batch) + len(frame) > BATCH_BYTES:
                 self._send(bytes(batch))
                 batch.clear()
@@ -332,12 +383,40 @@ class Stream:
         """All rows of the table, in memory. `scan` reads only what a query needs."""
         return self.scan(key).collect()
 
+    def _extend_with_frame(self, frame: object, library: str, strict: bool) -> int:
+        require("pyarrow", "appending a frame")
+        from loghold._frames import batches
+
+        count = 0
+        for body, records in batches(frame, library, self.name, strict, self._declare, BATCH_BYTES):
+            self._send(body)
+            count += records
+        return count
+
+    def _declare(self, types: list[tuple[str, str | None]]) -> list[dict[str, typing.Any]]:
+        """Pins the columns that do not exist yet, and returns all with the types that they have now. None only looks a column up."""
+        columns = []
+        for start in range(0, len(types), DECLARED_COLUMNS_MAX):
+            body = json.dumps({"columns": [{"path": path, "type": type} for path, type in types[start : start + DECLARED_COLUMNS_MAX]]})
+            try:
+                columns += self._post("columns", body.encode(), {"Content-Type": "application/json"})["columns"]
+            except Problem as problem:
+                if problem.code == "not_loghold" or problem.status not in (http.HTTPStatus.NOT_FOUND, http.HTTPStatus.METHOD_NOT_ALLOWED):
+                    raise
+                detail = "the server is too old to take the types of a frame: update it, or send the rows as dictionaries"
+                raise Problem(problem.status, problem.code, detail) from None
+        return columns
+
     def _send(self, frames: bytes) -> int:
         headers = {"Idempotency-Key": uuid.uuid4().hex, "Content-Type": "application/x-loghold-records"}
+        return int(self._post("records", frames, headers)["first"])
+
+    def _post(self, resource: str, body: bytes, headers: dict[str, str]) -> dict[str, typing.Any]:
+        """Retries while the server is busy or restarts, so the request has to be idempotent."""
         ends, is_first = time.monotonic() + self._client._timeout, True
         while True:
             try:
-                return int(self._client._json("POST", f"{self._path}/records", {}, frames, headers)["first"])
+                return self._client._json("POST", f"{self._path}/{resource}", {}, body, headers)
             except (OSError, http.client.HTTPException, Problem) as error:
                 is_busy = isinstance(error, Problem) and error.status == http.HTTPStatus.SERVICE_UNAVAILABLE
                 # A wrong address is reported at once.
@@ -351,20 +430,10 @@ class Stream:
 def _framed(record: Mapping[str, object] | bytes) -> bytes:
     """A record after its length."""
     if isinstance(record, Mapping):
-        record = json.dumps(dict(record), default=_as_json, ensure_ascii=False, separators=(",", ":")).encode(errors="backslashreplace")
+        record = json.dumps(dict(record), default=as_json, ensure_ascii=False, separators=(",", ":")).encode(errors="backslashreplace")
     if not isinstance(record, (bytes, bytearray)):
-        raise TypeError(f"a record is a mapping or bytes, not {type(record).__name__}; `extend` takes a list of records")
+        raise TypeError(f"a record is a mapping or bytes, not {type(record).__name__}; `extend` takes a list of records, or a frame")
     return len(record).to_bytes(4, "little") + record
-
-
-def _as_json(value: object) -> object:
-    if isinstance(value, (datetime.date, datetime.time)):
-        return value.isoformat()
-    if isinstance(value, (decimal.Decimal, uuid.UUID)):
-        return str(value)
-    if isinstance(value, Mapping):
-        return dict(value)
-    raise TypeError(f"a value of the type {type(value).__name__} has no form in JSON")
 
 
 def _is_unanswered(error: Exception) -> bool:
