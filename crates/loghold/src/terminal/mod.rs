@@ -6,3 +6,6 @@ pub(crate) mod logs;
 pub(crate) mod notes;
 pub(crate) mod output;
 pub(crate) mod progress;
+pub(crate) mod result;
+mod spool;
+pub(crate) mod table;

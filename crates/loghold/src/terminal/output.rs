@@ -1,13 +1,15 @@
 //! Prints results to stdout as a table, JSON or JSON Lines, and messages to stderr.
 
 use std::borrow::Cow;
-use std::io::{self, BufWriter, Write};
+use std::io::{self, BufWriter, IsTerminal, Write};
 use std::slice;
 use std::sync::OnceLock;
 
 use anstream::{AutoStream, ColorChoice};
 use clap::builder::styling::{AnsiColor, Style};
 use host::Clock;
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::termios::tcgetwinsize;
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
@@ -15,12 +17,16 @@ use crate::args::OutputFormat;
 use crate::process::exit::{CommandError, CommandResult, Exit};
 use crate::process::secrets::redact_passwords;
 use crate::terminal::notes::Notes;
+use crate::terminal::table::{ColumnKind, Row, Table};
 use crate::text::timestamp::format_timestamp;
 
 const BOLD: Style = Style::new().bold();
 const ERROR: Style = AnsiColor::Red.on_default().bold();
 const HINT: Style = AnsiColor::Cyan.on_default().bold();
 const NOTE: Style = AnsiColor::Yellow.on_default().bold();
+
+/// The width of a terminal that reports none, such as a serial console.
+const DEFAULT_TERMINAL_WIDTH: usize = 80;
 
 /// Sets for the whole process whether colours are used.
 pub(crate) fn set_color_choice(when: clap::ColorChoice) {
@@ -54,8 +60,27 @@ pub(crate) fn json_line(level: &str, message: &str, extra_fields: Map<String, Va
     line.to_string()
 }
 
-/// Prints several results in the given format. `cells` returns the cells of a table's row.
+/// Prints several results in the given format. `cells` returns the cells of a table's row. A table that is wider than
+/// the terminal wraps its text, or turns vertical.
 pub(crate) fn print_rows<R: Serialize>(
+    format: OutputFormat,
+    headings: &[&str],
+    rows: &[R],
+    cells: impl Fn(&R) -> Vec<String>,
+) -> CommandResult<Exit> {
+    print_as(format, rows, rows, |out| {
+        let rows: Vec<_> = rows.iter().map(cells).collect();
+        match terminal_width() {
+            Some(width) if PlainTable::of(headings, &rows).width() > width => {
+                write_fitted_table(out, width, headings, rows)
+            }
+            _ => write_table(out, heading_style(), headings, &rows),
+        }
+    })
+}
+
+/// Like [`print_rows`], but with one line for each row at any terminal width, for output that has to fit on one screen.
+pub(crate) fn print_compact_rows<R: Serialize>(
     format: OutputFormat,
     headings: &[&str],
     rows: &[R],
@@ -217,8 +242,25 @@ pub(crate) fn print(write: impl FnOnce(&mut dyn Write) -> io::Result<()>) -> Com
     Ok(Exit::Done)
 }
 
+/// Returns the number of columns if stdout is a terminal.
+pub(crate) fn terminal_width() -> Option<usize> {
+    let columns = || tcgetwinsize(io::stdout()).ok().map(|size| size.ws_col).filter(|columns| *columns > 0);
+    io::stdout().is_terminal().then(|| columns().map_or(DEFAULT_TERMINAL_WIDTH, usize::from))
+}
+
+/// Fails like a write if stdout is a pipe whose reader has exited.
+pub(super) fn ensure_stdout_open() -> CommandResult<()> {
+    let stdout = io::stdout();
+    let mut polled = [PollFd::new(&stdout, PollFlags::empty())];
+    let is_polled = poll(&mut polled, Some(&Timespec::default())).is_ok();
+    if is_polled && polled.iter().any(|fd| fd.revents().contains(PollFlags::ERR)) {
+        return Err(stdout_error(&io::ErrorKind::BrokenPipe.into()));
+    }
+    Ok(())
+}
+
 /// Converts an error from writing to stdout.
-fn stdout_error(error: &io::Error) -> CommandError {
+pub(super) fn stdout_error(error: &io::Error) -> CommandError {
     match error.kind() {
         // The reader of the pipe has exited, as `head` does. The command ends without a message.
         io::ErrorKind::BrokenPipe => CommandError::new(Exit::PipeClosed, ""),
@@ -291,31 +333,99 @@ fn write_json_line(out: &mut (impl Write + ?Sized), row: &impl Serialize) -> io:
     out.write_all(b"\n")
 }
 
-/// Returns the style for headings: bold if stdout supports colours.
-fn heading_style() -> Style {
-    if AutoStream::choice(&io::stdout()) == ColorChoice::Never { Style::new() } else { BOLD }
+pub(super) fn stdout_has_color() -> bool {
+    AutoStream::choice(&io::stdout()) != ColorChoice::Never
 }
 
-/// Writes a table. Each column is padded to its widest cell, and lines have no trailing spaces.
+/// Returns the style for headings: bold if stdout supports colours.
+pub(super) fn heading_style() -> Style {
+    if stdout_has_color() { BOLD } else { Style::new() }
+}
+
+/// The layout of a table with one line for each row. Each column is padded to its widest cell, and lines have no
+/// trailing spaces. Scripts depend on this form, in which a width counts characters.
+pub(super) struct PlainTable {
+    headings: Vec<String>,
+    widths: Vec<usize>,
+}
+
+impl PlainTable {
+    const GAP: usize = 2;
+
+    pub(super) fn new<'a>(headings: impl Iterator<Item = &'a str>) -> PlainTable {
+        let (headings, widths) =
+            headings.map(|heading| (heading.to_owned(), heading.chars().count())).unzip();
+        PlainTable { headings, widths }
+    }
+
+    fn of(headings: &[&str], rows: &[Vec<String>]) -> PlainTable {
+        let mut table = PlainTable::new(headings.iter().copied());
+        for row in rows {
+            table.measure(&row.iter().map(|cell| escape_control(cell)).collect::<Vec<_>>());
+        }
+        table
+    }
+
+    /// Widens the columns for a row of escaped cells.
+    pub(super) fn measure(&mut self, cells: &[Cow<'_, str>]) {
+        for (width, cell) in self.widths.iter_mut().zip(cells) {
+            *width = (*width).max(cell.chars().count());
+        }
+    }
+
+    fn width(&self) -> usize {
+        self.widths.iter().map(|width| width + Self::GAP).sum::<usize>().saturating_sub(Self::GAP)
+    }
+
+    pub(super) fn write_header(&self, out: &mut dyn Write, bold: Style) -> io::Result<()> {
+        writeln!(out, "{bold}{}{bold:#}", self.line(self.headings.iter()))
+    }
+
+    /// Writes a row of escaped cells.
+    pub(super) fn write_row(
+        &self,
+        out: &mut dyn Write,
+        cells: impl Iterator<Item = impl AsRef<str>>,
+    ) -> io::Result<()> {
+        writeln!(out, "{}", self.line(cells))
+    }
+
+    fn line(&self, cells: impl Iterator<Item = impl AsRef<str>>) -> String {
+        let (mut line, mut padding) = (String::new(), 0);
+        for (cell, width) in cells.zip(&self.widths) {
+            // `format!` panics at a width above 65,535.
+            line.push_str(&" ".repeat(padding));
+            line.push_str(cell.as_ref());
+            padding = width.saturating_sub(cell.as_ref().chars().count()) + Self::GAP;
+        }
+        line.truncate(line.trim_end().len());
+        line
+    }
+}
+
 fn write_table(out: &mut dyn Write, bold: Style, headings: &[&str], rows: &[Vec<String>]) -> io::Result<()> {
     if rows.is_empty() {
         return Ok(());
     }
-    let width_of = |text: &str| text.chars().count();
-    let mut widths: Vec<usize> = headings.iter().map(|heading| width_of(heading)).collect();
-    let rows: Vec<Vec<Cow<'_, str>>> =
-        rows.iter().map(|row| row.iter().map(|cell| escape_control(cell)).collect()).collect();
-    for row in &rows {
-        for (width, cell) in widths.iter_mut().zip(row) {
-            *width = (*width).max(width_of(cell));
-        }
-    }
-    let line = |cells: &mut dyn Iterator<Item = &str>| {
-        let padded: Vec<_> = cells.zip(&widths).map(|(cell, width)| format!("{cell:<width$}")).collect();
-        padded.join("  ").trim_end().to_string()
-    };
-    writeln!(out, "{bold}{}{bold:#}", line(&mut headings.iter().copied()))?;
-    rows.iter().try_for_each(|row| writeln!(out, "{}", line(&mut row.iter().map(|cell| &**cell))))
+    let table = PlainTable::of(headings, rows);
+    table.write_header(out, bold)?;
+    rows.iter().try_for_each(|row| table.write_row(out, row.iter().map(|cell| escape_control(cell))))
+}
+
+/// Writes a table within `width`. Only columns with spaces wrap, so that ids, paths and URLs can be copied.
+fn write_fitted_table(
+    out: &mut dyn Write,
+    width: usize,
+    headings: &[&str],
+    rows: Vec<Vec<String>>,
+) -> io::Result<()> {
+    let columns = headings.iter().enumerate().map(|(index, heading)| {
+        let has_spaces = rows.iter().filter_map(|row| row.get(index)).any(|cell| cell.contains(' '));
+        (*heading, if has_spaces { ColumnKind::Text } else { ColumnKind::Unbroken })
+    });
+    let mut table = Table::new(columns, width, stdout_has_color());
+    let rows: Vec<Row> = rows.into_iter().map(|row| row.into_iter().map(Some).collect()).collect();
+    table.write_rows(out, &rows)
 }
 
 #[cfg(test)]
@@ -344,6 +454,13 @@ mod tests {
     fn columns_are_aligned_and_lines_do_not_end_in_blanks() {
         let rows = [vec!["0x0102".into(), "ready".into()], vec!["0x03".into(), String::new()]];
         assert_eq!(table(&rows), "ID      STATE\n0x0102  ready\n0x03\n");
+    }
+
+    #[test]
+    fn a_cell_may_have_any_length() {
+        let long = "x".repeat(70_000);
+        let text = table(&[vec![long.clone(), "ready".into()]]);
+        assert_eq!(text, format!("ID{}STATE\n{long}  ready\n", " ".repeat(70_000)));
     }
 
     #[test]

@@ -12,7 +12,7 @@ use crate::operations::status::{DatasetCoverage, StatusReport};
 use crate::process::exit::{CommandResult, Exit};
 use crate::reports::chunk::{BlocksReport, ChunkReport};
 use crate::reports::table::{PlannedTable, StreamRow, StreamsReport};
-use crate::terminal::output::{print, print_object, print_rows};
+use crate::terminal::output::{print, print_compact_rows, print_object};
 use crate::text::block_range::{format_block_range, format_block_ranges};
 
 /// How many missing chunks and how many streams are listed at most.
@@ -48,7 +48,7 @@ pub(super) fn print_status(
     // Use the columns of `loghold streams`, but replace TABLE with a sparkline of the last hour's record counts.
     let headings = HEADINGS.map(|heading| if heading == "TABLE" { "LAST HOUR" } else { heading });
     print(|out| writeln!(out))?;
-    print_rows(format, &headings, &streams, |row| {
+    print_compact_rows(format, &headings, &streams, |row| {
         let [name, _, stats @ ..] = cells(row);
         [elide_name(name), sparkline(&row.last_hour)].into_iter().chain(stats).collect()
     })?;
