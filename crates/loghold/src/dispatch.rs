@@ -1,5 +1,6 @@
 //! Runs the command that the command line names.
 
+use std::io::{IsTerminal, stdin};
 use std::process::ExitCode;
 
 use crate::args::log::LogCommand;
@@ -26,10 +27,12 @@ pub(crate) fn run(arguments: Arguments) -> CommandResult<ExitCode> {
             "-o raw is for records: `loghold tail`, `loghold log read`, `loghold log tail` and `loghold read`",
         ));
     }
-    if matches!(arguments.global.output, Output::Csv | Output::Parquet)
+    if matches!(arguments.global.output, Output::Csv | Output::Parquet | Output::Vertical)
         && !matches!(arguments.command, Command::Query(_))
     {
-        return Err(CommandError::usage("-o csv and -o parquet are for the rows of `loghold query`"));
+        return Err(CommandError::usage(
+            "-o vertical, -o csv and -o parquet are for the rows of `loghold query`",
+        ));
     }
     // Raise the limit on open files, except for `with` and `sql`: the program that they start would inherit the higher
     // limit, and may not handle it.
@@ -38,6 +41,9 @@ pub(crate) fn run(arguments: Arguments) -> CommandResult<ExitCode> {
     }
     let exit = match arguments.command {
         Command::Append(arguments) => stream::append::run(&arguments, &settings),
+        Command::Query(arguments) if arguments.sql.is_none() && stdin().is_terminal() => {
+            stream::prompt::run(&arguments, &settings)
+        }
         Command::Query(arguments) => stream::query::run(&arguments, &settings),
         Command::Sql(arguments) => stream::sql::run(&arguments, &settings),
         Command::Tail(arguments) => stream::tail::run(&arguments, &settings),

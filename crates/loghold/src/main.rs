@@ -53,7 +53,8 @@ fn engine_arguments() -> Option<(u64, query_wire::MemoryMode)> {
 }
 
 fn run() -> CommandResult<ExitCode> {
-    let matches = args::command().try_get_matches().unwrap_or_else(|error| output::exit_with_usage(&error));
+    let command_line: Vec<_> = std::env::args_os().collect();
+    let matches = args::parse(&command_line).unwrap_or_else(|error| output::exit_with_usage(&error));
     let arguments = config::load(&matches)?.0;
     output::set_color_choice(arguments.global.color);
     logs::init(&arguments.global);

@@ -12,6 +12,7 @@ pub(crate) mod sealing;
 pub(crate) mod serve;
 pub(crate) mod settings;
 pub(crate) mod stream;
+mod suggestions;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -49,6 +50,7 @@ pub(crate) struct Arguments {
 const DOWNLOAD_HEADING: &str = "Download options";
 
 pub(crate) use self::help::command;
+pub(crate) use self::suggestions::parse;
 
 /// What every command takes. Where an option has no effect, [`command`] leaves it out of the help.
 #[derive(Debug, Clone, Default, Args)]
@@ -60,7 +62,7 @@ pub(crate) struct GlobalArguments {
     )]
     #[arg(long, global = true, value_name = "DIR", value_hint = ValueHint::DirPath, value_parser = dir_parser())]
     pub(crate) data_dir: Vec<PathBuf>,
-    /// Print results as a table, json, jsonl (one document per line), or raw (only the bytes of records); `query` also has csv and parquet
+    /// Print results as a table, json, jsonl (one document per line), or raw (only the bytes of records); `query` also has csv, parquet and vertical
     #[arg(
         short,
         long,
@@ -129,10 +131,11 @@ pub(crate) enum Output {
     Csv,
     /// The rows of `query` as a Parquet file.
     Parquet,
+    /// The rows of `query` with one field on each line.
+    Vertical,
 }
 
-/// The formats in which the CLI itself renders results. CSV and Parquet, the other values of [`Output`], are rendered
-/// by the server.
+/// The formats in which the CLI itself renders results. The other values of [`Output`] are only for `query`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum OutputFormat {
     Table,

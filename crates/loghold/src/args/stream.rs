@@ -4,6 +4,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use clap::builder::FalseyValueParser;
 use clap::{Args, Subcommand, ValueEnum, ValueHint};
 use quantity::parse_duration;
 use streams::Setting;
@@ -35,7 +36,11 @@ Examples:
 pub(crate) const QUERY_HELP: &str = "\
 The daemon answers, with every record that it has acknowledged. Write the SQL as for DuckDB. SHOW TABLES lists the tables, and DESCRIBE NAME the columns of one.
 
+On a terminal, the table fits its width, and wide rows turn vertical, with one field on each line. -o vertical always prints them so.
+
 -o json, jsonl, csv and parquet print the rows in these formats. -o raw prints only values, with a tab between them.
+
+On a terminal, `loghold query` without SQL opens a prompt with completion. Its history is in ~/.local/state/loghold/sql_history, or below XDG_STATE_HOME.
 
 Examples:
   loghold query 'SELECT customer.city, sum(total) FROM orders GROUP BY ALL'
@@ -332,10 +337,13 @@ pub(crate) struct EraseArguments {
 
 #[derive(Debug, Args)]
 pub(crate) struct QueryArguments {
-    #[arg(help = "The query [default: the SQL on stdin]")]
+    #[arg(help = "The query [default: the SQL on stdin, or a prompt on a terminal]")]
     // A query may begin with a `--` comment, which is not a flag.
     #[arg(value_name = "SQL", allow_hyphen_values = true)]
     pub(crate) sql: Option<String>,
+    /// Do not read or write the prompt's history file
+    #[arg(long, env = "LOGHOLD_NO_HISTORY", hide_env_values = true, value_parser = FalseyValueParser::new())]
+    pub(crate) no_history: bool,
     #[command(flatten)]
     pub(crate) server: ServerArguments,
 }

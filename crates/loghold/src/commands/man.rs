@@ -7,7 +7,7 @@ use clap_mangen::Man;
 use crate::args;
 use crate::process::exit::{CommandError, CommandResult, Exit};
 use crate::terminal::output::print;
-use data_manager::suggestion::nearest;
+use crate::text::destructive::nearest_harmless;
 
 pub(crate) fn completions(shell: Shell) -> CommandResult<Exit> {
     // `clap_complete::generate` cannot return a write error, so generate the script in memory and print it afterwards.
@@ -24,7 +24,7 @@ pub(crate) fn run(path: &[String]) -> CommandResult<Exit> {
         command = command.find_subcommand(name).ok_or_else(|| {
             let names: Vec<&str> = command.get_subcommands().map(clap::Command::get_name).collect();
             let failure = CommandError::usage(format!("{} has no command {name:?}", command.get_name()));
-            match nearest(name, &names) {
+            match nearest_harmless(name, &names) {
                 Some(suggestion) => failure.hint(format!("did you mean {suggestion:?}?")),
                 None if names.is_empty() => failure,
                 None => failure.hint(format!("it has {}", names.join(", "))),

@@ -3,7 +3,6 @@
 use std::fmt::Display;
 use std::path::PathBuf;
 
-use data_manager::suggestion::nearest;
 use quantity::{parse_bytes, parse_rate};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -13,6 +12,7 @@ use crate::args::GlobalArguments;
 use crate::args::dir::path_mistake;
 use crate::config::fields::field_names;
 use crate::config::value::{OneOrMany, RawSetting};
+use crate::text::destructive::nearest_harmless;
 use crate::text::mirror::parse_mirror;
 
 /// The top-level keys of the config file.
@@ -218,7 +218,7 @@ fn normalize_keys(table: Table) -> Result<Table, String> {
 pub(super) fn read_table<A: DeserializeOwned, B: DeserializeOwned>(table: &Table) -> Result<(A, B), String> {
     let known = [field_names::<A>(), field_names::<B>()].concat();
     if let Some(key) = table.keys().find(|key| !known.contains(&key.as_str())) {
-        let suggestion = nearest(key, &known).map(|similar| format!(": did you mean {similar}?"));
+        let suggestion = nearest_harmless(key, &known).map(|similar| format!(": did you mean {similar}?"));
         return Err(format!("there is no setting {key}{}", suggestion.unwrap_or_default()));
     }
     Ok((read(table)?, read(table)?))

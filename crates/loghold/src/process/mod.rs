@@ -2,6 +2,7 @@
 
 pub(crate) mod exit;
 pub(crate) mod input;
+pub(crate) mod interrupts;
 pub(crate) mod restart;
 pub(crate) mod runtime;
 pub(crate) mod sealing_error;

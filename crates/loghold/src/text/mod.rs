@@ -1,6 +1,7 @@
 //! Parsing and formatting of command-line values: ranges, ids, mirrors and timestamps.
 
 pub(crate) mod block_range;
+pub(crate) mod destructive;
 pub(crate) mod id_prefix;
 pub(crate) mod mirror;
 pub(crate) mod record_range;

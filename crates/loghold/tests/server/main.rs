@@ -26,6 +26,7 @@ mod postgres_cursors;
 mod postgres_large_integers;
 mod postgres_pushdown;
 mod postgres_sql;
+mod prompt;
 mod query;
 mod query_limits;
 mod query_queue;

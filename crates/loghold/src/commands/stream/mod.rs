@@ -18,6 +18,7 @@ mod load_plan;
 mod loss;
 mod parquet;
 mod pin;
+pub(crate) mod prompt;
 pub(crate) mod query;
 mod record_ids;
 mod record_set;

@@ -1,11 +1,15 @@
 //! `loghold query`: runs a SQL query on the server, and prints the rows.
 
-use std::io::{IsTerminal, stdin, stdout};
+use std::io::{IsTerminal, stdout};
 use std::path::Path;
+use std::time::Duration;
 
+use bytes::Bytes;
 use query_wire::{Format, ResultColumn};
-use reqwest::Method;
 use reqwest::header::ACCEPT;
+use reqwest::{Method, Response};
+use serde::de::DeserializeOwned;
+use tokio::time::{MissedTickBehavior, interval};
 
 use crate::args::settings::Settings;
 use crate::args::stream::QueryArguments;
@@ -15,25 +19,31 @@ use crate::process::exit::{CommandError, CommandResult, Exit};
 use crate::process::input::read_text;
 use crate::process::runtime::current_thread_runtime;
 use crate::reports::query::{ABORT_MARKER, media_type};
-use crate::terminal::output::{print, print_rows};
+use crate::terminal::output::print;
+use crate::terminal::result::ResultPrinter;
+use crate::terminal::table::Row;
 
 const SQL_BYTES_MAX: usize = 1 << 20;
 
 /// How many trailing bytes of a response are searched for the error message of an aborted query.
 const TRAILER_BYTES_MAX: usize = 4096;
 
-type Row = Vec<Option<String>>;
+/// How long rows wait for the rest of their batch before they are printed.
+const FLUSH_INTERVAL: Duration = Duration::from_millis(250);
 
 pub(crate) fn run(arguments: &QueryArguments, settings: &Settings) -> CommandResult<Exit> {
     let sql = match arguments.sql.as_deref() {
-        None if stdin().is_terminal() => {
-            return Err(CommandError::usage("no query is given").hint("try `loghold query 'SHOW TABLES'`"));
-        }
         None | Some("-") => String::from_utf8(read_text(Path::new("-"), SQL_BYTES_MAX)?)
             .map_err(|_| CommandError::usage("the query is not UTF-8"))?,
         Some(sql) => sql.to_owned(),
     };
     let client = ApiClient::new(&arguments.server, settings)?;
+    current_thread_runtime()?.block_on(print_query(&client, &sql, settings))?;
+    Ok(Exit::Done)
+}
+
+/// Runs a query, and prints its result in the chosen format. Dropping the future cancels the query.
+pub(super) async fn print_query(client: &ApiClient, sql: &str, settings: &Settings) -> CommandResult<()> {
     let format = match (settings.global.output, settings.format) {
         (Output::Parquet, _) if stdout().is_terminal() => {
             return Err(CommandError::usage("Parquet is no text").hint("add > FILE.parquet"));
@@ -42,44 +52,42 @@ pub(crate) fn run(arguments: &QueryArguments, settings: &Settings) -> CommandRes
         (Output::Csv, _) => Format::Csv,
         (_, OutputFormat::Json) => Format::Json,
         (_, OutputFormat::Jsonl) => Format::Lines,
-        (_, format) => {
-            let (headings, rows) = current_thread_runtime()?.block_on(query_rows(&client, &sql))?;
-            return print_cells(format, &headings, &rows);
+        (output, _) => return print_text(client, sql, output).await,
+    };
+    stream_query(client, sql, format, |bytes| print(|out| out.write_all(bytes)).map(drop)).await
+}
+
+/// Runs a query, and prints it in one of the formats that the command renders itself.
+async fn print_text(client: &ApiClient, sql: &str, output: Output) -> CommandResult<()> {
+    let mut reader = RowReader::open(client, sql).await?;
+    let mut printer = ResultPrinter::new(output, &reader.columns, &client.notes);
+    let mut flush_timer = interval(FLUSH_INTERVAL);
+    flush_timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    flush_timer.reset();
+    loop {
+        tokio::select! {
+            biased;
+            row = reader.next_row() => match row {
+                Ok(Some(row)) => printer.push(row)?,
+                Ok(None) => return printer.finish(),
+                Err(failure) => return printer.flush().and(Err(failure)),
+            },
+            _ = flush_timer.tick() => printer.flush()?,
         }
-    };
-    current_thread_runtime()?
-        .block_on(stream_query(&client, &sql, format, |bytes| print(|out| out.write_all(bytes)).map(drop)))?;
-    Ok(Exit::Done)
-}
-
-fn print_cells(format: OutputFormat, headings: &[ResultColumn], rows: &[Row]) -> CommandResult<Exit> {
-    let to_strings = |row: &Row, null: &str| {
-        row.iter().map(|cell| cell.as_deref().unwrap_or(null).to_owned()).collect::<Vec<_>>()
-    };
-    if format == OutputFormat::Raw {
-        return print(|out| {
-            rows.iter().try_for_each(|row| writeln!(out, "{}", to_strings(row, "").join("\t")))
-        });
     }
-    let names: Vec<&str> = headings.iter().map(|heading| heading.name.as_str()).collect();
-    print_rows(format, &names, rows, |row| to_strings(row, "NULL"))
 }
 
-/// Runs a query, and returns its columns and all rows, with each value as a string.
+/// Runs a query with a small result, and returns its columns and all rows, with each value as a string.
 pub(super) async fn query_rows(
     client: &ApiClient,
     sql: &str,
 ) -> CommandResult<(Vec<ResultColumn>, Vec<Row>)> {
-    let mut response = Vec::new();
-    let collect = |bytes: &[u8]| {
-        response.extend_from_slice(bytes);
-        Ok(())
-    };
-    stream_query(client, sql, Format::Cells, collect).await?;
-    let parse_error = |error: serde_json::Error| client.unexpected_response(&error.to_string());
-    let mut lines = response.split_inclusive(|byte| *byte == b'\n');
-    let headings = serde_json::from_slice(lines.next().unwrap_or_default()).map_err(parse_error)?;
-    Ok((headings, lines.map(serde_json::from_slice).collect::<Result<_, _>>().map_err(parse_error)?))
+    let mut reader = RowReader::open(client, sql).await?;
+    let mut rows = Vec::new();
+    while let Some(row) = reader.next_row().await? {
+        rows.push(row);
+    }
+    Ok((reader.columns, rows))
 }
 
 /// Runs a query, and streams the response body to `on_bytes`. Fails if the response is incomplete.
@@ -89,35 +97,114 @@ pub(super) async fn stream_query(
     format: Format,
     mut on_bytes: impl FnMut(&[u8]) -> CommandResult<()>,
 ) -> CommandResult<()> {
-    let body = serde_json::json!({ "sql": sql }).to_string();
-    let request = || {
-        client
-            .api_request(Method::POST, &["query"], &[])
-            .header(ACCEPT, media_type(format))
-            .body(body.clone())
-    };
-    let mut response = client.fetch_streaming(request).await?;
-    let mut trailer = Vec::new();
-    let is_complete = loop {
-        let bytes = match response.chunk().await {
-            Ok(Some(bytes)) => bytes,
-            end => break end.is_ok(),
-        };
+    let mut response = QueryResponse::open(client, sql, format).await?;
+    while let Some(bytes) = response.next_piece().await? {
         on_bytes(&bytes)?;
-        trailer.extend_from_slice(&bytes);
-        trailer.drain(..trailer.len().saturating_sub(TRAILER_BYTES_MAX));
-    };
-    // The server reports an error in mid-response by appending `ABORT_MARKER` and the reason. A value may contain the
-    // same text, but is then followed by a closing quote or, in Parquet, by the final `PAR1` magic.
-    let trailer = String::from_utf8_lossy(&trailer);
-    let reason = trailer
-        .rsplit_once(ABORT_MARKER)
-        .map(|(_, reason)| reason)
-        .filter(|reason| !reason.contains('"') && !reason.ends_with("PAR1"));
-    let reason = match reason {
-        Some(reason) => reason,
-        None if is_complete => return Ok(()),
-        None => "the connection was lost",
-    };
-    Err(CommandError::new(Exit::Incomplete, format!("the answer is incomplete: {reason}")))
+    }
+    Ok(())
+}
+
+/// Decodes a response in [`Format::Cells`].
+struct RowReader<'a> {
+    client: &'a ApiClient,
+    response: QueryResponse,
+    columns: Vec<ResultColumn>,
+    /// The part of the last piece that is not decoded yet, and the start of a line from the pieces before it.
+    piece: Bytes,
+    line: Vec<u8>,
+    /// Why a line could not be decoded. It is reported only if the response is complete, because an aborted one ends
+    /// in such lines.
+    parse_error: Option<String>,
+}
+
+impl<'a> RowReader<'a> {
+    async fn open(client: &'a ApiClient, sql: &str) -> CommandResult<RowReader<'a>> {
+        let response = QueryResponse::open(client, sql, Format::Cells).await?;
+        let mut reader = RowReader {
+            client,
+            response,
+            columns: Vec::new(),
+            piece: Bytes::new(),
+            line: Vec::new(),
+            parse_error: None,
+        };
+        reader.columns =
+            reader.next_line().await?.ok_or_else(|| client.unexpected_response("it is empty"))?;
+        Ok(reader)
+    }
+
+    /// This is cancel safe.
+    async fn next_row(&mut self) -> CommandResult<Option<Row>> {
+        self.next_line().await
+    }
+
+    async fn next_line<T: DeserializeOwned>(&mut self) -> CommandResult<Option<T>> {
+        loop {
+            if self.parse_error.is_none() {
+                let end = self.piece.iter().position(|byte| *byte == b'\n');
+                self.line
+                    .extend_from_slice(&self.piece.split_to(end.map_or(self.piece.len(), |end| end + 1)));
+                if end.is_some() {
+                    match serde_json::from_slice(&std::mem::take(&mut self.line)) {
+                        Ok(value) => return Ok(Some(value)),
+                        Err(error) => self.parse_error = Some(error.to_string()),
+                    }
+                }
+            }
+            let Some(piece) = self.response.next_piece().await? else { break };
+            self.piece = piece;
+        }
+        match &self.parse_error {
+            Some(error) => Err(self.client.unexpected_response(error)),
+            None if self.line.is_empty() => Ok(None),
+            None => Err(self.client.unexpected_response("it ends within a line")),
+        }
+    }
+}
+
+/// The body of a query's response. Dropping it closes the connection, which cancels the query.
+struct QueryResponse {
+    response: Response,
+    /// The last bytes so far.
+    trailer: Vec<u8>,
+}
+
+impl QueryResponse {
+    async fn open(client: &ApiClient, sql: &str, format: Format) -> CommandResult<QueryResponse> {
+        let body = serde_json::json!({ "sql": sql }).to_string();
+        let request = || {
+            client
+                .api_request(Method::POST, &["query"], &[])
+                .header(ACCEPT, media_type(format))
+                .body(body.clone())
+        };
+        Ok(QueryResponse { response: client.fetch_streaming(request).await?, trailer: Vec::new() })
+    }
+
+    /// Returns the next bytes, or `None` at the end. Fails there if the response is incomplete. This is cancel safe.
+    async fn next_piece(&mut self) -> CommandResult<Option<Bytes>> {
+        // Printing blocks the runtime, which would otherwise not notice a signal while the server is ahead.
+        tokio::task::yield_now().await;
+        let is_complete = match self.response.chunk().await {
+            Ok(Some(bytes)) => {
+                self.trailer.extend_from_slice(&bytes);
+                self.trailer.drain(..self.trailer.len().saturating_sub(TRAILER_BYTES_MAX));
+                return Ok(Some(bytes));
+            }
+            end => end.is_ok(),
+        };
+        // The server reports an error in mid-response by appending `ABORT_MARKER` and the reason. A value may contain the
+        // same text, but is then followed by a closing quote or, in Parquet, by the final `PAR1` magic.
+        let trailer = String::from_utf8_lossy(&self.trailer);
+        let reason = trailer
+            .rsplit_once(ABORT_MARKER)
+            .map(|(_, reason)| reason)
+            .filter(|reason| !reason.contains('"') && !reason.ends_with("PAR1"));
+        let reason = match reason {
+            Some(reason) => reason,
+            None if is_complete => return Ok(None),
+            None => "the connection was lost",
+        };
+        Err(CommandError::new(Exit::Incomplete, format!("the answer is incomplete: {reason}")))
+    }
 }

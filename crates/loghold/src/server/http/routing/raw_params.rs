@@ -1,7 +1,6 @@
 //! `RawParams`: the query and path parameters of a request as strings, before they are deserialized into a handler's
 //! parameter type. No I/O.
 
-use data_manager::suggestion::nearest;
 use percent_encoding::percent_decode_str;
 use serde::de::DeserializeOwned;
 use serde::de::value::MapDeserializer;
@@ -9,6 +8,7 @@ use serde_json::{Map, Value, json};
 use url::form_urlencoded;
 
 use crate::server::http::response::Problem;
+use crate::text::destructive::nearest_harmless;
 
 /// A request's query and path parameters. Each name appears once. Its value is a string, or an array of strings for a
 /// repeatable parameter.
@@ -73,7 +73,8 @@ pub(crate) fn not_utf8() -> Problem {
 }
 
 fn unknown_parameter(name: &str, allowed: &[&str]) -> Problem {
-    let suggestion = nearest(name, allowed).map(|suggestion| format!(": did you mean {suggestion}?"));
+    let suggestion =
+        nearest_harmless(name, allowed).map(|suggestion| format!(": did you mean {suggestion}?"));
     Problem::invalid(format!("there is no parameter {name:?} here{}", suggestion.unwrap_or_default()))
 }
 
