@@ -8,7 +8,7 @@ import socket
 import subprocess
 import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 
 import pytest
 
@@ -19,19 +19,26 @@ from stream_daemon import Daemon, idle_daemon, running_daemon  # noqa: F401 - fi
 from stream_steps import AT_ONCE, committed_folders, seal_each, send
 
 
+def read_until(command: subprocess.Popen[bytes], text: bytes) -> None:
+    said = b""
+    while text not in said:
+        assert command.stderr and (more := os.read(command.stderr.fileno(), 4096)), said
+        said += more
+
+
 @contextlib.contextmanager
-def asking(daemon: Daemon, *words: str) -> Iterator[subprocess.Popen[bytes]]:
-    """Gives a command that waits at its question. It gets the answer yes at the end of the block."""
+def asking(daemon: Daemon, *words: str, on_retry: Callable[[], object] | None = None) -> Iterator[subprocess.Popen[bytes]]:
+    """Gives a command that waits at its question. It gets the answer yes at the end of the block, and `on_retry` is called once it retries."""
     keyboard, terminal = pty.openpty()
     with open(keyboard, "wb", buffering=0) as keys, open(terminal, "rb") as stdin:
         command = subprocess.Popen([daemon.binary, *words], env=daemon.environment, stdin=stdin, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE)
         try:
-            said = b""
-            while b"[y/N]" not in said:
-                assert command.stderr and (more := os.read(command.stderr.fileno(), 4096)), said
-                said += more
+            read_until(command, b"[y/N]")
             yield command
             keys.write(b"y\n")
+            if on_retry:
+                read_until(command, b"trying again")
+                on_retry()
             command.wait(RUN_SECONDS_MAX)
         finally:
             command.kill()
@@ -95,6 +102,16 @@ def test_an_erasure_takes_the_rows_that_it_has_asked_about_after_a_restart(idle:
         send(idle, "a", 3)
     assert ended(command)[0] == 0
     assert idle.run("query", "-o", "raw", "SELECT n FROM a ORDER BY n").stdout.split() == ["2", "3"]
+
+
+@pytest.mark.parametrize("words", [("erase", "a", "--where", "n = 1"), ("rm", "a")], ids=["erase", "rm"])
+def test_a_command_waits_for_a_server_that_restarts_between_its_steps(idle: Daemon, words: tuple[str, ...]) -> None:
+    idle.serve()
+    send(idle, "a", 1, 2)
+    with asking(idle, "stream", *words, on_retry=idle.serve) as command:
+        idle.kill()
+    code, said = ended(command)
+    assert code == 0, said
 
 
 @pytest.mark.parametrize("words", [("erase", "a", "--where", "n = 1"), ("rm", "a"), ("set", "a", "expire=1s")], ids=["erase", "rm", "set"])

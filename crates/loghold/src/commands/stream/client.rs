@@ -3,6 +3,7 @@
 use std::cell::Cell;
 use std::error::Error;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use connections::{CertificateAuthorities, Proxies, client_config_without_trust};
@@ -37,13 +38,16 @@ const RETRY_DELAY_MAX: Duration = Duration::from_secs(30);
 /// The size limit of a token file.
 const TOKEN_FILE_BYTES_MAX: usize = 1 << 20;
 
+/// Whether the server has responded to this process. A command talks to one server, but may create a client for each of
+/// its steps, and a restart or failover between two steps must not look like a server that was never there.
+static HAS_RESPONDED: AtomicBool = AtomicBool::new(false);
+
 #[derive(Clone, Debug)]
 pub(crate) struct ApiClient {
     http: reqwest::Client,
     pub(crate) server: Url,
     pub(crate) notes: Notes,
     pub(crate) retry_timeout: Duration,
-    has_responded: Cell<bool>,
     /// Whether an attempt of the last request may have taken effect without being acknowledged.
     pub(super) is_in_doubt: Cell<bool>,
     /// Whether the last request was retried after an attempt that may have reached the server.
@@ -89,7 +93,6 @@ impl ApiClient {
             server,
             notes: Notes::new(settings),
             retry_timeout: DEFAULT_RETRY_TIMEOUT,
-            has_responded: Cell::new(false),
             is_in_doubt: Cell::new(false),
             was_retried: Cell::new(false),
         })
@@ -171,7 +174,7 @@ impl ApiClient {
                 .send()
                 .await;
             let response = sent.map_err(|error| self.classify_transport_error(&error))?;
-            self.has_responded.set(true);
+            HAS_RESPONDED.store(true, Ordering::Relaxed);
             match response.status() {
                 StatusCode::BAD_REQUEST | StatusCode::UNAUTHORIZED => {
                     Err(self.classify_response(response).await)
@@ -184,7 +187,7 @@ impl ApiClient {
 
     /// Returns whether any connection to the server's address has succeeded so far.
     pub(crate) fn has_connected(&self) -> bool {
-        self.has_responded.get() || self.is_in_doubt.get()
+        HAS_RESPONDED.load(Ordering::Relaxed) || self.is_in_doubt.get()
     }
 
     /// Call this when the server reports that the last request changed nothing. If the request was retried, warns that
@@ -217,11 +220,12 @@ impl ApiClient {
                 Err(AttemptError::Transient(failure, delay)) => (failure, delay),
             };
             let waited = clock.monotonic().saturating_sub(started_at);
-            let timeout = if self.has_responded.get() { self.retry_timeout } else { STARTUP_TIMEOUT };
+            let has_responded = HAS_RESPONDED.load(Ordering::Relaxed);
+            let timeout = if has_responded { self.retry_timeout } else { STARTUP_TIMEOUT };
             if waited >= timeout {
                 return Err(failure);
             }
-            if self.has_responded.get() && !has_warned {
+            if has_responded && !has_warned {
                 has_warned = true;
                 self.notes.note(&format!("{}; trying again", failure.message));
             }
@@ -232,7 +236,7 @@ impl ApiClient {
 
     async fn send_once(&self, request: RequestBuilder) -> Result<Response, AttemptError> {
         let response = request.send().await.map_err(|error| self.classify_transport_error(&error))?;
-        self.has_responded.set(true);
+        HAS_RESPONDED.store(true, Ordering::Relaxed);
         if response.status().is_success() {
             Ok(response)
         } else {
