@@ -75,6 +75,11 @@ impl Shape {
 
     /// Like [`Shape::notes`], with the name of a stream in the commands that they advise.
     pub fn notes_on(&self, stream: &str) -> Vec<String> {
+        self.notes_with_optional_pins(stream, &[])
+    }
+
+    /// Like [`Shape::notes_on`], but does not report that one of the `optional` pins has no value.
+    pub fn notes_with_optional_pins(&self, stream: &str, optional: &[Pin]) -> Vec<String> {
         let unread = "could not be read as JSON, and went into _raw";
         let repaired = "had bytes that are no character, which show as U+FFFD and stay in _raw";
         let framed = "had the frame of a Schema Registry, and went into _raw, because Loghold knows no registry and makes columns only of JSON";
@@ -87,7 +92,9 @@ impl Shape {
         let mut notes: Vec<String> = records.into_iter().flatten().collect();
         notes.extend(self.pins.iter().flat_map(|pin| self.notes_on_pin(stream, pin)));
         let has_parsed_lines = self.root.fields.iter().any(|field| field.is_parsed);
-        let may_be_unused = |pin: &&Pin| !(pin.is_dropped() || (pin.parses_lines() && has_parsed_lines));
+        let may_be_unused = |pin: &&Pin| {
+            !(pin.is_dropped() || (pin.parses_lines() && has_parsed_lines) || optional.contains(pin))
+        };
         let (mut unused, leaves): (Vec<_>, _) =
             (self.pins.iter().filter(may_be_unused).collect(), self.root.leaves());
         notes.extend(self.notes_on_keys((stream, ""), &self.root, leaves));

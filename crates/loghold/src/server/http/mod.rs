@@ -9,6 +9,7 @@
 pub(crate) mod chunks;
 pub(crate) mod ingest;
 pub(crate) mod monitor;
+mod otlp_schema;
 mod page;
 mod query;
 mod response;

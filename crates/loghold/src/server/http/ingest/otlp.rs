@@ -9,12 +9,12 @@ use hyper::Response;
 use hyper::header::{CONTENT_TYPE, HeaderValue};
 use intake::Compression;
 use otlp::{Encoding, PIECE_BYTES, Piece, Rows, Signal};
-use sealer::Pin;
 use streams::{EnsureSchema, Target};
 
 use crate::server::auth::permissions::Scope;
 use crate::server::http::ingest::append_keys::AppendKeys;
 use crate::server::http::ingest::append_wait::AppendWait;
+use crate::server::http::otlp_schema::standard_pins;
 use crate::server::http::response::protocol::{GRPC, GRPC_STATUS};
 use crate::server::http::response::{Problem, text};
 use crate::server::http::routing::context::{RequestContext, ensure_scope};
@@ -114,9 +114,7 @@ async fn ingest(
     if !lines.is_empty() {
         let wait = AppendWait::new(&api);
         if !streams.get(name).is_ok_and(|stream| stream.has_appended()) {
-            let pins = signal
-                .columns()
-                .map(|(path, kind)| Pin::new(path, kind).expect("the columns of OTLP are valid pins"));
+            let pins = standard_pins(signal);
             streams.change_with_backoff(Target::Name(name), EnsureSchema(pins.collect()), (), &wait).await?;
         }
         append_pieces(&api, Target::Name(name), &keys, &wait, lines, later_pieces, reservation).await?;

@@ -7,6 +7,7 @@ use serde::Deserialize;
 use streams::Target;
 
 use crate::reports::dropped::DropReport;
+use crate::server::http::otlp_schema::schema_notes;
 use crate::server::http::response::{Json, Problem};
 use crate::server::http::routing::context::RequestContext;
 use crate::server::http::routing::parameters::{BoolParam, is_on};
@@ -56,6 +57,6 @@ pub(crate) async fn drop_column(
         // The grace begins with the next epoch, which is at most one grace away.
         files_stay_ms: milliseconds(settings.maintenance.grace.saturating_mul(2)),
         beyond_reach: effect.unreached.into_iter().chain(BEYOND_REACH.map(str::to_owned)).collect(),
-        notes: table.shape().map(|schema| schema.notes_on(&name)).unwrap_or_default(),
+        notes: table.shape().map(|schema| schema_notes(schema, &name)).unwrap_or_default(),
     }))
 }

@@ -19,6 +19,7 @@ use crate::reports::protocol::NO_ID;
 use crate::reports::settings::SettingReport;
 use crate::reports::table::{StreamRow, StreamsReport};
 use crate::server::auth::permissions::Scope;
+use crate::server::http::otlp_schema::schema_notes;
 use crate::server::http::response::{Json, Problem};
 use crate::server::http::routing::context::RequestContext;
 use crate::server::http::routing::parameters::{BoolParam, CountParam, NoParams, is_on};
@@ -253,7 +254,7 @@ fn describe(
         for pin in stream.pins_missing_in(schema) {
             notes.push(format!("the pin of {pin} is under way, and no record is sealed until it ends"));
         }
-        notes.extend(schema.notes_on(stream.name()));
+        notes.extend(schema_notes(schema, stream.name()));
         notes.extend(stream.notes_on_formats(schema));
     }
     notes.extend(batch_hint::hint(&columns));
