@@ -6,7 +6,7 @@ use std::sync::{Arc, LazyLock};
 
 use datafusion::arrow::array::{Array, AsArray, BinaryArray, LargeStringArray, StringArray, StringViewArray};
 use datafusion::arrow::compute::cast;
-use datafusion::arrow::datatypes::{DataType, FieldRef, Float64Type};
+use datafusion::arrow::datatypes::{DataType, FieldRef, Float32Type, Float64Type};
 use datafusion::arrow::error::ArrowError;
 use datafusion::arrow::json::writer::{
     Encoder, EncoderFactory, EncoderOptions, NullableEncoder, make_encoder,
@@ -15,6 +15,9 @@ use datafusion::arrow::json::writer::{
 static OPTIONS: LazyLock<EncoderOptions> = LazyLock::new(|| {
     EncoderOptions::default().with_explicit_nulls(true).with_encoder_factory(Arc::new(EncoderOverrides))
 });
+
+/// Without the overrides.
+static ARROW_OPTIONS: LazyLock<EncoderOptions> = LazyLock::new(EncoderOptions::default);
 
 /// Encodes the values of one column, by row index. Allocates nothing for a row, unless it has escapes to resolve.
 pub(crate) struct ColumnEncoder<'a> {
@@ -104,7 +107,7 @@ impl<F: FnMut(usize, &mut Vec<u8>)> Encoder for FnEncoder<F> {
 impl EncoderFactory for EncoderOverrides {
     fn make_default_encoder<'a>(
         &self,
-        _: &'a FieldRef,
+        field: &'a FieldRef,
         array: &'a dyn Array,
         _: &'a EncoderOptions,
     ) -> Result<Option<NullableEncoder<'a>>, ArrowError> {
@@ -119,6 +122,14 @@ impl EncoderFactory for EncoderOverrides {
                 let values = array.as_primitive::<Float64Type>();
                 Box::new(FnEncoder(move |row, out: &mut Vec<u8>| match values.value(row) {
                     number if number.is_finite() => write(&number, out),
+                    number => write(&number.to_string().replace("inf", "Infinity"), out),
+                }))
+            }
+            DataType::Float32 => {
+                let values = array.as_primitive::<Float32Type>();
+                let mut finite = make_encoder(field, array, &ARROW_OPTIONS)?;
+                Box::new(FnEncoder(move |row, out: &mut Vec<u8>| match values.value(row) {
+                    number if number.is_finite() => finite.encode(row, out),
                     number => write(&number.to_string().replace("inf", "Infinity"), out),
                 }))
             }

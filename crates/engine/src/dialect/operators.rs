@@ -86,6 +86,7 @@ pub(super) fn expand(expr: &mut Expr) -> Result<()> {
             (DataType::Interval { .. }, value) if !matches!(value, Expr::Value(_)) => {
                 *value = fill_template("days_if_duration($1)", &[&take_expr(value)])?;
             }
+            (DataType::Decimal(_) | DataType::Numeric(_) | DataType::Dec(_), value) => quote_fraction(value),
             (DataType::JSON, value) => *expr = fill_template("json_extract($1, '$')", &[&take_expr(value)])?,
             _ => {}
         },
@@ -139,6 +140,23 @@ fn template_for_operator(operator: &BinaryOperator) -> Option<&'static str> {
         BinaryOperator::PGRegexNotIMatch => "NOT regexp_like($1, $2, 'i')",
         _ => return None,
     })
+}
+
+/// Turns a literal such as `-1.10` into a string, so that its cast to a decimal does not round it to a double first.
+fn quote_fraction(value: &mut Expr) {
+    let (sign, unsigned) = match &*value {
+        Expr::UnaryOp { op: UnaryOperator::Minus, expr } => ("-", &**expr),
+        other => ("", other),
+    };
+    if let Expr::Value(ValueWithSpan { value: Value::Number(number, _), .. }) = unsigned
+        && number.split_once('.').is_some_and(|(integer, fraction)| {
+            [integer, fraction]
+                .iter()
+                .all(|part| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_digit()))
+        })
+    {
+        *value = Expr::value(Value::SingleQuotedString(format!("{sign}{number}")));
+    }
 }
 
 /// Returns a `DECIMAL` cast for a literal that `DataFusion` would parse as a double, although its integer part has too
