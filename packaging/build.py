@@ -56,6 +56,7 @@ def debian(program: pathlib.Path, folder: pathlib.Path) -> pathlib.Path:
             put(f"usr/lib/systemd/system/{unit}", (ROOT / "packaging/systemd" / unit).read_bytes())
         put("etc/loghold/loghold.toml", (ROOT / "packaging/systemd/loghold.toml").read_bytes())
         put("usr/share/doc/loghold/copyright", (ROOT / "LICENSE-MIT").read_bytes())
+        put("usr/share/doc/loghold/uPlot.LICENSE", (ROOT / "crates/loghold/src/server/http/page/vendor/uPlot.LICENSE").read_bytes())
         for shell, path in SHELLS.items():
             put(path, said(program, "completions", shell).encode())
         commands = re.findall(r"^  ([a-z][a-z-]+)  ", said(program, "--help"), re.M)

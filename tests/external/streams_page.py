@@ -5,7 +5,7 @@ import typing
 from collections.abc import Iterator
 
 import pytest
-from playwright.sync_api import Browser, Page, expect, sync_playwright
+from playwright.sync_api import Browser, Locator, Page, expect, sync_playwright
 
 from chunks_page import ALONE
 from hold import until
@@ -22,7 +22,9 @@ def isolated_browser(idle: Daemon) -> Iterator[Browser]:
     with sync_playwright() as playwright:
         started = playwright.chromium.launch(executable_path=shutil.which("chromium"), args=ALONE)
         yield started
-        faults = [str(error) for context in started.contexts for page in context.pages for error in page.page_errors()]
+        pages = [page for context in started.contexts for page in context.pages]
+        faults = [str(error) for page in pages for error in page.page_errors()]
+        faults += [request.url for page in pages for request in page.requests() if not request.url.removeprefix("blob:").startswith(PAGE)]
         started.close()
     assert faults == []
 
@@ -44,3 +46,40 @@ def row_with(page: Page, section: str, cells: dict[str, str]) -> dict[str, str]:
     one part may show a change seconds before another."""
     until(lambda: cells.items() <= row_of(page, section).items(), f"{section} shows {cells}")
     return row_of(page, section)
+
+
+def open_tab(page: Page, name: str) -> None:
+    page.locator("#tabs").get_by_role("link", name=name).click()
+
+
+def search(page: Page, terms: str) -> None:
+    page.get_by_role("searchbox", name="Search", exact=True).fill(terms)
+    page.keyboard.press("Enter")
+
+
+def run_sql(page: Page, sql: str) -> None:
+    page.get_by_label("SQL", exact=True).fill(sql)
+    page.keyboard.press("Control+Enter")
+
+
+def column(page: Page, name: str) -> Locator:
+    return page.locator(f'#rows td[data-heading="{name}"]')
+
+
+def drawn_columns(page: Page, chart: str, colour: str) -> list[float]:
+    """Returns where a chart has pixels of a colour, from 0 at the left edge of its plot to 1 at the right one."""
+    script = """(chart, colour) => {
+        const canvas = chart.querySelector("canvas"), plot = chart.querySelector(".u-over");
+        const { offsetLeft, offsetTop, offsetWidth, offsetHeight } = plot;
+        const { data } = canvas.getContext("2d").getImageData(offsetLeft, offsetTop, offsetWidth, offsetHeight);
+        const wanted = colour.match(/\\w\\w/g).map((hex) => Number.parseInt(hex, 16));
+        const found = new Set();
+        for (let at = 0; at < data.length; at += 4) {
+            if (data[at + 3] > 100 && wanted.every((part, index) => Math.abs(data[at + index] - part) < 8)) {
+                found.add(((at / 4) % offsetWidth) / offsetWidth);
+            }
+        }
+        return [...found].sort((one, other) => one - other);
+    }"""
+    expect(page.locator(f"{chart} canvas")).to_be_visible()
+    return list(page.locator(chart).evaluate(script, colour))

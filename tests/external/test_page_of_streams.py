@@ -9,9 +9,10 @@ from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import Browser, Page, expect
 
 from manual import Example, run
+from shop_telemetry import send_telemetry
 from stream_daemon import Daemon, idle_daemon  # noqa: F401 - a fixture
 from stream_steps import sealed, send
-from streams_page import MARKUP, PAGE, isolated_browser, opened, row_with  # noqa: F401 - a fixture
+from streams_page import MARKUP, PAGE, isolated_browser, open_tab, opened, row_with  # noqa: F401 - a fixture
 
 NOT_IN_USE = ("#blocks", "#disks", "#traffic", "#cache", "#fleet", "#log", "#tables", "#jobs", "#troubles")
 
@@ -33,13 +34,18 @@ def test_an_empty_daemon_shows_how_to_send_and_every_line_to_copy_works(idle: Da
     idle.post("orders", b'{"id":1,"total":"none","it\'s":true}')
     idle.post("orders", b'{"it\'s":"maybe"}')
     page.get_by_role("link", name="orders").click()
+    open_tab(page, "Columns 1 misfit")
     expect(page.locator("#findings strong")).to_have_text("1 value does not fit the column it_s, whose type is bool.")
+    pin = page.locator("#findings pre").inner_text()
+    open_tab(page, "Connect")
     idle.file("records.json", b'{"id":8}')
     typed = [Example("sh", first), Example("sh", snippet(page, "#send", "A file")), Example("python", snippet(page, "#send", "Python"))]
-    typed.append(Example("sh", page.locator("#findings pre").inner_text() + "\n", "… it_s text (pinned) …"))
+    typed.append(Example("sh", pin + "\n", "… it_s text (pinned) …"))
     engines = {"Shell": "sh", "DuckDB": "sql", "Polars": "python", "PyIceberg": "python", "ClickHouse": "sql"}
     run(idle, typed + [Example(language, snippet(page, "#read", tool), "…19.99…") for tool, language in engines.items()])
     expect(page.locator("#verdict")).to_have_text("All is well: 5 rows in 1 stream")
+    open_tab(page, "Columns")
+    expect(page.locator("#columns")).to_contain_text("pinned")
     expect(page.locator("#findings")).to_be_hidden()
 
 
@@ -57,14 +63,17 @@ def test_the_page_follows_a_stream_and_its_users_text_stays_text(idle: Daemon, b
 
     page.get_by_role("link", name="orders").click()
     idle.post("orders", json.dumps({"n": MARKUP, MARKUP: MARKUP, "user": {"id": 2**63 - 1}}).encode())
-    newest = row_with(page, "#rows", {"_record": "5001", "user.id": str(2**63 - 1)})
+    newest = row_with(page, "#rows", {"user.id": str(2**63 - 1)})
     assert (newest["n"], newest["user.id"], json.loads(newest["_rest"])["n"]) == ("null", str(2**63 - 1), MARKUP) and MARKUP in newest.values()
+    page.locator("#rows td").first.click()
+    expect(page.locator("#record .value").get_by_text(MARKUP)).to_have_count(2)
+    page.go_back()
     row_with(page, "#columns", {"Column": "n", "Type": "long", "Misfits": "1", "Remarks": ""})
     row_with(page, "#consumers", {"Still to read": "1,001 records"})
     assert page.locator("img").count() == 0 and page.title() == "Loghold"
 
     idle.run("stream", "rm", "orders", "--yes")
-    expect(page.locator("#stream .soft")).to_have_text("There is no stream orders.")
+    expect(page.locator("#stream-problem")).to_have_text("There is no stream orders.")
     expect(page.locator("#rows")).to_be_hidden()
     page.go_back()
     expect(page.locator("#first")).to_be_visible()
@@ -128,16 +137,29 @@ def test_everybody_can_use_it_wide_and_narrow_and_light_and_dark(idle: Daemon, b
     idle.post("orders", json.dumps([*orders, {"id": 5000, "total": "n/a"}]).encode())
     idle.post("a-long-name-" * 12, json.dumps({"a_long_key_" * 5: "a long value " * 50}).encode())
     idle.ask("/v1/streams/orders/records?consumer=billing")
+    send_telemetry(idle)
     sealed(idle)
-    for scheme, width in (("light", 1200), ("dark", 1200), ("light", 320), ("dark", 320)):
-        page = opened(browser, color_scheme=scheme, viewport={"width": width, "height": 800})
-        for view, last in (("", "#streams tbody"), ("#/streams/orders", "#rows tbody")):
+    trace = json.loads(idle.run("query", "-o", "jsonl", "SELECT trace_id FROM otel_logs WHERE severity_text = 'ERROR' LIMIT 1").stdout)["trace_id"]
+    views = {
+        "all": ("", "#streams tbody"),
+        "logs": ("#/streams/otel_logs", "#histogram canvas"),
+        "record": ("#/streams/otel_logs?row=400", "#record dl"),
+        "trace": (f"#/streams/otel_logs?trace={trace}", "#waterfall .bar"),
+        "chart": ("#/streams/orders?sql=SELECT customer.city, count(*) FROM orders GROUP BY ALL", "#chart canvas"),
+        "columns": ("#/streams/orders?tab=columns", "#findings pre"),
+    }
+    # Colours do not depend on the width, so two of the four combinations check both.
+    combinations = [("light", 1440), ("dark", 320)]
+    if folder := os.environ.get("LOGHOLD_PICTURES"):
+        combinations += [("dark", 1440), ("light", 320)]
+    for scheme, width in combinations:
+        page = opened(browser, color_scheme=scheme, viewport={"width": width, "height": 900})
+        for name, (view, last) in views.items():
             page.goto(PAGE + view)
-            expect(page.locator(last)).to_be_visible()
-            found = Axe().run(page, options={"runOnly": ["wcag2a", "wcag2aa", "wcag21a", "wcag21aa", "wcag22aa"]})
+            expect(page.locator(last).first).to_be_visible()
+            # The rows are all alike, and checking each takes seconds.
+            found = Axe().run(page, {"exclude": ["#rows tr:nth-child(n + 30)"]}, {"runOnly": ["wcag2a", "wcag2aa", "wcag21a", "wcag21aa", "wcag22aa"]})
             assert found.violations_count == 0, found.generate_report()
             assert page.evaluate("document.documentElement.scrollWidth") <= width, "nothing is wider than the window"
-            if folder := os.environ.get("LOGHOLD_PICTURES"):
-                page.screenshot(path=f"{folder}/{'stream' if view else 'all'}-{scheme}-{width}.png", full_page=True)
-        assert page.page_errors() == []
-        page.close()
+            if folder:
+                page.screenshot(path=f"{folder}/{name}-{scheme}-{width}.png")

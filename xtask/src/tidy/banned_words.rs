@@ -7,6 +7,9 @@ use crate::files::Tree;
 /// This file has to contain the words.
 const EXEMPT: &str = "xtask/src/tidy/banned_words.rs";
 
+/// The files of other projects stay as they were published.
+const VENDORED: &str = "/vendor/";
+
 /// How a word is searched for.
 #[derive(Debug, Clone, Copy)]
 enum As {
@@ -49,7 +52,9 @@ const BANNED: &[(As, &str, &str)] = &[
 pub(super) fn check(tree: &Tree) -> Vec<Finding> {
     let mut findings = Vec::new();
     // Cargo writes the lock files.
-    let written = tree.texts().filter(|(path, _)| *path != EXEMPT && !path.ends_with("Cargo.lock"));
+    let written = tree
+        .texts()
+        .filter(|(path, _)| *path != EXEMPT && !path.contains(VENDORED) && !path.ends_with("Cargo.lock"));
     for (path, text) in written {
         for (index, line) in text.lines().enumerate() {
             let lower = line.to_lowercase();

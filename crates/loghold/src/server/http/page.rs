@@ -12,40 +12,81 @@ use crate::server::http::response::text;
 const POLICY: &str =
     "default-src 'self'; img-src 'self' data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
-const JAVASCRIPT: &str = "text/javascript";
+/// Pairs the path of each file in `page/` with its content.
+macro_rules! embedded {
+    ($($name:literal,)*) => {
+        &[("/", include_bytes!("page/index.html")), $((concat!("/", $name), include_bytes!(concat!("page/", $name))),)*]
+    };
+}
 
-const FILES: [(&str, &str, &[u8]); 21] = [
-    ("/", "text/html; charset=utf-8", include_bytes!("page/index.html")),
-    ("/page.css", "text/css", include_bytes!("page/page.css")),
-    ("/streams.css", "text/css", include_bytes!("page/streams.css")),
-    ("/query.css", "text/css", include_bytes!("page/query.css")),
-    ("/api.js", JAVASCRIPT, include_bytes!("page/api.js")),
-    ("/buckets.js", JAVASCRIPT, include_bytes!("page/buckets.js")),
-    ("/chart.js", JAVASCRIPT, include_bytes!("page/chart.js")),
-    ("/coverage.js", JAVASCRIPT, include_bytes!("page/coverage.js")),
-    ("/elements.js", JAVASCRIPT, include_bytes!("page/elements.js")),
-    ("/fleet.js", JAVASCRIPT, include_bytes!("page/fleet.js")),
-    ("/hold.js", JAVASCRIPT, include_bytes!("page/hold.js")),
-    ("/log.js", JAVASCRIPT, include_bytes!("page/log.js")),
-    ("/page.js", JAVASCRIPT, include_bytes!("page/page.js")),
-    ("/plot.js", JAVASCRIPT, include_bytes!("page/plot.js")),
-    ("/query.js", JAVASCRIPT, include_bytes!("page/query.js")),
-    ("/snippets.js", JAVASCRIPT, include_bytes!("page/snippets.js")),
-    ("/sql.js", JAVASCRIPT, include_bytes!("page/sql.js")),
-    ("/stream.js", JAVASCRIPT, include_bytes!("page/stream.js")),
-    ("/streams.js", JAVASCRIPT, include_bytes!("page/streams.js")),
-    ("/verdict.js", JAVASCRIPT, include_bytes!("page/verdict.js")),
-    ("/words.js", JAVASCRIPT, include_bytes!("page/words.js")),
+const FILES: &[(&str, &[u8])] = embedded![
+    "address.js",
+    "api.js",
+    "buckets.js",
+    "coverage.js",
+    "elements.js",
+    "fleet.js",
+    "hold.js",
+    "log.js",
+    "page.css",
+    "page.js",
+    "plot.js",
+    "snippets.js",
+    "sql.js",
+    "stream.js",
+    "streams.css",
+    "streams.js",
+    "verdict.js",
+    "words.js",
+    "explore/canvas.js",
+    "explore/chart.js",
+    "explore/controls.js",
+    "explore/editor.js",
+    "explore/explore.css",
+    "explore/explorer.js",
+    "explore/fields.js",
+    "explore/filter_buttons.js",
+    "explore/histogram.js",
+    "explore/leaves.js",
+    "explore/live.js",
+    "explore/range.js",
+    "explore/record.css",
+    "explore/record.js",
+    "explore/results.js",
+    "explore/roles.js",
+    "explore/rows.js",
+    "explore/search.js",
+    "explore/series.js",
+    "explore/span_tree.js",
+    "explore/summary.js",
+    "explore/terms.js",
+    "explore/times.js",
+    "explore/top_values.js",
+    "explore/trace.js",
+    "explore/trace_data.js",
+    "vendor/uPlot.LICENSE",
+    "vendor/uPlot.iife.min.js",
+    "vendor/uPlot.min.css",
 ];
 
 pub(super) fn is_static_file(path: &str) -> bool {
-    FILES.iter().any(|(file_path, ..)| *file_path == path)
+    find(path).is_some()
 }
 
 /// Returns the static file at this path, if there is one.
 pub(super) fn static_file(path: &str) -> Option<Response<Body>> {
-    let (_, media_type, content) = *FILES.iter().find(|(file_path, ..)| *file_path == path)?;
+    let content = find(path)?;
+    let media_type = match path.rsplit_once('.') {
+        None => "text/html; charset=utf-8",
+        Some((_, "css")) => "text/css",
+        Some((_, "js")) => "text/javascript",
+        Some(_) => "text/plain",
+    };
     let mut response = text(media_type, Bytes::from_static(content));
     response.headers_mut().insert(CONTENT_SECURITY_POLICY, HeaderValue::from_static(POLICY));
     Some(response)
+}
+
+fn find(path: &str) -> Option<&'static [u8]> {
+    FILES.iter().find(|(file_path, _)| *file_path == path).map(|(_, content)| *content)
 }

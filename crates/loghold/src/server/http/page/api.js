@@ -1,5 +1,7 @@
 // The requests of the page. Any program may send them.
 
+import { sentence } from "./words.js";
+
 /**
  * @typedef {{ start: number, end: number }} Blocks
  * @typedef {{ id: string, dataset_id: string, dataset_name: string | null, block_range: Blocks, state: string, bytes: number, bytes_total: number | null,
@@ -46,6 +48,9 @@ const TOKEN = "token";
 /** A request that has no answer after this time is given up. */
 const ANSWER_MS_MAX = 15_000;
 
+/** A browser would run out of memory with a much longer result. */
+const RESULT_LETTERS_MAX = 100_000_000;
+
 /** An answer with an error status. */
 export class Refused extends Error {
   /**
@@ -59,6 +64,15 @@ export class Refused extends Error {
     this.place = problem.place;
     this.isAboutToken = status === 401 || problem.code === "no_scope";
   }
+}
+
+/**
+ * Returns the message and the hint of a failure, as sentences.
+ * @param {unknown} error
+ */
+export function explain(error) {
+  const hint = error instanceof Refused && error.hint ? ` ${sentence(error.hint).replace(/\?\.$/, "?")}` : "";
+  return sentence(error instanceof Error ? error.message : String(error)) + hint;
 }
 
 export function hasToken() {
@@ -105,34 +119,56 @@ export function query(sql, format, signal) {
 }
 
 /**
- * Returns the first rows that answer SQL, as texts. Leaving the answer early ends the query.
+ * Returns the first rows of a query, as strings. Leaving the response early ends the query.
  * @param {string} sql
- * @param {number} rowsMax
+ * @param {number | ((columns: Heading[]) => number)} rowsMax
  * @param {AbortSignal} signal
  * @returns {Promise<Rows>}
  */
 export async function firstRows(sql, rowsMax, signal) {
-  const answer = await query(sql, "application/x-loghold-cells", signal);
-  const reader = answer.body?.pipeThrough(new TextDecoderStream()).getReader();
-  /** @type {string[]} */
-  const lines = [];
-  let rest = "";
-  while (reader && lines.length <= rowsMax + 1) {
-    const { done, value } = await reader.read().catch(() => ({ done: true, value: "?" }));
-    if (done) {
-      signal.throwIfAborted();
-      if (rest || value) {
-        throw new Error(rest.startsWith('"Loghold') ? rest.slice(1) : "the answer has broken off");
-      }
+  /** @type {Rows} */
+  const result = { columns: [], rows: [], hasMore: false };
+  let [limit, letters] = [-1, 0];
+  for await (const line of linesOf(await query(sql, "application/x-loghold-cells", signal))) {
+    if (limit < 0) {
+      result.columns = JSON.parse(line);
+      limit = typeof rowsMax === "number" ? rowsMax : rowsMax(result.columns);
+    } else if (result.rows.length < limit && letters < RESULT_LETTERS_MAX) {
+      result.rows.push(JSON.parse(line));
+      letters += line.length;
+    } else {
+      result.hasMore = true;
       break;
     }
-    const more = (rest + value).split("\n");
-    rest = more.pop() ?? "";
-    lines.push(...more.filter(Boolean).slice(0, rowsMax + 2));
   }
-  reader?.cancel().catch(() => {});
-  const [columns, ...rows] = lines.slice(0, rowsMax + 1).map((line) => JSON.parse(line));
-  return { columns, rows, hasMore: lines.length > rowsMax + 1 };
+  signal.throwIfAborted();
+  return result;
+}
+
+/**
+ * Yields the lines of a result, and fails if it breaks off.
+ * @param {Response} response
+ */
+async function* linesOf(response) {
+  const reader = response.body?.pipeThrough(new TextDecoderStream()).getReader();
+  let rest = "";
+  try {
+    while (reader) {
+      const { done, value } = await reader.read().catch(() => ({ done: true, value: "?" }));
+      if (done && (rest || value)) {
+        throw new Error(rest.startsWith('"Loghold') ? rest.slice(1) : "the response has broken off");
+      }
+      if (done) {
+        return;
+      }
+      const [first, ...others] = value?.split("\n") ?? [];
+      const lines = [rest + first, ...others];
+      rest = lines.pop() ?? "";
+      yield* lines.filter(Boolean);
+    }
+  } finally {
+    reader?.cancel().catch(() => {});
+  }
 }
 
 /**

@@ -13,6 +13,17 @@ export function element(name, attributes, ...content) {
 }
 
 /**
+ * @param {string} text
+ * @param {() => unknown} action
+ * @param {Attributes} attributes
+ */
+export function button(text, action, attributes = {}) {
+  const made = element("button", { type: "button", ...attributes }, text);
+  made.addEventListener("click", action);
+  return made;
+}
+
+/**
  * A part of a drawing.
  * @param {string} name
  * @param {Attributes} attributes

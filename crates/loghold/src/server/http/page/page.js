@@ -1,14 +1,14 @@
 // The page: follows the daemon, and has each part drawn when its data arrives.
 
+import { streamInAddress } from "./address.js";
 import { events, get, keepToken, Refused } from "./api.js";
 import { drawBuckets } from "./buckets.js";
 import { find, write } from "./elements.js";
 import { drawFleet } from "./fleet.js";
 import { drawDownloads, drawHold, isHoldUsed } from "./hold.js";
 import { drawLog, drawSealing } from "./log.js";
-import { forgetQuery } from "./query.js";
-import { drawStream } from "./stream.js";
-import { drawStreams, streamInAddress } from "./streams.js";
+import { drawStream, followAddress } from "./stream.js";
+import { drawStreams } from "./streams.js";
 import { drawVerdict, say } from "./verdict.js";
 
 /** The wait before a broken connection is opened again. It grows each time. */
@@ -55,6 +55,7 @@ function drawTop() {
   const stream = latest?.has_streams === false ? null : streamInAddress();
   find("#all").hidden = stream !== null;
   find("#one").hidden = stream === null;
+  document.body.classList.toggle("in-stream", stream !== null);
   if (!latest) {
     return;
   }
@@ -102,7 +103,7 @@ const askForStream = oneAtATime(async (now) => {
   const stream = streamInAddress();
   if (stream !== null && listing) {
     await drawStream(stream, listing, now).catch(() => {
-      write("#stream .soft", "The daemon does not answer about this stream, so these figures are old.");
+      write("#stream-problem", "The daemon does not answer about this stream, so this view is old.");
     });
   }
 });
@@ -176,12 +177,11 @@ function watch() {
   document.addEventListener("visibilitychange", change);
   find("#search").addEventListener("input", drawTop);
   addEventListener("hashchange", () => {
-    // They still show the stream that was looked at before.
-    [find("#stream").hidden, find("#about").hidden] = [true, true];
-    scrollTo(0, 0);
-    forgetQuery();
+    const hasStream = followAddress();
     drawTop();
-    askForStream();
+    if (!hasStream) {
+      askForStream();
+    }
   });
   setInterval(askForStreams, STREAMS_MS);
   setInterval(askSlowly, SLOWLY_MS);

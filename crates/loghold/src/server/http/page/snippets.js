@@ -147,17 +147,26 @@ export function showSnippets(selector, snippets) {
 
 /** @param {string} lines */
 export function copyable(lines) {
-  const [text, button] = [element("pre", {}, lines), element("button", { type: "button" }, "Copy")];
+  const text = element("pre", {}, lines);
+  return element("div", { class: "snippet" }, text, copyButton(lines, text));
+}
+
+/**
+ * @param {string} text
+ * @param {HTMLElement} shown Where the text is on the page.
+ */
+export function copyButton(text, shown) {
+  const button = element("button", { type: "button" }, "Copy");
   button.addEventListener("click", async () => {
     try {
-      await navigator.clipboard.writeText(lines);
+      await navigator.clipboard.writeText(text);
       button.textContent = "Copied";
     } catch {
       // Without TLS, only a page of this machine may write to the clipboard.
-      getSelection()?.selectAllChildren(text);
+      getSelection()?.selectAllChildren(shown);
       button.textContent = "Selected";
     }
     setTimeout(() => button.replaceChildren("Copy"), COPIED_MS);
   });
-  return element("div", { class: "snippet" }, text, button);
+  return button;
 }

@@ -1,17 +1,29 @@
-// The SQL that the page writes. Names and values come from users, so each is quoted here.
-
-const NEWEST_ROWS = 100;
-
-/** The first query names at most this many of the user's columns. */
-const COLUMNS_MAX = 60;
+// SQL text. Names and values come from users, so each is quoted here.
 
 /** Words that ordinary keys have, and that SQL takes for something else. */
 const KEYWORDS =
   /^(all|and|any|array|as|asc|between|by|case|cast|current_\w+|default|desc|distinct|else|end|except|exclude|false|fetch|for|from|group|having|in|interval|into|is|join|like|limit|local\w+|not|null|offset|on|or|order|position|select|session_user|table|then|top|true|union|user|using|values|view|when|where|window|with)$/i;
 
+/** A comment, a string, a quoted name, a word, or any other character. */
+const TOKEN = /--.*|\/\*[\s\S]*?\*\/|[eE]'(?:[^'\\]|\\[\s\S])*'|'[^']*'|"[^"]*"|\$\$[\s\S]*?\$\$|[\p{L}\p{N}_]+|\S/gu;
+
 /** @param {string} name */
 export function quoted(name) {
   return /^[A-Za-z_]\w*$/.test(name) && !KEYWORDS.test(name) ? name : `"${name.replaceAll('"', '""')}"`;
+}
+
+/**
+ * Returns a string literal. It has no raw line break, which a text area would normalise.
+ * @param {string} text
+ */
+export function literal(text) {
+  const doubled = text.replaceAll("'", "''");
+  return /[\n\r]/.test(text) ? `E'${escapeLineBreaks(doubled)}'` : `'${doubled}'`;
+}
+
+/** @param {string} text */
+export function escapeLineBreaks(text) {
+  return text.replaceAll("\\", "\\\\").replaceAll("\n", "\\n").replaceAll("\r", "\\r");
 }
 
 /**
@@ -28,53 +40,46 @@ export function tableOf({ table }) {
 }
 
 /**
- * Returns the query for the newest rows. Each field of a struct is a column of its own, so that a click can filter by it.
- * @param {import("./api.js").Stream} stream
+ * Splits a typed query before its outermost `LIMIT` or `OFFSET`, so that a condition or an order can go between the two.
+ * Returns null for a statement that cannot be a subquery, such as `SHOW TABLES`.
+ * @param {string} sql
+ * @returns {{ body: string, limit: string } | null}
  */
-export function newestRows(stream) {
-  const own = stream.columns
-    .filter(({ name, type }) => type !== "struct" && !name.includes("[]"))
-    .slice(0, COLUMNS_MAX);
-  const named = own.map(({ name }) => (name.includes(".") ? `${pathOf(name)} AS "${name}"` : quoted(name)));
-  const others = stream.misfits ? ["_rest", "_raw"] : [];
-  const columns = ["_record", ...named, ...others, "_appended_at"].join(", ");
-  return `SELECT ${columns}\nFROM ${tableOf(stream)}\nORDER BY _record DESC\nLIMIT ${NEWEST_ROWS}`;
-}
-
-/** @param {string} type */
-export function isNumber(type) {
-  return /^(U?BIGINT|INTEGER|DOUBLE|FLOAT|DECIMAL\(.*\))$/.test(type);
-}
-
-/** @param {string} type */
-export function isTime(type) {
-  return /^(DATE|TIMESTAMP( WITH TIME ZONE)?)$/.test(type);
-}
-
-/** @param {string} type */
-export function canFilter(type) {
-  return isNumber(type) || isTime(type) || type === "VARCHAR" || type === "BOOLEAN";
+export function splitAtLimit(sql) {
+  const tokens = [...sql.matchAll(TOKEN)].filter(([token]) => !/^(--|\/\*|;)/.test(token));
+  const last = tokens.at(-1);
+  if (!last || !/^(select|from|with|values|\()$/i.test(tokens[0][0])) {
+    return null;
+  }
+  const end = last.index + last[0].length;
+  let depth = 0;
+  for (const [at, { 0: token, index }] of tokens.entries()) {
+    depth += Number(token === "(") - Number(token === ")");
+    // A column can be called `offset`.
+    if (depth === 0 && /^(limit|offset)$/i.test(token) && /^[\d(]/.test(tokens[at + 1]?.[0] ?? "")) {
+      return { body: sql.slice(0, index).trim(), limit: sql.slice(index, end) };
+    }
+  }
+  return { body: sql.slice(0, end).trim(), limit: "" };
 }
 
 /**
- * Returns a query with only those of its rows that have a value in a column.
+ * Returns whether a `_record` in the result of a typed query is certainly a record of this stream.
  * @param {string} sql
- * @param {import("./api.js").Heading} column
- * @param {string | null} value
- * @param {string[]} known The columns of the table.
+ * @param {import("./api.js").Stream} stream
  */
-export function filtered(sql, { name, type }, value, known) {
-  const isBare = type === "BOOLEAN" || (isNumber(type) && /^-?\d/.test(value ?? ""));
-  const test = value === null ? "IS NULL" : `= ${isBare ? value : `'${value.replaceAll("'", "''")}'`}`;
-  // In a query of the page's own form, the condition comes before the limit, and so finds older rows too.
-  const parts = sql.match(
-    /^(SELECT [\p{L}\p{N}_ .,"]+\nFROM [\w"]+)((?:\nWHERE .+)?(?:\n {2}AND .+)*)(\nORDER BY .+\nLIMIT \d+)$/u,
+export function readsOnly(sql, stream) {
+  const words = [...sql.matchAll(TOKEN)].map(([token]) => token.toLowerCase());
+  const table = tableOf(stream).toLowerCase();
+  const from = words.findIndex((word, at) => word === "from" && words[at + 1] === table);
+  const isAlone = [undefined, ";", "where", "order", "limit"].includes(words[from + 2]);
+  const hasOtherSource = words.some(
+    (word, at) => word === "with" || (word === "from" && at !== from && words[at - 1] !== "distinct"),
   );
-  const isOwn = parts && !/ AS (?!"[^"]+\.)/i.test(parts[1]) && !/\bOR\b|--/i.test(parts[2].replaceAll(/'[^']*'/g, ""));
-  if (isOwn && (known.includes(name) || name.startsWith("_"))) {
-    return `${parts[1]}${parts[2]}${parts[2] ? "\n  AND" : "\nWHERE"} ${pathOf(name)} ${test}${parts[3]}`;
-  }
-  return `SELECT * FROM (\n${sql.trim().replace(/;$/, "")}\n) WHERE ${quoted(name)} ${test}`;
+  const isComputed = words.some(
+    (word, at) => word === "_record" && at < from && ![",", "select"].includes(words[at - 1]),
+  );
+  return from >= 0 && isAlone && !hasOtherSource && !isComputed;
 }
 
 /**

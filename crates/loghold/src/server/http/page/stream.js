@@ -1,14 +1,20 @@
-// The view of one stream: its figures, its columns, its query box, and the lines to copy.
+// The view of one stream, with its tabs: rows, a trace, figures, columns, and the lines to copy.
 
+import { addressWith, navigate, optionsInAddress, streamInAddress } from "./address.js";
 import { firstRows, get, Refused } from "./api.js";
 import { element, find, put, showTable, write } from "./elements.js";
+import { drawExplorer, forgetExplorer, redrawExplorer } from "./explore/explorer.js";
+import { closeRecord } from "./explore/record.js";
+import { drawTrace, forgetTrace, redrawTrace } from "./explore/trace.js";
 import { showConsumers } from "./log.js";
 import { plot, plotInWords } from "./plot.js";
-import { drawQuery, forgetQuery } from "./query.js";
 import { command, copyable, forReading, forSending, showSnippets } from "./snippets.js";
 import { recordsByMinute } from "./sql.js";
-import { streamInAddress, unsealed } from "./streams.js";
+import { unsealed } from "./streams.js";
 import { bytes, counted, number, rate, sentence } from "./words.js";
+
+/** The tabs besides the rows and a trace, by their names in the address. */
+const TABS = { overview: "Overview", columns: "Columns", connect: "Connect" };
 
 /** The consumer that seals a stream. The figure of unsealed records says how far it is. */
 const SEALER = "sealer";
@@ -22,6 +28,12 @@ const MINUTE_MS = 60_000;
 let earlier = { of: "", minutes: new Map() };
 
 /**
+ * What the server has last said about the stream in the address.
+ * @type {{ stream: import("./api.js").Stream, listing: import("./api.js").Listing, now: import("./api.js").Overview } | null}
+ */
+let latest = null;
+
+/**
  * @param {string} name
  * @param {import("./api.js").Listing} listing
  * @param {import("./api.js").Overview} now
@@ -33,26 +45,96 @@ export async function drawStream(name, listing, now) {
   if (streamInAddress() !== name) {
     return;
   }
-  write("#stream h2", name);
-  find("#stream").hidden = false;
-  find("#about").hidden = stream instanceof Refused;
   if (stream instanceof Refused) {
-    write("#stream .soft", sentence(stream.message));
-    forgetQuery();
+    forgetStream();
+  }
+  write("#stream h2", name);
+  write("#stream-problem", stream instanceof Refused ? sentence(stream.message) : "");
+  find("#stream").hidden = false;
+  if (stream instanceof Refused) {
     return;
   }
-  const expires = stream.expire.length
-    ? `It keeps at most ${stream.expire.join(" and ")} of rows`
-    : "Its rows never expire";
-  write("#stream .soft", `Its table is ${stream.table}. ${expires}.`);
+  latest = { stream, listing, now };
+  find("#about").hidden = false;
   drawFigures(stream);
   drawColumns(stream);
   const consumers = stream.consumers.filter((consumer) => consumer.name !== SEALER);
   showConsumers("#consumers", consumers.toSorted((one, other) => other.lag - one.lag).slice(0, CONSUMERS_MAX));
   showSnippets("#send .snippets", forSending(name, listing));
   showSnippets("#read .snippets", forReading(stream.table, listing));
-  drawQuery(stream);
-  await drawHour(stream, now);
+  await drawTab(latest);
+}
+
+/** Shows a changed address. Returns false if it has left the stream that the page knows. */
+export function followAddress() {
+  if (latest?.stream.name !== streamInAddress()) {
+    forgetStream();
+    scrollTo(0, 0);
+    return false;
+  }
+  drawTab(latest);
+  const tab = tabInAddress();
+  if (tab === "rows") {
+    redrawExplorer();
+  } else if (tab === "trace") {
+    redrawTrace();
+  } else {
+    closeRecord();
+  }
+  return true;
+}
+
+function forgetStream() {
+  latest = null;
+  [find("#stream").hidden, find("#about").hidden] = [true, true];
+  find("#tabs").replaceChildren();
+  write("#stream-problem", "");
+  forgetExplorer();
+  forgetTrace();
+}
+
+function tabInAddress() {
+  const options = optionsInAddress();
+  const tab = options.get("tab") ?? "";
+  return Object.hasOwn(TABS, tab) ? tab : options.has("trace") ? "trace" : "rows";
+}
+
+/**
+ * Only the tab that is shown sends queries.
+ * @param {NonNullable<typeof latest>} state
+ */
+async function drawTab({ stream, listing, now }) {
+  const tab = tabInAddress();
+  for (const pane of find("#about").querySelectorAll("[data-tab]")) {
+    pane.toggleAttribute("hidden", pane.getAttribute("data-tab") !== tab);
+  }
+  /** @param {string} name @param {string} title @param {import("./address.js").Changes} changes */
+  const link = (name, title, changes) => {
+    const attributes = {
+      href: addressWith({ ...changes, row: null, of: null }),
+      "aria-current": name === tab ? "page" : null,
+    };
+    const remark =
+      name === "columns" && stream.misfits
+        ? [" ", element("span", { class: "tag" }, counted(stream.misfits, "misfit"))]
+        : [];
+    return element("a", attributes, title, ...remark);
+  };
+  put(find("#tabs"), [
+    link("rows", "Rows", { tab: null, trace: null }),
+    ...(optionsInAddress().has("trace") ? [link("trace", "Trace", { tab: null })] : []),
+    ...Object.entries(TABS).map(([name, title]) => link(name, title, { tab: name })),
+  ]);
+  if (tab !== "trace") {
+    forgetTrace();
+  }
+  if (tab === "rows") {
+    drawExplorer(stream, now.unix_ms);
+  } else if (tab === "trace") {
+    drawTrace(stream, listing);
+  } else if (tab === "overview") {
+    await drawHour(stream, now);
+  }
 }
 
 /**
@@ -78,6 +160,10 @@ function drawFigures(stream) {
     find("#figures dl"),
     figures.map(([name, value]) => element("div", {}, element("dt", {}, name), element("dd", {}, value))),
   );
+  const expires = stream.expire.length
+    ? `It keeps at most ${stream.expire.join(" and ")} of rows`
+    : "Its rows never expire";
+  write("#figures p", `Its table is ${stream.table}. ${expires}.`);
 }
 
 /**
@@ -135,3 +221,14 @@ function drawColumns({ name, columns, notes, erasing, rows: left, next }) {
   put(find("#findings ul"), [...findings, ...others]);
   find("#findings").hidden = findings.length + others.length === 0;
 }
+
+function closeRow() {
+  navigate({ row: null, of: null }, "replace");
+}
+
+find("#close-record").addEventListener("click", closeRow);
+addEventListener("keydown", ({ key }) => {
+  if (key === "Escape" && !find("#record").hidden && !document.querySelector("dialog[open]")) {
+    closeRow();
+  }
+});

@@ -1,5 +1,6 @@
 // The list of the named streams, or how to make the first one.
 
+import { addressOf } from "./address.js";
 import { element, find, showTable, write } from "./elements.js";
 import { plot } from "./plot.js";
 import { forSending, showSnippets } from "./snippets.js";
@@ -10,31 +11,12 @@ const STREAMS_MAX = 50;
 /** From this many streams on, there is a field to search them. */
 const SEARCHED_MIN = 10;
 
-const ADDRESS = "#/streams/";
-
-/** Returns the name of the stream that the address of the page asks for. */
-export function streamInAddress() {
-  return location.hash.startsWith(ADDRESS) ? location.hash.slice(ADDRESS.length).split("?")[0] || null : null;
-}
-
-export function queryInAddress() {
-  return new URLSearchParams(location.hash.replace(/^[^?]*/, "")).get("sql");
-}
-
-/**
- * @param {string} stream
- * @param {string | null} sql
- */
-export function addressOf(stream, sql) {
-  return ADDRESS + stream + (sql === null ? "" : `?${new URLSearchParams({ sql })}`);
-}
-
 /**
  * @param {string} stream
  * @param {string} text
  */
 export function linkTo(stream, text) {
-  return element("a", { href: ADDRESS + stream }, text);
+  return element("a", { href: addressOf(stream) }, text);
 }
 
 /**

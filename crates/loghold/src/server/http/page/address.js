@@ -1,0 +1,56 @@
+// The address of the page: `#/streams/NAME?OPTIONS`. It holds the whole state of a view, so a link reproduces it.
+
+/** @typedef {Record<string, string | string[] | null>} Changes New values of options. Null removes one. */
+
+const PREFIX = "#/streams/";
+
+/** Returns the name of the stream that the address asks for. */
+export function streamInAddress() {
+  return location.hash.startsWith(PREFIX) ? location.hash.slice(PREFIX.length).split("?")[0] || null : null;
+}
+
+export function optionsInAddress() {
+  return new URLSearchParams(location.hash.replace(/^[^?]*/, ""));
+}
+
+/**
+ * @param {string} stream
+ * @param {Changes} changes
+ * @param {URLSearchParams} options The options to start from.
+ */
+export function addressOf(stream, changes = {}, options = new URLSearchParams()) {
+  for (const [name, value] of Object.entries(changes)) {
+    options.delete(name);
+    for (const one of [value ?? []].flat()) {
+      options.append(name, one);
+    }
+  }
+  options.sort();
+  return PREFIX + stream + (options.size ? `?${options}` : "");
+}
+
+/**
+ * Returns the current address with these changes.
+ * @param {Changes} changes
+ */
+export function addressWith(changes) {
+  return addressOf(streamInAddress() ?? "", changes, optionsInAddress());
+}
+
+/**
+ * Changes the address, and returns whether it differs. The page redraws on `hashchange`.
+ * @param {Changes} changes
+ * @param {"push" | "replace"} history Whether the browser's Back button returns to the current address.
+ */
+export function navigate(changes, history = "push") {
+  const address = addressWith(changes);
+  if (address === addressWith({})) {
+    return false;
+  }
+  if (history === "push") {
+    location.assign(address);
+  } else {
+    location.replace(address);
+  }
+  return true;
+}

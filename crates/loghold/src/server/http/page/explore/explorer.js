@@ -1,0 +1,318 @@
+// The tab with the rows of a stream. It runs the search in the address, and again while the live tail is on.
+
+import { addressOf, navigate, optionsInAddress } from "../address.js";
+import { explain } from "../api.js";
+import { find, write } from "../elements.js";
+import { readsOnly } from "../sql.js";
+import { drawChart } from "./chart.js";
+import { drawControls, drawOptions, typedTerms } from "./controls.js";
+import { editedSql, pointAt, showSql } from "./editor.js";
+import { drawHistogram, fetchHistogram } from "./histogram.js";
+import { drawLive, pauseReason, toggleLive } from "./live.js";
+import { closeRecord, showRecord, showResultRow } from "./record.js";
+import { downloadCsv, fetchRows, prepareTypedSearch } from "./results.js";
+import { drawRows, markRow } from "./rows.js";
+import { searchKey, tableSearch } from "./search.js";
+import { drawSummary } from "./summary.js";
+import { MINUTE, showsLocalTime } from "./times.js";
+
+/** A larger table opens with its last hour, and a smaller one with all its rows. */
+const SMALL_TABLE_ROWS = 1_000_000;
+
+/** After a run, the live tail waits this many times as long as it took, which leaves the engines to other queries. */
+const REST_FACTOR = 3;
+
+/**
+ * @typedef {object} State
+ * @property {import("../api.js").Stream} stream
+ * @property {number} nowMs The server's time.
+ * @property {string} defaultRange
+ * @property {string} key The options of the last run.
+ * @property {string} version What the table had at the last run.
+ * @property {number} restsUntil
+ * @property {boolean} isLocal Whether the results are drawn in local time.
+ * @property {import("./results.js").Results | null} results
+ */
+
+/** @type {State | null} */
+let state = null;
+
+/** @type {AbortController | null} */
+let running = null;
+
+/**
+ * Takes the latest state of the stream in the address.
+ * @param {import("../api.js").Stream} stream
+ * @param {number} nowMs
+ */
+export function drawExplorer(stream, nowMs) {
+  const defaultRange = (stream.rows ?? Number.POSITIVE_INFINITY) > SMALL_TABLE_ROWS ? "1h" : "all";
+  state ??= { stream, nowMs, defaultRange, key: "", version: "", restsUntil: 0, isLocal: false, results: null };
+  Object.assign(state, { stream, nowMs });
+  // The histogram is not redrawn under the pointer, where it may be dragged.
+  const isAtRest = running || performance.now() < state.restsUntil || find("#histogram").matches(":active");
+  if (state.key !== searchKey(optionsInAddress())) {
+    run(state, "new");
+  } else if (state.version !== versionOf(state) && !isAtRest && pauseReason() === null) {
+    run(state, "refresh");
+  }
+}
+
+/** Shows what has changed in the address without changing the search. */
+export function redrawExplorer() {
+  if (state?.results && state.key === searchKey(optionsInAddress())) {
+    if (state.isLocal !== showsLocalTime()) {
+      drawControls(state.results.search);
+      drawResults(state);
+    }
+    drawOpenRow(state)?.scrollIntoView({ block: "nearest" });
+  }
+}
+
+/** Ends the queries and drops the rows, because the page has left the stream. */
+export function forgetExplorer() {
+  running?.abort();
+  closeRecord();
+  if (state) {
+    state.results = null;
+    drawResults(state);
+  }
+  state = null;
+}
+
+/**
+ * Changes with the table, and with the minute while the range moves with the clock.
+ * @param {State} current
+ */
+function versionOf({ stream, nowMs, results }) {
+  const isMoving = !results || results.search.table?.range?.type === "recent";
+  const minute = isMoving ? Math.floor(nowMs / MINUTE) : 0;
+  return JSON.stringify([stream.next, stream.rows, stream.columns, stream.erasing?.in_table, minute]);
+}
+
+/**
+ * Does some work until it ends or is cancelled, and says why it has failed.
+ * @param {(signal: AbortSignal) => Promise<void>} work
+ * @param {boolean} isQuiet Whether the work is not shown as running, because the user has not asked for it.
+ */
+async function cancellable(work, isQuiet = false) {
+  running?.abort();
+  const mine = new AbortController();
+  running = mine;
+  find("#query").ariaBusy = String(!isQuiet);
+  const failure = await work(mine.signal).catch((error) => error);
+  if (running === mine) {
+    running = null;
+    find("#query").ariaBusy = "false";
+    write("#query [role=alert]", mine.signal.aborted ? "The query was cancelled." : failure ? explain(failure) : "");
+    pointAt(failure);
+    // One of two queries may still be running.
+    mine.abort();
+  }
+}
+
+/**
+ * @param {State} current
+ * @param {"new" | "refresh"} cause
+ */
+async function run(current, cause) {
+  const [options, startedAt] = [optionsInAddress(), performance.now()];
+  const { stream, nowMs } = current;
+  const typed = options.get("sql");
+  [current.key, current.version] = [searchKey(options), versionOf(current)];
+  if (cause === "new") {
+    drawOptions(options);
+    if (!options.has("row")) {
+      closeRecord();
+    }
+    if (typed !== null) {
+      showSql(typed, stream, true);
+    }
+  }
+  await cancellable(async (signal) => {
+    let hasRows = false;
+    try {
+      const search =
+        typed === null
+          ? tableSearch(stream, options, current.defaultRange)
+          : await prepareTypedSearch(stream, options, signal);
+      if (cause === "new" || editedSql() === null) {
+        showSql(search.sql, stream, typed !== null);
+      }
+      drawControls(search);
+      drawLive();
+      const rows = fetchRows(stream, search, signal).then((results) => {
+        hasRows = true;
+        // The user may have started to read while the live tail fetched these rows.
+        if (cause === "refresh" && pauseReason() !== null) {
+          current.version = "";
+          return null;
+        }
+        showRows(
+          current,
+          { ...results, histogram: cause === "refresh" ? (current.results?.histogram ?? null) : null },
+          cause,
+        );
+        return current.results;
+      });
+      const counts = fetchHistogram(stream, search, nowMs, signal);
+      // If only the histogram fails, the rows stay.
+      await Promise.allSettled([rows, Promise.race([counts, rows])]);
+      const [results, histogram] = [await rows, await counts];
+      if (results) {
+        results.histogram = histogram;
+        drawHistogram(histogram);
+        drawSummary(results);
+      }
+    } catch (error) {
+      if (running?.signal === signal) {
+        current.results = hasRows && current.results ? { ...current.results, histogram: null } : null;
+        drawResults(current);
+      }
+      throw error;
+    }
+  }, cause === "refresh");
+  current.restsUntil = performance.now() + (performance.now() - startedAt) * REST_FACTOR;
+}
+
+/**
+ * Shows rows as soon as they arrive. The old histogram keeps its place until the new one follows.
+ * @param {State} current
+ * @param {import("./results.js").Results} results
+ * @param {"new" | "refresh"} cause
+ */
+function showRows(current, results, cause) {
+  [current.results, current.isLocal] = [results, showsLocalTime()];
+  drawRows(results);
+  drawChart(results.chart, results.search.sql);
+  drawSummary(results);
+  if (cause === "new") {
+    find("#rows").scrollTop = 0;
+    const anchor = markRow("anchor", indexOfRecord(results, optionsInAddress().get("around")));
+    (drawOpenRow(current) ?? anchor)?.scrollIntoView({ block: anchor ? "center" : "nearest" });
+  }
+}
+
+/** @param {State} current */
+function drawResults(current) {
+  const { results } = current;
+  current.isLocal = showsLocalTime();
+  drawRows(results);
+  drawChart(results?.chart ?? null, results?.search.sql ?? "");
+  drawHistogram(results?.histogram ?? null);
+  drawSummary(results);
+  markRow("anchor", results ? indexOfRecord(results, optionsInAddress().get("around")) : -1);
+}
+
+/**
+ * @param {import("./results.js").Results} results
+ * @param {number} index
+ */
+function recordAt({ columns, rows }, index) {
+  return rows[index][columns.findIndex(({ name }) => name === "_record")] ?? null;
+}
+
+/**
+ * @param {import("./results.js").Results} results
+ * @param {string | null} record
+ */
+function indexOfRecord(results, record) {
+  return record === null ? -1 : results.rows.findIndex((_, index) => recordAt(results, index) === record);
+}
+
+/**
+ * Returns the index of the open row, or -1. The address has its record, or for a typed query its position from 1.
+ * @param {import("./results.js").Results} results
+ */
+function openIndex(results) {
+  const row = optionsInAddress().get("row");
+  const index = results.search.table ? indexOfRecord(results, row) : Number(row) - 1;
+  return results.rows[index] ? index : -1;
+}
+
+/**
+ * Opens or closes the record panel, and returns the open row of the table.
+ * @param {State} current
+ */
+function drawOpenRow({ stream, results }) {
+  const options = optionsInAddress();
+  // The panel belongs to the tab that is shown.
+  if (!results || find("#query").hidden) {
+    return undefined;
+  }
+  const [row, index] = [options.get("row"), openIndex(results)];
+  if (row !== null && results.search.table) {
+    showRecord(stream, row, results.search);
+  } else if (index >= 0) {
+    const record = readsOnly(options.get("sql") ?? "", stream) ? recordAt(results, index) : null;
+    showResultRow(
+      results,
+      index,
+      record && addressOf(stream.name, { q: `_record=${record}`, range: "all", row: record }),
+    );
+  } else {
+    closeRecord();
+  }
+  drawLive();
+  return markRow("open", index);
+}
+
+/** @param {number} index */
+function openRow(index) {
+  const results = state?.results;
+  if (results?.rows[index]) {
+    const row = results.search.table ? recordAt(results, index) : String(index + 1);
+    navigate({ row }, optionsInAddress().has("row") ? "replace" : "push");
+  }
+}
+
+/** Runs the edited SQL, or else the search field. */
+function submit() {
+  const sql = editedSql();
+  if (sql === null) {
+    navigate({ q: typedTerms() || null, row: null });
+  } else {
+    const reset = { q: null, sort: null, order: null, around: null, at: null, live: null, row: null };
+    navigate({ ...reset, sql: sql.trim() ? sql : null });
+  }
+  if (state) {
+    run(state, "new");
+  }
+}
+
+find("#terms").addEventListener("keydown", (event) => {
+  if (event.key === "Enter" && !event.isComposing) {
+    submit();
+  }
+});
+find("#sql").addEventListener("keydown", (event) => {
+  if (event.key === "Enter" && (event.ctrlKey || event.metaKey)) {
+    event.preventDefault();
+    submit();
+  }
+});
+find("#run").addEventListener("click", submit);
+find("#cancel").addEventListener("click", () => {
+  running?.abort();
+  navigate({ live: "0" }, "replace");
+});
+find("#live").addEventListener("click", toggleLive);
+find("#download").addEventListener("click", () => {
+  const sql =
+    editedSql() ?? state?.results?.search.exportSql ?? /** @type {HTMLTextAreaElement} */ (find("#sql")).value;
+  cancellable((signal) => downloadCsv(sql, state?.stream.name ?? "rows", signal));
+});
+find("#rows").addEventListener("click", ({ target }) => {
+  const row = target instanceof Element && !target.closest("a") ? target.closest("tbody tr") : null;
+  if (row instanceof HTMLTableRowElement && getSelection()?.type !== "Range") {
+    openRow(row.sectionRowIndex);
+  }
+});
+find("#rows").addEventListener("keydown", (event) => {
+  const index = state?.results ? openIndex(state.results) : -1;
+  const step = index < 0 ? { Enter: 1 }[event.key] : { ArrowDown: 1, ArrowUp: -1 }[event.key];
+  if (step && event.target === event.currentTarget) {
+    event.preventDefault();
+    openRow(index + step);
+  }
+});

@@ -1,0 +1,173 @@
+// Fields: the columns of a table or a result, and the values inside them that a path reaches.
+
+import { literal, pathOf, quoted } from "../sql.js";
+
+/**
+ * @typedef {"text" | "number" | "boolean" | "time" | "local_time" | "date" | "json" | "json_value" | "struct" | "list"
+ *   | "other"} Kind A `json_value` is extracted from JSON, so SQL sees it as a string whatever its type.
+ * @typedef {{ name: string, sql: string, kind: Kind, items?: Kind, path: Path }} Field `items` is the kind of a list's items.
+ * @typedef {(string | number)[]} Path Keys, and indexes from 0.
+ */
+
+/** One key or index of a path such as `attributes."http.route"` or `items[0].sku`. */
+const STEP = /\[(\d+)\]|(?:^|\.)(?:"((?:[^"]|"")*)"|([^\s."[\]=!<>:]+))/gy;
+
+/** The columns that every table has. @type {[string, Kind][]} */
+const SYSTEM_COLUMNS = [
+  ["_record", "number"],
+  ["_appended_at", "time"],
+  ["_rest", "json"],
+  ["_exact", "json"],
+  ["_raw", "other"],
+];
+
+/** Each kind, by the names that its types have in a stream's schema and in a result. @type {[Kind, RegExp][]} */
+const KINDS = [
+  ["list", /^list$|\[\]$/],
+  ["struct", /^struct/i],
+  ["text", /^(text|VARCHAR)$/],
+  ["json", /^json$/],
+  ["number", /^(long|double|decimal.*|U?BIGINT|INTEGER|FLOAT)$/i],
+  ["boolean", /^(bool|BOOLEAN)$/],
+  ["time", /^(time|TIMESTAMP WITH TIME ZONE)$/],
+  ["local_time", /^(local_time|TIMESTAMP)$/],
+  ["date", /^date$/i],
+];
+
+/**
+ * @param {string} type
+ * @returns {Kind}
+ */
+export function kindOf(type) {
+  return KINDS.find(([, pattern]) => pattern.test(type))?.[0] ?? "other";
+}
+
+/** @param {Kind} kind */
+export function isTemporal(kind) {
+  return ["time", "local_time", "date"].includes(kind);
+}
+
+/**
+ * Returns whether a field can be compared with a value. A list can if its items can.
+ * @param {Field} field
+ */
+export function isComparable({ kind, items }) {
+  return !["struct", "list", "other"].includes(items ?? kind);
+}
+
+/**
+ * @param {import("../api.js").Stream} stream
+ * @returns {Field[]}
+ */
+export function fieldsOfStream({ columns }) {
+  const types = new Map(columns.map(({ name, type }) => [name, type]));
+  const own = columns
+    .filter(({ name }) => !name.includes("[]"))
+    .map(({ name, type }) => {
+      const items = types.get(`${name}[]`);
+      const field = { name, sql: pathOf(name), kind: kindOf(type), path: name.split(".") };
+      return items ? { ...field, items: kindOf(items) } : field;
+    });
+  return [...own, ...SYSTEM_COLUMNS.map(([name, kind]) => ({ name, sql: name, kind, path: [name] }))];
+}
+
+/**
+ * A result does not say which strings are JSON, so a column counts as JSON if the stream's column of its name does.
+ * @param {import("../api.js").Heading[]} columns
+ * @param {import("../api.js").Stream} stream
+ * @returns {Field[]}
+ */
+export function fieldsOfResult(columns, stream) {
+  const json = fieldsOfStream(stream).flatMap(({ name, kind }) => (kind === "json" ? [name] : []));
+  return columns.map(({ name, type }) => {
+    const kind = kindOf(type) === "text" && json.includes(name) ? "json" : kindOf(type);
+    const field = { name, sql: quoted(name), kind, path: [name] };
+    return kind === "list" ? { ...field, items: kindOf(type.slice(0, -2)) } : field;
+  });
+}
+
+/**
+ * Reads the path at the start of a text, and returns it with the rest of the text.
+ * @param {string} text
+ * @returns {{ path: Path, rest: string }}
+ */
+export function parsePath(text) {
+  const steps = [...text.matchAll(STEP)];
+  const path = steps.map(([, index, inQuotes, bare]) =>
+    index ? Number(index) : (bare ?? inQuotes.replaceAll('""', '"')),
+  );
+  return { path, rest: text.slice(steps.reduce((length, [step]) => length + step.length, 0)) };
+}
+
+/**
+ * The inverse of `parsePath`.
+ * @param {Path} path
+ */
+export function pathText(path) {
+  return labelOf(
+    path.map((step) =>
+      typeof step === "number" || /^[\p{L}\p{N}_]+$/u.test(step) ? step : `"${step.replaceAll('"', '""')}"`,
+    ),
+  );
+}
+
+/**
+ * Returns a path for reading, without quotes.
+ * @param {Path} path
+ */
+export function labelOf(path) {
+  return path.map((step, at) => (typeof step === "number" ? `[${step}]` : at ? `.${step}` : step)).join("");
+}
+
+/**
+ * Returns the field at a path: the longest column that it starts with, and then keys inside that column.
+ * @param {Field[]} fields
+ * @param {Path} path
+ * @returns {Field | null}
+ */
+export function fieldAt(fields, path) {
+  for (let length = path.length; length > 0; length -= 1) {
+    const name = labelOf(path.slice(0, length));
+    const column =
+      fields.find((field) => field.name === name) ??
+      fields.find((field) => field.name.toLowerCase() === name.toLowerCase());
+    if (column) {
+      return length === path.length ? column : inside(column, path.slice(length));
+    }
+  }
+  return null;
+}
+
+/**
+ * Like `fieldAt`, for a path in the address.
+ * @param {Field[]} fields
+ * @param {string | null} text
+ */
+export function fieldNamed(fields, text) {
+  const { path, rest } = parsePath(text ?? "");
+  return rest ? null : fieldAt(fields, path);
+}
+
+/**
+ * @param {Field} column
+ * @param {Path} keys
+ * @returns {Field | null}
+ */
+function inside(column, keys) {
+  if (!["text", "json", "struct", "list"].includes(column.kind)) {
+    return null;
+  }
+  /** @param {Path} steps */
+  const extract = (steps) => {
+    const [key] = steps;
+    // A key that starts with `$` or `/` would be read as a path, so it needs a JSON Pointer too.
+    const isPlainKey = steps.length === 1 && typeof key === "string" && /^[^$/]/.test(key);
+    const pointer = steps.map((step) => `/${String(step).replaceAll("~", "~0").replaceAll("/", "~1")}`).join("");
+    return `${column.sql}->>${literal(isPlainKey ? key : pointer)}`;
+  };
+  // `attributes.http.route` can mean one key with a dot, as in OpenTelemetry, or nested objects.
+  const isAmbiguous = keys.length > 1 && column.kind !== "struct" && keys.every((key) => typeof key === "string");
+  const sql = isAmbiguous ? `coalesce(${extract([keys.join(".")])}, ${extract(keys)})` : `(${extract(keys)})`;
+  const path = [...column.path, ...keys];
+  return { name: labelOf(path), sql, kind: "json_value", path };
+}

@@ -1,0 +1,171 @@
+// The panel with the whole values of one row.
+
+import { addressOf, addressWith, navigate } from "../address.js";
+import { explain, firstRows } from "../api.js";
+import { button, element, find, write } from "../elements.js";
+import { copyButton } from "../snippets.js";
+import { tableOf } from "../sql.js";
+import { counted } from "../words.js";
+import { fieldAt, fieldsOfResult, fieldsOfStream, isComparable, labelOf, pathText } from "./fields.js";
+import { filterButtons } from "./filter_buttons.js";
+import { leavesOf } from "./leaves.js";
+import { isTraceId, timeField } from "./roles.js";
+import { traceLink } from "./rows.js";
+import { exactText } from "./times.js";
+import { showTopValues } from "./top_values.js";
+
+/**
+ * @typedef {import("./fields.js").Field} Field
+ * @typedef {import("./leaves.js").Leaf} Leaf
+ * @typedef {import("./search.js").Search} Search
+ * @typedef {{ fields: Field[], search: Search | null, stream: string | null }} Context The buttons of a value narrow
+ *   `search`, or else start a search of `stream`.
+ */
+
+/** A longer value gets the panel's whole width. */
+const SHORT_LENGTH_MAX = 60;
+
+const panel = find("#record");
+
+let running = new AbortController();
+
+/** What the panel has loaded, so that it is not loaded again while it stays open. */
+let loaded = { key: "", leaves: /** @type {Leaf[]} */ ([]) };
+
+export function closeRecord() {
+  running.abort();
+  loaded = { key: "", leaves: [] };
+  panel.hidden = true;
+  find("#record-fields").replaceChildren();
+}
+
+/**
+ * Shows a record of a stream.
+ * @param {import("../api.js").Stream} stream
+ * @param {string} record
+ * @param {Search | null} search The search that the panel's buttons change, if it is one of this stream.
+ */
+export async function showRecord(stream, record, search) {
+  running.abort();
+  running = new AbortController();
+  const { signal } = running;
+  const key = JSON.stringify([stream.name, record, stream.erasing?.in_table, stream.next - (stream.rows ?? 0)]);
+  const title = `Record ${record} of ${stream.name}`;
+  if (loaded.key !== key) {
+    draw(title, [], [], "Loading…");
+    try {
+      const sql = `SELECT * FROM ${tableOf(stream)} WHERE _record = ${/^\d+$/.test(record) ? record : "NULL"}`;
+      const { columns, rows } = await firstRows(sql, 1, signal);
+      loaded = { key, leaves: rows.flatMap((row) => leavesOf(fieldsOfResult(columns, stream), row)) };
+    } catch (error) {
+      if (!signal.aborted) {
+        draw(title, [], [], explain(error));
+      }
+      return;
+    }
+  }
+  const { leaves } = loaded;
+  if (leaves.length === 0) {
+    draw(title, [], [], "The table has no such record. It may have expired or been erased.");
+    return;
+  }
+  const fields = fieldsOfStream(stream);
+  const time = search?.table?.time ?? timeField(fields);
+  const around = { around: record, at: leaves.find(({ path }) => labelOf(path) === time.name)?.value ?? null };
+  const neighbours = search
+    ? addressWith({ ...around, q: null, row: null, trace: null })
+    : addressOf(stream.name, around);
+  const links = [element("a", { href: neighbours }, "Neighbouring rows"), ...traceLinks(leaves)];
+  draw(title, links, entries(leaves, { fields, search, stream: search ? null : stream.name }), "");
+}
+
+/**
+ * Shows a row of a typed query.
+ * @param {import("./rows.js").Shown} shown
+ * @param {number} index
+ * @param {string | null} wholeRecord The address of the record that the row comes from.
+ */
+export function showResultRow({ search, columns, rows }, index, wholeRecord) {
+  closeRecord();
+  const leaves = leavesOf(columns, rows[index]);
+  const links = [...(wholeRecord ? [element("a", { href: wholeRecord }, "Whole record")] : []), ...traceLinks(leaves)];
+  const context = { fields: columns, search: search.matches === null ? null : search, stream: null };
+  draw(`Row ${index + 1}`, links, entries(leaves, context), "");
+}
+
+/**
+ * @param {string} title
+ * @param {HTMLElement[]} links
+ * @param {HTMLElement[]} content
+ * @param {string} message
+ */
+function draw(title, links, content, message) {
+  panel.hidden = false;
+  write("#record h2", title);
+  write("#record [role=status]", message);
+  find("#record nav").replaceChildren(...links);
+  find("#record-fields").replaceChildren(...content);
+}
+
+/** @param {Leaf[]} leaves */
+function traceLinks(leaves) {
+  const id = leaves.find(({ path, value }) => value && isTraceId(labelOf(path)))?.value;
+  return id && find("#trace").hidden ? [traceLink(id, "Open trace")] : [];
+}
+
+/**
+ * Columns without a value come last, and are folded away.
+ * @param {Leaf[]} leaves
+ * @param {Context} context
+ */
+function entries(leaves, context) {
+  /** @param {Leaf[]} some */
+  const list = (some) => element("dl", {}, ...some.map((leaf) => entry(leaf, context)));
+  const nulls = leaves.filter(({ path, value }) => value === null && path.length === 1);
+  const summary = element("summary", {}, `${counted(nulls.length, "column")} without a value`);
+  const folded = nulls.length ? [element("details", {}, summary, list(nulls))] : [];
+  return [list(leaves.filter((leaf) => !nulls.includes(leaf))), ...folded];
+}
+
+/**
+ * @param {Leaf} leaf
+ * @param {Context} context
+ */
+function entry({ path, value, isEmpty }, { fields, search, stream }) {
+  const label = labelOf(path);
+  // An item of a list is searched at any position.
+  const list = typeof path.at(-1) === "number" && value !== null ? fieldAt(fields, path.slice(0, -1)) : null;
+  const field = list?.items && isComparable(list) ? list : fieldAt(fields, path);
+  const text = value !== null && field?.kind === "time" ? exactText(value) : value;
+  const isLong = text !== null && (text.length > SHORT_LENGTH_MAX || text.includes("\n"));
+  const content = text && isTraceId(label) ? traceLink(text, text) : (text ?? "null");
+  const shown = element("dd", { class: text === null ? "value null" : "value" }, content);
+  // A key with a line break cannot be written in the search field.
+  const canFilter = (search || stream) && field && !isEmpty && !/[\n\r]/.test(label);
+  const actions = [
+    ...(isLong ? [copyButton(text, shown)] : []),
+    ...(canFilter ? filterButtons(field, value, label, stream) : []),
+    ...(canFilter && search ? fieldButtons(field, search) : []),
+  ];
+  const parts = [element("dt", {}, label), element("dd", { class: "actions" }, ...actions), shown];
+  return element("div", { class: isLong ? "long" : null }, ...parts);
+}
+
+/**
+ * @param {Field} field
+ * @param {Search} search
+ */
+function fieldButtons(field, search) {
+  const values = { "aria-label": `Most frequent values of ${field.name}`, title: "Most frequent values" };
+  const buttons = isComparable(field) ? [button("≡", () => showTopValues(search, field), values)] : [];
+  if (search.table) {
+    const { shown } = search.table;
+    const others = shown.filter(({ name }) => name !== field.name);
+    const isShown = others.length < shown.length;
+    const column = (isShown ? others : [...others, field]).map(({ path }) => pathText(path));
+    const label = `Show ${field.name} as a column`;
+    const toggle = { "aria-label": label, title: "Show as a column", "aria-pressed": String(isShown) };
+    buttons.push(button("▥", () => navigate({ column }), toggle));
+  }
+  return buttons;
+}
