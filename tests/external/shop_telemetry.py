@@ -55,7 +55,9 @@ class Telemetry:
 
         def log(service: str, span_id: str, offset_ms: int, severity: str, body: str, values: dict[str, str | int]) -> None:
             ids = {"traceId": trace, "spanId": span_id, "timeUnixNano": str((start_ms + offset_ms) * 10**6)}
-            self.logs.setdefault(service, []).append(ids | {"severityText": severity, "body": {"stringValue": body}, "attributes": attributes(values)})
+            # Some SDKs send only the number.
+            level: Json = {"severityNumber": 9} if severity == "INFO" and number % 10 == 5 else {"severityText": severity}
+            self.logs.setdefault(service, []).append(ids | level | {"body": {"stringValue": body}, "attributes": attributes(values)})
 
         root = span("gateway", "POST /checkout", None, 0, network_ms + 70, fails)
         cart = span("cart", "load cart", root, 3, 24)

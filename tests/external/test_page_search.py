@@ -35,6 +35,8 @@ def test_a_spike_leads_to_the_cause_in_a_stack_trace_and_to_the_slowest_span(idl
     spike = drawn_columns(page, "#histogram", RED)
     assert 0 < spike[-1] - spike[0] < 0.02 and visible_rows(page) >= 25
 
+    expect(page.locator("#legend .u-label")).to_have_text(["", "debug", "info", "warning", "error"])
+
     plot = page.locator("#histogram .u-over").bounding_box()
     assert plot
     page.mouse.move(plot["x"] + plot["width"] * (spike[0] - 0.01), plot["y"] + 10)
@@ -74,11 +76,13 @@ def test_terms_find_the_rows_that_they_name(idle: Daemon, browser: Browser) -> N
     events = [
         {"id": 1, "message": "Timeout after 50% of the budget", "user": {"name": "O'Hara"}, "tags": ["x", "y"], "labels": labels[0], "status": 502},
         {"id": 2, "message": "timeout after 500 ms at C:\\new", "tags": ["y"], "labels": labels[1], "status": 200},
-        {"id": 3, "message": f"retry=3 {MARKUP}", "user": {"name": "Ng"}},
+        {"id": 3, "message": f"retry=3 {MARKUP}\u202e\x1b", "user": {"name": "Ng"}, "status": "bad"},
     ]
-    idle.post("app", json.dumps(events).encode())
+    idle.post("app", json.dumps(events[0]).encode())
+    idle.ask("/v1/streams/app/records?type=7", 201, "POST", json.dumps(events[1:]).encode())
     page = opened(browser, "#/streams/app")
     expect_ids(page, [3, 2, 1])
+    expect(column(page, "message").first).to_have_text(f"retry=3 {MARKUP}\\u{{202e}}\\u{{1b}}")
     cases = {
         "TIMEOUT": [2, 1],
         "50%": [1],
@@ -86,6 +90,7 @@ def test_terms_find_the_rows_that_they_name(idle: Daemon, browser: Browser) -> N
         "time*budget OR Ng": [3, 1],
         "-timeout": [3],
         "502": [1],
+        "_type=7": [3, 2],
         "status>=500": [1],
         "status!=502": [3, 2],
         "user.name=O'Hara": [1],
@@ -93,6 +98,7 @@ def test_terms_find_the_rows_that_they_name(idle: Daemon, browser: Browser) -> N
         "tags=y NOT tags=x": [2],
         'labels.http.route="/a b"': [2, 1],
         "labels.$ref>9": [2],
+        "_appended_at>2000-01-01 10:00 id==1": [1],
         "retry=3": [3],
     }
     for terms, ids in cases.items():
@@ -100,7 +106,12 @@ def test_terms_find_the_rows_that_they_name(idle: Daemon, browser: Browser) -> N
         expect_ids(page, ids)
     expect(page.locator("#notes")).to_have_text("There is no field retry, so retry=3 is searched as text.")
     search(page, "status=bad")
-    expect(page.locator("#query [role=alert]")).to_have_text("Cannot compare status (number) with bad.")
+    expect(page.locator("#query [role=alert]")).to_contain_text(re.compile(r"Cannot compare status \(number\) with bad\..* as _rest\.status\."))
+    search(page, "_rest.status=bad")
+    expect_ids(page, [3])
+
+    search(page, "tags.name=x")
+    expect(page.locator("#query [role=alert]")).to_contain_text("Name a position, as in tags[0].name,")
 
     for record, button, ids in ((1, "Keep labels.a/b.~[0]", [1]), (1, "Keep tags[1]", [2, 1]), (2, "Exclude labels.it's", [3, 1])):
         page.goto(f"{page.url.partition('?')[0]}?row={record}")
@@ -138,7 +149,10 @@ def test_the_live_tail_survives_a_filter_and_says_when_it_is_paused(idle: Daemon
     expect_ids(page, [5, 1, 3])
     page.get_by_role("button", name="Go live").click()
     expect_ids(page, [6, 5, 1, 3])
+    column(page, "id").nth(1).click()
+    expect(page.locator("#record")).to_contain_text("10:00:50")
     idle.run("stream", "erase", "app", "--where", "id = 5", "--yes")
+    expect(page.locator("#record")).to_contain_text("The table has no such record")
     expect_ids(page, [6, 1, 3])
 
     page.get_by_label("Time zone").select_option("Local time")

@@ -30,7 +30,7 @@ import { sentence } from "./words.js";
  * @typedef {{ path: string, name: string, type: string, widened_at: number | null, is_pinned: boolean, is_renamed: boolean,
  *   misfits: number, first_misfit: number | null, mend: string | null }} Column
  * @typedef {StreamRow & { next: number, consumers: Consumer[], columns: Column[], notes: string[], expire: string[],
- *   erasing: { in_table: number } | null }} Stream
+ *   id: string, erasing: { in_table: number, in_files: number } | null }} Stream
  * @typedef {{ name: string, type: string }} Heading
  * @typedef {{ columns: Heading[], rows: (string | null)[][], hasMore: boolean }} Rows
  * @typedef {{ samples: { unix_ms: number, fetched_bytes: number }[] }} History

@@ -45,7 +45,7 @@ export async function drawStream(name, listing, now) {
   if (streamInAddress() !== name) {
     return;
   }
-  if (stream instanceof Refused) {
+  if (stream instanceof Refused || (latest && hasLostValues(latest.stream, stream))) {
     forgetStream();
   }
   write("#stream h2", name);
@@ -63,6 +63,18 @@ export async function drawStream(name, listing, now) {
   showSnippets("#send .snippets", forSending(name, listing));
   showSnippets("#read .snippets", forReading(stream.table, listing));
   await drawTab(latest);
+}
+
+/**
+ * Returns whether rows were erased or a column was dropped. Those values have to leave the screen even while it is paused.
+ * @param {import("./api.js").Stream} before
+ * @param {import("./api.js").Stream} now
+ */
+function hasLostValues(before, now) {
+  const [was, is] = [before, now].map(({ erasing }) => erasing ?? { in_table: 0, in_files: 0 });
+  const names = new Set(now.columns.map(({ name }) => name));
+  const isErased = is.in_table < was.in_table || is.in_files > was.in_files;
+  return isErased || before.id !== now.id || before.columns.some(({ name }) => !names.has(name));
 }
 
 /** Shows a changed address. Returns false if it has left the stream that the page knows. */

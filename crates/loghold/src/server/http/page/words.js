@@ -1,4 +1,4 @@
-// Numbers as people read them.
+// Numbers and text as people read them.
 
 const UNITS = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"];
 
@@ -76,4 +76,27 @@ export function rate(perSecond) {
  */
 export function sentence(words) {
   return `${words.charAt(0).toUpperCase()}${words.slice(1)}${words.endsWith(".") ? "" : "."}`;
+}
+
+/** No line of the page has room for more. */
+const LINE_LENGTH_MAX = 500;
+
+/** Control characters other than tabs and line breaks, and those that reverse the direction of the text after them. */
+const INVISIBLE = /(?![\t\n]|\r\n)[\p{Cc}\u202a-\u202e\u2066-\u2069]/gu;
+
+/**
+ * Writes characters that a browser would hide or obey as escapes.
+ * @param {string} text
+ */
+export function printable(text) {
+  return text.replaceAll(INVISIBLE, (letter) => `\\u{${letter.charCodeAt(0).toString(16)}}`);
+}
+
+/**
+ * Returns the start of a text, printable and on one line.
+ * @param {string} text
+ */
+export function oneLine(text) {
+  const start = text.length > LINE_LENGTH_MAX ? `${text.slice(0, LINE_LENGTH_MAX)}…` : text;
+  return printable(start).replaceAll(/\r?\n/g, " ↵ ");
 }

@@ -10,9 +10,9 @@ import { editedSql, pointAt, showSql } from "./editor.js";
 import { drawHistogram, fetchHistogram } from "./histogram.js";
 import { drawLive, pauseReason, toggleLive } from "./live.js";
 import { closeRecord, showRecord, showResultRow } from "./record.js";
-import { downloadCsv, fetchRows, prepareTypedSearch } from "./results.js";
+import { downloadCsv, fetchRows, prepareTableSearch, prepareTypedSearch } from "./results.js";
 import { drawRows, markRow } from "./rows.js";
-import { searchKey, tableSearch } from "./search.js";
+import { searchKey } from "./search.js";
 import { drawSummary } from "./summary.js";
 import { MINUTE, showsLocalTime } from "./times.js";
 
@@ -32,6 +32,7 @@ const REST_FACTOR = 3;
  * @property {number} restsUntil
  * @property {boolean} isLocal Whether the results are drawn in local time.
  * @property {import("./results.js").Results | null} results
+ * @property {boolean} [isOutdated] Whether the results are those of an earlier search.
  */
 
 /** @type {State | null} */
@@ -60,7 +61,7 @@ export function drawExplorer(stream, nowMs) {
 
 /** Shows what has changed in the address without changing the search. */
 export function redrawExplorer() {
-  if (state?.results && state.key === searchKey(optionsInAddress())) {
+  if (state?.results && !state.isOutdated) {
     if (state.isLocal !== showsLocalTime()) {
       drawControls(state.results.search);
       drawResults(state);
@@ -87,7 +88,7 @@ export function forgetExplorer() {
 function versionOf({ stream, nowMs, results }) {
   const isMoving = !results || results.search.table?.range?.type === "recent";
   const minute = isMoving ? Math.floor(nowMs / MINUTE) : 0;
-  return JSON.stringify([stream.next, stream.rows, stream.columns, stream.erasing?.in_table, minute]);
+  return JSON.stringify([stream.next, stream.rows, stream.columns, minute]);
 }
 
 /**
@@ -117,56 +118,25 @@ async function cancellable(work, isQuiet = false) {
  */
 async function run(current, cause) {
   const [options, startedAt] = [optionsInAddress(), performance.now()];
-  const { stream, nowMs } = current;
-  const typed = options.get("sql");
   [current.key, current.version] = [searchKey(options), versionOf(current)];
   if (cause === "new") {
+    current.isOutdated = true;
     drawOptions(options);
-    if (!options.has("row")) {
+    // A record stays open while, for example, a column is added. A typed query's row is only a position.
+    if (!options.has("row") || options.has("sql")) {
       closeRecord();
     }
-    if (typed !== null) {
-      showSql(typed, stream, true);
+    if (options.has("sql")) {
+      showSql(options.get("sql") ?? "", current.stream, true);
     }
   }
   await cancellable(async (signal) => {
-    let hasRows = false;
     try {
-      const search =
-        typed === null
-          ? tableSearch(stream, options, current.defaultRange)
-          : await prepareTypedSearch(stream, options, signal);
-      if (cause === "new" || editedSql() === null) {
-        showSql(search.sql, stream, typed !== null);
-      }
-      drawControls(search);
-      drawLive();
-      const rows = fetchRows(stream, search, signal).then((results) => {
-        hasRows = true;
-        // The user may have started to read while the live tail fetched these rows.
-        if (cause === "refresh" && pauseReason() !== null) {
-          current.version = "";
-          return null;
-        }
-        showRows(
-          current,
-          { ...results, histogram: cause === "refresh" ? (current.results?.histogram ?? null) : null },
-          cause,
-        );
-        return current.results;
-      });
-      const counts = fetchHistogram(stream, search, nowMs, signal);
-      // If only the histogram fails, the rows stay.
-      await Promise.allSettled([rows, Promise.race([counts, rows])]);
-      const [results, histogram] = [await rows, await counts];
-      if (results) {
-        results.histogram = histogram;
-        drawHistogram(histogram);
-        drawSummary(results);
-      }
+      await load(current, options, cause, signal);
     } catch (error) {
+      // Rows of an earlier search must not pass for this one's. If only the histogram has failed, its rows stay.
       if (running?.signal === signal) {
-        current.results = hasRows && current.results ? { ...current.results, histogram: null } : null;
+        current.results = current.results && !current.isOutdated ? { ...current.results, histogram: null } : null;
         drawResults(current);
       }
       throw error;
@@ -176,17 +146,50 @@ async function run(current, cause) {
 }
 
 /**
- * Shows rows as soon as they arrive. The old histogram keeps its place until the new one follows.
+ * Shows the rows as soon as they arrive. The old histogram keeps its place until the new one follows.
+ * @param {State} current
+ * @param {URLSearchParams} options
+ * @param {"new" | "refresh"} cause
+ * @param {AbortSignal} signal
+ */
+async function load(current, options, cause, signal) {
+  const { stream, nowMs } = current;
+  const isTyped = options.has("sql");
+  const search = isTyped
+    ? await prepareTypedSearch(stream, options, signal)
+    : await prepareTableSearch(stream, options, current.defaultRange, signal);
+  if (cause === "new" || editedSql() === null) {
+    showSql(search.sql, stream, isTyped);
+  }
+  drawControls(search);
+  drawLive();
+  const [rows, histogram] = [fetchRows(stream, search, signal), fetchHistogram(stream, search, nowMs, signal)];
+  // If the rows fail, nothing else awaits the histogram.
+  histogram.catch(() => {});
+  const results = await rows;
+  // The user may have started to read while the live tail fetched these rows.
+  if (cause === "refresh" && pauseReason() !== null) {
+    current.version = "";
+    return;
+  }
+  results.histogram = current.isOutdated ? null : (current.results?.histogram ?? null);
+  showRows(current, results);
+  results.histogram = await histogram;
+  drawHistogram(results.histogram);
+  drawSummary(results);
+}
+
+/**
  * @param {State} current
  * @param {import("./results.js").Results} results
- * @param {"new" | "refresh"} cause
  */
-function showRows(current, results, cause) {
-  [current.results, current.isLocal] = [results, showsLocalTime()];
+function showRows(current, results) {
+  const isNew = current.isOutdated;
+  Object.assign(current, { results, isOutdated: false, isLocal: showsLocalTime() });
   drawRows(results);
   drawChart(results.chart, results.search.sql);
   drawSummary(results);
-  if (cause === "new") {
+  if (isNew) {
     find("#rows").scrollTop = 0;
     const anchor = markRow("anchor", indexOfRecord(results, optionsInAddress().get("around")));
     (drawOpenRow(current) ?? anchor)?.scrollIntoView({ block: anchor ? "center" : "nearest" });
@@ -260,7 +263,7 @@ function drawOpenRow({ stream, results }) {
 /** @param {number} index */
 function openRow(index) {
   const results = state?.results;
-  if (results?.rows[index]) {
+  if (results?.rows[index] && !state?.isOutdated) {
     const row = results.search.table ? recordAt(results, index) : String(index + 1);
     navigate({ row }, optionsInAddress().has("row") ? "replace" : "push");
   }
@@ -298,9 +301,10 @@ find("#cancel").addEventListener("click", () => {
 });
 find("#live").addEventListener("click", toggleLive);
 find("#download").addEventListener("click", () => {
-  const sql =
-    editedSql() ?? state?.results?.search.exportSql ?? /** @type {HTMLTextAreaElement} */ (find("#sql")).value;
-  cancellable((signal) => downloadCsv(sql, state?.stream.name ?? "rows", signal));
+  const sql = editedSql() ?? (state?.isOutdated ? null : state?.results?.search.exportSql);
+  if (sql) {
+    cancellable((signal) => downloadCsv(sql, state?.stream.name ?? "rows", signal));
+  }
 });
 find("#rows").addEventListener("click", ({ target }) => {
   const row = target instanceof Element && !target.closest("a") ? target.closest("tbody tr") : null;

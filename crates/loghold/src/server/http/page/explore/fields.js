@@ -5,21 +5,21 @@ import { literal, pathOf, quoted } from "../sql.js";
 /**
  * @typedef {"text" | "number" | "boolean" | "time" | "local_time" | "date" | "json" | "json_value" | "struct" | "list"
  *   | "other"} Kind A `json_value` is extracted from JSON, so SQL sees it as a string whatever its type.
- * @typedef {{ name: string, sql: string, kind: Kind, items?: Kind, path: Path }} Field `items` is the kind of a list's items.
+ * @typedef {{ name: string, sql: string, kind: Kind, path: Path, items?: Kind, note?: string }} Field
+ *   `items` is the kind of a list's items, and `note` says which values the column lacks.
  * @typedef {(string | number)[]} Path Keys, and indexes from 0.
  */
 
 /** One key or index of a path such as `attributes."http.route"` or `items[0].sku`. */
 const STEP = /\[(\d+)\]|(?:^|\.)(?:"((?:[^"]|"")*)"|([^\s."[\]=!<>:]+))/gy;
 
-/** The columns that every table has. @type {[string, Kind][]} */
+/** The columns that every table has. @type {import("../api.js").Heading[]} */
 const SYSTEM_COLUMNS = [
-  ["_record", "number"],
-  ["_appended_at", "time"],
-  ["_rest", "json"],
-  ["_exact", "json"],
-  ["_raw", "other"],
+  { name: "_record", type: "long" },
+  { name: "_appended_at", type: "time" },
 ];
+
+const SYSTEM_JSON = ["_rest", "_exact", "_headers"];
 
 /** Each kind, by the names that its types have in a stream's schema and in a result. @type {[Kind, RegExp][]} */
 const KINDS = [
@@ -57,18 +57,24 @@ export function isComparable({ kind, items }) {
 
 /**
  * @param {import("../api.js").Stream} stream
+ * @param {import("../api.js").Heading[]} all The columns of `SELECT *`. Only they include the system columns, such as
+ *   Kafka's key, and the pinned ones that have no value yet.
  * @returns {Field[]}
  */
-export function fieldsOfStream({ columns }) {
+export function fieldsOfStream(stream, all = SYSTEM_COLUMNS) {
+  const { columns } = stream;
   const types = new Map(columns.map(({ name, type }) => [name, type]));
   const own = columns
     .filter(({ name }) => !name.includes("[]"))
-    .map(({ name, type }) => {
+    .map(({ name, type, path, misfits }) => {
       const items = types.get(`${name}[]`);
-      const field = { name, sql: pathOf(name), kind: kindOf(type), path: name.split(".") };
+      const note = misfits
+        ? `Values that do not fit the type of ${name} are NULL there. Search them as _rest.${path}.`
+        : undefined;
+      const field = { name, sql: pathOf(name), kind: kindOf(type), path: name.split("."), note };
       return items ? { ...field, items: kindOf(items) } : field;
     });
-  return [...own, ...SYSTEM_COLUMNS.map(([name, kind]) => ({ name, sql: name, kind, path: [name] }))];
+  return [...own, ...fieldsOfResult(all, stream).filter(({ name }) => !types.has(name))];
 }
 
 /**
@@ -78,7 +84,7 @@ export function fieldsOfStream({ columns }) {
  * @returns {Field[]}
  */
 export function fieldsOfResult(columns, stream) {
-  const json = fieldsOfStream(stream).flatMap(({ name, kind }) => (kind === "json" ? [name] : []));
+  const json = [...SYSTEM_JSON, ...stream.columns.flatMap(({ name, type }) => (type === "json" ? [name] : []))];
   return columns.map(({ name, type }) => {
     const kind = kindOf(type) === "text" && json.includes(name) ? "json" : kindOf(type);
     const field = { name, sql: quoted(name), kind, path: [name] };
@@ -154,7 +160,9 @@ export function fieldNamed(fields, text) {
  * @returns {Field | null}
  */
 function inside(column, keys) {
-  if (!["text", "json", "struct", "list"].includes(column.kind)) {
+  const isReachable =
+    column.kind === "list" ? typeof keys[0] === "number" : ["text", "json", "struct"].includes(column.kind);
+  if (!isReachable) {
     return null;
   }
   /** @param {Path} steps */

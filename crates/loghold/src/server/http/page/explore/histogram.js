@@ -7,7 +7,7 @@ import { tableOf } from "../sql.js";
 import { counted, number } from "../words.js";
 import { Canvas, colour, fromZero, timeAxis, valueAxis } from "./canvas.js";
 import { fixedRange } from "./range.js";
-import { levelOf, severityField } from "./roles.js";
+import { levelOf, severityFields } from "./roles.js";
 import { DAY, durationText, HOUR, isConverted, MINUTE, SECOND, shortClockText } from "./times.js";
 
 /**
@@ -60,21 +60,21 @@ export async function fetchHistogram(stream, { table, fields, matches }, nowMs, 
   /** @param {string[]} keys */
   const countBy = (...keys) =>
     firstRows(`SELECT count(*), ${keys.join(", ")} ${matches} GROUP BY ALL`, GROUPS_MAX, signal);
-  const severity = severityField(fields);
-  const bySeverity = severity && (await countBy(bucket, severity.sql));
-  const { rows } = bySeverity && !bySeverity.hasMore ? bySeverity : await countBy(bucket);
+  const severities = severityFields(fields);
+  const bySeverity = await countBy(bucket, ...severities.map(({ sql }) => sql));
+  const { rows } = bySeverity.hasMore ? await countBy(bucket) : bySeverity;
 
   /** @type {Map<Level, number[]>} */
   const levels = new Map();
   let [total, untimed, later] = [0, 0, 0];
-  for (const [count, at, value = null] of rows) {
+  for (const [count, at, ...values] of rows) {
     total += Number(count);
     if (at === null) {
       untimed += Number(count);
     } else if (Number(at) >= buckets.count) {
       later += Number(count);
     } else {
-      const level = severity ? levelOf(severity, value) : "other";
+      const level = levelOf(severities, values);
       const counts = levels.get(level) ?? Array(buckets.count).fill(0);
       counts[Math.max(Number(at), 0)] += Number(count);
       levels.set(level, counts);

@@ -5,7 +5,7 @@ import { explain, firstRows } from "../api.js";
 import { button, element, find, write } from "../elements.js";
 import { copyButton } from "../snippets.js";
 import { tableOf } from "../sql.js";
-import { counted } from "../words.js";
+import { counted, printable } from "../words.js";
 import { fieldAt, fieldsOfResult, fieldsOfStream, isComparable, labelOf, pathText } from "./fields.js";
 import { filterButtons } from "./filter_buttons.js";
 import { leavesOf } from "./leaves.js";
@@ -25,16 +25,19 @@ import { showTopValues } from "./top_values.js";
 /** A longer value gets the panel's whole width. */
 const SHORT_LENGTH_MAX = 60;
 
+/** @type {{ key: string, leaves: Leaf[], fields: Field[] }} */
+const NOTHING = { key: "", leaves: [], fields: [] };
+
 const panel = find("#record");
 
 let running = new AbortController();
 
 /** What the panel has loaded, so that it is not loaded again while it stays open. */
-let loaded = { key: "", leaves: /** @type {Leaf[]} */ ([]) };
+let loaded = NOTHING;
 
 export function closeRecord() {
   running.abort();
-  loaded = { key: "", leaves: [] };
+  loaded = NOTHING;
   panel.hidden = true;
   find("#record-fields").replaceChildren();
 }
@@ -49,14 +52,15 @@ export async function showRecord(stream, record, search) {
   running.abort();
   running = new AbortController();
   const { signal } = running;
-  const key = JSON.stringify([stream.name, record, stream.erasing?.in_table, stream.next - (stream.rows ?? 0)]);
+  const key = `${stream.name} ${record}`;
   const title = `Record ${record} of ${stream.name}`;
   if (loaded.key !== key) {
     draw(title, [], [], "Loading…");
     try {
       const sql = `SELECT * FROM ${tableOf(stream)} WHERE _record = ${/^\d+$/.test(record) ? record : "NULL"}`;
       const { columns, rows } = await firstRows(sql, 1, signal);
-      loaded = { key, leaves: rows.flatMap((row) => leavesOf(fieldsOfResult(columns, stream), row)) };
+      const leaves = rows.flatMap((row) => leavesOf(fieldsOfResult(columns, stream), row));
+      loaded = { key, leaves, fields: fieldsOfStream(stream, columns) };
     } catch (error) {
       if (!signal.aborted) {
         draw(title, [], [], explain(error));
@@ -64,12 +68,12 @@ export async function showRecord(stream, record, search) {
       return;
     }
   }
-  const { leaves } = loaded;
+  const { leaves, fields } = loaded;
   if (leaves.length === 0) {
     draw(title, [], [], "The table has no such record. It may have expired or been erased.");
     return;
   }
-  const fields = fieldsOfStream(stream);
+
   const time = search?.table?.time ?? timeField(fields);
   const around = { around: record, at: leaves.find(({ path }) => labelOf(path) === time.name)?.value ?? null };
   const neighbours = search
@@ -138,7 +142,7 @@ function entry({ path, value, isEmpty }, { fields, search, stream }) {
   const field = list?.items && isComparable(list) ? list : fieldAt(fields, path);
   const text = value !== null && field?.kind === "time" ? exactText(value) : value;
   const isLong = text !== null && (text.length > SHORT_LENGTH_MAX || text.includes("\n"));
-  const content = text && isTraceId(label) ? traceLink(text, text) : (text ?? "null");
+  const content = text && isTraceId(label) ? traceLink(text, printable(text)) : printable(text ?? "null");
   const shown = element("dd", { class: text === null ? "value null" : "value" }, content);
   // A key with a line break cannot be written in the search field.
   const canFilter = (search || stream) && field && !isEmpty && !/[\n\r]/.test(label);
@@ -147,7 +151,7 @@ function entry({ path, value, isEmpty }, { fields, search, stream }) {
     ...(canFilter ? filterButtons(field, value, label, stream) : []),
     ...(canFilter && search ? fieldButtons(field, search) : []),
   ];
-  const parts = [element("dt", {}, label), element("dd", { class: "actions" }, ...actions), shown];
+  const parts = [element("dt", {}, printable(label)), element("dd", { class: "actions" }, ...actions), shown];
   return element("div", { class: isLong ? "long" : null }, ...parts);
 }
 

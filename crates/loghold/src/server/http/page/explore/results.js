@@ -2,9 +2,9 @@
 
 import { firstRows, query } from "../api.js";
 import { element } from "../elements.js";
-import { splitAtLimit } from "../sql.js";
-import { fieldsOfResult } from "./fields.js";
-import { MORE_ROWS, typedSearch } from "./search.js";
+import { splitAtLimit, tableOf } from "../sql.js";
+import { fieldsOfResult, fieldsOfStream } from "./fields.js";
+import { MORE_ROWS, tableSearch, typedSearch } from "./search.js";
 import { chartOf, mayHaveChart } from "./series.js";
 
 /**
@@ -16,6 +16,17 @@ import { chartOf, mayHaveChart } from "./series.js";
  */
 
 const CHART_ROWS_MAX = 50_000;
+
+/**
+ * @param {import("../api.js").Stream} stream
+ * @param {URLSearchParams} options
+ * @param {string} defaultRange
+ * @param {AbortSignal} signal
+ */
+export async function prepareTableSearch(stream, options, defaultRange, signal) {
+  const { columns } = await firstRows(`SELECT * FROM ${tableOf(stream)} LIMIT 0`, 0, signal);
+  return tableSearch(stream, fieldsOfStream(stream, columns), options, defaultRange);
+}
 
 /**
  * Returns the search for a typed query. Terms and an order need the query's columns, so those are fetched first.

@@ -51,15 +51,15 @@ export function hasSpans(fields) {
 }
 
 /**
- * Returns the column that says how severe an event is.
+ * Returns the columns that say how severe an event is. OpenTelemetry's records may have a name, a number or both.
  * @param {Field[]} fields
  */
-export function severityField(fields) {
+export function severityFields(fields) {
   const isPino = fields.some(({ name }) => name === "msg");
-  return (
-    fields.find(({ name, kind }) => kind === "text" && SEVERITY.test(name)) ??
-    fields.find(({ name, kind }) => kind === "number" && (name === "severity_number" || (isPino && name === "level")))
-  );
+  return [
+    fields.find(({ name, kind }) => kind === "text" && SEVERITY.test(name)),
+    fields.find(({ name, kind }) => kind === "number" && (name === "severity_number" || (isPino && name === "level"))),
+  ].filter((field) => field !== undefined);
 }
 
 /**
@@ -71,14 +71,23 @@ export function levelNamed(name) {
 }
 
 /**
+ * @param {Field[]} severities
+ * @param {(string | null)[]} values One for each of them.
+ * @returns {Level}
+ */
+export function levelOf(severities, values) {
+  const levels = severities.map((field, at) =>
+    field.kind === "number" ? levelNumbered(field, values[at]) : levelNamed(values[at] ?? ""),
+  );
+  return levels.find((level) => level !== "other") ?? "other";
+}
+
+/**
  * @param {Field} field
  * @param {string | null} value
  * @returns {Level}
  */
-export function levelOf(field, value) {
-  if (field.kind !== "number") {
-    return levelNamed(value ?? "");
-  }
+function levelNumbered(field, value) {
   // The lowest number of each level in OpenTelemetry, and in Pino and Bunyan.
   const lowest = field.name === "severity_number" ? [17, 13, 9, 1] : [50, 40, 30, 10];
   return LEVELS.find((_, at) => Number(value) >= lowest[at])?.[0] ?? "other";
@@ -93,12 +102,20 @@ export function levelOf(field, value) {
 export function defaultColumns(stream, fields, time) {
   /** @param {string[]} names */
   const named = (names) => names.flatMap((name) => fields.filter((field) => field.name === name));
-  const [severity, message] = [severityField(fields), messageField(fields)];
+  const [[severity], message] = [severityFields(fields), messageField(fields)];
   const isOpenTelemetry = named(["time", "nanos", "service_name"]).length === 3;
   const own = stream.columns.map(({ name, type }) => (type === "struct" ? "" : name));
   const usual = isOpenTelemetry && hasSpans(fields) ? SPAN_COLUMNS : isOpenTelemetry && message ? LOG_COLUMNS : null;
   const columns = usual
     ? [time, severity, ...named(usual)]
-    : [time, severity, message, ...named(own).slice(0, COLUMNS_MAX), ...named(stream.misfits ? ["_rest", "_raw"] : [])];
+    : [
+        time,
+        severity,
+        ...named(["_key"]),
+        message,
+        ...named(own).slice(0, COLUMNS_MAX),
+        ...named(["_tombstone"]),
+        ...named(stream.misfits ? ["_rest", "_raw"] : []),
+      ];
   return [...new Set(columns)].filter((field) => field !== undefined);
 }

@@ -2,8 +2,9 @@
 
 import { addressWith, navigate } from "../address.js";
 import { element, find, put } from "../elements.js";
+import { oneLine } from "../words.js";
 import { isComparable, pathText } from "./fields.js";
-import { isTraceId, levelOf, messageField, severityField } from "./roles.js";
+import { isTraceId, levelOf, messageField, severityFields } from "./roles.js";
 import { clockText, isConverted, millisecondsOf } from "./times.js";
 import { showTopValues } from "./top_values.js";
 
@@ -14,9 +15,6 @@ import { showTopValues } from "./top_values.js";
  * @property {Field[]} columns The field of each value in a row.
  * @property {(string | null)[][]} rows
  */
-
-/** A cell has no room for more. */
-const LETTERS_MAX = 500;
 
 const table = find("#rows table");
 
@@ -36,8 +34,10 @@ export function drawRows(latest) {
   }
   const { search, columns, rows } = latest;
   const visible = columns.slice(0, search.table?.shown.length);
-  const [severity, message] = [severityField(columns), messageField(visible)];
-  const kinds = visible.map((field) => (field === message ? "message" : field === severity ? "severity" : field.kind));
+  const [severities, message] = [severityFields(columns), messageField(visible)];
+  const kinds = visible.map((field) =>
+    field === message ? "message" : field === severities[0] ? "severity" : field.kind,
+  );
   const texts = visible.map((field, at) =>
     formatter(
       field,
@@ -48,11 +48,8 @@ export function drawRows(latest) {
     const cells = visible.map((field, at) =>
       element("td", { class: kinds[at], "data-heading": field.name }, content(field, row[at], texts[at])),
     );
-    return element(
-      "tr",
-      { "data-level": severity ? levelOf(severity, row[columns.indexOf(severity)]) : null },
-      ...cells,
-    );
+    const values = severities.map((field) => row[columns.indexOf(field)]);
+    return element("tr", { "data-level": levelOf(severities, values) }, ...cells);
   });
   const headings = visible.map((field, at) => heading(field, kinds[at], search));
   table.classList.toggle("logs", Boolean(message));
@@ -90,8 +87,7 @@ export function traceLink(id, text) {
  */
 function formatter({ kind }, values) {
   if (kind !== "time" && kind !== "local_time") {
-    return (value) =>
-      (value.length > LETTERS_MAX ? `${value.slice(0, LETTERS_MAX)}…` : value).replaceAll(/\r?\n/g, " ↵ ");
+    return oneLine;
   }
   const isLocal = isConverted(kind);
   const end = values.some((value) => value?.includes(".")) ? undefined : -4;

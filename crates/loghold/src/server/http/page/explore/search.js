@@ -1,9 +1,9 @@
 // Turns the options of the address into queries. A search reads the stream's table, or else a typed query.
 
 import { literal, quoted, splitAtLimit, tableOf } from "../sql.js";
-import { fieldNamed, fieldsOfStream, isTemporal } from "./fields.js";
+import { fieldNamed, isTemporal } from "./fields.js";
 import { rangeConditions, rangeOf } from "./range.js";
-import { defaultColumns, severityField, timeField } from "./roles.js";
+import { defaultColumns, severityFields, timeField } from "./roles.js";
 import { translate } from "./terms.js";
 
 /**
@@ -15,7 +15,7 @@ import { translate } from "./terms.js";
  * @property {string | null} matches The `FROM` and `WHERE` of all matching rows. Null if they cannot be filtered.
  * @property {Field[]} fields What terms can name.
  * @property {Sort | null} sort
- * @property {string[]} notes
+ * @property {import("./terms.js").Note[]} notes
  * @property {TableView | null} table Null for a typed query.
  * @typedef {object} TableView
  * @property {Field[]} shown The columns that the user sees.
@@ -39,17 +39,17 @@ export function searchKey(options) {
 
 /**
  * @param {import("../api.js").Stream} stream
+ * @param {Field[]} fields
  * @param {URLSearchParams} options
  * @param {string} defaultRange
  * @returns {Search}
  */
-export function tableSearch(stream, options, defaultRange) {
-  const fields = fieldsOfStream(stream);
+export function tableSearch(stream, fields, options, defaultRange) {
   const chosenTime = fieldNamed(fields, options.get("time"));
   const time = chosenTime && isTemporal(chosenTime.kind) ? chosenTime : timeField(fields);
   const chosen = options.getAll("column").flatMap((path) => fieldNamed(fields, path) ?? []);
   const shown = distinct(chosen.length ? chosen : defaultColumns(stream, fields, time));
-  const needed = [time, severityField(fields), fieldNamed(fields, "_record")];
+  const needed = [time, ...severityFields(fields), fieldNamed(fields, "_record")];
   const selected = distinct([...shown, ...needed.flatMap((field) => field ?? [])]);
   const { conditions, notes } = translate(options.get("q") ?? "", fields, searchedFields(stream, fields));
   const from = `FROM ${tableOf(stream)}`;
@@ -88,7 +88,7 @@ export function tableSearch(stream, options, defaultRange) {
 export function typedSearch(typed, fields, options) {
   const parts = splitAtLimit(typed);
   if (!parts) {
-    const notes = options.get("q") ? ["The search does not apply to this statement."] : [];
+    const notes = options.get("q") ? [{ text: "The search does not apply to this statement." }] : [];
     return { sql: typed, exportSql: typed, matches: null, fields: [], sort: null, notes, table: null };
   }
   const { conditions, notes } = translate(options.get("q") ?? "", fields, fields);
@@ -110,6 +110,7 @@ function searchedFields({ columns, misfits }, fields) {
   return fields.filter(
     ({ name, kind }) =>
       (own.has(name) && kind !== "struct") ||
+      ["_key", "_headers"].includes(name) ||
       (name === "_rest" && misfits > 0) ||
       (name === "_raw" && (misfits > 0 || own.has("_text"))),
   );

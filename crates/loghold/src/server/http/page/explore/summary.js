@@ -10,7 +10,8 @@ import { MORE_ROWS, NEIGHBOURS, ROWS } from "./search.js";
 /** @param {import("./results.js").Results | null} results */
 export function drawSummary(results) {
   const { search, histogram, chart } = results ?? {};
-  const notes = [...(search?.notes ?? []), ...(histogram?.notes ?? []), ...(chart?.notes ?? [])];
+  const onTerms = search?.notes.filter(({ isForEmptyResult }) => !isForEmptyResult || results?.rows.length === 0) ?? [];
+  const notes = [...new Set(onTerms.map(({ text }) => text)), ...(histogram?.notes ?? []), ...(chart?.notes ?? [])];
   const [count, more] = !results ? ["", []] : results.search.table ? ofSearch(results) : ofTypedQuery(results, notes);
   write("#count", count);
   write("#notes", notes.join(" "));

@@ -2,11 +2,14 @@
 
 import { escapeLineBreaks, literal } from "../sql.js";
 import { fieldAt, isComparable, labelOf, parsePath, pathText } from "./fields.js";
+import { isConverted } from "./times.js";
 
 /** @typedef {import("./fields.js").Field} Field */
 
-/** Terms are separated by spaces outside quotes. */
-const TERM = /(?:"[^"]*"?|[^\s"])+/g;
+/** @typedef {{ text: string, isForEmptyResult?: boolean }} Note */
+
+/** Terms are separated by spaces, except inside quotes and between a compared date and its time of day. */
+const TERM = /(?:"[^"]*"?|[^\s"]|(?<=[=<>]\d{4}-\d\d-\d\d) (?=\d\d:\d\d))+/g;
 
 /** As in SQL, a quote is doubled inside quotes, and a backslash escapes only after the prefix `e`. */
 const QUOTED = /^(e?)"((?:[^"]|"")*)"?$/;
@@ -21,7 +24,7 @@ const SEPARATE_COLUMNS_MAX = 20;
  * @param {string} search
  * @param {Field[]} fields
  * @param {Field[]} searched The fields in which a word is searched.
- * @returns {{ conditions: string[], notes: string[] }}
+ * @returns {{ conditions: string[], notes: Note[] }}
  */
 export function translate(search, fields, searched) {
   /** @type {string[]} */
@@ -31,7 +34,7 @@ export function translate(search, fields, searched) {
   }
   /** @type {string[][]} */
   const groups = [];
-  /** @type {string[]} */
+  /** @type {Note[]} */
   const notes = [];
   let [isAlternative, isNegated] = [false, false];
   for (const [at, term] of terms.entries()) {
@@ -63,7 +66,7 @@ export function termFor(field, value, action) {
   }
   const doubled = value.replaceAll('"', '""');
   const inQuotes = /[\n\r]/.test(value) ? `e"${escapeLineBreaks(doubled)}"` : `"${doubled}"`;
-  return `${path}${action === "keep" ? "=" : "!="}${/^[^\s"]+$/.test(value) ? value : inQuotes}`;
+  return `${path}${action === "keep" ? "=" : "!="}${/^[^\s"=~][^\s"]*$/.test(value) ? value : inQuotes}`;
 }
 
 /**
@@ -80,19 +83,28 @@ export function withTerm(search, term) {
 /**
  * @param {string} term
  * @param {boolean} isNegated
- * @param {{ fields: Field[], searched: Field[], notes: string[] }} context
+ * @param {{ fields: Field[], searched: Field[], notes: Note[] }} context
  */
 function conditionOf(term, isNegated, { fields, searched, notes }) {
   const { path, rest } = parsePath(term);
-  const [, operator, value] = (path.length > 0 && rest.match(/^(!=|>=|<=|[=<>:])(.+)$/s)) || [];
+  const [, operator, value] = (path.length > 0 && rest.match(/^(!=|>=|<=|==|=~|[=<>:])(.+)$/s)) || [];
   const field = operator ? fieldAt(fields, path) : null;
   if (!field) {
-    if (operator && /^[\p{L}_]/u.test(term) && !value.startsWith("//")) {
-      notes.push(`There is no field ${labelOf(path)}, so ${term} is searched as text.`);
-    } else if (/^(!=|>=|<=|[=<>])$/.test(term) || (rest === ":" && fieldAt(fields, path))) {
-      notes.push(`${term} is searched as text. To compare a field, write no spaces, as in status>=500.`);
-    }
+    notes.push(...notesOnText(term, fields));
     return negated(inAnyField(searched, term), isNegated);
+  }
+  if (operator === "=~") {
+    throw new Error(`a search has no regular expressions. Use ${field.name}:a*b, or regexp_matches in the SQL`);
+  }
+  if (field.note) {
+    notes.push({ text: field.note });
+  }
+  if (isConverted(field.kind) && !/(Z|[-+]\d\d:\d\d|\*)"?$/.test(value)) {
+    notes.push({ text: `The time in ${term} is read as UTC.` });
+  }
+  if (field.kind === "json_value" && operator === "=") {
+    const text = `Inside JSON, = compares the whole text of a value. ${pathText(field.path)}:${value} also looks into lists.`;
+    notes.push({ text, isForEmptyResult: true });
   }
   if (operator === ":" && value === "*") {
     return `${field.sql} ${isNegated ? "IS NULL" : "IS NOT NULL"}`;
@@ -106,6 +118,36 @@ function conditionOf(term, isNegated, { fields, searched, notes }) {
   return /^[<>]/.test(operator)
     ? negated(inequality(field, operator, unquoted(value)), isNegated)
     : equality(field, unquoted(value), isNegated !== (operator === "!="));
+}
+
+/**
+ * Returns the notes on a term that is searched as text, although it looks like a comparison.
+ * @param {string} term
+ * @param {Field[]} fields
+ * @returns {Note[]}
+ */
+function notesOnText(term, fields) {
+  const { path, rest } = parsePath(term);
+  if (/^(!=|>=|<=|[=<>])$/.test(term) || (/^(!=|>=|<=|[=<>:])$/.test(rest) && fieldAt(fields, path))) {
+    return [{ text: `${term} is searched as text. To compare a field, write no spaces, as in status>=500.` }];
+  }
+  if (!/^(!=|[=<>]|:(?!\/\/))./.test(rest) || !/^[\p{L}_"]/u.test(term)) {
+    return [];
+  }
+  const list = path.map((_, length) => fieldAt(fields, path.slice(0, length))).find((field) => field?.kind === "list");
+  if (list) {
+    const first = pathText([...list.path, 0, ...path.slice(list.path.length)]);
+    throw new Error(
+      `${list.name} is a list. Name a position, as in ${first}, or search all items with ${list.name}:TEXT`,
+    );
+  }
+  const json = fields.find(({ name, kind }) => kind === "json" && !name.startsWith("_"));
+  return [
+    { text: `There is no field ${labelOf(path)}, so ${term} is searched as text.` },
+    ...(json
+      ? [{ text: `A key inside JSON starts with its column, as in ${json.name}.${term}.`, isForEmptyResult: true }]
+      : []),
+  ];
 }
 
 /**
@@ -144,9 +186,10 @@ function inequality(field, operator, value) {
   if (field.items) {
     throw new Error(`${field.name} is a list, so it cannot be compared with ${operator}`);
   }
-  // As strings, "9" would be greater than "10".
+  // As strings, "9" would be greater than "10". As doubles, long integers would lose digits.
   if (["text", "json_value"].includes(field.kind) && NUMBER.test(value)) {
-    return `TRY_CAST(${field.sql} AS DOUBLE) ${operator} ${value}`;
+    const type = /^-?\d{16,38}$/.test(value) ? "DECIMAL(38, 0)" : "DOUBLE";
+    return `TRY_CAST(${field.sql} AS ${type}) ${operator} ${value}`;
   }
   return `${field.sql} ${operator} ${constant(field, value)}`;
 }
@@ -155,7 +198,7 @@ function inequality(field, operator, value) {
  * @param {Field} field
  * @param {string} value
  */
-function constant({ name, kind, items }, value) {
+function constant({ name, kind, items, note }, value) {
   if ((items ?? kind) !== "number") {
     return literal(value);
   }
@@ -163,7 +206,7 @@ function constant({ name, kind, items }, value) {
     return `${literal(value)}::DOUBLE`;
   }
   if (!NUMBER.test(value)) {
-    throw new Error(`cannot compare ${name} (number) with ${value}`);
+    throw new Error(`cannot compare ${name} (number) with ${value}. ${note ?? ""}`.trim());
   }
   return value;
 }

@@ -2,12 +2,11 @@
 
 import { explain, firstRows } from "../api.js";
 import { element, find, write } from "../elements.js";
-import { counted, number } from "../words.js";
+import { counted, number, oneLine } from "../words.js";
 import { filterButtons } from "./filter_buttons.js";
 import { exactText } from "./times.js";
 
 const VALUES_MAX = 10;
-const LETTERS_MAX = 300;
 
 const dialog = /** @type {HTMLDialogElement} */ (find("#values"));
 
@@ -33,7 +32,7 @@ export async function showTopValues({ matches }, field) {
     const total = counts.rows.reduce((sum, [, count]) => sum + Number(count), 0);
     find("#values ul").replaceChildren(...top.rows.map(([value, count]) => line(field, value, Number(count), total)));
     const all = counted(total, field.items ? "list item" : "matching row");
-    write("#values p", `${top.hasMore ? `The top ${VALUES_MAX} values` : "All values"} of ${all}.`);
+    write("#values p", `${top.hasMore ? `The top ${VALUES_MAX} values` : "All values"} of ${all}. ${field.note ?? ""}`);
   } catch (error) {
     if (!signal.aborted) {
       write("#values p", explain(error));
@@ -49,7 +48,7 @@ export async function showTopValues({ matches }, field) {
  */
 function line(field, value, count, total) {
   const whole = value !== null && field.kind === "time" ? exactText(value) : (value ?? "null");
-  const text = whole.length > LETTERS_MAX ? `${whole.slice(0, LETTERS_MAX)}…` : whole;
+  const text = oneLine(whole);
   const share = (count / total).toLocaleString("en-US", { style: "percent", maximumSignificantDigits: 3 });
   const name = element("span", { class: value === null ? "value null" : "value", title: text }, text);
   name.style.setProperty("--share", `${(count / total) * 100}%`);

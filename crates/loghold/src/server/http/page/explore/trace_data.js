@@ -2,8 +2,9 @@
 
 import { firstRows, get } from "../api.js";
 import { literal, tableOf } from "../sql.js";
+import { oneLine } from "../words.js";
 import { fieldsOfStream } from "./fields.js";
-import { hasSpans, isTraceId, levelOf, messageField, severityField, timeField } from "./roles.js";
+import { hasSpans, isTraceId, levelOf, messageField, severityFields, timeField } from "./roles.js";
 
 /**
  * @typedef {import("../api.js").Stream} Stream
@@ -69,17 +70,18 @@ async function addRows(trace, stream, id, signal) {
   if (!traceId) {
     return;
   }
-  const severity = severityField(fields);
+  const severities = severityFields(fields);
   const isSpans = hasSpans(fields);
   const columns = [
     "_record",
     `${timeField(fields).sql}::BIGINT`,
     named(/^service([._]?name)?$/i),
     named(/^span[._]?id$/i),
-    severity?.sql ?? "NULL",
+
     ...(isSpans
-      ? ["name", named(/^parent_span_id$/), "duration_ns"]
-      : [`left(${messageField(fields)?.sql ?? "''"}, 500)`]),
+      ? [`concat_ws(': ', name, ${named(/^status_message$/)})`, named(/^parent_span_id$/), "duration_ns"]
+      : [`left(${messageField(fields)?.sql ?? "''"}, 500)`, "NULL", "NULL"]),
+    ...severities.map(({ sql }) => sql),
   ];
   // OpenTelemetry's ids are stored in lower case.
   const ids = [...new Set([id, id.toLowerCase()])].map(literal).join(", ");
@@ -92,19 +94,31 @@ async function addRows(trace, stream, id, signal) {
       `The trace is truncated: it shows only the first ${ROWS_MAX.toLocaleString("en-US")} rows of ${stream.name}.`,
     );
   }
-  for (const [record, start, service, span, level, text, parent, nanoseconds] of rows) {
+  for (const [record, start, service, span, text, parent, nanoseconds, ...levels] of rows) {
     const item = {
       stream: stream.name,
       record: record ?? "",
       startUs: Number(start ?? Number.NaN),
-      service: service ?? "",
+      service: oneLine(service ?? ""),
     };
-    const known = severity ? levelOf(severity, level) : "other";
+    const level = levelOf(severities, levels);
     if (isSpans && span !== null && start !== null) {
       const durationUs = Math.max(Number(nanoseconds) / 1000, 0);
-      trace.spans.push({ ...item, id: span, parent, name: text ?? "", durationUs, isError: known === "error" });
+      trace.spans.push({
+        ...item,
+        id: span,
+        parent,
+        name: oneLine(text ?? ""),
+        durationUs,
+        isError: level === "error",
+      });
     } else {
-      trace.logs.push({ ...item, span: span?.toLowerCase() ?? null, text: text || `Record ${record}`, level: known });
+      trace.logs.push({
+        ...item,
+        span: span?.toLowerCase() ?? null,
+        text: oneLine(text ?? "") || `Record ${record}`,
+        level,
+      });
     }
   }
 }
