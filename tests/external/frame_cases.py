@@ -7,6 +7,8 @@ import math
 import os
 import pathlib
 import re
+import shlex
+import socket
 import subprocess
 import typing
 import uuid
@@ -219,6 +221,11 @@ def objects(*values: object) -> pandas.DataFrame:
         (objects(1.5, True), "x .* mixes bool and float"),
         (objects(0.5, 2**53 + 1), "x .*9007199254740993"),
         (objects({1}), "x .* no type for set"),
+        (objects("\ud800"), "x has a string with a lone surrogate"),
+        (pyarrow.table({"x": pyarrow.array([(2**127 - 1).to_bytes(16, "little")], pyarrow.binary(16)).view(pyarrow.decimal128(38))}), "x .* more digits"),
+        (pyarrow.table({"x": pyarrow.array([86_400 * 10**6]).view(pyarrow.time64("us"))}), "x .* time outside"),
+        (pyarrow.table({"x": pyarrow.array(["1", "null"], pyarrow.json_())}), "x has JSON's null"),
+        (polars.DataFrame({"x": polars.Series([2**127 - 1], dtype=polars.Int128)}), "x has integers of more than 38 digits"),
     ],
 )
 def test_what_a_table_cannot_have_is_rejected_before_its_stream_exists(frame: typing.Any, message: str) -> None:
@@ -233,7 +240,7 @@ def test_existing_columns_take_only_the_values_that_they_show_unchanged() -> Non
     stream.extend(pyarrow.table({"n": [1], "x": [0.5], "text": ["a"], "money": EXACT["money"][:1], "list": [[1]], "map": CONVERTED["map"][1:2]}))
     stream.append({"at": "2026-01-02T12:00:00Z", "labels": {"app": "a"}})
     for name, value in [("n", 0.5), ("n", "1"), ("n", 2.0**60), ("x", 2**53 + 1), ("text", 1), ("money", 0.001), ("money", 10**7), ("at", NOON)]:
-        with pytest.raises(ValueError, match=f"{name} has values .* would change .*`loghold stream pin {stream.name} {name} "):
+        with pytest.raises(ValueError, match=f"{name} has values .* would change"):
             stream.extend(pyarrow.table({name: [value]}))
     with pytest.raises(ValueError, match="the column n is long"):
         stream.extend(pyarrow.table({"n": [{"a": 1}]}))
@@ -241,6 +248,52 @@ def test_existing_columns_take_only_the_values_that_they_show_unchanged() -> Non
     stream.extend(pyarrow.Table.from_pylist([row]).append_column("map", CONVERTED["map"][:1]).append_column("text", EXACT["absent"][:1]))
     expected = row | {"money": Decimal("0.1"), "labels": '{"app":"b"}', "map": "{}", "text": None, "at": None}
     assert CLIENT.query_arrow(select(stream))[2:].to_pylist() == [expected]
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "expected"),
+    [
+        (["01067", "x"], [69001], None),
+        ([1.5], [2**53 + 1], None),
+        ([NOON], [NOON.date()], None),
+        (pyarrow.array([Decimal(10**37)], pyarrow.decimal128(38)), [0.5], None),
+        ([Decimal("1.25")], [Decimal("123.4")], [Decimal("1.25"), Decimal("123.4")]),
+        ([2**63 - 1], [0.5], [2**63 - 1, Decimal("0.5")]),
+        ([69001], ["x"], ["69001", "x"]),
+        ([NOON.date()], [NOON], [NOON.replace(hour=0), NOON]),
+    ],
+)
+def test_an_error_names_only_a_pin_that_keeps_the_earlier_values(old: typing.Any, new: list[object], expected: list[object] | None) -> None:
+    stream = new_stream()
+    stream.extend(pyarrow.table({"-x": old}))
+    with pytest.raises(ValueError, match="would change") as raised:
+        stream.extend(pyarrow.table({"-x": new}))
+    commands = re.findall("`loghold (.*?)`", str(raised.value))
+    assert len(commands) == (expected is not None)
+    for command in commands:
+        subprocess.run([os.environ["LOGHOLD_BINARY"], *shlex.split(command)], check=True)
+        stream.extend(pyarrow.table({"-x": new}))
+        assert CLIENT.query_arrow(select(stream))[0].to_pylist() == expected
+
+
+def test_an_iterable_may_have_frames_and_the_first_fixes_no_type_by_accident() -> None:
+    stream = new_stream()
+    chunks = pandas.read_csv(io.StringIO("n,note\n1,\n2,x\n,\n"), chunksize=1)
+    assert stream.extend(itertools.chain([{"n": 0}], chunks, [{"n": 4}])) == 5
+    assert CLIENT.query_arrow(select(stream)).to_pydict() == {"n": [0, 1, 2, None, 4], "note": [None, None, "x", None, None]}
+    prices = [Decimal("1.5"), Decimal("123.456"), Decimal("1E+3")]
+    assert stored(map(objects, prices))["x"].to_pylist() == prices
+    for price in Decimal("9" * 35 + ".5"), Decimal("1E-20"):
+        assert stored(objects(price))["x"].to_pylist() == [price]
+
+
+def test_a_silent_or_absent_server_is_named() -> None:
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        address = f"127.0.0.1:{silent.getsockname()[1]}"
+        with pytest.raises(TimeoutError, match=f"{address} .*timeout="):
+            loghold.Client(address, timeout=0.05).query("SELECT 1")
+    with pytest.raises(ConnectionRefusedError, match=address):
+        loghold.Client(address).query("SELECT 1")
 
 
 def test_batches_are_checked_first_and_appended_once_with_a_token_that_only_appends(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -64,6 +64,10 @@ class ArrowStream(typing.Protocol):
     def __arrow_c_stream__(self, requested_schema: typing.Any = None) -> object: ...
 
 
+if typing.TYPE_CHECKING:
+    Frame: typing.TypeAlias = ArrowStream | polars.LazyFrame
+
+
 class Problem(Exception):
     """Why a request was not answered. `code` is a word for programs.
 
@@ -270,11 +274,15 @@ class Client:
         if values and named:
             raise ValueError("give the parameters either in order or by name")
         body = json.dumps({"sql": sql, "parameters": named or values}, default=as_json, allow_nan=False).encode()
-        with self._ask("POST", "query", {}, body, {"Content-Type": "application/json", "Accept": media_type}) as answer:
-            try:
-                result = answer.read()
-            except http.client.IncompleteRead as broken:
-                result = broken.partial
+        try:
+            with self._ask("POST", "query", {}, body, {"Content-Type": "application/json", "Accept": media_type}) as answer:
+                try:
+                    result = answer.read()
+                except http.client.IncompleteRead as broken:
+                    result = broken.partial
+        except TimeoutError:
+            silence = f"the server at {self._url.netloc} sent nothing for {self._timeout:g} seconds"
+            raise TimeoutError(f"{silence}: a slow query needs a longer `Client(timeout=…)`") from None
         try:
             return parse(result)
         except ValueError:
@@ -308,7 +316,10 @@ class Client:
         token = {"Authorization": f"Bearer {self._token}"} if self._token else {}
         # The connection ends with its answer.
         token["Connection"] = "close"
-        connection.request(method, f"{self._url.path.rstrip('/')}/v1/{path}?{given}", body, {**(headers or {}), **token})
+        try:
+            connection.request(method, f"{self._url.path.rstrip('/')}/v1/{path}?{given}", body, {**(headers or {}), **token})
+        except ConnectionRefusedError as error:
+            raise ConnectionRefusedError(error.errno, f"{error.strerror}: no server listens at {self._url.netloc}") from None
         answer = connection.getresponse()
         if answer.status >= 300:
             with answer:
@@ -337,22 +348,24 @@ class Stream:
             raise ValueError("give at least one record")
         return self._send(b"".join(map(_framed, records)))
 
-    def extend(self, records: Iterable[Mapping[str, object] | bytes] | ArrowStream | polars.LazyFrame, *, strict: bool = True) -> int:
+    def extend(self, records: Iterable[Mapping[str, object] | bytes | Frame] | Frame, *, strict: bool = True) -> int:
         """Appends any number of records in batches, and gives their number. After an exception, the earlier batches are there.
 
         `records` may be a pandas or Polars frame, or an Arrow table, batch or reader. That needs pyarrow. New columns get the frame's types.
         If the table would not return a value unchanged, this raises `ValueError` before it sends anything. With `strict=False`, it
-        appends such values as `loghold append` does those of a Parquet file.
+        appends such values as `loghold append` does those of a Parquet file. Each frame of an iterable is checked and appended by itself.
         """
         if library := library_of(records):
             return self._extend_with_frame(records, library, strict)
         batch, count = bytearray(), 0
-        for frame in map(_framed, typing.cast("Iterable[Mapping[str, object] | bytes]", records)):
-            if batch and len(batch) + len(frame) > BATCH_BYTES:
+        for item in typing.cast("Iterable[typing.Any]", records):
+            library = None if isinstance(item, (Mapping, bytes)) else library_of(item)
+            record = b"" if library else _framed(item)
+            if batch and (library or len(batch) + len(record) > BATCH_BYTES):
                 self._send(bytes(batch))
                 batch.clear()
-            batch += frame
-            count += 1
+            batch += record
+            count += self._extend_with_frame(item, library, strict) if library else 1
         if batch:
             self._send(bytes(batch))
         return count
@@ -432,7 +445,7 @@ def _framed(record: Mapping[str, object] | bytes) -> bytes:
     if isinstance(record, Mapping):
         record = json.dumps(dict(record), default=as_json, ensure_ascii=False, separators=(",", ":")).encode(errors="backslashreplace")
     if not isinstance(record, (bytes, bytearray)):
-        raise TypeError(f"a record is a mapping or bytes, not {type(record).__name__}; `extend` takes a list of records, or a frame")
+        raise TypeError(f"a record is a mapping or bytes, not {type(record).__name__}; `extend` takes a frame, or an iterable of records or frames")
     return len(record).to_bytes(4, "little") + record
 
 

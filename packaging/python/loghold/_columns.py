@@ -19,6 +19,12 @@ DEPTH_MAX = 8
 # The step from a list to its items.
 ITEMS = "[]"
 
+# The digits after the point of a decimal column whose scale nobody has chosen. The product of two such numbers still has 20 before it.
+DEFAULT_SCALE = 9
+
+# The digits of the largest long.
+LONG_DIGITS = 19
+
 # A double has all integers up to this one.
 INTEGER_IN_DOUBLE_MAX = 2**53
 
@@ -127,6 +133,27 @@ def _looks_like_data(key: str) -> bool:
     return not 1 <= len(key.encode()) <= 64 or key[0] in "0123456789" or "/" in key or len(re.findall("[0-9]", key)) > 4
 
 
+def common_kind(column: Column, texts: pa.Array) -> str | None:
+    """Returns a type that holds these JSON values of the frame's column, and any value that the stream's column can have."""
+    if column.kind == "text" and _name(column.existing) in ("bool", "long", "double", "decimal", "date", "time", "local_time"):
+        return "text"
+    if (column.existing, column.kind) == ("date", "local_time"):
+        return "local_time"
+    if decimal := re.fullmatch(r"decimal\((\d+),(\d+)\)", f"decimal({LONG_DIGITS},0)" if column.existing == "long" else str(column.existing)):
+        digits, scale = map(int, decimal.groups())
+        largest = DECIMAL_DIGITS_MAX - (digits - scale)
+        for candidate in scale, max(scale, min(DEFAULT_SCALE, largest)), largest:
+            kind = f"decimal({DECIMAL_DIGITS_MAX},{candidate})"
+            if fits(dataclasses.replace(column, existing=kind), texts):
+                return kind
+    return None
+
+
+def _name(kind: str | None) -> str:
+    """Returns a type without its arguments."""
+    return (kind or "").partition("(")[0]
+
+
 def fits(column: Column, texts: pa.Array) -> bool:
     """Returns whether the stream's existing column shows these JSON values of the frame's column unchanged."""
     kind, existing = column.kind or "", column.existing
@@ -139,7 +166,7 @@ def fits(column: Column, texts: pa.Array) -> bool:
         if kind in ("text", name):
             return True
         argument = ""
-    if not {kind.partition("(")[0], name} <= {"long", "double", "decimal"}:
+    if not {_name(kind), name} <= {"long", "double", "decimal"}:
         return False
     digits, scale = map(int, argument.split(",")) if argument else (15, 0)
     # Most values are short enough for a pattern to decide.

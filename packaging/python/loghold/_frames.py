@@ -67,14 +67,15 @@ def _from_polars(frame: typing.Any) -> pa.Table:
         frame = frame.collect()
     arrays = []
     for column in frame.get_columns():
+        # Arrow has no integers of 128 bits.
+        is_wide = str(column.dtype) in ("Int128", "UInt128")
         try:
             if column.dtype == polars.Object:
                 raise TypeError("Arrow would get the addresses of its objects")
-            # Arrow has no integers of 128 bits.
-            is_wide = str(column.dtype) in ("Int128", "UInt128")
             arrays.append((column.cast(polars.Decimal(DECIMAL_DIGITS_MAX, 0)) if is_wide else column).to_arrow())
         except (TypeError, pa.ArrowInvalid, polars.exceptions.PolarsError) as error:
-            raise TypeError(f"the column {column.name} has the type {column.dtype}, which a table lacks: convert it to strings") from error
+            what = f"integers of more than {DECIMAL_DIGITS_MAX} digits" if is_wide else f"the type {column.dtype}"
+            raise TypeError(f"the column {column.name} has {what}, which a table lacks: convert it to strings") from error
     return pa.Table.from_arrays(arrays, frame.columns)
 
 

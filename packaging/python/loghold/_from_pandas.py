@@ -16,7 +16,7 @@ import numpy
 import pandas  # type: ignore[import-not-found, import-untyped, unused-ignore]
 import pyarrow as pa  # type: ignore[import-untyped, unused-ignore]
 
-from loghold._columns import DECIMAL_DIGITS_MAX
+from loghold._columns import DECIMAL_DIGITS_MAX, DEFAULT_SCALE
 
 # The first match counts, because a bool and a timedelta64 are integers too, and a datetime is a date.
 KINDS: list[tuple[str, tuple[type, ...]]] = [
@@ -50,6 +50,9 @@ def to_arrow(frame: pandas.DataFrame) -> pa.Table:
     for name, column in columns:
         try:
             arrays.append(_array(column))
+        except UnicodeEncodeError:
+            repair = 'column.str.encode("utf-8", "backslashreplace").str.decode("utf-8")'
+            raise TypeError(f"the column {name} has a string with a lone surrogate, which UTF-8 lacks. Escape it, as in `{repair}`.") from None
         except (TypeError, ValueError, OverflowError, pa.ArrowNotImplementedError) as error:
             raise TypeError(f'the column {name} cannot be appended: {error}. Convert it to one type, as in `column.map(str, na_action="ignore")`.') from None
     return pa.Table.from_arrays(arrays, [name for name, _ in columns])
@@ -65,6 +68,9 @@ def _array(column: pandas.Series | pandas.Index) -> pa.Array | pa.ChunkedArray:
         return _array(column.dtype.categories).take(pa.array(codes, mask=codes < 0))
     if isinstance(column.dtype, pandas.SparseDtype):
         return _array(pandas.Series(column.array.to_dense()))
+    # pandas gives this type to any column without values, such as an empty one of a CSV file.
+    if column.dtype == numpy.float64 and column.isna().all():
+        return pa.nulls(len(column))
     if column.dtype != object or pandas.api.types.infer_dtype(column) == "string":
         return pa.array(column, from_pandas=True)
     return _objects(column.tolist())
@@ -94,7 +100,7 @@ def _objects(values: list[typing.Any]) -> pa.Array:
     if kinds in ({"float"}, {"float", "int"}):
         return pa.array(values, pa.float64())
     if kinds in ({"Decimal"}, {"Decimal", "int"}):
-        return _decimals(values)
+        return _decimals(values, DEFAULT_SCALE)
     return _scalars(values, kinds)
 
 
@@ -102,16 +108,19 @@ def _integers(values: list[int | None]) -> pa.Array:
     try:
         return pa.array(values, pa.int64())
     except (OverflowError, pa.ArrowInvalid):
-        return _decimals(values)
+        return _decimals(values, 0)
 
 
-def _decimals(values: list[typing.Any]) -> pa.Array:
-    """The column gets all digits, because its type is pinned, and the next frame may have larger values."""
+def _decimals(values: list[typing.Any], scale: int) -> pa.Array:
+    """The column gets all digits, and at least this scale if its values leave room. Its type is pinned, and the next frame may need more."""
     numbers = [None if value is None else decimal.Decimal(value) for value in values]
     if any(number is not None and number.is_infinite() for number in numbers):
         raise ValueError("it has an infinite Decimal")
     array = pa.array(numbers)
-    return array.cast(pa.decimal128(DECIMAL_DIGITS_MAX, array.type.scale)) if array.type.precision <= DECIMAL_DIGITS_MAX else array
+    spare_digits = DECIMAL_DIGITS_MAX - array.type.precision
+    if spare_digits < 0:
+        return array
+    return array.cast(pa.decimal128(DECIMAL_DIGITS_MAX, max(array.type.scale, min(scale, array.type.scale + spare_digits))))
 
 
 def _scalars(values: list[typing.Any], kinds: set[str]) -> pa.Array:

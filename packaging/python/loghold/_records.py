@@ -8,7 +8,7 @@ import shlex
 import pyarrow as pa  # type: ignore[import-untyped, unused-ignore]
 import pyarrow.compute as pc  # type: ignore[import-untyped, unused-ignore]
 
-from loghold._columns import Column, fits, is_list
+from loghold._columns import Column, common_kind, fits, is_list
 from loghold._scalars import TEXT, concat, has_any, scalar_texts, text
 
 # A table shows a longer list only in `_rest`.
@@ -124,12 +124,22 @@ class Encoder:
     def _check_type(self, column: Column, texts: pa.Array) -> None:
         if column.is_container:
             return
-        pin = f"`{shlex.join(['loghold', 'stream', 'pin', self._stream, column.path, str(column.kind)])}`"
         if column.obstacle:
             self._reject(column, f"the type {column.kind}, which the stream cannot give it: {column.obstacle}", "Rename or omit the column")
         if not fits(column, texts):
             problem = f"values of the type {column.kind} that would change in the stream's column of the type {column.existing}"
-            self._reject(column, problem, f"Cast them to that type, or change the stream's column with {pin}")
+            self._reject(column, problem, self._type_advice(column, texts))
+
+    def _type_advice(self, column: Column, texts: pa.Array) -> str:
+        """A pin rewrites the earlier rows, so only one that holds all their values is named."""
+        if column.existing == "text":
+            return "Cast them to strings, or read them as strings, which keeps leading zeros"
+        if (kind := common_kind(column, texts)) is None:
+            return "Cast them to that type, or rename the column"
+        # A word that begins with a dash would be taken for an option.
+        dashes = ["--"] if self._stream.startswith("-") or column.path.startswith("-") else []
+        pin = shlex.join(["loghold", "stream", "pin", *dashes, self._stream, column.path, kind])
+        return f"Cast them to that type, or convert the stream's column and its earlier values with `{pin}`"
 
     def _check_empty(self, column: Column, texts: pa.Array, has_value: pa.Array) -> None:
         if not (column.is_container or column.kind == "json") or column.existing == "dropped":
@@ -138,7 +148,8 @@ class Encoder:
         # Once its column exists, a table shows `[]` and any JSON but null.
         is_never_shown = pc.not_equal(texts, text("[]")) if column.is_container else pc.equal(texts, text("null"))
         if has_any(pc.and_(is_empty, is_never_shown)):
-            self._reject(column, "a list or struct without any value in it, which a table shows as NULL", "Replace it with a null")
+            value = "a list or struct without any value in it" if column.is_container else "JSON's null"
+            self._reject(column, f"{value}, which a table shows as NULL", "Replace it with a null")
         if not column.has_value:
             first = pc.index(has_value, True).as_py()
             column.has_value = first >= 0

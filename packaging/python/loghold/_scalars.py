@@ -47,6 +47,7 @@ def scalar_texts(array: pa.Array, kind: str | None) -> pa.Array:
     if pa.types.is_floating(type):
         return _floats(array.cast(pa.float64()))
     if pa.types.is_decimal(type):
+        _check_range(array, "it has a decimal with more digits than its type")
         texts = array.cast(TEXT)
         if has_any(pc.match_substring(texts, "E")):
             texts = _each(texts, lambda value: f"{decimal.Decimal(value):f}")
@@ -85,6 +86,7 @@ def _floats(array: pa.Array) -> pa.Array:
 def _temporal(array: pa.Array) -> pa.Array:
     type = array.type
     if pa.types.is_time(type):
+        _check_range(array, "it has a time outside 00:00 to 23:59")
         # Parquet has no seconds as a unit.
         return (array.cast(pa.time32("ms")) if type.unit == "s" else array).cast(TEXT)
     if pa.types.is_date(type):
@@ -94,6 +96,14 @@ def _temporal(array: pa.Array) -> pa.Array:
     _check_years(array.view(pa.int64()), SECONDS_IN_DAY * UNITS_IN_SECOND[type.unit])
     in_utc = array.view(pa.timestamp(type.unit)).cast(pa.timestamp("ms" if type.unit == "s" else type.unit))
     return pc.binary_replace_slice(in_utc.cast(TEXT), 10, 11, "T")
+
+
+def _check_range(array: pa.Array, problem: str) -> None:
+    """Arrow does not check an imported array. DuckDB, for one, exports 39 digits as 38, and the time 24:00."""
+    try:
+        array.validate(full=True)
+    except pa.ArrowInvalid:
+        raise ValueError(f"{problem}; cast the column to strings where it comes from") from None
 
 
 def _check_years(units: pa.Array, units_in_day: int) -> None:
