@@ -1,5 +1,6 @@
 """Measures `POST /v1/query`: five analytical queries and the search for one trace beside embedded ClickHouse, the newest rows
-of a large table beside those of a small one, how soon an appended record is a row, and queries that spill beside DuckDB."""
+of a large table beside those of a small one, how soon an appended record is a row, a dashboard's panels at once, and beside
+DuckDB everyday queries, those of analysts, and queries that spill."""
 
 import argparse
 import contextlib
@@ -14,8 +15,12 @@ import tempfile
 import time
 from collections.abc import Callable, Iterable, Iterator
 
+import query_analysts
+import query_duckdb
 import query_events as events
+import query_everyday
 import query_large
+import query_panels
 from goals import at_most
 from operators import spread
 from query_rival import ClickHouse
@@ -55,6 +60,13 @@ class Bench:
     def served(self, name: str, *more: str) -> Iterator[Daemon]:
         with daemon(self.binary, "--seal-after", SEAL_AFTER, "--keep", "256MiB", "--query-time", "10m", *more, home=self.home / name) as served:
             yield served
+
+    def prepared(self, name: str, table: query_duckdb.Table, count: int) -> pathlib.Path:
+        """Returns a folder with the table twice: in the data directory `data`, and as a Parquet file."""
+        (folder := self.home / f"{name}-{count}").mkdir(exist_ok=True)
+        with self.served(f"{folder.name}/data") as served:
+            query_duckdb.fill(served, folder, table, count)
+        return folder
 
     def clickhouse(self) -> contextlib.closing[ClickHouse]:
         return contextlib.closing(ClickHouse(self.home / "clickhouse"))
@@ -101,6 +113,8 @@ def five(bench: Bench) -> None:
             rival.ask(f"INSERT INTO social FROM INFILE '{file}' SETTINGS date_time_input_format = 'best_effort' FORMAT JSONEachRow")
             rival.ask("OPTIMIZE TABLE social FINAL")
             file.unlink()
+            # The server closes a connection that is idle for long.
+            served.api.close()
         served.wait_until_idle()
         sums, seconds = {"ours": [0.0] * bench.rounds, "theirs": [0.0] * bench.rounds}, {served.pid: 0.0, rival.process.pid: 0.0}
         for name, sql in FIVE.items():
@@ -180,24 +194,47 @@ def freshness(binary: str) -> None:
     print(f"append to row at {RECORDS_A_SECOND:,} records a second: {took}", flush=True)
 
 
+def everyday(bench: Bench, count: int) -> None:
+    folder = bench.prepared("everyday", query_everyday.LOGS, count)
+    with bench.served(f"{folder.name}/data") as served:
+        print(f"CPU time of everyday queries over {count:,} events:", flush=True)
+        query_everyday.measure(served, folder, bench.rounds)
+
+
+def analysts(bench: Bench, count: int) -> None:
+    folder = bench.prepared("analysts", query_analysts.SHOP, count)
+    with bench.served(f"{folder.name}/data") as served:
+        print(f"CPU time of the queries of analysts over {count:,} events:", flush=True)
+        query_analysts.measure(served, folder, bench.rounds)
+
+
+def panels(bench: Bench, count: int) -> None:
+    folder = bench.prepared("spill", query_large.BIG, count)
+    # `--query-time` keeps its default, because it decides when a queued query fails.
+    with daemon(bench.binary, home=folder / "data") as served:
+        print(f"wall time of concurrent queries over {count:,} events:", flush=True)
+        query_panels.measure(served, folder, count, bench.rounds)
+
+
 def spill(bench: Bench, count: int, memory: str) -> None:
-    (folder := bench.home / f"spill-{count}").mkdir(exist_ok=True)
+    folder = bench.prepared("spill", query_large.BIG, count)
     with bench.served(f"{folder.name}/data", "--query-memory", memory) as served:
-        query_large.fill(served, folder, count)
         print(f"queries over {count:,} events with {memory}:", flush=True)
         query_large.measure(served, folder, memory)
 
 
 def main() -> None:
-    cases = ["five", "newest", "trace", "freshness", "spill"]
+    cases = ["five", "newest", "trace", "freshness", "everyday", "analysts", "panels", "spill"]
     parser = argparse.ArgumentParser(prog="cargo xtask bench query", description=__doc__)
     parser.add_argument("--loghold", required=True, help=argparse.SUPPRESS)
     parser.add_argument("--rounds", type=int, default=21)
     parser.add_argument("--only", nargs="+", choices=cases, default=cases, help="leave the other parts out")
     parser.add_argument("--rows", type=int, default=100 * SMALL, help="the size of the large table")
     parser.add_argument("--spans", type=int, default=50 * SMALL, help="how many spans are searched")
-    parser.add_argument("--events", type=int, default=10 * SMALL, help="the size of the table whose queries spill")
-    parser.add_argument("--query-memory", default="1GiB", metavar="SIZE", help="the memory limit of those queries")
+    parser.add_argument("--everyday-events", type=int, default=3 * SMALL, metavar="N", help="the size of the table for everyday queries")
+    parser.add_argument("--analyst-events", type=int, default=SMALL // 2, metavar="N", help="the size of the table for the queries of analysts")
+    parser.add_argument("--events", type=int, default=10 * SMALL, help="the size of the table for the panels, and for the queries that spill")
+    parser.add_argument("--query-memory", default="1GiB", metavar="SIZE", help="the memory limit of the queries that spill")
     parser.add_argument("--home", type=pathlib.Path, metavar="DIR", help="keep the tables here, and use them again in the next run")
     given = parser.parse_args()
     stay_on_this_machine()
@@ -209,6 +246,9 @@ def main() -> None:
             "newest": lambda: newest(bench, given.rows),
             "trace": lambda: trace(bench, given.spans),
             "freshness": lambda: freshness(given.loghold),
+            "everyday": lambda: everyday(bench, given.everyday_events),
+            "analysts": lambda: analysts(bench, given.analyst_events),
+            "panels": lambda: panels(bench, given.events),
             "spill": lambda: spill(bench, given.events, given.query_memory),
         }
         for case in given.only:

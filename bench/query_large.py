@@ -1,7 +1,7 @@
 """Queries whose state exceeds their memory limit, over ten million events. DuckDB runs each of them too, with the same threads and
 memory, over a Parquet file of the same rows. Its results are the reference."""
 
-import dataclasses
+import datetime
 import http.client
 import pathlib
 import shutil
@@ -9,12 +9,12 @@ import time
 
 import duckdb
 
+from query_duckdb import CSV, PARQUET, Query, Table, connect
 from serve_kit import processor_seconds
 from streams import Daemon
 
-PARQUET, CSV = "application/vnd.apache.parquet", "text/csv"
-
-# Ten million of these span 30 days, and have 3 GB as JSON.
+START, STEP = datetime.datetime(2026, 3, 1, tzinfo=datetime.UTC), datetime.timedelta(milliseconds=259)
+# One event for each `STEP` from `START` on. Ten million of these span 30 days, and have 3 GB as JSON.
 EVENTS = """SELECT
   i + 1 AS _record,
   strftime(TIMESTAMP '2026-03-01' + to_milliseconds(i * 259), '%Y-%m-%dT%H:%M:%S.%gZ') AS ts,
@@ -29,16 +29,9 @@ EVENTS = """SELECT
      'cache miss, loading from the database order '][1 + ((h >> 44) % 3)::INT])
     || (h >> 20) % 9999991 || ' from 10.0.' || (h >> 48) % 256 || '.' || (h >> 56) || ' in ' || (h >> 24) % 997 || ' ms' AS message
 FROM (SELECT i, hash(i + 1) AS h FROM range(ROWS) t(i))"""
+BIG = Table("big", EVENTS)
 
-
-@dataclasses.dataclass(frozen=True)
-class Query:
-    name: str
-    sql: str
-    is_ordered: bool = False
-    media_type: str = PARQUET
-
-
+AS_CSV = Query("all rows as CSV", "SELECT * FROM big", is_ordered=True)
 QUERIES = [
     Query("all rows by _record", "SELECT * FROM big ORDER BY _record", is_ordered=True),
     Query("all rows by a string", "SELECT * FROM big ORDER BY event_id", is_ordered=True),
@@ -57,7 +50,7 @@ QUERIES = [
     Query("a count over a sorted WITH", "WITH s AS (SELECT * FROM big ORDER BY message) SELECT event, count(*) AS n FROM s GROUP BY 1"),
     Query("the slowest rows by user", "SELECT user_id, message FROM big QUALIFY ms = max(ms) OVER (PARTITION BY user_id)"),
     Query("group by a JSON path", "SELECT labels->>'variant' AS variant, count(*) AS n FROM big GROUP BY 1"),
-    Query("all rows as CSV", "SELECT * FROM big", is_ordered=True, media_type=CSV),
+    AS_CSV,
     Query(
         "visits",
         """SELECT count(*) AS visits FROM (SELECT ts, lag(ts) OVER (PARTITION BY user_id ORDER BY ts) AS previous FROM big)
@@ -68,34 +61,11 @@ QUERIES = [
 ]
 
 
-def connect(folder: pathlib.Path, memory: str) -> duckdb.DuckDBPyConnection:
-    duck = duckdb.connect(config={"autoinstall_known_extensions": "false", "temp_directory": str(folder / "duckdb"), "memory_limit": memory})
-    duck.execute("SET enable_progress_bar = false; SET TimeZone = 'UTC'")
-    return duck
-
-
-def fill(served: Daemon, folder: pathlib.Path, rows: int) -> None:
-    """Appends the events to the stream `big`, and writes them to `big.parquet`, unless an earlier run has."""
-    if not (folder / "big.parquet").exists():
-        events, file = EVENTS.replace("ROWS", str(rows)), folder / "big.json"
-        with connect(folder, "4GiB") as duck:
-            duck.execute(f"COPY (SELECT * EXCLUDE (_record) FROM ({events})) TO '{file}'")
-            served.api.close()
-            with file.open("rb") as lines:
-                while batch := lines.readlines(4 << 20):
-                    served.post("/v1/streams/big/records", b"".join(batch), {})
-            file.unlink()
-            typed = f"SELECT * REPLACE (ts::TIMESTAMPTZ AS ts, to_json(labels)::VARCHAR AS labels) FROM ({events})"
-            duck.execute(f"COPY ({typed}) TO '{folder}/big.parquet' (COMPRESSION zstd)")
-    served.api.close()
-    served.wait_until_idle()
-
-
 def run_in_loghold(served: Daemon, query: Query, result: pathlib.Path) -> float:
     """Returns the CPU seconds of the server and its engines."""
     began = processor_seconds(served.pid)
     served.api.close()
-    served.api.request("POST", "/v1/query", query.sql.encode(), {"Accept": query.media_type})
+    served.api.request("POST", "/v1/query", query.sql.encode(), {"Accept": CSV if query is AS_CSV else PARQUET})
     response = served.api.getresponse()
     assert response.status == 200, response.read()
     with result.open("wb") as file:
@@ -107,7 +77,7 @@ def run_in_loghold(served: Daemon, query: Query, result: pathlib.Path) -> float:
 
 def run_in_duckdb(folder: pathlib.Path, memory: str, query: Query, result: pathlib.Path) -> float:
     with connect(folder, memory) as duck:
-        duck.execute(f"CREATE VIEW big AS FROM '{folder}/big.parquet'")
+        duck.execute(f"CREATE VIEW big AS FROM '{BIG.file(folder)}'")
         began = time.process_time()
         duck.execute(f"COPY ({query.sql}) TO '{result}'")
         return time.process_time() - began
@@ -129,7 +99,7 @@ def assert_same_rows(folder: pathlib.Path, query: Query, ours: pathlib.Path, the
 def measure(served: Daemon, folder: pathlib.Path, memory: str) -> None:
     failed = []
     for query in QUERIES:
-        ours, theirs = (folder / f"{name}.{'csv' if query.media_type == CSV else 'parquet'}" for name in ("ours", "theirs"))
+        ours, theirs = (folder / f"{name}.{'csv' if query is AS_CSV else 'parquet'}" for name in ("ours", "theirs"))
         try:
             seconds = run_in_loghold(served, query, ours)
             try:
