@@ -159,8 +159,10 @@ def is_same_column(ours: pyarrow.Array, theirs: pyarrow.Array) -> bool:
 
 def difference(query: Query, ours: pyarrow.Table, theirs: pyarrow.Table) -> str | None:
     """Describes how two results differ. Columns are matched by position, because the engines name expressions differently."""
-    if ours.shape != theirs.shape or not len(theirs):
+    if ours.shape != theirs.shape:
         return f"Loghold has {ours.shape} rows and columns, and DuckDB {theirs.shape}"
+    if not len(theirs):
+        return "both results are empty, so the table is too small for this query"
     if not query.is_ordered:
         names = [str(position) for position in range(theirs.num_columns)]
         ours, theirs = (table.rename_columns(names).sort_by([(name, "ascending") for name in names]) for table in (ours, theirs))
