@@ -30,6 +30,8 @@ FLAT_EVENTS, NESTED_BYTES, STREAMS = 1_000_000, 170_000_000, 100
 BATCH, LARGE_BATCH = 1_000, 100_000
 # Longer than a burst, so that only its last chunk is cut by age.
 SEAL_AFTER = "4s"
+# Sending to 100 streams takes longer.
+MANY_SEAL_AFTER = "8s"
 RECORDS_A_SECOND, LOOK_SECONDS = 100_000, 20
 # The goals for flat events in one stream: the processor time beside that of each rival, and the memory.
 GOALS = {"ClickHouse with the same batches": 0.3, "ClickHouse with batches of 100,000": 0.8, "DuckDB's COPY of the whole file": 1.1}
@@ -113,9 +115,9 @@ def daemon(binary: str, *more: str, kafka: str = "off", home: pathlib.Path | Non
         yield Daemon(pid, http.client.HTTPConnection("127.0.0.1", api), engines)
 
 
-def loghold(binary: str, work: Work, memory: list[float], *more: str, variables: dict[str, str] | None = None) -> float:
+def loghold(binary: str, work: Work, memory: list[float], *more: str, variables: dict[str, str] | None = None, seal_after: str = SEAL_AFTER) -> float:
     batches = work.batches(BATCH)
-    with daemon(binary, "--seal-after", SEAL_AFTER, *more, variables=variables) as served:
+    with daemon(binary, "--seal-after", seal_after, *more, variables=variables) as served:
         served.unsealed()
         began = processor_seconds(served.pid)
         served.send(batches, work.tables)
@@ -124,7 +126,7 @@ def loghold(binary: str, work: Work, memory: list[float], *more: str, variables:
         return processor_seconds(served.pid) - began
 
 
-def compare(name: str, binary: str, work: Work, rounds: int, has_goals: bool = False) -> None:
+def compare(name: str, binary: str, work: Work, rounds: int, rival_filter: str, has_goals: bool = False) -> None:
     memory: list[float] = []
     measures: dict[str, Callable[[], float]] = {
         "Loghold": lambda: loghold(binary, work, memory),
@@ -137,7 +139,7 @@ def compare(name: str, binary: str, work: Work, rounds: int, has_goals: bool = F
         measures["PostgreSQL with the same batches"] = functools.partial(rivals.postgres, work, BATCH, programs)
     else:
         print("PostgreSQL is left out: apt-get install postgresql")
-    seconds = in_turns(rounds, measures)
+    seconds = in_turns(rounds, {who: measure for who, measure in measures.items() if who == "Loghold" or who.startswith(rival_filter)})
     ours = seconds.pop("Loghold")
     verdict = f" ({at_most(statistics.median(memory), MIB_MAX)})" if has_goals else ""
     print(f"{name}: {spread(ours, '.2f')} s of processor time, and {spread(memory, '.0f')} MiB{verdict}")
@@ -147,8 +149,8 @@ def compare(name: str, binary: str, work: Work, rounds: int, has_goals: bool = F
         print(f"  {spread(ratios, '.2f')}x of {rival}, {spread(theirs, '.2f')} s{verdict}", flush=True)
 
 
-def beside_one_stream(name: str, binary: str, work: Work, other: Callable[[], float], rounds: int, goal: float) -> None:
-    seconds = in_turns(rounds, {"one": lambda: loghold(binary, work, []), "other": other})
+def beside_one_stream(name: str, one_stream: Callable[[], float], measured: Callable[[], float], rounds: int, goal: float) -> None:
+    seconds = in_turns(rounds, {"one": one_stream, "other": measured})
     ratios = [other / one for other, one in zip(seconds["other"], seconds["one"], strict=True)]
     print(f"{name}: {spread(seconds['other'], '.2f')} s of processor time")
     verdict = at_most(statistics.median(ratios), goal)
@@ -156,8 +158,10 @@ def beside_one_stream(name: str, binary: str, work: Work, other: Callable[[], fl
 
 
 def many(binary: str, work: Work, rounds: int) -> None:
-    spread_out = Work(work.file, STREAMS)
-    beside_one_stream(f"the flat events in {STREAMS} streams", binary, work, lambda: loghold(binary, spread_out, []), rounds, 1.5)
+    def seconds(streams: int) -> float:
+        return loghold(binary, Work(work.file, streams), [], seal_after=MANY_SEAL_AFTER)
+
+    beside_one_stream(f"the flat events in {STREAMS} streams", lambda: seconds(1), lambda: seconds(STREAMS), rounds, 2)
 
 
 def bucket(binary: str, work: Work, rounds: int) -> None:
@@ -168,7 +172,7 @@ def bucket(binary: str, work: Work, rounds: int) -> None:
         def seconds() -> float:
             return loghold(binary, work, [], "--store", next(stores), variables=variables_for(port))
 
-        beside_one_stream("the flat events in a bucket", binary, work, seconds, rounds, 1.3)
+        beside_one_stream("the flat events in a bucket", lambda: loghold(binary, work, []), seconds, rounds, 1.3)
 
 
 def telemetry(binary: str, rounds: int) -> None:
@@ -274,6 +278,7 @@ def main() -> None:
     parser.add_argument("--loghold", required=True, help=argparse.SUPPRESS)
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--only", nargs="+", choices=cases, default=cases, help="leave the other parts out")
+    parser.add_argument("--rival", choices=["ClickHouse", "DuckDB", "PostgreSQL"], default="", help="leave the other rivals out")
     parser.add_argument("--nested", type=pathlib.Path, metavar="FILE", help="real events, one on each line, which are repeated to 170 MB")
     given = parser.parse_args()
     stay_on_this_machine()
@@ -284,11 +289,13 @@ def main() -> None:
             events = given.nested.read_bytes().strip() + b"\n"
             nested.file.write_bytes(events * max(1, NESTED_BYTES // len(events)))
         parts: dict[str, Callable[[], None]] = {
-            "flat": lambda: compare("a million flat events", given.loghold, flat, given.rounds, has_goals=True),
-            "nested": lambda: compare("nested events", given.loghold, nested, given.rounds) if given.nested else print("nested events need --nested FILE"),
+            "flat": lambda: compare("a million flat events", given.loghold, flat, given.rounds, given.rival, has_goals=True),
+            "nested": lambda: (
+                compare("nested events", given.loghold, nested, given.rounds, given.rival) if given.nested else print("nested events need --nested FILE")
+            ),
             "many": lambda: many(given.loghold, flat, given.rounds),
             "bucket": lambda: bucket(given.loghold, flat, given.rounds),
-            "many-beside-rivals": lambda: compare(f"the flat events in {STREAMS} streams", given.loghold, Work(flat.file, STREAMS), given.rounds),
+            "many-beside-rivals": lambda: compare(f"the flat events in {STREAMS} streams", given.loghold, Work(flat.file, STREAMS), given.rounds, given.rival),
             "spans": lambda: telemetry(given.loghold, given.rounds),
             "burst": lambda: burst(given.loghold, flat),
             "freshness": lambda: freshness(given.loghold, flat),

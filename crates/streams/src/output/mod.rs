@@ -251,7 +251,7 @@ impl Output {
             let first_in_log = log.first_id().get();
             Ok((tables.live.snapshot(&log)?, first_in_log))
         });
-        locked(&self.status).is_queried = true;
+        locked(&self.status).record_query(self.now());
         readable_before?;
         self.source().ensure_readable()?;
         let (snapshot, first_in_log) = snapshot?;

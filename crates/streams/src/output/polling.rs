@@ -16,6 +16,10 @@ const QUERIED_REFRESH_INTERVAL: Duration = Duration::from_mins(1);
 /// changes of `loghold store` commands.
 const IDLE_REFRESH_INTERVAL: Duration = Duration::from_mins(10);
 
+/// With a longer seal interval, the head is prepared even if nobody queries the table, so that the stream's count of
+/// misfits is never older than this.
+const SEAL_INTERVAL_MAX: Duration = Duration::from_mins(15);
+
 impl Output {
     /// Polls the dataset: reads new manifests if necessary, prepares the head, and updates the health status.
     pub fn poll(&self) {
@@ -63,7 +67,6 @@ impl Output {
         };
         let is_healthy = status.poll_failure.is_none() && status.missing_files.is_empty();
         let is_recent = status.refreshed_at.is_some_and(|at| self.now().saturating_sub(at) < interval);
-        let is_sealing = status.is_sealing(self.now());
         drop(status);
 
         let is_refresh_due = !is_healthy || !is_recent || store.url().starts_with("file:");
@@ -80,10 +83,10 @@ impl Output {
             status.waiting_since = None;
             status.is_queried = false;
         }
-        // Prepare the head (the unsealed records) for the next query. While chunks are being sealed, skip reading new
-        // records ahead: the sealer reads them soon, and reports the rejected ones. Errors are ignored: a sealer may
-        // trim the records concurrently, and a persistent error also fails the next snapshot.
-        let _left_to_snapshots = if is_sealing { live.tend_between_chunks(log) } else { live.tend(log) };
+        // Prepare the head (the unsealed records) for the next query. Errors are ignored: a sealer may trim the records
+        // concurrently, and a persistent error also fails the next snapshot.
+        let _left_to_snapshots =
+            if self.should_read_ahead(tables) { live.tend(log) } else { live.tend_between_chunks(log) };
         if locked(&self.status).snapshot_failure.is_some() {
             drop(self.snapshot());
         }
@@ -100,6 +103,22 @@ impl Output {
             self.wake_keeper();
         }
         refreshed
+    }
+
+    /// Returns whether new records should be encoded before a query asks for them. The sealer encodes them a second
+    /// time, so this only pays if a query comes first.
+    fn should_read_ahead(&self, Tables { plan, shared, .. }: &Tables) -> bool {
+        let (status, now) = (locked(&self.status), self.now());
+        if status.is_sealing(now) {
+            // The sealer reads them soon, and reports the rejected ones.
+            return false;
+        }
+        // Declared columns can reject a record or halt the sealer, and only the head shows that before a chunk is due.
+        let can_wait_for_sealer = plan.auto_table().is_some()
+            && shared.is_some()
+            && plan.cut.age.is_some_and(|age| age <= SEAL_INTERVAL_MAX)
+            && !status.is_sealer_late(now);
+        !can_wait_for_sealer || status.expects_query(now)
     }
 
     fn check_files(&self, tables: &Tables, log: &Reader) -> Result<(), sealer::Error> {

@@ -24,6 +24,9 @@ const MAINTENANCE_FAILURE_TIMEOUT: Duration = Duration::from_mins(10);
 /// How long a health condition stays raised after the sealer last rejected a record that fits no table.
 const REJECTION_CONDITION_TTL: Duration = Duration::from_mins(10);
 
+/// How long after a query another one is expected. It covers the refresh intervals that dashboards usually have.
+const QUERY_EXPECTED_FOR: Duration = Duration::from_mins(10);
+
 /// A chunk that is due but not sealed yet.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct PendingChunk {
@@ -53,6 +56,8 @@ pub(super) struct OutputStatus {
     /// Whether a query has taken a snapshot since the cached manifests were last refreshed. If so, the next refresh
     /// comes sooner.
     pub(super) is_queried: bool,
+    /// When a query last took a snapshot.
+    queried_at: Option<Duration>,
     /// The dataset's version at the last background poll: a number that changes with each manifest in the store.
     pub(super) version: Option<u64>,
     pub(super) missing_files: Vec<String>,
@@ -114,6 +119,12 @@ impl OutputStatus {
         }
     }
 
+    /// Records that a query has taken a snapshot, or has tried to.
+    pub(super) fn record_query(&mut self, now: Duration) {
+        self.is_queried = true;
+        self.queried_at = Some(now);
+    }
+
     /// Records a successful sealer step. `step` is `None` if no step was due.
     pub(super) fn record_step(&mut self, step: Option<&Step>, rejected: Option<&Misfits>, now: Duration) {
         self.pending_chunk = None;
@@ -137,6 +148,18 @@ impl OutputStatus {
     /// Returns whether the sealer in this process has just sealed a chunk.
     pub(super) fn is_sealing(&self, now: Duration) -> bool {
         self.sealed_at.is_some_and(|at| now.saturating_sub(at) < STALL_TIMEOUT)
+    }
+
+    /// Returns whether the tables were queried recently.
+    pub(super) fn expects_query(&self, now: Duration) -> bool {
+        self.queried_at.is_some_and(|at| now.saturating_sub(at) < QUERY_EXPECTED_FOR)
+    }
+
+    /// Returns whether the sealer fails or is slow, so that the unsealed records may grow beyond one chunk.
+    pub(super) fn is_sealer_late(&self, now: Duration) -> bool {
+        self.sealer_failure.is_some()
+            || self.retrying.is_some()
+            || self.pending_chunk.is_some_and(|chunk| now.saturating_sub(chunk.since) >= STALL_TIMEOUT)
     }
 
     /// Derives the output's health conditions. `needs_store` says whether the next query has to contact the store,

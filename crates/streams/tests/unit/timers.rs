@@ -83,6 +83,37 @@ impl PlanSource for TenEach {
     fn report(&self, _: OutputEvent<'_>) {}
 }
 
+/// The plan of a table with an inferred schema, whose store this process owns, as a named stream has it.
+#[derive(Debug)]
+struct Inferred {
+    bucket: Arc<Bucket>,
+    seal_after: &'static str,
+}
+
+impl PlanSource for Inferred {
+    fn plan(&self) -> Result<Plan, sealer::Error> {
+        Plan::parse(&format!(
+            "dataset = 'd'\nstore = 'file:///nowhere'\nnumbering = 'one-per-block'\nfinality = {{ lag = 0 }}\n\
+             cut = {{ age = '{}' }}\ntable = [{{ file = 't.parquet', columns = 'auto' }}]",
+            self.seal_after
+        ))
+    }
+
+    fn store(&self, _: &Plan) -> Result<Store, sealer::Error> {
+        Ok(Store::of("memory://bucket", Arc::clone(&self.bucket) as Arc<dyn Place>))
+    }
+
+    fn is_store_trusted(&self) -> bool {
+        true
+    }
+
+    fn owns_store(&self) -> bool {
+        true
+    }
+
+    fn report(&self, _: OutputEvent<'_>) {}
+}
+
 struct World {
     time: ManualClock,
     bucket: Arc<Bucket>,
@@ -107,8 +138,18 @@ impl World {
         world
     }
 
+    fn with_inferred_schema(seal_after: &'static str) -> World {
+        let world = World::new(SealingMode::External);
+        let source = Inferred { bucket: Arc::clone(&world.bucket), seal_after };
+        world.configure(Arc::new(source), SealingMode::Local);
+        world
+    }
+
     fn seal(&self, sealing: SealingMode) {
-        let source = Arc::new(TenEach(Arc::clone(&self.bucket)));
+        self.configure(Arc::new(TenEach(Arc::clone(&self.bucket))), sealing);
+    }
+
+    fn configure(&self, source: Arc<dyn PlanSource>, sealing: SealingMode) {
         let outputs = vec![OutputSettings { name: "d".to_owned(), source, sealing }];
         self.stream.configure(SingleLogConfig { outputs, ..SingleLogConfig::default() });
     }
@@ -138,6 +179,13 @@ impl World {
         assert_eq!(self.after(Duration::ZERO), from);
         assert_eq!(self.after(time.saturating_sub(MOMENT)), from, "it has come early");
         assert_eq!(self.after(MOMENT), to);
+    }
+
+    /// Appends a record, runs the tasks after `time`, and returns how many rows are encoded, in chunks and in the head.
+    fn encoded_after_append(&self, time: Duration) -> u64 {
+        self.append(1, FITTING);
+        self.after(time);
+        self.output().outlook().unwrap().dataset.rows("t")
     }
 
     fn requests(&self) -> u64 {
@@ -187,6 +235,27 @@ fn a_bucket_without_a_due_chunk_is_polled_every_ten_minutes_and_every_minute_und
         world.time.advance(MOMENT);
         world.output().poll_catching_panic();
         assert!(world.requests() > before);
+    }
+}
+
+#[test]
+fn unsealed_records_are_encoded_ahead_only_for_ten_minutes_after_a_query() {
+    let world = World::with_inferred_schema("15m");
+    assert_eq!(world.encoded_after_append(Duration::ZERO), 0);
+    assert_eq!(world.output().snapshot().unwrap().rows("t"), 1);
+    assert_eq!(world.encoded_after_append(Duration::from_mins(10).saturating_sub(MOMENT)), 2);
+    assert_eq!(world.encoded_after_append(MOMENT), 2);
+    assert_eq!(world.output().snapshot().unwrap().rows("t"), 3);
+}
+
+#[test]
+fn unsealed_records_are_encoded_without_a_query_if_they_will_not_be_sealed_soon() {
+    assert_eq!(World::with_inferred_schema("16m").encoded_after_append(Duration::ZERO), 1);
+    for is_transient in [true, false] {
+        let world = World::with_inferred_schema("1m");
+        *locked(&world.bucket.write_error) = Some(is_transient);
+        assert_eq!(world.encoded_after_append(Duration::ZERO), 0);
+        assert_eq!(world.encoded_after_append(Duration::from_mins(1)), 2);
     }
 }
 
