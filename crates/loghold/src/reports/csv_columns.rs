@@ -1,11 +1,16 @@
 //! Connects the columns of CSV with those of the table that receives it. `loghold append` and the server both use this,
 //! so that they read a file alike.
 
+use std::cell::Cell;
+
 use intake::{ColumnTypes, StoredType};
 use quantity::shell_word;
 use sealer::Pin;
 
 use crate::reports::columns::{ColumnType, DECLARED_COLUMNS_MAX};
+
+/// Follows the advice to pin a column as anything but text, which takes every value.
+const PIN_WARNING: &str = "a pin rewrites all rows of its column: cells that do not fit become NULL, and their values move to _rest";
 
 /// Returns the columns to declare or to look up before the rows are converted. Most files have none.
 pub(crate) fn wanted_columns(types: &ColumnTypes) -> Vec<ColumnType> {
@@ -51,7 +56,9 @@ pub(crate) fn adapt_to_table(
 /// # Errors
 /// The reason why the table would misread the rows.
 pub(crate) fn column_notes(types: &ColumnTypes, stream: &str) -> Result<Vec<String>, String> {
+    let needs_warning = Cell::new(false);
     let pin_command = |name: &str, kind: &str| {
+        needs_warning.set(needs_warning.get() || kind != "text");
         let path = Pin::path_of_key(name);
         // A word that begins with a dash would be taken for an option.
         let dashes = if stream.starts_with('-') || path.starts_with('-') { "-- " } else { "" };
@@ -62,8 +69,10 @@ pub(crate) fn column_notes(types: &ColumnTypes, stream: &str) -> Result<Vec<Stri
             shell_word(kind)
         )
     };
-    match types.conflict(pin_command) {
-        Some(conflict) => Err(conflict),
-        None => Ok(types.notes(pin_command)),
+    if let Some(conflict) = types.conflict(pin_command) {
+        return Err(format!("{conflict}; {PIN_WARNING}"));
     }
+    let mut notes = types.notes(pin_command);
+    notes.extend(needs_warning.get().then(|| PIN_WARNING.to_owned()));
+    Ok(notes)
 }

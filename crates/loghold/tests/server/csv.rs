@@ -11,6 +11,13 @@ fn post(server: &TestServer, stream: &str, body: &str) -> Vec<String> {
     notes.map(|note| text(note).to_owned()).collect()
 }
 
+/// Returns the notes that name pins. They must be followed by the warning about the earlier rows.
+fn post_for_hints(server: &TestServer, stream: &str, body: &str) -> Vec<String> {
+    let mut notes = post(server, stream, body);
+    assert_contains(notes.pop().unwrap_or_default(), "cells that do not fit become NULL");
+    notes
+}
+
 /// Appends a file with the command, and returns its stderr.
 fn append(server: &TestServer, stream: &str, body: &str) -> String {
     server.write("a.csv", body);
@@ -108,7 +115,7 @@ fn an_ambiguous_column_stays_text_until_the_pin_of_its_note() {
         ("a", 0, ["2026-02-01", "2026-04-03"], [1200.0, 30.0]),
         ("b", 1, ["2026-01-02", "2026-03-04"], [1.2, 30.0]),
     ] {
-        let notes = post(&server, stream, body);
+        let notes = post_for_hints(&server, stream, body);
         let printed = append(&server, stream, body);
         assert_eq!(server.column(stream, "net_sum"), json!(["1.200", "30"].repeat(2)));
         assert_eq!(notes.len(), 2);
@@ -129,7 +136,7 @@ fn existing_text_columns_keep_the_form_of_their_values() {
     server.seal("s", r#"{"day":"31.03.2019","rate":".097"}"#);
     server.restart("");
     let body = "day,rate\n31.03.2019,.097\n";
-    let notes = post(&server, "s", body);
+    let notes = post_for_hints(&server, "s", body);
     append(&server, "s", body);
     server.pipe(body, "append s").exit(0);
     assert_eq!(server.records("s"), [br#"{"day":"31.03.2019","rate":".097"}"#; 4]);
@@ -155,7 +162,7 @@ fn a_first_value_does_not_choose_a_type_that_loses_later_ones() {
     let server = TestServer::start("");
     let body =
         "day,big,code,rule_id,ended_at\n2024-03-08,9007199254740993,0E123,1,1700000000\nTBD,1.5,12E4,1.5,0\n";
-    let notes = post(&server, "http", body);
+    let notes = post_for_hints(&server, "http", body);
     assert_contains(append(&server, "file", body), "stays text, because \"TBD\" in line 3 is not a date");
     for stream in ["http", "file"] {
         assert_eq!(server.show(stream)["misfits"], 0);

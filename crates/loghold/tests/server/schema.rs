@@ -25,6 +25,22 @@ fn show_explains_each_schema_change_and_suggests_a_pin_that_works() {
 }
 
 #[test]
+fn a_suggested_pin_keeps_the_earlier_cells_or_says_what_it_does_to_them() {
+    let server = TestServer::start("");
+    let wide = "1".repeat(35);
+    server.append("s", format!(r#"{{"wide":{wide},"at":1500000000,"ts":1500000000.5}}"#));
+    server.append("s", r#"{"at":"2026-01-01T00:00:00Z"}{"wide":0.5,"at":12,"ts":12}"#);
+    wait_until("the type mismatches are counted", || server.show("s")["misfits"] == 3);
+    let shown = server.run("stream show s").stdout;
+    assert_contains(&shown, "pin s wide text");
+    assert_contains(&shown, "pin s at text");
+    assert_contains(&shown, "pin s ts long");
+    assert_contains(&shown, "earlier values with a fraction then move to _rest");
+    server.run("stream pin s wide text");
+    assert_eq!(server.column("s", "wide"), json!([wide, null, "0.5"]));
+}
+
+#[test]
 fn a_pin_that_hits_a_corrupt_file_is_rolled_back_and_sealing_continues() {
     let server = TestServer::start(SEAL_AT_ONCE);
     server.seal_each("a", 1..=3);

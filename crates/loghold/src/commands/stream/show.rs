@@ -120,6 +120,11 @@ fn column_remarks(stream: &str, column: &Column, option: &str) -> Vec<String> {
         if pin_type == "text" && kind != "bool" {
             lines.push(format!("  SQL then has to cast {name} to calculate with it"));
         }
+        match (kind.as_str(), pin_type.as_str()) {
+            ("time", "long") => lines.push("  earlier values with a fraction then move to _rest".to_owned()),
+            ("time", "double") => lines.push("  earlier values beyond 2^53 are then rounded".to_owned()),
+            _ => {}
+        }
     }
     lines
 }

@@ -10,7 +10,7 @@ pub(crate) mod record_stream;
 pub(crate) mod settings;
 
 use schemars::JsonSchema;
-use sealer::{Dataset, NewestRows, Pin, Shape, ShapedColumn};
+use sealer::{Dataset, Kind, NewestRows, Pin, Shape, ShapedColumn};
 use serde::{Deserialize, Serialize};
 use streams::{CancelPins, ErasureProgress, NamedStream, Remove, RemoveById, Resume, Target, blocking};
 
@@ -154,6 +154,7 @@ impl ShowParams {
 
 impl From<ShapedColumn> for ColumnReport {
     fn from(column: ShapedColumn) -> ColumnReport {
+        let mend = advised_pin(&column).map(|kind| kind.to_string());
         let ShapedColumn {
             path,
             name,
@@ -167,7 +168,6 @@ impl From<ShapedColumn> for ColumnReport {
             ..
         } = column;
         let kind = column.kind.to_string();
-        let mend = column.mend.map(|kind| kind.to_string());
         ColumnReport {
             path,
             name,
@@ -182,6 +182,21 @@ impl From<ShapedColumn> for ColumnReport {
             mend,
         }
     }
+}
+
+/// The shape knows a type that takes the misfits. A pin also rewrites the other cells, so text takes the place of a type
+/// that may not hold those.
+fn advised_pin(column: &ShapedColumn) -> Option<Kind> {
+    let mend = column.mend?;
+    let is_narrower = match (column.kind, mend) {
+        (Kind::Decimal(digits, scale), Kind::Decimal(new_digits, new_scale)) => {
+            new_scale < scale || new_digits - new_scale < digits - scale
+        }
+        // A converted cell may have been a string.
+        (Kind::Time, Kind::Long | Kind::Double) => column.conversions > 0,
+        _ => false,
+    };
+    Some(if is_narrower { Kind::Text } else { mend })
 }
 
 pub(crate) fn list(call: &RequestContext, params: ShowParams) -> Result<Json<StreamsReport>, Problem> {
