@@ -66,6 +66,11 @@ fn command_for(words: &[&str]) -> Command {
 fn revise(mut error: clap::Error, root: &Command, words: &[&str]) -> clap::Error {
     let invalid = error.get(ContextKind::InvalidSubcommand).or(error.get(ContextKind::InvalidArg));
     let tip = invalid.and_then(|invalid| tip_for(&invalid.to_string(), root, words));
+    // Clap says how to pass an unknown option as a value, which a mistyped `--dry-run` must not become.
+    let is_long_option = invalid.is_some_and(|invalid| invalid.to_string().starts_with("--"));
+    if is_long_option && words.iter().any(|word| !word.starts_with('-') && is_destructive(word)) {
+        error.remove(ContextKind::Suggested);
+    }
     for kind in [
         ContextKind::SuggestedSubcommand,
         ContextKind::SuggestedArg,
@@ -243,6 +248,7 @@ mod tests {
             assert!(message.contains(tip), "{line}: {message}");
         }
         assert!(message(&["query", "--format", "csv", "SELECT 1"]).contains("argument '--format'"));
+        assert!(!message(&["stream", "rm", "--dry"]).contains("-- --dry"));
         for line in [["lease", "create"], ["man", "--csv"], ["append", "--csv"]] {
             let message = message(&line);
             assert!(!message.contains("append NAME") && !message.contains("-o "), "{message}");

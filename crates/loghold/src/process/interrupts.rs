@@ -3,13 +3,20 @@
 //! The editor owns the handlers of SIGINT and SIGWINCH while it exists, so [`super::stop_signal`] cannot be used. Those
 //! handlers write to a pipe that is only read during editing: an old SIGINT would clear a later input, and a few hundred
 //! resizes during a query would fill the pipe and block. Therefore both signals are masked. A thread takes SIGINT with
-//! `sigwait`, and SIGWINCH is unmasked only during editing.
+//! `sigwait`, and SIGWINCH is unmasked only during editing. That thread also takes SIGTERM, which would otherwise leave
+//! the terminal in the editor's raw mode.
 
-use nix::sys::signal::{SigSet, Signal};
+use std::io::{IsTerminal, stdin, stdout};
+
+use nix::sys::signal::{SigSet, Signal, raise};
+use rustix::process::getpgrp;
+use rustix::termios::{OptionalActions, Termios, tcgetattr, tcgetpgrp, tcsetattr};
 use tokio::sync::watch;
 
 use crate::process::exit::{CommandError, CommandResult};
 use crate::process::runtime::spawn_detached;
+
+const DISABLE_BRACKETED_PASTE: &[u8] = b"\x1b[?2004l";
 
 /// Listens for SIGINT, from the moment it is created.
 #[derive(Debug)]
@@ -18,11 +25,17 @@ pub(crate) struct Interrupts(watch::Receiver<()>);
 impl Interrupts {
     /// Must be called before any other thread starts, because threads inherit the signal mask.
     pub(crate) fn listen() -> CommandResult<Interrupts> {
-        (Signal::SIGINT | Signal::SIGWINCH).thread_block().map_err(mask_error)?;
+        let awaited = Signal::SIGINT | Signal::SIGTERM;
+        (awaited | Signal::SIGWINCH).thread_block().map_err(mask_error)?;
+        let modes = tcgetattr(stdin()).ok();
         let (sender, receiver) = watch::channel(());
         spawn_detached("signals", move || {
-            while SigSet::from(Signal::SIGINT).wait().is_ok() {
-                sender.send_replace(());
+            while let Ok(signal) = awaited.wait() {
+                if signal == Signal::SIGTERM {
+                    terminate(modes.as_ref());
+                } else {
+                    sender.send_replace(());
+                }
             }
         })?;
         Ok(Interrupts(receiver))
@@ -41,6 +54,22 @@ impl Interrupts {
             result = work => Some(result),
         }
     }
+}
+
+/// Restores the terminal's `modes`, and lets SIGTERM end the process.
+fn terminate(modes: Option<&Termios>) {
+    // In the background the terminal belongs to the shell, and a change would stop this process.
+    if let Some(modes) = modes
+        && tcgetpgrp(stdin()) == Ok(getpgrp())
+    {
+        let is_editing = tcgetattr(stdin()).is_ok_and(|current| current.local_modes != modes.local_modes);
+        let _ignored = tcsetattr(stdin(), OptionalActions::Now, modes);
+        if is_editing && stdout().is_terminal() {
+            // This bypasses the lock of stdout, which another thread may hold.
+            let _ignored = rustix::io::write(stdout(), DISABLE_BRACKETED_PASTE);
+        }
+    }
+    let _ignored = SigSet::from(Signal::SIGTERM).thread_unblock().and_then(|()| raise(Signal::SIGTERM));
 }
 
 /// Runs `edit` with SIGWINCH unmasked, so that the line editor notices when the terminal is resized.

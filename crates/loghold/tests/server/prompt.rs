@@ -9,7 +9,8 @@ use std::time::Instant;
 use nix::fcntl::OFlag;
 use nix::pty::{PtyMaster, grantpt, posix_openpt, ptsname_r, unlockpt};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
-use rustix::termios::{Winsize, tcsetwinsize};
+use rustix::process::{Signal, kill_process};
+use rustix::termios::{LocalModes, Winsize, tcgetattr, tcgetpgrp, tcsetwinsize};
 
 use crate::harness::{Process, TIMEOUT, TestServer, assert_contains, wait_until};
 use crate::postgres::ENDLESS;
@@ -111,6 +112,9 @@ fn the_prompt_has_several_lines_completion_and_history() {
     }
     terminal.complete("FROM ord\t SELECT customer.ci\t;\r", "Oslo");
     assert_contains(terminal.enter("\\d orders\r"), "STRUCT(city VARCHAR)");
+    let output = terminal.enter("\\d nope\r");
+    assert!(output.contains("error: ") && !output.contains("(line "), "{output}");
+    assert_contains(terminal.enter("SELECT length('a\tb') * 1111;\r"), "3333");
 
     let output =
         terminal.enter("\x1b[200~.mode csv\rSELECT 6 * 7, ';';\rSELECT nope;\rSELECT 7 * 1111;\x1b[201~\r");
@@ -166,6 +170,21 @@ fn ctrl_c_ends_the_query_on_the_server_and_the_prompt_continues() {
     assert_contains(terminal.enter(CTRL_C), "the query was cancelled");
     terminal.send("\\q\r");
     terminal.process.exit(0);
+}
+
+#[test]
+fn sigterm_restores_the_terminal() {
+    let server = TestServer::start("");
+    let mut terminal = editor(&server, "query");
+    let echoes = |keyboard: &PtyMaster| tcgetattr(keyboard).unwrap().local_modes.contains(LocalModes::ECHO);
+    assert!(!echoes(&terminal.keyboard));
+    terminal.expect(PROMPT);
+    // The prompt leads the terminal's foreground group.
+    let prompt = tcgetpgrp(&terminal.keyboard).unwrap();
+    kill_process(prompt, Signal::TERM).unwrap();
+    terminal.expect("\x1b[?2004l");
+    assert!(echoes(&terminal.keyboard));
+    wait_until("the prompt has ended", || tcgetpgrp(&terminal.keyboard) != Ok(prompt));
 }
 
 #[test]

@@ -57,6 +57,8 @@ pub(super) fn complete(
     let typed = before.pop_if(|token| touches_cursor(token));
     let (start, prefix) = match typed.map(|token| (token, token.name())) {
         None => (cursor, Prefix::default()),
+        // Terminals without bracketed paste send a pasted tab as a key, and the string has to keep it.
+        Some((Token { kind: Kind::String, .. }, _)) => return (cursor, vec!["\t".to_owned()]),
         Some((_, None)) => return (cursor, Vec::new()),
         Some((token, Some(name))) => {
             let (is_quoted, has_uppercase) = (token.is_open, name.contains(char::is_uppercase));
@@ -276,7 +278,7 @@ mod tests {
             ("FROM orders WHERE \"cu|", "\"customer\""),
             ("SELECT É| FROM orders", "élan"),
             ("SELECT x| FROM orders", ""),
-            ("SELECT 'cu|", ""),
+            ("SELECT 'cu|", "\t"),
             ("SELECT 1 -- cu|", ""),
         ] {
             assert_eq!(candidates_at(input), expected, "{input}");

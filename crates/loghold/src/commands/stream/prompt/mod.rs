@@ -31,12 +31,14 @@ use crate::terminal::output::{print_error, print_message};
 
 const PROMPT: &str = "loghold> ";
 
-const HELP: &str = r"A statement ends with ; and may have several lines. Tab completes keywords, tables and columns.
-Up recalls earlier input, and Ctrl+R searches it. Ctrl+C cancels a query, or clears the input.
+const HELP: &str = r"A statement ends with ; and may have several lines.
+Tab completes keywords, tables and columns.
+Up recalls earlier input, and Ctrl+R searches it.
+Ctrl+C cancels a query, or clears the input.
 
   .tables       \dt        List the tables
   .schema NAME  \d NAME    List the columns of a table
-  .mode FORMAT             Print results as table, vertical, csv, json, jsonl or raw
+  .mode FORMAT             Choose table, vertical, csv, json, jsonl or raw
                 \x         Switch between table and vertical
   .help         \?         Show this help
   .quit         \q         Leave, as exit and Ctrl+D do";
@@ -74,6 +76,14 @@ pub(crate) fn run(arguments: &QueryArguments, settings: &Settings) -> CommandRes
     let exit = prompt.run(!arguments.no_history);
     runtime.shutdown_background();
     exit
+}
+
+/// Removes the position from an error in a statement that the user has not typed.
+fn without_position(mut error: CommandError) -> CommandError {
+    if let Some(start) = error.message.rfind(" (line ") {
+        error.message.truncate(start);
+    }
+    error
 }
 
 impl Prompt {
@@ -153,7 +163,7 @@ impl Prompt {
             }
             (".schema" | r"\d" | r"\d+", table) => {
                 let table = if table.contains('"') { table.to_owned() } else { names::quote_path(table) };
-                return self.query(&format!("DESCRIBE {table}"));
+                return self.query(&format!("DESCRIBE {table}")).map_err(without_position);
             }
             ("help" | ".help" | r"\?" | r"\h", _) => print_message(HELP),
             (".mode", format) => {
