@@ -7,12 +7,12 @@
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef, Fields, Schema};
-use datafusion::common::Column;
 use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::{Column, DFSchema};
 use datafusion::datasource::{provider_as_source, source_as_provider};
 use datafusion::error::Result;
 use datafusion::logical_expr::{
-    Aggregate, Expr, Filter, LogicalPlan, Projection, SubqueryAlias, TableScanBuilder, cast,
+    Aggregate, Expr, ExprSchemable, Filter, LogicalPlan, Projection, SubqueryAlias, TableScanBuilder, cast,
 };
 
 use crate::table::ServerTable;
@@ -20,6 +20,9 @@ use crate::table::ServerTable;
 /// The aggregate functions that keep either nothing or a copy of their input strings, and so do not retain the Parquet
 /// pages that a `Utf8View` points into.
 const VIEW_SAFE_AGGREGATES: [&str; 5] = ["count", "sum", "avg", "min", "max"];
+
+/// Parts of the names of the aggregate functions that are safe if their value is a number or a time.
+const NUMERIC_AGGREGATES: [&str; 4] = ["median", "percentile", "stddev", "var"];
 
 /// Rewrites eligible aggregates to scan string views. The output schema stays the same. The plan must not be optimised
 /// yet, because optimisation coerces literals to the column types.
@@ -35,9 +38,19 @@ pub(crate) fn with_string_views(plan: LogicalPlan) -> Result<LogicalPlan> {
     Ok(rewritten.data)
 }
 
+fn is_view_safe(call: &Expr, input: &DFSchema) -> bool {
+    let Expr::AggregateFunction(call) = call.clone().unalias() else { return false };
+    let name = call.func.name();
+    let is_primitive = |value: &Expr| value.get_type(input).is_ok_and(|data_type| data_type.is_primitive());
+    // An `ORDER BY` can put a sort below the aggregate.
+    VIEW_SAFE_AGGREGATES.contains(&name)
+        || (call.params.order_by.is_empty()
+            && call.params.args.first().is_some_and(is_primitive)
+            && NUMERIC_AGGREGATES.iter().any(|part| name.contains(part)))
+}
+
 fn rewrite_aggregate(original: &Aggregate) -> Option<LogicalPlan> {
-    let is_simple = |call: &Expr| matches!(call.clone().unalias(), Expr::AggregateFunction(call) if VIEW_SAFE_AGGREGATES.contains(&call.func.name()));
-    if !original.aggr_expr.iter().all(is_simple)
+    if !original.aggr_expr.iter().all(|call| is_view_safe(call, original.input.schema()))
         || original.group_expr.iter().any(|key| matches!(key, Expr::GroupingSet(_)))
     {
         return None;

@@ -1,0 +1,100 @@
+//! Functions that run once for each distinct string, and the aggregation of few groups.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
+
+use crate::harness::{TestServer, assert_contains, pluck};
+
+/// Returns a row in which `kind` is short, long or missing, and `inner.kind` equals it.
+fn event(n: usize, kinds: &[&str]) -> Value {
+    let Some(kind) = kinds.get(n % (kinds.len() + 1)) else { return json!({"n": n}) };
+    json!({"n": n, "kind": kind, "inner": {"kind": kind}})
+}
+
+/// Returns the rows of a table whose files lack the column, have it with dictionaries that differ only in their bytes, and
+/// have it without a dictionary. The last rows are unsealed.
+fn fill_mixed_files(server: &mut TestServer) -> Vec<Value> {
+    let unique: Vec<String> = (0..1100).map(|n| format!("a kind of its own {n}")).collect();
+    let unique: Vec<&str> = unique.iter().map(String::as_str).collect();
+    let batch = |kinds: &[&str], rows| (0..rows).map(|n| event(n, kinds)).collect::<Vec<_>>();
+    let sealed = [
+        batch(&[], 5),
+        batch(&["a long kind: one", "a long kind: two", "x7", ""], 50),
+        batch(&["a long kind: six", "a long kind: one", "x8"], 50),
+        batch(&unique, 1101),
+    ];
+    for rows in &sealed {
+        server.seal("t", json!(rows).to_string());
+    }
+    server.restart("--seal-after 1h");
+    let unsealed = batch(&["a long kind: ten", "x7"], 20);
+    server.append("t", json!(unsealed).to_string());
+    [sealed.concat(), unsealed].concat()
+}
+
+#[test]
+fn results_are_right_over_files_with_and_without_dictionaries() {
+    let mut server = TestServer::start("--seal-after 1s");
+    let rows = fill_mixed_files(&mut server);
+    let kinds: Vec<Option<&str>> = rows.iter().map(|row| row["kind"].as_str()).collect();
+
+    let mut groups = BTreeMap::<_, (u64, u64)>::new();
+    for (kind, row) in kinds.iter().zip(&rows) {
+        let upper = kind.map_or("none".to_owned(), str::to_uppercase);
+        let (all, long) = groups.entry((upper, row["n"].as_u64().unwrap() % 2 == 1)).or_default();
+        *all += 1;
+        *long += u64::from(kind.is_some_and(|kind| kind.contains("long")));
+    }
+    let expected: Value =
+        groups.iter().map(|((kind, odd), (all, long))| json!([kind, odd, all, long])).collect();
+    for column in ["kind", "t.inner.kind"] {
+        let sql = format!(
+            "SELECT coalesce(upper({column}), 'none') AS k, n % 2 = 1 AS odd, count(*) AS total,
+                    count(*) FILTER ({column} LIKE '%long%') AS long FROM t GROUP BY 1, 2 ORDER BY 1, 2"
+        );
+        let found = server.rows(&sql);
+        let row = |row: &Value| json!([row["k"], row["odd"], row["total"], row["long"]]);
+        assert_eq!(found.as_array().unwrap().iter().map(row).collect::<Value>(), expected, "{sql}");
+
+        let sql = format!(
+            "SELECT substr({column}, 2) AS rest FROM t WHERE coalesce({column}, 'e') LIKE '%e' ORDER BY _record"
+        );
+        let matching = kinds.iter().filter(|kind| kind.is_none_or(|kind| kind.ends_with('e')));
+        let expected: Value = matching.map(|kind| json!(kind.map(|kind| &kind[1..]))).collect();
+        assert_eq!(pluck(&server.rows(&sql), "rest"), expected, "{sql}");
+    }
+
+    let by_kind =
+        server.rows("SELECT kind, count(*) AS n FROM t WHERE kind LIKE '%long%' GROUP BY 1 ORDER BY 1");
+    assert_eq!(pluck(&by_kind, "n"), json!([23, 13, 7, 10]), "{by_kind}");
+
+    // Only the values of rows that reach a cast can fail it.
+    let guarded =
+        "SELECT sum(CASE WHEN kind LIKE 'x%' AND n >= 0 THEN substr(kind, 2)::BIGINT END)::BIGINT AS a,
+                          (sum(substr(kind, 2)::BIGINT) FILTER (kind LIKE 'x%'))::BIGINT AS b FROM t";
+    assert_eq!(server.rows(guarded), json!([{"a": 215, "b": 215}]));
+    let by_key = "SELECT kind, sum(substr(kind, 2)::BIGINT) FILTER (kind LIKE 'x%') AS b FROM t GROUP BY 1";
+    assert_eq!(server.rows(&format!("SELECT sum(b)::BIGINT AS b FROM ({by_key})")), json!([{"b": 215}]));
+    server.query("SELECT sum(substr(kind, 2)::BIGINT) FROM t").expect(400);
+
+    let volatile = "SELECT count(DISTINCT kind || random()::TEXT) AS n FROM t WHERE kind = 'x8'";
+    assert_eq!(server.rows(volatile), json!([{"n": 12}]));
+
+    let plan = server.rows("EXPLAIN SELECT upper(kind), count(*) FROM t GROUP BY 1").to_string();
+    assert_contains(&plan, "cached(upper(kind");
+    // An engine with one thread has no partial aggregates.
+    assert_eq!(plan.contains(", few_groups"), plan.contains("mode=Partial"), "{plan}");
+}
+
+#[test]
+fn no_row_is_lost_or_repeated_when_the_values_become_too_many() {
+    let server = TestServer::start("");
+    // Each of two threads fills a table that has paid, and then one that has not.
+    let keys = "SELECT (CASE WHEN i >= 280000 THEN i ELSE 0 END)::TEXT AS k FROM range(340000) t(i)";
+    let groups = format!("SELECT k, count(*) AS n, min(length(k)) AS digits FROM ({keys}) GROUP BY 1");
+    let totals = server.rows(&format!(
+        "SELECT count(*) AS groups, sum(n)::BIGINT AS rows, max(n) AS largest, sum(digits)::BIGINT AS digits FROM ({groups})"
+    ));
+    assert_eq!(totals, json!([{"groups": 60_001, "rows": 340_000, "largest": 280_000, "digits": 360_001}]));
+}
