@@ -21,10 +21,6 @@ DIFFERENCES = [
     Difference("result types", "SELECT pg_typeof('a'::varchar)::text"),
     Difference("`ILIKE` and `~*`", "SELECT 'ς' ILIKE 'Σ'"),  # noqa: RUF001 - Greek on purpose
     Difference("groups in a pattern", "SELECT regexp_match('ab', '(?:(a)|b)+')::text"),
-        Difference(
-        "`RANGE` beyond `bigint`",
-        "SELECT count(*) OVER (ORDER BY n RANGE BETWEEN CURRENT ROW AND 1 FOLLOWING) FROM (VALUES (9223372036854775807), (NULL)) t(n)",
-    ),
     Difference("JSON as text", "SELECT to_json(1e20::float8)::text"),
 ]
 

@@ -26,7 +26,7 @@ use datafusion::optimizer::AnalyzerRule;
 use engine_rows::{is_string, query_error, sql_type_name};
 
 use crate::dialect::comparisons::{Operand, common_nested_type, nested_order};
-use crate::dialect::frames::rewrite_frame;
+use crate::dialect::frames::{rewrite_frame, with_wide_range_keys};
 use crate::dialect::json_path::as_json;
 use crate::dialect::keys::{merge_equal_keys, normalize, normalize_zeros, replace_by_key};
 use crate::dialect::rounding::{round_to_places, round_to_precision};
@@ -70,7 +70,8 @@ fn rewrite_node(mut plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
         Expr::GroupingSet(_) => expr.map_children(rewrite),
         _ => rewrite(expr),
     })?;
-    merge_equal_keys(with_aliased_windows(rewritten.data), &rewriter.schema).map(Transformed::yes)
+    let plan = with_wide_range_keys(with_aliased_windows(rewritten.data), &rewriter.schema)?;
+    merge_equal_keys(plan, &rewriter.schema).map(Transformed::yes)
 }
 
 /// Gives all calls of a window an alias. `DataFusion` spells a shared sort key differently in calls with and without one,

@@ -3,13 +3,19 @@
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::DataType;
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::error::Result;
 use datafusion::logical_expr::expr::WindowFunction;
-use datafusion::logical_expr::{ExprSchemable, WindowFrameBound, WindowFrameUnits, WindowFunctionDefinition};
+use datafusion::logical_expr::expr_rewriter::NamePreserver;
+use datafusion::logical_expr::{
+    Expr, ExprSchemable, LogicalPlan, WindowFrameBound, WindowFrameUnits, WindowFunctionDefinition, cast,
+};
 use engine_rows::{parse_interval, query_error, sliding_function, sql_type_name};
 
 const DAY_NS: i64 = 86_400_000_000_000;
+/// It holds every integer, and its sums do not overflow.
+const WIDE_INTEGER: DataType = DataType::Decimal128(20, 0);
 
 pub(super) fn rewrite_frame(call: &mut WindowFunction, schema: &DFSchema) -> Result<()> {
     let params = &mut call.params;
@@ -51,6 +57,66 @@ pub(super) fn rewrite_frame(call: &mut WindowFunction, schema: &DFSchema) -> Res
         *function = Arc::new(sliding);
     }
     Ok(())
+}
+
+/// Sorts by a decimal where a `RANGE` adds an offset to an integer. If that sum overflows, `DataFusion` extends the frame
+/// to the end of the partition, and so takes in the rows whose key is NULL. All calls of a window must keep the same keys.
+pub(super) fn with_wide_range_keys(plan: LogicalPlan, schema: &DFSchema) -> Result<LogicalPlan> {
+    let LogicalPlan::Window(window) = &plan else { return Ok(plan) };
+    let narrow_keys = narrow_keys(&window.window_expr, schema);
+    if narrow_keys.is_empty() {
+        return Ok(plan);
+    }
+    let names = NamePreserver::new(&plan);
+    let widened = plan.map_expressions(|mut expr| {
+        let name = names.save(&expr);
+        let unaliased = match &mut expr {
+            Expr::Alias(alias) => &mut *alias.expr,
+            other => other,
+        };
+        if let Expr::WindowFunction(call) = unaliased {
+            let params = &mut call.params;
+            let sort_keys = params.order_by.iter_mut().map(|key| &mut key.expr);
+            for key in params.partition_by.iter_mut().chain(sort_keys).filter(|key| narrow_keys.contains(key))
+            {
+                *key = cast(key.clone(), WIDE_INTEGER);
+            }
+        }
+        Ok(Transformed::yes(name.restore(expr)))
+    })?;
+    Ok(widened.data)
+}
+
+/// Returns the integer keys whose sum with an offset may overflow.
+fn narrow_keys(calls: &[Expr], schema: &DFSchema) -> Vec<Expr> {
+    let mut keys = Vec::new();
+    for call in calls {
+        let Expr::WindowFunction(call) = call.clone().unalias() else { continue };
+        for (key, offset) in range_offsets(&call) {
+            if !key.get_type(schema).is_ok_and(|key_type| key_type.is_integer()) {
+                continue;
+            }
+            // `DataFusion` rejects a fraction for an integer, but would round it for a decimal.
+            let Ok(offset) = offset.parse::<u64>() else { return Vec::new() };
+            // A record id is far from overflowing, and needs no sort as long as it is a plain column.
+            let is_record = key.try_as_col().is_some_and(|column| column.name == "_record");
+            if !is_record || offset > u64::from(u32::MAX) {
+                keys.push(key.clone());
+            }
+        }
+    }
+    keys
+}
+
+/// Returns each offset of a `RANGE` frame, with the sort key that it is added to.
+fn range_offsets(call: &WindowFunction) -> impl Iterator<Item = (&Expr, &str)> {
+    let frame = &call.params.window_frame;
+    let key = call.params.order_by.first().filter(|_| frame.units == WindowFrameUnits::Range);
+    [&frame.start_bound, &frame.end_bound].into_iter().filter_map(move |bound| match bound {
+        WindowFrameBound::Preceding(ScalarValue::Utf8(Some(offset)))
+        | WindowFrameBound::Following(ScalarValue::Utf8(Some(offset))) => Some((&key?.expr, offset.as_str())),
+        _ => None,
+    })
 }
 
 /// Checks the offset of a `RANGE` bound against the type of the sort key. Over dates and timestamps, `DataFusion` would
