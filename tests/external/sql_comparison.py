@@ -6,6 +6,7 @@ import decimal
 import enum
 import math
 import re
+from collections.abc import Callable
 from typing import Any, Protocol
 
 import pyarrow
@@ -32,12 +33,14 @@ class EvaluationError(Exception):
 
 @dataclasses.dataclass(frozen=True)
 class Difference:
-    """An entry of the manual's list. It excuses a result only if the reference gives exactly that result after `rewrites`."""
+    """An entry of the manual's list. It excuses a result only if the reference gives exactly that result after its rewrites."""
 
     subject: str
     example: str
     # For templates of the grammar, the reference's SQL that has Loghold's meaning. `$1` is the first operand.
     rewrites: dict[str, str] = dataclasses.field(default_factory=dict)
+    # The same for a phrase whose meaning depends on the types of its operands.
+    adapt: Callable[[Phrase], Phrase] = lambda phrase: phrase
 
 
 class Reference(Protocol):
@@ -86,8 +89,13 @@ def compare(query: Phrase, reference: Reference, expects_errors: bool = False) -
     has_equal_intervals = any(templates >= pair for pair in EQUAL_INTERVALS)
     if has_equal_intervals and not isinstance(expected, Exception) and not mismatch(in_days(own), in_days(expected), query.is_sorted()):
         return Outcome(Verdict.EQUAL)
-    if listed := [difference for difference in reference.differences if templates & difference.rewrites.keys()]:
-        expected = run_reference(query.sql({old: new for difference in listed for old, new in difference.rewrites.items()}), reference)
+    listed, adapted = [], query
+    for difference in reference.differences:
+        previous, adapted = adapted, adapted.transform(difference.adapt)
+        if adapted != previous or any(phrase.template in difference.rewrites for phrase in adapted.walk()):
+            listed.append(difference)
+    if listed:
+        expected = run_reference(adapted.sql({old: new for difference in listed for old, new in difference.rewrites.items()}), reference)
     if isinstance(expected, Exception):
         is_missed = expects_errors and isinstance(expected, EvaluationError)
         return Outcome(Verdict.MISSED_ERROR if is_missed else Verdict.NO_REFERENCE, str(expected))

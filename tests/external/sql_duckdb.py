@@ -1,8 +1,11 @@
 """DuckDB as the reference engine, and where `docs/sql.md` says that Loghold differs from it."""
 
 import contextlib
+import dataclasses
+import decimal
 import json
 import math
+import re
 from typing import Any
 
 import duckdb
@@ -10,12 +13,57 @@ import pyarrow
 
 from query_client import ARROW, send
 from sql_comparison import DAY, INTERNALS, NANOSECONDS, Difference, EvaluationError, InvalidQuery, Outcome, Row, Verdict
+from sql_generator import Phrase
 from sql_grammar import GRAMMAR
 
 RFC_3339 = r"strftime($1, '%Y-%m-%dT%H:%M:%S') || regexp_replace(strftime($1, '.%f'), '\.000000$|000$', '')"
+# Arrow pads no exponent, and has none above -6.
+ARROW_EXPONENT = r"regexp_replace(regexp_replace(CAST($1 AS VARCHAR), 'e\+?(-?)0*', 'e\1'), '(\d)\.?(\d*)e-5$', '0.0000\1\2')"
+
+EXPONENT_LITERAL = re.compile(r"\(?(-?[\d.]+e\d+)\)?")
+# The last two parts of these templates are their operands.
+ARITHMETIC = {"(<double> + <number>)", "(<number> - <double>)", "(<double> * <number>)"}
+MERGING = re.compile(r"(coalesce|nullif|greatest|least|if)\(|CASE .* ELSE ")
+
+
+def operand(phrase: Phrase) -> Phrase:
+    return phrase.parts[0] if phrase.kind == "number" else phrase
+
+
+def with_decimal_literals(phrase: Phrase) -> Phrase:
+    """Spells a literal such as `1e2` as a decimal if it meets one. The result is then a decimal too."""
+    if phrase.kind != "double" or not phrase.parts:
+        return phrase
+    for_decimals = phrase.template.replace("<double>", "<decimal>")
+    if phrase.template.count("<double>") == 1 and phrase.parts[0].kind == "decimal" and for_decimals in GRAMMAR.operations["decimal"]:
+        return dataclasses.replace(phrase, kind="decimal", template=for_decimals)
+    is_arithmetic = phrase.template in ARITHMETIC
+    if not is_arithmetic and not MERGING.match(phrase.template):
+        return phrase
+    operands = [operand(part) for part in phrase.parts[-2:]]
+    for index, part in enumerate(operands):
+        if operands[1 - index].kind == "decimal" and (found := EXPONENT_LITERAL.fullmatch(part.template)):
+            digits = f"({decimal.Decimal(found[1]).normalize():f})"
+            operands[index] = Phrase("decimal", digits if is_arithmetic else f"{digits}::DECIMAL(30, 15)")
+            return dataclasses.replace(phrase, kind="decimal", parts=(*phrase.parts[:-2], *operands))
+    if phrase.template.startswith("nullif") and [part.kind for part in operands] == ["decimal", "double"]:
+        # The two meet as doubles, but DuckDB's result would have the type of the first.
+        return dataclasses.replace(phrase, template="nullif(<T>::DOUBLE, <T>)")
+    return phrase
+
+
+def with_whole_fractions(phrase: Phrase) -> Phrase:
+    """Gives computed decimals one type before they meet. DuckDB would give up places to keep digits for the integer part."""
+    decimals = [part for part in phrase.parts if operand(part).kind == "decimal"]
+    is_merging = phrase.kind == "combining" or (phrase.kind == "decimal" and MERGING.match(phrase.template))
+    if not is_merging or len(decimals) < 2 or not any(operand(part).parts for part in decimals):
+        return phrase
+    parts = (Phrase("decimal", "CAST(<decimal> AS DECIMAL(38, 15))", (part,)) if part in decimals else part for part in phrase.parts)
+    return dataclasses.replace(phrase, parts=tuple(parts))
+
 
 DIFFERENCES = [
-    Difference("fractional literals", "SELECT 0.1 + 0.2 = 0.3", {"(<int> * 0.1)": "($1 * 0.1e0)"}),
+    Difference("fractional literals", "SELECT 0.1 + 0.2 = 0.3", {"(<int> * 0.1)": "($1 * 0.1e0)"}, with_decimal_literals),
     Difference(
         "result types",
         "SELECT 1234.5625::DOUBLE::DECIMAL",
@@ -25,6 +73,7 @@ DIFFERENCES = [
             "sign(<int>)": "sign($1)::DOUBLE",
             "trunc(<decimal>)": "(trunc($1) + ($1 - $1))",
         },
+        with_whole_fractions,
     ),
     Difference("shifts", "SELECT 8::BIGINT >> 65"),
     Difference(
@@ -43,7 +92,7 @@ DIFFERENCES = [
         {
             "CAST(<local> AS VARCHAR)": f"({RFC_3339})",
             "CAST(<instant> AS VARCHAR)": f"({RFC_3339} || 'Z')",
-            "CAST(<double> AS VARCHAR)": r"regexp_replace(regexp_replace(CAST($1 AS VARCHAR), 'e\+?(-?)0*', 'e\1'), '-?nan', 'NaN')",
+            "CAST(<double> AS VARCHAR)": f"regexp_replace({ARROW_EXPONENT}, '-?nan', 'NaN')",
         },
     ),
     Difference("`CASE` with numbers and strings", "SELECT CASE WHEN true THEN 1 ELSE '2' END"),

@@ -13,6 +13,7 @@ PLACEHOLDER = re.compile(r"<([A-Za-z_]+)(#\d)?(?:@([a-z]+))?>")
 COLUMN_START = re.compile(r"^(?:\(|ARRAY\[)?|, ")
 VALUE_TYPES = COLUMNS.keys() | LITERALS.keys() | {"inexact"}
 SHRINK_ATTEMPTS_MAX = 80
+DEPTHS = [0, 1, 1, 2]
 
 
 @dataclasses.dataclass(frozen=True)
@@ -36,6 +37,10 @@ class Phrase:
         for part in self.parts:
             yield from part.walk()
 
+    def transform(self, change: Callable[["Phrase"], "Phrase"]) -> "Phrase":
+        """Applies `change` to each phrase, after its parts."""
+        return change(dataclasses.replace(self, parts=tuple(part.transform(change) for part in self.parts)))
+
     def is_sorted(self) -> bool:
         return "ORDER BY" in re.sub(r"\(.*\)", "", self.template)
 
@@ -56,7 +61,10 @@ class Generator:
         self.grammar, self.dice = grammar, dice
 
     def query(self) -> Phrase:
-        return self.phrase(self.dice.choice([*QUERIES]), self.dice.choice([0, 1, 1, 2]), "")
+        return self.phrase(self.dice.choice([*QUERIES]), self.dice.choice(DEPTHS), "")
+
+    def query_like(self, template: str) -> Phrase:
+        return self.fill("projection", template, self.dice.choice(DEPTHS), "")
 
     def operations(self) -> list[Phrase]:
         """Returns a query for each operation of the grammar, with columns and literals as its operands."""

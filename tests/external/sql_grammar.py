@@ -497,6 +497,16 @@ CLAUSES = {
         a.n = b.n AND <bool@ab>
         a.id = b.who.id OR <T@a> = <T@b>
     """),
+    # Keys with many ties, also of -0.0 and 0.0, and of NaN.
+    "tied": words("n | x | digits | ok | seen | price | CASE WHEN n = 3 THEN 'NaN'::FLOAT8 ELSE x END"),
+    "ranks": words("rank() | dense_rank()"),
+    "top": words("r = 1 | r <= <count> | 3 > r | r = 2 AND id % 2 = 0 | r = 1 OR id = 7"),
+    "sample": ["(id < 50 OR id % 97 = 0 OR id > 8200)"],
+    # Expressions of one string column. Some are not NULL where the column is.
+    "of_text": words("""lower(<text_column>) | length(<text_column>) | substr(<text_column>, 2) | concat(<text_column>, '.') | (<json_column> ->> 'a')
+        | CASE WHEN <text_column#1> LIKE 'a%' THEN 'a' ELSE coalesce(<text_column#1>, 'none') END"""),
+    "text_test": words("""<text_column> <not> LIKE '%1%' | coalesce(<text_column>, 'b') <not> IN ('a', 'b', '1', '') | (<of_text>) IS <not> NULL
+        | (<json_column> ->> 'a') <compares> '1'"""),
     "shared": words("n | s | x | price | due | seen | ok"),
     "alias": words("v | n | s | x | who | geo | N | t | seen"),
     "set_operator": words("UNION ALL | UNION | INTERSECT | EXCEPT"),

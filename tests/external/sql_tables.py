@@ -1,12 +1,23 @@
-"""The two tables of the generated queries. They have every column type, with NULLs and edge values, sealed and unsealed."""
+"""The tables of the generated queries. They have every column type, with NULLs and edge values, sealed and unsealed.
+
+`t` and `u` are small. `v` has their columns and `code`, in files that differ as those of an old stream do.
+"""
 
 import json
 import random
 from typing import Any
 
+import pyarrow.parquet
+
 from stream_engines import AT_ONCE, NEVER, Streams
 
+Record = dict[str, Any]
+
 ROWS = {"t": 24, "u": 9}
+# More rows than a batch has, and more strings than the engine caches. A shorter file would have a dictionary for every column.
+PLAIN_ROWS = 8300
+# The oldest file of `v` lacks these columns.
+LATE_COLUMNS = {"digits", "doc", "who", "x"}
 PINS = {
     "s": "text",
     "digits": "text",
@@ -51,33 +62,74 @@ VALUES: dict[str, list[Any]] = {
 }
 
 
-def records(dice: random.Random, count: int) -> list[bytes]:
+def records(dice: random.Random, count: int) -> list[Record]:
     """The first record has the first value of each column, which sets its type. The others have the remaining values, repeats and NULLs."""
-    rows: list[dict[str, Any]] = [{"id": number + 1} for number in range(count)]
+    rows: list[Record] = [{"id": number + 1} for number in range(count)]
     for name, values in VALUES.items():
         cells = [None, None, *dice.sample(values, len(values)), *dice.choices([*values, None], k=count)][: count - 1]
         dice.shuffle(cells)
         for row, cell in zip(rows, [values[0], *cells], strict=True):
             if cell is not None:
                 row[name] = cell
-    return [json.dumps(row).encode() for row in rows]
+    return rows
 
 
-def create(streams: Streams, dice: random.Random) -> None:
-    """Leaves two thirds of each table in two chunks, and the rest in the log."""
-    tables = {name: records(dice, count) for name, count in ROWS.items()}
+def thirds(rows: list[Record]) -> list[list[Record]]:
+    return [rows[third * len(rows) // 3 : (third + 1) * len(rows) // 3] for third in range(3)]
+
+
+def large_parts(dice: random.Random) -> list[list[Record]]:
+    """Returns a file that lacks columns, one whose strings are unique, one whose strings repeat, and the unsealed records."""
+    old, repeating, unsealed = (records(dice, 24) for _ in range(3))
+    old = [{name: value for name, value in row.items() if name not in LATE_COLUMNS} for row in old]
+    for letter, part in zip("abc", (old, repeating, unsealed), strict=True):
+        # The first entries of these dictionaries have the same length and prefix, and so the same string view.
+        for row in part[::8]:
+            row["s"] = f"a long string {letter}"
+    plain: list[Record] = [{"s": f"a unique string {number}", "doc": {"a": number % 3, "c": number}} for number in range(PLAIN_ROWS)]
+    for name in "n", "x", "ok", "seen":
+        for row, cell in zip(plain, dice.choices([*VALUES[name], None], k=PLAIN_ROWS), strict=True):
+            if cell is not None:
+                row[name] = cell
+    for number, row in enumerate([*old, *plain, *repeating, *unsealed], 1):
+        row |= {"id": number, "code": str(number % 5) if row.get("ok") else "none"}
+    return [old, plain, repeating, unsealed]
+
+
+def create(streams: Streams, dice: random.Random, has_large_table: bool) -> list[str]:
+    """Seals each part of a table but the last, which stays in the log. Returns the names of the tables."""
+    tables = {name: thirds(records(dice, count)) for name, count in ROWS.items()}
+    if has_large_table:
+        tables["v"] = large_parts(dice)
+    pins = {name: dict(PINS) for name in tables}
+
+    def send(name: str, rows: list[Record]) -> None:
+        for path in [path for path in pins[name] if any(path in row for row in rows)]:
+            streams.pin(name, path, pins[name].pop(path))
+        streams.daemon.post(name, "\n".join(map(json.dumps, rows)).encode(), Content_Type="application/x-ndjson")
+
     streams.restart(AT_ONCE)
-    for name in tables:
-        for path, kind in PINS.items():
-            streams.pin(name, path, kind)
-    for third in range(3):
-        if third == 2:
-            streams.restart(NEVER)
-        for name, rows in tables.items():
-            streams.send(name, rows[third * len(rows) // 3 : (third + 1) * len(rows) // 3])
-        if third < 2:
-            streams.await_seals()
-    # A repeated key fills the binary column `_raw`.
-    for name, count in ROWS.items():
-        streams.daemon.post(name, b'{"id":%d,"n":1,"n":1}' % (count + 1))
+    for step in range(max(map(len, tables.values())) - 1):
+        for name, parts in tables.items():
+            if step < len(parts) - 1:
+                send(name, parts[step])
+        streams.await_seals()
+    streams.restart(NEVER)
+    for name, parts in tables.items():
+        send(name, parts[-1])
+        # A repeated key fills the binary column `_raw`.
+        streams.daemon.post(name, b'{"id":%d,"n":1,"n":1}' % (sum(map(len, parts)) + 1))
     assert streams.unsealed() > 0
+    if has_large_table:
+        check_files(streams)
+    return list(tables)
+
+
+def check_files(streams: Streams) -> None:
+    """Fails if the sealer no longer writes the kinds of files that `v` is meant to have."""
+    kinds = set()
+    for path in (streams.daemon.place / "data").glob("**/v/**/*.parquet"):
+        group = pyarrow.parquet.read_metadata(path).row_group(0)
+        columns = {column.path_in_schema: column for column in map(group.column, range(group.num_columns))}
+        kinds.add(("doc" in columns, columns["s"].has_dictionary_page))
+    assert kinds == {(False, True), (True, False), (True, True)}

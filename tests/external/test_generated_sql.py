@@ -6,6 +6,7 @@ The reference is DuckDB for HTTP, and PostgreSQL for the PostgreSQL port.
 import collections
 import pathlib
 import random
+import re
 from collections.abc import Iterator
 
 import pyarrow
@@ -17,7 +18,9 @@ from query_client import ARROW, ask
 from sql_comparison import FINDINGS, Outcome, Reference, Verdict, compare
 from sql_duckdb import DuckDb
 from sql_generator import Generator, Phrase, shrink
+from sql_grammar_postgres import portable
 from sql_postgres import Postgres
+from sql_rules import GUARDED_CASTS, RULES
 from stream_daemon import idle_daemon  # noqa: F401 - a fixture
 from stream_engines import Streams, connected_streams  # noqa: F401 - a fixture
 
@@ -26,29 +29,36 @@ POSTGRES_PORT = 5433
 # These limits keep the test from passing with queries that were never compared.
 SHARES_MAX = {Verdict.REFUSED: 0.06, Verdict.NO_REFERENCE: 0.04}
 SHRUNK_FINDINGS_MAX = 10
+RULE_TEMPLATES = [template for rule in RULES.values() for template in rule.templates]
 IN_PROVE = pytest.mark.prove(part="generated SQL")
+WITH_SMALL_TABLES = pytest.mark.parametrize("has_large_table", [False], ids=["small"])
 
 
-def load_tables(reference: Reference) -> None:
-    for name in sql_tables.ROWS:
+def load_tables(reference: Reference, names: list[str]) -> None:
+    for name in names:
         reference.load(name, pyarrow.ipc.open_stream(ask(f"SELECT * FROM {name}", Accept=ARROW)).read_all())
 
 
 @pytest.fixture
-def duckdb(streams: Streams, dice: random.Random) -> DuckDb:
-    sql_tables.create(streams, dice)
+def has_large_table() -> bool:
+    return True
+
+
+@pytest.fixture
+def duckdb(streams: Streams, dice: random.Random, has_large_table: bool) -> DuckDb:
+    names = sql_tables.create(streams, dice, has_large_table)
     reference = DuckDb()
-    load_tables(reference)
+    load_tables(reference, names)
     return reference
 
 
 @pytest.fixture
-def postgres(streams: Streams, dice: random.Random) -> Iterator[Postgres]:
+def postgres(streams: Streams, dice: random.Random, has_large_table: bool) -> Iterator[Postgres]:
     streams.options = ["--postgres", str(POSTGRES_PORT)]
-    sql_tables.create(streams, dice)
+    names = sql_tables.create(streams, dice, has_large_table)
     with postgresql() as server, server.connect() as real, Endpoint(POSTGRES_PORT).connect() as own:
         reference = Postgres(real, own)
-        load_tables(reference)
+        load_tables(reference, names)
         yield reference
 
 
@@ -58,10 +68,22 @@ def report(query: Phrase, outcome: Outcome, reference: Reference) -> str:
     return f"{outcome.verdict.value}: {smallest.sql()}\n  {detail}\n  shrunk from: {query.sql()}"
 
 
-def check_generated_queries(reference: Reference, dice: random.Random, sweeps: int, count: int) -> None:
+def check_rules_apply(reference: Reference, generator: Generator) -> None:
+    for name, rule in RULES.items():
+        if isinstance(reference, Postgres) and not rule.applies_on_port:
+            continue
+        query = generator.query_like(rule.templates[0])
+        plan = str(reference.run_own(f"EXPLAIN {query.sql()}"))
+        assert re.search(rule.plan, plan), (name, query.sql(), plan)
+    for sql in GUARDED_CASTS:
+        assert compare(Phrase("projection", sql), reference) == Outcome(Verdict.EQUAL), sql
+
+
+def check_generated_queries(reference: Reference, dice: random.Random, sweeps: int, count: int, templates: list[str]) -> None:
     generator = Generator(reference.grammar, dice)
     results = [(query, compare(query, reference, expects_errors=True)) for _ in range(sweeps) for query in generator.operations()]
     results += [(query, compare(query, reference)) for query in (generator.query() for _ in range(count))]
+    results += [(query, compare(query, reference)) for query in map(generator.query_like, templates * sweeps**2)]
     counts = collections.Counter(outcome.verdict for _, outcome in results)
     print(f"{len(results)} queries:", ", ".join(f"{counts[verdict]} {verdict.value}" for verdict in Verdict))
     findings = [(query, outcome) for query, outcome in results if outcome.verdict in FINDINGS]
@@ -69,6 +91,7 @@ def check_generated_queries(reference: Reference, dice: random.Random, sweeps: i
     for verdict, share in SHARES_MAX.items():
         messages = collections.Counter(outcome.detail for _, outcome in results if outcome.verdict == verdict)
         assert counts[verdict] <= share * len(results), (verdict.value, messages.most_common(10))
+    check_rules_apply(reference, generator)
 
 
 def check_listed_differences(reference: Reference, page: str, heading: str) -> None:
@@ -83,9 +106,10 @@ def check_listed_differences(reference: Reference, page: str, heading: str) -> N
 
 @pytest.mark.parametrize(("sweeps", "count"), [(1, 250), pytest.param(8, 6000, marks=IN_PROVE)])
 def test_generated_queries_are_right_refused_or_listed(duckdb: DuckDb, dice: random.Random, sweeps: int, count: int) -> None:
-    check_generated_queries(duckdb, dice, sweeps, count)
+    check_generated_queries(duckdb, dice, sweeps, count, RULE_TEMPLATES)
 
 
+@WITH_SMALL_TABLES
 def test_the_manual_lists_the_differences_that_the_test_accepts(duckdb: DuckDb) -> None:
     check_listed_differences(duckdb, "sql.md", "Differences from DuckDB")
 
@@ -97,8 +121,9 @@ def test_the_manual_lists_the_differences_that_the_test_accepts(duckdb: DuckDb) 
 def test_generated_queries_have_the_meaning_of_postgresql_on_its_port(postgres: Postgres, dice: random.Random, zone: str, sweeps: int, count: int) -> None:
     postgres.set_time_zone(zone)
     dice.seed(f"{dice.random()} {zone}")
-    check_generated_queries(postgres, dice, sweeps, count)
+    check_generated_queries(postgres, dice, sweeps, count, portable(RULE_TEMPLATES))
 
 
+@WITH_SMALL_TABLES
 def test_the_manual_lists_the_differences_from_postgresql_that_the_test_accepts(postgres: Postgres) -> None:
     check_listed_differences(postgres, "postgres.md", "Differences from PostgreSQL")
