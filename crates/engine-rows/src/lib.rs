@@ -2,27 +2,38 @@
 //! queries: its syntax tree visitors would take minutes to optimise.
 
 mod arg_extreme;
+mod candidates;
+mod dictionary;
+mod first_last;
 mod intervals;
 mod json;
 mod json_path;
 mod json_scan;
 mod kernels;
+mod operator;
 mod percentiles;
+mod positions;
 pub mod postgres;
 mod rounding;
 mod sliding;
 mod sorted_lists;
 mod strings;
 mod timestamps;
+mod top_rows;
 mod types;
 mod windows;
 mod writer;
 
 pub use arg_extreme::arg_extreme_functions;
+pub use candidates::RowLimit;
+pub use dictionary::{ExprCacher, FewGroups};
+pub use first_last::grouped_first_last;
 pub use intervals::{divide_intervals, multiply_intervals, normalize_intervals, parse_interval};
 pub use json_path::{ExtractMode, PathSyntax, json_extract, to_json};
 pub use kernels::{canonical_nans, compare_nested, divide_integers, query_error};
+pub use operator::BatchOperator;
 pub use percentiles::{PercentileKind, percentile_function};
+pub use positions::{PositionWindow, RankKind, have_same_stable_keys};
 pub use rounding::{round_doubles, round_timestamps};
 pub use sliding::sliding_function;
 pub use sorted_lists::sorted_values_function;
@@ -31,6 +42,7 @@ pub use strings::{
     regexp_templates, substring,
 };
 pub use timestamps::{at_time_zones, date_diff};
+pub use top_rows::{Ranking, TopRows};
 pub use types::{is_string, sql_type_name};
 pub use windows::WindowPartitions;
 pub use writer::ResultWriter;

@@ -10,8 +10,10 @@ use datafusion::common::utils::evaluate_partition_ranges;
 use datafusion::error::Result;
 use datafusion::physical_plan::WindowExpr;
 
+use crate::operator::BatchOperator;
+
 /// Buffers rows until their window partition is complete, and then adds a column for each function.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct WindowPartitions {
     /// They all have the same `PARTITION BY`.
     functions: Vec<Arc<dyn WindowExpr>>,
@@ -26,8 +28,21 @@ impl WindowPartitions {
         WindowPartitions { functions, output_schema, pending: Vec::new() }
     }
 
+    fn begins_partition(&self, batch: &RecordBatch) -> Result<bool> {
+        let Some(previous) = self.pending.last() else { return Ok(false) };
+        let neighbours = [previous.slice(previous.num_rows() - 1, 1), batch.slice(0, 1)];
+        Ok(self.partitions(&concat_batches(&batch.schema(), &neighbours)?)?.len() > 1)
+    }
+
+    fn partitions(&self, batch: &RecordBatch) -> Result<Vec<Range<usize>>> {
+        let keys = self.functions.first().map(|function| partition_keys(function.as_ref(), batch));
+        evaluate_partition_ranges(batch.num_rows(), &keys.transpose()?.unwrap_or_default())
+    }
+}
+
+impl BatchOperator for WindowPartitions {
     /// Takes the next rows, and returns the partitions that they complete. The rows of a partition must be adjacent.
-    pub fn push(&mut self, batch: &RecordBatch) -> Result<Option<RecordBatch>> {
+    fn push(&mut self, batch: &RecordBatch) -> Result<Option<RecordBatch>> {
         if batch.num_rows() == 0 {
             return Ok(None);
         }
@@ -43,8 +58,8 @@ impl WindowPartitions {
         Ok(output)
     }
 
-    /// Returns the buffered rows with their results. Call it at the end of the input.
-    pub fn flush(&mut self) -> Result<Option<RecordBatch>> {
+    /// Returns the buffered rows with their results.
+    fn flush(&mut self) -> Result<Option<RecordBatch>> {
         let Some(schema) = self.pending.first().map(RecordBatch::schema) else { return Ok(None) };
         let batch = concat_batches(&schema, &std::mem::take(&mut self.pending))?;
         let mut results: Vec<Vec<ArrayRef>> = vec![Vec::new(); self.functions.len()];
@@ -60,21 +75,9 @@ impl WindowPartitions {
         }
         Ok(Some(RecordBatch::try_new(Arc::clone(&self.output_schema), columns)?))
     }
+}
 
-    fn begins_partition(&self, batch: &RecordBatch) -> Result<bool> {
-        let Some(previous) = self.pending.last() else { return Ok(false) };
-        let neighbours = [previous.slice(previous.num_rows() - 1, 1), batch.slice(0, 1)];
-        Ok(self.partitions(&concat_batches(&batch.schema(), &neighbours)?)?.len() > 1)
-    }
-
-    fn partitions(&self, batch: &RecordBatch) -> Result<Vec<Range<usize>>> {
-        let mut keys = Vec::new();
-        for key in self.functions.iter().take(1).flat_map(|function| function.partition_by()) {
-            keys.push(SortColumn {
-                values: key.evaluate(batch)?.into_array(batch.num_rows())?,
-                options: None,
-            });
-        }
-        evaluate_partition_ranges(batch.num_rows(), &keys)
-    }
+pub(crate) fn partition_keys(function: &dyn WindowExpr, batch: &RecordBatch) -> Result<Vec<SortColumn>> {
+    let values = function.partition_by().iter().map(|key| key.evaluate(batch)?.into_array(batch.num_rows()));
+    values.map(|values| Ok(SortColumn { values: values?, options: None })).collect()
 }

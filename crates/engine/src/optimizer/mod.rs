@@ -1,13 +1,21 @@
 //! Rewrites of query plans, so that they run in bounded memory, and give the same result if they spill.
 
+mod cached_exprs;
 mod distinct_counts;
+mod few_groups;
 mod field_pushdown;
+mod first_last;
 mod group_estimate;
 mod input_order;
+mod join_filters;
 mod merge_joins;
+mod operator;
+mod shared_percentiles;
 mod sort_limits;
 mod sorted_lists;
 mod top_k;
+mod top_rows;
+mod utc_times;
 mod windows;
 
 use std::sync::Arc;
@@ -25,6 +33,7 @@ pub(crate) fn with_rules(builder: SessionStateBuilder, mode: MemoryMode) -> Sess
     let estimates = StatisticsRegistry::with_providers(vec![Arc::new(group_estimate::GroupEstimate)]);
     let mut builder = builder.with_statistics_registry(estimates);
     let mut physical_rules = PhysicalOptimizer::new().rules;
+    join_filters::wrap_pushdown(&mut physical_rules);
     physical_rules.insert(0, Arc::new(sort_limits::SeparateSortLimits));
     if mode == MemoryMode::LowMemory {
         builder = builder.with_optimizer_rule(Arc::new(distinct_counts::DistinctCountsBySorting));
@@ -34,9 +43,17 @@ pub(crate) fn with_rules(builder: SessionStateBuilder, mode: MemoryMode) -> Sess
     } else {
         // This rule needs more memory than `DataFusion`'s plan, which can sort its input and finish one group at a time.
         builder = builder.with_optimizer_rule(Arc::new(sorted_lists::SortListsAfterGrouping));
+        // These two trade memory for speed: they hold several rows for each key.
+        builder = builder.with_optimizer_rule(Arc::new(first_last::GroupedFirstLast));
+        physical_rules.push(Arc::new(top_rows::SortOnlyTopRows));
+        // The memory pool does not count the caches of these two.
+        physical_rules.push(Arc::new(cached_exprs::CacheExprs));
+        physical_rules.push(Arc::new(few_groups::AggregateFewGroups));
     }
     physical_rules.push(Arc::new(windows::StreamWindows));
     builder
+        .with_optimizer_rule(Arc::new(shared_percentiles::SharePercentiles))
+        .with_optimizer_rule(Arc::new(utc_times::UtcArithmetic))
         .with_optimizer_rule(Arc::new(field_pushdown::QualifyJoinKeys))
         .with_physical_optimizer_rules(physical_rules)
 }
