@@ -22,6 +22,12 @@ const SEALER = "sealer";
 const CONSUMERS_MAX = 100;
 const MISFITS_MAX = 20;
 
+/** What a column of timestamps loses if it is pinned as a number. */
+const PIN_LOSSES = new Map([
+  ["long", ", which moves earlier values with a fraction to _rest"],
+  ["double", ", which rounds earlier values beyond 2^53"],
+]);
+
 const MINUTE_MS = 60_000;
 
 /** The daemon counts records from its start on. These are a stream's earlier ones, by their minute since 1970. */
@@ -222,7 +228,10 @@ function drawColumns({ name, columns, notes, erasing, rows: left, next }) {
     const values = counted(misfits, "value does", "values do");
     const what = `${values} not fit the column ${column}, whose type is ${type}.`;
     const where = `The column _rest has ${misfits === 1 ? "it, in" : "them, beginning with"} record ${number(first ?? 0)}.`;
-    const step = mend ? ` To move ${misfits === 1 ? "it" : "them"} into the column, pin its type as ${mend}:` : "";
+    const loss = (type === "time" && PIN_LOSSES.get(mend ?? "")) || "";
+    const step = mend
+      ? ` To move ${misfits === 1 ? "it" : "them"} into the column, pin its type as ${mend}${loss}:`
+      : "";
     const pin = mend ? [copyable(command("stream pin", [name, path, mend]))] : [];
     return element("li", {}, element("strong", {}, what), element("p", {}, where + step), ...pin);
   });
