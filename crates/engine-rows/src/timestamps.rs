@@ -93,6 +93,11 @@ pub(crate) fn for_each_key(
     output: &DataType,
     kernel: impl Fn(&str, &UInt64Array) -> Result<ArrayRef>,
 ) -> Result<ArrayRef> {
+    if let Some(Some(first)) = keys.iter().next()
+        && keys.iter().all(|key| key == Some(first))
+    {
+        return kernel(first, &UInt64Array::from_iter_values(0..keys.len() as u64));
+    }
     let mut groups: BTreeMap<Option<&str>, (usize, Vec<u64>)> = BTreeMap::new();
     let mut sources = Vec::with_capacity(keys.len());
     for (row, key) in (0..).zip(keys) {

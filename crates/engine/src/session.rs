@@ -21,7 +21,7 @@ use crate::semantics::Semantics;
 use crate::spill::SpillFiles;
 use crate::table::{RangeCache, RecordLimitPushdown, RecordOrder, STORE_URL, ServerStore, with_string_views};
 
-const SETTINGS: [(&str, &str); 6] = [
+const SETTINGS: [(&str, &str); 8] = [
     ("sql_parser.collect_spans", "true"),
     ("execution.time_zone", "UTC"),
     ("execution.parquet.pushdown_filters", "true"),
@@ -29,6 +29,9 @@ const SETTINGS: [(&str, &str); 6] = [
     // `DataFusion`'s defaults for these two sort buffers assume far more memory than the engine process has.
     ("execution.sort_spill_reservation_bytes", "1048576"),
     ("execution.sort_pushdown_buffer_capacity", "16777216"),
+    // Up to this size, all threads share one hash table, so that the larger side of a join need not be repartitioned.
+    ("optimizer.hash_join_single_partition_threshold", "67108864"),
+    ("optimizer.hash_join_single_partition_threshold_rows", "1048576"),
 ];
 
 pub(crate) struct Session {
