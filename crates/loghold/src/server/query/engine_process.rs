@@ -32,6 +32,10 @@ pub(super) const ENGINE_REQUESTS_MAX: usize = 6;
 /// How much of the engine's stderr is kept to diagnose a crash.
 const STDERR_BYTES_MAX: u64 = 4096;
 
+/// Makes glibc request transparent huge pages for large allocations, such as hash tables. They then cause fewer page
+/// faults and TLB misses. The memory limit counts mappings, so it is not affected. There is no `mallopt` for this.
+const HUGE_PAGES: &str = "glibc.malloc.hugetlb=1";
+
 /// One item of a streamed query result. The last item is `Ok(None)` or an error.
 pub(in crate::server) type ResultPiece = Result<Option<Bytes>, QueryError>;
 
@@ -91,7 +95,10 @@ impl EngineProcess {
         // `/proc/self/exe` refers to the running binary even after an upgrade has replaced its file.
         let mut command = Command::new("/proc/self/exe");
         command.arg0("loghold").args([ENGINE_FLAG, &limits.memory.to_string(), mode.name()]);
-        command.env_clear().current_dir(spill_dir.as_deref().unwrap_or(Path::new("/")));
+        command
+            .env_clear()
+            .env("GLIBC_TUNABLES", HUGE_PAGES)
+            .current_dir(spill_dir.as_deref().unwrap_or(Path::new("/")));
         command
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
