@@ -195,11 +195,20 @@ impl QueryPool {
         let place = self.queue.enter(query)?;
         let mut admitted = pin!(place.admitted());
         let mut usage = Usage::default();
+        let mut was_preempted = false;
         while usage.is_short(self.limits.progress_timeout) {
+            // A preempted turn is wasted CPU time, which slows the regular engines. So while they work off a burst, such
+            // as the panels of a dashboard, each query gets only its first turn.
+            let next_turn = async {
+                if was_preempted {
+                    place.stalled().await;
+                }
+                self.short_lane.acquire(usage).await
+            };
             let turn = tokio::select! {
                 biased;
                 permit = &mut admitted => return permit.map(Admission::Admitted),
-                turn = self.short_lane.acquire(usage) => turn,
+                turn = next_turn => turn,
             };
             // A regular engine that becomes free waits for one time slice, in which a short query finishes.
             let admitted_later = async {
@@ -215,7 +224,7 @@ impl QueryPool {
             match outcome {
                 Some(Err(error)) if !is_the_fault_of_the_query(&error) => break,
                 Some(outcome) => return outcome,
-                None => {}
+                None => was_preempted = true,
             }
         }
         admitted.await.map(Admission::Admitted)

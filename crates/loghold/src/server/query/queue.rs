@@ -1,12 +1,14 @@
 //! `QueryQueue`: admission control for the regular engines, first come, first served.
 
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use host::locked;
 use quantity::show_duration;
 use query_wire::{Query, QueryError, QueryErrorKind};
 use tokio::sync::{Semaphore, SemaphorePermit};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::server::config::QueryLimits;
 
@@ -22,6 +24,12 @@ const QUEUE_TIMEOUT_MIN: Duration = Duration::from_secs(10);
 /// A query that has waited this long is overdue. Short queries finish earlier, so they evict no stalled client.
 const OVERDUE_AFTER: Duration = Duration::from_secs(1);
 
+/// The queue is stalled once it has admitted no query for this long.
+const STALLED_AFTER: Duration = Duration::from_secs(2);
+
+/// A query that has waited this long counts as stalled even in a queue that moves, because that queue may be very long.
+const MOVING_WAIT_MAX: Duration = Duration::from_secs(10);
+
 #[derive(Debug)]
 pub(super) struct QueryQueue {
     limits: QueryLimits,
@@ -30,11 +38,13 @@ pub(super) struct QueryQueue {
     places: Semaphore,
     queued: AtomicU64,
     overdue: AtomicU64,
+    last_admission: Mutex<Instant>,
 }
 
 /// A query's place in the queue.
 pub(super) struct Place<'q> {
     queue: &'q QueryQueue,
+    entered_at: Instant,
     _permit: SemaphorePermit<'q>,
     _queued: Counted<'q>,
 }
@@ -50,12 +60,17 @@ impl QueryQueue {
             places: Semaphore::new(limits.queue_length),
             queued: AtomicU64::new(0),
             overdue: AtomicU64::new(0),
+            last_admission: Mutex::new(Instant::now()),
         }
     }
 
     /// Returns the permit for a regular engine if one is free, which implies that no query waits.
     pub(super) fn try_admit(&self) -> Option<SemaphorePermit<'_>> {
-        self.run_permits.try_acquire().ok()
+        self.run_permits.try_acquire().ok().inspect(|_| self.record_admission())
+    }
+
+    fn record_admission(&self) {
+        *locked(&self.last_admission) = Instant::now();
     }
 
     /// Takes a place in the queue. Fails if it is full.
@@ -63,7 +78,12 @@ impl QueryQueue {
         let bytes = query.size_bytes();
         let places = u32::try_from(1 + bytes / BYTES_PER_PLACE).unwrap_or(u32::MAX);
         let permit = self.places.try_acquire_many(places).map_err(|_| self.busy("the queue is full"))?;
-        Ok(Place { queue: self, _permit: permit, _queued: Counted::new(&self.queued) })
+        Ok(Place {
+            queue: self,
+            entered_at: Instant::now(),
+            _permit: permit,
+            _queued: Counted::new(&self.queued),
+        })
     }
 
     fn busy(&self, reason: &str) -> QueryError {
@@ -98,7 +118,21 @@ impl<'q> Place<'q> {
             permit = timeout(limit, queue.run_permits.acquire()) => permit.ok().and_then(Result::ok),
             never = become_overdue => never,
         };
-        permit.ok_or_else(|| queue.busy(&format!("this one has waited for {}", show_duration(limit))))
+        permit
+            .inspect(|_| queue.record_admission())
+            .ok_or_else(|| queue.busy(&format!("this one has waited for {}", show_duration(limit))))
+    }
+
+    /// Returns once the query cannot expect a regular engine soon.
+    pub(super) async fn stalled(&self) {
+        loop {
+            let last_admission = *locked(&self.queue.last_admission);
+            let deadline = (last_admission + STALLED_AFTER).min(self.entered_at + MOVING_WAIT_MAX);
+            if deadline <= Instant::now() {
+                return;
+            }
+            sleep_until(deadline).await;
+        }
     }
 }
 
@@ -119,7 +153,6 @@ impl Drop for Counted<'_> {
 mod tests {
     use futures_util::future::join_all;
     use query_wire::Format;
-    use tokio::time::Instant;
 
     use super::*;
 
@@ -155,6 +188,25 @@ mod tests {
         assert_eq!(join_all((0..23).map(run)).await, expected);
         assert_eq!(queue.states(), [("running", 0), ("queued", 0)]);
         assert!(!queue.has_overdue_queries());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_query_is_stalled_when_the_queue_stops_or_is_too_long() {
+        for (admissions, expected_seconds) in [(1, 2), (4, 5), (30, 10)] {
+            let (queue, started_at) = (queue(), Instant::now());
+            let place = queue.enter(&query(10)).unwrap();
+            let admit_each_second = async {
+                for _ in 0..admissions {
+                    drop(queue.enter(&query(10)).unwrap().admitted().await);
+                    sleep(Duration::from_secs(1)).await;
+                }
+            };
+            let stalled = async {
+                place.stalled().await;
+                started_at.elapsed().as_secs()
+            };
+            assert_eq!(tokio::join!(admit_each_second, stalled).1, expected_seconds);
+        }
     }
 
     #[tokio::test(start_paused = true)]
