@@ -505,6 +505,7 @@ CLAUSES = {
     # Expressions of one string column. Some are not NULL where the column is.
     "of_text": words("""lower(<text_column>) | length(<text_column>) | substr(<text_column>, 2) | concat(<text_column>, '.') | (<json_column> ->> 'a')
         | CASE WHEN <text_column#1> LIKE 'a%' THEN 'a' ELSE coalesce(<text_column#1>, 'none') END"""),
+    "text_in_list": words("tags[1] | items[-1].s"),
     "text_test": words("""<text_column> <not> LIKE '%1%' | coalesce(<text_column>, 'b') <not> IN ('a', 'b', '1', '') | (<of_text>) IS <not> NULL
         | (<json_column> ->> 'a') <compares> '1'"""),
     "shared": words("n | s | x | price | due | seen | ok"),

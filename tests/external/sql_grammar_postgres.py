@@ -296,6 +296,7 @@ OWN_PHRASES = {
     "any": words("<int> | <T> | <T> | <T> | <T> | <T> | <T> | <list> | <json> | <blob>"),
     "inexact": words("""power(<double>, 2) | (<index> ^ <count>) | ln(1 + abs(<double>)) | log(1 + abs(<double>)) | ln(<double>) | exp(<index>)
         | (<decimal> / nullif(<decimal>, 0)) | (<int> / 3.0) | (<decimal> / <int>) | CAST(<timestamp> AS TIME) | CAST(<double> AS real)"""),
+    "text_in_list": words("(tags ->> 0) | (items #>> '{-1,s}')"),
     "matches": words("~ | ~* | !~ | !~*"),
     "pattern": words("'a%' | '%' | '_' | '' | '%b' | '%\\%' | 'a\\_b' | '%Ø' | '__' | 'x%y' | '%/%' ESCAPE '/' | '%\\%' ESCAPE ''"),
     "similar": words("'a%' | '%(a|b)' | '_' | '[0-9]+' | 'a.b' | 'x_y' | '%\\%'"),

@@ -25,6 +25,7 @@ RULES = {
             SELECT left(s, 15), count(*), sum(length(digits)), count(*) FILTER (WHERE <text_test>) FROM v GROUP BY 1
             SELECT id, <of_text>, <of_text> FROM v WHERE <text_test> AND <sample>
             SELECT count(*), <extreme>(<of_text>), <extreme>(<text>), count(<bool>) FROM v WHERE <text_test> OR <bool>
+            SELECT count(*), sum(id) FROM v WHERE coalesce(lower(digits), 'a') = <text_in_list> OR <text_in_list> = 'b'
         """),
     ),
     "few groups": Rule(

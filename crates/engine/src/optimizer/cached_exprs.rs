@@ -10,15 +10,15 @@ use datafusion::datasource::source::DataSourceExec;
 use datafusion::error::Result;
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::projection::ProjectionExprs;
-use datafusion::physical_expr_adapter::{
-    DefaultPhysicalExprAdapter, PhysicalExprAdapter, PhysicalExprAdapterFactory,
-};
+use datafusion::physical_expr_adapter::{PhysicalExprAdapter, PhysicalExprAdapterFactory};
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::aggregates::{
     AggregateExec, AggregateMode, GroupClusteringMode, PhysicalGroupBy,
 };
 use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties, Partitioning};
 use engine_rows::ExprCacher;
+
+use crate::table::FileAdapter;
 
 type Expr = Arc<dyn PhysicalExpr>;
 
@@ -124,19 +124,19 @@ struct Replacements(Arc<[(Expr, Expr)]>);
 #[derive(Debug)]
 struct ReplacingAdapter {
     replacements: Replacements,
-    default: DefaultPhysicalExprAdapter,
+    inner: FileAdapter,
 }
 
 impl PhysicalExprAdapterFactory for Replacements {
     fn create(&self, table: SchemaRef, file: SchemaRef) -> Result<Arc<dyn PhysicalExprAdapter>> {
-        let default = DefaultPhysicalExprAdapter::new(table, file);
-        Ok(Arc::new(ReplacingAdapter { replacements: self.clone(), default }))
+        let inner = FileAdapter::new(table, file);
+        Ok(Arc::new(ReplacingAdapter { replacements: self.clone(), inner }))
     }
 }
 
 impl PhysicalExprAdapter for ReplacingAdapter {
     fn rewrite(&self, expr: Expr) -> Result<Expr> {
         let replacement = self.replacements.0.iter().find(|(original, _)| Arc::ptr_eq(original, &expr));
-        self.default.rewrite(replacement.map_or(expr, |(_, cached)| Arc::clone(cached)))
+        self.inner.rewrite(replacement.map_or(expr, |(_, cached)| Arc::clone(cached)))
     }
 }

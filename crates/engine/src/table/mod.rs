@@ -4,6 +4,7 @@
 //! never renamed: an older file can only lack columns, or have a long where the table now has a double. On the
 //! `PostgreSQL` port, files can also have a decimal where the table has a long.
 
+mod adapter;
 mod limit_pushdown;
 mod page_index;
 mod pruning;
@@ -32,6 +33,8 @@ use query_wire::{DataFile, EngineRequest, TableSnapshot};
 use crate::error::external_error;
 use crate::ipc::ServerLink;
 use crate::semantics::Semantics;
+pub(crate) use crate::table::adapter::FileAdapter;
+use crate::table::adapter::FileAdapterFactory;
 use crate::table::limit_pushdown::RecordLimit;
 pub(crate) use crate::table::limit_pushdown::RecordLimitPushdown;
 use crate::table::page_index::WithPageIndex;
@@ -158,6 +161,7 @@ impl TableProvider for ServerTable {
         let ordering = record_ordering(&schema).filter(|_| self.is_ordered);
         let scan = FileScanConfigBuilder::new(ObjectStoreUrl::parse(STORE_URL)?, Arc::new(source))
             .with_file_groups(groups)
+            .with_expr_adapter(Some(Arc::new(FileAdapterFactory)))
             .with_preserve_order(state.config().target_partitions() == 1)
             .with_output_ordering(ordering.into_iter().collect())
             .with_statistics(scan_statistics(rows, &schema))
