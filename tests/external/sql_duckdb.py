@@ -24,6 +24,8 @@ EXPONENT_LITERAL = re.compile(r"\(?(-?[\d.]+e\d+)\)?")
 # The last two parts of these templates are their operands.
 ARITHMETIC = {"(<double> + <number>)", "(<number> - <double>)", "(<double> * <number>)"}
 MERGING = re.compile(r"(coalesce|nullif|greatest|least|if)\(|CASE .* ELSE ")
+# A call that interpolates, with its fraction and what follows it.
+PERCENTILE = re.compile(r"(?:median|quantile_cont)\(<number#1>(?:, ([\d.]+))?\)( FILTER \(WHERE <bool#2>\)| OVER \(<frame#2>\))?")
 
 
 def operand(phrase: Phrase) -> Phrase:
@@ -62,8 +64,35 @@ def with_whole_fractions(phrase: Phrase) -> Phrase:
     return dataclasses.replace(phrase, parts=tuple(parts))
 
 
+def with_own_percentiles(phrase: Phrase) -> Phrase:
+    """Turns months into days, and rounds decimals with places toward zero. DuckDB rounds a wide decimal down, so a negative result is mirrored."""
+
+    def toward_zero(call: re.Match[str]) -> str:
+        fraction, rest = float(call[1] or 0.5), call[2] or ""
+        mirrored = f"quantile_cont(- <number#1>, {1 - fraction}){rest}"
+        rounded = f"CAST(CASE WHEN {call[0]} >= 0 THEN {call[0]} ELSE - {mirrored} END AS DECIMAL(38, 15))"
+        exact = f"quantile_cont(CAST(<number#1> AS DECIMAL(38, 15)), {fraction}){rest}"
+        return f"if(typeof({call[0]}) LIKE '%,0)', {exact}, {rounded})"
+
+    template, parts = phrase.template, phrase.parts
+    if template.startswith("<statistic>") and parts[0].template.startswith(("median", "quantile_cont")):
+        call = parts[0].template.replace("<number>", "<number#1>")
+        template, parts = call + template.removeprefix("<statistic>").replace(">", "#2>"), (*parts[0].parts, *parts[1:])
+    if PERCENTILE.search(template) and any(part.kind == "number" and operand(part).kind == "decimal" and operand(part).parts for part in parts):
+        phrase = dataclasses.replace(phrase, template=PERCENTILE.sub(toward_zero, template), parts=parts)
+    if "quantile_disc(<T" in template:
+        in_days = (Phrase("interval", "to_microseconds(epoch_us(<interval>))", (part,)) if part.kind == "interval" else part for part in parts)
+        phrase = dataclasses.replace(phrase, parts=tuple(in_days))
+    return phrase
+
+
 DIFFERENCES = [
-    Difference("fractional literals", "SELECT 0.1 + 0.2 = 0.3", {"(<int> * 0.1)": "($1 * 0.1e0)"}, with_decimal_literals),
+    Difference(
+        "fractional literals",
+        "SELECT 0.1 + 0.2 = 0.3",
+        {"(<int> * 0.1)": "($1 * 0.1e0)", "coalesce(<decimal>, 0.5)": "coalesce($1, 0.5::DECIMAL(30, 15))"},
+        with_decimal_literals,
+    ),
     Difference(
         "result types",
         "SELECT 1234.5625::DOUBLE::DECIMAL",
@@ -142,6 +171,7 @@ DIFFERENCES = [
             for name, operator in (("greatest", ">"), ("least", "<"))
         },
     ),
+    Difference("percentiles", "SELECT median(n::DECIMAL(38, 2)) FROM (VALUES (-1.5), (-0.01)) t(n)", adapt=with_own_percentiles),
     Difference("JSON", "SELECT 'no JSON' -> 'a'"),
 ]
 

@@ -499,6 +499,7 @@ CLAUSES = {
     """),
     # Keys with many ties, also of -0.0 and 0.0, and of NaN.
     "tied": words("n | x | digits | ok | seen | price | CASE WHEN n = 3 THEN 'NaN'::FLOAT8 ELSE x END"),
+    "group_statistic": words("<statistic> | <statistic> FILTER (WHERE <bool>)"),
     "ranks": words("rank() | dense_rank()"),
     "top": words("r = 1 | r <= <count> | 3 > r | r = 2 AND id % 2 = 0 | r = 1 OR id = 7"),
     "sample": ["(id < 50 OR id % 97 = 0 OR id > 8200)"],

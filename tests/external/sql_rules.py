@@ -33,7 +33,7 @@ RULES = {
         lines("""
             SELECT count(*), sum(c), sum(c * c), min(k), max(total) FROM (SELECT s AS k, count(*) AS c, sum(n) AS total FROM v GROUP BY s) q
             SELECT (<json_column> ->> 'a'), <tied>, <aggregate> FILTER (WHERE <bool>), count(*) FROM v GROUP BY 1, 2
-            SELECT code, <tied>, <statistic> FROM v <where> GROUP BY 1, 2
+            SELECT code, <tied>, <group_statistic> FROM v <where> GROUP BY 1, 2
             SELECT code, quantile_disc(<text>, 0.5), median(n) FROM v GROUP BY 1
         """),
     ),
