@@ -15,14 +15,15 @@ fn event(n: usize, kinds: &[&str]) -> Value {
 /// Returns the rows of a table whose files lack the column, have it with dictionaries that differ only in their bytes, and
 /// have it without a dictionary. The last rows are unsealed.
 fn fill_mixed_files(server: &mut TestServer) -> Vec<Value> {
-    let unique: Vec<String> = (0..1100).map(|n| format!("a kind of its own {n}")).collect();
+    let unique: Vec<String> = (0..8300).map(|n| format!("a kind of its own {n}")).collect();
     let unique: Vec<&str> = unique.iter().map(String::as_str).collect();
     let batch = |kinds: &[&str], rows| (0..rows).map(|n| event(n, kinds)).collect::<Vec<_>>();
     let sealed = [
         batch(&[], 5),
         batch(&["a long kind: one", "a long kind: two", "x7", ""], 50),
         batch(&["a long kind: six", "a long kind: one", "x8"], 50),
-        batch(&unique, 1101),
+        // Only a file of more than 8,192 rows can go without a dictionary.
+        batch(&unique, 8301),
     ];
     for rows in &sealed {
         server.seal("t", json!(rows).to_string());

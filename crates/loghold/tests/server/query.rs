@@ -126,7 +126,7 @@ fn an_id_lookup_and_the_newest_rows_read_little_of_a_table() {
     let lookup = format!("SELECT _record FROM t WHERE trace_id = '{}'", ids[7]);
     assert_eq!(server.rows(&lookup), json!([{"_record": 8}]));
     assert_contains(scan(&lookup), "row_groups_pruned_bloom_filter=2 total → 1 matched");
-        let cached = format!("SELECT count(*) FROM t WHERE trace_id IN ('{}', '{}')", ids[7], ids[8]);
+    let cached = format!("SELECT count(*) FROM t WHERE trace_id IN ('{}', '{}')", ids[7], ids[8]);
     assert_contains(scan(&cached), "row_groups_pruned_bloom_filter=2 total → 1 matched");
     let newest = "SELECT trace_id FROM t ORDER BY _record DESC LIMIT 3";
     assert_eq!(pluck(&server.rows(newest), "trace_id"), json!([ids[39_999], ids[39_998], ids[39_997]]));

@@ -38,7 +38,10 @@ fn sql_reads_no_file_and_changes_nothing() {
     for file in open_files(engine).iter().filter(|file| !inherited.contains(file)) {
         assert!(matches!(file.split(':').next(), Some("pipe" | "anon_inode" | "socket")), "{file}");
     }
-    assert_eq!(fs::read(format!("/proc/{engine}/environ")).unwrap(), b"GLIBC_TUNABLES=glibc.malloc.hugetlb=1\0");
+    assert_eq!(
+        fs::read(format!("/proc/{engine}/environ")).unwrap(),
+        b"GLIBC_TUNABLES=glibc.malloc.hugetlb=1\0"
+    );
     assert_eq!(fs::read(format!("/proc/{engine}/oom_score_adj")).unwrap(), b"1000\n");
     assert_eq!(getpriority_process(Some(engine)), Ok(19));
 }
