@@ -17,7 +17,9 @@ IGNORE_RULES = [line for line in (ROOT / ".dockerignore").read_text().splitlines
 
 # An inline test module ends its file. An attribute such as `#[cfg(doctest)]` also covers the attribute after it.
 TEST_CODE = re.compile(r"^#\[cfg\(test\)\]\nmod \w+ \{.*|^#\[cfg\([^\n]*test\b[^\n]*\n#\[[^\n]*", re.M | re.S)
-INCLUDED_PATH = re.compile(r'(?:\binclude(?:_str|_bytes)?!\(|#\[path =|rerun-if-changed=(?="?[\w.]))\s*"?([^"\s]+)')
+INCLUDED_PATH = re.compile(r'(?:\binclude(?:_str|_bytes)?!\((?!concat!\("page/")|#\[path =|rerun-if-changed=(?="?[\w.]))\s*"?([^"\s]+)')
+# The web UI includes its files from a list.
+PAGE_FILES = re.compile(r"embedded!\[([^]]*)\]")
 
 
 def is_ignored(path: pathlib.Path) -> bool:
@@ -80,8 +82,10 @@ def test_every_file_that_the_build_includes_is_copied(source: pathlib.Path, pack
         scripts = [pathlib.Path(target["src_path"]) for target in package["targets"] if "custom-build" in target["kind"]]
         modules = [file for file in folder.glob("src/**/*.rs") if not {"tests", "tests.rs"} & set(file.relative_to(folder).parts)]
         for file in scripts + modules:
-            included += [file.parent / path for path in INCLUDED_PATH.findall(TEST_CODE.sub("", file.read_text()))]
-    assert any(path.name == "index.html" for path in included), "the search finds the web UI"
+            code = TEST_CODE.sub("", file.read_text())
+            included += [file.parent / path for path in INCLUDED_PATH.findall(code)]
+            included += [file.parent / "page" / name for names in PAGE_FILES.findall(code) for name in re.findall(r'"([^"]+)"', names)]
+    assert {"index.html", "uPlot.iife.min.js"} <= {path.name for path in included}, "the search finds the web UI"
     assert [path for path in included if not (path.exists() and path.resolve().is_relative_to(source))] == []
 
 
