@@ -148,5 +148,6 @@ def test_a_band_of_a_hundred_thousand_ranges_is_drawn_at_once(browser, story):
 
 def test_each_file_of_the_page_is_in_the_program():
     root = pathlib.Path(__file__).parents[2] / "crates/loghold/src/server/http"
-    there = {path.name for path in (root / "page").iterdir()} - {"jsconfig.json"}
-    assert there == set(re.findall(r"page/([\w.]+)", (root / "page.rs").read_text()))
+    there = {str(path.relative_to(root / "page")) for path in (root / "page").rglob("*.*")}
+    only_for_types = {"jsconfig.json", "vendor/uPlot.d.ts"}
+    assert there - only_for_types == {"index.html", *re.findall(r'^    "([\w./]+)",$', (root / "page.rs").read_text(), re.M)}
