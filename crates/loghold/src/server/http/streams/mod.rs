@@ -154,7 +154,7 @@ impl ShowParams {
 
 impl From<ShapedColumn> for ColumnReport {
     fn from(column: ShapedColumn) -> ColumnReport {
-        let mend = advised_pin(&column).map(|kind| kind.to_string());
+        let advised_type = advised_pin(&column).map(|kind| kind.to_string());
         let ShapedColumn {
             path,
             name,
@@ -179,16 +179,16 @@ impl From<ShapedColumn> for ColumnReport {
             misfits,
             first_misfit,
             conversions,
-            mend,
+            mend: advised_type,
         }
     }
 }
 
-/// The shape knows a type that takes the misfits. A pin also rewrites the other cells, so text takes the place of a type
+/// The schema knows a type that takes the misfits. A pin also rewrites the other cells, so text takes the place of a type
 /// that may not hold those.
 fn advised_pin(column: &ShapedColumn) -> Option<Kind> {
-    let mend = column.mend?;
-    let is_narrower = match (column.kind, mend) {
+    let fitting = column.mend?;
+    let is_narrower = match (column.kind, fitting) {
         (Kind::Decimal(digits, scale), Kind::Decimal(new_digits, new_scale)) => {
             new_scale < scale || new_digits - new_scale < digits - scale
         }
@@ -196,7 +196,7 @@ fn advised_pin(column: &ShapedColumn) -> Option<Kind> {
         (Kind::Time, Kind::Long | Kind::Double) => column.conversions > 0,
         _ => false,
     };
-    Some(if is_narrower { Kind::Text } else { mend })
+    Some(if is_narrower { Kind::Text } else { fitting })
 }
 
 pub(crate) fn list(call: &RequestContext, params: ShowParams) -> Result<Json<StreamsReport>, Problem> {
