@@ -1,4 +1,4 @@
-"""Runs engines as their users do. Each reads from an S3 endpoint, with the settings of `docs/bucket-copy.md`."""
+"""Runs engines as their users do. Each reads from an S3 endpoint, with the settings of `docs/bucket-cache.md`."""
 
 import contextlib
 import json

@@ -50,7 +50,7 @@ def test_the_readme_begins_like_the_guide_and_its_bucket_is_read_through_the_dae
     first, of_bucket = examples("README.md")
     make_file, same, *_ = examples("docs/guide.md")
     assert first == same and first.promised
-    query, *_ = examples("docs/bucket-copy.md", "python")
+    query, *_ = examples("docs/bucket-cache.md", "python")
     kept = Example("sh", "ls cache/.objects | grep -c '^[0-9a-f]*$'\n", "1")
     run(idle, [make_file, first, Example("sh", "kill %1 && wait\n"), of_bucket, query, kept])
 

@@ -132,7 +132,7 @@ def test_programs_outside_of_the_workspace_run_and_survive_a_failed_sync(target:
     local = '{ let mut options = Options::new("readme-hold"); options.network = data_manager::options::Network::Private; options }'
     code = of_hold.code.replace("https://example.com/0/logs.parquet", origin.put("logs.parquet", b"PAR1"))
     (place / "src/bin/readme_hold.rs").write_text(code.replace('Options::new("hold")', local))
-    for page in ("embed-log", "embed-hold", "libraries"):
+    for page in ("embed-log", "embed-data-manager", "libraries"):
         [program] = examples(f"docs/{page}.md", "rust,no_run")
         (place / f"src/bin/{page}.rs").write_text(program.code)
     for example in EXAMPLES:
@@ -149,7 +149,7 @@ def test_programs_outside_of_the_workspace_run_and_survive_a_failed_sync(target:
     assert (place / run(target / "debug/readme_hold").strip() / "logs.parquet").read_bytes() == b"PAR1"
     shutil.rmtree(place / "orders")
     run(target / "debug/embed-log")
-    for page in ("embed-log", "embed-hold", "libraries"):
+    for page in ("embed-log", "embed-data-manager", "libraries"):
         assert f"```text\n{run(target / 'debug' / page)}```" in (ROOT / f"docs/{page}.md").read_text()
     for example, (result, file, first) in EXAMPLES.items():
         name = pathlib.Path(example).stem

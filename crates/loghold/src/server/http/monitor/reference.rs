@@ -115,7 +115,7 @@ fn the_reference_says_what_the_code_does() {
     for (name, head, rows) in [
         ("settings", SETTINGS, settings()),
         ("metrics", METRICS, metrics()),
-        ("refusals", ERROR_CODES_PAGE, codes()),
+        ("errors", ERROR_CODES_PAGE, codes()),
     ] {
         let page = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../../docs/reference/{name}.md"));
         let text = format!("{head}{rows}");
