@@ -85,16 +85,16 @@ def unpacked(place: pathlib.Path) -> dict[str, pathlib.Path]:
     """Packages all crates that can be published, and returns the directories that they unpack to."""
     packed = place / "packed"
     packages = json.loads(cargo(packed, ROOT, "metadata", "--no-deps", "--format-version", "1"))["packages"]
-    names = [package["name"] for package in packages if package["publish"] != []]
+    names = {package["name"]: f"{package['name']}-{package['version']}" for package in packages if package["publish"] != []}
     cargo(packed, ROOT, "package", "--quiet", "--allow-dirty", "--no-verify", *[word for name in names for word in ("--package", name)])
-    for name in names:
-        with tarfile.open(packed / f"package/{name}-0.1.0.crate") as crate:
+    for versioned in names.values():
+        with tarfile.open(packed / f"package/{versioned}.crate") as crate:
             # Python 3.11.3 and earlier have no filters.
             crate.extractall(packed, **({"filter": "data"} if hasattr(tarfile, "data_filter") else {}))
     # All files of a package have one old time, at which cargo would take an earlier build for fresh.
     for source in packed.rglob("*.rs"):
         source.touch()
-    return {name: packed / f"{name}-0.1.0" for name in names}
+    return {name: packed / versioned for name, versioned in names.items()}
 
 
 def test_each_package_can_be_published(place: pathlib.Path) -> None:
