@@ -231,8 +231,8 @@ def test_a_damaged_record_stops_the_table_until_it_is_given_up_as_the_manual_say
     stream.serve()
     until(lambda: "table_failing" in stream.troubles() or "job_failing" in stream.troubles(), "the damage is told")
     assert not stream.has("d.t") and "25" in stream.operator.ask("/v1/status")["troubles"][0]["what"]
-    manual = (pathlib.Path(__file__).parents[2] / "docs/single-log.md").read_text()
-    commands = manual.split("stops at a damaged record.")[1].split("```")[1].removeprefix("bash")
+    manual = (pathlib.Path(__file__).parents[2] / "docs/reference/single-log.md").read_text()
+    commands = manual.split("stops at a corrupt record.")[1].split("```")[1].removeprefix("bash")
     script = f'loghold() {{ {stream.hold.binary} "$@"; }}{commands}'
     subprocess.run(["sh", "-ec", script], cwd=stream.place, env=environment(), check=True, timeout=120)
     until(lambda: stream.has("d.t"), "the table answers")
