@@ -1,4 +1,4 @@
-"""Judges figures by their goals. docs/benchmarks.md names the same goals."""
+"""Compares benchmark results with the thresholds that the benchmarks use as regression checks."""
 
 
 def at_most(value: float, bound: float) -> str:
