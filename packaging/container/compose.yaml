@@ -1,11 +1,11 @@
-# Loghold with MinIO as its store. The daemon has no volume, because the bucket has all that it has acknowledged.
+# Loghold with MinIO as its store. Loghold needs no volume, because every acknowledged write is in the bucket.
 #
 # export LOGHOLD_TOKEN=$(openssl rand -hex 32) LOGHOLD_CATALOG_KEY=analyst:$(openssl rand -hex 32) MINIO_PASSWORD=$(openssl rand -hex 32)
 # docker compose -f packaging/container/compose.yaml up
 services:
   minio:
     image: quay.io/minio/minio:RELEASE.2025-01-20T14-49-07Z
-    # MinIO takes a folder of its disk for a bucket.
+    # MinIO treats a top-level directory as a bucket.
     entrypoint: [sh, -c, "mkdir -p /data/lake && exec minio server /data --address :9100"]
     environment:
       MINIO_ROOT_USER: loghold
@@ -26,7 +26,7 @@ services:
       AWS_ACCESS_KEY_ID: loghold
       AWS_SECRET_ACCESS_KEY: ${MINIO_PASSWORD:?}
     secrets: [keys, token]
-    # On the host, 5432 is left to a PostgreSQL that may run there.
+    # Host port 5433 avoids a conflict with a local PostgreSQL.
     ports: ["127.0.0.1:5433:5432", "127.0.0.1:9000:9000", "127.0.0.1:9092:9092", "127.0.0.1:9700:9700"]
 secrets:
   keys: {environment: LOGHOLD_CATALOG_KEY}
