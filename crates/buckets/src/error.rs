@@ -20,7 +20,7 @@ const CODE_MESSAGES: [(&[&str], &str); 8] = [
     (&["InvalidObjectState"], "the object is archived: restore it first"),
     (
         &[REQUEST_LOOP_CODE],
-        "the endpoint of the buckets leads to this daemon itself: name their real one with --source",
+        "the bucket endpoint points to this server itself: set the real endpoint with --source",
     ),
     (&["NoSuchBucket", "ContainerNotFound"], "there is no such bucket"),
     (
@@ -46,17 +46,17 @@ pub const REQUEST_LOOP_CODE: &str = "RequestLoop";
 /// Fragments of `object_store`'s messages for malformed responses. Retrying these would not help.
 const MALFORMED_RESPONSE_FRAGMENTS: [&str; 4] =
     ["non UTF-8", "non-ASCII", "Invalid last modified", "Header missing from response"];
-const MALFORMED_RESPONSE: &str = "the headers of the store's answer are not understood";
+const MALFORMED_RESPONSE: &str = "the store's response has malformed headers";
 const RANGE_IGNORED: &str =
-    "the store, or a proxy before it, ignores the header Range and sends all of an object for a part of it";
+    "the store, or a proxy in front of it, ignores the Range header and returns whole objects";
 const WRONG_REGION: &str = "the bucket is in another region: set AWS_REGION";
 const CREDENTIALS_HINT: &str =
-    "S3 takes AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_SKIP_SIGNATURE=true for a public bucket";
+    "S3 needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_SKIP_SIGNATURE=true for a public bucket";
 const PLAIN_HTTP: &str =
-    "the endpoint is not https; allow it with AWS_ALLOW_HTTP=true (or its like for Google and Azure)";
+    "the endpoint is not https; allow it with AWS_ALLOW_HTTP=true (or its equivalent for Google and Azure)";
 const FORBIDDEN: &str = "the credentials do not permit it";
 const NOT_ACCEPTED: &str = "the credentials are not accepted";
-const EXPIRED: &str = "the credentials have expired: get new ones";
+const EXPIRED: &str = "the credentials have expired: renew them";
 /// The OAuth error codes with which the token services of Google and Azure reject a key, with status 400.
 const OAUTH_REJECTIONS: [&str; 2] = ["invalid_grant", "invalid_client"];
 
@@ -86,16 +86,16 @@ impl ClassifiedError {
                 "there is no such bucket or object".to_owned()
             }
             (.., Store::NotImplemented { .. } | Store::NotSupported { .. }) => {
-                "the store cannot do this".to_owned()
+                "the store does not support this operation".to_owned()
             }
-            (.., Store::InvalidPath { .. }) => "the store names a key that is no plain path".to_owned(),
+            (.., Store::InvalidPath { .. }) => "the store returned a key that is not a plain path".to_owned(),
             (None, None, _) if text.contains("non-partial response") => RANGE_IGNORED.to_owned(),
             (None, None, _)
                 if MALFORMED_RESPONSE_FRAGMENTS.iter().any(|fragment| text.contains(fragment)) =>
             {
                 MALFORMED_RESPONSE.to_owned()
             }
-            _ if status.is_some() || code.is_some() => "the store fails".to_owned(),
+            _ if status.is_some() || code.is_some() => "the store returned an error".to_owned(),
             _ => match root_cause(error) {
                 // The failed request may have gone to a credential provider instead of the store. `object_store`'s
                 // message contains the request's URL, and every provider's URL contains one of these strings.
@@ -105,12 +105,12 @@ impl ClassifiedError {
                         .any(|word| text.to_lowercase().contains(word)) =>
                 {
                     format!(
-                        "the store, or what gives credentials for it, is not reached: {cause}; {CREDENTIALS_HINT}"
+                        "the store or its credential provider is unreachable: {cause}; {CREDENTIALS_HINT}"
                     )
                 }
-                Some(cause) => format!("the store is not reached: {cause}"),
+                Some(cause) => format!("the store is unreachable: {cause}"),
                 None if is_plain_http(error) => PLAIN_HTTP.to_owned(),
-                None => format!("no answer that is understood, or no usable credentials: {CREDENTIALS_HINT}"),
+                None => format!("no valid response, or no usable credentials: {CREDENTIALS_HINT}"),
             },
         };
         let is_transient = match status {
@@ -248,7 +248,7 @@ mod tests {
         assert!(of_key("AccessDenied").is_forbidden() && !of_key("AccessDenied").is_transient());
         assert!(of_key("403").is_forbidden() && !of_key("403").is_transient());
         assert!(of_key("SlowDown").is_rate_limited() && of_key("503").is_transient());
-        assert_eq!(of_key("InternalError").to_string(), "the store fails (InternalError)");
+        assert_eq!(of_key("InternalError").to_string(), "the store returned an error (InternalError)");
     }
 
     #[test]
@@ -262,14 +262,14 @@ mod tests {
     #[test]
     fn a_store_that_ignores_ranges_is_named() {
         let found = reason("Received non-partial response when range requested");
-        assert!(found.to_string().contains("ignores the header Range") && !found.is_transient(), "{found}");
+        assert!(found.to_string().contains("ignores the Range header") && !found.is_transient(), "{found}");
     }
 
     #[test]
     fn what_may_pass_is_tried_again() {
         let busy = reason("Server returned non-2xx status code: 503 Slow Down: <Code>SlowDown</Code>");
         assert!(busy.is_transient() && busy.status() == Some(503), "{busy}");
-        assert_eq!(busy.to_string(), "the store fails (status 503, SlowDown)");
+        assert_eq!(busy.to_string(), "the store returned an error (status 503, SlowDown)");
         assert!(reason("Server returned error response: <Code>InternalError</Code>").is_transient());
         assert!(reason("status code: 400 Bad Request: <Code>RequestTimeout</Code>").is_transient());
         assert!(reason("who knows").is_transient());

@@ -26,5 +26,5 @@ pub struct StaleResponse {
 
 /// The error source for requests that fail because the object store is unreachable. Contains the cause of that outage.
 #[derive(Clone, Debug, thiserror::Error)]
-#[error("the store does not answer: {0}")]
+#[error("the store does not respond: {0}")]
 pub struct UnreachableError(pub String);

@@ -213,8 +213,7 @@ impl Settings {
             _ => None,
         };
         opened.ok_or_else(|| {
-            let message =
-                format!("the settings of {scheme} in the environment are not complete or not valid");
+            let message = format!("the {scheme} settings in the environment are incomplete or invalid");
             InvalidSettingsError(message)
         })
     }
@@ -230,7 +229,7 @@ fn with_lister(store: impl ObjectStore + PaginatedListStore) -> (Arc<dyn ObjectS
 fn validation_error(name: &str, value: &str) -> Option<String> {
     let display_name = name.to_ascii_uppercase();
     if name.starts_with("aws_") && value.chars().any(char::is_control) {
-        return Some(format!("{display_name} has a line break or another control character in it"));
+        return Some(format!("{display_name} contains a line break or another control character"));
     }
     let is_url =
         || Url::parse(value).is_ok_and(|url| matches!(url.scheme(), "http" | "https") && url.has_host());
@@ -278,7 +277,9 @@ mod tests {
             error("AWS_ENDPOINT_URL", "localhost:9000"),
             "AWS_ENDPOINT_URL is not of the form https://HOST"
         );
-        assert!(error("AWS_SESSION_TOKEN", "hid\nden").starts_with("AWS_SESSION_TOKEN has a line break"));
+        assert!(
+            error("AWS_SESSION_TOKEN", "hid\nden").starts_with("AWS_SESSION_TOKEN contains a line break")
+        );
         assert!(open("s3", &[("AWS_REGION", "eu-west-1\n")]).is_ok(), "as secrets of Kubernetes often end");
         assert!(open("s3", &[("AWS_STS_REGIONAL_ENDPOINTS", "regional")]).is_ok(), "it is no address");
     }
@@ -287,6 +288,6 @@ mod tests {
     fn an_empty_variable_is_none_and_a_wrong_one_is_not_shown() {
         assert!(open("s3", &[("AWS_ENDPOINT", ""), ("AWS_REGION", " "), ("AWS_PROXY_URL", "")]).is_ok());
         let error = open("s3", &[("AWS_SKIP_SIGNATURE", "hidden")]).expect_err("it is no yes and no no");
-        assert_eq!(error.to_string(), "the settings of s3 in the environment are not complete or not valid");
+        assert_eq!(error.to_string(), "the s3 settings in the environment are incomplete or invalid");
     }
 }

@@ -172,7 +172,7 @@ impl Outage {
                     if is_reachable {
                         continue;
                     }
-                    (true, "it takes requests, and is silent".to_owned())
+                    (true, "it accepts requests, but they time out".to_owned())
                 }
             };
             *self.silent_until() = None;

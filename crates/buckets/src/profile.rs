@@ -54,12 +54,14 @@ pub(crate) fn settings(variables: &[(String, String)]) -> Result<Vec<(String, St
             ["sso_session", "sso_start_url", "role_arn", "credential_process", "source_profile"];
         if let Some((method, _)) = entries.iter().find(|(name, _)| unsupported.contains(&name.as_str())) {
             return Err(format!(
-                "the profile {profile:?} gets its keys by {method}, which is not done here: `aws configure export-credentials \
-                 --profile {profile} --format env` prints them as variables"
+                "the profile {profile:?} gets its keys by {method}, which is not supported: `aws configure \
+                 export-credentials --profile {profile} --format env` prints them as variables"
             ));
         }
         if !profile_exists {
-            return Err(format!("there is no profile {profile:?} in the files of `aws configure`"));
+            return Err(format!(
+                "there is no profile {profile:?} in the AWS configuration files (`aws configure`)"
+            ));
         }
     }
     // Drop the profile's keys if the environment has credentials, so that the keys of two identities are never mixed.

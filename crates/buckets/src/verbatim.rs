@@ -49,7 +49,7 @@ impl VerbatimClient {
         {
             tracing::warn!(
                 key = invalid.key.escape_debug().to_string(),
-                "a bucket has keys that are not plain paths, such as this one, and they are left out of lists"
+                "a bucket has keys that are not plain paths, such as this one; listings omit them"
             );
         }
         (rest.into(), ListEntries(entries))

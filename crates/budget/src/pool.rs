@@ -254,7 +254,7 @@ impl Drop for WaiterGuard<'_> {
 
 impl fmt::Display for PoolExhaustedError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("other requests take all memory that there is for this one")
+        f.write_str("other requests are using all the memory available to this request")
     }
 }
 

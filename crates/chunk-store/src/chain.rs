@@ -120,7 +120,7 @@ impl ManifestChain {
         self.read_on()?;
         let next = self.next_sequence();
         if let Some(later) = names.iter().filter_map(|name| sequence_of(name)).find(|later| *later > next) {
-            let what = format!("it is missing, and {} is there", manifest_name(later));
+            let what = format!("it is missing, although {} exists", manifest_name(later));
             return Err(Error::damaged(manifest_name(next), what));
         }
         self.refreshes = Some(1);
@@ -151,7 +151,7 @@ impl ManifestChain {
     pub fn refresh_whole(&mut self) -> Result<(), Error> {
         self.refresh()?;
         let name = manifest_name(self.ledger.length);
-        if self.is_intact()? { Ok(()) } else { Err(Error::damaged(name, "it is missing or different")) }
+        if self.is_intact()? { Ok(()) } else { Err(Error::damaged(name, "it is missing or has changed")) }
     }
 
     /// Returns false if the store has lost the last manifest that was read, or has another one there: it was removed
@@ -256,7 +256,8 @@ impl ManifestChain {
         let number = start.number;
         start.write(&self.store, clock)?;
         self.read_on()?;
-        let what = format!("create epoch {number}: another writer was in the way, and has written nothing");
+        let what =
+            format!("create epoch {number}: the write conflicted with another writer, which wrote nothing");
         if self.base < number { Err(Error::Store { what, is_transient: true }) } else { Ok(()) }
     }
 
@@ -270,7 +271,7 @@ impl ManifestChain {
         if sequence >= self.next_sequence() {
             self.ledger.check(entry).map_err(|flaw| Error::damaged(&name, format!("not written: {flaw}")))?;
             if !self.is_intact()? {
-                let what = "it was there before, and is missing or different now";
+                let what = "it existed earlier, but is now missing or has changed";
                 return Err(Error::damaged(manifest_name(sequence - 1), what));
             }
         }
@@ -300,10 +301,11 @@ impl ManifestChain {
         match put {
             _ if self.ledger.length > known => Ok(()),
             Err(error) => Err(error),
-            Ok(Created::Now) => Err(Error::damaged(name, "it was written, and is not there")),
+            Ok(Created::Now) => Err(Error::damaged(name, "it is missing after a successful write")),
             // A store may tell each of two simultaneous writers that the other one was first.
             Ok(Created::Before) => {
-                let what = format!("create {name}: another writer was in the way, and has written nothing");
+                let what =
+                    format!("create {name}: the write conflicted with another writer, which wrote nothing");
                 Err(Error::Store { what, is_transient: true })
             }
         }
@@ -380,7 +382,7 @@ impl ManifestChain {
                 return read.iter().try_for_each(|bytes| self.take(bytes));
             }
         }
-        let what = "reading the manifests: new epochs began all the time".to_owned();
+        let what = "reading the manifests: new epochs kept starting during the read".to_owned();
         Err(Error::Store { what, is_transient: true })
     }
 

@@ -42,7 +42,7 @@ impl ManifestChain {
                 return Ok(());
             }
         }
-        let what = "copying the manifests: the store changed all the time".to_owned();
+        let what = "copying the manifests: the store kept changing during the copy".to_owned();
         Err(Error::Store { what, is_transient: true })
     }
 

@@ -45,7 +45,7 @@ impl DiskPlace {
         if matches!(self.disk.is_in_place(), Ok(false)) {
             let root = self.disk.root().display();
             let what = format!(
-                "{root} is not the directory any more that was opened: was it moved, or a disk mounted?"
+                "{root} is no longer the directory that was opened: was it moved, or was a disk mounted over it?"
             );
             return Err(io::Error::other(what));
         }
@@ -64,7 +64,7 @@ impl DiskPlace {
         let Some(file) = opened.map_err(|error| failed(&error))? else { return Ok(None) };
         match file.len().map_err(|error| failed(&error))? {
             len if len <= bytes_max => Ok(Some((file, len))),
-            len => Err(Error::damaged(name, format!("{len} bytes are more than {bytes_max}"))),
+            len => Err(Error::damaged(name, format!("{len} bytes exceed the limit of {bytes_max}"))),
         }
     }
 
@@ -208,7 +208,7 @@ mod tests {
         assert_eq!(place.get("b", 9).unwrap().unwrap(), "new");
         assert_eq!(place.list("", "").unwrap(), ["b"]);
         let error = place.put_new("c", "lost".into()).unwrap_err();
-        assert!(error.to_string().contains("not the directory any more"), "{error}");
+        assert!(error.to_string().contains("no longer the directory"), "{error}");
         home.remove_tree(store).unwrap();
         home.rename(away, store).unwrap();
         place.put("c", "kept".into()).unwrap();
@@ -224,6 +224,6 @@ mod tests {
             disk.create_file(Path::new(&format!(".unpublished-{number}"))).unwrap();
         }
         let error = DiskPlace::new(disk).put_new("a", "new".into()).unwrap_err();
-        assert!(error.to_string().contains("too many unpublished files"), "{error}");
+        assert!(error.to_string().contains("too many unpublished temporary files"), "{error}");
     }
 }

@@ -40,7 +40,7 @@ impl Entry {
     /// Parses an entry, and checks that it is consistent.
     pub(crate) fn decode(name: &str, stored: &[u8]) -> Result<Entry, Error> {
         let bytes = &*checksum::strip(name, stored)?;
-        let unread = |error| Error::damaged(name, format!("no manifest: {error}"));
+        let unread = |error| Error::damaged(name, format!("not a valid manifest: {error}"));
         let (manifest, summary): (Manifest, _) = match without_summary(bytes) {
             Some((rest, summary)) => (
                 serde_json::from_str(&rest).map_err(unread)?,
@@ -174,6 +174,6 @@ mod tests {
         });
         assert_eq!(Entry::decode("m", &mark.encode()).unwrap(), mark);
         assert_eq!(serde_json::from_slice::<Manifest>(&mark.encode()).unwrap().version, 3);
-        assert!(Manifest::decode("m", &mark.encode()).unwrap_err().to_string().contains("begins epoch 7"));
+        assert!(Manifest::decode("m", &mark.encode()).unwrap_err().to_string().contains("starts epoch 7"));
     }
 }

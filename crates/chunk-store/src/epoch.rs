@@ -88,7 +88,9 @@ impl Epoch {
         if bytes.is_empty() {
             return Err(Error::damaged(
                 epoch_name(number + 1),
-                format!("it is missing, although {HINT} or the empty epoch before it says that it has begun"),
+                format!(
+                    "it is missing, although {HINT} or the empty epoch before it shows that it was started"
+                ),
             ));
         }
         Epoch::decode(number, &bytes).map(Some)
@@ -163,7 +165,7 @@ impl Epoch {
         let epoch: Epoch =
             serde_json::from_slice(bytes).map_err(|error| match serde_json::from_slice(bytes) {
                 Ok(Version { version }) if version != VERSION => damaged(unknown(version)),
-                _ => damaged(format!("no epoch: {error}")),
+                _ => damaged(format!("not a valid epoch: {error}")),
             })?;
         epoch.flaw(number).map_or(Ok(epoch), |flaw| Err(damaged(flaw)))
     }
@@ -178,9 +180,9 @@ impl Epoch {
         if self.version != VERSION {
             Some(unknown(self.version))
         } else if self.number != number {
-            Some(format!("it says that it is epoch {}", self.number))
+            Some(format!("it identifies itself as epoch {}", self.number))
         } else if !(live().zip(live().skip(1)).all(is_before) && live().chain([&self.head]).all(fits)) {
-            Some("its chunks do not follow each other".to_owned())
+            Some("its chunks are not consecutive".to_owned())
         } else {
             live().chain([&self.head]).find_map(Manifest::flaw)
         }

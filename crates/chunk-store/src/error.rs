@@ -26,9 +26,8 @@ pub enum Error {
     /// The store lets a second writer replace an object that must be written once, so sealed chunks could be
     /// lost.
     #[error(
-        "the store does not keep the first of several writers of one name ({what}): a chunk that was sealed into \
-         it could be replaced; use one that enforces If-None-Match, such as AWS S3, Google Cloud Storage, \
-         Azure, R2 or Ceph"
+        "the store does not enforce conditional writes ({what}), so a sealed chunk could be overwritten; use a \
+         store that enforces If-None-Match, such as AWS S3, Google Cloud Storage, Azure, R2 or Ceph"
     )]
     StoreRefused {
         /// What was seen.
@@ -90,8 +89,8 @@ pub enum Halt {
     /// The log ends before the last sealed record, or has another record there: it was rolled back, or it is
     /// another log.
     #[error(
-        "record {sealed} was sealed, and the log (which ends at {}) does not hold it any more: it was rolled back \
-         or restored, or it is another log. `loghold store continue` keeps the records of both",
+        "record {sealed} was sealed, but is no longer in the log (which ends at {}): the log was rolled back or \
+         restored, or is a different log. `loghold store continue` keeps the records of both",
         or_none(*last)
     )]
     LogDiffers {
@@ -102,7 +101,8 @@ pub enum Halt {
     },
     /// Records were trimmed before they were sealed.
     #[error(
-        "record {next} was trimmed before it was sealed: the log begins at {first}. `loghold store continue --force` accepts the loss"
+        "record {next} was trimmed before it was sealed: the log starts at {first}. `loghold store continue \
+         --force` accepts the loss"
     )]
     TrimmedUnsealed {
         /// The first record that is missing.
@@ -113,8 +113,8 @@ pub enum Halt {
     /// The position in the log is after the last record of the store: manifests are missing, or it is another
     /// store.
     #[error(
-        "the log says that records up to {position} are sealed, the store holds them up to {}: manifests are \
-         missing, or it is another store",
+        "the log shows records up to {position} as sealed, but the store has them only up to {}: manifests are \
+         missing, or this is a different store",
         or_none(*sealed)
     )]
     StoreBehind {

@@ -108,12 +108,12 @@ pub fn inspect(store: &Store, problems: &mut Problems) -> Result<Inspection, Err
         match (problems.note(stored)?, chain.numbered(number)) {
             (Some(None), _) => problems.add(name, "it is missing".to_owned()),
             (Some(Some(stored)), _) if stored.sequence() != number => {
-                problems.add(name, format!("it says that it is manifest {}", stored.sequence()));
+                problems.add(name, format!("it identifies itself as manifest {}", stored.sequence()));
             }
             (Some(Some(Entry::Chunk(stored, _))), Some(known)) if *stored != *known => {
                 problems.add(
                     name,
-                    "it differs from its copy in checkpoints/, so one of the two is damaged".to_owned(),
+                    "it differs from its copy in checkpoints/, so one of the two is corrupt".to_owned(),
                 );
             }
             (Some(Some(Entry::Chunk(stored, _))), None) if number > first_bad => later.push(*stored),

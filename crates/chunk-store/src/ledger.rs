@@ -115,7 +115,7 @@ impl Ledger {
     pub(crate) fn check(&self, entry: &Entry) -> Result<Range<usize>, String> {
         let ((sequence, previous, dataset), next) = (entry.link(), self.length + 1);
         if sequence != next {
-            return Err(format!("its sequence number is {sequence}, and {next} comes next"));
+            return Err(format!("its sequence number is {sequence}, but {next} was expected"));
         }
         if previous != self.digest.as_deref() {
             return Err(format!(
@@ -124,7 +124,10 @@ impl Ledger {
             ));
         }
         if let Some(last) = self.manifests.last().filter(|last| last.dataset != dataset) {
-            return Err(format!("it is of the dataset {dataset:?}, the others of {:?}", last.dataset));
+            return Err(format!(
+                "it belongs to the dataset {dataset:?}, but the other manifests to {:?}",
+                last.dataset
+            ));
         }
         match entry {
             Entry::Chunk(_, Some(_)) if self.start.is_none() => {
@@ -137,15 +140,15 @@ impl Ledger {
 
     fn check_chunk(&self, manifest: &Manifest) -> Result<Range<usize>, String> {
         if let Some(last) = self.manifests.last().filter(|last| last.version != manifest.version) {
-            return Err(format!("it has version {}, and the others have {}", manifest.version, last.version));
+            return Err(format!("it has version {}, but the others have {}", manifest.version, last.version));
         }
         if split_epoch(&manifest.path).map_or(0, |(_, epoch)| epoch) != self.epoch() {
-            return Err(format!("its directory is not one of epoch {}", self.epoch()));
+            return Err(format!("its directory does not belong to epoch {}", self.epoch()));
         }
         if !manifest.replaces.is_empty() {
             return self
                 .compacted(manifest)
-                .ok_or_else(|| "it does not hold exactly what it replaces".to_owned());
+                .ok_or_else(|| "its contents differ from those of the chunks that it replaces".to_owned());
         }
         let is_after = |head: &Manifest| {
             manifest.first_transid == head.last_transid.saturating_add(1)
@@ -153,7 +156,7 @@ impl Ledger {
         };
         match self.head() {
             Some(head) if !is_after(head) => {
-                Err(format!("it does not begin after record {}", head.last_transid))
+                Err(format!("it does not start after record {}", head.last_transid))
             }
             _ => Ok(self.live.len()..self.live.len()),
         }
@@ -161,7 +164,7 @@ impl Ledger {
 
     fn check_mark(&self, mark: &Mark) -> Result<(), String> {
         if mark.epoch != self.epoch() + 1 {
-            Err(format!("it begins epoch {}, and {} comes next", mark.epoch, self.epoch() + 1))
+            Err(format!("it starts epoch {}, but {} was expected", mark.epoch, self.epoch() + 1))
         } else if self.head().is_none_or(|head| split_epoch(&head.path).is_none()) {
             Err("an epoch needs a sealed chunk in Loghold's layout".to_owned())
         } else {
@@ -174,7 +177,7 @@ impl Ledger {
         if mark.undoes {
             let undone = mark.drops.iter().try_fold(self.live.clone(), |live, id| self.undo(live, id));
             return undone
-                .ok_or_else(|| "it takes back a chunk that has replaced none in this epoch".to_owned());
+                .ok_or_else(|| "it reverts a chunk that replaced no chunk in this epoch".to_owned());
         }
         let mut drops: HashSet<&String> = mark.drops.iter().collect();
         let stays =

@@ -130,8 +130,10 @@ impl Manifest {
         match Entry::decode(name, bytes)? {
             Entry::Chunk(manifest, _) => Ok(*manifest),
             Entry::Mark(mark) => {
-                let what =
-                    format!("it begins epoch {}, and has no chunk: read this store by its chain", mark.epoch);
+                let what = format!(
+                    "it starts epoch {} and has no chunk: read this store through its manifest chain",
+                    mark.epoch
+                );
                 Err(Error::damaged(name, what))
             }
         }
@@ -198,26 +200,35 @@ impl Manifest {
         });
         let checks = [
             (self.sequence > 0, "its sequence number is 0"),
-            (is_range, "its blocks or records are no range"),
+            (is_range, "its block range or record range is invalid"),
             (are_gaps, "its gaps do not lie between its blocks"),
             ((1..=FILES_MAX).contains(&self.files.len()), "it has no files, or too many"),
-            (self.files.keys().all(|name| is_plain(name) && !name.contains('/')), "a file has no plain name"),
+            (
+                self.files.keys().all(|name| is_plain(name) && !name.contains('/')),
+                "a file name is not a plain name",
+            ),
             (
                 self.files.values().all(|file| file.bytes.max(file.rows) < COUNT_MAX),
                 "a file is impossibly large",
             ),
-            (self.files.values().all(|file| is_digest(&file.sha256)), "a SHA-256 is none"),
+            (self.files.values().all(|file| is_digest(&file.sha256)), "a SHA-256 digest is malformed"),
             (self.path.split('/').all(is_plain), "its path is not plain"),
-            (self.replaces.iter().all(|id| is_digest(id)), "an id that it replaces is none"),
-            (is_digest(&self.last_record), "the digest of its last record is none"),
-            (self.previous.as_deref().is_none_or(is_digest), "the digest before is none"),
-            (self.previous.is_none() == (self.sequence == 1), "only the first has none before it"),
+            (self.replaces.iter().all(|id| is_digest(id)), "the id of a replaced chunk is malformed"),
+            (is_digest(&self.last_record), "the digest of its last record is malformed"),
+            (
+                self.previous.as_deref().is_none_or(is_digest),
+                "the digest of the previous manifest is malformed",
+            ),
+            (
+                self.previous.is_none() == (self.sequence == 1),
+                "every manifest except the first must have the digest of the previous one",
+            ),
         ];
         if let Some((_, flaw)) = checks.into_iter().find(|(is_right, _)| !is_right) {
             return Some(flaw.to_owned());
         }
         match self.computed_id() {
-            None => Some("a BLAKE3 is none".to_owned()),
+            None => Some("a BLAKE3 digest is malformed".to_owned()),
             Some(id) if id.to_hex() != self.chunk => {
                 Some(format!("the chunk's id should be {}", id.to_hex()))
             }

@@ -57,7 +57,8 @@ impl Note {
             store.place().list(TIMELINES, "")?.iter().filter(|name| name.starts_with(&chunk.last_record))
         {
             if get(store, name)?.is_some_and(|bytes| checksum::strip(TIMELINES, &bytes).is_err()) {
-                let what = "it does not match its checksum; no row is lost by that, and the next chunk gets a new note";
+                let what = "it does not match its checksum; no rows are lost, and the next chunk gets a new timeline \
+                    file";
                 return Err(Error::damaged(format!("{TIMELINES}/{name}"), what));
             }
         }

@@ -83,7 +83,7 @@ impl Origin {
     /// # Errors
     /// [`Error::Damaged`].
     pub fn expect_whole(&self) -> Result<(), Error> {
-        let what = "it is missing: a note in timelines/ shows that the store had more chunks";
+        let what = "it is missing: a file in timelines/ shows that the store had more chunks";
         self.missing.map_or(Ok(()), |sequence| Err(Error::damaged(manifest_name(sequence), what)))
     }
 
@@ -291,7 +291,7 @@ fn witness(log: &Reader, next: TransId) -> Result<Option<(u64, String)>, Error> 
         Some(record) => Ok(Some((record.id.get(), record_digest(record.id, record.type_no, &record.bytes)))),
         // Its first record will begin a timeline, and the history keeps out the logs that were sealed before.
         None if log.parameters().format_version > 1 => Ok(None),
-        None => Err(Error::plan("log", "a log of format 1 is recognized by its records: append one first")),
+        None => Err(Error::plan("log", "a format 1 log is identified by its records: append a record first")),
     }
 }
 
@@ -314,6 +314,6 @@ fn id_of(chunk: Option<&Manifest>) -> Option<String> {
 }
 
 fn overtaken() -> Error {
-    let what = "comparing the log with the store: a sealer added chunks all the time".to_owned();
+    let what = "comparing the log with the store: a sealer kept adding chunks".to_owned();
     Error::Store { what, is_transient: true }
 }

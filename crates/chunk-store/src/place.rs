@@ -16,7 +16,10 @@ pub(crate) struct Nowhere;
 
 impl Place for Nowhere {
     fn put(&self, name: &str, _: Bytes) -> Result<(), Error> {
-        Err(Error::Store { what: format!("write {name}: the store was opened to read"), is_transient: false })
+        Err(Error::Store {
+            what: format!("write {name}: the store was opened read-only"),
+            is_transient: false,
+        })
     }
 
     fn put_new(&self, name: &str, bytes: Bytes) -> Result<Created, Error> {
@@ -145,7 +148,7 @@ pub trait Place: fmt::Debug + Send + Sync {
     /// [`Error::Store`], also if this kind of storage cannot.
     fn folders(&self, directory: &str) -> Result<Vec<String>, Error> {
         Err(Error::Store {
-            what: format!("list {directory}: this store lists no folders"),
+            what: format!("list {directory}: this store cannot list directories"),
             is_transient: false,
         })
     }
@@ -156,7 +159,7 @@ pub trait Place: fmt::Debug + Send + Sync {
     /// [`Error::Store`], also if this kind of storage cannot.
     fn remove_folder(&self, directory: &str) -> Result<(), Error> {
         Err(Error::Store {
-            what: format!("remove {directory}: this store removes no folders"),
+            what: format!("remove {directory}: this store cannot remove directories"),
             is_transient: false,
         })
     }

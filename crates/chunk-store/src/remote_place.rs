@@ -71,7 +71,7 @@ impl RemotePlace {
         let _has_none = shown.set_password(None);
         let wrong = |what: &str| Error::plan("store", format!("{shown}: {what}"));
         if !buckets::SCHEMES.contains(&url.scheme()) {
-            return Err(wrong("its scheme is none of file, s3, gs, az"));
+            return Err(wrong("the scheme must be one of file, s3, gs, az"));
         }
         let bucket = url.host_str().unwrap_or_default();
         let is_plain = url.username().is_empty() && url.password().is_none() && url.port().is_none();
@@ -99,7 +99,7 @@ impl RemotePlace {
     /// Returns the place below the path of a URL, with a client that is already open.
     pub(crate) fn of(store: Arc<dyn ObjectStore>, url: &Url) -> Result<RemotePlace, Error> {
         let prefix = Path::from_url_path(url.path())
-            .map_err(|_| Error::plan("store", format!("{url}: the prefix is no plain path")))?;
+            .map_err(|_| Error::plan("store", format!("{url}: the prefix is not a plain path")))?;
         let failed =
             |error| Error::Store { what: format!("starting a runtime: {error}"), is_transient: false };
         Ok(RemotePlace {
@@ -406,7 +406,7 @@ impl Place for RemotePlace {
         };
         match self.ask(Operation::Read, read) {
             Ok(Ok(bytes)) => Ok(Some(bytes)),
-            Ok(Err(len)) => Err(Error::damaged(name, format!("{len} bytes are more than {bytes_max}"))),
+            Ok(Err(len)) => Err(Error::damaged(name, format!("{len} bytes exceed the limit of {bytes_max}"))),
             Err(error) => self.expect_absent(Operation::Read, ("read", name), &error).map(|()| None),
         }
     }
@@ -417,9 +417,10 @@ impl Place for RemotePlace {
         }
         let path = self.path(name);
         match self.ask(Operation::Read, |_| self.store.get(&path)) {
-            Ok(found) if found.meta.size > bytes_max => {
-                Err(Error::damaged(name, format!("{} bytes are more than {bytes_max}", found.meta.size)))
-            }
+            Ok(found) if found.meta.size > bytes_max => Err(Error::damaged(
+                name,
+                format!("{} bytes exceed the limit of {bytes_max}", found.meta.size),
+            )),
             Ok(found) => self.read_pieces(&path, found, take).map(|()| true).map_err(|error| Error::Store {
                 what: format!("read {name}: {}", ClassifiedError::classify(&error)),
                 is_transient: true,
@@ -472,7 +473,7 @@ impl Place for RemotePlace {
                 return Ok(());
             }
         }
-        let what = format!("remove {directory}: the store still lists objects that it was told to remove");
+        let what = format!("remove {directory}: the store still lists objects that were deleted");
         Err(Error::Store { what, is_transient: true })
     }
 }

@@ -88,7 +88,7 @@ impl Store {
         let parsed = Url::parse(url).map_err(|error| {
             Error::plan(
                 "store",
-                format!("{url:?} is no URL ({error}); that of a directory is file:// and its absolute path"),
+                format!("{url:?} is not a valid URL ({error}); for a directory, write file:// and its absolute path"),
             )
         })?;
         let place: Arc<dyn Place> = if parsed.scheme() == "file" {
@@ -96,7 +96,7 @@ impl Store {
                 return Err(Error::plan("store", format!("{url}: a directory has no endpoints")));
             }
             let path = parsed.to_file_path();
-            let path = path.map_err(|()| Error::plan("store", format!("{url}: no path of this machine")))?;
+            let path = path.map_err(|()| Error::plan("store", format!("{url}: not a local path")))?;
             let failed = |error: io::Error| Error::Store { what: error.to_string(), is_transient: false };
             Arc::new(DiskPlace::new(Disk::open(&path).map_err(failed)?))
         } else {
@@ -148,8 +148,8 @@ impl Store {
     /// # Errors
     /// [`Error::Plan`] when it is no URL.
     pub fn of_client(url: &str, client: Arc<dyn ObjectStore>) -> Result<Store, Error> {
-        let parsed =
-            Url::parse(url).map_err(|error| Error::plan("store", format!("{url:?} is no URL: {error}")))?;
+        let parsed = Url::parse(url)
+            .map_err(|error| Error::plan("store", format!("{url:?} is not a valid URL: {error}")))?;
         Ok(Store::of(url, Arc::new(RemotePlace::of(client, &parsed)?)))
     }
 
@@ -212,7 +212,10 @@ impl Store {
         let Some(bytes) = self.place().get(&name, MANIFEST_BYTES_MAX)? else { return Ok(None) };
         let manifest = Manifest::decode(&name, &bytes)?;
         if manifest.sequence != sequence {
-            return Err(Error::damaged(name, format!("it says that it is manifest {}", manifest.sequence)));
+            return Err(Error::damaged(
+                name,
+                format!("it identifies itself as manifest {}", manifest.sequence),
+            ));
         }
         Ok(Some(manifest))
     }
@@ -338,7 +341,7 @@ impl Store {
         let [single, ..] = &names;
         let deleted = self.place.remove(single).and_then(|()| {
             if self.place.get(single, u64::MAX)?.is_some() {
-                let what = format!("it still has {single} after it has confirmed the deletion");
+                let what = format!("it still has {single} after confirming the deletion");
                 return Err(Error::Store { what, is_transient: false });
             }
             self.place.remove_folder(&folder)
@@ -389,17 +392,19 @@ impl Store {
         let refused = |what: String| Err(Error::StoreRefused { what });
         let [winner] = winners.as_slice() else {
             return refused(format!(
-                "of {WRITERS} writers of one name {} got the answer that they had won",
+                "of {WRITERS} concurrent writers of one object, {} succeeded",
                 winners.len()
             ));
         };
         for client in clients.iter().take(ways) {
             if client.place.get(name, PROBE_BYTES as u64)? != Some(probe(*winner)) {
-                return refused("it holds the bytes of another writer than the winner".to_owned());
+                return refused(
+                    "the object contains the data of a writer whose write was rejected".to_owned(),
+                );
             }
         }
         if self.place.put_new(name, probe(WRITERS))? != Created::Before {
-            return refused("it let a later writer replace the first".to_owned());
+            return refused("a later writer was able to overwrite the object".to_owned());
         }
         Ok(winners.len())
     }
@@ -407,7 +412,7 @@ impl Store {
 
 /// Compares the length and the digest of a file with its manifest. A missing file has neither.
 fn expect_as_sealed(name: &str, entry: &FileEntry, found: Option<(u64, String)>) -> Result<(), Error> {
-    let (len, digest) = found.ok_or_else(|| Error::damaged(name, "it is not there"))?;
+    let (len, digest) = found.ok_or_else(|| Error::damaged(name, "it is missing"))?;
     if (len, &digest) == (entry.bytes, &entry.blake3) {
         return Ok(());
     }
@@ -436,7 +441,7 @@ fn joined(
 ) -> Result<Created, Error> {
     let failed = |what: String| Error::Store { what, is_transient: false };
     let handle = spawned.map_err(|error| failed(format!("starting a thread: {error}")))?;
-    handle.join().unwrap_or_else(|_| Err(failed("a writer of the check panicked".to_owned())))
+    handle.join().unwrap_or_else(|_| Err(failed("a writer thread of the check panicked".to_owned())))
 }
 
 /// Returns the directory of a `file://` store if it does not exist: [`Store::open`] would create it. `None`

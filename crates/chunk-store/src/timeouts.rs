@@ -79,7 +79,7 @@ impl Timeouts {
             result = request(original.clone()) => result,
             result = self.hedge(send_duplicate, &original, &duplicate) => result,
             () = self.expired(&probe, &original, &duplicate) => {
-                let source = Box::new(UnreachableError("nothing came in time".to_owned()));
+                let source = Box::new(UnreachableError("the request timed out".to_owned()));
                 Err(Error::Generic { store: "bucket", source })
             }
         };

@@ -166,9 +166,9 @@ impl ServerCertVerifier for PinnedCertVerifier {
 pub fn server_config(certificates: &Path, key: &Path) -> Result<ServerConfig> {
     let chain = read_certificates(certificates)?;
     let private_key = PrivateKeyDer::from_pem_slice(&read_pem_file(key)?)
-        .map_err(|_| invalid_file(key, "holds no PEM key without a password"))?;
+        .map_err(|_| invalid_file(key, "contains no unencrypted PEM key"))?;
     let mismatch =
-        |error: rustls::Error| invalid_file(key, &format!("does not fit the certificate: {error}"));
+        |error: rustls::Error| invalid_file(key, &format!("does not match the certificate: {error}"));
     let builder = ServerConfig::builder_with_provider(crypto_provider())
         .with_safe_default_protocol_versions()
         .map_err(mismatch)?;
@@ -188,7 +188,7 @@ pub fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>> {
         CertificateDer::pem_slice_iter(&read_pem_file(path)?).collect();
     match parsed {
         Ok(certificates) if !certificates.is_empty() => Ok(certificates),
-        _ => Err(invalid_file(path, "holds no PEM certificate (or a damaged one)")),
+        _ => Err(invalid_file(path, "contains no valid PEM certificate")),
     }
 }
 
@@ -272,8 +272,9 @@ impl Proxies {
                 continue;
             }
             // A proxy variable's value may contain a password, so the error message omits it.
-            let invalid_url =
-                || Error::new(ErrorKind::InvalidData, format!("the variable {name} is not a proxy's URL"));
+            let invalid_url = || {
+                Error::new(ErrorKind::InvalidData, format!("the variable {name} is not a valid proxy URL"))
+            };
             let url = parse_proxy(&text).ok_or_else(invalid_url)?;
             hosts.extend(url.host_str().map(str::to_ascii_lowercase));
             proxies

@@ -172,7 +172,7 @@ fn parse_path(path: &str) -> Result<Vec<Step>> {
             None
         };
         let (step, after) = step.ok_or_else(|| {
-            let message = format!("{path} is no path such as $.items[0].qty");
+            let message = format!("{path} is not a JSON path such as $.items[0].qty");
             DataFusionError::External(Box::new(QueryError::new(QueryErrorKind::Query, message)))
         })?;
         steps.push(if rest.starts_with('[') { Step::from_index(step) } else { Step::from_key(step) });

@@ -412,7 +412,7 @@ impl GroupsAccumulator for PercentileAccumulator<Box<dyn GroupsAccumulator>> {
     fn evaluate(&mut self, emit_to: EmitTo) -> Result<ArrayRef> {
         let states = self.values.state(emit_to)?;
         let Some(lists) = states.first().and_then(|state| state.as_list_opt::<i32>()) else {
-            return internal_err!("the state of a percentile is no list");
+            return internal_err!("the state of a percentile is not a list");
         };
         self.selection.evaluate(lists)
     }

@@ -92,7 +92,7 @@ fn serve_queries(budget: MemoryBudget) -> io::Result<()> {
                     error::from_datafusion(&error, &query.sql, &session.function_names(&query.protocol))
                 }))
             }
-            (_, message) => Some(error::from_panic(message.as_deref().unwrap_or("it said nothing"))),
+            (_, message) => Some(error::from_panic(message.as_deref().unwrap_or("no panic message"))),
         };
         link.finish(error)?;
     }

@@ -12,7 +12,7 @@ pub(crate) fn record() {
     let print = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         print(panic);
-        let message = panic.payload_as_str().unwrap_or("it said nothing").to_owned();
+        let message = panic.payload_as_str().unwrap_or("no panic message").to_owned();
         locked(&FIRST_MESSAGE).get_or_insert(message);
     }));
 }

@@ -108,11 +108,8 @@ async fn logical_plan(
     link: &ServerLink,
 ) -> Result<LogicalPlan> {
     let inner = if let Statement::Explain { statement, .. } = &statement { statement } else { &statement };
-    let not_read_only = || {
-        invalid_query(
-            "Loghold only answers SELECT, EXPLAIN, DESCRIBE and SHOW TABLES, and SQL changes nothing here",
-        )
-    };
+    let not_read_only =
+        || invalid_query("Loghold supports only SELECT, EXPLAIN, DESCRIBE and SHOW TABLES: SQL is read-only");
     if !matches!(inner, Statement::Query(_)) {
         return Err(not_read_only());
     }

@@ -124,7 +124,7 @@ impl Board {
             // A worker may be removed in the meantime.
             let Some(beat) = self.read::<Beat>(&name)? else { return Ok(None) };
             if *object != format!("{}.json", beat.name) {
-                return Err(Error::damaged(name, format!("it is of another worker, {:?}", beat.name)));
+                return Err(Error::damaged(name, format!("it belongs to another worker, {:?}", beat.name)));
             }
             Ok(Some(Sign { age: age(&listed, *written, now), beat }))
         });
@@ -260,7 +260,10 @@ impl Board {
         }
         let found = self.read::<Plan>(&plan_name(next))?;
         if let Some(plan) = found.as_ref().filter(|plan| plan.number != next) {
-            return Err(Error::damaged(plan_name(next), format!("it says that it is plan {}", plan.number)));
+            return Err(Error::damaged(
+                plan_name(next),
+                format!("it identifies itself as plan {}", plan.number),
+            ));
         }
         let is_listed =
             || known > 0 && self.quiet.fetch_add(1, Ordering::Relaxed).is_multiple_of(LISTED_EVERY);
@@ -312,11 +315,12 @@ impl Board {
         let Some(name) = &seat.share else { return Ok(Share::of_stores(plan.stores.len())) };
         let object = share_name(&seat.name, name);
         let bytes = self.place().get(&object, DOCUMENT_BYTES_MAX)?;
-        let bytes = bytes.ok_or_else(|| Error::damaged(&object, "it is missing, and a plan names it"))?;
+        let bytes =
+            bytes.ok_or_else(|| Error::damaged(&object, "it is missing, although a plan refers to it"))?;
         let share: Share = decode(&object, &bytes)?;
         let is_whole = digest(&bytes) == name.digest;
         if !is_whole || share.keeps.len() > plan.stores.len() || share.hands_over.len() != share.keeps.len() {
-            return Err(Error::damaged(object, "it is not what the plan names"));
+            return Err(Error::damaged(object, "it differs from the object that the plan refers to"));
         }
         Ok(share)
     }
@@ -351,7 +355,7 @@ impl Board {
         let object = share_name(CHANGES, &ShareName { plan: plan.number, digest: named.clone() });
         let Some(bytes) = self.place().get(&object, DOCUMENT_BYTES_MAX)? else { return Ok(None) };
         if digest(&bytes) != *named {
-            return Err(Error::damaged(object, "it is not what the plan names"));
+            return Err(Error::damaged(object, "it differs from the object that the plan refers to"));
         }
         decode(&object, &bytes).map(Some)
     }
@@ -439,10 +443,9 @@ fn check_name(name: &str) -> Result<(), Error> {
     if is_name {
         return Ok(());
     }
-    let what = format!(
-        "{name:?} is none: it has up to 100 letters, digits, `-`, `.` and `_`, and begins with no dot"
-    );
-    Err(Error::plan("name of a worker", what))
+    let what =
+        format!("{name:?} is invalid: use up to 100 letters, digits, `-`, `.` and `_`, with no leading dot");
+    Err(Error::plan("worker name", what))
 }
 
 fn plan_name(number: u64) -> String {

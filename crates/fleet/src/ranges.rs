@@ -82,7 +82,7 @@ impl FromStr for Ranges {
             let follows = |first: u64| ranges.0.last().is_none_or(|(_, last)| *last < first);
             match range {
                 Some(range) if follows(range.0) => ranges.0.push(range),
-                _ => return Err(format!("{part:?} is no range of numbers after the previous one")),
+                _ => return Err(format!("{part:?} is not a number range that follows the previous one")),
             }
         }
         Ok(ranges)

@@ -207,7 +207,7 @@ impl Disk {
 
     /// Returns the type of the root's file system, such as `ext4` or `tmpfs`; `other` for an unknown one.
     pub fn file_system(&self) -> io::Result<&'static str> {
-        self.at("ask for the file system of", Path::new(""), |_| self.media.file_system())
+        self.at("identify the file system of", Path::new(""), |_| self.media.file_system())
     }
 
     /// Returns true if the root's path still leads to this directory, which may have been moved, removed or

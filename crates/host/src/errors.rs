@@ -11,7 +11,7 @@ use rustix::io::Errno;
 pub(crate) fn failed(what: &'static str, path: &Path, cause: io::Error) -> io::Error {
     if cause.kind() == io::ErrorKind::StorageFull && lacks_inodes(path) {
         // The system's own message speaks of space, of which there may be plenty.
-        let why = "No space left for another file: its file system has no free inodes (`df -i`)";
+        let why = "No space left for another file: the file system has no free inodes (`df -i`)";
         return failed_at(what, path.display().to_string(), io::Error::new(cause.kind(), why));
     }
     failed_at(what, path.display().to_string(), cause)

@@ -142,7 +142,7 @@ impl File {
     /// from then on. After a usual write to them and a successful sync, they still read as zeros after a
     /// power cut. No other thread may use the handle during this call.
     pub fn rewrite_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
-        self.content.rewrite_at(bytes, offset).map_err(|cause| self.failed("write again", cause))
+        self.content.rewrite_at(bytes, offset).map_err(|cause| self.failed("rewrite", cause))
     }
 
     /// Returns the length of the file in bytes.
@@ -204,7 +204,7 @@ impl File {
     /// This is for many files that are synced one after the other. An error means the same as one of
     /// [`File::sync`].
     pub fn begin_sync(&self) -> io::Result<()> {
-        self.content.begin_sync().map_err(|cause| self.failed("begin to sync", cause))
+        self.content.begin_sync().map_err(|cause| self.failed("start syncing", cause))
     }
 
     /// Drops the file from the page cache, so that the next read comes from the device. Unsynced bytes stay.
@@ -224,7 +224,8 @@ impl File {
         if names > 0 {
             return Ok(());
         }
-        let what = "it was removed, perhaps with its directory: what is written to it is lost when this process ends";
+        let what = "the file was removed, perhaps with its directory: data written to it will be lost when this \
+            process exits";
         Err(self.failed("sync", io::Error::new(io::ErrorKind::NotFound, what)))
     }
 
@@ -257,7 +258,7 @@ impl File {
     }
 
     fn names(&self) -> io::Result<u64> {
-        self.content.names().map_err(|cause| self.failed("look for the name of", cause))
+        self.content.names().map_err(|cause| self.failed("read the link count of", cause))
     }
 
     /// Maps the first `len` bytes, so that they can be read without system calls. See [`Map`] for what must

@@ -74,7 +74,7 @@ pub fn expect_threads(count: usize) -> io::Result<()> {
     });
     started.map_err(|error| {
         let message = format!(
-            "{count} more threads cannot be had at once ({error}): raise the limit of processes (`ulimit -u`, or the \
+            "cannot start {count} more threads ({error}): raise the process limit (`ulimit -u`, or the \
              container's pids limit)"
         );
         io::Error::new(error.kind(), message)

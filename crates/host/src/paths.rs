@@ -16,7 +16,7 @@ pub(crate) fn inside(path: &Path) -> io::Result<PathBuf> {
     for component in path.components() {
         match component {
             Component::Normal(name) if name.as_bytes().contains(&0) => {
-                return Err(invalid("a name holds a zero byte"));
+                return Err(invalid("a name contains a zero byte"));
             }
             Component::Normal(name) => clean.push(name),
             Component::CurDir => {}
@@ -34,7 +34,7 @@ pub(crate) fn inside(path: &Path) -> io::Result<PathBuf> {
 pub(crate) fn split(path: &Path) -> io::Result<(&Path, &OsStr)> {
     match (path.parent(), path.file_name()) {
         (Some(parent), Some(name)) => Ok((parent, name)),
-        _ => Err(invalid("the root itself cannot be made, moved or removed")),
+        _ => Err(invalid("the root itself cannot be created, moved or removed")),
     }
 }
 

@@ -107,7 +107,7 @@ impl Disk {
             }
         }
         // `AlreadyExists` would mean that the published file is there.
-        let cause = io::Error::other("too many unpublished files were left here");
+        let cause = io::Error::other("too many unpublished temporary files remain in the directory");
         Err(failed("publish in", &self.root().join(parent), cause))
     }
 }

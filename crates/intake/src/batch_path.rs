@@ -45,7 +45,7 @@ impl FromStr for BatchPath {
     fn from_str(text: &str) -> Result<BatchPath, String> {
         let invalid = || {
             format!(
-                "it is no path of up to {KEYS_MAX} keys, such as Records, data.items, streams[].values or \"a.b\""
+                "expected a path of up to {KEYS_MAX} keys, such as Records, data.items, streams[].values or \"a.b\""
             )
         };
         // Accept a path in jq syntax too, as in `.items[]`.
@@ -145,7 +145,7 @@ impl Unwrapper {
         }
         if self.record.len() > self.record_bytes_max {
             let limit = format_limit(self.record_bytes_max);
-            return Err(Error::TooLarge(format!("an element of {} has more than {limit}", self.path)));
+            return Err(Error::TooLarge(format!("an element of {} is larger than {limit}", self.path)));
         }
         Ok(true)
     }
@@ -175,7 +175,7 @@ fn extract_array<'a>(value: &'a [u8], path: &[String], others: &mut Vec<u8>) -> 
         if value.starts_with(b"[") || value == b"null" {
             return Ok(value);
         }
-        return Err("its value is something else".to_owned());
+        return Err("the value has another type".to_owned());
     };
     let mut found = None;
     let start = others.len();

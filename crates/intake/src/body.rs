@@ -120,7 +120,7 @@ fn collect_lines(
     while let Some(record) = records.next_record()? {
         if lines.len() + record.len() > bytes_max {
             return Err(Error::TooLarge(format!(
-                "the records of the body have more than {}",
+                "the records in the body total more than {}",
                 format_limit(bytes_max)
             )));
         }

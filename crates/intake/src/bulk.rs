@@ -125,7 +125,7 @@ impl BulkAction {
 impl BulkRequest {
     /// The error message for a document that requests an ingest pipeline. Ignoring the pipeline would be unsafe,
     /// because it may be meant to redact secrets.
-    pub const NO_PIPELINE: &str = "Loghold runs no ingest pipeline: send the documents without one";
+    pub const NO_PIPELINE: &str = "ingest pipelines are not supported: send the documents without one";
 
     /// Returns whether the settings of a template or an index name an ingest pipeline for its documents.
     pub fn sets_pipeline(settings: &[u8]) -> bool {
@@ -174,14 +174,12 @@ impl BulkRequest {
             bulk.add(action_line, body, document.map_or(b"", |(_, line)| line), now);
             if bulk.memory_bytes > bytes_max {
                 return Err(Error::TooLarge(format!(
-                    "the items of the request take more than {}",
+                    "the items in the request total more than {}",
                     format_limit(bytes_max)
                 )));
             }
             if bulk.batch_by_stream.len() > STREAMS_MAX {
-                return Err(Error::TooLarge(format!(
-                    "a request has documents for {STREAMS_MAX} streams at the most"
-                )));
+                return Err(Error::TooLarge(format!("a request can write to at most {STREAMS_MAX} streams")));
             }
         }
         Ok(bulk)
@@ -243,7 +241,7 @@ impl BulkRequest {
         }
         let parsed = match (action, index_error) {
             (BulkAction::Update | BulkAction::Delete, _) => {
-                Err(format!("a stream only grows, so it takes no {}", action.name()))
+                Err(format!("streams are append-only, so {} is not supported", action.name()))
             }
             (_, Some(reason)) => Err(reason.to_owned()),
             _ if has_pipeline => Err(BulkRequest::NO_PIPELINE.to_owned()),
@@ -286,12 +284,12 @@ impl BulkRequest {
 impl Document {
     fn parse(item: usize, body: &[u8], document: &[u8]) -> Result<Document, String> {
         if document.len() > DOCUMENT_BYTES_MAX {
-            return Err(format!("the document has more than {}", format_limit(DOCUMENT_BYTES_MAX)));
+            return Err(format!("the document is larger than {}", format_limit(DOCUMENT_BYTES_MAX)));
         }
         let (bytes, is_verbatim) = match parse_single_object(document) {
             Ok(Cow::Borrowed(record)) => (record, true),
             Ok(Cow::Owned(_)) => (document, false),
-            Err(error) => return Err(format!("the document cannot be read: {error}")),
+            Err(error) => return Err(format!("cannot parse the document: {error}")),
         };
         let start = bytes.as_ptr().addr() - body.as_ptr().addr();
         Ok(Document { item, range: start..start + bytes.len(), is_verbatim })
@@ -322,7 +320,7 @@ impl ActionLine {
         previous_index: Option<&Arc<str>>,
     ) -> Result<ActionLine, String> {
         let malformed = || {
-            r#"expected an action such as {"index":{"_index":"logs"}}, and its document in the next line"#
+            r#"expected an action such as {"index":{"_index":"logs"}}, followed by its document on the next line"#
                 .to_owned()
         };
         let line = parse_single_object(line).map_err(|_| malformed())?;
@@ -340,7 +338,9 @@ impl ActionLine {
         let mut has_pipeline = false;
         for part in entries(entry.value).filter(|part| part.value != b"null") {
             if part.has_key("_index") {
-                index = Some(serde_json::from_slice::<String>(part.value).map_err(|_| "_index is no text")?);
+                index = Some(
+                    serde_json::from_slice::<String>(part.value).map_err(|_| "_index must be a string")?,
+                );
             } else if part.has_key("_id") {
                 id = Some(if part.value.starts_with(b"\"") {
                     part.value.to_vec()
@@ -350,8 +350,10 @@ impl ActionLine {
             }
             has_pipeline |= part.has_key("pipeline") && !matches!(part.value, br#""_none""# | br#""""#);
         }
-        let index =
-            index.as_deref().or(default_index).ok_or("the action has no _index, and the path names none")?;
+        let index = index
+            .as_deref()
+            .or(default_index)
+            .ok_or("the action has no _index, and the URL path names no index")?;
         let index = match previous_index {
             Some(previous) if **previous == *index => Arc::clone(previous),
             _ => index.into(),

@@ -37,7 +37,7 @@ impl Compression {
             ["zstd"] => Ok(Some(Compression::Zstd)),
             ["deflate"] => Ok(Some(Compression::Deflate)),
             _ => Err(Error::Unsupported(format!(
-                "a body with the content-encoding {} cannot be read: send gzip, zstd, deflate, or no compression",
+                "unsupported content-encoding {}: send gzip, zstd, deflate, or no compression",
                 codings.join(", ")
             ))),
         }
@@ -65,7 +65,7 @@ impl Compression {
         }
         if output.len() > bytes_max {
             return Err(Error::TooLarge(format!(
-                "the body unpacks to more than {}",
+                "the body decompresses to more than {}",
                 format_limit(bytes_max)
             )));
         }
@@ -96,7 +96,7 @@ impl Compression {
 impl<R: Read> Read for NamedDecoder<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         self.decoder.read(buffer).map_err(|error| {
-            io::Error::new(error.kind(), format!("the {} data cannot be unpacked: {error}", self.codec))
+            io::Error::new(error.kind(), format!("cannot decompress the {} data: {error}", self.codec))
         })
     }
 }

@@ -12,8 +12,8 @@ const DEFAULT_FORMAT: &str = "yyyy.MM.dd";
 
 /// Returns the index that a name in angle brackets stands for at the time `now`, or why it cannot be resolved.
 pub(crate) fn resolve(name: &str, now: SystemTime) -> Result<String, &'static str> {
-    let unsupported = "the date math of the index is not supported: it takes now, units from y to s, a \
-                       numeric format and an offset, as in <logs-{now-1d/d{yyyy.MM.dd|+01:00}}>";
+    let unsupported = "unsupported date math in the index name: use now, units from y to s, a numeric format and an \
+        offset, as in <logs-{now-1d/d{yyyy.MM.dd|+01:00}}>";
     resolve_expressions(name, now.into()).ok_or(unsupported)
 }
 

@@ -8,14 +8,14 @@ use crate::window::{TARGET_BUFFER_BYTES, Window};
 
 /// The magic bytes of unsupported formats that people commonly send, each with advice for the error message.
 const UNSUPPORTED_FORMATS: [(&[u8], &str); 9] = [
-    (b"PK\x03\x04", "a ZIP archive or an Excel workbook: unpack it, or save the sheet as CSV"),
+    (b"PK\x03\x04", "a ZIP archive or an Excel workbook: extract it, or save the sheet as CSV"),
     (b"\xd0\xcf\x11\xe0", "an Excel workbook: save the sheet as CSV"),
     (b"PAR1\x15", "a Parquet file: load it with `loghold append NAME FILE`, not piped or compressed"),
-    (b"\xfd7zXZ", "compressed with xz: unpack it, or use gzip or zstd"),
-    (b"BZh91AY", "compressed with bzip2: unpack it, or use gzip or zstd"),
-    (b"\x04\x22\x4d\x18", "compressed with LZ4: unpack it, or use gzip or zstd"),
+    (b"\xfd7zXZ", "compressed with xz: decompress it, or use gzip or zstd"),
+    (b"BZh91AY", "compressed with bzip2: decompress it, or use gzip or zstd"),
+    (b"\x04\x22\x4d\x18", "compressed with LZ4: decompress it, or use gzip or zstd"),
     (b"\x1f\x8b", "compressed twice: compress it only once"),
-    (b"```", "within a fence of Markdown: remove the lines with ```"),
+    (b"```", "inside a Markdown code fence: remove the lines with ```"),
     (b"<?xml", "XML: convert it to JSON"),
 ];
 

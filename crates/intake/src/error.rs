@@ -35,6 +35,7 @@ pub(crate) fn format_limit(bytes: usize) -> String {
 /// Returns the warning for the sender that `line` is the first line of the input with invalid UTF-8.
 pub(crate) fn invalid_utf8_warning(line: u64) -> String {
     format!(
-        "line {line} is the first with bytes that are no UTF-8: the table shows U+FFFD for them, and keeps them in _raw"
+        "line {line} is the first with invalid UTF-8: the table shows U+FFFD for the invalid bytes, and keeps \
+         them in _raw"
     )
 }

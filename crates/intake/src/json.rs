@@ -134,8 +134,8 @@ impl JsonReader {
     fn ensure_unambiguous(&self, window: &Window<'_>) -> Result<(), Error> {
         if self.has_non_object_element && self.top_level_values > 1 {
             return Err(Error::Malformed(format!(
-                "line {}: among several JSON values is an array whose elements are not objects, which could be one \
-                 record or many: put it into an object, such as {{\"row\":[1,2]}}",
+                "line {}: one of several JSON values is an array of non-objects, which could be one record or \
+                 many: wrap it in an object, such as {{\"row\":[1,2]}}",
                 window.line()
             )));
         }
@@ -154,7 +154,7 @@ pub(crate) fn parse_single_object(bytes: &[u8]) -> Result<Cow<'_, [u8]>, Error> 
     let first = if bytes.starts_with(b"{") { json.next(&mut window)?.map(<[u8]>::to_vec) } else { None };
     match first {
         Some(record) if json.next(&mut window)?.is_none() => Ok(record.into()),
-        _ => Err(Error::Malformed("it is not one JSON object".to_owned())),
+        _ => Err(Error::Malformed("expected exactly one JSON object".to_owned())),
     }
 }
 

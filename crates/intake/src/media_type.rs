@@ -46,14 +46,14 @@ impl MediaType {
             ("text", "log") => Format::Lines,
             ("application", "vnd.fdo.journal") => {
                 return Err(Error::Unsupported(
-                    "the export format of systemd-journal-upload cannot be read: pipe `journalctl -f -o json` into \
-                     `loghold append NAME`"
+                    "the export format of systemd-journal-upload is not supported: pipe `journalctl -f -o json` \
+                     into `loghold append NAME`"
                         .to_owned(),
                 ));
             }
             _ => {
                 return Err(Error::Unsupported(format!(
-                    "a body of the type {kind} cannot be read: send {ACCEPTED_TYPES}"
+                    "unsupported content type {kind}: send {ACCEPTED_TYPES}"
                 )));
             }
         };
@@ -63,8 +63,7 @@ impl MediaType {
                 // Clients that declare ASCII often send UTF-8, which is a superset of it.
                 ("charset", "us-ascii" | "ascii") => {}
                 ("charset", label) => {
-                    let unknown =
-                        || Error::Unsupported(format!("the charset {label} cannot be read: send UTF-8"));
+                    let unknown = || Error::Unsupported(format!("unsupported charset {label}: send UTF-8"));
                     charset = Some(Encoding::for_label_no_replacement(label.as_bytes()).ok_or_else(unknown)?);
                 }
                 ("header", "absent") => {

@@ -157,6 +157,6 @@ impl<'a> Window<'a> {
     fn too_large(&self) -> Error {
         let line = self.line;
         let limit = format_limit(self.record_bytes_max);
-        Error::TooLarge(format!("line {line}: a record has more than {limit}"))
+        Error::TooLarge(format!("line {line}: a record is larger than {limit}"))
     }
 }

@@ -48,7 +48,7 @@ fn a_wrapper_without_the_array_is_rejected_with_its_keys() {
         error_message("{\"R\":[]}\n{\"r\":[],\"n\":1}", "R"),
         r#"line 2: there is no array at R: the object has the keys "r", "n""#
     );
-    assert!(error_message(r#"{"R":{"a":1}}"#, "R").ends_with("its value is something else"));
+    assert!(error_message(r#"{"R":{"a":1}}"#, "R").ends_with("the value has another type"));
     for path in ["", "a..b", "a[].b[].c", "a[]b", "\"a", "a.b.c.d.e.f.g.h.i"] {
         assert!(path.parse::<intake::BatchPath>().is_err(), "{path}");
     }
@@ -79,7 +79,7 @@ fn a_byte_that_is_no_character_stays_in_its_record_and_is_noted() {
         let mut records = RecordReader::open(input, format.into(), LIMIT).unwrap();
         while records.next_record().unwrap().is_some() {}
         assert!(
-            records.warnings().concat().starts_with("line 3 is the first with bytes that are no UTF-8"),
+            records.warnings().concat().starts_with("line 3 is the first with invalid UTF-8"),
             "{:?}",
             records.warnings()
         );

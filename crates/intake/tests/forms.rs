@@ -99,7 +99,7 @@ fn malformed_json_is_rejected_with_its_position() {
         (b"{\"a\":1},\n{\"a\":2}", "line 1, column 8"),
         (b"{\"a\":01}", "line 1, column 7"),
         (b"{\"a\":\"x\n{\"a\":1}", "line 1, column 8"),
-        (b"[1,\"a\"]\n[2,\"b\"]", "line 2: among several"),
+        (b"[1,\"a\"]\n[2,\"b\"]", "line 2: one of several"),
     ];
     for (body, position) in cases {
         for format in [Format::Json, Format::JsonOrLines] {
@@ -141,7 +141,7 @@ fn binary_input_is_rejected_with_the_name_of_its_format() {
 fn corrupt_compressed_input_is_rejected() {
     for compressed in [gzip(b"a\nb\n"), zstd::encode_all(&b"a\nb\n"[..], 1).unwrap()] {
         let cut = &compressed[..compressed.len() - 1];
-        assert!(error_message(Format::Lines, cut).contains("cannot be unpacked"));
+        assert!(error_message(Format::Lines, cut).contains("cannot decompress"));
         for format in [Format::Lines, Format::Csv] {
             assert!(matches!(read_all(cut, format), Err(Error::Unreadable(_))));
         }
@@ -304,8 +304,8 @@ fn csv_that_would_be_misread_is_rejected_with_its_line() {
     let cases: [(&[u8], &str); 5] = [
         (b"a,b\r\n\"x\r\ny\",2\r\n\r\n1,2,3\r\n", "line 5: the row has 3 cells"),
         (b"a,b\n1,2\n\"x,2\n3,4\n", "line 3: a quote is not closed"),
-        (b"a,b\n\"x,2\n\"y\",4\n", "line 2: a cell goes on"),
-        (b"Al,30\nBo,31\n", "line 1: the first row has to name"),
+        (b"a,b\n\"x,2\n\"y\",4\n", "line 2: a cell continues"),
+        (b"Al,30\nBo,31\n", "line 1: the first row must name"),
         (b"{\"a\":1,\"b\":2}\n", "line 1: the input is JSON"),
     ];
     for (body, message) in cases {

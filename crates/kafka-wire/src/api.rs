@@ -116,9 +116,9 @@ impl RequestHeader {
         let message = match SUPPORTED_VERSIONS.into_iter().find(|(api, ..)| *api as i16 == *key) {
             Some((api, min, max)) if (min..=max).contains(version) => return Ok(api),
             Some((api, min, max)) => {
-                format!("{api:?} is offered in the versions {min} to {max}, and not in {version}")
+                format!("{api:?} supports versions {min} to {max}, not {version}")
             }
-            None => format!("requests with the key {key} are not offered"),
+            None => format!("API key {key} is not supported"),
         };
         Err(ErrorCode::UnsupportedVersion.with_message(message))
     }

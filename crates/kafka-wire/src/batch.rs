@@ -81,10 +81,10 @@ impl Batch {
     pub fn decode(bytes: &Bytes) -> KafkaResult<Batch> {
         if bytes.get(CRC_END - 5).is_some_and(|magic| magic.cast_signed() != MAGIC) {
             return Err(ErrorCode::UnsupportedForMessageFormat
-                .with_message("records need the format of Kafka 0.11 or later"));
+                .with_message("records must use the message format of Kafka 0.11 or later"));
         }
         let mut header =
-            bytes.get(..BATCH_HEADER_BYTES).ok_or_else(|| invalid_record("a batch is cut short"))?;
+            bytes.get(..BATCH_HEADER_BYTES).ok_or_else(|| invalid_record("a batch is truncated"))?;
         let _base_offset = header.get_i64();
         let len = header.get_u32();
         let _leader_epoch = header.get_i32();
@@ -101,7 +101,7 @@ impl Batch {
         let first_time = header.get_i64();
         let _max_timestamp = header.get_i64();
         if attributes & TRANSACTION_BITS != 0 {
-            return Err(invalid_record("transactions are not offered"));
+            return Err(invalid_record("transactions are not supported"));
         }
         let id = header.get_i64();
         let epoch = header.get_i16();
@@ -144,7 +144,7 @@ impl Batch {
         };
         let Some(bytes) = bytes else { return Ok(None) };
         if self.count > bytes.len() / RECORD_BYTES_MIN {
-            return Err(invalid_record("a batch has fewer records than it says"));
+            return Err(invalid_record("a batch has fewer records than its header declares"));
         }
         Ok(Some(Records { count: self.count, base_timestamp: self.base_timestamp, bytes }))
     }
@@ -172,7 +172,11 @@ impl Records {
             }
             visit(&record)?;
         }
-        if rest.is_empty() { Ok(()) } else { Err(invalid_record("a batch has more records than it says")) }
+        if rest.is_empty() {
+            Ok(())
+        } else {
+            Err(invalid_record("a batch has more records than its header declares"))
+        }
     }
 }
 

@@ -23,13 +23,15 @@ pub(crate) fn decompress(codec: i16, compressed: &[u8], bytes_max: usize) -> Kaf
             Err(error) if error.to_string().contains("buffer is too small") => Ok(None),
             decompressed => decompressed.map(Some).map_err(decompression_error),
         },
-        _ => Err(ErrorCode::UnsupportedCompressionType
-            .with_message(format!("there is no compression with the number {codec}"))),
+        _ => {
+            Err(ErrorCode::UnsupportedCompressionType
+                .with_message(format!("unknown compression codec {codec}")))
+        }
     }
 }
 
 fn decompression_error(error: impl std::fmt::Display) -> KafkaError {
-    ErrorCode::InvalidRecord.with_message(format!("the records of a batch cannot be unpacked: {error}"))
+    ErrorCode::InvalidRecord.with_message(format!("the records of a batch cannot be decompressed: {error}"))
 }
 
 fn read_limited(decoder: impl Read, bytes_max: usize) -> KafkaResult<Option<Vec<u8>>> {
@@ -52,7 +54,7 @@ fn decompress_snappy(compressed: &[u8], bytes_max: usize) -> KafkaResult<Option<
         } else {
             rest.len()
         };
-        let block = rest.split_off(..len).ok_or_else(|| decompression_error("a block is cut short"))?;
+        let block = rest.split_off(..len).ok_or_else(|| decompression_error("a block is truncated"))?;
         let start = decompressed.len();
         let len = snap::raw::decompress_len(block).map_err(decompression_error)?;
         if len > bytes_max - start {

@@ -20,7 +20,7 @@ fn truncated_error<E>(_: E) -> KafkaError {
 }
 
 fn utf8_error<E>(_: E) -> KafkaError {
-    ErrorCode::InvalidRequest.with_message("a text of the request is not UTF-8")
+    ErrorCode::InvalidRequest.with_message("a string in the request is not valid UTF-8")
 }
 
 pub(crate) fn required<T>(value: Option<T>) -> KafkaResult<T> {
@@ -141,7 +141,7 @@ impl Reader {
     fn charge_items(&mut self, count: usize) -> KafkaResult<()> {
         let too_many = || {
             ErrorCode::InvalidRequest
-                .with_message(format!("the lists of a request have at most {ITEMS_MAX} items"))
+                .with_message(format!("the arrays in a request can have at most {ITEMS_MAX} items"))
         };
         self.items_left = self.items_left.checked_sub(count).ok_or_else(too_many)?;
         Ok(())

@@ -353,9 +353,8 @@ fn read_alter_configs(reader: &mut Reader, is_incremental: bool) -> KafkaResult<
             2 => ConfigOperation::Append,
             3 => ConfigOperation::Subtract,
             other => {
-                return Err(
-                    ErrorCode::InvalidRequest.with_message(format!("{other} is no operation on a setting"))
-                );
+                return Err(ErrorCode::InvalidRequest
+                    .with_message(format!("{other} is not a valid config operation")));
             }
         };
         Ok((name, operation, reader.nullable_string()?))

@@ -319,7 +319,7 @@ impl Shared {
         let failed = |error: &io::Error| {
             let _was_not_made = self.disk.remove_file(Path::new(name));
             if error.kind() != InvalidInput && !self.has_warned.swap(true, Ordering::Relaxed) {
-                tracing::warn!(%error, "the cache cannot keep objects, so they come from the bucket each time");
+                tracing::warn!(%error, "the bucket cache cannot store objects, so every read goes to the bucket");
             }
         };
         Entry::create(&self.disk, identity).inspect_err(failed).ok()

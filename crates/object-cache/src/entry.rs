@@ -144,7 +144,7 @@ impl Entry {
 
     /// Opens a file, and reads its header. Returns `InvalidData` if it is not an entry, or was not finished.
     pub(crate) fn open(disk: &Disk, name: &str) -> io::Result<Entry> {
-        let no_entry = || io::Error::new(io::ErrorKind::InvalidData, "not an entry of the cache");
+        let no_entry = || io::Error::new(io::ErrorKind::InvalidData, "not a cache entry");
         let file = disk.edit_file(Path::new(name))?;
         let mut header = vec![0; cast(HEADER_BYTES)];
         file.read_exact_at(&mut header, 0)?;
@@ -218,7 +218,7 @@ impl Entry {
     /// Keeps whole blocks from `at` on, where a block must begin. Returns how many of the bytes were missing
     /// before.
     pub(crate) fn write(&self, at: u64, bytes: &[u8]) -> io::Result<u64> {
-        debug_assert!(at.is_multiple_of(BLOCK_BYTES), "a block begins at {at}");
+        debug_assert!(at.is_multiple_of(BLOCK_BYTES), "a block starts at {at}");
         let first = at / BLOCK_BYTES;
         let blocks: Vec<&[u8]> = bytes.chunks(cast(BLOCK_BYTES)).collect();
         let sums: Vec<u64> = blocks.iter().map(|block| u64::from(crc32fast::hash(block)) | IS_HERE).collect();

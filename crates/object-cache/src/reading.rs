@@ -188,7 +188,7 @@ impl Reading {
         self.fruitless += 1;
         let meta = &self.version.meta;
         if self.fruitless > FRUITLESS_MAX {
-            let source = format!("{}: answers break off", meta.location).into();
+            let source = format!("{}: responses keep ending early", meta.location).into();
             return Err(Error::Generic { store: "object-cache", source });
         }
         let (at, end) = (self.at, self.end);

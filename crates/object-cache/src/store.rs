@@ -281,7 +281,7 @@ fn want(options: &GetOptions) -> Want<'_> {
 }
 
 fn not_here(location: &Path) -> Error {
-    Error::NotFound { path: location.to_string(), source: "there is no copy here".into() }
+    Error::NotFound { path: location.to_string(), source: "the object is not in the cache".into() }
 }
 
 /// Checks the conditions of a request. Stores and their clients write tags with and without quotes.

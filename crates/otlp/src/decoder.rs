@@ -279,13 +279,13 @@ impl RequestDecoder {
         self.total_bytes += row_bytes;
         if self.total_bytes > ROWS_BYTES_MAX {
             return Err(Error::TooLarge(format!(
-                "the rows of the request have more than {} MiB, because each repeats its resource: send smaller batches",
+                "the rows of the request exceed {} MiB, because each row repeats its resource: send smaller batches",
                 ROWS_BYTES_MAX >> 20
             )));
         }
         if row_bytes > ROW_BYTES_MAX {
             self.output.lines.truncate(start);
-            self.reject(&format!("its row has more than {} MiB", ROW_BYTES_MAX >> 20));
+            self.reject(&format!("its row is larger than {} MiB", ROW_BYTES_MAX >> 20));
             return Ok(());
         }
         self.ensure_memory(0)?;

@@ -56,7 +56,7 @@ impl Encoding {
             "application/x-protobuf" | "application/protobuf" => Ok(Encoding::Protobuf),
             "application/json" => Ok(Encoding::Json),
             other => Err(Error::Unsupported(format!(
-                "OTLP needs the Content-Type application/x-protobuf or application/json, and not {other:?}"
+                "OTLP requires the Content-Type application/x-protobuf or application/json, not {other:?}"
             ))),
         }
     }
@@ -81,7 +81,7 @@ impl Encoding {
             let mut rest = &message[..];
             while !rest.is_empty() {
                 let malformed =
-                    || Error::Malformed("the protobuf is broken, or no request of OTLP".to_owned());
+                    || Error::Malformed("the protobuf is malformed, or is not an OTLP request".to_owned());
                 let (number, content) = protobuf::next_field(&mut rest).ok_or_else(malformed)?;
                 if let Some(index) = fields.iter().position(|field| field.number == number) {
                     visit(index, message.slice_ref(content.ok_or_else(malformed)?))?;
@@ -90,7 +90,9 @@ impl Encoding {
             return Ok(());
         }
         if !message.starts_with(b"{") {
-            return Err(Error::Malformed("the JSON has another value where OTLP has an object".to_owned()));
+            return Err(Error::Malformed(
+                "the JSON has a value of another type where OTLP requires an object".to_owned(),
+            ));
         }
         for entry in raw_json::entries(message) {
             match (fields.iter().position(|field| field.matches(&entry)), entry.value) {

@@ -14,7 +14,7 @@ pub fn unframe(body: &Bytes) -> Result<(Bytes, bool), Error> {
         {
             Ok((body.slice_ref(rest), *flag == 1))
         }
-        _ => Err(Error::Malformed("the body is not one message of gRPC".to_owned())),
+        _ => Err(Error::Malformed("the body is not a single gRPC message".to_owned())),
     }
 }
 

@@ -31,7 +31,7 @@ impl<'de> Deserialize<'de> for RawString {
             type Value = RawString;
 
             fn expecting(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-                out.write_str("a text")
+                out.write_str("a string")
             }
 
             fn visit_bytes<E: Error>(self, bytes: &[u8]) -> Result<RawString, E> {
@@ -63,7 +63,7 @@ impl<'de> Deserialize<'de> for Base64Bytes {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Base64Bytes, D::Error> {
         base64(&RawString::deserialize(deserializer)?.0)
             .map(Base64Bytes)
-            .ok_or_else(|| D::Error::custom("bytes are not in Base64"))
+            .ok_or_else(|| D::Error::custom("a bytes value is not valid Base64"))
     }
 }
 
@@ -72,7 +72,7 @@ fn parse_number<T: FromStr, E: Error>(text: &str) -> Result<T, E> {
     let via_float = || text.parse::<f64>().ok()?.to_string().parse().ok();
     let invalid = || {
         E::custom(format!(
-            "{:?} is no number of its field's type",
+            "{:?} is not a valid number for its field's type",
             text.split_at(text.floor_char_boundary(40)).0
         ))
     };

@@ -121,7 +121,7 @@ fn ensure_signal(signal: Signal, request: &[u8]) -> Result<(), Error> {
         .find(|other| has_key(other))
         .map_or("/v1/streams/NAME/records", |other| other.path());
     Err(Error::Malformed(format!(
-        "the JSON has no key {}, which OTLP has here: it may be meant for {suggested_path}",
+        "the JSON has no key {}, which this OTLP endpoint requires: it may be meant for {suggested_path}",
         signal.fields()[0].json_key
     )))
 }

@@ -28,7 +28,7 @@ const UNITS: [(&str, u64); 14] = [
 pub fn parse_rate(text: &str) -> Result<u64, String> {
     let rate = parse_bytes(text.strip_suffix("/s").unwrap_or(text))?;
     if rate < 1_024 {
-        return Err(format!("{rate} bytes a second is too low: at least 1KiB/s"));
+        return Err(format!("{rate} bytes per second is too low: the minimum is 1KiB/s"));
     }
     Ok(rate)
 }
@@ -65,7 +65,7 @@ pub fn parse_duration(text: &str) -> Result<Duration, String> {
             _ => return Err(format!("{unit:?} is not a unit of time: use ms, s, m, h or d, such as 30s")),
         };
         let part = parse_scaled(digits, milliseconds).map(Duration::from_millis)?;
-        sum = sum.checked_add(part).ok_or_else(|| format!("{text} is more than can be counted"))?;
+        sum = sum.checked_add(part).ok_or_else(|| format!("{text} is too large"))?;
         remaining = rest.trim_start();
     }
     Ok(sum)
@@ -134,7 +134,7 @@ fn parse_scaled(digits: &str, scale: u64) -> Result<u64, String> {
     let integer = integer.parse::<u64>().map_or(u128::MAX, u128::from);
     let total =
         integer.saturating_mul(scale.into()).saturating_add(millionths * u128::from(scale) / 1_000_000);
-    u64::try_from(total).map_err(|_| format!("{digits} of that unit is more than can be counted"))
+    u64::try_from(total).map_err(|_| format!("{digits} of that unit is too large"))
 }
 
 /// Converts a duration to milliseconds for machine-readable reports. Saturates on overflow.

@@ -251,7 +251,11 @@ fn response_headers(result: &GetResult, status: StatusCode, range: &Range<u64>) 
 /// Adds `Warning` and `Age` headers to a stale response that was served from the cache during an outage.
 pub(crate) fn mark_stale(headers: &mut HeaderMap, stale: Option<StaleResponse>) {
     let Some(StaleResponse { age }) = stale else { return };
-    set_header(headers, WARNING, "110 loghold \"the bucket does not answer: this is what it said last\"");
+    set_header(
+        headers,
+        WARNING,
+        "110 loghold \"the bucket does not respond: this is its last cached response\"",
+    );
     set_header(headers, AGE, &age.as_secs().to_string());
 }
 

@@ -8,8 +8,7 @@ use hyper::{Response, StatusCode};
 use crate::response::{Body, full_body, xml_response};
 
 const CODE: &str = "NotThisService";
-const MESSAGE: &str =
-    "this endpoint only serves S3: name it in AWS_ENDPOINT_URL_S3, and not in AWS_ENDPOINT_URL";
+const MESSAGE: &str = "this endpoint only serves S3: set it in AWS_ENDPOINT_URL_S3, not in AWS_ENDPOINT_URL";
 
 /// Returns an error response, in a format that the client displays, if the signature scope or the content type
 /// indicates another service.

@@ -30,17 +30,20 @@ pub(crate) struct S3Error {
 
 impl S3Error {
     pub(crate) const READ_ONLY: S3Error =
-        S3Error::new(403, "AccessDenied", "this endpoint only reads: send writes to the bucket itself");
+        S3Error::new(403, "AccessDenied", "this endpoint is read-only: send writes to the bucket itself");
     /// An unknown bucket gets 403, because clients treat 404 as an empty bucket.
     pub(crate) const NOT_SERVED: S3Error = S3Error::new(
         403,
         "AccessDenied",
-        "no bucket of this name is served here: name it with --bucket, or read it from its own endpoint",
+        "no bucket of this name is served here: add it with --bucket, or read it from its own endpoint",
     );
     pub(crate) const NO_BUCKET: S3Error = S3Error::new(404, "NoSuchBucket", "there is no such bucket");
     pub(crate) const NO_VERSION: S3Error = S3Error::new(404, "NoSuchVersion", "there is no such version");
-    pub(crate) const REQUEST_LOOP: S3Error =
-        S3Error::new(400, buckets::REQUEST_LOOP_CODE, "this endpoint has sent the request itself");
+    pub(crate) const REQUEST_LOOP: S3Error = S3Error::new(
+        400,
+        buckets::REQUEST_LOOP_CODE,
+        "request loop: this endpoint sent the request to itself",
+    );
     pub(crate) const UNSUPPORTED_KEY: S3Error = S3Error::new(
         400,
         "InvalidURI",
@@ -54,21 +57,21 @@ impl S3Error {
     pub(crate) const HAS_VERSIONS: S3Error = S3Error::new(
         501,
         "NotImplemented",
-        "objects here have versions: ask the bucket itself for its setting",
+        "objects here are versioned: request the versioning configuration from the bucket itself",
     );
     pub(crate) const NO_OBJECT: S3Error = S3Error::new(404, "NoSuchKey", "there is no such object");
-    pub(crate) const NO_HOST: S3Error = S3Error::new(400, "InvalidRequest", "the request names no host");
+    pub(crate) const NO_HOST: S3Error = S3Error::new(400, "InvalidRequest", "the request has no Host header");
     pub(crate) const FORBIDDEN_HOST: S3Error = S3Error::new(
         403,
         "AccessDenied",
-        "only requests to localhost, 127.0.0.1, [::1] and BUCKET.localhost are answered",
+        "only requests to localhost, 127.0.0.1, [::1] and BUCKET.localhost are accepted",
     );
     pub(crate) const NO_SIGNATURE: S3Error =
         S3Error::new(403, "AccessDenied", "the request is not signed, and only clients with a key may read");
     pub(crate) const MALFORMED_SIGNATURE: S3Error = S3Error::new(
         400,
         "AuthorizationHeaderMalformed",
-        "the request is not signed by version 4 of Amazon's signatures",
+        "the request is not signed with AWS Signature Version 4",
     );
     pub(crate) const EXPIRED_SIGNATURE: S3Error = S3Error::new(
         403,
@@ -76,25 +79,25 @@ impl S3Error {
         "the request was signed too long ago, or one of the two clocks is wrong",
     );
     pub(crate) const NOT_AUTHORIZED: S3Error =
-        S3Error::new(403, "AccessDenied", "this key reads only the folders of some tables");
+        S3Error::new(403, "AccessDenied", "this access key can read only the directories of certain tables");
     pub(crate) const UNKNOWN_ACCESS_KEY: S3Error =
         S3Error::new(403, "InvalidAccessKeyId", "there is no such access key here");
     pub(crate) const SIGNATURE_MISMATCH: S3Error = S3Error::new(
         403,
         "SignatureDoesNotMatch",
-        "the signature was made with another secret, or of another request",
+        "the signature does not match: it was computed with a different secret key, or for a different request",
     );
-    pub(crate) const INVALID_UTF8: S3Error = S3Error::new(400, "InvalidURI", "the address is not UTF-8");
+    pub(crate) const INVALID_UTF8: S3Error = S3Error::new(400, "InvalidURI", "the URL is not valid UTF-8");
     pub(crate) const BAD_ARGUMENT: S3Error =
-        S3Error::new(400, "InvalidArgument", "an argument has no valid value");
+        S3Error::new(400, "InvalidArgument", "an argument has an invalid value");
     pub(crate) const NOT_IMPLEMENTED: S3Error =
-        S3Error::new(501, "NotImplemented", "only objects and lists of them can be read");
+        S3Error::new(501, "NotImplemented", "only objects and object listings can be read");
     pub(crate) const NO_PART: S3Error =
         S3Error::new(416, "InvalidPartNumber", "every object is served here as one part, whose number is 1");
     pub(crate) const PRECONDITION_FAILED: S3Error = S3Error::new(
         412,
         "PreconditionFailed",
-        "the object is not the version that was asked for: if it was replaced while it was read, run the query again",
+        "the object is not the requested version: if it was replaced while it was read, run the query again",
     );
 
     const fn new(status: u16, code: &'static str, message: &'static str) -> S3Error {

@@ -235,15 +235,11 @@ impl Plan {
     pub(crate) fn check_auto(&self) -> Result<(), Error> {
         let Some(table) = self.auto_table() else { return Ok(()) };
         let rules = [
-            ("table", self.tables.len() == 1, "is the only table of its plan"),
-            ("table.where", table.type_no.is_none() && table.filter.is_empty(), "takes every record"),
-            (
-                "numbering",
-                self.numbering == Numbering::OnePerBlock,
-                "counts records, and has no other blocks",
-            ),
-            ("parent", self.parent.is_none(), "has no linked blocks"),
-            ("layout", self.layout == Layout::Loghold, "has Loghold's layout"),
+            ("table", self.tables.len() == 1, "must be the only table in its plan"),
+            ("table.where", table.type_no.is_none() && table.filter.is_empty(), "must accept every record"),
+            ("numbering", self.numbering == Numbering::OnePerBlock, "must use record numbers as its blocks"),
+            ("parent", self.parent.is_none(), "cannot have linked blocks"),
+            ("layout", self.layout == Layout::Loghold, "must use Loghold's layout"),
         ];
         let broken = rules.into_iter().find(|(_, holds, _)| !holds);
         broken.map_or(Ok(()), |(key, _, rule)| {

@@ -18,13 +18,13 @@ pub enum Error {
     #[error(transparent)]
     Log(#[from] rtrans::Error),
     /// The log is not the one that is sealed into the store.
-    #[error("another log: {0}")]
+    #[error("the log does not match the store: {0}")]
     OtherLog(Halt),
     /// The name of the store's dataset is not valid for a hold. The text says why.
     #[error("{0}")]
     Dataset(String),
     /// No download can continue, and some chunks are missing.
-    #[error("{stuck}; {chunks_left} chunks are not fetched")]
+    #[error("{stuck}; {chunks_left} chunks were not downloaded")]
     Stuck {
         /// Why no download can continue.
         stuck: Stuck,
@@ -32,12 +32,12 @@ pub enum Error {
         chunks_left: usize,
     },
     /// Another hold has joined the fleet under this name.
-    #[error("another hold works in the fleet as {0:?}: give each another name")]
+    #[error("another worker in the fleet is named {0:?}: give each worker a unique name")]
     NameTaken(String),
     /// The hold was closed.
-    #[error("the hold was closed")]
+    #[error("the data manager was closed")]
     Closed,
     /// The listener wants no more reports.
-    #[error("the listener has ended")]
+    #[error("the listener has stopped")]
     Unheard,
 }

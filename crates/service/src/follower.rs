@@ -152,7 +152,7 @@ impl<'a> Follower<'a> {
             }
             let is_done = !self.following.is_endless && self.waiting.is_empty();
             if self.sequence == 0 && (is_first || is_done) {
-                let (store, end) = (&self.following.store, if is_done { "" } else { ": it is waited for" });
+                let (store, end) = (&self.following.store, if is_done { "" } else { ": waiting for chunks" });
                 listener.notice(Notice::Note(format!("nothing is sealed in {store} yet{end}")));
             }
             is_first = false;
@@ -219,7 +219,7 @@ impl<'a> Follower<'a> {
     async fn wait_for_dir(&self, listener: &mut impl Listener) {
         let Some(dir) = missing_dir(&self.following.store) else { return };
         let dir = dir.display();
-        listener.notice(Notice::Note(format!("there is no directory {dir} yet: it is waited for")));
+        listener.notice(Notice::Note(format!("there is no directory {dir} yet: waiting for it")));
         while missing_dir(&self.following.store).is_some() {
             sleep(ASK_PAUSE).await;
         }
@@ -308,7 +308,7 @@ impl<'a> Follower<'a> {
             Error::Store(chunk_store::Error::Store { what, is_transient: true })
                 if self.following.is_endless =>
             {
-                let what = format!("the store does not answer, and is asked again: {what}");
+                let what = format!("the store does not respond, retrying: {what}");
                 listener.notice(Notice::Note(what));
                 Ok(())
             }
@@ -449,7 +449,7 @@ impl<'a> Follower<'a> {
                 let is_over = next_try.is_none_or(|next_try| next_try >= self.following.patience);
                 if is_over {
                     let id = hex_id(&id);
-                    listener.notice(Notice::Note(format!("chunk {id} could not be had: {reason}")));
+                    listener.notice(Notice::Note(format!("chunk {id} could not be downloaded: {reason}")));
                 }
                 if is_over && !self.following.is_endless {
                     self.given_up.extend(self.waiting.remove_entry(&id));

@@ -66,7 +66,7 @@ impl KnownChunks {
             match self.store.some_manifests(numbers, &mut |manifest| manifests.push(manifest))? {
                 None => Ok(manifests),
                 Some(missing) => {
-                    let what = "it is missing, and a plan of the fleet names it";
+                    let what = "it is missing, although a fleet plan refers to it";
                     Err(Error::damaged(format!("manifest {missing} of {}", self.store.url()), what))
                 }
             }

@@ -18,7 +18,7 @@ const REST_MIN: Duration = Duration::from_secs(1);
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
 pub enum Stuck {
     /// There is no room.
-    #[error("no room: {0}")]
+    #[error("no disk space: {0}")]
     NoRoom(String),
     /// A sync failed, so nothing is written until the next start.
     #[error("{0}")]
@@ -45,12 +45,13 @@ impl Obstacles {
     pub(crate) fn take(&mut self, event: Event, listener: &mut impl Listener) {
         match event {
             Event::Paused { data_dir, reason, until_restart } => {
-                listener.notice(Notice::Note(format!("{}: downloads wait: {reason}", data_dir.display())));
+                listener
+                    .notice(Notice::Note(format!("{}: downloads are paused: {reason}", data_dir.display())));
                 self.paused.insert(data_dir, Stuck::of(reason, until_restart));
             }
             Event::Resumed(data_dir) => {
                 self.paused.remove(&data_dir);
-                listener.notice(Notice::Note(format!("{}: downloads continue", data_dir.display())));
+                listener.notice(Notice::Note(format!("{}: downloads resumed", data_dir.display())));
             }
             _ => {}
         }
@@ -78,7 +79,8 @@ impl Obstacles {
             if self.told.get(&status.source).is_none_or(|&told| rest >= told.saturating_mul(2)) {
                 self.told.insert(status.source.clone(), rest.max(REST_MIN));
                 let (source, rest) = (status.source, show_duration(rest));
-                listener.notice(Notice::Note(format!("{source} fails, and is paused for {rest}: {reason}")));
+                listener
+                    .notice(Notice::Note(format!("{source} is failing, and is paused for {rest}: {reason}")));
             }
         }
     }

@@ -13,7 +13,7 @@ pub(crate) fn descriptor(store: &str, manifest: &Manifest) -> Result<DataChunk, 
     let files = manifest.files.iter();
     let files = files.map(|(name, file)| (name.clone(), url(name, file.bytes, &file.sha256))).collect();
     let id = id_of(&manifest.chunk)
-        .ok_or_else(|| Error::Dataset(format!("the store's chunk {:?} is no id", manifest.chunk)))?;
+        .ok_or_else(|| Error::Dataset(format!("the store's chunk {:?} is not a valid id", manifest.chunk)))?;
     let block_range = manifest.first_block..manifest.last_block.saturating_add(1);
     Ok(DataChunk { id, dataset_id: dataset(&manifest.dataset)?, block_range, files })
 }
@@ -24,7 +24,7 @@ pub(crate) fn dataset(name: &str) -> Result<DatasetId, Error> {
     match parse_hex_id(name) {
         Some(id) => Ok(id),
         None if name.starts_with("0x") => {
-            Err(Error::Dataset(format!("the store's dataset {name:?} is no id")))
+            Err(Error::Dataset(format!("the store's dataset {name:?} is not a valid id")))
         }
         None => Ok(dataset_id(name)),
     }

@@ -136,10 +136,10 @@ impl<'a> Waiting<'a> {
         listener: &mut impl Listener,
     ) {
         if self.settling.failed(id, tries, reason, next_try) {
-            listener.notice(Notice::Failure(id, format!("given up: {reason}")));
+            listener.notice(Notice::Failure(id, format!("download failed: {reason}")));
         } else if self.settling.waiting.contains(&id) {
             let next_try = show_duration(next_try.unwrap_or_default());
-            let what = format!("try {tries} failed, next in {next_try}: {reason}");
+            let what = format!("attempt {tries} failed, retrying in {next_try}: {reason}");
             listener.notice(Notice::Failure(id, what));
         }
     }
@@ -152,8 +152,8 @@ impl<'a> Waiting<'a> {
             self.settling.failed(id, 0, reason, None);
         }
         let then =
-            if is_fetched_again { "fetched again" } else { "and not known any more where it came from" };
-        listener.notice(Notice::Note(format!("chunk {}: damaged, {then}: {reason}", hex_id(&id))));
+            if is_fetched_again { "downloading it again" } else { "and its source is no longer known" };
+        listener.notice(Notice::Note(format!("chunk {}: corrupt, {then}: {reason}", hex_id(&id))));
     }
 
     /// Asks the hold for the state of each chunk: at the start, and after events were missed.
@@ -210,7 +210,7 @@ impl<'a> Waiting<'a> {
             let reason = status.last_error.unwrap_or_default();
             if self.settling.got_nothing(id, status.attempts, &reason, silence) {
                 let silence = show_duration(silence);
-                let what = format!("given up, as nothing came for {silence}: {reason}");
+                let what = format!("download failed after {silence} without data: {reason}");
                 listener.notice(Notice::Failure(id, what));
             }
         }

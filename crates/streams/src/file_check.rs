@@ -59,6 +59,7 @@ pub(crate) fn missing_files_condition(dataset: &str, missing: &[String]) -> Opti
     if missing.is_empty() {
         return None;
     }
-    let message = format!("files of {dataset} are not in its store, or are damaged: {}", missing.join(", "));
+    let message =
+        format!("files of {dataset} are missing from its store, or are corrupt: {}", missing.join(", "));
     Some(ConditionKind::FilesMissing.with_message(message))
 }

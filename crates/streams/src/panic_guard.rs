@@ -10,7 +10,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 pub fn catch_panic<T, E: From<sealer::Error>>(step: impl FnOnce() -> Result<T, E>) -> Result<T, E> {
     catch_unwind(AssertUnwindSafe(step)).unwrap_or_else(|_| {
         let message =
-            "the work has crashed because of a bug in Loghold, and its output says where".to_owned();
+            "a task has crashed because of a bug in Loghold; see the server's output for the location"
+                .to_owned();
         Err(sealer::Error::Store { what: message, is_transient: false }.into())
     })
 }

@@ -45,8 +45,8 @@ impl Pattern {
         let anchor = text.starts_with('^').then_some("^");
         let mark = REGEX_MARKS.into_iter().find(|mark| text.contains(mark)).or(anchor)?;
         Some(format!(
-            "a pattern is no regular expression, so {mark} would be literal text: write <name> for a field and <_> \
-             to skip text, as in <level> [<_>] <message>"
+            "a pattern is not a regular expression, so {mark} would be literal text: write <name> for a field \
+             and <_> to skip text, as in <level> [<_>] <message>"
         ))
     }
 
@@ -84,7 +84,7 @@ impl FromStr for Pattern {
 
     fn from_str(text: &str) -> Result<Pattern, String> {
         if text.len() > BYTES_MAX {
-            return Err(format!("a pattern has at most {BYTES_MAX} bytes"));
+            return Err(format!("a pattern can have at most {BYTES_MAX} bytes"));
         }
         let mut pattern = Pattern { prefix: String::new(), placeholders: Vec::new() };
         let mut rest = text;
@@ -109,7 +109,7 @@ impl FromStr for Pattern {
         }
         if pattern.keys().next().is_none() {
             return Err(format!(
-                "{text:?} is none of the formats json, logfmt, access_log and syslog, and no pattern such as \
+                "{text:?} is neither a known format (json, logfmt, access_log, syslog) nor a pattern such as \
                  <level> [<thread>] <message>"
             ));
         }

@@ -195,7 +195,7 @@ fn a_format_is_recognized_only_by_a_typical_line() {
 #[test]
 fn an_unusable_pattern_or_time_format_is_rejected() {
     for (pattern, reason) in
-        [("<a><b>", "between"), ("<a> <a>", "twice"), ("<_> x", "none of"), ("ngnix", "none of")]
+        [("<a><b>", "between"), ("<a> <a>", "twice"), ("<_> x", "neither"), ("ngnix", "neither")]
     {
         assert!(pattern.parse::<LineFormat>().unwrap_err().contains(reason), "{pattern}");
     }

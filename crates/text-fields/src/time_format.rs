@@ -134,7 +134,7 @@ impl FromStr for TimeFormat {
 
     fn from_str(text: &str) -> Result<TimeFormat, String> {
         if text.len() > BYTES_MAX {
-            return Err(format!("a time format has at most {BYTES_MAX} bytes"));
+            return Err(format!("a time format can have at most {BYTES_MAX} bytes"));
         }
         // In Python and DuckDB, `%f` is the fraction of a second. In chrono it counts nanoseconds.
         let directives = text.replace(".%f", "%.f");
@@ -159,8 +159,8 @@ impl FromStr for TimeFormat {
         let sample = format.write(SAMPLE).filter(|sample| format.read(sample).is_some());
         let parsed = sample.and_then(|sample| format.parse(&sample)).ok_or_else(|| {
             format!(
-                "the time format {text:?} does not determine a time: it needs a year and a month, and %I needs %p, \
-                 as in %d.%m.%Y or %m/%d/%Y %I:%M %p"
+                "the time format {text:?} does not determine a timestamp: it needs a year and a month, and %I \
+                 needs %p, as in %d.%m.%Y or %m/%d/%Y %I:%M %p"
             )
         })?;
         format.has_zone = parsed.offset().is_some() || parsed.timestamp().is_some();

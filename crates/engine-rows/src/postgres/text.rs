@@ -41,7 +41,7 @@ fn to_strings(
         text.clear();
         write(&column, row, &mut text);
         if i32::try_from(strings.values_slice().len() + text.len()).is_err() {
-            return Err(sql_error("54000", "the texts of one batch of rows exceed 2 GiB"));
+            return Err(sql_error("54000", "the strings in one batch of rows exceed 2 GiB"));
         }
         strings.append_value(String::from_utf8_lossy(&text));
     }

@@ -92,7 +92,7 @@ fn group_by_keys(aggregate: Aggregate) -> Result<LogicalPlan> {
     if group_expr.iter().any(|key| matches!(key, Expr::GroupingSet(_))) {
         if schema.fields().iter().any(|field| JsonKind::of(field.data_type()).is_some()) {
             let message = "ROLLUP, CUBE and GROUPING SETS cannot group by a JSON value";
-            return Err(query_error(message, "group by its text, as in x->>'a'"));
+            return Err(query_error(message, "group by its string value, as in x->>'a'"));
         }
         return Err(query_error(
             "ROLLUP, CUBE and GROUPING SETS cannot group by an interval",

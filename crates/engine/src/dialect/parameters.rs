@@ -78,7 +78,7 @@ fn to_literal(json: &RawValue) -> Result<Expr> {
             }))
         }
         Some(b'{') => Err(invalid_query(
-            "a parameter is a text, a number, true, false, null or an array, and not an object",
+            "a parameter must be a string, a number, true, false, null or an array, not an object",
         )),
         // Numbers, `true`, `false` and `null` have the same syntax in JSON and SQL.
         _ => parse_expr(json),

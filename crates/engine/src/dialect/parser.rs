@@ -136,7 +136,7 @@ pub(super) fn parse_statement(grammar: &dyn Dialect, tokens: Vec<TokenWithSpan>)
     match (statements.pop(), statements.len()) {
         (Some(statement), 0) => Ok(statement),
         (Some(_), others) => {
-            Err(invalid_query(format!("a query is one statement, and this text has {}", others + 1)))
+            Err(invalid_query(format!("a query must be one statement, but this text has {}", others + 1)))
         }
         (None, _) => Err(invalid_query("the query is empty")),
     }

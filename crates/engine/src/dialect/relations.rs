@@ -70,7 +70,9 @@ impl Visitor for Resolver<'_> {
                 (Some(namespace.value.clone()), name)
             }
             _ => {
-                return Err(invalid_query(format!("a table is NAME or NAMESPACE.NAME, and not {full_name}")));
+                return Err(invalid_query(format!(
+                    "a table name must be NAME or NAMESPACE.NAME, not {full_name}"
+                )));
             }
         };
         let cte_name = self.cte_name(name).filter(|_| namespace.is_none());

@@ -41,7 +41,7 @@ impl ExprPlanner for StructFieldPlanner {
                 Err(invalid_query(format!("{parent} is a list: write {parent}[1].{name}, or unnest it")))
             }
             other => Err(invalid_query(format!(
-                "{parent} is {}, and has no fields. For JSON in a text, write {parent}->>'{name}'",
+                "{parent} is {}, and has no fields. For JSON in a string, write {parent}->>'{name}'",
                 sql_type_name(&other)
             ))),
         }

@@ -102,7 +102,11 @@ impl Visitor for Checker {
             (select_modifiers.is_some() || value_table_mode.is_some(), "this modifier of SELECT", REMOVE),
             (top.is_some(), "TOP", "write LIMIT"),
             (exclude.is_some(), "EXCLUDE after the select list", "write * EXCLUDE (name)"),
-            (into.is_some(), "SELECT INTO", "SQL only reads; to save the rows, use loghold query -o parquet"),
+            (
+                into.is_some(),
+                "SELECT INTO",
+                "SQL is read-only; to save the rows, use loghold query -o parquet",
+            ),
             (prewhere.is_some(), "PREWHERE", "write WHERE"),
             (!connect_by.is_empty(), "CONNECT BY", "write WITH RECURSIVE"),
             (!modifiers.is_empty(), "a modifier after GROUP BY", "write GROUP BY ROLLUP (…) or CUBE (…)"),

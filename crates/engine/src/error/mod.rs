@@ -32,7 +32,7 @@ const HINTS: [(&str, &str); 6] = [
     (" to UUID", "a UUID is a string here: cast it to VARCHAR"),
 ];
 const TIMESTAMP_RANGE_HINT: &str =
-    "TIMESTAMP reaches from 1678 to 2261; cast all of the values to TIMESTAMP(6)";
+    "TIMESTAMP ranges from 1678 to 2261; cast all of the values to TIMESTAMP(6)";
 
 /// An error about an unknown name. The name's position in the query is looked up when the error is reported.
 #[derive(Debug)]
@@ -176,7 +176,7 @@ fn convert(error: &DataFusionError, sql: &str, functions: &[&str]) -> QueryError
         DataFusionError::NotImplemented(message)
             if message.contains("ubquery") || message.contains("Exists") =>
         {
-            QueryError::new(QueryErrorKind::Query, "the engine cannot answer a subquery of this form")
+            QueryError::new(QueryErrorKind::Query, "this form of subquery is not supported")
                 .hint("write it as a join")
         }
         other if let Some(converted) = limitation_error(&other.message()) => converted,
@@ -186,7 +186,7 @@ fn convert(error: &DataFusionError, sql: &str, functions: &[&str]) -> QueryError
                 place: position,
                 ..QueryError::new(
                     QueryErrorKind::Query,
-                    format!("the engine lacks something that this query needs: {message}"),
+                    format!("this query needs an unsupported feature: {message}"),
                 )
             }
         }
@@ -226,7 +226,7 @@ fn unknown_column_error(
 /// Extends the hint for an unknown column in double quotes: the user may have meant a string literal.
 fn add_quoting_hint(hint: Option<String>, name: &str, sql: &str) -> Option<String> {
     let Some((before, _)) = sql.split_once(&format!("\"{name}\"")) else { return hint };
-    let quotes = format!("a text has single quotes: '{}'", name.replace('\'', "''"));
+    let quotes = format!("strings use single quotes: '{}'", name.replace('\'', "''"));
     Some(match hint.filter(|hint| hint.ends_with('?')) {
         Some(nearest) if before.trim_end().ends_with('=') => format!("{quotes}; or {nearest}"),
         Some(nearest) => nearest,
@@ -235,7 +235,7 @@ fn add_quoting_hint(hint: Option<String>, name: &str, sql: &str) -> Option<Strin
 }
 
 fn quoted_path_hint(path: &str) -> String {
-    format!("each name has its own quotes: \"{}\"", path.replace('.', "\".\""))
+    format!("quote each name separately: \"{}\"", path.replace('.', "\".\""))
 }
 
 /// Shortens the error for an argument of the wrong type, which lists every signature of the function.
@@ -248,7 +248,7 @@ fn argument_type_error(message: &str, sql: &str) -> Option<QueryError> {
     }
     let type_name = received.split(|ch: char| !ch.is_alphanumeric()).next()?;
     let value = if type_name == "String" {
-        "a text".to_owned()
+        "a string".to_owned()
     } else {
         format!("a value of the type {}", readable(type_name).to_uppercase())
     };
@@ -295,9 +295,6 @@ pub(crate) fn from_panic(message: &str) -> QueryError {
     };
     QueryError::new(
         cause,
-        format!(
-            "the engine has failed at this query: {}",
-            message.chars().take(MESSAGE_CHARS_MAX).collect::<String>()
-        ),
+        format!("the query engine failed: {}", message.chars().take(MESSAGE_CHARS_MAX).collect::<String>()),
     )
 }

@@ -70,7 +70,7 @@ const MESSAGES: [(&str, &[&str]); 15] = [
         ],
     ),
     // feature_not_supported
-    ("0A000", &["not supported", "unsupported", "loghold only answers", "works here only", " takes no "]),
+    ("0A000", &["not supported", "unsupported", "loghold supports only", "works here only", " takes no "]),
 ];
 
 /// `message` is what the client is told about `root`.

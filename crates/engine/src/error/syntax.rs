@@ -20,6 +20,9 @@ pub(super) fn syntax_error(error: &ParserError, sql: &str) -> QueryError {
             .hint("to skip rows, write LIMIT 20 OFFSET 10");
         return QueryError { place: Some(start_of(comma)), ..error };
     }
+    if let Some(error) = asof_join_error(text, &tokens) {
+        return error;
+    }
     let (message, location) = text.rsplit_once(" at Line: ").unwrap_or((text, ""));
     let position = location
         .split_once(", Column: ")
@@ -30,12 +33,28 @@ pub(super) fn syntax_error(error: &ParserError, sql: &str) -> QueryError {
     };
     let message = message
         .replace("Expected: end of statement, found: ", "the query cannot go on with ")
-        .replace("Expected: ", "the query should have ")
-        .replace(", found: ", " here, and has ")
-        .replace("and has EOF", "and ends");
+        .replace("Expected: ", "syntax error: expected ")
+        .replace("found: EOF", "found the end of the query")
+        .replace(", found: ", ", found ");
     let reported = tokens.iter().position(|token| Some(start_of(token)) == position);
     let hint = reported.and_then(|index| suggest_keyword(&tokens, index));
     QueryError { hint, place: position.or(end), ..QueryError::new(QueryErrorKind::Query, message) }
+}
+
+/// Rewords the errors for `ASOF [LEFT] JOIN … ON`, which is `DuckDB`'s form. The parser knows only the form with
+/// `MATCH_CONDITION`, and would merely name the token that it expected.
+fn asof_join_error(message: &str, tokens: &[TokenWithSpan]) -> Option<QueryError> {
+    if !message.starts_with("Expected: MATCH_CONDITION,") && !message.starts_with("Expected: JOIN,") {
+        return None;
+    }
+    let [asof, _] = tokens.array_windows().find(|[asof, next]| {
+        is_word(asof, &["ASOF"]) && is_word(next, &["JOIN", "INNER", "LEFT", "RIGHT", "FULL"])
+    })?;
+    let error = QueryError::new(QueryErrorKind::Query, "this form of ASOF JOIN is not supported").hint(
+        "write a ASOF JOIN b MATCH_CONDITION (a.time >= b.time) ON a.key = b.key, which is a left join; for an \
+         inner join, add WHERE b.time IS NOT NULL",
+    );
+    Some(QueryError { place: Some(start_of(asof)), ..error })
 }
 
 /// Suggests a keyword for the token at index `reported`, or for the one before it. The parser reads a misspelled
@@ -79,7 +98,7 @@ pub(super) fn invalid_limit_error(message: &str, sql: &str) -> Option<QueryError
         .array_windows()
         .find(|[clause, number]| is_word(clause, &["LIMIT", "OFFSET"]) && is_invalid(&number.token))?;
     let message =
-        format!("{} takes a whole number of at most {}", clause.token.to_string().to_uppercase(), i64::MAX);
+        format!("{} takes an integer of at most {}", clause.token.to_string().to_uppercase(), i64::MAX);
     Some(QueryError { place: Some(start_of(clause)), ..QueryError::new(QueryErrorKind::Query, message) })
 }
 

@@ -23,7 +23,7 @@ pub(super) fn parse_target(mut tokens: Tokens<'_>) -> Result<CopyOptions> {
         return Err(tokens.expected("TO"));
     }
     if !tokens.take_word("STDOUT") {
-        let hint = "write TO STDOUT; in psql, \\copy saves the rows in a file of yours";
+        let hint = "write TO STDOUT; in psql, \\copy saves the rows to a local file";
         return Err(rejected("0A000", "COPY to a file or a program is not supported", hint));
     }
     tokens.take_word("WITH");

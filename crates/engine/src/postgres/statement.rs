@@ -24,7 +24,7 @@ const UNSUPPORTED: [(&str, &str); 4] = [
     ),
     ("PREPARE EXECUTE", "send the query with $1 and its parameters, so that the driver prepares it"),
     ("LISTEN NOTIFY", "to follow a stream, use loghold tail NAME, or query for _record > the last one seen"),
-    ("CALL CHECKPOINT DO LOAD LOCK", "this port answers SELECT, COPY … TO STDOUT and EXPLAIN"),
+    ("CALL CHECKPOINT DO LOAD LOCK", "this port supports SELECT, COPY … TO STDOUT and EXPLAIN"),
 ];
 
 pub(super) struct Parsed {

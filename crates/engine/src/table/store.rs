@@ -35,7 +35,7 @@ pub(crate) struct ServerStore {
 }
 
 fn not_supported<T>() -> Result<T> {
-    Err(Error::NotSupported { source: "the engine only reads parts of the files of tables".into() })
+    Err(Error::NotSupported { source: "the engine can only read byte ranges of table files".into() })
 }
 
 impl ServerStore {

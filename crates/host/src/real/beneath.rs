@@ -119,7 +119,7 @@ fn open_component(at: BorrowedFd<'_>, name: &Path, flags: OFlags, mode: Mode) ->
 }
 
 fn link_refused() -> io::Error {
-    invalid("a symbolic link is on the way, and links are not followed")
+    invalid("the path contains a symbolic link, and links are not followed")
 }
 
 #[cfg(test)]

@@ -79,14 +79,14 @@ impl fmt::Display for ForeignOwner {
         if self.file_owner.is_shared {
             return write!(
                 f,
-                "Permission denied: user {owner} has made it, and its group may not use it; as root, \
-                 `chmod -R g+rwX {root}` lets the group"
+                "Permission denied: the file is owned by user {owner}, and its group has no access; run `chmod \
+                 -R g+rwX {root}` as root to grant it"
             );
         }
         write!(
             f,
-            "Permission denied: user {owner} has made it, in a directory of user {expected}; as root, \
-             `chown -R --reference={root} {root}` gives it back"
+            "Permission denied: the file is owned by user {owner}, but the directory by user {expected}; run \
+             `chown -R --reference={root} {root}` as root to fix it"
         )
     }
 }

@@ -56,7 +56,7 @@ impl TreeLock {
     fn awake(&self) -> Result<&RootLock, Lost> {
         match self {
             TreeLock::Awake(lock) => Ok(lock),
-            TreeLock::Resting(_) => Err(io::Error::other("the lock rests, so it cannot be checked").into()),
+            TreeLock::Resting(_) => Err(io::Error::other("the lock is idle, so it cannot be checked").into()),
         }
     }
 }
@@ -476,8 +476,8 @@ impl RealLock {
     }
 }
 
-const NO_LOCKS: &str = "its file system has no lock service; on NFS start the one of the server (rpc.statd), or mount with \
-                        `local_lock=flock` where no other machine uses the directory";
+const NO_LOCKS: &str = "the file system has no lock service; on NFS, start rpc.statd on the server, or mount with \
+     `local_lock=flock` if no other machine uses the directory";
 
 /// Returns the signature of an owner: its process id, where this id is valid, and when it took the lock.
 fn signature() -> String {

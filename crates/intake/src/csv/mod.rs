@@ -88,8 +88,9 @@ impl CsvReader {
         let dialect = Dialect::detect(window, declared);
         if dialect.is_header_ambiguous {
             return Err(Error::Malformed(format!(
-                "line 1: the first row has one name, and the next rows have several cells: remove it if it is a title, \
-                 or else name all columns, put cells that contain {:?} in quotes, or put each table in a file of its own",
+                "line 1: the first row has one cell, but the following rows have several: remove it if it is a \
+                 title; otherwise name all columns, quote cells that contain {:?}, or put each table in its own \
+                 file",
                 char::from(dialect.delimiter)
             )));
         }
@@ -109,13 +110,13 @@ impl CsvReader {
         }
         if let Some(value) = header.iter().find(|name| CellKind::classify(name).is_data()) {
             return Err(Error::Malformed(format!(
-                "line {}: the first row has to name the columns, but it has the number {value}: add a header",
+                "line {}: the first row must name the columns, but it contains the number {value}: add a header",
                 rows.line
             )));
         }
         if let Some(value) = dialect.value_in_header {
             return Err(Error::Malformed(format!(
-                "line {}: the first row has to name the columns, but it has the value {value:?}: add a header",
+                "line {}: the first row must name the columns, but it contains the value {value:?}: add a header",
                 rows.line
             )));
         }
@@ -163,8 +164,8 @@ impl CsvReader {
             }
             if cells.iter().skip(self.header.len()).any(|cell| !cell.trim().is_empty()) {
                 return Err(Error::Malformed(format!(
-                    "line {line}: the row has {} cells, but the header has {}: put cells that contain {:?} in quotes, \
-                     name the other columns, remove what stands above the header, or put each table in a file of its own",
+                    "line {line}: the row has {} cells, but the header has {}: quote cells that contain {:?}, \
+                     name the other columns, remove any lines above the header, or put each table in its own file",
                     cells.len(),
                     self.header.len(),
                     char::from(self.types.locale.delimiter)
@@ -208,7 +209,7 @@ impl CsvReader {
         let mut warnings = Vec::new();
         if !self.titles.is_empty() {
             let (count, titles) = (self.titles.len(), self.titles.join(", "));
-            warnings.push(format!("rows above the header are left out as titles: {count} ({titles})"));
+            warnings.push(format!("rows above the header are skipped as titles: {count} ({titles})"));
         }
         if self.charset == Charset::Windows1252 {
             warnings.push("the text is not in UTF-8, and is read as Windows-1252".to_owned());
@@ -218,7 +219,7 @@ impl CsvReader {
         }
         if let Some(column) = self.name_among_values.and_then(|position| self.types.columns.get(position)) {
             warnings.push(format!(
-                "the first row is taken as the header, although {:?} is also a value of its column",
+                "the first row is used as the header, although {:?} is also a value of its column",
                 column.name
             ));
         }
@@ -227,17 +228,17 @@ impl CsvReader {
         }
         if let Some(line) = self.rows.first_suspect_quote_line {
             warnings.push(format!(
-                "a quoted cell in line {line} spans lines that look like rows, and they become one record"
+                "a quoted cell in line {line} spans lines that look like rows, and they are read as one record"
             ));
         }
         if let Some(line) = self.total_line {
-            warnings.push(format!("line {line} looks like a total, but it is a record like the others"));
+            warnings.push(format!("line {line} looks like a total, but is loaded as an ordinary record"));
         }
         if let Some(line) = self.first_short_line {
             warnings.push(format!("line {line} is the first with fewer cells than the header"));
         }
         if let Some(line) = self.first_repeated_header_line {
-            warnings.push(format!("line {line} repeats the header, and such rows are left out"));
+            warnings.push(format!("line {line} repeats the header, and such rows are skipped"));
         }
         warnings
     }

@@ -17,7 +17,7 @@ impl ColumnTypes {
     pub fn notes(&self, pin_command: impl Fn(&str, &str) -> String) -> Vec<String> {
         let mut notes = Vec::new();
         if self.columns.iter().any(|column| column.json_type(self.locale) == JsonType::Number(b',')) {
-            notes.push("a comma in a number is read as the decimal mark".to_owned());
+            notes.push("a comma in a number is read as the decimal separator".to_owned());
         }
         for column in &self.columns {
             let command = |kind: &str| format!("`{}`", pin_command(&column.name, kind));
@@ -34,11 +34,11 @@ impl ColumnTypes {
         if let Some(Column { name, .. }) = empty.next() {
             let others = match empty.count() {
                 0 => String::new(),
-                count => format!(", like {count} more"),
+                count => format!(" (nor do {count} more)"),
             };
             notes.push(format!(
-                "the column {name:?} has no values{others}, so it appears with its first value: to have it now, pin \
-                 its type, as in `{}`",
+                "the column {name:?} has no values{others}, so it will appear with its first value: to create it \
+                 now, pin its type, as in `{}`",
                 pin_command(name, "text")
             ));
         }
@@ -84,7 +84,7 @@ fn date_note(column: &Column, locale: Locale, command: &dyn Fn(&str) -> String) 
         {
             Some(format!(
                 "the column {name:?} has the type {stored}, but its values here, such as {date}, are {pin}: \
-             `loghold stream show` counts those that do not fit"
+                 `loghold stream show` counts the values that do not match"
             ))
         }
         (Target::Time(stored), Reading::ConventionalPin(pin), _) if format_of(stored) == format_of(&pin) => {
@@ -115,8 +115,8 @@ fn date_note(column: &Column, locale: Locale, command: &dyn Fn(&str) -> String) 
 
 fn misfit_note(name: &str, cell: &Example, expected: &str) -> String {
     format!(
-        "in the column {name:?}, {cell} is not {expected}: `loghold stream show` counts the values that do not fit \
-         its type"
+        "in the column {name:?}, {cell} is not {expected}: `loghold stream show` counts the values that do not \
+         match its type"
     )
 }
 
@@ -141,8 +141,8 @@ fn number_note(column: &Column, locale: Locale, command: &dyn Fn(&str) -> String
         (JsonType::Text, _) if matches!(column.target, Target::Time(_) | Target::Other) => None,
         (JsonType::Text, _) if column.target == Target::PinnedText && !is_doubtful => None,
         (JsonType::Text, Some(cell)) if is_doubtful => Some(format!(
-            "the column {name:?} stays text, because {cell} is ambiguous: run {} if the decimal mark is a comma, or {} \
-             if it is a point",
+            "the column {name:?} stays text, because {cell} is ambiguous: run {} if the decimal separator is a \
+             comma, or {} if it is a point",
             command(COMMA_NUMBER),
             command(POINT_NUMBER)
         )),
@@ -170,14 +170,16 @@ fn number_note(column: &Column, locale: Locale, command: &dyn Fn(&str) -> String
             if is_doubtful && !matches!(column.target, Target::Number(Some(_))) =>
         {
             Some(format!(
-                "in the column {name:?}, {cell} is read as a fraction, although the point may divide thousands"
+                "in the column {name:?}, {cell} is read as a fraction, although the point may be a thousands \
+                 separator"
             ))
         }
-        (JsonType::Number(decimal), _) if kinds.has(thousands(decimal).0) => {
-            Some(format!("in the column {name:?}, a {} divides thousands", thousands(decimal).1))
-        }
+        (JsonType::Number(decimal), _) if kinds.has(thousands(decimal).0) => Some(format!(
+            "in the column {name:?}, a {} is read as the thousands separator",
+            thousands(decimal).1
+        )),
         (JsonType::Number(_) | JsonType::Boolean, _) if kinds.has(Missing) => {
-            Some(format!("in the column {name:?}, cells such as NA, NULL and #DIV/0! count as empty"))
+            Some(format!("in the column {name:?}, cells such as NA, NULL and #DIV/0! are read as empty"))
         }
         _ => None,
     }

@@ -215,7 +215,7 @@ fn quoting_error(row: &[u8], delimiter: u8) -> Option<&'static str> {
             .find(|byte| **byte != b' ')
             .is_some_and(|byte| ![delimiter, b'\r', b'\n'].contains(byte))
         {
-            return Some("a cell goes on after its closing quote: write a quote within a cell as \"\"");
+            return Some("a cell continues after its closing quote: write a quote within a cell as \"\"");
         }
     }
     None

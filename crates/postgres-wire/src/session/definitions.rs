@@ -146,7 +146,9 @@ impl Definition {
             Rule::DefaultOnly | Rule::DateStyle => {
                 Err(unsupported(&format!("only \"{}\" is supported", self.default)))
             }
-            Rule::Identity => Err(unsupported("the token decides the rights: connect with another token")),
+            Rule::Identity => {
+                Err(unsupported("the token determines the permissions: connect with another token"))
+            }
             Rule::Any => Ok(value.to_owned()),
             Rule::Boolean => boolean(value).map(str::to_owned).ok_or_else(invalid),
             Rule::OneOf(choices) => {

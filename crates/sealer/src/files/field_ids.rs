@@ -134,9 +134,10 @@ impl FieldIds {
         }
         let what = match &self.shaped {
             shaped if shaped.as_ref().map(|shaped| &shaped.file) == wanted => return Ok(()),
-            Some(shaped) => format!("the store has the one table {}, with columns = \"auto\"", shaped.file),
-            None => "the tables of the store have their columns from a plan, and \"auto\" needs a new store"
-                .to_owned(),
+            Some(shaped) => format!("the store has a single table, {}, with columns = \"auto\"", shaped.file),
+            None => {
+                "the store's tables have columns defined by a plan, so \"auto\" needs a new store".to_owned()
+            }
         };
         Err(Error::plan("table.columns", what))
     }
@@ -168,7 +169,7 @@ impl FieldIds {
         match last.filter(|last| *last > self.known + 1) {
             // Sealers may have written both since the columns were read.
             Some(last) if store.place().get(&next, OBJECT_BYTES_MAX)?.is_none() => {
-                Err(Error::damaged(next, format!("it is missing, and {} is there", object_name(last))))
+                Err(Error::damaged(next, format!("it is missing, although {} exists", object_name(last))))
             }
             _ => Ok(()),
         }
@@ -198,8 +199,9 @@ impl FieldIds {
             };
             // In stores of the first releases a column could change its type.
             if column.id.to_string() != *id || (self.types == TypeSet::Common && column.kind != kind) {
-                let listed = format!("it has the column {name} as number {} and {}", column.id, column.kind);
-                let what = format!("{listed}, and {path} has it as number {id} and {kind}");
+                let listed =
+                    format!("it lists the column {name} with id {} and type {}", column.id, column.kind);
+                let what = format!("{listed}, but {path} has id {id} and type {kind}");
                 return Err(Error::damaged(object_name(self.known), what));
             }
         }
@@ -254,7 +256,7 @@ impl FieldIds {
                 self.refresh(store)?;
             }
         }
-        let what = "the numbers of columns: other writers were in the way".to_owned();
+        let what = "assigning column ids: too many conflicts with other writers".to_owned();
         Err(Error::Store { what, is_transient: true })
     }
 
@@ -392,16 +394,16 @@ impl TableColumn {
         let key = |part| format!("table.columns.{part} of {name} in {table}");
         if self.name != name {
             let what = format!(
-                "the chunks that are sealed have it as {}, and SQL ignores upper and lower case: keep that name, and say \
-                 with `from` where it is",
+                "the sealed chunks name it {}, and SQL names are case-insensitive: keep that name, and set its \
+                 source path with `from`",
                 self.name
             );
             return Err(Error::plan(key("name"), what));
         }
         if !self.kind.is_empty() && self.kind != kind {
             let what = format!(
-                "the chunks that are sealed have it as {}, and engines open no table with both that and {kind}: give the column \
-                 another name, and say with `from` where it is",
+                "the sealed chunks have the type {}, and engines cannot open a table with both that type and \
+                 {kind}: rename the column, and set its source path with `from`",
                 self.kind
             );
             return Err(Error::plan(key("type"), what));
@@ -419,7 +421,7 @@ fn continues(before: &[TableColumn], after: Option<&Vec<TableColumn>>) -> bool {
 }
 
 fn decode(bytes: &[u8]) -> Result<(TypeSet, TableColumns), String> {
-    let wrong = |error: serde_json::Error| format!("no list of columns: {error}");
+    let wrong = |error: serde_json::Error| format!("not a valid column list: {error}");
     let Version { version } = serde_json::from_slice(bytes).map_err(wrong)?;
     match version {
         1 => {
@@ -432,7 +434,7 @@ fn decode(bytes: &[u8]) -> Result<(TypeSet, TableColumns), String> {
             let Columns { tables, .. } = serde_json::from_slice(bytes).map_err(wrong)?;
             Ok((TypeSet::Common, tables))
         }
-        other => Err(format!("it has version {other}, which a later program wrote")),
+        other => Err(format!("it has version {other}, which requires a newer Loghold")),
     }
 }
 

@@ -100,7 +100,7 @@ impl<R: ChunkReader + 'static> PageIterator for Column<R> {}
 impl<R: ChunkReader> PageReader for Pages<R> {
     fn get_next_page(&mut self) -> Result<Option<Page>> {
         let Some(mut page) = self.0.get_next_page()? else { return Ok(None) };
-        let odd = || ParquetError::General("a page is none of ours".to_owned());
+        let odd = || ParquetError::General("a page was not written by Loghold".to_owned());
         let (Page::DataPage { buf, .. } | Page::DictionaryPage { buf, .. }) = &mut page else {
             return Err(odd());
         };

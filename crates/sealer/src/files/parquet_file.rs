@@ -128,7 +128,7 @@ impl Encoder {
         let writer = self.write(&rest, true)?;
         let metadata = writer.finish()?;
         let mut bytes = mem::take(writer.bytes_mut());
-        let unlike = || ParquetError::General("what it says of its columns has another form".to_owned());
+        let unlike = || ParquetError::General("its column metadata has an unexpected format".to_owned());
         tell_older_readers((self.front.len(), &mut bytes), &metadata).ok_or_else(unlike)?;
         Ok(bytes)
     }
@@ -249,7 +249,7 @@ fn tell_older_readers((offset, file): (u64, &mut [u8]), metadata: &ParquetMetaDa
 }
 
 fn unwritten(name: &str, error: &ParquetError) -> Error {
-    Error::damaged(name, format!("not written as Parquet: {error}"))
+    Error::damaged(name, format!("cannot write Parquet: {error}"))
 }
 
 /// Opens the file of a table that shapes itself, to read a limited number of rows at a time. Also estimates the memory
@@ -338,7 +338,7 @@ pub(crate) fn footer(store: &Store, chunk: &Manifest, file: &str) -> Result<Parq
     let mut wanted = END_BYTES.min(len);
     loop {
         let end = store.place().get_part(&name, len.saturating_sub(wanted)..len)?;
-        let end: Bytes = end.ok_or_else(|| Error::damaged(&name, "it is not there"))?;
+        let end: Bytes = end.ok_or_else(|| Error::damaged(&name, "it is missing"))?;
         let mut reader = ParquetMetaDataReader::new();
         match reader.try_parse_sized(&end, len) {
             Err(ParquetError::NeedMoreData(more)) if more as u64 > wanted && more as u64 <= len => {
@@ -350,7 +350,7 @@ pub(crate) fn footer(store: &Store, chunk: &Manifest, file: &str) -> Result<Parq
 }
 
 pub(crate) fn unread(name: &str, error: impl fmt::Display) -> Error {
-    Error::damaged(name, format!("no Parquet of ours: {error}"))
+    Error::damaged(name, format!("not a Parquet file written by Loghold: {error}"))
 }
 
 #[cfg(test)]

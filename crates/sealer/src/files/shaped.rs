@@ -52,7 +52,7 @@ impl Shaped {
         let file = chunk.files.keys().find(|name| name.ends_with(".parquet")).cloned();
         let (file, generation) = file
             .zip(generation(chunk))
-            .ok_or_else(|| Error::damaged(&chunk.path, "it lacks its rows or its shape"))?;
+            .ok_or_else(|| Error::damaged(&chunk.path, "it lacks its Parquet file or its schema file"))?;
         let name = shape_file(generation);
         let shape = Shape::decode(&read_file(&name)?);
         let shape = shape.map_err(|what| Error::damaged(chunk.object_name(&name), what))?.into();
@@ -182,7 +182,7 @@ impl Filling<'_, '_> {
     }
 
     fn hand_over(&mut self, is_last: bool) -> Result<(), Error> {
-        let unmade = |error| Error::damaged(self.file, format!("the table could not be made: {error}"));
+        let unmade = |error| Error::damaged(self.file, format!("the table could not be built: {error}"));
         let rows_bytes = self.rows.memory_bytes() + self.read_bytes;
         let rows = self.rows.take().map_err(unmade)?;
         let schema = self.schema.get_or_insert_with(|| rows.schema());
@@ -233,7 +233,8 @@ pub(crate) fn shown_chunks(chain: &ManifestChain) -> Result<Vec<&Manifest>, Erro
     let shown =
         if is_pin_under_way(chain) { before_pin(chain).map(|(shown, _)| shown) } else { Some(chain.live()) };
     shown.filter(|shown| shown.iter().all(|chunk| generation(chunk) == present)).ok_or_else(|| {
-        let what = "a loss has left chunks from before and after a pin, and the table's sealer has to make their rows again";
+        let what = "a data loss has left chunks from both before and after a pin, and the table's sealer must rebuild \
+             their rows";
         Error::Store { what: what.to_owned(), is_transient: true }
     })
 }

@@ -124,7 +124,7 @@ impl Work<'_> {
             return Ok(());
         }
         self.lacks = Some(bytes);
-        Err(Error::Store { what: "other work has the memory".to_owned(), is_transient: true })
+        Err(Error::Store { what: "other tasks are using the memory".to_owned(), is_transient: true })
     }
 
     fn grant(&mut self, bytes: usize) {

@@ -98,6 +98,6 @@ fn check_footer(
 
 /// Returns the error for a manifest that is wrong about a file, although that file matches its BLAKE3.
 fn misstated(chunk: &Manifest, file: &str, fact: &str) -> Error {
-    let what = format!("it is wrong about {}, which is whole and has {fact}", chunk.object_name(file));
+    let what = format!("it is wrong about {}, which is intact and has {fact}", chunk.object_name(file));
     Error::damaged(format!("manifests/{:020}.json", chunk.sequence), what)
 }

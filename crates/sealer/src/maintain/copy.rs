@@ -38,7 +38,7 @@ pub fn copy_table(from: &Store, to: &Store) -> Result<(ManifestChain, Option<Err
         }
         return Ok((chain, loss));
     }
-    let what = "copying the table: its files were replaced all the time".to_owned();
+    let what = "copying the table: its files kept being replaced during the copy".to_owned();
     Err(Error::Store { what, is_transient: true })
 }
 

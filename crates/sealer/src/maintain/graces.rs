@@ -94,7 +94,7 @@ impl Graces {
             if over == self.waiting.len() {
                 return Err(Error::damaged(
                     format!("epoch {number}"),
-                    "it is missing, so its dead files cannot be found",
+                    "it is missing, so its obsolete files cannot be found",
                 ));
             }
             // Nothing was removed. The files go with those of the next epoch.

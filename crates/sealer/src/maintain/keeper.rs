@@ -354,7 +354,7 @@ impl Keeper {
                 return Ok(Some(rows_in(drops)));
             }
         }
-        Err(overtaken("beginning an epoch"))
+        Err(overtaken("starting an epoch"))
     }
 
     fn due_merge(&mut self) -> Result<Option<Merge>, Error> {
@@ -434,7 +434,7 @@ impl Keeper {
                 None => races += 1,
             }
         }
-        let what = "a pin is being applied, and the rows go when it is finished".to_owned();
+        let what = "a pin is being applied, and the rows will be erased when it finishes".to_owned();
         self.begin_epoch(&[])?.ok_or(Error::Store { what, is_transient: true })?;
         self.gone.clear();
         Ok(Erased { rows, epoch: self.chain.epoch() })
@@ -468,7 +468,7 @@ impl Keeper {
 
 fn overtaken(work: &str) -> Error {
     Error::Store {
-        what: format!("{work} was given up: other writers were first {RACES_MAX} times"),
+        what: format!("{work} failed after {RACES_MAX} conflicts with other writers"),
         is_transient: true,
     }
 }

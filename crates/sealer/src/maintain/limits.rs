@@ -52,7 +52,7 @@ impl Limits {
     pub(crate) fn read(store: &Store) -> Result<Limits, Error> {
         let Some(bytes) = store.place().get(NOTE, NOTE_BYTES_MAX)? else { return Ok(Limits::NONE) };
         serde_json::from_slice(&bytes).map_err(|error| {
-            Error::damaged(NOTE, format!("{error}; upkeep writes it again at its next start"))
+            Error::damaged(NOTE, format!("{error}; maintenance rewrites it at its next start"))
         })
     }
 

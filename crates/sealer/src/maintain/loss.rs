@@ -38,7 +38,8 @@ impl Loss {
                 let why = match unnamed.first() {
                     None => broken.to_string(),
                     Some(first) => format!(
-                        "{broken}; no manifest that is left has the rows in {} of the directories, such as {first}, and upkeep removes these after the grace",
+                        "{broken}; no remaining manifest covers the rows in {} of the directories, such as \
+                         {first}, and maintenance removes them after the grace period",
                         unnamed.len()
                     ),
                 };
@@ -118,6 +119,6 @@ pub fn accept_loss(store: &Store, clock: &Clock) -> Result<Loss, Error> {
             return Ok(loss);
         }
     }
-    let what = format!("accepting the loss was given up: other writers were first {RACES_MAX} times");
+    let what = format!("accepting the loss failed after {RACES_MAX} conflicts with other writers");
     Err(Error::Store { what, is_transient: true })
 }

@@ -50,7 +50,7 @@ pub fn skip_lost_numbers(plan: &Plan, log: &Reader, store: &Store, clock: &Clock
             }
         }
     }
-    let what = format!("giving up lost numbers: other writers were first {RACES_MAX} times");
+    let what = format!("skipping lost record numbers failed after {RACES_MAX} conflicts with other writers");
     Err(Error::Store { what, is_transient: true })
 }
 

@@ -191,8 +191,9 @@ impl Run {
         work: &mut Work<'_>,
     ) -> Result<Result<(Front, Files), usize>, Error> {
         let shaped = Shaped::of(chain.store(), manifest)?;
-        let shaped = shaped
-            .ok_or_else(|| Error::damaged(&manifest.path, "it has a shape, and a manifest of version 1"))?;
+        let shaped = shaped.ok_or_else(|| {
+            Error::damaged(&manifest.path, "it has an inferred schema, but a manifest of version 1")
+        })?;
         let (file, schema) = (&shaped.file, shaped.shape.file_schema());
         let (is_wide, front) = (is_wide(&schema), Front::new(Some(work.scratch.clone())));
         let mut encoder = Encoder::of_shape(file, SchemaRef::clone(&schema)).with_front(front);

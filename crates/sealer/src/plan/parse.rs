@@ -30,7 +30,7 @@ pub(super) fn parse(text: &str) -> Result<(Plan, Option<Upkeep>), Error> {
     if upkeep.is_some() && plan.layout == Layout::Sqd {
         return Err(Error::plan(
             "upkeep",
-            "readers of the layout sqd go by listings, so its chunks have to stay",
+            "readers of the sqd layout rely on listings, so its chunks cannot be compacted or deleted",
         ));
     }
     Ok((plan, upkeep))
@@ -138,7 +138,7 @@ impl<'de, T: Deserialize<'de>> Visitor<'de> for TextOrVisitor<T> {
     type Value = TextOr<T>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a text, a number, a list or a table")
+        f.write_str("a string, a number, a list or a table")
     }
 
     fn visit_str<E: de::Error>(self, text: &str) -> Result<TextOr<T>, E> {
@@ -161,7 +161,7 @@ impl<'de, T: Deserialize<'de>> Visitor<'de> for TextOrVisitor<T> {
 impl WrittenPlan {
     fn check(self) -> Result<Plan, Error> {
         if self.dataset.is_empty() || self.dataset.len() > 255 || self.dataset.chars().any(char::is_control) {
-            return Err(Error::plan("dataset", "it has 1 to 255 bytes, and no control characters"));
+            return Err(Error::plan("dataset", "must have 1 to 255 bytes, and no control characters"));
         }
         let layouts = [("loghold", Layout::Loghold), ("sqd", Layout::Sqd)];
         let layout = choice("layout", self.layout.as_deref(), layouts)?;
@@ -171,7 +171,10 @@ impl WrittenPlan {
         let consumer = self.consumer.unwrap_or_else(|| "sealer".to_owned());
         let is_name = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
         if !(1..=64).contains(&consumer.len()) || !consumer.bytes().all(is_name) {
-            return Err(Error::plan("consumer", "a name is 1 to 64 of A-Z a-z 0-9 . _ -"));
+            return Err(Error::plan(
+                "consumer",
+                "a name must have 1 to 64 characters from A-Z a-z 0-9 . _ -",
+            ));
         }
         let zone = self.zone.as_deref().map(zone).transpose()?;
         // A table that shapes itself has no blocks to speak of.
@@ -249,7 +252,7 @@ impl WrittenCut {
             return Err(Error::plan("cut.bytes", format!("{bytes} is not within 1 to {CHUNK_BYTES_MAX}")));
         }
         if self.records == Some(0) {
-            return Err(Error::plan("cut.records", "a chunk has at least 1"));
+            return Err(Error::plan("cut.records", "must be at least 1"));
         }
         let age = self.age.map(|text| parse_duration(&text)).transpose();
         let age = age.map_err(|reason| Error::plan("cut.age", reason))?;
@@ -262,7 +265,8 @@ impl WrittenCut {
 fn zone(text: &str) -> Result<FixedOffset, Error> {
     let offset = if text.eq_ignore_ascii_case("utc") { "+00:00" } else { text };
     offset.parse().map_err(|_| {
-        let known = "\"UTC\", or an offset such as \"+02:00\"; where clocks change, let the program write times with their zone";
+        let known = "expected \"UTC\", or an offset such as \"+02:00\"; for zones with daylight saving time, have the \
+             producer write timestamps with their offset";
         one_of("zone", text, known)
     })
 }
@@ -282,7 +286,7 @@ fn numbering(written: TextOr<WrittenNumbering>) -> Result<Numbering, Error> {
         TextOr::Other(WrittenNumbering { field: TextOr::Other(fields) }) => fields,
     };
     if fields.is_empty() {
-        return Err(Error::plan("numbering.field", "it names at least one place"));
+        return Err(Error::plan("numbering.field", "must name at least one field"));
     }
     let places = fields.iter().map(|field| path("numbering.field", field));
     places.collect::<Result<_, _>>().map(Numbering::Fields)
@@ -302,20 +306,20 @@ fn tables(
     zone: Option<FixedOffset>,
 ) -> Result<Vec<Table>, Error> {
     if written.is_empty() || written.len() > TABLES_MAX {
-        return Err(Error::plan("table", format!("there are 1 to {TABLES_MAX}")));
+        return Err(Error::plan("table", format!("a plan must have 1 to {TABLES_MAX} tables")));
     }
     let mut files = BTreeSet::new();
     let mut tables = Vec::new();
     for table in written {
         check_file_name(&table.file)?;
         if !files.insert(table.file.to_ascii_lowercase()) {
-            return Err(Error::plan("table.file", format!("{} is there twice", table.file)));
+            return Err(Error::plan("table.file", format!("{} appears twice", table.file)));
         }
         let columns = match (table.is_auto(), table.pins) {
             (true, written) => Columns::auto(&pins("", written.unwrap_or_default())?),
             (false, None) => columns(table.columns, &table.file, zone)?,
             (false, Some(_)) => {
-                return Err(Error::plan("table.pins", "only a table with columns = \"auto\" has them"));
+                return Err(Error::plan("table.pins", "only a table with columns = \"auto\" can have pins"));
             }
         };
         let filter = Filter { conditions: conditions("", table.r#where.unwrap_or_default())? };
@@ -324,7 +328,7 @@ fn tables(
     if layout == Layout::Sqd && !files.contains("blocks.parquet") {
         return Err(Error::plan(
             "layout",
-            "a chunk of SQD's is complete with its blocks.parquet: name a table so",
+            "an SQD chunk is complete only with its blocks.parquet: give one table that file name",
         ));
     }
     Ok(tables)
@@ -347,7 +351,9 @@ fn conditions(above: &str, written: toml::Table) -> Result<Vec<(JsonPath, Vec<St
             toml::Value::String(text) => Ok(text),
             toml::Value::Integer(number) => Ok(number.to_string()),
             toml::Value::Boolean(is_true) => Ok(is_true.to_string()),
-            _ => Err(Error::plan("table.where", format!("{name} is a text, a whole number, true or false"))),
+            _ => {
+                Err(Error::plan("table.where", format!("{name} must be a string, an integer, true or false")))
+            }
         };
         let values = values.into_iter().map(text).collect::<Result<_, _>>()?;
         found.push((path("table.where", &name)?, values));
@@ -360,7 +366,9 @@ fn check_file_name(file: &str) -> Result<(), Error> {
     let Some(stem) = file.strip_suffix(".parquet") else { return wrong("does not end in .parquet") };
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
     if stem.is_empty() || stem.starts_with(['.', '_']) || file.len() > 128 || !stem.bytes().all(is_plain) {
-        return wrong("is no plain name: up to 128 of A-Z a-z 0-9 . _ -, beginning with a letter or digit");
+        return wrong(
+            "is not a plain name: use up to 128 characters from A-Z a-z 0-9 . _ -, starting with a letter or digit",
+        );
     }
     Ok(())
 }
@@ -384,9 +392,9 @@ fn columns(
         if column.name.is_empty() || !names.insert(column.name.to_lowercase()) {
             return Err(Error::plan(
                 key("name"),
-                "it is empty, there twice (SQL ignores upper and lower case), block_number or transid, which every table \
-                 has, or a name that engines give to a hold's directories (dataset_id, first_block, last_block, chunk): name it \
-                 otherwise, and say with `from` where it is",
+                "the name is empty, a duplicate (SQL names are case-insensitive), a built-in column \
+                 (block_number, transid), or a name that engines derive from the chunk directories (dataset_id, \
+                 first_block, last_block, chunk): rename the column, and set its source path with `from`",
             ));
         }
         let from = path(&key("from"), column.from.as_ref().unwrap_or(&column.name))?;
@@ -396,10 +404,10 @@ fn columns(
         let encodings = [("hex", Encoding::Hex), ("base64", Encoding::Base64)];
         let encoding = choice(&key("encoding"), column.encoding.as_deref(), encodings)?;
         if column.encoding.is_some() && !of.has_bytes() {
-            return Err(Error::plan(key("encoding"), "it is that of binary and decimal columns"));
+            return Err(Error::plan(key("encoding"), "applies only to binary and decimal columns"));
         }
         if column.required.is_some() && column.required == column.optional {
-            return Err(Error::plan(key("required"), "`optional` says the opposite: leave it out"));
+            return Err(Error::plan(key("required"), "contradicts `optional`: remove one of them"));
         }
         let required = column.required.or(column.optional.map(|optional| !optional));
         columns.push(Column { encoding, zone, ..Column::of_type(column.name, of, from, required) });
@@ -416,7 +424,7 @@ fn choice<T: Copy>(key: &str, written: Option<&str>, known: [(&str, T); 2]) -> R
 }
 
 fn one_of(key: &str, found: &str, known: &str) -> Error {
-    Error::plan(key, format!("{found:?} is none of {known}"))
+    Error::plan(key, format!("{found:?} is not one of {known}"))
 }
 
 fn path(key: &str, text: &str) -> Result<JsonPath, Error> {

@@ -77,7 +77,7 @@ impl Expiry {
             }
             (Ok(age), _) => Ok(Some(Expiry::Age(age))),
             (_, Ok(bytes)) => Ok(Some(Expiry::Bytes(bytes))),
-            _ => refused("it is no age such as 30d, no size such as 1TiB, and not `never`"),
+            _ => refused("expected an age such as 30d, a size such as 1TiB, or `never`"),
         }
     }
 }

@@ -126,7 +126,7 @@ impl LiveTables {
             drop(joined);
             self.refresh(log)?;
         }
-        let what = "reading the unsealed records: the log was trimmed or rolled back all the time".to_owned();
+        let what = "reading the unsealed records: the log kept being trimmed or rolled back".to_owned();
         Err(failure.unwrap_or(Error::Store { what, is_transient: true }))
     }
 

@@ -83,7 +83,7 @@ impl Dataset {
                 let name = chunk.object_name(file);
                 last_rows(work, (&name, footer(store, chunk, file)?), (&schema, wanted), |range| {
                     let bytes = store.place().get_part(&name, range.clone())?;
-                    Ok(RowGroup(range.start, bytes.ok_or_else(|| Error::damaged(&name, "it is not there"))?))
+                    Ok(RowGroup(range.start, bytes.ok_or_else(|| Error::damaged(&name, "it is missing"))?))
                 })?
             } else {
                 break;

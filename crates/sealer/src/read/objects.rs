@@ -171,5 +171,5 @@ impl Kept {
 }
 
 pub(crate) fn unkept(error: &io::Error) -> Error {
-    Error::Store { what: format!("keeping the files of a snapshot: {error}"), is_transient: true }
+    Error::Store { what: format!("storing the files of a snapshot: {error}"), is_transient: true }
 }

@@ -134,7 +134,7 @@ impl FileRows {
     }
 
     fn odd(&self, column: &str) -> Error {
-        Error::damaged(&self.name, format!("its column {column} is not as it was written"))
+        Error::damaged(&self.name, format!("its column {column} has changed since it was written"))
     }
 }
 

@@ -281,7 +281,7 @@ impl<'a> Filling<'a> {
             columns.map(|(cells, field)| cells.take(field.data_type()).map(make_array)).collect();
         let batch = columns.and_then(|columns| RecordBatch::try_new(SchemaRef::clone(&self.schema), columns));
         // All columns have the same length, so this does not fail.
-        let unmade = |error| Error::damaged(self.file, format!("the table could not be made: {error}"));
+        let unmade = |error| Error::damaged(self.file, format!("the table could not be built: {error}"));
         Ok(Filled { file: self.file.to_owned(), kind: self.kind, batch: batch.map_err(unmade)? })
     }
 }

@@ -47,8 +47,8 @@ impl Trial {
         }
         let column = self.early.first()?;
         Some(format!(
-            "all times of {column} would lie in 1970: a `timestamp_s` counts seconds, `timestamp_ms`, `timestamp_us` and `timestamp_ns` \
-             finer units"
+            "all timestamps in {column} would be in 1970: a `timestamp_s` counts seconds, `timestamp_ms`, \
+             `timestamp_us` and `timestamp_ns` finer units"
         ))
     }
 }

@@ -13,7 +13,7 @@ const RACES_MAX: usize = 8;
 
 /// Why a store may be unable to prove where the records of a log begin.
 const UNKNOWN: &str =
-    "an earlier version sealed it, its notes in timelines/ are gone, or the log keeps no timelines";
+    "an earlier version sealed it, its files in timelines/ are missing, or the log keeps no timelines";
 
 /// What a person has decided beyond the continuation itself.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -92,8 +92,9 @@ pub fn continue_store(
         let proved = proof(&origin, joined, head, log)?;
         let unsealed = first_unsealed(proved, Continuation { from, ..how }, log)?;
         if let Some(joined) = joined.filter(|joined| *joined > unsealed) {
-            let what =
-                format!("this log continues the store with record {joined} already, and that cannot go back");
+            let what = format!(
+                "this log already continues the store at record {joined}, and that position cannot move back"
+            );
             return Err(Error::plan("from", what));
         }
         let next = unsealed.max(log.first_id());
@@ -121,7 +122,7 @@ pub fn continue_store(
         }
         (is_changed, is_noted) = (true, true);
     }
-    let what = "a sealer of another log still adds chunks to the store: stop it first".to_owned();
+    let what = "a sealer of another log is still adding chunks to the store: stop it first".to_owned();
     Err(Error::Store { what, is_transient: true })
 }
 
@@ -190,13 +191,15 @@ fn first_unsealed(
     let wrong = |what: String| Err(Error::plan("from", what));
     match (proved, how.from) {
         (Ok(proved), Some(named)) if proved != named && !how.accepts_loss => {
-            wrong(format!("the first record of the log that is not sealed is {proved}, and not {named}"))
+            wrong(format!("the log's first unsealed record is {proved}, not {named}"))
         }
         (_, Some(named)) if named > log.next_id() => {
-            wrong(format!("the next record of the log is {}, and not {named}", log.next_id()))
+            wrong(format!("the log's next record is {}, not {named}", log.next_id()))
         }
         (_, Some(first)) | (Ok(first), None) => Ok(first),
-        (Err(why), None) => wrong(format!("the store does not say which records of this log it has: {why}")),
+        (Err(why), None) => {
+            wrong(format!("the store does not record which records of this log it has: {why}"))
+        }
     }
 }
 

@@ -201,6 +201,6 @@ fn rows_in(chunk: &Manifest, shaped: &Shaped) -> u64 {
 }
 
 fn overtaken() -> Error {
-    let what = format!("pinning a column was given up: other writers were first {RACES_MAX} times");
+    let what = format!("pinning a column failed after {RACES_MAX} conflicts with other writers");
     Error::Store { what, is_transient: true }
 }

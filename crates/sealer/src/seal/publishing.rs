@@ -42,7 +42,7 @@ impl Draft {
     pub(crate) fn shaped(&self) -> Result<Option<Shaped>, Error> {
         Shaped::read_with(&self.manifest, |name| {
             let file = self.files.iter().find(|(file, _)| file == name);
-            file.map(|(_, bytes)| bytes.clone()).ok_or_else(|| Error::damaged(name, "it was not made"))
+            file.map(|(_, bytes)| bytes.clone()).ok_or_else(|| Error::damaged(name, "it was not created"))
         })
     }
 
@@ -92,7 +92,7 @@ impl Draft {
         }
         let blocks = format!("{}..={}", self.manifest.first_block, self.manifest.last_block);
         let what =
-            format!("merging blocks {blocks} was given up: other writers were first {RACES_MAX} times");
+            format!("compacting blocks {blocks} failed after {RACES_MAX} conflicts with other writers");
         Err(Error::Store { what, is_transient: true })
     }
 }

@@ -150,7 +150,7 @@ fn linked<'a>(plan: &Plan, head: Option<&'a Manifest>) -> Option<(&'a Manifest, 
 /// Checks that a store is empty, or has the plan's dataset.
 pub(crate) fn expect_dataset(plan: &Plan, chain: &ManifestChain) -> Result<(), Error> {
     let Some(other) = chain.last().filter(|last| last.dataset != plan.dataset) else { return Ok(()) };
-    let what = format!("the store holds {:?}, the plan says {:?}", other.dataset, plan.dataset);
+    let what = format!("the store holds {:?}, but the plan specifies {:?}", other.dataset, plan.dataset);
     Err(Error::plan("dataset", what))
 }
 

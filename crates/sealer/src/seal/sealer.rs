@@ -121,13 +121,13 @@ impl Sealer {
             Source::Reader(reader) => {
                 let key = if plan.finality == Finality::Mark { "finality" } else { "retain" };
                 if plan.needs_writer() {
-                    return Err(Error::plan(key, "it needs the process that writes the log"));
+                    return Err(Error::plan(key, "requires the process that writes the log"));
                 }
                 reader.clone()
             }
         };
         if plan.cut.age.is_some() && reader.parameters().format_version == 1 {
-            return Err(Error::plan("cut.age", "a log of format 1 keeps no times"));
+            return Err(Error::plan("cut.age", "a format 1 log stores no timestamps"));
         }
         let consumer = open_consumer(&reader, &plan.consumer, Role::Sealer)?;
         let chain = ManifestChain::of(store);

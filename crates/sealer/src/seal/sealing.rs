@@ -289,7 +289,7 @@ fn assert_has_all_records(manifest: &Manifest) {
 
 /// Sets the id and the directory of a chunk.
 pub(crate) fn set_id_and_path(plan: &Plan, manifest: &mut Manifest, top_block: u64) -> Result<(), Error> {
-    let id = manifest.computed_id().ok_or_else(|| Error::damaged("manifest", "a digest is none"))?;
+    let id = manifest.computed_id().ok_or_else(|| Error::damaged("manifest", "a digest is malformed"))?;
     manifest.chunk = id.to_hex();
     let blocks = (manifest.first_block, manifest.last_block);
     manifest.path = chunk_path(plan, id, blocks, top_block, manifest.last_hash.as_deref());

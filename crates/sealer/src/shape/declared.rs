@@ -65,7 +65,7 @@ impl Shape {
         for pin in declared {
             let state = match shape.state_of(pin, &pins) {
                 Declared::New if columns >= LEAVES_MAX => {
-                    Declared::Blocked(format!("a table has at most {LEAVES_MAX} columns"))
+                    Declared::Blocked(format!("a table can have at most {LEAVES_MAX} columns"))
                 }
                 state => state,
             };
@@ -80,7 +80,7 @@ impl Shape {
 
     fn state_of(&self, pin: &Pin, pins: &[&Pin]) -> Declared {
         if pin.is_auto() || pin.is_dropped() || pin.parser().is_some() {
-            return Declared::Blocked(format!("only `loghold stream pin` takes {}", pin.type_text()));
+            return Declared::Blocked(format!("only `loghold stream pin` accepts {}", pin.type_text()));
         }
         if let Some(known) = pins.iter().find(|known| known.path == pin.path) {
             return Declared::Pinned(Pin::clone(known));

@@ -80,8 +80,8 @@ impl FromStr for Kind {
         let named = NAMES.iter().chain(&OTHER_NAMES).find(|(known, _)| *known == name);
         named.map(|(_, kind)| *kind).or_else(decimal).ok_or_else(|| {
             format!(
-                "{text:?} is none of the types text, json, bool, long, double, decimal(P,S) with up to {DIGITS_MAX} \
-                 digits, date, time and local_time"
+                "{text:?} is not one of the types text, json, bool, long, double, decimal(P,S) with up to \
+                 {DIGITS_MAX} digits, date, time and local_time"
             )
         })
     }

@@ -36,7 +36,7 @@ impl Shape {
                 } else {
                     String::new()
                 };
-                return Some(format!("{above} is {kind}, so {} can have no column{way}", pin.path()));
+                return Some(format!("{above} is {kind}, so {} cannot have its own column{way}", pin.path()));
             }
             node = node.fields.iter().find(|field| field.key == *step)?;
         }

@@ -37,7 +37,7 @@ impl Pin {
     pub fn new(path: &str, kind: &str) -> Result<Pin, String> {
         let pin = Pin::parse(path, kind)?;
         if pin.is_dropped() {
-            return Err("dropped is no type: `loghold stream drop-column` drops a column".to_owned());
+            return Err("dropped is not a type: `loghold stream drop-column` drops a column".to_owned());
         }
         pin.choice.mistake().map_or(Ok(pin), Err)
     }
@@ -55,7 +55,8 @@ impl Pin {
         let choice = kind.parse()?;
         let steps = steps(path).filter(|steps| steps.len() <= DEPTH_MAX).ok_or_else(|| {
             format!(
-                "{path:?} is no path of up to {DEPTH_MAX} steps, such as price, user.id, items[].price or \"a.b\""
+                "{path:?} is not a path of up to {DEPTH_MAX} steps, such as price, user.id, items[].price or \
+                 \"a.b\""
             )
         })?;
         Pin::of(steps, choice)
@@ -72,7 +73,9 @@ impl Pin {
                 format!("a string within a list, or {DEPTH_MAX} levels deep, cannot be split into fields")
             }
             Choice::Fields(Parser::Json) if path == [TEXT] => {
-                format!("{TEXT} has no JSON objects: a line that is one gets its columns without a pin")
+                format!(
+                    "{TEXT} contains no JSON objects: a line that is a JSON object gets its columns without a pin"
+                )
             }
             Choice::Dropped if path.len() > 1 && path.last().is_some_and(|step| step == ITEMS) => {
                 "the items of a list cannot be dropped alone: drop the list, or a field of its items"

@@ -48,7 +48,7 @@ impl<'s> Rebuilder<'s> {
 
     /// Returns the records of all rows.
     pub(crate) fn records(&self) -> Result<Vec<Record>, ArrowError> {
-        let odd = |row| ArrowError::InvalidArgumentError(format!("no record has made row {row}"));
+        let odd = |row| ArrowError::InvalidArgumentError(format!("cannot rebuild the record of row {row}"));
         (0..self.rows.num_rows()).map(|row| self.record(row).ok_or_else(|| odd(row))).collect()
     }
 

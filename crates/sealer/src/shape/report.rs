@@ -81,13 +81,14 @@ impl Shape {
     /// Like [`Shape::notes_on`], but does not report that one of the `optional` pins has no value.
     pub fn notes_with_optional_pins(&self, stream: &str, optional: &[Pin]) -> Vec<String> {
         let unread = "could not be read as JSON, and went into _raw";
-        let repaired = "had bytes that are no character, which show as U+FFFD and stay in _raw";
-        let framed = "had the frame of a Schema Registry, and went into _raw, because Loghold knows no registry and makes columns only of JSON";
+        let repaired = "had invalid characters, which appear as U+FFFD and are kept in _raw";
+        let framed = "had Schema Registry framing, and went into _raw, because Loghold does not use a registry and \
+             creates columns only from JSON";
         let records = [
             said(self.unread, "record", unread),
             said(self.repaired, "record", repaired),
             said(self.framed, "value", framed),
-            said(self.root.tally.misfits, "record", "had no object, and went into _rest"),
+            said(self.root.tally.misfits, "record", "had no JSON object, and went into _rest"),
         ];
         let mut notes: Vec<String> = records.into_iter().flatten().collect();
         notes.extend(self.pins.iter().flat_map(|pin| self.notes_on_pin(stream, pin)));
@@ -155,7 +156,7 @@ impl Shape {
         let refused = format!("the key looks like an id, a day or a path{other_cause}");
         let pin = pin_command(stream, path);
         let (place, mend) = if path.is_empty() {
-            ("at the top".to_owned(), format!("to give one of these keys a column: {pin} KEY text"))
+            ("at the top level".to_owned(), format!("to give one of these keys a column: {pin} KEY text"))
         } else {
             (
                 format!("of {path}"),

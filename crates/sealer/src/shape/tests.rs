@@ -313,11 +313,7 @@ fn an_envelope_has_columns_of_its_own_and_comes_back_whole() {
     assert_eq!(texts(&rows, "_key"), [None, Some("k"), Some("\\x0007"), Some(""), None, None]);
     assert_eq!(texts(&rows, "_headers")[1], Some(r#"{"h":"\"1","\\xff":null,"h":"\\x00"}"#));
     assert_eq!((types(&shape).as_str(), shape.misfits()), ("a:long", 2));
-    assert!(
-        shape.notes()[1].starts_with("1 value had the frame of a Schema Registry"),
-        "{:?}",
-        shape.notes()
-    );
+    assert!(shape.notes()[1].starts_with("1 value had Schema Registry framing"), "{:?}", shape.notes());
     let again = Rebuilder::new(&shape, &rows).unwrap().records().unwrap();
     assert_eq!(again.into_iter().map(|record| (record.type_no, record.bytes)).collect::<Vec<_>>(), records);
 }

@@ -194,11 +194,12 @@ impl Shape {
         struct Version {
             rule: u32,
         }
-        let wrong = |error: serde_json::Error| format!("no shape of a table: {error}");
+        let wrong = |error: serde_json::Error| format!("not a valid table schema: {error}");
         match serde_json::from_slice(bytes).map_err(wrong)? {
             Version { rule: 1..=RULE_WITH_PARSING } => serde_json::from_slice(bytes).map_err(wrong),
             Version { rule } => Err(format!(
-                "it follows rule {rule}, and this program knows the rules up to {RULE_WITH_PARSING}"
+                "it uses schema inference rule {rule}, but this version of Loghold supports rules up to \
+                 {RULE_WITH_PARSING}"
             )),
         }
     }

@@ -191,7 +191,7 @@ fn a_compaction_catches_up_with_a_busy_sealer_or_says_that_it_gave_up() {
     };
     assert_eq!(beside(("chunks/", 70)).0.unwrap()[0].sequence, 74);
     let (compacted, races) = beside(("manifests/0", 1));
-    assert!(compacted.unwrap_err().to_string().contains("was given up"));
+    assert!(compacted.unwrap_err().to_string().contains("conflicts with other writers"));
     assert_eq!(races, 64);
 }
 

@@ -95,10 +95,10 @@ impl CatalogBucket {
         last_search.is_unreachable = search.is_none();
         let Some(SearchResult { stores, is_truncated: is_cut }) = search else { return };
         if is_cut && is_first {
-            let advice = "serve the folder of a dataset as a bucket of its own";
+            let advice = "serve a dataset's directory as a separate bucket";
             tracing::warn!(
                 bucket = self.name,
-                "only {FOLDERS_MAX} folders were searched for datasets: {advice}"
+                "only {FOLDERS_MAX} directories were searched for datasets: {advice}"
             );
         }
         last_search.unreadable = stores.iter().filter_map(|(_, dataset)| dataset.clone().err()).collect();

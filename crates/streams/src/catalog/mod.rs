@@ -356,7 +356,7 @@ impl Catalog {
         if let Some(disk) = disk.as_ref()
             && let Err(error) = disk.publish_file(NAMES_FILE.as_ref(), &json)
         {
-            tracing::warn!(%error, "the names of the datasets cannot be kept for the next start");
+            tracing::warn!(%error, "the dataset names cannot be saved for the next start");
         }
     }
 
@@ -475,19 +475,19 @@ impl State {
             && locked(&bucket.last_search).stores.is_none()
         {
             return Error::unavailable(format!(
-                "the bucket {} does not answer, so it is not known whether it has a dataset {name}",
+                "the bucket {} does not respond, so it is unknown whether it has a dataset {name}",
                 bucket.name
             ));
         }
         Error::NoDataset(match (self.names.0.get(name), unreachable) {
-            (Some(store), _) => format!("the dataset {name} was in {}, and is not there any more", store.url),
+            (Some(store), _) => format!("the dataset {name} is no longer in {}", store.url),
             _ if !others.is_empty() => {
                 format!("several stores have a dataset {name}: they are called {}", others.join(" and "))
             }
             (_, Some(bucket)) => {
-                format!("no dataset {name} is known, and the bucket {} does not answer", bucket.name)
+                format!("no dataset {name} is known, and the bucket {} does not respond", bucket.name)
             }
-            _ => format!("no dataset {name} is sealed into the buckets that are served"),
+            _ => format!("the served buckets have no dataset {name}"),
         })
     }
 }

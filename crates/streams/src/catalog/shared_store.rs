@@ -110,7 +110,7 @@ impl SharedStore {
         });
         let result = timeout(STORE_TIMEOUT, lookup)
             .await
-            .unwrap_or_else(|_| Err(Error::unavailable("the store does not answer")));
+            .unwrap_or_else(|_| Err(Error::unavailable("the store does not respond")));
         let owner = match result {
             Ok(owner) => owner,
             Err(_) if last_owner.is_some() => last_owner,
@@ -230,7 +230,7 @@ impl SharedStore {
             .await
         });
         let refreshed =
-            refresh.await.unwrap_or_else(|_| Err(Error::unavailable("the store does not answer")));
+            refresh.await.unwrap_or_else(|_| Err(Error::unavailable("the store does not respond")));
         if let Some((names, _)) = &*locked(&cache.cached) {
             return Ok(Arc::clone(names));
         }

@@ -37,10 +37,10 @@ pub enum Error {
     #[error(transparent)]
     AmbiguousId(#[from] AmbiguousId),
     /// A different append has already used this idempotency key.
-    #[error("another append had this key")]
+    #[error("a different append already used this idempotency key")]
     KeyReused,
     /// A batch of an idempotent producer is neither the next in sequence, nor a retry of a recent batch.
-    #[error("the producer's next batch has to begin with its record {expected}, and not with {actual}")]
+    #[error("the producer's next batch must start at sequence number {expected}, not {actual}")]
     OutOfSequence {
         /// The sequence number that the next batch must start with.
         expected: u32,
@@ -48,13 +48,13 @@ pub enum Error {
         actual: u32,
     },
     /// The producer is fenced: it has already sent batches with this newer epoch.
-    #[error("the producer is in its epoch {0} already")]
+    #[error("the producer is fenced: it already has epoch {0}")]
     StaleEpoch(u16),
     /// The consumer is a sealer or a relay, and the caller may not move it, because trims depend on its position.
     #[error("the consumer {0} is a sealer or a relay")]
     InternalConsumer(String),
     /// The change would delete rows, and the caller has not confirmed that.
-    #[error("that would remove up to {} of {stream} for good", counted(*rows, "row"))]
+    #[error("that would permanently delete up to {} of {stream}", counted(*rows, "row"))]
     Unconfirmed {
         /// The name of the stream.
         stream: String,
@@ -62,13 +62,13 @@ pub enum Error {
         rows: u64,
     },
     /// A pin (type override) had started, and was rolled back.
-    #[error("the pin was taken back, and the table is as before: {reason}")]
+    #[error("the pin was rolled back, and the table is unchanged: {reason}")]
     PinRolledBack {
         /// Why the pin (type override) was rolled back.
         reason: String,
     },
     /// A pin (type override) must rewrite the whole table, and the store's disk has no space for the second copy.
-    #[error("this pin writes the {} of {stream} again, and the disk of the store has {} to spare", show_bytes(*needed), show_bytes(*free))]
+    #[error("this pin rewrites the {} of {stream}, but the store's disk has only {} to spare", show_bytes(*needed), show_bytes(*free))]
     DiskFull {
         /// The name of the stream.
         stream: String,
@@ -81,7 +81,7 @@ pub enum Error {
     #[error("there is no consumer {0}")]
     NoConsumer(String),
     /// A trim was asked to delete only records that all consumers have read, but the log has no consumers.
-    #[error("the log has no consumers, so that nothing was seen by all")]
+    #[error("the log has no consumers, so no record counts as seen by all consumers")]
     NoConsumers,
     /// The change would delete records that a consumer has not read yet. Only a forced change does that.
     #[error(transparent)]
@@ -90,7 +90,7 @@ pub enum Error {
     #[error("sealed records would be removed: {0}")]
     Sealed(String),
     /// A plan cannot be read. It is therefore unknown which records its sealer still needs, and nothing may be trimmed.
-    #[error("nobody knows which records {plan} needs: {cause}")]
+    #[error("cannot determine which records {plan} needs: {cause}")]
     PlanUnreadable {
         /// The name of the plan.
         plan: String,
@@ -110,7 +110,7 @@ pub enum Error {
     Superseded(#[from] Superseded),
     /// The requested stream name maps to the same table as an existing stream, whose name the caller may not be
     /// authorized to see.
-    #[error("the stream {stream} would have the table {table}, which another stream has")]
+    #[error("the stream {stream} would use the table {table}, which belongs to another stream")]
     NameTaken {
         /// The requested name.
         stream: String,
@@ -118,7 +118,7 @@ pub enum Error {
         table: String,
     },
     /// The limit on the number of streams is reached.
-    #[error("there are {0} streams, and the daemon makes no more")]
+    #[error("the server has reached its limit of {0} streams")]
     TooManyStreams(usize),
     /// Another server owns the directory or the namespace. After a failover, this is the fencing error.
     #[error(transparent)]
@@ -133,7 +133,7 @@ pub enum Error {
     #[error(transparent)]
     DataDir(MessageWithSource),
     /// The task that ran the call has panicked, or the process is shutting down.
-    #[error("the work was interrupted, by a fault of the program or by its end")]
+    #[error("the operation was interrupted by a bug or a shutdown")]
     Interrupted,
 }
 

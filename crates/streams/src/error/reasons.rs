@@ -42,14 +42,14 @@ impl std::error::Error for MessageWithSource {
 #[derive(Clone, Copy, Debug, thiserror::Error)]
 pub enum Limit {
     /// The number of records in one append.
-    #[error("an append has {0} records at the most")]
+    #[error("an append can have at most {0} records")]
     AppendRecords(usize),
     /// The number of consumer groups.
-    #[error("there are {0} groups, and the daemon makes no more")]
+    #[error("the server has reached its limit of {0} consumer groups")]
     Groups(usize),
     /// The number of records in the unfinished erasures of one stream.
     #[error(
-        "the unfinished erasures of a stream may have {0} records: wait until `loghold stream show` lists none"
+        "a stream's pending erasures can cover at most {0} records: wait until `loghold stream show` lists none"
     )]
     PendingErasures(usize),
 }
@@ -58,16 +58,17 @@ pub enum Limit {
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum WrongLog {
     /// The request names a record whose timeline does not belong to the addressed log.
-    #[error("{0} is a record of another log, or of a copy that was appended to by itself")]
+    #[error("{0} is a record of another log, or of a copy that has diverged from this log")]
     Record(Place),
     /// The log of the stream with this name has lost records, or was replaced, since the client chose its record ids.
     #[error(
-        "the stream {0} has lost records or was replaced since these numbers were chosen, so they may mean other rows now: choose them again"
+        "the stream {0} has lost records or was replaced since these record numbers were selected, so they may \
+         now refer to other rows: select them again"
     )]
     ChangedSince(String),
     /// An append continues a source, such as a file, whose earlier records the stream does not have.
     #[error(
-        "the stream lacks earlier records of this file: a failover, a truncation or a removal has lost them"
+        "the stream lacks earlier records of this file: they were lost in a failover, a truncation or a removal"
     )]
     SourceGap,
 }
@@ -76,7 +77,7 @@ pub enum WrongLog {
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum AmbiguousId {
     /// Another process has replaced the log from which the client got the record id.
-    #[error("another log is in the place of the one that this id is of")]
+    #[error("the log that this id belongs to has been replaced")]
     LogReplaced,
     /// A rollback of the log has removed the record that the client read.
     #[error("{0}")]
@@ -98,7 +99,7 @@ pub enum Unconsumed {
     #[error("{0}")]
     Consumers(String),
     /// Kafka clients use the stream, and may not notice a rollback of its log.
-    #[error("Kafka's clients use this stream, and some would not notice that its last records are replaced")]
+    #[error("Kafka clients use this stream, and some would not notice that its last records were replaced")]
     KafkaClients,
     /// The stream with this name is a compacted Kafka topic, so applications keep their state in its log.
     #[error("the stream {0} has the cleanup-policy compact, so applications keep their state in its log")]
@@ -118,13 +119,13 @@ pub enum NoStream {
     #[error("the stream {0} was removed")]
     Removed(String),
     /// The requested name now belongs to a stream whose id differs from the one in the request.
-    #[error("there is no stream {0} with this id: it is another one by now")]
+    #[error("there is no stream {0} with this id: the name now belongs to another stream")]
     Recreated(String),
     /// The stream is in the data directory, but has not been opened.
-    #[error("it is not open")]
+    #[error("the stream is not open")]
     NotOpen,
     /// The server has no data directory for named streams.
-    #[error("this daemon has no named streams: `loghold serve DIR` has them")]
+    #[error("this server has no named streams: start it with `loghold serve DIR`")]
     NoNode,
 }
 
@@ -133,10 +134,10 @@ pub enum NoStream {
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum Superseded {
     /// A request addressed the removed stream, whose name is the field.
-    #[error("the stream {0} was removed, and its directory is from before that")]
+    #[error("the stream {0} was removed, and its directory predates the removal")]
     Request(String),
     /// The stream's removal was noticed while its local metadata was merged with the store's.
-    #[error("the store has a later stream in the place of {0}")]
+    #[error("the store has a newer stream that replaces {0}")]
     Merge(String),
     /// The stream's removal was noticed while the stream was backed up.
     #[error("the stream {0} of this directory was removed from its store")]
@@ -151,7 +152,7 @@ pub enum Superseded {
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum NotOwner {
     /// Another process has locked the data directory.
-    #[error("{} is served already: {source}", dir.display())]
+    #[error("{} is already in use by another server: {source}", dir.display())]
     DirectoryLocked {
         /// The data directory.
         dir: PathBuf,
@@ -159,7 +160,7 @@ pub enum NotOwner {
         source: Arc<host::LockError>,
     },
     /// The data directory is a backup, and its original may still be running.
-    #[error("{} is a backup, and its daemon may still have the namespace {namespace}", dir.display())]
+    #[error("{} is a backup, and the original server may still own the namespace {namespace}", dir.display())]
     Backup {
         /// The data directory.
         dir: PathBuf,
@@ -177,7 +178,7 @@ pub enum NotOwner {
         owner: String,
     },
     /// The journal is ahead of the data directory, so the server has fenced itself.
-    #[error("the journal in {store} has records that {} lacks: a restart brings both together", dir.display())]
+    #[error("the journal in {store} has records that {} lacks: a restart reconciles them", dir.display())]
     BehindJournal {
         /// The URL of the store.
         store: String,

@@ -67,7 +67,7 @@ pub(super) fn run(shared: &JournalContext, snapshot: Checkpoint, reason: Reason)
         shared.ensure_owner()?;
         shared.progress.update(|state| state.has_lost_objects = true);
         tracing::warn!(
-            "the journal has lost {}, such as {}; whatever this disk has of them is uploaded again",
+            "the journal has lost {}, such as {}; the data that is still on this disk is being uploaded again",
             quantity::counted(missing.len(), "object"),
             first.path(shared.store.namespace())
         );

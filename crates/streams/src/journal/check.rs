@@ -105,7 +105,7 @@ fn check_journal(
         problems.insert(name.clone(), format!("{what}; another object has its changes"));
     }
     if store.claims.read(journal.last.claim)?.is_none() {
-        let what = "it is missing or damaged, so only its own server can start without --take-over";
+        let what = "it is missing or corrupt, so only the server that wrote it can start without --take-over";
         problems.insert(store.claims.path(journal.last.claim), what.to_owned());
     }
 
@@ -132,7 +132,7 @@ fn check_journal(
         let folders: BTreeSet<&str> = lost.iter().map(|(folder, _)| *folder).collect();
         let folders = Vec::from_iter(folders).join(", ");
         Ok((!lost.is_empty())
-            .then(|| (name.path(store.namespace()), format!("{what}, and had records of {folders}"))))
+            .then(|| (name.path(store.namespace()), format!("{what}, and contained records of {folders}"))))
     })?;
     problems.extend(findings.into_iter().flatten());
     problems.extend(journal.gaps.iter().map(|gap| (gap.name.clone(), gap.what.clone())));

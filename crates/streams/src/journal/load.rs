@@ -109,7 +109,7 @@ pub(super) fn load(
     for claim in later_claims {
         let position = listing.last_position_of(claim);
         let name = ObjectName::Entry(position).path(store.namespace());
-        let what = "the checkpoint before it is missing or damaged".to_owned();
+        let what = "the checkpoint before it is missing or corrupt".to_owned();
         let first = listing.first_entry_of(claim).unwrap_or(position.number + 1);
         replay.add_gap(JournalPosition { claim, number: first.saturating_sub(1) }, Damage { name, what });
         replay.journal.last = Point::new(position, &owner_id(claim, store.claims.read(claim)?.as_ref()));

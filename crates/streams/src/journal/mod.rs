@@ -87,7 +87,7 @@ const FENCING_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 const AUDIT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The error text for a change that timed out waiting for its commit in the bucket, and so may or may not be stored.
-const OUTCOME_UNKNOWN: &str = "the change may still appear";
+const OUTCOME_UNKNOWN: &str = "the change may or may not have been applied yet";
 
 /// Configuration of the journal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -472,11 +472,11 @@ impl Journal {
         self.shared.progress.read(|state| {
             let lag = state.lag(now);
             if rejects_changes && state.stop_reason.is_none() {
-                let message = format!("all changes are refused: {}", describe_cause(state));
+                let message = format!("all changes are rejected: {}", describe_cause(state));
                 conditions.push(ConditionKind::JournalLagging.with_message(message));
             } else if lag > COMMIT_TIMEOUT {
                 let message = format!(
-                    "the changes of the last {} are on this machine alone: {}",
+                    "the changes of the last {} are only on this machine: {}",
                     show_duration(lag),
                     describe_cause(state)
                 );
@@ -520,6 +520,6 @@ fn not_committed_error(state: &RoundState, effect: &str) -> Error {
 fn describe_cause(state: &RoundState) -> String {
     match state.round_error.as_ref().or(state.checkpoint_error.as_ref()) {
         Some(error) => error.to_string(),
-        None => "the bucket is slow, or does not answer".to_owned(),
+        None => "the bucket is slow, or does not respond".to_owned(),
     }
 }

@@ -258,7 +258,7 @@ fn compress(bytes: &[u8]) -> Option<Vec<u8>> {
 /// Verifies and decodes the JSON footer of a journal object. Also returns the bytes between the magic number and the
 /// footer. The log data among them has its own checksums, and is not verified here.
 fn decode_footer<T: DeserializeOwned>(object: &[u8]) -> Result<(T, &[u8]), String> {
-    decode_json(object.strip_prefix(MAGIC).ok_or("it is not of version 1 of the journal")?)
+    decode_json(object.strip_prefix(MAGIC).ok_or("it is not in version 1 of the journal format")?)
 }
 
 /// Verifies and decodes the JSON at the end of `bytes`. Also returns the bytes before it.

@@ -108,7 +108,7 @@ impl RoundState {
         if let ChangeScope::Table(table) = scope
             && let Some(error) = reached.skipped.get(table)
         {
-            let message = format!("the stream of {table} cannot be copied to the bucket: {error}");
+            let message = format!("the stream of {table} cannot be replicated to the bucket: {error}");
             return Some(Err(Error::unavailable_because(message, error.clone())));
         }
         Some(Ok(()))

@@ -79,7 +79,7 @@ pub(super) fn reconcile(
         shared.ensure_owner()?;
     }
     for damage in journal.gaps.iter().chain(&journal.recovered).take(10) {
-        tracing::warn!("the journal is damaged: {}: {}", damage.name, damage.what);
+        tracing::warn!("the journal is corrupt: {}: {}", damage.name, damage.what);
     }
 
     let restore = Restore { dir, store, clock: &shared.clock, heartbeat };
@@ -114,7 +114,10 @@ fn keep_directory(
     }
     if !tables.is_empty() {
         let names = tables.iter().map(String::as_str).collect::<Vec<_>>().join(" ");
-        tracing::warn!(tables = names, "their logs are lost, damaged or old, and are taken from the journal");
+        tracing::warn!(
+            tables = names,
+            "the logs of these tables are missing, corrupt or outdated, and are being restored from the journal"
+        );
         let folders = tables.iter().map(|table| format!("{STREAMS}/{table}")).collect();
         restore.folders(&mut journal, &folders, Replaced::Diverged)?;
     }

@@ -392,7 +392,7 @@ impl Replicator {
         // Stop replication before copying the `Image`, so that a running checkpoint cannot compact it and delete
         // objects that the handover object refers to.
         shared.progress.update(|state| {
-            state.stop_reason = Some(Error::unavailable("the daemon is stopping"));
+            state.stop_reason = Some(Error::unavailable("the server is shutting down"));
         });
         let checkpoint = self.snapshot();
         let committed = LocalPosition::read(&shared.dir)?;

@@ -107,7 +107,7 @@ pub(super) fn delete_local_streams(dir: &StreamsDir, kept: &BTreeSet<String>) ->
             dir.end_removal(&table)?;
         } else {
             let path = dir.set_aside(&table)?;
-            tracing::warn!(table, "it cannot be read, and has moved to {}", path.display());
+            tracing::warn!(table, "it cannot be read, and was moved to {}", path.display());
         }
     }
     Ok(())

@@ -121,10 +121,10 @@ impl JournalStore {
         }
         match self.request(|objects| objects.get(&path, OBJECT_BYTES_MAX))? {
             Some(stored) if stored == *bytes => Ok(()),
-            Some(_) => Err(self.damage_error(name, "another writer has put it there")),
-            None => Err(Error::unavailable(format!(
-                "the store has said that it has {path}, and does not have it"
-            ))),
+            Some(_) => Err(self.damage_error(name, "another writer created it")),
+            None => {
+                Err(Error::unavailable(format!("the store reported that {path} exists, but it is missing")))
+            }
         }
     }
 
@@ -170,7 +170,7 @@ impl JournalStore {
         let bytes = self.get(name)?;
         let entry = Entry::decode(&bytes).map_err(|reason| self.damage_error(name, &reason))?;
         if entry.position() != position {
-            return Err(self.damage_error(name, "it says that it is another entry"));
+            return Err(self.damage_error(name, "it identifies itself as a different entry"));
         }
         Ok((entry, bytes))
     }
@@ -180,7 +180,7 @@ impl JournalStore {
         let checkpoint =
             Checkpoint::decode(&self.get(name)?).map_err(|reason| self.damage_error(name, &reason))?;
         if name != ObjectName::Handover(checkpoint.claim) && name.position() != checkpoint.position() {
-            return Err(self.damage_error(name, "it says that it is another checkpoint"));
+            return Err(self.damage_error(name, "it identifies itself as a different checkpoint"));
         }
         Ok(checkpoint)
     }

@@ -32,7 +32,7 @@ pub(crate) fn check(
     let log_name = log.location.description();
     let now = log.clock.monotonic();
     let failed =
-        |error| ConditionKind::LogFailed.with_message(format!("{log_name} takes no records: {error}"));
+        |error| ConditionKind::LogFailed.with_message(format!("{log_name} rejects appends: {error}"));
     let inspected = log.opened().and_then(|opened| Ok((opened.reader.consumers()?, opened)));
     let (consumers, opened) = match inspected {
         Ok(inspected) => inspected,
@@ -63,10 +63,10 @@ pub(crate) fn check(
             let slowest =
                 consumers.iter().filter(|consumer| consumer.lag > 0).max_by_key(|consumer| consumer.lag);
             let held = slowest.map(|consumer| {
-                format!(", and the consumer {} keeps {}", consumer.name, counted(consumer.lag, "record"))
+                format!(", and the consumer {} retains {}", consumer.name, counted(consumer.lag, "record"))
             });
             let message =
-                format!("there is no room for records on the disk of {log_name}{}", held.unwrap_or_default());
+                format!("there is no disk space for records of {log_name}{}", held.unwrap_or_default());
             conditions.insert(0, ConditionKind::LogFull.with_message(message));
         }
         Some(error) => conditions.insert(0, failed(error)),
@@ -122,13 +122,14 @@ fn stall_conditions(
     let log_name = log.location.description();
     let relays = relays.iter().map(|(relay, _)| {
         let message = format!(
-            "the relay {} of {log_name} confirms no records, so they are on this machine alone",
+            "the relay {} of {log_name} is not confirming records, so they are only on this machine",
             relay.name
         );
         ConditionKind::RelayStuck.with_message(message)
     });
     let others = others.iter().take(REPORTED_CONSUMERS_MAX).map(|(consumer, _)| {
-        let effect = if blocks_retention(consumer) { ", so the log keeps more than it should" } else { "" };
+        let effect =
+            if blocks_retention(consumer) { ", so the log retains more records than it should" } else { "" };
         let message = format!("the consumer {} of {log_name} has stopped reading{effect}", consumer.name);
         Condition {
             consumer: Some(consumer.name.clone()),

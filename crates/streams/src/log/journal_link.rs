@@ -120,7 +120,7 @@ impl StreamLog {
         match Box::pin(timeout(KEYED_PERMIT_TIMEOUT, Arc::clone(&gate.keyed_permits).acquire_owned())).await {
             Ok(Ok(permit)) => Ok(Some(permit)),
             _ => Err(Error::unavailable(format!(
-                "{KEYED_IN_FLIGHT_MAX} appends with a key wait for the bucket already"
+                "{KEYED_IN_FLIGHT_MAX} appends with an idempotency key are already waiting for the bucket"
             ))),
         }
     }

@@ -23,7 +23,7 @@ impl RecordRef {
             return Ok(RecordRef::Place(place));
         }
         let id = text.trim().parse().map(RecordRef::Id);
-        id.map_err(|_| "it is no id of a record, and not what `at` says of one".to_owned())
+        id.map_err(|_| "expected a record id, or a record's `at` value".to_owned())
     }
 
     /// Resolves the reference to a record id. If the record was rolled back, returns the last surviving record and the

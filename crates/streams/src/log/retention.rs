@@ -40,7 +40,7 @@ impl LogRetention {
                 (Ok(age), _) => Some(Retention { age_max: Some(age), ..keep_all }),
                 (_, Ok(bytes)) => Some(Retention { bytes_max: Some(bytes), ..keep_all }),
                 _ => {
-                    return Err("it is no age such as 7d, no size such as 10GiB, and not `unseen`".to_owned());
+                    return Err("expected an age such as 7d, a size such as 10GiB, or `unseen`".to_owned());
                 }
             },
         };

@@ -145,7 +145,7 @@ pub(crate) fn validate_parts(append: &Append) -> Result<(), Error> {
     }
     let invalid = |reason: &str| Err(Error::Invalid(format!("an append with sources {reason}")));
     if append.key.is_none() || append.expected_last.is_some() || append.sequence.is_some() {
-        return invalid("needs an idempotency key, and takes no other condition");
+        return invalid("needs an idempotency key, and allows no other precondition");
     }
     let total = parts.iter().try_fold(0, |total: u64, part| {
         part.start.checked_add(part.count)?;
@@ -158,7 +158,7 @@ pub(crate) fn validate_parts(append: &Append) -> Result<(), Error> {
     keys.sort_unstable();
     keys.dedup();
     if keys.len() < parts.len() {
-        return invalid("may name each of them only once");
+        return invalid("may name each source only once");
     }
     Ok(())
 }

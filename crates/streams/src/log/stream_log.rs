@@ -142,7 +142,7 @@ impl StreamLog {
         };
         if generation > 0 {
             self.begin_epoch();
-            tracing::warn!(log = %self.location, "another log is in its place, and is offered from now on");
+            tracing::warn!(log = %self.location, "the log was replaced, and the new log is now served");
         }
         Ok(self.install(OpenLog {
             reader,

@@ -86,10 +86,10 @@ pub fn trim(log: &Log, params: &Trim) -> Result<Trimmed, Error> {
     };
     let is_coarse = log.parameters().format_version == 1;
     if is_coarse && (params.dry_run || trimmed.first.is_some_and(|kept| kept < first.get())) {
-        notes.push("format 1 removes whole directories only: some records before that one stay".to_owned());
+        notes.push("format 1 removes whole directories only: some earlier records remain".to_owned());
     }
     if params.dry_run {
-        notes.push("nothing was removed: this is what --dry-run would leave".to_owned());
+        notes.push("nothing was removed (--dry-run): this shows what would remain".to_owned());
     }
     Ok(Trimmed { notes, ..trimmed })
 }
@@ -142,7 +142,8 @@ pub fn truncate(log: &Log, params: Truncate) -> Result<Trimmed, Error> {
             return Err(Error::Sealed(sealed));
         }
         notes.push(format!(
-            "{sealed}. The sealed records stay in the store, and `loghold store continue --plan PLAN` lets sealing go on. For a named stream, restart the daemon with --take-over instead"
+            "{sealed}. The sealed records stay in the store, and `loghold store continue --plan PLAN` resumes \
+             sealing. For a named stream, restart the server with --take-over instead"
         ));
     }
     let next = log.next_id();

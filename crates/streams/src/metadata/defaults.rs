@@ -79,7 +79,7 @@ impl StreamDefaults {
         for rule in self.retention.iter().filter(|rule| rule.limit.is_none()) {
             if self.retention.iter().any(|other| other.table == rule.table && other.limit.is_some()) {
                 return Err(format!(
-                    "--expire has both `never` and a bound for {}",
+                    "--expire has both `never` and a limit for {}",
                     rule.table().unwrap_or("all streams")
                 ));
             }

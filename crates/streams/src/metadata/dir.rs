@@ -180,10 +180,7 @@ impl StreamsDir {
         if self.disk.is_in_place().unwrap_or(false) {
             return Ok(());
         }
-        Err(Error::data_dir(format!(
-            "{} is not the directory any more that was opened",
-            self.root().display()
-        )))
+        Err(Error::data_dir(format!("{} is no longer the directory that was opened", self.root().display())))
     }
 
     pub(crate) fn root(&self) -> &Path {
@@ -265,12 +262,12 @@ impl StreamsDir {
         match StreamMetadata::decode(&bytes) {
             Ok(metadata) => Ok(Some(metadata)),
             Err(MetadataDecodeError::Damaged(reason)) => Err(MetadataLoadError {
-                source: Error::data_dir(format!("{} is damaged: {reason}", full_path.display())),
+                source: Error::data_dir(format!("{} is corrupt: {reason}", full_path.display())),
                 is_lost: true,
             }),
             Err(MetadataDecodeError::NewerVersion(version)) => Err(MetadataLoadError {
                 source: Error::data_dir(format!(
-                    "{} has version {version}, which a later program wrote",
+                    "{} has version {version}, which requires a newer Loghold",
                     full_path.display()
                 )),
                 is_lost: false,
@@ -396,8 +393,8 @@ impl StreamsDir {
     fn read_erasures<T: DeserializeOwned>(&self, path: &Path) -> Result<Option<Vec<T>>, Error> {
         let Some(bytes) = self.read(path)? else { return Ok(None) };
         let damaged = |reason: &str| {
-            let advice = "remove that file, and ask again for the erasures that were not finished";
-            Error::data_dir(format!("{} is damaged: {reason}; {advice}", self.root().join(path).display()))
+            let advice = "remove that file, and request the unfinished erasures again";
+            Error::data_dir(format!("{} is corrupt: {reason}; {advice}", self.root().join(path).display()))
         };
         let bytes = checksum::strip("", &bytes).map_err(|_| damaged("it does not match its checksum"))?;
         let (ErasuresFile::Keyed { requests } | ErasuresFile::Bare(requests)) =
@@ -546,7 +543,7 @@ impl StreamsDir {
         self.create_private_folder(SET_ASIDE)?;
         self.disk.rename(folder, &target)?;
         tracing::warn!(
-            "files that Loghold did not create have moved to {}",
+            "files that Loghold did not create were moved to {}",
             self.root().join(target).display()
         );
         Ok(self.disk.sync_dir(Path::new(SET_ASIDE))?)

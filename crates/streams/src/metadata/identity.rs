@@ -88,11 +88,13 @@ impl Identity {
         if let Ok(Version { version }) = serde_json::from_slice(&bytes)
             && !(1..=VERSION).contains(&version)
         {
-            return Err(Error::data_dir(format!("{dir} has version {version}, which a later program wrote")));
+            return Err(Error::data_dir(format!(
+                "{dir} has version {version}, which requires a newer Loghold"
+            )));
         }
         match serde_json::from_slice(&bytes) {
             Ok(Identity { backup: Some(BackupState::Unfinished), .. }) => Err(Error::data_dir(format!(
-                "{dir} is a backup that was not finished: remove it, and make another"
+                "{dir} is an incomplete backup: remove it, and create a new one"
             ))),
             Ok(identity) => Ok(Some(Identity { version: VERSION, ..identity })),
             Err(error) => {
@@ -100,8 +102,8 @@ impl Identity {
                     return Ok(Some(identity));
                 }
                 Err(Error::Invalid(format!(
-                    "{dir}/{IDENTITY} is damaged ({error}), and it said where the tables are: start once with --store URL, \
-                     --take-over, and --namespace if they have one"
+                    "{dir}/{IDENTITY}, which records where the tables are, is corrupt ({error}): start once with \
+                     --store URL, --take-over, and --namespace if the tables have one"
                 )))
             }
         }

@@ -157,7 +157,7 @@ impl StreamMetadata {
         if !id.bytes().all(|byte| byte.is_ascii_hexdigit())
             || ![folder_with_id(&table, id), table].contains(&self.folder())
         {
-            return Err("its folder is not one of its table".to_owned());
+            return Err("its directory does not belong to its table".to_owned());
         }
         for (name, setting) in &self.settings {
             if let Some(text) = &setting.value {

@@ -66,7 +66,7 @@ pub fn ensure_stream_name(name: &str) -> Result<(), Error> {
         return Ok(());
     }
     Err(Error::Invalid(format!(
-        "{name:?} is no name for a stream, which has 1 to {NAME_BYTES_MAX} of A-Z a-z 0-9 . _ -"
+        "{name:?} is not a valid stream name: use 1 to {NAME_BYTES_MAX} characters from A-Z a-z 0-9 . _ -"
     )))
 }
 
@@ -78,15 +78,14 @@ pub fn parse_namespace(name: &str) -> Result<String, String> {
     let is_allowed = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'_';
     let starts_with_letter = name.starts_with(|first: char| first.is_ascii_lowercase());
     match name {
-        "main" | "information_schema" | "pg_catalog" => {
-            Err(format!("DuckDB keeps the name {name} for itself"))
-        }
+        "main" | "information_schema" | "pg_catalog" => Err(format!("the name {name} is reserved by DuckDB")),
         _ if starts_with_letter && name.len() <= NAMESPACE_BYTES_MAX && name.bytes().all(is_allowed) => {
             Ok(name.to_owned())
         }
-        _ => {
-            Err(format!("a namespace has up to {NAMESPACE_BYTES_MAX} of a-z 0-9 _, and begins with a letter"))
-        }
+        _ => Err(format!(
+            "a namespace must start with a letter, and have at most {NAMESPACE_BYTES_MAX} characters from \
+                 a-z 0-9 _"
+        )),
     }
 }
 

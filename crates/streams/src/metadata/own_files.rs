@@ -80,7 +80,7 @@ pub fn ensure_no_foreign_entries(dir: &Path, has_store: bool) -> Result<(), Erro
     let Some(disk) = if_there(Disk::open_existing(dir))? else { return Ok(()) };
     match foreign_entries(&disk, has_store)?.first() {
         Some(path) => Err(Error::Invalid(format!(
-            "Loghold did not create {}, and needs that place for its own files: move it, or choose another directory",
+            "Loghold did not create {}, and needs that path for its own files: move it, or choose another directory",
             dir.join(path).display()
         ))),
         None => Ok(()),
@@ -154,8 +154,8 @@ pub(crate) fn ensure_unused_namespace(store: &Store, namespace: &str) -> Result<
     for (folder, names) in folders {
         if let Some(path) = first_foreign_object(&store.below(&folder), "", names)? {
             return Err(Error::Invalid(format!(
-                "Loghold did not create {folder}/{path} in the store, and needs that place for its tables: \
-                 add a prefix to --store, or choose another --namespace"
+                "Loghold did not create {folder}/{path} in the store, and needs that path for its tables: add a \
+                 prefix to --store, or choose another --namespace"
             )));
         }
     }

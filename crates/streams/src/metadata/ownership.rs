@@ -163,7 +163,7 @@ impl Ownership {
                 self.ensure_no_rival(claims, written)?;
             }
         }
-        tracing::warn!("{} was missing or damaged, and has been written again", claims.path(written.number));
+        tracing::warn!("{} was missing or corrupt, and has been rewritten", claims.path(written.number));
         locked(&self.checks).was_rewritten = true;
         Ok(())
     }
@@ -292,7 +292,7 @@ impl Ownership {
         self.dir.save_identity(&state.identity)?;
         self.claims.create(number, &claim)?;
         let Some(stored) = self.claims.get(number)? else {
-            return Err(Error::unavailable("another daemon claims the namespace at the same time"));
+            return Err(Error::unavailable("another server is claiming the namespace at the same time"));
         };
         if stored.id() != Some(&claim.owner) {
             return Err(self.mark_fenced(stored));
@@ -345,7 +345,7 @@ impl Ownership {
     fn mark_fenced(&self, rival: StoredClaim) -> Error {
         let location = Owner::new(&self.claims, rival).location;
         let owner =
-            if location == self.template.place { "a later state of the directory" } else { "the daemon of" };
+            if location == self.template.place { "a newer copy of the directory" } else { "the server at" };
         self.fence_self(fenced(&self.claims.namespace, &self.claims.store, format!("{owner} {location}")))
     }
 

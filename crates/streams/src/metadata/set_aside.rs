@@ -58,9 +58,10 @@ impl StreamsDir {
 
 fn warn(path: &Path) {
     tracing::warn!(
-        "{0} has streams with records that the store may lack, because the store was restored, replaced or damaged. To append those \
-         records to the store's streams, stop the namespace's servers, run `loghold serve {0} --take-over` with your usual options, \
-         and stop it again. Unless that run warns of a log that it could not append whole, then remove the folder: no erasure reaches it",
+        "{0} has streams with records that the store may lack, because the store was restored, replaced or \
+         corrupted. To append those records to the store's streams, stop the namespace's servers, run `loghold \
+         serve {0} --take-over` with your usual options, and stop it again. Unless that run warns of a log that \
+         it could not append completely, then remove the directory, because erasures do not apply to it",
         path.display()
     );
 }

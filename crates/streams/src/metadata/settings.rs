@@ -77,7 +77,7 @@ impl CleanupPolicy {
             ["delete"] => Ok(CleanupPolicy::Delete),
             ["compact"] => Ok(CleanupPolicy::Compact),
             ["compact", "delete"] | ["delete", "compact"] => Ok(CleanupPolicy::CompactAndDelete),
-            _ => Err("it is delete, compact, or compact,delete".to_owned()),
+            _ => Err("expected delete, compact, or compact,delete".to_owned()),
         }
     }
 
@@ -129,7 +129,10 @@ impl Setting {
         let requested = name.trim().replace('_', "-");
         let text = text.trim();
         let Some(name) = Setting::NAMES.into_iter().find(|name| *name == requested) else {
-            return Err(format!("a stream has no setting {requested:?}, but {}", Setting::NAMES.join(", ")));
+            return Err(format!(
+                "unknown stream setting {requested:?}; the settings are {}",
+                Setting::NAMES.join(", ")
+            ));
         };
         if text == DEFAULT {
             return Ok(Setting { name, text: None });
@@ -167,7 +170,7 @@ pub(crate) fn validate_setting(name: &str, text: &str) -> Result<(), String> {
         PARTITIONS => parse_partitions(text).map(drop),
         CLEANUP_POLICY => CleanupPolicy::parse(text).map(drop),
         BATCH_BYTES => parse_bytes(text).map(drop),
-        _ => Err("this program does not know it".to_owned()),
+        _ => Err("this version of Loghold does not support it".to_owned()),
     }
 }
 
@@ -179,7 +182,7 @@ pub fn parse_partitions(text: &str) -> Result<u32, String> {
     text.parse()
         .ok()
         .filter(|count| (1..=PARTITIONS_MAX).contains(count))
-        .ok_or_else(|| format!("a topic has 1 to {PARTITIONS_MAX} partitions"))
+        .ok_or_else(|| format!("a topic must have 1 to {PARTITIONS_MAX} partitions"))
 }
 
 /// Records the retention limit that `--expire NAME=…` gives this stream, so that a later run notices if that option is
@@ -338,7 +341,7 @@ pub(crate) fn suspend_retention(metadata: &mut StreamMetadata, now_ms: u64) {
 fn parse_retention(text: &str) -> Result<Vec<Expiry>, String> {
     let limits = text.split(',').map(Expiry::parse).collect::<Result<Vec<_>, _>>()?;
     if limits.len() > 1 && limits.contains(&None) {
-        return Err("`never` contradicts a bound".to_owned());
+        return Err("`never` cannot be combined with a limit".to_owned());
     }
     Ok(limits.into_iter().flatten().collect())
 }
@@ -346,7 +349,7 @@ fn parse_retention(text: &str) -> Result<Vec<Expiry>, String> {
 fn parse_log_retention(text: &str) -> Result<Vec<LogRetention>, String> {
     let limits = text.split(',').map(LogRetention::parse).collect::<Result<Vec<_>, _>>()?;
     if limits.len() > 1 && limits.iter().any(LogRetention::keeps_all) {
-        return Err("`all` contradicts a bound".to_owned());
+        return Err("`all` cannot be combined with a limit".to_owned());
     }
     Ok(limits)
 }

@@ -66,11 +66,11 @@ pub fn back_up(
     report: &mut dyn FnMut(BackupReport),
 ) -> Result<(), Error> {
     let Some(claim) = Identity::read(dir)?.and_then(|identity| identity.claim) else {
-        return Err(Error::Invalid(format!("no daemon has served {} yet", dir.display())));
+        return Err(Error::Invalid(format!("no server has used {} yet", dir.display())));
     };
     if store.is_none() && claim.store.is_none() {
         return Err(Error::Invalid(format!(
-            "the tables are in {}, so no copy can do without them",
+            "the tables are stored in {}, so a backup must include them",
             dir.display()
         )));
     }
@@ -94,7 +94,7 @@ pub fn back_up(
     let local_streams = job.from.streams()?;
     for table in stored_tables.iter().filter(|table| !local_streams.contains_key(*table)) {
         if job.is_only_in_store(table)? {
-            report(skipped_report(table, "the store has it, and the directory does not"));
+            report(skipped_report(table, "it is in the store, but not in the data directory"));
         }
     }
     for (table, metadata) in local_streams {
@@ -127,7 +127,8 @@ fn ensure_not_standby(dir: &StreamsDir, claim: &ClaimedNamespace) -> Result<(), 
     let has_journal = claim.store.as_ref().is_some_and(|url| !url.starts_with("file:"));
     if has_journal && dir.tables()?.is_empty() && !is_reconciled(dir, claim.number)? {
         return Err(Error::Invalid(format!(
-            "{} lacks the streams, because its daemon stands by or has not finished a take-over: copy the owner's directory",
+            "{} lacks the streams, because its server is a standby or has not finished a failover: back up the \
+             owner's directory",
             dir.root().display()
         )));
     }
@@ -139,7 +140,7 @@ fn skipped_report(table: &str, reason: &str) -> BackupReport {
         name: table.to_owned(),
         last_record: 0,
         bytes: 0,
-        damage: Some(format!("it was left out: {reason}")),
+        damage: Some(format!("it was skipped: {reason}")),
     }
 }
 
@@ -149,12 +150,18 @@ fn open_empty(to: &Path, original: &Path, has_tables: bool) -> Result<StreamsDir
         && let Ok(original) = original.canonicalize()
         && existing.starts_with(original)
     {
-        return Err(Error::Invalid(format!("{} is within the directory that is to be copied", to.display())));
+        return Err(Error::Invalid(format!(
+            "{} is inside the directory that is being backed up",
+            to.display()
+        )));
     }
     let disk = host::Disk::open(to)?;
     // `lost+found` does not count as content, because the root of a new file system has it.
     if disk.list(Path::new(""))?.iter().any(|entry| entry.name != "lost+found") {
-        return Err(Error::Invalid(format!("{} is not empty, and a backup replaces nothing", to.display())));
+        return Err(Error::Invalid(format!(
+            "{} is not empty, and a backup never overwrites files",
+            to.display()
+        )));
     }
     if has_tables {
         disk.create_dir_all(Path::new(STORE))?;
@@ -166,7 +173,7 @@ fn open_empty(to: &Path, original: &Path, has_tables: bool) -> Result<StreamsDir
     for (folder, template) in [("", ""), (STREAMS, STREAMS), (STORE, STREAMS), (MEMBERS, STREAMS)] {
         let path = to.join(folder);
         if let Err(error) = host::if_there(host::restrict_like(&path, &original.join(template))) {
-            tracing::warn!(path = %path.display(), %error, "it cannot get the permissions of the original");
+            tracing::warn!(path = %path.display(), %error, "cannot apply the permissions of the original");
         }
     }
     Ok(backup)
@@ -255,7 +262,7 @@ impl BackupJob {
                     damage = lost.map(|lost| lost.to_string());
                 }
                 Err(error @ sealer::Error::Damaged { .. }) => {
-                    damage = Some(format!("its table was left out: {error}"));
+                    damage = Some(format!("its table was skipped: {error}"));
                 }
                 Err(error) => return Err(error.into()),
             }
@@ -263,7 +270,9 @@ impl BackupJob {
 
         self.to.clear(table)?;
         if self.from.replacement_erasures::<Value>(table)?.is_some() {
-            return Err(Error::unavailable(format!("the log of {table} has not joined its table yet")));
+            return Err(Error::unavailable(format!(
+                "the log of {table} has not been reconciled with its table yet"
+            )));
         }
         self.to.save_erasures(table, &self.from.erasures::<Value>(table)?)?;
         if let Some(index) = self.from.offset_index::<Value>(table) {
@@ -273,7 +282,7 @@ impl BackupJob {
         let copied = match self.from.log_location(table, table).open_reader() {
             Ok(log) => log.backup(location.path())?,
             Err(error) => {
-                let damage = Some(format!("its log was left out: {error}"));
+                let damage = Some(format!("its log was skipped: {error}"));
                 return Ok(Some(BackupReport {
                     name: metadata.name.clone(),
                     last_record: 0,
@@ -303,7 +312,7 @@ impl BackupJob {
             && !copied.findings.is_sound()
             && let Some(finding) = copied.findings.list.first()
         {
-            damage = Some(format!("its log is damaged: {}", finding.at));
+            damage = Some(format!("its log is corrupt: {}", finding.at));
         }
         let last_record = log.next_id().get() - 1;
         Ok(Some(BackupReport { name: metadata.name.clone(), last_record, bytes, damage }))
@@ -348,7 +357,7 @@ fn fetch_remote_files(
     if !RemoteFiles::load(&source.store, &source.namespace)?.refers_to(&lost) {
         return Err(Error::unavailable(format!("the log of {table} was trimmed while it was copied")));
     }
-    Ok(Some(format!("its log is damaged: the journal has lost {lost}")))
+    Ok(Some(format!("its log is corrupt: the journal has lost {lost}")))
 }
 
 /// Rewinds the sealer's position in the copied log to the end of the copied table. Returns false if there is a gap

@@ -124,7 +124,7 @@ impl NodeConfig {
             if rival.number == 0 {
                 tracing::warn!(
                     namespace = self.namespace,
-                    "no daemon has had it, so there is nothing to take over"
+                    "no server has owned it, so there is nothing to take over"
                 );
             }
             // Abandon the stream removals that this data directory left unfinished: another server has owned the
@@ -201,7 +201,7 @@ impl NodeConfig {
         let is_backup_with_tables = is_backup && claimed.store.is_none();
         if !is_backup_with_tables || claimed.namespace != self.namespace {
             return Err(Error::Invalid(format!(
-                "the tables of {path} are in the namespace {} of {}, and cannot move",
+                "the tables of {path} are in the namespace {} of {}, and cannot be moved",
                 claimed.namespace,
                 claimed.store.as_deref().unwrap_or("its own store")
             )));
@@ -214,7 +214,8 @@ impl NodeConfig {
             return Err(Error::Invalid(message));
         }
         tracing::warn!(
-            "remove {path}/{STORE} once this start has succeeded: nothing reads it then, and no erasure reaches it"
+            "remove {path}/{STORE} once this start has succeeded: it is then unused, and erasures do not apply \
+             to it"
         );
         Ok(None)
     }
@@ -268,7 +269,10 @@ impl Node {
             0 => "needed for sealing".to_owned(),
             bytes => format!("needed for sealing, or for --keep-free {}", quantity::show_bytes(bytes)),
         };
-        format!("the disk of {} is nearly full, and what is left is {needed}", self.dir.root().display())
+        format!(
+            "the disk of {} is nearly full, and the remaining space is {needed}",
+            self.dir.root().display()
+        )
     }
 
     /// Returns how many bytes can be written to the store before appends are rejected. `None` unless the store is on a

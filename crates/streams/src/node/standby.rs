@@ -150,7 +150,7 @@ impl Standby {
 
     /// Returns the startup error for a server that can neither stand by nor take over.
     pub fn not_owner_error(&self) -> Error {
-        let owner = format!("the daemon of {}", self.owner.location);
+        let owner = format!("the server at {}", self.owner.location);
         ownership::fenced(&self.config.namespace, &self.config.store, owner).into()
     }
 

@@ -302,7 +302,8 @@ impl Output {
         if waiting_since.is_some_and(|since| self.now().saturating_sub(since) > STORE_TIMEOUT)
             && self.needs_store()
         {
-            let what = "the manifests are not read yet: the store is slow, or does not answer".to_owned();
+            let what =
+                "the manifests have not been read yet: the store is slow, or does not respond".to_owned();
             return Err(sealer::Error::Store { what, is_transient: true });
         }
         Ok(())

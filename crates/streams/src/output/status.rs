@@ -179,7 +179,7 @@ impl OutputStatus {
             // transient poll error is reported only if the next snapshot needs the store.
             (Some(error), _) if needs_store || !error.is_transient() => Some(error.to_string()),
             (_, Some(error)) => Some(error.to_string()),
-            _ if is_unresponsive && needs_store => Some("the store does not answer".to_owned()),
+            _ if is_unresponsive && needs_store => Some("the store does not respond".to_owned()),
             _ => None,
         };
         let is_reported_by_sealer =
@@ -213,7 +213,7 @@ impl OutputStatus {
                 .unwrap_or_default();
             conditions.push(
                 ConditionKind::RecordsRejected
-                    .with_message(format!("{records} of {dataset} fitted no table{example}")),
+                    .with_message(format!("{records} of {dataset} matched no table{example}")),
             );
         }
         conditions
@@ -232,12 +232,15 @@ impl OutputStatus {
             }
             return Some(
                 ConditionKind::MaintenanceFailing
-                    .with_message(format!("the files of {dataset} cannot be merged or removed: {error}")),
+                    .with_message(format!("the files of {dataset} cannot be compacted or removed: {error}")),
             );
         }
         self.expires_late_by.map(|late_by| {
             let late_by = show_duration(Duration::from_hours(late_by.as_secs() / 3600));
-            ConditionKind::RetentionDelayed.with_message(format!("old rows of {dataset} expire {late_by} late, because this machine's clock has jumped ahead, or the daemon was off for long"))
+            ConditionKind::RetentionDelayed.with_message(format!(
+                "old rows of {dataset} expire {late_by} late, \
+                because this machine's clock has jumped ahead, or the server was down for a long time"
+            ))
         })
     }
 
@@ -264,13 +267,13 @@ impl OutputStatus {
         }
         Some(if sealing == SealingMode::External {
             ConditionKind::RecordsUnsealed.with_message(format!(
-                "records of {dataset} pile up in the log, because no sealer writes them to its store"
+                "records of {dataset} are accumulating in the log, because no sealer writes them to its store"
             ))
         } else {
             let cause = self
                 .retrying
                 .as_ref()
-                .map_or_else(|| "it is slow, or does not answer".to_owned(), Error::to_string);
+                .map_or_else(|| "it is slow, or does not respond".to_owned(), Error::to_string);
             ConditionKind::SealerStuck
                 .with_message(format!("new records of {dataset} do not reach its store: {cause}"))
         })

@@ -75,7 +75,7 @@ impl Streams {
         if matches!(timeout(FENCING_CHECK_TIMEOUT, blocking(is_owner)).await, Ok(Ok(true))) {
             return;
         }
-        let owner = "another daemon, which has said so while the store cannot be read".to_owned();
+        let owner = "another server, which reported its claim while the store was unreadable".to_owned();
         journal.stop(node.ownership.fence_self(fenced(&node.config.namespace, &node.config.store, owner)));
     }
 

@@ -130,8 +130,9 @@ impl Streams {
             }
             locked(&streams.0.state).pending_removals.insert(table.clone());
             streams.finish_removal(&table).map_err(|error| {
-                let message =
-                    format!("the stream is gone, and its files go when the store lets them: {error}");
+                let message = format!(
+                    "the stream was removed; its files will be deleted when the store allows it: {error}"
+                );
                 sealer::Error::Store { what: message, is_transient: true }.into()
             })
         })
@@ -182,7 +183,7 @@ fn write_tombstone(
 ) -> Result<(), Error> {
     let write = || match node.metadata_store.write(tombstone, previous)? {
         Some(_) => Ok(()),
-        None => Err(Error::unavailable(format!("the card of {table} has changed"))),
+        None => Err(Error::unavailable(format!("the stream metadata of {table} has changed"))),
     };
     match write() {
         Err(_) if node.disk_space.is_full() => {

@@ -411,13 +411,13 @@ impl Streams {
     fn health_of_named(&self, node: &Node) -> Vec<Condition> {
         if let Err(fenced) = node.ownership.ensure_not_fenced() {
             return vec![
-                ConditionKind::Fenced.with_message(format!("this daemon takes no records: {fenced}")),
+                ConditionKind::Fenced.with_message(format!("this server rejects appends: {fenced}")),
             ];
         }
         let state = locked(&self.0.state);
         if let Some(reason) = &state.dir_error {
             return vec![
-                ConditionKind::LogUnavailable.with_message(format!("no stream takes records: {reason}")),
+                ConditionKind::LogUnavailable.with_message(format!("all streams reject appends: {reason}")),
             ];
         }
         let mut conditions = Vec::new();
@@ -429,8 +429,10 @@ impl Streams {
         if node.disk_space.is_full() {
             let largest = self.describe_largest_stream().unwrap_or_default();
             conditions.push(
-                ConditionKind::LogFull
-                    .with_message(format!("no stream takes records: {}{largest}", node.disk_full_message())),
+                ConditionKind::LogFull.with_message(format!(
+                    "all streams reject appends: {}{largest}",
+                    node.disk_full_message()
+                )),
             );
         }
         if let Some(journal) = &node.journal {

@@ -28,7 +28,8 @@ const GROUP_CHECK_INTERVAL_MAX: Duration = Duration::from_mins(10);
 const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The hint at the end of an error message about a log and a table that do not belong together.
-const TAKE_OVER_HINT: &str = " (after a restored backup, a lost log or a forced truncate, start the daemon once with --take-over, which keeps the records of both)";
+const TAKE_OVER_HINT: &str = " (after a restored backup, a lost log or a forced truncate, start the server once with \
+    --take-over, which keeps the records of both)";
 
 pub(super) async fn sweep_snapshots(objects: Objects) {
     loop {
@@ -83,7 +84,7 @@ async fn monitor_store(registry: &Weak<Registry>) {
         match streams.poll_store(are_tables_compared).await {
             Ok(()) => are_tables_compared = true,
             Err(Error::NotOwner(reason)) => {
-                tracing::warn!("{reason}: this one takes no more records, and seals none");
+                tracing::warn!("{reason}: this server no longer accepts or seals records");
                 return;
             }
             // Ignore errors other than fencing, because the health conditions of the sealers already report a failing
@@ -198,7 +199,7 @@ impl Streams {
                 node.dir.save_metadata(table, &metadata)?;
                 tracing::warn!(
                     stream = metadata.name,
-                    "its stream.json was damaged or missing, and is taken from the store"
+                    "the stream's stream.json was corrupt or missing, and was restored from the store"
                 );
                 self.register_named(&self.new_named_stream(metadata, node));
             }
@@ -216,7 +217,7 @@ impl Streams {
             // A damaged table may have rows too, so it must not be treated as empty.
             Ok(Some(_)) | Err(Error::Tables(sealer::Error::Damaged { .. })) => {
                 let reason = format!(
-                    "the store has its table, and the directory {} has no log of it{TAKE_OVER_HINT}",
+                    "the store has its table, but the directory {} has no log for it{TAKE_OVER_HINT}",
                     node.config.dir.display()
                 );
                 let unreadable = UnreadableStream { error: Error::data_dir(reason), lacks_metadata: false };

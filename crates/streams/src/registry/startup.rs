@@ -53,7 +53,7 @@ impl Streams {
     ) -> Result<(), Error> {
         let node = Arc::new(config.open(dir, defaults, &self.0.clock)?);
         if self.0.node.set(Arc::clone(&node)).is_err() {
-            return Err(Error::Invalid("a daemon has one directory of streams".to_owned()));
+            return Err(Error::Invalid("a server can have only one data directory for streams".to_owned()));
         }
         self.check_disk_space();
         if let Some(journal) = node.journal.as_ref().filter(|_| self.0.runtime.is_some()) {
@@ -241,7 +241,7 @@ fn merge_diverged_log(node: &Node, table: &str, streams: &[NamedStream]) -> Resu
         Err(Error::Tables(error)) if error.is_transient() => Err(error.into()),
         Err(reason) => {
             let path = node.dir.set_diverged_aside(table)?;
-            tracing::warn!(table, "{reason}, so its log has moved to {}", path.display());
+            tracing::warn!(table, "{reason}, so its log was moved to {}", path.display());
             Ok(())
         }
     }
@@ -272,7 +272,7 @@ fn adopt_table(
             let path = dir.set_aside(table)?;
             tracing::warn!(
                 stream = local.name,
-                "it was removed after this directory was copied, so its log has moved to {}",
+                "it was removed after this directory was copied, so its log was moved to {}",
                 path.display()
             );
         }

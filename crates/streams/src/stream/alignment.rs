@@ -78,9 +78,9 @@ impl NamedStream {
     pub(super) fn ensure_not_renumbering(&self) -> Result<(), Error> {
         if self.state.alignment.may_renumber.load(Ordering::Relaxed) {
             let reason =
-                "after an upgrade or a restore, its store has to say once which numbers its records have";
+                "after an upgrade or a restore, its record numbers must be checked against the store once";
             return Err(Error::unavailable(format!(
-                "the stream {} waits for its store: {reason}",
+                "the stream {} is waiting for its store: {reason}",
                 self.name()
             )));
         }
@@ -327,9 +327,11 @@ impl NamedStream {
                 }
                 if new.has_restored_prefix() {
                     let message = if groups.is_some() {
-                        "its log is made again from its table, and its Kafka groups continue at the offsets in this directory"
+                        "its log is being rebuilt from its table, and its Kafka groups resume at the offsets in \
+                         this directory"
                     } else {
-                        "its log is made again from its table: a Kafka group whose commits were lost begins where its auto.offset.reset says"
+                        "its log is being rebuilt from its table: a Kafka group whose commits were lost starts \
+                         at its auto.offset.reset position"
                     };
                     tracing::warn!(stream = state.name, "{message}");
                 }

@@ -50,12 +50,12 @@ impl CrashLoopGuard {
         let (job, _) = crash_counts.iter().find(|(_, crashes)| **crashes >= CRASHES_MAX)?;
         let (kind, first) = job.split_once('-').unwrap_or((job, ""));
         let work = match kind {
-            "part" | "seal" => format!("made rows of the records from {first} on"),
+            "part" | "seal" => format!("converted the records from {first} on into rows"),
             "peek" => "read its newest rows".to_owned(),
-            _ => format!("wrote the rows from record {first} on again"),
+            _ => format!("rewrote the rows from record {first} on"),
         };
         Some(format!(
-            "the table of {} is paused, because the daemon has died twice while it {work}",
+            "the table of {} is paused, because the server has crashed twice while it {work}",
             self.name
         ))
     }
@@ -92,7 +92,7 @@ impl CrashLoopGuard {
 impl WorkGuard for CrashLoopGuard {
     fn admit(&self, job: &str) -> Result<bool, sealer::Error> {
         let Some(reason) = self.pause_reason() else { return Ok(self.crash_count(job) > 0) };
-        let what = format!("{reason}: `loghold stream resume` tries again");
+        let what = format!("{reason}: `loghold stream resume` retries");
         Err(sealer::Error::Store { what, is_transient: false })
     }
 

@@ -38,7 +38,7 @@ impl NamedStream {
             if opened.reader.consumer_status(&consumer)?.is_none() {
                 register(&opened.reader, &consumer, Role::Follower)?;
                 let message =
-                    "the damaged log had lost this Kafka group, which is restored from its offsets file";
+                    "the corrupt log had lost this Kafka group, which was restored from its offsets file";
                 tracing::warn!(stream = state.name, consumer, "{message}");
             }
             // After a failure, the consumer stays where it is until the group's next commit.

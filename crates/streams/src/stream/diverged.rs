@@ -55,7 +55,8 @@ impl NamedStream {
             let last = old.first_id().get() - 1;
             tracing::warn!(
                 stream = state.name,
-                "records {lacking} to {last} of this directory had left its log, and the table lacks them: they are lost, unless they were erased or had expired"
+                "records {lacking} to {last} of this directory are in neither its log nor the table: they are \
+                 lost, unless they were erased or had expired"
             );
         }
         let first = diverged_at.max(unsealed.unwrap_or(sealer)).max(old.first_id());
@@ -105,7 +106,7 @@ impl NamedStream {
             let records = counted(count, "record");
             tracing::warn!(
                 stream = state.name,
-                "the journal lacked {records} of this directory, which follow under new numbers"
+                "the journal lacked {records} of this directory, which were appended again with new record numbers"
             );
         }
         // Erasure requests of the diverged log may not have reached the journal either. They are repeated for the

@@ -85,7 +85,7 @@ impl NamedStream {
                 > ERASED_MAX
             {
                 return Err(Error::unavailable(format!(
-                    "{} wait to be erased already",
+                    "{} are already waiting to be erased",
                     counted(ERASED_MAX, "record")
                 )));
             }
@@ -327,7 +327,7 @@ impl NamedStream {
         output.seal_now()?;
         let erased = output.erase(&records).map_err(|error| match error {
             sealer::Error::Plan { key, .. } if key == "records" => Error::unavailable(format!(
-                "record {last} cannot be sealed yet: does a relay of the log stand still?"
+                "record {last} cannot be sealed yet: is a relay of the log stalled?"
             )),
             error => error.into(),
         })?;

@@ -193,7 +193,7 @@ impl Erasures {
     pub(super) fn ensure_table_checked(&self) -> Result<(), Error> {
         if self.rows_may_have_reappeared.load(Ordering::SeqCst) {
             return Err(Error::unavailable(
-                "records were sealed again, and the erased ones are being taken out",
+                "records were sealed again, and the erased ones are being removed",
             ));
         }
         Ok(())

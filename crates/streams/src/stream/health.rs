@@ -87,7 +87,7 @@ impl Stream {
         if is_hung {
             conditions = vec![
                 ConditionKind::LogUnavailable
-                    .with_message(format!("{log_name} takes no records, because its disk does not answer")),
+                    .with_message(format!("{log_name} rejects appends, because its disk does not respond")),
             ];
         }
         let is_unreachable =
@@ -167,12 +167,13 @@ impl NamedStream {
             all.push(failing(format!("records of {name} cannot be erased: {reason}")));
         }
         if let Some(reason) = state.alignment.failure() {
-            all.push(failing(format!("the log of {name} cannot get the numbers of its table: {reason}")));
+            all.push(failing(format!("the log of {name} cannot be renumbered to match its table: {reason}")));
         }
         all.extend(conditions);
         if let Some(limit) = &state.settings().missing_limit {
             all.push(ConditionKind::RetentionSuspended.with_message(format!(
-                "no rows of {name} expire, because its own bound has gone missing, and the one for all streams is stricter than its last one ({limit})"
+                "retention is suspended for {name}: its own limit has gone missing, and the default for all \
+                 streams is stricter than its last limit ({limit})"
             )));
         }
         let has_diverged = self.output.has_diverged();

@@ -81,7 +81,7 @@ impl Stream {
     /// Like [`Stream::as_named`], for a change that a single log does not support.
     pub(crate) fn to_named(&self) -> Result<NamedStream, Error> {
         self.as_named()
-            .ok_or_else(|| Error::Invalid(format!("{} is no named stream", self.location().description())))
+            .ok_or_else(|| Error::Invalid(format!("{} is not a named stream", self.location().description())))
     }
 
     fn named_state(&self) -> Option<&NamedState> {
@@ -215,7 +215,7 @@ impl Stream {
     /// Aborts any table rewrite for a pin (a column type override), which could delay the stream's removal for hours.
     pub(super) fn before_end(&self) {
         if let Some(state) = self.named_state() {
-            state.abort_pins("the stream is removed");
+            state.abort_pins("the stream was removed");
         }
     }
 

@@ -90,7 +90,7 @@ impl NamedStream {
                 None
             }
             Err(Halted(Halt::LogDiffers { .. })) if loss.is_empty() => {
-                let advice = "start the daemon once with --take-over, which keeps the records of both";
+                let advice = "start the server once with --take-over, which keeps the records of both";
                 return Err(Error::Invalid(format!(
                     "the log of {} does not continue its table: {advice}",
                     state.name
@@ -158,7 +158,8 @@ impl NamedStream {
         if !losses.damaged.is_empty() {
             self.save_offset_index();
             if let Err(error) = self.move_groups_past_lost_records() {
-                tracing::warn!(stream = state.name, %error, "its Kafka groups pass the lost records with their next commit");
+                tracing::warn!(stream = state.name, %error, "the stream's Kafka groups will skip the lost records at \
+                    their next commit");
             }
         }
         Ok(losses)

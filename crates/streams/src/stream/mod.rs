@@ -408,7 +408,7 @@ impl Stream {
 
     pub(crate) fn close_quietly(&self) {
         if let Err(error) = self.close() {
-            tracing::debug!(log = %self.location(), %error, "it had failed before it was closed");
+            tracing::debug!(log = %self.location(), %error, "the log had failed before it was closed");
         }
     }
 

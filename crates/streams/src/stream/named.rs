@@ -154,7 +154,7 @@ impl NamedState {
             && !metadata.is_implied_by(&before)
             && let Err(error) = self.node.dir.save_metadata(&self.table, &metadata)
         {
-            tracing::debug!(stream = self.name, %error, "its card was not saved");
+            tracing::debug!(stream = self.name, %error, "the stream metadata was not saved");
         }
         self.set_metadata(metadata);
     }
@@ -261,7 +261,10 @@ impl NamedState {
             *cached = None;
             *cached = self.node.metadata_store.write(&metadata, &stored)?;
         }
-        Err(Error::unavailable(format!("another daemon writes the card of {} too", self.name)))
+        Err(Error::unavailable(format!(
+            "another server is also writing the stream metadata of {}",
+            self.name
+        )))
     }
 
     /// Drops the cached copy of the store's metadata, so that the next write to the table checks whether the store
@@ -279,7 +282,10 @@ impl NamedState {
         self.merge_with_store()?;
         self.publish_metadata()?;
         if self.erasures.joining_requests()?.is_some() {
-            return Err(Error::unavailable(format!("the log of {} has not joined its table yet", self.name)));
+            return Err(Error::unavailable(format!(
+                "the log of {} has not been reconciled with its table yet",
+                self.name
+            )));
         }
         Ok(())
     }
@@ -373,10 +379,10 @@ impl PlanSource for NamedState {
                 tracing::debug!(stream, last = chunk.last_transid, "records were sealed");
             }
             OutputEvent::Retrying(error) | OutputEvent::Failed(error, _) => {
-                tracing::warn!(stream, %error, "sealing has failed, and is tried again");
+                tracing::warn!(stream, %error, "sealing failed, and will be retried");
             }
             OutputEvent::MaintenanceFailed(error) => {
-                tracing::warn!(stream, %error, "upkeep has failed, and is tried again");
+                tracing::warn!(stream, %error, "maintenance failed, and will be retried");
             }
             OutputEvent::Started(_)
             | OutputEvent::LostRace

@@ -38,7 +38,7 @@ impl PinControl {
 impl PinGuard for PinControl {
     fn expect_may_write(&self, bytes: u64) -> Result<(), sealer::Error> {
         if self.node.spare_store_bytes().is_some_and(|free| free < bytes) {
-            self.abort("the disk of the store has no room for a second copy of the rows");
+            self.abort("the store's disk has no space for a second copy of the rows");
         }
         match &*locked(&self.abort) {
             Some(reason) => {
@@ -64,8 +64,8 @@ impl NamedStream {
         }
         if pin.is_dropped() && self.is_compacted() {
             return Err(Error::Invalid(format!(
-                "{name} is a compacted topic, whose log is refilled from its table, so it cannot drop a column; a pin \
-                 is removed by pinning its path as auto"
+                "{name} is a compacted topic, whose log is refilled from its table, so it cannot drop a column; \
+                 to remove a pin, pin its path as auto"
             )));
         }
         // The sealer would finish a pending drop first, and this pin would then accept the column again unnoticed.
@@ -160,7 +160,7 @@ impl NamedStream {
         sealed.map_err(|error| match error {
             sealer::Error::Store { what, is_transient } => sealer::Error::Store {
                 what: format!(
-                    "{what}; the daemon has noted the pin, and goes on with it unless you cancel it"
+                    "{what}; the server has recorded the pin, and will continue applying it unless you cancel it"
                 ),
                 is_transient,
             },
@@ -207,7 +207,7 @@ impl NamedStream {
             && name.starts_with("chunks/")
             && self.pending_pins().is_ok_and(|pins| !pins.is_empty())
         {
-            state.pin_control.abort(&format!("{damaged}, which `loghold stream accept-loss` mends"));
+            state.pin_control.abort(&format!("{damaged}, which `loghold stream accept-loss` repairs"));
         }
         state.pin_control.is_aborted() && self.roll_back_pins().is_ok()
     }
@@ -237,7 +237,7 @@ impl NamedStream {
                 }
             })?;
             if state.metadata() != before {
-                tracing::warn!(stream = state.name, "a pin was taken back: {reason}");
+                tracing::warn!(stream = state.name, "a pin was rolled back: {reason}");
             }
             *locked(&state.pin_control.last_rollback_reason) = reason;
             *locked(&state.pin_control.abort) = None;

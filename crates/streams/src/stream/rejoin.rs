@@ -45,8 +45,8 @@ impl NamedStream {
             continuation.accepts_loss = true;
             continue_store(&plan, &log, &store, continuation)
         })?;
-        let message =
-            "its log had lost a timeline to damage or a repair, and continues its table with the same ids";
+        let message = "the stream's log lost a timeline through corruption or a repair, and continues its table with \
+            the same ids";
         tracing::warn!(stream = state.name, "{message}");
         output.clear_failures();
         output.wake();

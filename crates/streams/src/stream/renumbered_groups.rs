@@ -153,7 +153,7 @@ pub(super) fn warn_about_skipped(stream: &str, consumer: &str, records: u64) {
             stream,
             consumer,
             records,
-            "records that it has not read are only in the table from now on"
+            "records that the consumer has not read are now only in the table"
         );
     }
 }

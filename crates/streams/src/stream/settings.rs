@@ -38,7 +38,7 @@ impl NamedStream {
             EffectiveSettings::without_options(&metadata, &state.node.defaults());
         if partitions < self.partitions() {
             return Err(Error::Invalid(format!(
-                "{} has {} partitions, and that number can only grow",
+                "{} has {} partitions, and that number can only increase",
                 state.name,
                 self.partitions()
             )));
@@ -72,8 +72,10 @@ impl NamedStream {
         }
         output.wake();
         state.publish_metadata().map_err(|error| {
-            let message =
-                format!("the settings count here, and the store gets them when it answers: {error}");
+            let message = format!(
+                "the settings are in effect on this server, and will be saved to the store when it responds: \
+                     {error}"
+            );
             Error::unavailable_because(message, error)
         })?;
         Ok(rows)

@@ -42,7 +42,7 @@ impl Change for Append {
         if is_named && Envelope::is_type(rtrans::TypeNo(self.type_no)) && self.format != BodyFormat::Envelopes
         {
             return Err(Error::Invalid(format!(
-                "the type {} is kept for the records that have an envelope",
+                "the type {} is reserved for records that have an envelope",
                 self.type_no
             )));
         }

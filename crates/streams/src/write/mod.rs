@@ -285,7 +285,7 @@ impl Streams {
             journal.ensure_accepting_writes()?;
             if preconditions.rolls_back && journal.acks_from_bucket() {
                 return Err(Error::Invalid(
-                    "with --ack bucket no record is ever taken back: erase its row instead".to_owned(),
+                    "with --ack bucket, records cannot be truncated: erase their rows instead".to_owned(),
                 ));
             }
         }
@@ -358,7 +358,9 @@ fn reveals_state<T>(result: &Result<T, Error>) -> bool {
 
 impl WritePermit {
     fn stream(&self) -> Result<&Stream, Error> {
-        self.stream.as_ref().ok_or_else(|| Error::Invalid("this change is for one stream".to_owned()))
+        self.stream
+            .as_ref()
+            .ok_or_else(|| Error::Invalid("this change applies to a single stream".to_owned()))
     }
 
     /// Runs a change on a blocking thread. Fails if the stream has been removed meanwhile.

@@ -55,12 +55,12 @@ impl Change for UpdateSettings {
         let count = |name| self.0.iter().filter(|setting| setting.name() == name).count();
         if let Some(duplicate) = Setting::NAMES.into_iter().find(|name| count(*name) > 1) {
             return Err(Error::Invalid(format!(
-                "{duplicate} is given twice: several bounds are separated by commas"
+                "{duplicate} is given twice: separate several limits with commas"
             )));
         }
         if self.0.is_empty() {
             return Err(Error::Invalid(format!(
-                "no setting is given: a stream has {}",
+                "no setting was given: the settings are {}",
                 Setting::NAMES.join(", ")
             )));
         }

@@ -227,7 +227,7 @@ pub(super) fn series(start: i64, end: i64, step: Interval, zone: Zone) -> Result
     let (mut times, mut time) = (Vec::new(), start);
     while if direction > 0 { time <= end } else { time >= end } {
         if times.len() == SERIES_LENGTH_MAX {
-            let message = format!("a series of times can have at most {SERIES_LENGTH_MAX} values");
+            let message = format!("a series of timestamps can have at most {SERIES_LENGTH_MAX} values");
             return Err(rejected("54000", message, "choose a longer step"));
         }
         times.push(time);

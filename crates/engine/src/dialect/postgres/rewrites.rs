@@ -219,7 +219,7 @@ fn cast(value: &mut Expr, data_type: &mut DataType) -> Result<Option<Expr>> {
     canonicalize(data_type);
     let target = match pg_type(data_type) {
         Some(Bpchar) => return Err(rejected("0A000", "char(n) is not supported", "use varchar(n) or text")),
-        Some(Uuid) => return Err(rejected("0A000", "uuid is not supported", "a UUID is a text here")),
+        Some(Uuid) => return Err(rejected("0A000", "uuid is not supported", "use text for UUIDs")),
         Some(
             target @ (Bool | Bytea | Char | Float4 | Float8 | Int2 | Int4 | Int8 | Name | Numeric | Oid
             | Text | Varchar),

@@ -133,11 +133,11 @@ fn a_mistaken_format_is_refused_for_a_new_pin_and_read_from_a_stored_one() {
         ("timestamp(%d %b %Y %H:%m)", "the month twice"),
         ("time(%F %H:%M:%M)", "the minute twice"),
         ("date(%Y-%m-%D)", "twice"),
-        (r"fields((?P<a>\w+) (?P<b>.*))", "no regular expression"),
-        ("fields((?<a>[a-z]+))", "no regular expression"),
-        (r"fields(<a>\s+<b>)", "no regular expression"),
-        (r"fields(\[<a>\] <b>)", "no regular expression"),
-        ("fields(^<a> <b>$)", "no regular expression"),
+        (r"fields((?P<a>\w+) (?P<b>.*))", "not a regular expression"),
+        ("fields((?<a>[a-z]+))", "not a regular expression"),
+        (r"fields(<a>\s+<b>)", "not a regular expression"),
+        (r"fields(\[<a>\] <b>)", "not a regular expression"),
+        ("fields(^<a> <b>$)", "not a regular expression"),
     ] {
         assert!(Pin::new("a", kind).unwrap_err().contains(expected), "{kind}");
         assert!(Pin::parse("a", kind).is_ok(), "{kind}");

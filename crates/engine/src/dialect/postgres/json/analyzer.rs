@@ -123,7 +123,7 @@ impl Rewriter {
             return Err(rejected(
                 "0A000",
                 message,
-                "get their texts with ->>, or use SELECT DISTINCT in a subquery",
+                "extract strings with ->>, or use SELECT DISTINCT in a subquery",
             ));
         }
         Ok(())

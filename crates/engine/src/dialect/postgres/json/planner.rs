@@ -70,7 +70,7 @@ impl ExprPlanner for JsonPlanner {
                 return Err(rejected(
                     "0A000",
                     format!("the operator {} is not supported for JSON values", raw.op),
-                    "get a text with ->> or ::text, or build a value with jsonb_build_object(…)",
+                    "extract a string with ->> or ::text, or build a value with jsonb_build_object(…)",
                 ));
             }
             _ => return Ok(PlannerResult::Original(raw)),
@@ -122,7 +122,7 @@ fn plan_call(operation: &str, arguments: &[Operand], schema: &DFSchema) -> Resul
             from_kernel("jsonb_exists", [Utf8, Utf8], Boolean, json::has_key)
                 .call(vec![text(value)?, cast(key.expr.clone(), Utf8)])
         }
-        ("exists", _) => return Err(sql_error("42883", "the operator ? takes a text as its key")),
+        ("exists", _) => return Err(sql_error("42883", "the operator ? takes a string as its key")),
         ("exists_any", [value, list]) => {
             from_kernel("jsonb_exists_any", [Utf8, strings()], Boolean, json::has_any_key)
                 .call(vec![text(value)?, keys(list)?])
@@ -227,7 +227,7 @@ fn extract(value: Operand, mut steps: &[Operand], as_text: bool, schema: &DFSche
             DataType::List(_) => as_array(step.clone(), &Utf8)?,
             DataType::Null => cast(step.expr.clone(), Utf8),
             data_type if is_string(data_type) || data_type.is_integer() => step.expr.clone(),
-            _ => return Err(sql_error("42883", "the operators -> and ->> take a text or an integer")),
+            _ => return Err(sql_error("42883", "the operators -> and ->> take a string or an integer")),
         };
         text = json_member(text, step, kind);
     }

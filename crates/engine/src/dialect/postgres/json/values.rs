@@ -122,7 +122,7 @@ fn ensure_json(value: &Operand) -> Result<()> {
     Err(rejected(
         "42883",
         message,
-        "get a text with ->> and cast it, or convert the other value with to_jsonb(…)",
+        "extract a string with ->> and cast it, or convert the other value with to_jsonb(…)",
     ))
 }
 
