@@ -7,21 +7,21 @@ pub(crate) const USAGE: &str = "\
 usage: cargo xtask COMMAND
 
   test [--quick] [--skip-cargo-test] [--skip-external] [--no-install]
-        the full suite: linters, `cargo test`, the ignored Rust tests, and the external tests
+        run the full test suite: linters, `cargo test`, the ignored Rust tests, and the external tests
         --quick            only the Rust linters, `cargo test` and rustdoc
-        --skip-cargo-test  without `cargo test`, if it has just passed
-        --skip-external    without the external tests, if a program that they need is missing
-        --no-install       install nothing; say what is missing
+        --skip-cargo-test  skip `cargo test`, for example if it has just passed
+        --skip-external    skip the external tests if a program that they need is missing
+        --no-install       install nothing; list what is missing
   package
         build the program, a Debian package and a Python wheel into target/packages
-  tidy  the rules of STYLE.md that a program can check
+  tidy  check the rules of STYLE.md that can be automated
   prove [--short | --list | PART...]
-        what is too long for the suite: more seeds, steps, kills and power cuts, every bit; some hours
-        --short  only what the suite shortens or leaves out, once
-        --list   run nothing; print the parts and their times
-        PART     only this one, such as \"power cuts\"
+        run the long tests: more seeds, steps, crashes, power cuts and bit flips; takes hours
+        --short  only the tests that the suite shortens or skips, once each
+        --list   list the parts and their durations
+        PART     only this part, such as \"power cuts\"
   bench NAME [ARGUMENT...]
-        a benchmark of docs/benchmarks.md, in release mode; everything after `bench` is passed on";
+        run a benchmark of docs/benchmarks.md in release mode, with the given arguments";
 
 /// What the command line asks for.
 #[derive(Debug, PartialEq, Eq)]
@@ -71,9 +71,12 @@ pub(crate) fn parse(arguments: &[String]) -> Result<Command, String> {
         "tidy" => Ok(Command::Tidy),
         "package" => Ok(Command::Package),
         "prove" => parse_prove(rest),
-        "bench" if rest.is_empty() => Err("bench needs a name: `hold`, `log` or `joint`".to_owned()),
+        "bench" if rest.is_empty() => {
+            Err("bench needs the name of a benchmark, such as `streams` or `query`; see docs/benchmarks.md"
+                .to_owned())
+        }
         "bench" => Ok(Command::Bench(rest.to_vec())),
-        other => Err(format!("no command is called `{other}`")),
+        other => Err(format!("unknown command `{other}`")),
     }
 }
 
@@ -83,9 +86,9 @@ fn parse_prove(words: &[String]) -> Result<Command, String> {
         (Some("--short"), 1) => Ok(Command::Prove(prove::short_parts())),
         (Some("--list"), 1) => Ok(Command::ListParts),
         (Some(flag @ ("--short" | "--list")), _) => {
-            Err(format!("`prove {flag}` stands alone, but got `{}`", words.join(" ")))
+            Err(format!("`prove {flag}` takes no other arguments, but got `{}`", words.join(" ")))
         }
-        (Some(other), _) => Err(format!("prove does not know `{other}`")),
+        (Some(other), _) => Err(format!("unknown option `{other}` for prove")),
     }
 }
 
@@ -97,7 +100,7 @@ fn parse_test(flags: &[String]) -> Result<TestOptions, String> {
             "--skip-cargo-test" => options.skips_cargo_test = true,
             "--skip-external" => options.may_skip_external = true,
             "--no-install" => options.is_install_forbidden = true,
-            other => return Err(format!("test does not know `{other}`")),
+            other => return Err(format!("unknown option `{other}` for test")),
         }
     }
     Ok(options)

@@ -95,7 +95,7 @@ pub(crate) fn rename(from: &Path, to: &Path) -> Result<(), String> {
 /// Creates a directory and its parents. An existing directory is no error.
 pub(crate) fn make_directory(directory: &Path) -> Result<(), String> {
     std::fs::create_dir_all(directory)
-        .map_err(|error| format!("{} cannot be made: {error}", directory.display()))
+        .map_err(|error| format!("{} cannot be created: {error}", directory.display()))
 }
 
 pub(crate) fn write(path: &Path, text: &str) -> Result<(), String> {

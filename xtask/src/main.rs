@@ -3,6 +3,7 @@
 
 use std::process::ExitCode;
 
+mod applications;
 mod apt;
 mod args;
 mod bench;
@@ -24,7 +25,6 @@ mod rust_tests;
     reason = "a development tool: it reports how long each step really took"
 )]
 mod steps;
-mod superset;
 mod test;
 mod tidy;
 mod tools;

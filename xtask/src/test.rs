@@ -47,13 +47,13 @@ pub(crate) fn run(options: &TestOptions, root: &Path) -> Result<(), String> {
     } else {
         let program = Program::build(root, &target)?;
         reports.extend(external(&mut steps, root, &program, &toolbox)?);
-        reports
-            .push(steps.make("external tests that run alone", || Report::of(program.timed_tests(&toolbox)))?);
+        reports.push(
+            steps
+                .make("external tests (latency, run alone)", || Report::of(program.timed_tests(&toolbox)))?,
+        );
     }
     eprintln!("{}The steps:\n{}{}", Report::slowest_files(&reports), steps.times(), steps.summary());
-    eprintln!(
-        "The suite leaves long repetitions, older engines and packages to `cargo xtask prove --short`."
-    );
+    eprintln!("For long repetitions, more engines and packages, run `cargo xtask prove --short`.");
     reports.iter().flat_map(Report::last_lines).for_each(|line| eprintln!("{line}"));
     Ok(())
 }
@@ -70,12 +70,12 @@ fn external(
         let beside = scope.spawn(|| {
             let mut steps = Steps::start();
             let waiting =
-                steps.make("external tests that wait", || Report::of(program.waiting_tests(toolbox)))?;
+                steps.make("external tests (timers)", || Report::of(program.waiting_tests(toolbox)))?;
             steps.make("rustdoc", || rustdoc(root))?;
             Ok((steps, waiting))
         });
         let working =
-            steps.make("external tests that work", || Report::of(program.working_tests(toolbox)))?;
+            steps.make("external tests (CPU-bound)", || Report::of(program.working_tests(toolbox)))?;
         let (beside, waiting) = joined(beside)?;
         steps.add_from_beside(beside);
         Ok([waiting, working])

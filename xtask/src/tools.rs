@@ -37,7 +37,7 @@ fn passed(command: &Command, ended: io::Result<ExitStatus>) -> Result<(), String
     match ended {
         Ok(status) if status.success() => Ok(()),
         Ok(status) => Err(format!("{} failed: {status}", shown(command))),
-        Err(error) => Err(format!("{} was lost: {error}", shown(command))),
+        Err(error) => Err(format!("cannot wait for {}: {error}", shown(command))),
     }
 }
 
@@ -56,8 +56,7 @@ pub(crate) fn output(command: &mut Command) -> Result<String, String> {
     if !output.status.success() {
         return Err(format!("{} failed: {}", shown(command), output.status));
     }
-    String::from_utf8(output.stdout)
-        .map_err(|_| format!("{} printed something that is not text", shown(command)))
+    String::from_utf8(output.stdout).map_err(|_| format!("{} printed invalid UTF-8", shown(command)))
 }
 
 /// Runs a command, and hands over each line of its stdout and stderr as it comes.
@@ -87,7 +86,7 @@ pub(crate) fn metadata(root: &Path) -> Result<Value, String> {
     let mut command = cargo(root);
     command.args(["metadata", "--no-deps", "--format-version", "1"]);
     let text = output(&mut command)?;
-    serde_json::from_str(&text).map_err(|error| format!("cargo metadata printed bad JSON: {error}"))
+    serde_json::from_str(&text).map_err(|error| format!("cargo metadata printed invalid JSON: {error}"))
 }
 
 /// Returns cargo's target directory. Installed tools are kept there too.

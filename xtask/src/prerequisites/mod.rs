@@ -4,10 +4,10 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use crate::applications::Application;
 use crate::apt::Apt;
 use crate::engines::{Age, Engines};
 use crate::python_packages::Installer;
-use crate::superset::Superset;
 use crate::{files, tools};
 
 mod table;
@@ -120,8 +120,9 @@ impl Toolbox {
             let lines = rows.iter().map(|row| format!("  {}: {}", row.what, self.advice(row.install)));
             lines.collect::<Vec<_>>().join("\n")
         };
-        let installable = plan(&missing, may_install, is_root())
-            .map_err(|refused| format!("missing, and not installed from here:\n{}", by_hand(&refused)))?;
+        let installable = plan(&missing, may_install, is_root()).map_err(|refused| {
+            format!("missing prerequisites; install them by hand:\n{}", by_hand(&refused))
+        })?;
         // Debian packages come first, and in one call: apt reads its lists on each call, and the others need
         // Python and npm.
         let packages: Vec<&str> = installable.iter().flat_map(|install| install.debian()).copied().collect();
@@ -157,7 +158,7 @@ impl Toolbox {
             Probe::NpmPackage(name) => self.web().join("node_modules").join(name).exists(),
             Probe::Unpacked(file) => self.unpacked().join(file).exists(),
             Probe::Engines(age) => self.engines(*age).are_there(),
-            Probe::Superset => self.superset().is_installed(),
+            Probe::Application(name) => self.application(name).is_installed(),
         }
     }
 
@@ -173,7 +174,7 @@ impl Toolbox {
             Install::Unpacked(packages) => Apt::new(&self.tools)?.unpack(packages, &self.unpacked()),
             Install::PyPi => self.install_python_packages(),
             Install::Engines(age) => self.engines(age).install(&Installer::of(&self.python())?),
-            Install::Superset => self.superset().install(&self.python()),
+            Install::Application(name) => self.application(name).install(&self.python()),
             Install::Npm(packages) => {
                 let mut command = Command::new("npm");
                 // Node.js has its own list of authorities, but a network may have one that only the system
@@ -217,7 +218,7 @@ impl Toolbox {
             let target = self.venv().join(folder);
             tools::run(installer.install().args(["--no-deps", "--target"]).arg(target).args(packages))?;
         }
-        let text = files::text(&requirements).ok_or_else(|| format!("{PYTHON_REQUIREMENTS} is gone"))?;
+        let text = files::text(&requirements).ok_or_else(|| format!("cannot read {PYTHON_REQUIREMENTS}"))?;
         files::write(&self.stamp(), &text)
     }
 
@@ -250,7 +251,7 @@ impl Toolbox {
                 )
             }
             Install::Engines(age) => self.engines(age).advice(),
-            Install::Superset => self.superset().advice(),
+            Install::Application(name) => self.application(name).advice(),
             Install::Npm(packages) => {
                 format!("npm install --prefix {} {}", self.web().display(), packages.join(" "))
             }
@@ -271,8 +272,8 @@ impl Toolbox {
         Engines::new(&self.root, &self.tools, age)
     }
 
-    fn superset(&self) -> Superset {
-        Superset::new(&self.root, &self.tools)
+    fn application(&self, name: &str) -> Application {
+        Application::new(&self.root, &self.tools, name)
     }
 
     fn venv(&self) -> PathBuf {
@@ -350,6 +351,16 @@ mod tests {
     fn without_permission_every_missing_row_is_named() {
         let refused = plan(&all(), false, true).expect_err("nothing may be installed");
         assert_eq!(refused.len(), TABLE.len());
+    }
+
+    #[test]
+    fn each_application_is_probed_by_its_own_name_and_has_pinned_requirements() {
+        for row in TABLE {
+            let Install::Application(name) = row.install else { continue };
+            assert!(matches!(row.probe, Probe::Application(probed) if probed == name), "{name}");
+            let text = files::text(&files::root().join(format!("xtask/{name}-requirements.txt"))).unwrap();
+            assert!(text.lines().all(|line| line.starts_with('#') || line.contains("==")), "{name}");
+        }
     }
 
     #[test]

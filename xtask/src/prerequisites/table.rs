@@ -21,6 +21,8 @@ pub(crate) enum Gate {
     Trino,
     /// Superset, for `prove`.
     Superset,
+    /// The engine Sail with the client of `PySpark`, for `prove`.
+    Sail,
 }
 
 /// How to find out whether a prerequisite is there.
@@ -38,8 +40,8 @@ pub(super) enum Probe {
     Unpacked(&'static str),
     /// Each release of an engine has its folder.
     Engines(Age),
-    /// Superset's virtual environment was made from the current requirements.
-    Superset,
+    /// This application's virtual environment was created from its current requirements.
+    Application(&'static str),
 }
 
 /// How a missing prerequisite is installed.
@@ -53,8 +55,8 @@ pub(super) enum Install {
     PyPi,
     /// Releases of engines from `PyPI`, each in a folder of its own.
     Engines(Age),
-    /// Superset from `PyPI`, in a virtual environment of its own.
-    Superset,
+    /// An application from `PyPI`, in a virtual environment of its own.
+    Application(&'static str),
     /// npm packages, in a folder of the project.
     Npm(&'static [&'static str]),
     /// A package from conda-forge, in a folder of the project. This needs micromamba.
@@ -276,7 +278,7 @@ pub(super) const TABLE: &[Prerequisite] = &[
         install: Install::Conda("cargo-deny=0.19"),
     },
     Prerequisite {
-        what: "garage, ready-made",
+        what: "garage, prebuilt",
         gate: Gate::Prebuilt,
         probe: Probe::Succeeds(&["garage", "--version"]),
         install: Install::Conda("garage=2.2"),
@@ -324,8 +326,14 @@ pub(super) const TABLE: &[Prerequisite] = &[
     Prerequisite {
         what: "Superset",
         gate: Gate::Superset,
-        probe: Probe::Superset,
-        install: Install::Superset,
+        probe: Probe::Application("superset"),
+        install: Install::Application("superset"),
+    },
+    Prerequisite {
+        what: "Sail",
+        gate: Gate::Sail,
+        probe: Probe::Application("sail"),
+        install: Install::Application("sail"),
     },
     Prerequisite {
         what: "cargo-semver-checks",

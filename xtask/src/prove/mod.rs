@@ -1,5 +1,5 @@
 //! Runs what is too long for `cargo xtask test`: more seeds, more steps, every bit, more kills and power cuts, older
-//! engines and the builds of packages. Most tests are those of the gates, and environment variables set their counts.
+//! engines and the builds of packages. Most tests are those of the suite, and environment variables set their counts.
 
 use std::fmt::Write;
 use std::hash::{BuildHasher, RandomState};
@@ -47,11 +47,11 @@ pub(crate) fn parts(names: &[String]) -> Result<Vec<&'static Part>, String> {
         // The shell hands over a name without quotes as several words.
         let whole = names.join(" ");
         if all().any(|part| part.name == whole) {
-            return Err(format!("a name with blanks needs quotes: prove \"{whole}\""));
+            return Err(format!("a name with spaces needs quotes: prove \"{whole}\""));
         }
         let near = nearest(unknown).map(|name| format!("; did you mean `{name}`?")).unwrap_or_default();
         let known: Vec<_> = all().map(|part| format!("`{}`", part.name)).collect();
-        return Err(format!("prove has no part `{unknown}`{near}\nits parts: {}", known.join(", ")));
+        return Err(format!("prove has no part `{unknown}`{near}\navailable parts: {}", known.join(", ")));
     }
     Ok(all().filter(|part| names.is_empty() || names.iter().any(|name| name == part.name)).collect())
 }
@@ -154,7 +154,7 @@ impl Part {
         };
         let mut command;
         match self.tests {
-            _ if self.is_refused() => return Ok(Outcome::LeftOut("mounts need root".to_owned())),
+            _ if self.is_refused() => return Ok(Outcome::LeftOut("mounting requires root".to_owned())),
             Tests::Interface(commit) => {
                 return compare_interface(root, toolbox, commit).map(|()| Outcome::Done);
             }

@@ -12,9 +12,9 @@ pub(super) const ONLINE: [&str; 2] = [PACKAGES, FRESH_CLONE];
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Part {
     pub(super) name: &'static str,
-    /// About how long it takes on two slow cores, after the gates have run.
+    /// About how long it takes on two slow cores, after the test suite has run.
     pub(super) minutes: u32,
-    /// The programs that it needs besides those of the gates.
+    /// The programs that it needs besides those of the test suite.
     pub(super) needs: &'static [Gate],
     pub(super) tests: Tests,
     pub(super) variables: &'static [(&'static str, &'static str)],
@@ -22,7 +22,7 @@ pub(crate) struct Part {
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Tests {
-    /// The Rust tests that this filter of nextest selects, in the build of the gates.
+    /// The Rust tests that this filter of nextest selects, in the build of the test suite.
     Rust(&'static str),
     /// The same among the integration tests of `data-manager`, which is optimised for them.
     Hold(&'static str),
@@ -32,7 +32,7 @@ pub(super) enum Tests {
     MarkedAlone,
     /// The files of external tests that call `repetitions`, without their marked tests.
     Repeating,
-    /// External tests: files with blanks between them, or a file, `::` and a test in it.
+    /// External tests: files with spaces between them, or a file, `::` and a test in it.
     External(&'static str),
     /// External tests that mount file systems, which needs root.
     Mounting(&'static str),
@@ -40,7 +40,7 @@ pub(super) enum Tests {
     Interface(&'static str),
 }
 
-/// What the gates shorten or leave out, once. Whole packages run again, so that no list of tests can lack one.
+/// What the test suite shortens or skips, once. Whole packages run again, so that no list of tests can lack one.
 pub(super) const SHORT: &[Part] = &[
     Part {
         name: "repetitions in Rust",
@@ -70,6 +70,7 @@ pub(super) const SHORT: &[Part] = &[
         variables: &[],
     },
     Part { name: "Superset", minutes: 2, needs: &[Gate::Superset], tests: Tests::Marked, variables: &[] },
+    Part { name: "Sail", minutes: 2, needs: &[Gate::Sail], tests: Tests::Marked, variables: &[] },
     Part { name: PACKAGES, minutes: 5, needs: &[], tests: Tests::Marked, variables: &[] },
 ];
 

@@ -33,7 +33,7 @@ pub(super) fn check(sources: &RustSources) -> Vec<Finding> {
     let circles = edges.keys().filter(|module| is_folder(module)).filter_map(|folder| circle(folder, &edges));
     let finding = |files: Vec<&str>| {
         let first = files.first().copied().unwrap_or_default();
-        Finding::file(first, format!("its folder is part of a circle of imports, in {}", files.join(", ")))
+        Finding::file(first, format!("its folder is part of an import cycle, in {}", files.join(", ")))
     };
     circles.map(finding).collect()
 }
@@ -132,7 +132,7 @@ mod tests {
             ("ids.rs", ""),
             ("store.rs", "fn f() { super::read::scan::all(); }"),
         ]);
-        assert_eq!(found, ["its folder is part of a circle of imports, in read/scan.rs, store.rs"]);
+        assert_eq!(found, ["its folder is part of an import cycle, in read/scan.rs, store.rs"]);
     }
 
     #[test]

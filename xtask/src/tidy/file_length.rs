@@ -19,8 +19,7 @@ pub(super) fn check(sources: &RustSources) -> Vec<Finding> {
         let counted = code.max(if code == 0 { tests } else { 0 });
         if counted > LINES_BEFORE_WARNING {
             let weight = if counted > LINES_MAX { Weight::Failure } else { Weight::Warning };
-            let message =
-                format!("{counted} lines of code; split it where a reader would pause ({LINES_MAX} fail)");
+            let message = format!("{counted} lines of code; split the file (the limit is {LINES_MAX})");
             findings.push(Finding { weight, ..Finding::file(&file.path, message) });
         }
         if file.is_in_src() && code > 0 && tests > code && tests > TEST_LINES_FREE {

@@ -23,7 +23,9 @@ pub(super) fn check(sources: &RustSources, allowed: &[SleepingTest]) -> Vec<Find
         let lines = file.lines.iter().enumerate().filter(|(_, line)| line.is_test && sleeps(&line.code));
         let lines = lines.filter(|(_, line)| !is_virtual || holds_up_a_thread(&line.code));
         let found: Vec<Finding> = lines
-            .map(|(index, _)| Finding::at(&file.path, index, "a test waits for an event, it does not sleep"))
+            .map(|(index, _)| {
+                Finding::at(&file.path, index, "a test must wait for an event instead of sleeping")
+            })
             .collect();
         match allowed.iter().find(|entry| entry.file == file.path) {
             None => findings.extend(found),
@@ -37,7 +39,7 @@ pub(super) fn check(sources: &RustSources, allowed: &[SleepingTest]) -> Vec<Find
         }
     }
     for entry in allowed.iter().filter(|entry| !sources.files.iter().any(|file| file.path == entry.file)) {
-        findings.push(Finding::file(entry.file, "may sleep, but is not there"));
+        findings.push(Finding::file(entry.file, "is allowed to sleep, but does not exist"));
     }
     findings
 }

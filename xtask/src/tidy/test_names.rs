@@ -18,7 +18,7 @@ pub(super) fn check(sources: &RustSources) -> Vec<Finding> {
                 findings.push(Finding::at(
                     &file.path,
                     index,
-                    format!("`{name}` must be a sentence: what holds, and when"),
+                    format!("`{name}` must be a sentence that states the behavior and its condition"),
                 ));
             }
             is_attributed = false;

@@ -1,0 +1,51 @@
+//! Installs Python applications that `prove` runs against Loghold. They need other releases of several packages than
+//! the tests do, so each has a virtual environment of its own.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use crate::python_packages::Installer;
+use crate::{files, tools};
+
+/// An application's virtual environment, which may not exist yet.
+#[derive(Debug)]
+pub(crate) struct Application {
+    /// The application and its dependencies, with their versions.
+    requirements: PathBuf,
+    venv: PathBuf,
+    /// A copy of the requirements, in the environment.
+    stamp: PathBuf,
+}
+
+impl Application {
+    /// The environment is the folder `name` below `tools`, and has the packages of `xtask/NAME-requirements.txt`.
+    pub(crate) fn new(root: &Path, tools: &Path, name: &str) -> Application {
+        let file = format!("{name}-requirements.txt");
+        let venv = tools.join(name);
+        Application { requirements: root.join("xtask").join(&file), stamp: venv.join(file), venv }
+    }
+
+    /// Whether the environment was created from the current requirements.
+    pub(crate) fn is_installed(&self) -> bool {
+        let wanted = files::text(&self.requirements);
+        wanted.is_some() && wanted == files::text(&self.stamp)
+    }
+
+    /// `python` is the interpreter of the tests. The stamp is written last, so that an interrupted installation
+    /// starts again from nothing.
+    pub(crate) fn install(&self, python: &Path) -> Result<(), String> {
+        let text = files::text(&self.requirements)
+            .ok_or_else(|| format!("cannot read {}", self.requirements.display()))?;
+        files::remove(&self.venv)?;
+        tools::run(Command::new(python).args(["-m", "venv", "--without-pip"]).arg(&self.venv))?;
+        let mut command = Installer::of(python)?.install_for(&self.venv.join("bin/python"));
+        tools::run(command.arg("--requirement").arg(&self.requirements))?;
+        files::write(&self.stamp, &text)
+    }
+
+    /// Returns the command that installs it by hand.
+    pub(crate) fn advice(&self) -> String {
+        let (venv, list) = (self.venv.display(), self.requirements.display());
+        format!("python3 -m venv {venv} && {venv}/bin/pip install -r {list} && cp {list} {venv}")
+    }
+}
