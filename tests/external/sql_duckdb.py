@@ -1,4 +1,4 @@
-"""DuckDB as the reference engine, and where `docs/sql.md` says that Loghold differs from it."""
+"""DuckDB as the reference engine, and where `docs/reference/sql.md` says that Loghold differs from it."""
 
 import contextlib
 import dataclasses
@@ -172,6 +172,7 @@ DIFFERENCES = [
         },
     ),
     Difference("percentiles", "SELECT median(n::DECIMAL(38, 2)) FROM (VALUES (-1.5), (-0.01)) t(n)", adapt=with_own_percentiles),
+    Difference("`avg` of timestamp differences", "SELECT avg(to_timestamp(n) - to_timestamp(0)) FROM (VALUES (0), (1), (1)) t(n)"),
     Difference("JSON", "SELECT 'no JSON' -> 'a'"),
 ]
 

@@ -1,4 +1,4 @@
-"""PostgreSQL as the reference for Loghold's PostgreSQL port, and where `docs/postgres.md` says that the two differ."""
+"""PostgreSQL as the reference for Loghold's PostgreSQL port, and where `docs/reference/postgres.md` says that the two differ."""
 
 import decimal
 import json

@@ -111,7 +111,7 @@ def test_generated_queries_are_right_refused_or_listed(duckdb: DuckDb, dice: ran
 
 @WITH_SMALL_TABLES
 def test_the_manual_lists_the_differences_that_the_test_accepts(duckdb: DuckDb) -> None:
-    check_listed_differences(duckdb, "sql.md", "Differences from DuckDB")
+    check_listed_differences(duckdb, "reference/sql.md", "Differences from DuckDB")
 
 
 @pytest.mark.parametrize(
@@ -126,4 +126,4 @@ def test_generated_queries_have_the_meaning_of_postgresql_on_its_port(postgres: 
 
 @WITH_SMALL_TABLES
 def test_the_manual_lists_the_differences_from_postgresql_that_the_test_accepts(postgres: Postgres) -> None:
-    check_listed_differences(postgres, "postgres.md", "Differences from PostgreSQL")
+    check_listed_differences(postgres, "reference/postgres.md", "Differences from PostgreSQL")
