@@ -24,14 +24,15 @@ pub(crate) fn run(arguments: Arguments) -> CommandResult<ExitCode> {
     // The raw format prints bare bytes, which makes sense only for records and query results.
     if settings.format == OutputFormat::Raw && !prints_records {
         return Err(CommandError::usage(
-            "-o raw is for records: `loghold tail`, `loghold log read`, `loghold log tail` and `loghold read`",
+            "-o raw applies only to records: `loghold tail`, `loghold log read`, `loghold log tail` and \
+             `loghold read`",
         ));
     }
     if matches!(arguments.global.output, Output::Csv | Output::Parquet | Output::Vertical)
         && !matches!(arguments.command, Command::Query(_))
     {
         return Err(CommandError::usage(
-            "-o vertical, -o csv and -o parquet are for the rows of `loghold query`",
+            "-o vertical, -o csv and -o parquet apply only to the rows of `loghold query`",
         ));
     }
     // Raise the limit on open files, except for `with` and `sql`: the program that they start would inherit the higher

@@ -26,8 +26,10 @@ pub(crate) fn run(
     settings: &Settings,
 ) -> CommandResult<Exit> {
     let never_served = || {
-        CommandError::new(Exit::NotFound, format!("no daemon has served {}", dir.display()))
-            .hint("the directory of `loghold serve DIR` comes first, and then that of the copy; a standby has no streams to copy")
+        CommandError::new(Exit::NotFound, format!("no server has used the directory {}", dir.display())).hint(
+            "give the directory of `loghold serve DIR` first, then the backup directory; a standby has no \
+             streams to back up",
+        )
     };
     let claim = Identity::read(dir)?.and_then(|identity| identity.claim).ok_or_else(never_served)?;
     let url = match claim.store {
@@ -52,11 +54,12 @@ pub(crate) fn run(
     if !damaged.is_empty() {
         return Err(CommandError::new(
             Exit::Corrupt,
-            format!("the copy can be served, but these streams are damaged: {}", damaged.join("; ")),
+            format!("the backup can be served, but these streams are corrupt: {}", damaged.join("; ")),
         )
-        .hint("`loghold status` says what mends them; make another backup then"));
+        .hint("run `loghold status` to see how to repair them, then create another backup"));
     }
     let take_over = if *without_tables { " --take-over" } else { "" };
-    Notes::new(settings).note(&format!("`loghold serve {}{take_over}` opens the copy", to.display()));
+    Notes::new(settings)
+        .note(&format!("to serve the backup, run `loghold serve {}{take_over}`", to.display()));
     Ok(Exit::Done)
 }

@@ -88,7 +88,7 @@ fn load_chunks(arguments: &DemoArguments) -> CommandResult<Vec<DemoChunk>> {
         demo::cut(&text).map_err(|reason| CommandError::usage(format!("{}: {reason}", input.display())))?;
     if cut.len() < 2 {
         return Err(CommandError::usage(
-            "the input has blocks for one chunk only, and the story needs two: give more blocks",
+            "the input has blocks for one chunk only, and the demo needs two: give more blocks",
         ));
     }
     Ok(cut)
@@ -117,10 +117,12 @@ impl DemoDir {
                 if names.map_err(|error| CommandError::io("listing the data directory", &error))?.is_empty() {
                     return Ok(DemoDir { path: path.clone(), is_kept: true });
                 }
-                Err(CommandError::usage(format!("the data directory {} is not empty", path.display()))
-                    .hint("the demo deletes and damages chunks: give it a directory of its own, or none"))
+                Err(CommandError::usage(format!("the data directory {} is not empty", path.display())).hint(
+                    "the demo deletes and corrupts chunks: give it a directory of its own, or omit \
+                     --data-dir",
+                ))
             }
-            _ => Err(CommandError::usage("the demo takes one data directory")),
+            _ => Err(CommandError::usage("the demo accepts only one data directory")),
         }
     }
 

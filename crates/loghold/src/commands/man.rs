@@ -27,7 +27,7 @@ pub(crate) fn run(path: &[String]) -> CommandResult<Exit> {
             match nearest_harmless(name, &names) {
                 Some(suggestion) => failure.hint(format!("did you mean {suggestion:?}?")),
                 None if names.is_empty() => failure,
-                None => failure.hint(format!("it has {}", names.join(", "))),
+                None => failure.hint(format!("the available commands are {}", names.join(", "))),
             }
         })?;
     }

@@ -47,14 +47,14 @@ pub(crate) fn run(arguments: &SqlInitArguments, settings: &Settings) -> CommandR
 
 fn absolute_dir(dir: &PathBuf) -> CommandResult<String> {
     let shown = dir.display();
-    let path =
-        std::path::absolute(dir).map_err(|error| CommandError::io(format!("finding {shown}"), &error))?;
+    let path = std::path::absolute(dir)
+        .map_err(|error| CommandError::io(format!("resolving the path {shown}"), &error))?;
     let text = path.to_str().ok_or_else(|| {
-        CommandError::usage(format!("the path {shown} is not UTF-8, and engines take text"))
+        CommandError::usage(format!("the path {shown} is not UTF-8, which engines require"))
     })?;
     if text.contains(['*', '?', '[', ']', '{', '}']) {
         return Err(CommandError::usage(format!(
-            "the path {shown} has one of * ? [ ] {{ }} in it, which engines take for patterns"
+            "the path {shown} contains one of * ? [ ] {{ }}, which engines interpret as glob patterns"
         )));
     }
     Ok(text.trim_end_matches('/').to_string())

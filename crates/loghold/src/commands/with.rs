@@ -44,7 +44,7 @@ const LIFETIME_MIN: Duration = Duration::from_secs(3);
 
 pub(crate) fn run(arguments: &WithArguments, settings: &Settings) -> CommandResult<ExitCode> {
     if arguments.lease < LIFETIME_MIN {
-        return Err(CommandError::usage(format!("--lease is at least {}", show_duration(LIFETIME_MIN))));
+        return Err(CommandError::usage(format!("--lease must be at least {}", show_duration(LIFETIME_MIN))));
     }
     let context = Context::new(settings.clone());
     let runtime = current_thread_runtime()?;
@@ -79,7 +79,7 @@ async fn acquire_lease(
     let signal = async || signals.received().await;
     let taken = run_operation(context, Context::open_hold, operation, arguments.wait, signal).await;
     taken.map_err(|failure| match failure.exit {
-        Exit::Locked => failure.hint("`--wait 1m` waits until it is free"),
+        Exit::Locked => failure.hint("add `--wait 1m` to wait for the lock"),
         _ => failure,
     })
 }
@@ -156,7 +156,7 @@ impl LeaseHolder {
             // The child must not see a `LOGHOLD_FILES` that an enclosing `loghold with` has set for its own lease.
             command.env_remove("LOGHOLD_FILES");
             let reason = "the list of files is too long for LOGHOLD_FILES, or has a path with a line break";
-            self.context.notes.note(&format!("{reason}: read the one in LOGHOLD_FILES_JSON"));
+            self.context.notes.note(&format!("{reason}: read the list in LOGHOLD_FILES_JSON"));
         }
         let mut child = Child::spawn(command)?;
         let renewal = self.renew_forever();
@@ -186,7 +186,7 @@ impl LeaseHolder {
                     let message = failure.message;
                     self.context
                         .notes
-                        .note(&format!("{message}; the files that the command reads may go away"));
+                        .note(&format!("{message}; the files that the command reads may be deleted"));
                     // The lease is gone, so stop renewing it, and let the child keep running.
                     return pending().await;
                 }
@@ -211,7 +211,7 @@ impl LeaseHolder {
         // when the lease was acquired, and repeating it gives other processes time to lock the directory.
         let mut reports =
             run_operation(&context, Context::open_or_create, command.clone(), lock_timeout, pending).await?;
-        reports.pop().ok_or_else(|| CommandError::new(Exit::NotFound, "the lease has just gone"))
+        reports.pop().ok_or_else(|| CommandError::new(Exit::NotFound, "the lease no longer exists"))
     }
 
     /// Releases the lease, unless the data directory stays locked for too long or a signal arrives.
@@ -236,6 +236,6 @@ impl LeaseHolder {
         let remaining = show_duration(remaining);
         self.context
             .notes
-            .note(&format!("the lease {name} stays, and ends by itself in {remaining}: {reason}"));
+            .note(&format!("cannot release the lease {name}, which expires in {remaining}: {reason}"));
     }
 }

@@ -150,7 +150,10 @@ impl GlobalKeys {
         global: &mut GlobalArguments,
     ) -> Result<(), String> {
         let connections = |text: &str| {
-            text.parse::<u32>().ok().filter(|count| (1..=1024).contains(count)).ok_or("it is not in 1..=1024")
+            text.parse::<u32>()
+                .ok()
+                .filter(|count| (1..=1024).contains(count))
+                .ok_or("must be in the range 1..=1024")
         };
         overlay.set_list("data-dir", &mut global.data_dir, self.data_dir, parse_dir)?;
         overlay.set_flag("quiet", &mut global.quiet, self.quiet);
@@ -163,7 +166,7 @@ impl GlobalKeys {
         overlay.set_list("ca-file", &mut global.ca_file, self.ca_file, parse_path)?;
         overlay.set_list("mirror", &mut global.mirror, self.mirror, parse_mirror)?;
         if global.quiet && global.verbose {
-            Err("quiet and verbose contradict each other".to_owned())
+            Err("quiet and verbose cannot be used together".to_owned())
         } else {
             Ok(())
         }
@@ -171,7 +174,7 @@ impl GlobalKeys {
 }
 
 pub(super) fn parse_path(text: &str) -> Result<PathBuf, String> {
-    if text.is_empty() { Err("it is empty".to_owned()) } else { Ok(text.into()) }
+    if text.is_empty() { Err("must not be empty".to_owned()) } else { Ok(text.into()) }
 }
 
 pub(super) fn parse_dir(text: &str) -> Result<PathBuf, String> {
@@ -230,9 +233,9 @@ fn read<T: DeserializeOwned>(table: &Table) -> Result<T, String> {
         let message = error.inner().message();
         match message.strip_prefix("missing field ") {
             Some(missing) => format!("the setting {} is missing", missing.trim_matches('`')),
-            None if message.contains("expected a boolean") => format!("{key} is true or false"),
-            None if message.contains("expected a map") => format!("[[{key}]] is a table"),
-            None => format!("{key} has no value that this setting takes"),
+            None if message.contains("expected a boolean") => format!("{key} must be true or false"),
+            None if message.contains("expected a map") => format!("[[{key}]] must be a table"),
+            None => format!("{key} has an invalid value"),
         }
     })
 }

@@ -80,7 +80,7 @@ pub(crate) fn load(matches: &ArgMatches) -> CommandResult<(Arguments, Config)> {
         return Ok((arguments, Config::default()));
     };
     let bytes = read_text(&file, BYTES_MAX)?;
-    let text = String::from_utf8(bytes).map_err(|_| config_error(&file, "it is no UTF-8 text"))?;
+    let text = String::from_utf8(bytes).map_err(|_| config_error(&file, "the file is not valid UTF-8"))?;
     let is_explicit = |name: &str| is_set_explicitly(serve_matches, name);
     let config = merge_file(&text, &Overlay(&is_explicit), serve, &mut arguments.global)
         .map_err(|problem| config_error(&file, &problem))?;
@@ -166,7 +166,7 @@ fn merge_file(
     overlay.set("stale-max", &mut serve.stale_max, file.stale_max, parse_duration)?;
     let requirements = [
         ("http-token needs http", serve.http_token.is_some() && serve.http.is_none() && serve.dir.is_none()),
-        ("tls-cert and tls-key need each other", serve.tls_cert.is_some() != serve.tls_key.is_some()),
+        ("tls-cert and tls-key must be set together", serve.tls_cert.is_some() != serve.tls_key.is_some()),
         ("keep needs log", !serve.keep.is_empty() && serve.log.is_none() && serve.dir.is_none()),
     ];
     if let Some((problem, _)) = requirements.into_iter().find(|(_, is_missing)| *is_missing) {
@@ -199,7 +199,7 @@ fn parse_job<T: serde::de::DeserializeOwned, A>(
 
 fn parse_seal_job(table: SealTable) -> Result<SealJobConfig, String> {
     if table.example || table.once || table.end || table.why {
-        return Err("example, once, end and why are for a command that ends".to_owned());
+        return Err("example, once, end and why apply only to one-off commands".to_owned());
     }
     let log = table
         .log
@@ -278,8 +278,8 @@ mod tests {
             ("buckets = []", "did you mean bucket?"),
             ("[[aply]]\nfrom = 'x'", "did you mean apply?"),
             ("[[apply]]\nform = 'x'", "[[apply]]: there is no setting form: did you mean from?"),
-            ("allow-private = 'yes'", "allow-private is true or false"),
-            ("s3 = true", "s3 has no value"),
+            ("allow-private = 'yes'", "allow-private must be true or false"),
+            ("s3 = true", "s3 has an invalid value"),
             ("output = 'json'", "there is no setting output"),
             ("a = 1\nb = ", "line 2: "),
         ] {

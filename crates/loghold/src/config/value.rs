@@ -29,7 +29,7 @@ impl<'de> Deserialize<'de> for RawSetting {
         match Value::deserialize(deserializer)? {
             Value::String(text) => Ok(RawSetting(text)),
             Value::Integer(number) => Ok(RawSetting(number.to_string())),
-            _ => Err(D::Error::custom("it is no text")),
+            _ => Err(D::Error::custom("expected a string")),
         }
     }
 }

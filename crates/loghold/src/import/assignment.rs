@@ -54,9 +54,9 @@ pub(crate) fn decompress(bytes: Vec<u8>) -> Result<Vec<u8>, String> {
     flate2::read::MultiGzDecoder::new(bytes.as_slice())
         .take(ASSIGNMENT_BYTES_MAX + 1)
         .read_to_end(&mut plain)
-        .map_err(|error| format!("the gzip data is damaged: {error}"))?;
+        .map_err(|error| format!("the gzip data is corrupt: {error}"))?;
     if u64::try_from(plain.len()).is_ok_and(|len| len > ASSIGNMENT_BYTES_MAX) {
-        return Err(format!("it unpacks to more than {} MiB", ASSIGNMENT_BYTES_MAX >> 20));
+        return Err(format!("it decompresses to more than {} MiB", ASSIGNMENT_BYTES_MAX >> 20));
     }
     Ok(plain)
 }
@@ -72,7 +72,7 @@ pub(crate) fn verify_digest_in_name(name: &str, published: &[u8]) -> Option<Resu
     Some(if actual == expected {
         Ok(())
     } else {
-        Err("its SHA-256 is not the one in its name: it is damaged or not whole".to_string())
+        Err("its SHA-256 does not match the digest in its name: the file is corrupt or truncated".to_string())
     })
 }
 
@@ -162,7 +162,7 @@ impl<'a> Assignment<'a> {
 fn is_selected(chunk: Table<'_>, worker: Option<u16>, indexes_left: &mut usize) -> ReadResult<bool> {
     let Some(worker) = worker else { return Ok(true) };
     let Some(indexes) = chunk.u16_vector(slot::CHUNK_WORKERS)? else { return Ok(false) };
-    *indexes_left = indexes_left.checked_sub(indexes.len()).ok_or("its lists of workers are too long")?;
+    *indexes_left = indexes_left.checked_sub(indexes.len()).ok_or("its worker lists are too long")?;
     Ok(indexes.iter_u16().any(|index| index == worker))
 }
 
@@ -175,10 +175,10 @@ fn chunk_descriptor<'a>(
 ) -> ReadResult<Descriptor> {
     let shown = path.escape_debug();
     if chunk.u64(slot::CHUNK_FIRST_BLOCK)?.unwrap_or(0) != range.start {
-        return Err(format!("chunk {shown}: its first block is not the one in its id"));
+        return Err(format!("chunk {shown}: its first block does not match its id"));
     }
     if required_string(chunk, slot::CHUNK_DATASET_ID, "a chunk's dataset")? != dataset.text() {
-        return Err(format!("chunk {shown}: it names another dataset than the one it is listed in"));
+        return Err(format!("chunk {shown}: its dataset differs from the dataset that lists it"));
     }
     if !seen_paths.insert(path) {
         return Err(format!("chunk {shown}: it is listed twice"));
@@ -206,10 +206,7 @@ fn file_urls(chunk: Table<'_>) -> ReadResult<BTreeMap<String, String>> {
         let url = join_url(base.as_str(), required_string(file, slot::FILE_URL, "a file's URL")?)?;
         // An SQD assignment file is untrusted input, so its chunk URLs must not make this machine read local files.
         if !matches!(url.scheme(), "http" | "https" | "s3" | "gs" | "az") {
-            return Err(format!(
-                "{name}: addresses of the kind {}: are not taken from an assignment",
-                url.scheme()
-            ));
+            return Err(format!("{name}: the URL scheme {}: is not allowed in an assignment", url.scheme()));
         }
         if files.insert(name.to_string(), url.into()).is_some() {
             return Err(format!("{name} is listed twice"));
@@ -225,7 +222,7 @@ fn with_trailing_slash(text: &str) -> String {
 fn join_url(base: &str, relative: &str) -> ReadResult<Url> {
     Url::parse(base)
         .and_then(|base| base.join(relative))
-        .map_err(|problem| format!("its base URL and file URLs do not make a URL ({problem})"))
+        .map_err(|problem| format!("its base URL and file URLs do not form a valid URL ({problem})"))
 }
 
 fn required_string<'a>(table: Table<'a>, slot: usize, field: &str) -> ReadResult<&'a str> {

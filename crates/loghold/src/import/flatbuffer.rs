@@ -37,7 +37,7 @@ impl<'a> Table<'a> {
         let vtable = buffer.get(vtable_at..).and_then(|rest| rest.get(..len));
         let vtable = vtable
             .filter(|vtable| vtable.len() >= 4 && vtable.len() % 2 == 0)
-            .ok_or_else(|| format!("the field list at byte {vtable_at} has an impossible length"))?;
+            .ok_or_else(|| format!("the field list at byte {vtable_at} has an invalid length"))?;
         Ok(Table { buffer, at, vtable })
     }
 
@@ -61,12 +61,12 @@ impl<'a> Table<'a> {
     pub(crate) fn string(&self, slot: usize, len_max: usize) -> ReadResult<Option<&'a str>> {
         let Some(vector) = self.vector(slot, 1)? else { return Ok(None) };
         if vector.len > len_max {
-            return Err(format!("the text at byte {} is longer than {len_max} bytes", vector.at));
+            return Err(format!("the string at byte {} is longer than {len_max} bytes", vector.at));
         }
         let bytes = vector.buffer.get(vector.at..vector.at + vector.len).unwrap_or_default();
         std::str::from_utf8(bytes)
             .map(Some)
-            .map_err(|_| format!("the text at byte {} is not UTF-8", vector.at))
+            .map_err(|_| format!("the string at byte {} is not UTF-8", vector.at))
     }
 
     /// Returns a vector of tables.
@@ -87,7 +87,7 @@ impl<'a> Table<'a> {
         let end = len.checked_mul(stride).and_then(|bytes| at.checked_add(bytes));
         if end.is_none_or(|end| end > self.buffer.len()) {
             return Err(format!(
-                "the vector at byte {len_at} says {len} elements, more than the file has room for"
+                "the vector at byte {len_at} declares {len} elements, more than the file can contain"
             ));
         }
         Ok(Some(Vector { buffer: self.buffer, at, len }))
@@ -123,7 +123,7 @@ fn follow_offset(buffer: &[u8], at: usize) -> ReadResult<usize> {
 
 fn read_offset(buffer: &[u8], at: usize) -> ReadResult<usize> {
     let offset = u32::from_le_bytes(read_array(buffer, at)?);
-    usize::try_from(offset).map_err(|_| format!("the number at byte {at} is too high for this machine"))
+    usize::try_from(offset).map_err(|_| format!("the number at byte {at} is too large for this platform"))
 }
 
 fn read_array<const N: usize>(buffer: &[u8], at: usize) -> ReadResult<[u8; N]> {

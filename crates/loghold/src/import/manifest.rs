@@ -49,24 +49,24 @@ fn size<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u64>, D::Er
     let Some(value) = value.filter(|value| !value.is_null()) else { return Ok(None) };
     let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
     let integer = text.trim().trim_end_matches('0').strip_suffix('.').unwrap_or(text.trim());
-    integer.parse().map(Some).map_err(|_| D::Error::custom(format!("{text} is no number of bytes")))
+    integer.parse().map(Some).map_err(|_| D::Error::custom(format!("{text} is not a number of bytes")))
 }
 
 /// Creates one chunk descriptor for each file of a manifest. `dataset` overrides the manifest's dataset name. `base` is
 /// the URL of the files' directory, and ends in `/`.
 pub(crate) fn read_manifest(text: &[u8], dataset: Option<&Dataset>, base: &Url) -> Result<Manifest, String> {
     if text.len() > MANIFEST_BYTES_MAX {
-        return Err(format!("it is longer than {} MiB", MANIFEST_BYTES_MAX >> 20));
+        return Err(format!("it is larger than {} MiB", MANIFEST_BYTES_MAX >> 20));
     }
     let document: ManifestDocument =
         serde_json::from_slice(text).map_err(|error| match parse_descriptors(text) {
             Ok(found) if !found.is_empty() => {
-                "it holds descriptors: `loghold chunk get` takes them as they are".to_string()
+                "it contains chunk descriptors: pass it to `loghold chunk get` instead".to_string()
             }
             _ if std::str::from_utf8(text).is_err() => {
-                "it is not a manifest in UTF-8: save it as that".to_string()
+                "it is not a UTF-8 manifest: save it as UTF-8".to_string()
             }
-            _ => format!("it is not a manifest, which is JSON: {error}"),
+            _ => format!("it is not a JSON manifest: {error}"),
         })?;
     let Some(entries) = document.files else {
         return Err(no_files_message(document.datasets));
@@ -104,7 +104,8 @@ fn no_files_message(datasets: Option<BTreeMap<String, Box<RawValue>>>) -> String
             let names: Vec<String> =
                 datasets.keys().take(SHOWN_MAX).map(|name| format!("{name:?}")).collect();
             format!(
-                "it is a global manifest, which names data sets and no files: import the manifest of one of {}",
+                "it is a global manifest, which lists datasets instead of files: import the manifest of \
+                 one of {}",
                 names.join(", ")
             )
         }
@@ -115,7 +116,9 @@ fn chunk_descriptor(dataset: &Dataset, entry: &FileEntry, base: &Url) -> Result<
     let name = &entry.name;
     check_file_name(name)?;
     let block_range = parse_block_range(name)?;
-    let url = base.join(name).map_err(|problem| format!("{name}: no URL can be made of it ({problem})"))?;
+    let url = base
+        .join(name)
+        .map_err(|problem| format!("{name}: cannot build a URL from this name ({problem})"))?;
     let files = BTreeMap::from([(name.clone(), with_size(url, entry.n_bytes))]);
     Ok(descriptor(dataset, name, block_range, files))
 }
@@ -129,7 +132,8 @@ fn parse_block_range(name: &str) -> Result<Range<u64>, String> {
         .ok_or_else(|| format!("{name}: its name does not end in __<first>_to_<last>.parquet"))?;
     if first.starts_with("0x") || last.starts_with("0x") {
         return Err(format!(
-            "{name}: it is cut by key ({first} to {last}) and not by block range: it is in no block's chunk"
+            "{name}: the file is partitioned by key ({first} to {last}) instead of by block range, so it \
+             belongs to no chunk"
         ));
     }
     let number = |text: &str| {

@@ -16,7 +16,7 @@ impl PeerId {
         let is_id = bs58::decode(text).onto(&mut bytes[..]) == Ok(bytes.len()) && bytes.starts_with(&PREFIX);
         if !is_id {
             return Err(
-                "a worker's id is a peer id in base58, such as 12D3KooW... (52 characters)".to_owned()
+                "a worker id must be a peer id in base58, such as 12D3KooW... (52 characters)".to_owned()
             );
         }
         Ok(PeerId(bytes))

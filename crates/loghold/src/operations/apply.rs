@@ -78,7 +78,7 @@ impl Operation for ApplyArguments {
             match follower.run(&mut printer).await {
                 Ok(0) => Ok(Exit::Done),
                 Ok(failed) => {
-                    let message = format!("{} could not be had", counted(failed, "chunk"));
+                    let message = format!("{} could not be downloaded", counted(failed, "chunk"));
                     Err(CommandError::new(Exit::Incomplete, message).hint(RESUME_HINT))
                 }
                 Err(error) => Err(follower_error(error)),
@@ -147,15 +147,15 @@ fn follower_error(error: Error) -> CommandError {
     match error {
         Error::Stuck { stuck, chunks_left } => {
             let (exit, advice) = match stuck {
-                Stuck::NoRoom(_) => (Exit::DiskFull, "free some space"),
-                Stuck::DiskFailed(_) => (Exit::Error, "see to the disk"),
+                Stuck::NoRoom(_) => (Exit::DiskFull, "free some disk space"),
+                Stuck::DiskFailed(_) => (Exit::Error, "check the disk"),
             };
             let left = counted(chunks_left, "chunk");
-            CommandError::new(exit, format!("{stuck}; {left} not fetched"))
+            CommandError::new(exit, format!("{stuck}; {left} not downloaded"))
                 .hint(format!("{advice}; {RESUME_HINT}"))
         }
         Error::OtherLog(_) => CommandError::new(Exit::Error, error.to_string())
-            .hint("name with --log the log that is sealed into this store"),
+            .hint("set --log to the log that is sealed into this store"),
         Error::Dataset(_) => CommandError::usage(error.to_string()),
         other => other.into(),
     }
@@ -166,11 +166,16 @@ pub(crate) fn consumer_error(name: &str, error: rtrans::Error) -> CommandError {
     match error {
         rtrans::Error::Locked { pid, .. } => {
             let holder = pid.map_or_else(|| "another process".to_string(), |pid| format!("process {pid}"));
-            CommandError::new(Exit::Locked, format!("{holder} uses the consumer {name}, and only one process can"))
-                .hint("end the other process, or be a consumer of another name")
+            CommandError::new(
+                Exit::Locked,
+                format!("{holder} is using the consumer {name}, and only one process can use it at a time"),
+            )
+            .hint("stop the other process, or use a different consumer name")
         }
-        rtrans::Error::Poisoned(_) => CommandError::new(Exit::Error, error.to_string())
-            .hint("nothing is lost: the consumer continues after its last saved position, and may see records twice"),
+        rtrans::Error::Poisoned(_) => CommandError::new(Exit::Error, error.to_string()).hint(
+            "nothing is lost: the consumer continues after its last saved position, and may receive \
+             duplicates",
+        ),
         error => error.into(),
     }
 }

@@ -116,14 +116,15 @@ pub(crate) fn store_variables() -> BTreeMap<String, String> {
 fn connection_error(error: &io::Error) -> CommandError {
     CommandError::new(
         Exit::Error,
-        format!("`loghold serve`, which owns the data directory, has ended or cannot be asked: {error}"),
+        format!("`loghold serve`, which owns the data directory, has exited or is unreachable: {error}"),
     )
     .hint("run the same command again")
 }
 
 pub(crate) fn version_mismatch_error(error: &serde_json::Error) -> CommandError {
-    let message = format!("`loghold serve`, which owns the data directory, is of another version: {error}");
-    CommandError::new(Exit::Error, message).hint("restart it")
+    let message =
+        format!("`loghold serve`, which owns the data directory, runs a different version: {error}");
+    CommandError::new(Exit::Error, message).hint("restart the server")
 }
 
 /// Binds the server's control socket in a data directory that this process has locked. An existing socket is therefore

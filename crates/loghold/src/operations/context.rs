@@ -133,7 +133,8 @@ fn open_error(settings: &Settings, error: Error) -> CommandError {
     let missing = settings.data_dirs().iter().find(|dir| matches!(dir.try_exists(), Ok(false)));
     match missing {
         Some(dir) if error.exit == Exit::Error && error.hint.is_some() => error.hint(format!(
-            "{} is not there yet and could not be made: make it, or name another with --data-dir",
+            "{} does not exist and could not be created: create it, or name another directory with \
+             --data-dir",
             dir.display()
         )),
         _ => error,
@@ -149,11 +150,11 @@ pub(crate) fn ensure_data_dirs(settings: &Settings) -> CommandResult<()> {
         let message = if !dir.exists() {
             format!("there is no data directory {shown}")
         } else if is_unrelated_dir(dir) {
-            format!("{shown} is not a data directory: it holds other things, and no chunks")
+            format!("{shown} is not a data directory: it contains other files, and no chunks")
         } else {
             continue;
         };
-        let hint = "--data-dir names the directory that `loghold chunk get` fetches into, and makes";
+        let hint = "--data-dir is the directory that `loghold chunk get` creates and downloads into";
         return Err(CommandError::new(Exit::NotFound, message).hint(hint));
     }
     Ok(())

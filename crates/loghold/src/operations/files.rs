@@ -35,7 +35,8 @@ impl Operation for FilesArguments {
             let name = &lease.name;
             let time = show_duration(lifetime);
             notes.note(&format!(
-                "lease {name} holds these files for {time}: `loghold lease renew {name}` prolongs it, `loghold lease break {name}` ends it"
+                "lease {name} holds these files for {time}: `loghold lease renew {name}` extends it, and \
+                 `loghold lease break {name}` releases it"
             ));
         }
         let incomplete = selection.ensure_no_gaps(&self.dataset).err();

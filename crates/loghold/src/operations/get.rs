@@ -56,7 +56,9 @@ impl Operation for GetOperation {
         // Recheck the files of chunks that are already cached, so that only intact ones count as ready.
         look(hold, descriptors.iter().map(|descriptor| descriptor.id).collect())?;
         if let Some(pending) = &work.pending_downloads {
-            pending.add(descriptors).map_err(|error| CommandError::io("noting what is asked for", &error))?;
+            pending
+                .add(descriptors)
+                .map_err(|error| CommandError::io("recording the requested chunks", &error))?;
         }
         let (settling, end) =
             wait_for_downloads(work, wanted, self.timeout, || request_downloads(hold, descriptors))?;
@@ -90,7 +92,7 @@ pub(crate) fn ensure_no_local_files(descriptors: &[Descriptor]) -> CommandResult
         if descriptor.chunk().files.values().any(|url| is_file(url)) {
             let id = hex_id(&descriptor.id);
             return Err(CommandError::usage(format!(
-                "chunk {id}: files of this machine are not read without --allow-files"
+                "chunk {id}: reading local files requires --allow-files"
             )));
         }
     }
@@ -134,8 +136,10 @@ fn ensure_all_ready(
         reports.iter().filter(|report| report.state != "ready").map(|report| report.bytes).sum();
     let is = if total == 1 { "is" } else { "are" };
     let so_far = format!("{ready} of {} {is} ready", counted(total, "chunk"));
-    let kept =
-        format!("{} of the others are kept: run the same command again to continue", show_bytes(staged));
+    let kept = format!(
+        "{} of partial downloads are kept: run the same command again to continue",
+        show_bytes(staged)
+    );
     let (exit, message, hint) = match end {
         DownloadEnd::TimedOut if ready == total => return Ok(()),
         DownloadEnd::TimedOut => (Exit::TimedOut, format!("timed out: {so_far}"), kept),
@@ -144,23 +148,27 @@ fn ensure_all_ready(
             let Some((id, reason)) = settling.given_up().first_key_value() else { return Ok(()) };
             if !reports.iter().any(|report| report.last_failure.as_deref() == Some(DISK_FULL_FAILURE)) {
                 let exit = if ready > 0 { Exit::Incomplete } else { Exit::SourceFails };
-                let message = format!("{so_far}; {} could not be had", settling.given_up().len());
+                let message = format!("{so_far}; {} could not be downloaded", settling.given_up().len());
                 // Name a failed chunk only if the command is quiet. Otherwise each download failure was printed when it
                 // happened.
                 let hint = is_quiet.then(|| format!("chunk {}: {reason}", hex_id(id)));
                 return Err(CommandError { exit, message, hint });
             }
-            (Exit::DiskFull, format!("no room: {so_far}"), format!("{reason}; free some space; {kept}"))
+            (
+                Exit::DiskFull,
+                format!("not enough disk space: {so_far}"),
+                format!("{reason}; free some disk space; {kept}"),
+            )
         }
         DownloadEnd::Finished(service::End::Stuck(Stuck::NoRoom(reason))) => {
-            let hint = format!("free some space, or leave less of it free (--keep-free); {kept}");
-            (Exit::DiskFull, format!("no room: {reason}; {so_far}"), hint)
+            let hint = format!("free some disk space, or lower --keep-free; {kept}");
+            (Exit::DiskFull, format!("not enough disk space: {reason}; {so_far}"), hint)
         }
         DownloadEnd::Finished(service::End::Stuck(Stuck::DiskFailed(reason))) => {
-            (Exit::Error, format!("{reason}; {so_far}"), format!("see to the disk; {kept}"))
+            (Exit::Error, format!("{reason}; {so_far}"), format!("check the disk; {kept}"))
         }
         DownloadEnd::Finished(service::End::Closed) => {
-            (Exit::Error, format!("the hold was closed: {so_far}"), kept)
+            (Exit::Error, format!("the data manager was closed: {so_far}"), kept)
         }
     };
     Err(CommandError::new(exit, message).hint(hint))

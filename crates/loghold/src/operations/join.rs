@@ -29,7 +29,8 @@ pub(crate) fn join(
 
 pub(crate) fn print(progress: ShareProgress, out: &mut OutputWriter) -> CommandResult<()> {
     let ShareProgress { plan, chunks, chunks_missing } = progress;
-    let line = format!("plan {plan}: {}, {chunks_missing} of them on their way", counted(chunks, "chunk"));
+    let line =
+        format!("plan {plan}: {}, {chunks_missing} of them still to download", counted(chunks, "chunk"));
     out.print_line(&progress, &line)
 }
 
@@ -93,7 +94,8 @@ async fn run_worker(
             // Retry all errors except a duplicate worker name: the worker keeps its chunks, and continues when the
             // store is reachable again.
             Err(error) => {
-                let problem = format!("the fleet cannot be asked, and everything stays as it is: {error}");
+                let problem =
+                    format!("cannot reach the fleet's store, so the current chunks are kept: {error}");
                 last_problem.report(notes, Some(problem));
             }
         }

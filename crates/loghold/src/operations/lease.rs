@@ -79,7 +79,7 @@ pub(crate) fn acquire(
     let mut selection = FileSelection::find(hold, query)?;
     // Even with `--allow-gaps`, a range without any chunk is an error, because there is nothing to lease.
     if !allow_gaps || selection.chunks.is_empty() {
-        let hint = "--allow-gaps continues with the blocks that are here";
+        let hint = "add --allow-gaps to continue with the blocks that are available locally";
         let gaps = selection.ensure_no_gaps(dataset);
         gaps.map_err(|failure| if *allow_gaps { failure } else { failure.hint(hint) })?;
     }
@@ -98,7 +98,7 @@ fn chunks_to_lease(hold: &Hold, query: FileQuery<'_>) -> CommandResult<Vec<Chunk
     if query.tables.is_empty() && chunks.len() > LEASE_CHUNKS_MAX {
         let count = chunks.len();
         return Err(CommandError::usage(format!(
-            "a lease holds 1 to {LEASE_CHUNKS_MAX} chunks, and not {count}"
+            "a lease must hold 1 to {LEASE_CHUNKS_MAX} chunks, not {count}"
         )));
     }
     Ok(chunks)

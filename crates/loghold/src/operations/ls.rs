@@ -39,11 +39,16 @@ impl Operation for ListArguments {
         statuses.sort_by_key(sort_key);
         let partial = statuses.iter().filter(|status| status.state == ChunkState::Partial).count();
         if self.state.is_empty() && partial == statuses.len() {
-            notes.note(if partial == 0 { "no chunk is here" } else { "no chunk is here, but parts of some" });
+            notes.note(if partial == 0 {
+                "there are no local chunks"
+            } else {
+                "there are no complete local chunks, only partial downloads"
+            });
         }
         if self.state.is_empty() && partial > 0 {
             notes.note(
-                "the command that began a partial chunk continues it, and `loghold chunk rm` removes it",
+                "to resume a partial download, rerun the command that started it; `loghold chunk rm` \
+                 removes it",
             );
         }
         statuses.iter().try_for_each(|status| emit(ChunkReport::new(status)))

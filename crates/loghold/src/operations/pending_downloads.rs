@@ -49,7 +49,9 @@ impl PendingDownloads {
                 Err(error) if error.kind() == data_manager::ErrorKind::Io => {
                     return Err(io::Error::other(error));
                 }
-                Err(error) => tracing::warn!(%error, "a chunk that was asked for before is not fetched"),
+                Err(error) => {
+                    tracing::warn!(%error, "cannot resume the download of a previously requested chunk");
+                }
                 Ok(()) => {}
             }
         }

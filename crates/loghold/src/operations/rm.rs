@@ -72,7 +72,8 @@ fn select_chunks(hold: &Hold, notes: &Notes, arguments: &RemoveArguments) -> Com
     let Some(blocks) = &arguments.blocks else { return Ok(statuses) };
     let selected = chunks_within(notes, statuses, blocks);
     if selected.is_empty() {
-        let message = format!("no chunk of {dataset} is inside blocks {}", format_block_range(blocks));
+        let message =
+            format!("no chunk of {dataset} is entirely within blocks {}", format_block_range(blocks));
         return Err(CommandError::new(Exit::NotFound, message));
     }
     Ok(selected)
@@ -106,7 +107,8 @@ fn remove(hold: &Hold, notes: &Notes, selected: &[ChunkStatus]) -> CommandResult
     if !blocking_leases.is_empty() {
         let names = blocking_leases.into_iter().take(NAMES_SHOWN_MAX).collect::<Vec<_>>().join(", ");
         notes.note(&format!(
-            "leased chunks are hidden, and their files go when these leases end: {names} (`loghold lease ls`)"
+            "leased chunks are hidden, and their files are deleted when these leases end: {names} \
+             (`loghold lease ls`)"
         ));
     }
     Ok(reports)
@@ -131,7 +133,7 @@ fn chunks_within(notes: &Notes, statuses: Vec<ChunkStatus>, blocks: &Blocks) -> 
     let (inside, beyond): (Vec<_>, Vec<_>) = overlapping
         .partition(|status| blocks.start <= status.block_range.start && status.block_range.end <= blocks.end);
     if !beyond.is_empty() {
-        let stay = if beyond.len() == 1 { "stays: it reaches" } else { "stay: they reach" };
+        let stay = if beyond.len() == 1 { "is kept: it extends" } else { "are kept: they extend" };
         notes.note(&format!("{} {stay} beyond the given blocks", counted(beyond.len(), "chunk")));
     }
     inside

@@ -36,7 +36,10 @@ pub(crate) fn wait_for_scan_within(
         drop(service::look(hold, chunks));
     }
     if !is_scanned {
-        notes.note("the data directory is large, and not looked through yet: what was put there by hand may be missing here");
+        notes.note(
+            "the data directory is large, and its scan is not finished: chunks that were added manually \
+             may not be listed",
+        );
     }
 }
 
@@ -58,8 +61,8 @@ pub(crate) fn warn_unreachable_chunks(statuses: &[ChunkStatus], notes: &Notes) {
     if unreachable > 0 {
         let are = if unreachable == 1 { "is" } else { "are" };
         notes.note(&format!(
-            "{} {are} away: files that were fetched are not there or cannot be read; what comes back is shown again, and \
-             `loghold chunk rm` forgets it (`loghold chunk ls --state away`)",
+            "{} {are} away: the downloaded files are missing or unreadable; a chunk reappears when its \
+             files are back, and `loghold chunk rm` removes it (`loghold chunk ls --state away`)",
             counted(unreachable, "chunk")
         ));
     }

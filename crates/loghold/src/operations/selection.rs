@@ -88,7 +88,10 @@ impl FileSelection {
             return Ok(());
         }
         let shown = format_block_ranges(&self.gaps);
-        Err(CommandError::new(Exit::Incomplete, format!("blocks {shown} of {dataset} are not here")))
+        Err(CommandError::new(
+            Exit::Incomplete,
+            format!("blocks {shown} of {dataset} are not available locally"),
+        ))
     }
 
     /// Acquires a lease, which keeps the selected chunks on disk for `lifetime`, and records its name in each
@@ -123,7 +126,7 @@ fn drop_covered_chunks(mut chunks: Vec<ChunkRef>, dataset: &Dataset) -> CommandR
     let left_id = hex_id(&left.id());
     let right_id = hex_id(&right.id());
     let message = format!(
-        "two chunks of {dataset} have the blocks {}: {left_id} and {right_id}",
+        "two chunks of {dataset} contain the blocks {}: {left_id} and {right_id}",
         format_block_ranges(&[shared])
     );
     Err(CommandError::new(Exit::Error, message).hint("remove one of them with `loghold chunk rm`"))
@@ -196,11 +199,11 @@ fn table_not_found(tables: &[String], mut names: Vec<String>) -> CommandError {
     let known: Vec<&str> = names.iter().map(|name| name.strip_suffix(".parquet").unwrap_or(name)).collect();
     let failure = CommandError::new(
         Exit::NotFound,
-        format!("no chunk has a file of the table {}", tables.join(" or ")),
+        format!("no chunk has a file for the table {}", tables.join(" or ")),
     );
     match tables.first().and_then(|table| nearest(table, &known)) {
         Some(near) => failure.hint(format!("did you mean {near:?}?")),
-        None => failure.hint(format!("tables here: {}", known.join(", "))),
+        None => failure.hint(format!("available tables: {}", known.join(", "))),
     }
 }
 

@@ -40,7 +40,8 @@ const QUARANTINED_SHOWN_MAX: usize = 5;
 
 /// The hint after a failed download of a damaged chunk from a remote source. The hold (chunk cache) stores a presigned
 /// URL without its signature, and cannot tell later that it had one, so every such failure gets the hint.
-const PRESIGNED_URL_HINT: &str = "if its address was signed: ask for it again with `chunk get`, for queries and user information are not kept";
+const PRESIGNED_URL_HINT: &str = "if its URL was presigned, request it again with `chunk get`: query \
+                                  strings and credentials in URLs are not stored";
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct VerifyOutcome {
@@ -95,10 +96,10 @@ fn wait_for_verification(
             let verified = verification.progress();
             tokio::select! {
                 report = verification.finished() => break report.ok_or_else(|| {
-                    CommandError::new(Exit::Error, "the hold was closed before everything was read")
+                    CommandError::new(Exit::Error, "the data manager was closed before verification finished")
                 }),
                 exit = stop.received() => {
-                    break Err(CommandError::new(exit, "stopped before everything was read"));
+                    break Err(CommandError::new(exit, "stopped before verification finished"));
                 }
                 _ = ticks.tick() => {
                     progress.show(clock.monotonic().saturating_sub(began), &overall_progress(verified), &[]);
@@ -150,11 +151,11 @@ fn print_summary(notes: &Notes, report: &VerifyReport) {
     let are = if report.sound == 1 { "is" } else { "are" };
     let were = if damaged == 1 { "was" } else { "were" };
     let bytes = show_bytes(report.bytes);
-    notes.note(&format!("{sound} {are} sound, {damaged} {were} damaged; {bytes} were read"));
+    notes.note(&format!("{sound} {are} intact, {damaged} {were} corrupt; {bytes} were read"));
     if report.without_digest > 0 {
         let count = report.without_digest;
         notes.note(&format!(
-            "{count} chunks of other programs have no digests: only their lengths were checked"
+            "{count} chunks from other programs have no digests: only their sizes were checked"
         ));
     }
 }
@@ -171,7 +172,8 @@ fn warn_quarantined_chunks(OperationContext { hold, settings, notes, .. }: &Oper
     let shown = absent.iter().take(QUARANTINED_SHOWN_MAX).map(String::as_str).collect::<Vec<_>>().join(", ");
     let more = if absent.len() > QUARANTINED_SHOWN_MAX { " and others" } else { "" };
     notes.note(&format!(
-        "found damaged and not here since: {shown}{more}; what is left of them is kept in .quarantine, which you may empty"
+        "found corrupt earlier, and not replaced since: {shown}{more}; the remaining files are in \
+         .quarantine, which you can empty"
     ));
 }
 
@@ -191,8 +193,8 @@ pub(crate) fn damaged_chunks(hold: &Hold, report: &VerifyReport, settling: &Sett
         _ if settling.is_ready(id) => None,
         Some(error) if is_remote(id) => Some(format!("{error}; {PRESIGNED_URL_HINT}")),
         Some(error) => Some(error.clone()),
-        None if settling.is_wanted(id) => Some("it has not come yet".to_owned()),
-        None => Some("its source is not known, so it cannot be fetched again".to_owned()),
+        None if settling.is_wanted(id) => Some("its download has not finished".to_owned()),
+        None => Some("its source is unknown, so it cannot be downloaded again".to_owned()),
     };
     report
         .damaged

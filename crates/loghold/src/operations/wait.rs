@@ -32,16 +32,18 @@ impl Operation for WaitArguments {
         let uncovered: Vec<_> = gaps.into_iter().filter(|gap| !is_downloading(gap)).collect();
         if !uncovered.is_empty() {
             let shown = format_block_ranges(&uncovered);
-            let message = format!("blocks {shown} of {dataset} are not here, and nothing downloads them");
+            let message = format!(
+                "blocks {shown} of {dataset} are not available locally, and are not being downloaded"
+            );
             return Err(
-                CommandError::new(Exit::Incomplete, message).hint("fetch them with `loghold chunk get`")
+                CommandError::new(Exit::Incomplete, message).hint("download them with `loghold chunk get`")
             );
         }
         wait_for(work, self, downloading)?;
         let view = hold.find_range(dataset.id, blocks.clone());
         let range = format_block_range(blocks);
         let chunks = counted(view.chunks.len(), "chunk");
-        work.notes.note(&format!("blocks {range} of {dataset} are here, in {chunks}"));
+        work.notes.note(&format!("blocks {range} of {dataset} are available locally, in {chunks}"));
         Ok(())
     }
 }
@@ -74,7 +76,8 @@ fn wait_for(
     if gaps.is_empty() {
         return Ok(());
     }
-    let missing = format!("blocks {} of {} are not here", format_block_ranges(&gaps), arguments.dataset);
+    let missing =
+        format!("blocks {} of {} are not available locally", format_block_ranges(&gaps), arguments.dataset);
     let failure = match end {
         DownloadEnd::Stopped(exit) => CommandError::new(exit, format!("stopped: {missing}")),
         DownloadEnd::TimedOut => CommandError::new(Exit::TimedOut, format!("timed out: {missing}")),

@@ -53,7 +53,7 @@ impl Subject {
             }
             None => IdPrefix::parse(&arguments.subject).map(Subject::Chunk).map_err(|problem| {
                 CommandError::usage(format!("{:?}: {problem}", arguments.subject))
-                    .hint("ask of a block with `loghold chunk why DATASET BLOCK`")
+                    .hint("to look up a block, run `loghold chunk why DATASET BLOCK`")
             }),
         }
     }
@@ -63,5 +63,5 @@ pub(crate) fn find_by_prefix(hold: &Hold, prefix: &IdPrefix) -> CommandResult<Ch
     let statuses = all_statuses(hold);
     let id = prefix.resolve(&statuses.iter().map(|status| status.id).collect())?;
     let status = statuses.into_iter().find(|status| status.id == id);
-    status.ok_or_else(|| CommandError::new(Exit::NotFound, "the chunk has just gone"))
+    status.ok_or_else(|| CommandError::new(Exit::NotFound, "the chunk was just removed"))
 }

@@ -14,8 +14,8 @@ use serde::Serialize;
 pub(crate) fn warn_if_lossy(plan: &Plan, notes: &Notes) {
     if plan.retain == Retain::Unsealed && !plan.keeps_records() {
         notes.note(
-            "retain = \"unsealed\" removes sealed records from the log, and no table keeps what the columns do not name: add one with \
-             columns = \"raw\" to keep it",
+            "retain = \"unsealed\" removes sealed records from the log, and fields without a column are \
+             then lost: add a table with columns = \"raw\" to keep them",
         );
     }
 }
@@ -35,11 +35,11 @@ pub(crate) fn report_dropped_values(notes: &Notes, untaken: &Untaken) {
     ));
 }
 
-const REJECTED: &str = "fitted no table and went to _rejected.parquet";
+const REJECTED: &str = "matched no table and went to _rejected.parquet";
 
-pub(crate) const UNPLACED: &str = "cannot be placed";
+pub(crate) const UNPLACED: &str = "cannot be assigned to a block";
 
-pub(crate) const LOST_RACE: &str = "another sealer was first; continuing after it";
+pub(crate) const LOST_RACE: &str = "another sealer published this chunk first; continuing after it";
 
 /// Prints a newly sealed chunk, and reports the records that were rejected from it.
 pub(crate) fn print_sealed(
@@ -54,7 +54,7 @@ pub(crate) fn print_sealed(
 }
 
 pub(crate) fn maintenance_failed_message(error: &Error) -> String {
-    format!("merging or removing files has failed, and is tried again: {error}")
+    format!("compaction or file deletion failed, and will be retried: {error}")
 }
 
 /// Returns a message if sealing waits for a relay, which replicates the log to NATS. Only records that NATS has

@@ -48,7 +48,8 @@ pub(crate) fn seal_progress(plan: &Plan, log: &Reader, store: &Store) -> Command
         && let Some(misfits) = sealer::unplaced(plan, log, diagnosis.sealed.as_ref())?
     {
         let Misfits { records, first, reason, .. } = misfits;
-        reasons.push(format!("{records} records cannot be placed, the first is {first}: {reason}"));
+        reasons
+            .push(format!("{records} records cannot be assigned to a block, the first is {first}: {reason}"));
     }
     let (trial, untaken) = match diagnosis.state {
         SealState::Halted(_) => (None, None),
@@ -101,17 +102,18 @@ fn waiting_reason(plan: &Plan, diagnosis: &Why) -> String {
         return "all records of the log are sealed".to_string();
     }
     match plan.finality {
-        Finality::Mark => "what is final is known to the process that writes the log".to_string(),
+        Finality::Mark => "only the process that writes the log knows which records are final".to_string(),
         Finality::Lag(lag) if diagnosis.pending.records == 0 => {
             format!(
-                "no block is whole and final: {lag} more have to follow one; if the log is complete, `seal --end` seals it"
+                "no block is complete and final: a block is final after {lag} more blocks; if the log is \
+                 complete, `seal --end` seals it"
             )
         }
         Finality::Lag(_) => {
             let records = plan.cut.records.map(|records| format!("{records} records"));
             let age = plan.cut.age.map(|age| format!("an age of {} s", age.as_secs()));
             let limits = [records, Some(format!("{} bytes", plan.cut.bytes)), age];
-            format!("a chunk ends with {}", limits.into_iter().flatten().collect::<Vec<_>>().join(" or "))
+            format!("a chunk is sealed at {}", limits.into_iter().flatten().collect::<Vec<_>>().join(" or "))
         }
     }
 }

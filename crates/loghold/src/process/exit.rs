@@ -14,17 +14,17 @@ pub(crate) const EXIT_CODES: &str = "\
 Exit codes:
   0    success
   1    error
-  2    wrong options or input
+  2    invalid options or input
   3    not found
   4    incomplete: a part is missing
-  5    corrupt: damage was found, and could not be repaired
-  6    a source or a store fails
+  5    corrupt data was found, and could not be repaired
+  6    a source or a store failed
   7    the disk is full
   8    another process uses the data directory, or writes the log
   9    timed out
   126  `with` cannot run the command; 127: there is no such command
   130  stopped by ^C; 143: by SIGTERM. The next run continues with what was downloaded
-  141  the reader of stdout has ended";
+  141  the reader of stdout has exited";
 
 /// The exit codes. Their values are a stable interface, because scripts depend on them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -60,7 +60,7 @@ pub(crate) struct CommandError {
     pub(crate) hint: Option<String>,
 }
 
-const OPEN_FILES_HINT: &str = "allow more open files: `ulimit -n 1024`";
+const OPEN_FILES_HINT: &str = "raise the open file limit: `ulimit -n 1024`";
 
 /// The result of a command, and of most functions that commands call.
 pub(crate) type CommandResult<T> = Result<T, CommandError>;
@@ -96,23 +96,29 @@ impl From<Error> for CommandError {
         let message = error.to_string();
         match error.kind() {
             ErrorKind::Invalid => CommandError::usage(message),
-            ErrorKind::Conflict => CommandError::new(Exit::Error, message)
-                .hint("an id names immutable content: give the new content a new id, or remove the old chunk first"),
+            ErrorKind::Conflict => CommandError::new(Exit::Error, message).hint(
+                "a chunk id identifies immutable content: give the new content a new id, or remove the old \
+                 chunk first",
+            ),
             ErrorKind::Missing => CommandError::new(Exit::NotFound, message),
-            ErrorKind::Locked => CommandError::new(Exit::Locked, message)
-                .hint("one process at a time may own a data directory: end the other one, or use another --data-dir"),
+            ErrorKind::Locked => CommandError::new(Exit::Locked, message).hint(
+                "only one process can own a data directory: stop the other process, or use another \
+                 --data-dir",
+            ),
             ErrorKind::Full => CommandError::new(Exit::DiskFull, message)
-                .hint("free some space and run the same command again: what was fetched is kept"),
-            ErrorKind::Corrupt => {
-                CommandError::new(Exit::Corrupt, message).hint("run `loghold chunk verify` to find and heal damage")
-            }
+                .hint("free some disk space and run the same command again: downloaded data is kept"),
+            ErrorKind::Corrupt => CommandError::new(Exit::Corrupt, message)
+                .hint("run `loghold chunk verify` to find and repair corrupt chunks"),
             ErrorKind::Source => CommandError::new(Exit::SourceFails, message),
             ErrorKind::TimedOut => CommandError::new(Exit::TimedOut, message),
             _ => {
                 let cause = error.source().and_then(|cause| cause.downcast_ref::<io::Error>());
                 let is_absent = cause.is_some_and(|cause| cause.kind() == io::ErrorKind::NotFound);
                 let exit = if is_absent { Exit::NotFound } else { Exit::Error };
-                CommandError { hint: cause.and_then(data_dir_hint).map(str::to_owned), ..CommandError::new(exit, message) }
+                CommandError {
+                    hint: cause.and_then(data_dir_hint).map(str::to_owned),
+                    ..CommandError::new(exit, message)
+                }
             }
         }
     }
@@ -131,9 +137,9 @@ fn data_dir_hint(error: &io::Error) -> Option<&'static str> {
             Some("run as the user who owns the data directory: only its owner may read it")
         }
         io::ErrorKind::ReadOnlyFilesystem => {
-            Some("mount it writable: the data directory is locked by a file in it, also to be read")
+            Some("mount the file system read-write: even reading needs a lock file in the data directory")
         }
-        io::ErrorKind::NotADirectory => Some("--data-dir names a directory"),
+        io::ErrorKind::NotADirectory => Some("--data-dir must be a directory"),
         _ => None,
     }
 }
@@ -157,27 +163,48 @@ impl From<streams::Error> for CommandError {
             Stream::Log(error) => error.clone().into(),
             Stream::Tables(error) => error.clone().into(),
             Stream::Invalid(_) | Stream::TooLarge(_) | Stream::PlanUnreadable { .. } => failure(Exit::Usage),
-            Stream::NoStream(_) => failure(Exit::NotFound).hint("`loghold streams` lists them"),
-            Stream::NameTaken { .. } => failure(Exit::Error)
-                .hint("tables ignore upper and lower case, and have _ for . and -: choose a name that differs in more"),
+            Stream::NoStream(_) => failure(Exit::NotFound).hint("`loghold streams` lists the streams"),
+            Stream::NameTaken { .. } => failure(Exit::Error).hint(
+                "table names are case-insensitive, and replace . and - with _: choose a name that differs \
+                 in other characters",
+            ),
             Stream::TooManyStreams(_) => {
                 failure(Exit::Error).hint("remove one with `loghold stream rm`, or raise --streams-max")
             }
-            Stream::Unconfirmed { .. } => failure(Exit::Usage).hint("add --yes to do so (`yes=true` over HTTP)"),
-            Stream::DiskFull { .. } => failure(Exit::DiskFull).hint("nothing has changed: make room, and try again"),
-            Stream::Superseded(_) => failure(Exit::Error).hint("start the daemon once with --take-over, which sets that stream aside"),
+            Stream::Unconfirmed { .. } => {
+                failure(Exit::Usage).hint("add --yes to confirm (`yes=true` over HTTP)")
+            }
+            Stream::DiskFull { .. } => {
+                failure(Exit::DiskFull).hint("nothing was changed: free some disk space, and retry")
+            }
+            Stream::Superseded(_) => failure(Exit::Error)
+                .hint("start the server once with --take-over, which sets that stream aside"),
             Stream::NotOwner(_) => failure(Exit::Locked),
             Stream::NoConsumer(_) | Stream::NoDataset(_) => failure(Exit::NotFound),
-            Stream::NoConsumers => failure(Exit::NotFound).hint("leave out --seen-by-all, and say what is to stay"),
+            Stream::NoConsumers => {
+                failure(Exit::NotFound).hint("omit --seen-by-all, and specify which records to keep")
+            }
             Stream::AmbiguousId(_) => failure(Exit::Error)
-                .hint("read again by the consumer's name, or give `at` of the record in the place of its id"),
+                .hint("read again by consumer name, or pass the record's `at` value instead of its id"),
             Stream::Unconsumed(_) => failure(Exit::Error).hint(
-                "remove only what they have seen with --seen-by-all, or a consumer that is not coming back with `loghold log consumers rm`; --force removes the records all the same, and they are told",
+                "use --seen-by-all to remove only consumed records, or remove an abandoned consumer with \
+                 `loghold log consumers rm`; --force removes the records anyway, and the consumers are \
+                 notified",
             ),
             Stream::Sealed(_) => failure(Exit::Error).hint(
-                "keep the sealed records, or remove them from the log all the same with --force (`force=true` over HTTP); they stay in the store",
+                "keep the sealed records, or remove them from the log anyway with --force (`force=true` \
+                 over HTTP); they stay in the store",
             ),
-            Stream::InternalConsumer(_) | Stream::PinRolledBack { .. } | Stream::WrongLog(_) | Stream::Unavailable(_) | Stream::Io(_) | Stream::DataDir(_) | Stream::KeyReused | Stream::OutOfSequence { .. } | Stream::StaleEpoch(_) | Stream::Interrupted => failure(Exit::Error),
+            Stream::InternalConsumer(_)
+            | Stream::PinRolledBack { .. }
+            | Stream::WrongLog(_)
+            | Stream::Unavailable(_)
+            | Stream::Io(_)
+            | Stream::DataDir(_)
+            | Stream::KeyReused
+            | Stream::OutOfSequence { .. }
+            | Stream::StaleEpoch(_)
+            | Stream::Interrupted => failure(Exit::Error),
         }
     }
 }
@@ -187,7 +214,7 @@ impl CommandError {
     pub(crate) fn from_truncate(error: streams::Error) -> CommandError {
         let is_trimmed = matches!(error, streams::Error::Log(rtrans::Error::Trimmed { .. }));
         let failure = CommandError::from(error);
-        if is_trimmed { failure.hint("--after 0 removes all records that are there") } else { failure }
+        if is_trimmed { failure.hint("--after 0 removes all remaining records") } else { failure }
     }
 }
 
@@ -196,17 +223,15 @@ impl From<rtrans::Error> for CommandError {
         use rtrans::Error as Log;
         let message = error.to_string();
         let (exit, hint) = match &error {
-            Log::DiskFull(_) | Log::Full { .. } => (
-                Exit::DiskFull,
-                Some("what is in the log is kept: trims, and everything that only reads, work as before"),
-            ),
-            Log::Locked { .. } => {
-                (Exit::Locked, Some("end the other process; the log can be read meanwhile"))
+            Log::DiskFull(_) | Log::Full { .. } => {
+                (Exit::DiskFull, Some("the records in the log are safe, and trims and reads still work"))
             }
+            Log::Locked { .. } => (Exit::Locked, Some("stop the other process; the log can still be read")),
             Log::Follower { .. } => (
                 Exit::Error,
                 Some(
-                    "append there; `loghold log replica` keeps this one at it, and `loghold log take-over` makes this one the first",
+                    "append to the primary; `loghold log replica` keeps this log in sync with it, and \
+                     `loghold log take-over` promotes this log to primary",
                 ),
             ),
             Log::NotALog { .. } => {
@@ -215,7 +240,7 @@ impl From<rtrans::Error> for CommandError {
             Log::Corrupt(_) => (Exit::Corrupt, Some("run `loghold log check`")),
             Log::Poisoned(error) if error.kind() == io::ErrorKind::NotFound => (
                 Exit::Error,
-                Some("the log is gone, with the records in it: restore a backup, or create a new one"),
+                Some("the log and its records no longer exist: restore a backup, or create a new log"),
             ),
             Log::Poisoned(_) => (
                 Exit::Error,
@@ -237,7 +262,10 @@ impl From<rtrans::Error> for CommandError {
                 ),
                 io::ErrorKind::ReadOnlyFilesystem => (
                     Exit::Error,
-                    Some("mount it writable; a log there can be read, checked and copied as it is"),
+                    Some(
+                        "mount the file system read-write; a read-only log can still be read, checked and \
+                         copied",
+                    ),
                 ),
                 _ => (Exit::Error, None),
             },

@@ -16,7 +16,7 @@ pub(crate) fn read_input(path: &Path, bytes_max: usize) -> CommandResult<Vec<u8>
         open(path).and_then(|file| read_file(file, bytes_max))
     };
     let bytes = bytes.map_err(|error| CommandError::io(format!("reading {shown}"), &error))?;
-    bytes.ok_or_else(|| CommandError::usage(format!("{shown} is longer than {} MiB", bytes_max >> 20)))
+    bytes.ok_or_else(|| CommandError::usage(format!("{shown} is larger than {} MiB", bytes_max >> 20)))
 }
 
 /// Like [`read_input`], but strips a byte order mark and converts UTF-16 to UTF-8.
@@ -32,8 +32,8 @@ pub(crate) fn read_secrets(path: &Path, bytes_max: usize) -> CommandResult<Vec<u
         name.contains(':') || (name.len() >= 16 && !name.starts_with('/') && !name.contains('.'));
     read_text(path, bytes_max).map_err(|failure| match open(path) {
         Err(error) if may_be_secret && error.kind() == io::ErrorKind::NotFound => {
-            CommandError::io("reading the file of keys or tokens", &error)
-                .hint("the option takes the name of a file, and not the secret itself")
+            CommandError::io("reading the key or token file", &error)
+                .hint("the option expects a file name, not the secret itself")
         }
         _ => failure,
     })

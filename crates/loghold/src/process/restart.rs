@@ -38,5 +38,5 @@ fn restart_with_env(variables: &[(&str, &str)]) -> CommandError {
     if let Ok(program) = std::env::current_exe() {
         drop(exec(program));
     }
-    CommandError::io("starting the program anew", &exec("/proc/self/exe".into()))
+    CommandError::io("restarting the program", &exec("/proc/self/exe".into()))
 }

@@ -15,10 +15,12 @@ pub(crate) fn sealing_error_message(error: &Error) -> String {
 /// Returns the hint for a first chunk that was not sealed because its records do not match the plan.
 pub(crate) fn first_chunk_hint(doubt: &str) -> &'static str {
     if doubt.contains("no JSON") {
-        "nothing was sealed. Columns are made from JSON records: for CSV, append what this prints: duckdb -c \"COPY (FROM 'x.csv') TO \
-         '/dev/stdout' (FORMAT json)\". A table with columns = \"raw\" takes any record"
+        "nothing was sealed. Columns are extracted from JSON records: for CSV, append the output of: \
+         duckdb -c \"COPY (FROM 'x.csv') TO '/dev/stdout' (FORMAT json)\". A table with columns = \"raw\" \
+         accepts any record"
     } else {
-        "nothing was sealed. Mend the plan, and try it with `loghold seal --why` until the records fit; --force seals them as they are"
+        "nothing was sealed. Fix the plan, and test it with `loghold seal --why` until the records match; \
+         --force seals them as they are"
     }
 }
 
@@ -29,34 +31,39 @@ impl From<Error> for CommandError {
             Error::Plan { .. } => (Exit::Usage, None),
             Error::Store { .. } => (Exit::SourceFails, None),
             Error::StoreRefused { .. } => {
-                (Exit::SourceFails, Some("try another with `loghold store check URL`"))
+                (Exit::SourceFails, Some("test another store with `loghold store check URL`"))
             }
             Error::Damaged { .. } => {
-                (Exit::Corrupt, Some("`loghold store check URL` names all that is wrong with a store"))
+                (Exit::Corrupt, Some("`loghold store check URL` lists all problems in a store"))
             }
             Error::Log(rtrans::Error::Corrupt(_)) => (Exit::Corrupt, None),
             Error::Log(rtrans::Error::Locked { .. }) => (
                 Exit::Locked,
-                Some("a plan with finality \"mark\" or retain \"unsealed\" needs the log for itself"),
+                Some(
+                    "a plan with finality \"mark\" or retain \"unsealed\" needs exclusive access to the log",
+                ),
             ),
             Error::Log(rtrans::Error::NotALog { .. }) => (Exit::NotFound, None),
             Error::Log(rtrans::Error::DiskFull(_)) => (Exit::DiskFull, None),
             Error::Halted(Halt::StoreBehind { sealed: None, .. }) => (
                 Exit::Error,
                 Some(
-                    "if the store had chunks, put it back from a backup. To seal this log into a second dataset, give the plan another `consumer`, such as consumer = \"sealer-2\"",
+                    "if the store had chunks, restore it from a backup. To seal this log into a second \
+                     dataset, give the plan another `consumer`, such as consumer = \"sealer-2\"",
                 ),
             ),
             Error::Halted(Halt::StoreBehind { .. }) => (
                 Exit::Error,
                 Some(
-                    "put the missing manifests back, or let `loghold store continue --force` seal their records again",
+                    "restore the missing manifests, or run `loghold store continue --force` to seal their \
+                     records again",
                 ),
             ),
             Error::Halted(Halt::LogDiffers { .. }) => (
                 Exit::Error,
                 Some(
-                    "sealed chunks stay. Name the log that was sealed, or let this one go on: loghold store continue --plan PLAN --log DIR",
+                    "sealed chunks are kept. Name the log that was sealed, or continue with this one: \
+                     loghold store continue --plan PLAN --log DIR",
                 ),
             ),
             Error::Halted(Halt::NumberFell { .. }) => (
@@ -66,7 +73,8 @@ impl From<Error> for CommandError {
             Error::Halted(_) => (
                 Exit::Error,
                 Some(
-                    "sealed chunks stay; the same command continues when the log is repaired (`--why` shows the state)",
+                    "sealed chunks are kept; run the same command after the log is repaired (`--why` shows \
+                     the state)",
                 ),
             ),
             _ => (Exit::Error, None),

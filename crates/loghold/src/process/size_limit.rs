@@ -13,8 +13,8 @@ pub(crate) fn with_size_limit_hint(error: CommandError) -> CommandError {
         error.message.contains(&efbig) || error.hint.as_ref().is_some_and(|hint| hint.contains(&efbig));
     match host::file_bytes_max() {
         Some(bytes) if is_too_large => error.hint(format!(
-            "this process may not write files of more than {}: raise the limit with `ulimit -f`, or with \
-             LimitFSIZE in a unit of systemd",
+            "this process may not write files larger than {}: raise the limit with `ulimit -f`, or with \
+             LimitFSIZE in the systemd unit",
             show_bytes(bytes)
         )),
         _ => error,

@@ -16,7 +16,7 @@ pub(crate) fn ensure_store_exists(store: &str) -> CommandResult<()> {
     let failure = CommandError::new(Exit::NotFound, format!("there is no directory {}", path.display()));
     Err(match suggest_path(&path) {
         Some(similar) => failure.hint(format!("did you mean {}?", similar.display())),
-        None => failure.hint("`loghold seal` makes it when it seals the first chunk"),
+        None => failure.hint("`loghold seal` creates the directory when it seals the first chunk"),
     })
 }
 

@@ -69,7 +69,7 @@ impl Cluster {
     }
 
     pub(crate) fn log_retry(&self, reason: &str) {
-        self.notes.note(&format!("waits, and tries again: {reason}"));
+        self.notes.note(&format!("waiting to retry: {reason}"));
     }
 
     /// Returns the NATS subject of a timeline (writer epoch). The JetStream stream accepts only one subject at a time,
@@ -139,16 +139,18 @@ impl Cluster {
                         rest.split(|letter: char| !letter.is_ascii_digit()).next()?.parse().ok()
                     });
                     return end.ok_or_else(|| {
-                        transient(format!("a server does not say where the stream ends: {text}"))
+                        transient(format!("a NATS server did not report the end of the stream: {text}"))
                     });
                 }
                 // Retry, because the JetStream stream was just reconfigured to accept another subject, and that may not
                 // have reached all NATS servers yet.
                 Err(_) => tokio::time::sleep(Duration::from_millis(50)).await,
-                Ok(_) => return Err(transient("a server took a message that it had to refuse")),
+                Ok(_) => {
+                    return Err(transient("a NATS server accepted a message that it should have rejected"));
+                }
             }
         }
-        Err(transient("the servers take no records of this timeline yet"))
+        Err(transient("the NATS servers do not accept records of this timeline yet"))
     }
 
     /// Connects to the cluster, and rejects servers that could lose an acknowledged record.
@@ -174,8 +176,8 @@ impl Cluster {
         }
         let client = options.connect(servers).await.map_err(|error| match error.kind() {
             ConnectErrorKind::AuthorizationViolation | ConnectErrorKind::Authentication => Error::Unsafe(format!(
-                "the servers refuse the login ({error}): give --creds FILE, or user and password in the address, as in \
-                 nats://user:password@one:4222"
+                "NATS authentication failed ({error}): give --creds FILE, or put the user and password in \
+                 the address, as in nats://user:password@one:4222"
             )),
             ConnectErrorKind::Configuration | ConnectErrorKind::ServerParse => Error::Unsafe(error.to_string()),
             _ => transient(error),
@@ -184,7 +186,8 @@ impl Cluster {
         if parse_version(&version) < VERSION_MIN.to_vec() {
             let [major, minor, patch] = VERSION_MIN;
             let message = format!(
-                "a server has version {version}, and earlier ones than {major}.{minor}.{patch} can lose acknowledged records: upgrade it"
+                "a NATS server has version {version}, and versions before {major}.{minor}.{patch} can lose \
+                 acknowledged records: upgrade it"
             );
             return Err(Error::Unsafe(message));
         }
@@ -201,11 +204,15 @@ impl Cluster {
             return Err(transient(reason));
         }
         for reason in unreachable {
-            self.notes
-                .note(&format!("{reason}: it is not known whether this server syncs before it answers"));
+            self.notes.note(&format!(
+                "{reason}: cannot verify that this NATS server calls fsync before it acknowledges"
+            ));
         }
         if self.monitors.is_empty() {
-            self.notes.note("it is not known whether the servers sync before they answer: name their monitoring addresses with --monitor");
+            self.notes.note(
+                "cannot verify that the NATS servers call fsync before they acknowledge: give their \
+                 monitoring addresses with --monitor",
+            );
         }
         let context = jetstream::ContextBuilder::new()
             .timeout(REQUEST_TIMEOUT)
@@ -243,7 +250,7 @@ impl Cluster {
 /// Rejects a stream whose configuration could lose acknowledged records, and lists all settings to change.
 fn ensure_durable_config(config: &Config, replicas: usize) -> Result<(), Error> {
     let is_default_persistence = config.persist_mode.is_none_or(|mode| mode == PersistenceMode::Default);
-    let more_replicas = format!("`num_replicas` to {replicas}, or name fewer with --replicas");
+    let more_replicas = format!("`num_replicas` to {replicas}, or lower --replicas");
     let requirements = [
         (config.storage == StorageType::File, "`storage` to file"),
         (config.retention == RetentionPolicy::Limits, "`retention` to limits"),
@@ -282,8 +289,8 @@ fn stream_error(error: &CreateStreamError) -> Error {
     match error.kind() {
         CreateStreamErrorKind::JetStream(rejection) if PERMANENT_ERRORS.contains(&rejection.error_code()) => {
             let is_single_server = rejection.error_code() == ErrorCode::STREAM_REPLICAS_NOT_SUPPORTED;
-            let hint = if is_single_server { ": a single server takes --replicas 1" } else { "" };
-            Error::Unsafe(format!("the servers refuse the stream: {rejection}{hint}"))
+            let hint = if is_single_server { ": a single server needs --replicas 1" } else { "" };
+            Error::Unsafe(format!("the NATS servers rejected the stream: {rejection}{hint}"))
         }
         _ => transient(error),
     }
@@ -313,19 +320,21 @@ async fn ensure_sync_always(monitor: &str) -> Result<(), Error> {
     };
     let response = timeout(REQUEST_TIMEOUT, exchange)
         .await
-        .map_err(|_| Error::Transient(format!("{address} does not answer")))?;
+        .map_err(|_| Error::Transient(format!("{address} does not respond")))?;
     let response = response.map_err(|error| Error::Transient(format!("{address}: {error}")))?;
     let body = response.split_once("\r\n\r\n").map(|(_, body)| body).unwrap_or_default();
     let status: Value = serde_json::from_str(body).map_err(|_| {
-        Error::Unsafe(format!("{address} is no monitoring address of a server with JetStream"))
+        Error::Unsafe(format!("{address} is not the monitoring address of a NATS server with JetStream"))
     })?;
     if status.pointer("/config/sync_always") == Some(&Value::Bool(true)) {
         return Ok(());
     }
     if status.pointer("/disabled") == Some(&Value::Bool(true)) {
-        return Err(Error::Transient(format!("JetStream is off at {address}, as when its disk is full")));
+        return Err(Error::Transient(format!(
+            "JetStream is disabled at {address}, possibly because its disk is full"
+        )));
     }
-    let problem = "answers before it syncs, so that a power cut takes acknowledged records";
+    let problem = "acknowledges before fsync, so a power failure can lose acknowledged records";
     Err(Error::Unsafe(format!(
         "the server at {address} {problem}: set `jetstream {{ sync_interval: always }}`"
     )))

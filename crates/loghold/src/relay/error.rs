@@ -12,17 +12,17 @@ pub(crate) enum Error {
     #[error("{0}")]
     Unsafe(String),
     /// The JetStream stream and the local log have different records with the same id.
-    #[error("record {id} of the stream is another one than that of the log ({what}): they are two logs")]
+    #[error("record {id} differs between the stream and the log ({what}): they are different logs")]
     OtherLog { id: u64, what: String },
     /// The JetStream stream and the local log are identical up to record `after`, and differ from there on.
-    #[error("the stream and this log are the same up to record {after}, and have others after it")]
+    #[error("the stream and this log are identical up to record {after}, and diverge after it")]
     Diverged { after: u64 },
     /// This relay is fenced: another machine has taken over the JetStream stream, and sends its own records after
     /// `after`.
-    #[error("another machine has taken the stream over after record {after}")]
+    #[error("another machine took over the stream after record {after}")]
     Fenced { after: u64 },
     /// A range of records cannot be replicated, because neither the JetStream stream nor the local log has it any more.
-    #[error("records {first} to {last} are neither in the stream nor in the log any more")]
+    #[error("records {first} to {last} are no longer in the stream or in the log")]
     Gone { first: u64, last: u64 },
     /// The NATS servers permanently reject a record, because it is too large.
     #[error("record {id} cannot be sent: {what}")]

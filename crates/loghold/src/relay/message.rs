@@ -32,12 +32,12 @@ pub(crate) fn verify(id: u64, headers: Option<&HeaderMap>, bytes: &[u8]) -> Resu
     let text =
         |name: &str| headers.and_then(|headers| headers.get(name)).map(|value| value.as_str().to_owned());
     let type_no =
-        text(TYPE).map_or(Ok(0), |text| text.parse()).map_err(|_| "its type is no number".to_owned())?;
+        text(TYPE).map_or(Ok(0), |text| text.parse()).map_err(|_| "its type is not an integer".to_owned())?;
     let expected = text(CRC).and_then(|text| u32::from_str_radix(&text, 16).ok());
     match expected {
         None => Err("it has no checksum, and was sent by another program".to_owned()),
         Some(expected) if expected == checksum(id, TypeNo(type_no), bytes) => Ok(TypeNo(type_no)),
-        Some(_) => Err("its bytes do not fit their checksum".to_owned()),
+        Some(_) => Err("checksum mismatch".to_owned()),
     }
 }
 

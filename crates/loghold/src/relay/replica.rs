@@ -82,7 +82,8 @@ impl Replica {
         let mut last = self.log.next_id().get() - 1;
         if state.last_sequence < last {
             return Err(transient(format!(
-                "the stream ends with record {}, and this log with {last}: its relay sends the others again",
+                "the stream ends with record {}, and this log with {last}: waiting for the relay to resend \
+                 the missing records",
                 state.last_sequence
             )));
         }
@@ -110,11 +111,11 @@ impl Replica {
                 // No message arrived in time. Ask whether the stream has newer records, because the NATS client is slow
                 // to notice that the delivering server has died.
                 if stream.get_info().await.map_err(transient)?.state.last_sequence > last {
-                    return Err(transient("the servers send nothing, though they have more records"));
+                    return Err(transient("the NATS servers have more records, but are not sending them"));
                 }
                 continue;
             };
-            let messages = next.ok_or_else(|| transient("the servers have ended the stream of records"))?;
+            let messages = next.ok_or_else(|| transient("the NATS servers closed the subscription"))?;
             let mut records: Vec<(TypeNo, Message)> = Vec::new();
             for message in messages {
                 let message = message.map_err(transient)?;
@@ -139,7 +140,7 @@ impl Replica {
                     }
                     records.push((type_no, message));
                 } else {
-                    return Err(transient(format!("record {id} came where another one was to come")));
+                    return Err(transient(format!("record {id} arrived out of order")));
                 }
             }
             last = self.append(last, timeline, &records)?;

@@ -103,7 +103,7 @@ impl Relay {
                 }
                 Some(next) = acks.next(), if !acks.is_empty() => self.acked = self.window.on_ack(next)?,
                 read = records.recv(), if acks.len() < self.window.0 => {
-                    let (record, place) = read.ok_or_else(|| transient("the log is read again"))??;
+                    let (record, place) = read.ok_or_else(|| transient("reopening the log reader"))??;
                     let id = record.id.get();
                     let mut headers = message::headers(id, record.type_no, &record.bytes);
                     if place.timeline() != taken_by {
@@ -169,10 +169,10 @@ impl Relay {
             return Err(Error::Gone { first: last + 1, last: first - 1 });
         }
         if last < self.acked {
-            let what = format!("the servers have lost records {} to {}", last + 1, self.acked);
+            let what = format!("the NATS servers have lost records {} to {}", last + 1, self.acked);
             self.cluster
                 .notes
-                .note(&format!("{what}, which they had acknowledged: they are sent again from this log"));
+                .note(&format!("{what}, which they had acknowledged: resending them from this log"));
         }
         if let (Some(id), Some(remote)) = (TransId::new(last).filter(|id| id.get() >= first), remote) {
             let type_no = message::verify(last, Some(&remote.headers), &remote.payload);
@@ -199,7 +199,7 @@ impl Relay {
         }
         match self.cluster.last_common_record(stream, &self.log).await {
             Ok(0) => {
-                Error::OtherLog { id: 1, what: "this log never had what the stream takes now".to_owned() }
+                Error::OtherLog { id: 1, what: "this log never had the stream's current timeline".to_owned() }
             }
             Ok(after) => Error::Fenced { after },
             Err(error) => error,

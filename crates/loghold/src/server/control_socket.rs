@@ -101,7 +101,7 @@ impl ControlSocket {
                 let until = Cancellation::on_close([gone, self.running.clone()]);
                 let result = match body {
                     Ok(body) => self.dispatch(&name, &body.to_bytes(), &writer, until),
-                    Err(_) => Err(CommandError::usage("so much cannot be asked at once: split the input")),
+                    Err(_) => Err(CommandError::usage("the request is too large: split the input")),
                 };
                 // Remove the chunks that the hold no longer wants from the persisted list of pending downloads before
                 // responding. Otherwise a server that is killed afterwards would download chunks again that this
@@ -152,8 +152,9 @@ impl ControlSocket {
             WaitArguments::NAME => self.run_operation::<WaitArguments>(request, writer, until),
             WhyArguments::NAME => self.run_operation::<WhyArguments>(request, writer, until),
             _ => {
-                let message = format!("`loghold serve` is of another version: it knows no {name}");
-                Err(CommandError::new(Exit::Error, message).hint("restart it"))
+                let message =
+                    format!("`loghold serve` runs a different version, which does not support {name}");
+                Err(CommandError::new(Exit::Error, message).hint("restart the server"))
             }
         }
     }
@@ -170,7 +171,8 @@ impl ControlSocket {
         for name in &request.download_options {
             if !self.server.current().config.settings.download_options().any(|option| option == name) {
                 notes.note(&format!(
-                    "--{name} has no effect here: `loghold serve` owns the data directory and downloads as it was started"
+                    "--{name} has no effect here: `loghold serve` owns the data directory, and downloads \
+                     with its own settings"
                 ));
             }
         }
@@ -204,7 +206,8 @@ fn ensure_same_store_environment<O>(request: &OperationRequest<O>) -> CommandRes
         return Ok(());
     };
     let message = format!(
-        "{name} differs from that of `loghold serve`, which owns the data directory and would ask the store with its own"
+        "{name} differs from its value in `loghold serve`, which owns the data directory and would access \
+         the store with its own value"
     );
     Err(CommandError::usage(message)
         .hint("start `serve` with the same variables, or unset them here to use those of `serve`"))

@@ -109,8 +109,10 @@ fn read_tls_config(auth: &AuthConfig) -> CommandResult<Option<rustls::ServerConf
 fn read_tokens(file: &Path) -> CommandResult<Tokens> {
     let text = String::from_utf8(read_secrets(file, FILE_BYTES_MAX)?).unwrap_or_default();
     Tokens::parse(&text).map_err(|reason| {
-        CommandError::usage(format!("{} {reason}", display_name(file)))
-            .hint("a line is TOKEN, or TOKEN name=NAME and scopes; `openssl rand -hex 32` makes a token")
+        CommandError::usage(format!("{} {reason}", display_name(file))).hint(
+            "each line must be TOKEN, or TOKEN name=NAME and scopes; generate a token with `openssl rand \
+             -hex 32`",
+        )
     })
 }
 
@@ -158,21 +160,21 @@ impl Sockets {
         let s3 = (serves_s3 || inherited.s3.is_some()).then(|| {
             let exposure = Exposure {
                 danger: "read the buckets with your credentials",
-                hint: "use an address at 127.0.0.1, or limit access with --keys",
+                hint: "listen on 127.0.0.1, or require authentication with --keys",
             };
             listen(config.s3, "--s3", inherited.s3, credentials.keys.is_some(), exposure, &mut ports)
         });
         let http = config.http.map(|address| {
             let exposure = Exposure {
-                danger: "see what is here",
-                hint: "let it listen at 127.0.0.1, or name a file with a token with --http-token",
+                danger: "use the HTTP API",
+                hint: "listen on 127.0.0.1, or require authentication with --http-token FILE",
             };
             listen(address, "--http", inherited.http, credentials.tokens.is_some(), exposure, &mut ports)
         });
         let postgres = config.postgres.map(|address| {
             let exposure = Exposure {
                 danger: "read all tables",
-                hint: "let it listen at 127.0.0.1, or name a file with a token with --http-token",
+                hint: "listen on 127.0.0.1, or require authentication with --http-token FILE",
             };
             listen(
                 address,
@@ -240,7 +242,7 @@ fn listen_kafka(
 ) -> CommandResult<Option<Socket>> {
     let exposure = Exposure {
         danger: "read and write all streams",
-        hint: "let it listen at 127.0.0.1, or name a file with a token with --http-token",
+        hint: "listen on 127.0.0.1, or require authentication with --http-token FILE",
     };
     let mut open = |address| listen(address, "--kafka", None, credentials.tokens.is_some(), exposure, ports);
     match config.kafka.listener {
@@ -249,7 +251,7 @@ fn listen_kafka(
             Ok(socket) => Ok(Some(socket)),
             Err(error) => {
                 notes.note(&format!(
-                    "Kafka's clients cannot connect, until --kafka names a free address: {}",
+                    "Kafka clients cannot connect until --kafka is set to a free address: {}",
                     error.message
                 ));
                 Ok(None)
@@ -265,7 +267,7 @@ fn inherited_sockets(serves_s3: bool) -> CommandResult<PerPort<Socket>> {
     let mut inherited = ListenFd::from_env();
     let mut take = |index| {
         let taken = if index < inherited.len() { inherited.take_tcp_listener(index) } else { Ok(None) };
-        taken.map_err(|error| CommandError::io("taking over a socket of LISTEN_FDS", &error))
+        taken.map_err(|error| CommandError::io("inheriting a socket from LISTEN_FDS", &error))
     };
     match take(1)? {
         None if !serves_s3 => Ok(PerPort { s3: None, http: take(0)?, kafka: None, postgres: None }),
@@ -287,13 +289,13 @@ fn listen(
     // actual address.
     let bound = match &inherited {
         Some(socket) => {
-            socket.local_addr().map_err(|error| CommandError::io("looking at the socket", &error))?
+            socket.local_addr().map_err(|error| CommandError::io("reading the socket's address", &error))?
         }
         None => address,
     };
     if !has_authentication && !bound.ip().is_loopback() {
         let Exposure { danger, hint } = exposure;
-        return Err(CommandError::usage(format!("whoever reaches {bound} would {danger}")).hint(hint));
+        return Err(CommandError::usage(format!("anyone who can reach {bound} could {danger}")).hint(hint));
     }
     let socket = inherited.map_or_else(|| bind(address, option, ports), Ok)?;
     ports.insert(bound.port(), option);
@@ -306,9 +308,11 @@ fn bind(address: SocketAddr, option: &str, ports: &OwnPorts) -> CommandResult<So
         if error.kind() == std::io::ErrorKind::AddrInUse {
             failure.hint(match ports.get(&address.port()) {
                 Some(other) => {
-                    format!("{other} has this port too: give another one with {option} or {other}")
+                    format!("{other} also uses this port: choose another port with {option} or {other}")
                 }
-                None => format!("another program has this port: end it, or give another one with {option}"),
+                None => format!(
+                    "another program is using this port: stop it, or choose another port with {option}"
+                ),
             })
         } else {
             failure

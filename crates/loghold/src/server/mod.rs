@@ -146,7 +146,8 @@ fn start(runtime: &Runtime) -> CommandResult<Exit> {
     match result {
         // A fenced server restarts itself as a standby. Under socket activation it exits, and systemd restarts it.
         Err(streams::Error::NotOwner(reason)) if !is_socket_activated => {
-            Notes::new(&config.settings).print_line(&format!("{reason}, so this one stands by"));
+            Notes::new(&config.settings)
+                .print_line(&format!("{reason}, so this server restarts as a standby"));
             Err(restart_as_fenced())
         }
         result => Ok(result?),
@@ -242,12 +243,17 @@ async fn write_handover(server: &ServerState, stopped_at: Instant) {
     {
         Ok(Ok(Ok(()))) => return,
         Ok(Ok(Err(error))) => error.to_string(),
-        _ => "it does not answer in time".to_owned(),
+        _ => "the request timed out".to_owned(),
     };
     server.notes().print_line(&if server.streams.acks_from_bucket() {
-        format!("the bucket has not heard of this stop, so a successor waits for some seconds: {reason}")
+        format!(
+            "cannot write the handover to the bucket, so the next owner will wait a few seconds: {reason}"
+        )
     } else {
-        format!("the bucket may lack the last changes, so keep the directory, and start the next daemon in it: {reason}")
+        format!(
+            "the bucket may be missing the latest changes, so keep the data directory, and start the next \
+             server in it: {reason}"
+        )
     });
 }
 
@@ -279,7 +285,7 @@ async fn run_on_supervisor(
         let _nobody_waits = done.send(());
     })?;
     finished.await.map_err(|_| {
-        CommandError::new(Exit::Error, "the settings could not be applied, because of a fault of the program")
+        CommandError::new(Exit::Error, "cannot apply the configuration because of an internal error")
     })
 }
 
@@ -290,7 +296,7 @@ fn report_startup(config: &ServerConfig, sockets: &Sockets) -> CommandResult<()>
     let is_exposed = [http, kafka, postgres].iter().flatten().any(|address| !address.ip().is_loopback());
     if config.auth.tls_cert.is_none() && is_exposed {
         Notes::new(settings)
-            .note("tokens and records cross the network unencrypted: --tls-cert protects them");
+            .note("tokens and records cross the network unencrypted: enable TLS with --tls-cert");
     }
     let served = config
         .buckets
@@ -329,12 +335,22 @@ fn print_usage_hint(server: &ServerState, sockets: &Sockets) {
     let http = sockets.addresses().http;
     server.notes().note(&match (server.streams.node_config().zip(http), current.s3.address) {
         (Some((node, http)), _) => format!(
-            "send records to {}://{http}/v1/streams/NAME/records, and query them with `loghold query`; their Parquet goes to {}/{}; ^C stops",
+            "send records to {}://{http}/v1/streams/NAME/records, and query them with `loghold query`; \
+             Parquet files go to {}/{}; `operators` is the HTTP API and web UI, and `address` is the \
+             Iceberg catalog and S3 endpoint; ^C stops",
             current.config.scheme(),
             redact_urls(node.store.url()),
             node.namespace
         ),
-        (None, Some(_)) => "engines can read now; ^C stops (`loghold serve --help` has their settings)".to_owned(),
-        (None, None) => "other commands can use this data directory; no bucket is served, as none is named; ^C stops".to_owned(),
+        (None, Some(_)) => {
+            "query engines can connect to `address`, the Iceberg catalog and S3 endpoint; ^C stops \
+             (`loghold serve --help` shows their settings)"
+                .to_owned()
+        }
+        (None, None) => {
+            "other commands can use this data directory; no bucket is configured, so none is served; \
+             ^C stops"
+                .to_owned()
+        }
     });
 }

@@ -265,7 +265,7 @@ impl ServerComponents for ServerState {
             ));
         }
         conditions.extend(locked(&self.reload_error).as_ref().map(|reason| {
-            let message = format!("the daemon runs with its earlier settings: {reason}");
+            let message = format!("the server is still using its previous configuration: {reason}");
             HealthCondition::new("settings_refused", message, "Correct the file, and reload the service.")
         }));
         conditions

@@ -149,9 +149,12 @@ impl Supervisor {
     pub(super) fn reload(&mut self) {
         let applied = self.try_reload();
         self.server.notes().note(&match &applied {
-            Ok(()) => "settings, plans, keys, token and certificate were read again".to_owned(),
+            Ok(()) => "reloaded the configuration, plans, keys, tokens and certificate".to_owned(),
             Err(error) => {
-                format!("settings, plans, keys, token and certificate stay as they were: {}", error.message)
+                format!(
+                    "reload failed; the configuration, plans, keys, tokens and certificate are unchanged: {}",
+                    error.message
+                )
             }
         });
         *locked(&self.server.reload_error) = applied.err().map(|error| error.message);
@@ -175,9 +178,7 @@ impl Supervisor {
     pub(super) fn apply_mount_changes(&mut self) {
         let config = Arc::clone(&self.server.current().config);
         if let Err(error) = self.apply(Arc::clone(&config), &config) {
-            self.server
-                .notes()
-                .note(&format!("the data directories could not be opened again: {}", error.message));
+            self.server.notes().note(&format!("cannot reopen the data directories: {}", error.message));
         }
     }
 
@@ -299,7 +300,7 @@ fn open_table_storage(data_dir: &Path, budget: &Budget) -> (Scratch, Option<Disk
     let scratch =
         Disk::open(&dir.join(SCRATCH_DIR)).and_then(|disk| Scratch::on_disk(disk, budget.unsealed_bytes));
     let scratch = scratch.unwrap_or_else(|error| {
-        tracing::warn!(%error, "the files of snapshots are kept in memory alone");
+        tracing::warn!(%error, "snapshot files are kept in memory only");
         Scratch::in_memory(budget.unsealed_bytes)
     });
     (scratch.within(&budget.tables), Disk::open_existing(&dir).ok())

@@ -26,14 +26,14 @@ pub(crate) fn confirm_after_input(action: &str) -> CommandResult<()> {
 }
 
 fn confirmation_required(action: &str) -> CommandError {
-    CommandError::usage(format!("this would {action}")).hint("add --yes to do so")
+    CommandError::usage(format!("this would {action}")).hint("add --yes to confirm")
 }
 
 fn prompt(action: &str, mut terminal: impl BufRead) -> CommandResult<()> {
     let (first, rest) = action.split_at_checked(1).unwrap_or_default();
     print_message(&format!("{}{}? [y/N]", first.to_uppercase(), escape_control(rest)));
     let mut reply = String::new();
-    terminal.read_line(&mut reply).map_err(|error| CommandError::io("reading the answer", &error))?;
+    terminal.read_line(&mut reply).map_err(|error| CommandError::io("reading the confirmation", &error))?;
     let agrees = matches!(reply.trim().to_ascii_lowercase().as_str(), "y" | "yes");
     if agrees { Ok(()) } else { Err(CommandError::new(Exit::Error, "nothing was removed")) }
 }

@@ -145,7 +145,7 @@ impl Listener for DownloadProgress {
                 if self.notes.is_verbose() || self.failures_reported <= REPORTED_FAILURES_MAX {
                     self.note(&format!("chunk {}: {reason}", hex_id(&id)));
                 } else if self.failures_reported == REPORTED_FAILURES_MAX + 1 {
-                    self.note("more chunks fail, which are not named one by one (-v names all)");
+                    self.note("more chunks failed, and are not listed individually (-v lists all)");
                 }
             }
             Notice::Note(text) => self.note(&text),

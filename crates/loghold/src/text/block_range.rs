@@ -6,11 +6,12 @@ use std::ops::Range;
 
 /// Parses `a..b` or `a..=b` into a half-open range.
 pub(crate) fn parse_block_range(text: &str) -> Result<Range<u64>, String> {
-    const SYNTAX_HINT: &str = "write it as FIRST..END (without END) or FIRST..=LAST, such as 0..36";
+    const SYNTAX_HINT: &str =
+        "write the range as FIRST..END (END is exclusive) or FIRST..=LAST, such as 0..36";
     let (start, end) = text.split_once("..").ok_or(SYNTAX_HINT)?;
     let last = end.strip_prefix('=');
     if start.is_empty() || last.unwrap_or(end).is_empty() {
-        return Err(format!("{text} names one end, or none: {SYNTAX_HINT}"));
+        return Err(format!("{text} needs both a start and an end: {SYNTAX_HINT}"));
     }
     let start = parse_block(start)?;
     let end = match last {
@@ -19,7 +20,7 @@ pub(crate) fn parse_block_range(text: &str) -> Result<Range<u64>, String> {
             .ok_or_else(|| format!("{last} is too high: the highest last block is {}", u64::MAX - 1))?,
         None => parse_block(end)?,
     };
-    if start < end { Ok(start..end) } else { Err(format!("{start}..{end} holds no block")) }
+    if start < end { Ok(start..end) } else { Err(format!("the block range {start}..{end} is empty")) }
 }
 
 /// Like [`parse_block_range`], and also parses `a..`, which stands for all blocks from `a` on.

@@ -23,7 +23,7 @@ impl IdPrefix {
         let digits = text.strip_prefix("0x").unwrap_or(text);
         if !(4..=64).contains(&digits.len()) || !digits.bytes().all(|byte| byte.is_ascii_hexdigit()) {
             return Err(
-                "a chunk id is 0x and 64 hex digits; its first digits are enough, at least 4".to_string()
+                "a chunk id is 0x and 64 hex digits; a prefix of at least 4 digits is enough".to_string()
             );
         }
         Ok(IdPrefix(digits.to_ascii_lowercase()))
@@ -38,11 +38,12 @@ impl IdPrefix {
         match (found.next(), found.next()) {
             (Some(&id), None) => Ok(id),
             (Some(first), Some(second)) => {
-                let failure = CommandError::usage(format!("{self} begins more than one chunk id"));
+                let failure =
+                    CommandError::usage(format!("the prefix {self} matches more than one chunk id"));
                 Err(failure.hint(format!("give more digits: {} or {}", hex_id(first), hex_id(second))))
             }
-            _ => Err(CommandError::new(Exit::NotFound, format!("there is no chunk {self} here"))
-                .hint("`loghold chunk ls` shows the chunks that are here")),
+            _ => Err(CommandError::new(Exit::NotFound, format!("there is no local chunk {self}"))
+                .hint("`loghold chunk ls` lists the local chunks")),
         }
     }
 }

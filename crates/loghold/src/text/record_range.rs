@@ -40,7 +40,7 @@ impl RecordRange {
 /// Parses an id, which has only decimal digits.
 pub(crate) fn parse_record_id(text: &str) -> Result<u64, String> {
     if text.is_empty() || !text.bytes().all(|byte| byte.is_ascii_digit()) {
-        return Err(format!("{text:?} is not a record's id (decimal digits)"));
+        return Err(format!("{text:?} is not a record id (decimal digits)"));
     }
     text.parse().map_err(|_| too_high(text))
 }
@@ -56,7 +56,7 @@ pub(crate) fn parse_record_range(text: &str) -> Result<RecordRange, String> {
     let Some((start, end)) = text.split_once("..") else {
         let id = parse_record_id(text)?;
         if id == 0 {
-            return Err("ids begin with 1".to_string());
+            return Err("ids start at 1".to_string());
         }
         let end = id.checked_add(1).ok_or_else(|| too_high(text))?;
         return Ok(RecordRange { ids: id..end, is_single: true });
@@ -71,7 +71,7 @@ pub(crate) fn parse_record_range(text: &str) -> Result<RecordRange, String> {
     if start.max(1) < end {
         Ok(RecordRange { ids: start..end, is_single: false })
     } else {
-        Err(format!("{text} holds no record"))
+        Err(format!("the record range {text} is empty"))
     }
 }
 

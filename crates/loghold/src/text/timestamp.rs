@@ -92,13 +92,16 @@ pub(crate) fn parse_time_spec(text: &str) -> Result<TimeSpec, String> {
         return Ok(TimeSpec::Ago(ago));
     }
     if text.contains('/') {
-        return Err(format!("{text:?} could be read in two ways: write the year first, as in 2026-01-31"));
+        return Err(format!("{text:?} is ambiguous: write the year first, as in 2026-01-31"));
     }
     if let Some(clock) = parse_time_of_day(text) {
         return Ok(TimeSpec::OnDay { days_ago: 0, time_of_day: clock });
     }
     let (moment, year) = parse_date(text).ok_or_else(|| {
-        format!("{text:?} is no time: write 2026-01-31, 2026-01-31T12:00:00Z, what `date -Iseconds` prints, or how long ago, such as 15m")
+        format!(
+            "{text:?} is not a timestamp: write 2026-01-31, 2026-01-31T12:00:00Z, the output of `date \
+             -Iseconds`, or a duration before now, such as 15m"
+        )
     })?;
     if year < 1970 { Err(format!("{text:?} is before 1970")) } else { Ok(moment) }
 }
@@ -108,13 +111,16 @@ fn parse_unix_timestamp(text: &str) -> Result<TimeSpec, String> {
     let (integer, fraction) = text.split_once('.').unwrap_or((text, "0"));
     let is_number = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     if !is_number(integer) || !is_number(fraction) || fraction.len() > 9 {
-        return Err(format!("@{text} is no number of seconds since 1970, such as @1767225600"));
+        return Err(format!("@{text} is not a number of seconds since 1970, such as @1767225600"));
     }
     let nanos = format!("{fraction:0<9}").parse().unwrap_or_default();
     let seconds = if integer.len() <= UNIX_TIMESTAMP_DIGITS { integer.parse().ok() } else { None };
     let time = seconds.and_then(|seconds| UNIX_EPOCH.checked_add(Duration::new(seconds, nanos)));
     time.map(TimeSpec::Absolute).ok_or_else(|| {
-        format!("{integer} is too large for seconds since 1970: write milliseconds after a point, as in @1767225600.250")
+        format!(
+            "{integer} is too large for seconds since 1970: write milliseconds after a decimal point, as \
+             in @1767225600.250"
+        )
     })
 }
 
@@ -235,7 +241,7 @@ mod tests {
         assert_eq!(parse_time_spec("999999999"), Ok(TimeSpec::Ago(Duration::from_secs(999_999_999))));
         assert_eq!(at("1000000000"), "2001-09-09T01:46:40.000000Z");
         let milliseconds = parse_time_spec("1797606972123").unwrap_err();
-        assert!(milliseconds.contains("after a point"), "{milliseconds}");
+        assert!(milliseconds.contains("after a decimal point"), "{milliseconds}");
     }
 
     #[test]

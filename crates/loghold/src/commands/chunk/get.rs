@@ -41,7 +41,7 @@ fn read_descriptors(arguments: &GetArguments) -> CommandResult<Vec<Descriptor>> 
             if earlier.is_some_and(|earlier| *earlier != descriptor) {
                 let id = hex_id(&id);
                 return Err(CommandError::usage(format!(
-                    "{shown}: id {id} was given before with other content"
+                    "{shown}: id {id} was already given with different content"
                 )));
             }
             if earlier.is_none() {
@@ -50,7 +50,7 @@ fn read_descriptors(arguments: &GetArguments) -> CommandResult<Vec<Descriptor>> 
         }
     }
     if descriptors.is_empty() {
-        return Err(CommandError::usage("the input names no chunk"));
+        return Err(CommandError::usage("the input lists no chunks"));
     }
     Ok(descriptors)
 }

@@ -75,7 +75,7 @@ pub(crate) fn import(
     if format == ImportFormat::Auto
         && let Some(url) = assignment_url(&bytes)
     {
-        context.notes.note(&format!("the network's state names {}", redacted(&url)));
+        context.notes.note(&format!("the network state points to {}", redacted(&url)));
         location = ListLocation::Url(url);
         bytes = location.read(context)?;
     }
@@ -84,8 +84,8 @@ pub(crate) fn import(
             import_manifest(context, arguments, &location, &bytes)?.into_iter().try_for_each(sink)?;
         }
         _ if last_digest.is_some() && arguments.worker.is_none() => {
-            return Err(CommandError::usage("an assignment is for many workers")
-                .hint("--worker PEERID says which one this is"));
+            return Err(CommandError::usage("an assignment covers many workers, and no worker is selected")
+                .hint("select one with --worker PEERID"));
         }
         _ => import_assignment(context, arguments, &location, bytes, sink)?,
     }
@@ -121,7 +121,7 @@ impl ListLocation {
             return Ok(ListLocation::File(source.clone()));
         }
         let absolute = std::path::absolute(source)
-            .map_err(|error| CommandError::io(format!("finding {source}"), &error))?;
+            .map_err(|error| CommandError::io(format!("resolving the path {source}"), &error))?;
         Url::from_directory_path(absolute)
             .map(ListLocation::Url)
             .map_err(|()| CommandError::usage(format!("{source} cannot be written as a URL")))
@@ -161,7 +161,7 @@ impl ListLocation {
             ListLocation::File(file) => {
                 let path = if file == "-" { None } else { std::path::absolute(file).ok() };
                 path.and_then(|path| Url::from_file_path(path).ok()).ok_or_else(|| {
-                    CommandError::usage("the place of the manifest's files is not known")
+                    CommandError::usage("the location of the manifest's files is unknown")
                         .hint("give --base-url URL")
                 })
             }
@@ -181,9 +181,8 @@ fn import_listing(
             Dataset::parse(url.as_str().trim_end_matches('/')).map_err(CommandError::usage)?
         }
         None => {
-            return Err(
-                CommandError::usage("a listing does not say which dataset it is").hint("give --dataset NAME")
-            );
+            return Err(CommandError::usage("a listing does not include the dataset name")
+                .hint("give --dataset NAME"));
         }
     };
     let objects = list(&context.settings, url)?;
@@ -192,7 +191,7 @@ fn import_listing(
     let notes = &context.notes;
     if let Some(example) = &listing.foreign_example {
         notes.note(&format!(
-            "left out as no file of a chunk: {}, such as {example}",
+            "skipped {} outside any chunk, such as {example}",
             counted(listing.foreign, "object")
         ));
     }
@@ -202,14 +201,17 @@ fn import_listing(
         notes.note(&format!("{chunks} {have} no blocks.parquet yet, such as {example}"));
     }
     if !listing.gaps.is_empty() {
-        notes.note(&format!("blocks {} are in no chunk", format_block_ranges(&listing.gaps)));
+        notes.note(&format!("blocks {} are not in any chunk", format_block_ranges(&listing.gaps)));
     }
     if listing.overlaps > 0 {
-        notes.note(&format!("overlaps with the chunk ahead: {}", counted(listing.overlaps, "chunk")));
+        notes.note(&format!("found {} overlapping the previous chunk", counted(listing.overlaps, "chunk")));
     }
     if listing.chunks.is_empty() {
-        return Err(CommandError::new(Exit::NotFound, format!("{} holds no complete chunk", redacted(url)))
-            .hint("chunks have paths such as <top>/<first block>-<last block>-<hash>/<table>.parquet"));
+        return Err(CommandError::new(
+            Exit::NotFound,
+            format!("{} contains no complete chunk", redacted(url)),
+        )
+        .hint("chunks have paths such as <top>/<first block>-<last block>-<hash>/<table>.parquet"));
     }
     Ok(listing.chunks)
 }
@@ -228,7 +230,7 @@ fn import_manifest(
     let manifest = read_manifest(bytes, arguments.dataset.as_ref(), &base)
         .map_err(|problem| invalid_input(&location.display_name(), &problem))?;
     if manifest.unchecked_digests > 0 {
-        context.notes.note("the manifest's MD5 digests are not checked; its sizes are");
+        context.notes.note("file sizes are checked against the manifest, but MD5 digests are not");
     }
     Ok(manifest.chunks)
 }
@@ -244,13 +246,14 @@ fn import_assignment(
     let shown = location.display_name();
     match location.file_name().and_then(|name| verify_digest_in_name(name, &published)) {
         Some(Err(problem)) => return Err(CommandError::new(Exit::Corrupt, format!("{shown}: {problem}"))),
-        Some(Ok(())) => context.notes.note("the assignment's digest is the one in its name"),
+        Some(Ok(())) => context.notes.note("the assignment's digest matches the digest in its name"),
         None => {}
     }
     let bytes = decompress(published).map_err(|problem| invalid_input(&shown, &problem))?;
     let parse_error = |problem: String| {
-        invalid_input(&shown, &problem)
-            .hint("an SQD assignment is read in its first version, as FlatBuffer; JSON is a manifest")
+        invalid_input(&shown, &problem).hint(
+            "only version 1 SQD assignments (FlatBuffer) are supported; JSON input is read as a manifest",
+        )
     };
     let assignment = Assignment::parse(&bytes).map_err(parse_error)?;
     let mut selection = ChunkFilter { dataset: arguments.dataset.clone(), worker: None };
@@ -273,13 +276,15 @@ fn import_assignment(
     });
     if let Some((count, example)) = skipped.map_err(parse_error)? {
         let reason = "is not <top>/<first block>-<last block>-<hash>";
-        context.notes.note(&format!("left out: {}, as the id {reason}: {example}", counted(count, "chunk")));
+        context
+            .notes
+            .note(&format!("skipped {}, because the id {reason}: {example}", counted(count, "chunk")));
     }
     if is_empty {
         const NAMES_MAX: usize = 8;
         let names = assignment.dataset_names(NAMES_MAX).map_err(parse_error)?.join(", ");
-        let error = CommandError::new(Exit::NotFound, "the assignment has no such chunk");
-        return Err(error.hint(format!("its datasets begin with {names}")));
+        let error = CommandError::new(Exit::NotFound, "the assignment has no matching chunk");
+        return Err(error.hint(format!("the assignment's datasets include {names}")));
     }
     match sink_error {
         Some(error) => Err(error),

@@ -66,8 +66,9 @@ fn is_retryable(kind: SourceErrorKind) -> bool {
 async fn fetch_once(source: &dyn DataSource, url: &Url, bytes_max: usize) -> Result<Vec<u8>, SourceError> {
     let shown = redacted(url);
     let request = FetchRequest { url: url.clone(), range: None, validator: None };
-    let stalled =
-        |_| SourceError::new(SourceErrorKind::Transient, format!("{shown}: no answer for {READ_TIMEOUT:?}"));
+    let stalled = |_| {
+        SourceError::new(SourceErrorKind::Transient, format!("{shown}: no response for {READ_TIMEOUT:?}"))
+    };
     let response = tokio::time::timeout(READ_TIMEOUT, source.fetch(request)).await.map_err(stalled)??;
     let length = response.length;
     let mut body = response.body;
@@ -75,12 +76,12 @@ async fn fetch_once(source: &dyn DataSource, url: &Url, bytes_max: usize) -> Res
     while let Some(part) = tokio::time::timeout(READ_TIMEOUT, body.next()).await.map_err(stalled)? {
         bytes.extend_from_slice(&part?);
         if bytes.len() > bytes_max {
-            let message = format!("{shown} is longer than {} MiB", bytes_max >> 20);
+            let message = format!("{shown} is larger than {} MiB", bytes_max >> 20);
             return Err(SourceError::new(SourceErrorKind::Refused, message));
         }
     }
     if length.is_some_and(|length| u64::try_from(bytes.len()) != Ok(length)) {
-        let message = format!("{shown}: the answer ended early");
+        let message = format!("{shown}: the response is truncated");
         return Err(SourceError::new(SourceErrorKind::Transient, message));
     }
     Ok(bytes)
@@ -90,5 +91,5 @@ async fn fetch_once(source: &dyn DataSource, url: &Url, bytes_max: usize) -> Res
 pub(crate) fn is_directory(path: &Path) -> CommandResult<bool> {
     path.metadata()
         .map(|metadata| metadata.is_dir())
-        .map_err(|error| CommandError::io(format!("looking at {}", path.display()), &error))
+        .map_err(|error| CommandError::io(format!("reading the metadata of {}", path.display()), &error))
 }

@@ -17,12 +17,15 @@ pub(crate) fn run(context: &Context, arguments: &VerifyArguments) -> CommandResu
         vec![damage.id.clone(), state.to_string(), damage.reason.clone(), error]
     })?;
     let not_healed = damages.iter().filter(|damage| !damage.is_healed).count();
-    let remaining = counted(not_healed, "damaged chunk");
+    let remaining = counted(not_healed, "corrupt chunk");
     match stopped {
-        Some(exit) => Err(CommandError::new(exit, format!("stopped before {remaining} could be healed"))),
+        Some(exit) => Err(CommandError::new(exit, format!("stopped before {remaining} could be repaired"))),
         _ if not_healed > 0 => {
-            let failure = CommandError::new(Exit::Corrupt, format!("{remaining} could not be healed"));
-            Err(failure.hint("damaged chunks are moved to .quarantine, and missing ones are shown again when they are back; or download them again with `loghold chunk get`"))
+            let failure = CommandError::new(Exit::Corrupt, format!("{remaining} could not be repaired"));
+            Err(failure.hint(
+                "corrupt chunks are moved to .quarantine, and missing chunks reappear when their files are \
+                 back; or download them again with `loghold chunk get`",
+            ))
         }
         _ => Ok(Exit::Done),
     }

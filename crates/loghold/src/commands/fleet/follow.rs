@@ -59,7 +59,7 @@ fn follow(arguments: &FollowArguments, context: &Context, access: &HoldAccess) -
                     // Forget the digest of the chunk list, so that the next poll applies the list again even if it is
                     // unchanged.
                     last_digest = None;
-                    Some(format!("everything stays as it is: {}", failure.message))
+                    Some(format!("keeping the current chunks: {}", failure.message))
                 }
             };
             last_problem.report(&context.notes, problem);
@@ -71,7 +71,7 @@ fn follow(arguments: &FollowArguments, context: &Context, access: &HoldAccess) -
             && let Some(progress) = progress
         {
             let Progress { chunks, chunks_missing } = progress;
-            let line = format!("{}, {chunks_missing} of them on their way", counted(chunks, "chunk"));
+            let line = format!("{}, {chunks_missing} of them still to download", counted(chunks, "chunk"));
             out.print_line(&progress, &line)?;
             last_printed = Some(progress);
         }
@@ -101,7 +101,7 @@ fn apply_list(
     }
     let count = descriptors.len();
     if count == 0 {
-        return Err(CommandError::new(Exit::NotFound, "no chunk is named"));
+        return Err(CommandError::new(Exit::NotFound, "no chunks are listed"));
     }
     access.run(&AssignOperation::All { descriptors, drain: arguments.drain })?;
     Ok(Some(count))

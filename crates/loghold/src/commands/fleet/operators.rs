@@ -31,11 +31,11 @@ pub(super) fn copies(meeting: &Meeting, copies: &[Rule], settings: &Settings) ->
     let board = open_board(meeting, settings)?;
     if !copies.is_empty() {
         board.set_wishes(copies)?;
-        Notes::new(settings).note("planners go by it from their next look on");
+        Notes::new(settings).note("planners apply this setting at their next poll");
     }
     let wishes = board.wishes()?.ok_or_else(|| {
-        CommandError::new(Exit::NotFound, "nobody has said yet how many copies this fleet is to have")
-            .hint("`loghold fleet copies 2` does")
+        CommandError::new(Exit::NotFound, "the number of copies is not set for this fleet")
+            .hint("set it with `loghold fleet copies 2`")
     })?;
     let report = |Rule { dataset, wish }: Rule| ReplicationRuleReport {
         dataset,
@@ -55,7 +55,9 @@ pub(super) fn copies(meeting: &Meeting, copies: &[Rule], settings: &Settings) ->
 fn set_worker_request(board: &Board, request: Want, name: &str, is_wanted: bool) -> CommandResult<()> {
     if is_wanted && board.beat_of(name)?.is_none() {
         let message = format!("no worker {name:?} has ever joined this fleet");
-        return Err(CommandError::new(Exit::NotFound, message).hint("`loghold fleet status` lists them"));
+        return Err(
+            CommandError::new(Exit::NotFound, message).hint("`loghold fleet status` lists the workers")
+        );
     }
     Ok(board.want(request, name, is_wanted)?)
 }
@@ -69,9 +71,10 @@ pub(super) fn drain(arguments: &DrainArguments, settings: &Settings) -> CommandR
         return wait_until_drained(&board, name, &notes);
     }
     notes.note(if *undo {
-        "it takes chunks again with the next placement"
+        "the worker receives chunks again with the next placement"
     } else {
-        "its chunks go to others with the next placements; `--wait` says when it may be switched off"
+        "the next placements move the worker's chunks to other workers; use `--wait` to wait until it can \
+         be shut down"
     });
     Ok(Exit::Done)
 }
@@ -80,9 +83,11 @@ pub(super) fn pause(arguments: &PauseArguments, settings: &Settings) -> CommandR
     let PauseArguments { meeting, name, undo } = arguments;
     set_worker_request(&open_board(meeting, settings)?, Want::Paused, name, !undo)?;
     Notes::new(settings).note(if *undo {
-        "it takes chunks again with the next placement; if it is still off, others fetch what it has"
+        "the worker receives chunks again with the next placement; if it is still down, other workers \
+         download its chunks"
     } else {
-        "from the next look of a planner on it may be switched off, and nothing moves; `--undo` ends the maintenance"
+        "the worker can be shut down after a planner's next poll, and no chunks will move; `--undo` ends \
+         the maintenance"
     });
     Ok(Exit::Done)
 }
@@ -94,13 +99,13 @@ fn wait_until_drained(board: &Board, name: &str, notes: &Notes) -> CommandResult
         loop {
             let remaining = remaining_chunks(board, name)?;
             if remaining == Some(0) {
-                notes.note(&format!("others have all that {name} had: it may be switched off"));
+                notes.note(&format!("other workers have all chunks of {name}: it can be shut down"));
                 return Ok(Exit::Done);
             }
             if last_reported != Some(remaining) {
                 notes.note(&match remaining {
-                    Some(remaining) => format!("{remaining} chunks are not at others yet"),
-                    None => "no planner has seen it yet".to_owned(),
+                    Some(remaining) => format!("{remaining} chunks are not on other workers yet"),
+                    None => "no planner has seen the drain request yet".to_owned(),
                 });
                 last_reported = Some(remaining);
             }

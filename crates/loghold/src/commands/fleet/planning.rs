@@ -59,7 +59,7 @@ impl PlanReport {
         };
         let short = match self.copies_short {
             0 => String::new(),
-            short => format!("; no room for {short} copies"),
+            short => format!("; no disk space for {short} copies"),
         };
         format!(
             "plan {}: {}{silent}, {}, {} to fetch{short}",
@@ -115,9 +115,9 @@ pub(super) fn plan(arguments: &PlanArguments, settings: &Settings) -> CommandRes
     out.print_line(&report, &report.line())?;
     out.finish()?;
     if round.is_frozen {
-        let message = "so many workers are silent at once that nothing is decided";
+        let message = "planning is suspended, because too many workers have stopped sending heartbeats";
         return Err(CommandError::new(Exit::Incomplete, message)
-            .hint("`loghold fleet drain` gives up those that will not come back"));
+            .hint("run `loghold fleet drain` for the workers that will not come back"));
     }
     Ok(if round.copies_short > 0 { Exit::Incomplete } else { Exit::Done })
 }
@@ -137,7 +137,8 @@ pub(super) fn run(arguments: &RunArguments, settings: &Settings) -> CommandResul
     let notes = Notes::new(settings);
     let wishes = open_board(meeting, settings)?.wishes()?;
     if !copies.is_empty() && wishes.is_some_and(|wishes| wishes != *copies) {
-        let message = "--copies is not what the fleet goes by: `loghold fleet copies` shows and changes that";
+        let message = "--copies differs from the fleet's setting: show or change the setting with `loghold \
+                       fleet copies`";
         notes.note(message);
     }
     let timeouts = Patience { silent: arguments.silent_after, lost: arguments.lost_after };
@@ -155,12 +156,12 @@ pub(super) fn run(arguments: &RunArguments, settings: &Settings) -> CommandResul
                         let report = PlanReport::new(&round);
                         out.print_line(&report, &report.line())?;
                     }
-                    let frozen = "so many workers are silent that nothing is decided until they are back";
+                    let frozen = "planning is suspended until enough workers send heartbeats again";
                     let lost = lost.map(|url| format!("the store {url} has lost its manifests: if its stream was removed, stop this planner and the workers"));
                     lost.or_else(|| round.is_frozen.then(|| frozen.to_owned()))
                 }
                 Err(error) if error.is_transient() => {
-                    Some(format!("the store fails, and is asked again: {error}"))
+                    Some(format!("a request to the store failed, retrying: {error}"))
                 }
                 Err(error) => return Err(error.into()),
             };

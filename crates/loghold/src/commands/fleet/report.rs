@@ -57,28 +57,34 @@ pub(super) fn status(meeting: &Meeting, settings: &Settings) -> CommandResult<Ex
     })?;
     let notes = Notes::new(settings);
     if fleet.plan == 0 {
-        notes.note("there is no placement yet: run `loghold fleet run` somewhere");
+        notes.note("there is no placement yet: start a planner with `loghold fleet run`");
     }
     if let Some(planner) = &fleet.planner {
         if planner.is_stopped {
             let idle_for = show_duration(Duration::from_millis(planner.last_look_ms));
-            notes.note(&format!("no planner has looked for {idle_for}: run `loghold fleet run` somewhere"));
+            notes.note(&format!("no planner has run for {idle_for}: start one with `loghold fleet run`"));
         } else if planner.is_frozen {
             notes.note(
-                "so many workers are silent that nothing is decided until they are back; `loghold fleet drain` gives up those that will not come",
+                "planning is suspended until enough workers send heartbeats again; run `loghold fleet \
+                 drain` for those that will not come back",
             );
         }
     }
     if fleet.copies_short > 0 {
-        notes.note(&format!("{} copies are missing, as no worker has room for them", fleet.copies_short));
+        notes.note(&format!(
+            "{} copies are missing, because no worker has disk space for them",
+            fleet.copies_short
+        ));
     }
     let others = fleet.copies_missing - fleet.copies_short;
     if others > 0 {
-        notes.note(&format!("{others} copies are missing, as workers are silent or have yet to fetch them"));
+        notes.note(&format!(
+            "{others} copies are missing, because workers send no heartbeats or have not downloaded them yet"
+        ));
     }
     if fleet.copies_sharing > 0 {
         let sharing = fleet.copies_sharing;
-        notes.note(&format!("{sharing} copies are still in the rack of another one of their chunk"));
+        notes.note(&format!("{sharing} copies still share a rack with another copy of the same chunk"));
     }
     Ok(if fleet.copies_missing > 0 { Exit::Incomplete } else { Exit::Done })
 }
@@ -89,7 +95,9 @@ pub(super) fn route(arguments: &BlockArguments, settings: &Settings) -> CommandR
     print_roles(settings, &readable)?;
     if readable.is_empty() {
         let message = format!("no worker has the chunk of block {} yet", arguments.block);
-        return Err(CommandError::new(Exit::Incomplete, message).hint("it can be read from the store"));
+        return Err(
+            CommandError::new(Exit::Incomplete, message).hint("read the block from the store instead")
+        );
     }
     Ok(Exit::Done)
 }
@@ -150,7 +158,10 @@ fn worker_roles(arguments: &BlockArguments, settings: &Settings) -> CommandResul
         };
         return Ok(view.plan.workers.iter().zip(&shares).map(role).collect());
     }
-    let message =
-        format!("block {} of {} is in no chunk of this fleet", arguments.block, arguments.dataset.text());
+    let message = format!(
+        "block {} of {} is not in any chunk of this fleet",
+        arguments.block,
+        arguments.dataset.text()
+    );
     Err(CommandError::new(Exit::NotFound, message))
 }

@@ -91,7 +91,8 @@ pub(crate) fn run(context: &LogContext, arguments: AppendArguments) -> CommandRe
 fn with_resume_hint(failure: CommandError) -> CommandError {
     match failure.exit {
         Exit::DiskFull => failure.hint(
-            "records with printed ids are kept, and maybe some after them: `loghold log ls` shows the last one",
+            "records whose ids were printed are stored, and some later ones may be: `loghold log ls` shows \
+             the last record",
         ),
         _ => failure,
     }
@@ -133,7 +134,7 @@ impl IdPrinter {
                 event
             } else {
                 self.flush()?;
-                let message = "the thread that reads the input has ended";
+                let message = "the thread that reads the input has exited";
                 events.recv().map_err(|_| CommandError::new(Exit::Error, message))?
             };
             let (ticket, bytes) = match event {
@@ -179,7 +180,8 @@ impl IdPrinter {
         if self.out.count == 0 {
             return failure;
         }
-        let message = format!("{}; records were appended, but not all of their ids printed", failure.message);
+        let message =
+            format!("{}; records were appended, but not all of their ids were printed", failure.message);
         CommandError { message, ..failure }
     }
 }

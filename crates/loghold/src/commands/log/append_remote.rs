@@ -58,7 +58,7 @@ impl InputBuffer {
     /// Adds a record, blocking while the buffer is full. Returns `false` if the input has been closed.
     fn push(&self, bytes: &[u8], is_terminated: bool) -> CommandResult<bool> {
         let len = u32::try_from(bytes.len())
-            .map_err(|_| CommandError::usage("a record is longer than a log takes"))?;
+            .map_err(|_| CommandError::usage("a record exceeds the maximum record size"))?;
         let mut state =
             self.wait_while(|state| state.result.is_none() && state.frames.len() >= BUFFER_BYTES_MAX);
         if state.result.is_some() {
@@ -98,8 +98,10 @@ pub(super) fn run(
     arguments: AppendArguments,
 ) -> CommandResult<Exit> {
     if !arguments.keep.is_empty() {
-        return Err(CommandError::usage("--keep has no effect here, as `loghold serve` writes this log")
-            .hint("give --keep to `loghold serve`"));
+        return Err(CommandError::usage(
+            "--keep has no effect here, because `loghold serve` writes this log",
+        )
+        .hint("give --keep to `loghold serve`"));
     }
     ensure_same_parameters(context, &arguments)?;
     let durability = arguments.durability.to_possible_value();
@@ -154,8 +156,8 @@ fn ensure_same_parameters(context: &LogContext, arguments: &AppendArguments) -> 
     let existing = context.reader()?.parameters();
     match arguments.parameters.explicit() {
         Some(given) if given != existing => {
-            Err(CommandError::usage("the log is there, with other parameters")
-                .hint("leave them out: they never change"))
+            Err(CommandError::usage("the log already exists with different parameters")
+                .hint("omit the parameters: they cannot be changed after a log is created"))
         }
         _ => Ok(()),
     }

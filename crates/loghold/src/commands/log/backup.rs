@@ -35,7 +35,7 @@ pub(crate) fn run(context: &LogContext, to: &Path) -> CommandResult<Exit> {
     if entries.is_ok_and(|entries| entries.iter().all(|entry| entry.name == "lost+found"))
         && let Err(error) = host::restrict_like(to, context.dir()?)
     {
-        context.notes.note(&format!("{} cannot get the permissions of the log: {error}", to.display()));
+        context.notes.note(&format!("cannot copy the log's permissions to {}: {error}", to.display()));
     }
     let target = to.to_owned();
     let copied = run_with_progress(meter, || 0, move || reader.backup(target))?;
@@ -63,8 +63,8 @@ pub(crate) fn run(context: &LogContext, to: &Path) -> CommandResult<Exit> {
         return Ok(Exit::Done);
     }
     check::print_summary(context, &copied.findings);
-    Err(CommandError::new(Exit::Corrupt, "the log is damaged, and so is its copy")
-        .hint("run `loghold log check` on both; older backups may be whole"))
+    Err(CommandError::new(Exit::Corrupt, "the log is corrupt, and so is the backup")
+        .hint("run `loghold log check` on both; older backups may be intact"))
 }
 
 /// Converts a backup error, and adds a hint to remove a partial copy. Such a copy is never a valid log, because the
@@ -72,9 +72,14 @@ pub(crate) fn run(context: &LogContext, to: &Path) -> CommandResult<Exit> {
 fn backup_error(error: rtrans::Error, to: &Path) -> CommandError {
     match error {
         rtrans::Error::Exists { path } => CommandError::usage(format!("{} is not empty", path.display()))
-            .hint("a backup needs an empty directory: name another, or remove the rest of a backup that was stopped"),
-        rtrans::Error::DiskFull(cause) => CommandError::new(Exit::DiskFull, cause.to_string())
-            .hint(format!("the copy in {} is no log yet: remove it, free some room and begin again", to.display())),
+            .hint(
+                "a backup needs an empty directory: name another one, or remove the files of an \
+                 interrupted backup",
+            ),
+        rtrans::Error::DiskFull(cause) => CommandError::new(Exit::DiskFull, cause.to_string()).hint(format!(
+            "the backup in {} is incomplete: remove it, free some disk space and retry",
+            to.display()
+        )),
         other => other.into(),
     }
 }

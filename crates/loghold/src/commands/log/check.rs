@@ -78,22 +78,22 @@ pub(crate) fn print_summary(context: &LogContext, findings: &Findings) {
     let records = counted(findings.records, "record");
     let bytes = show_bytes(findings.bytes);
     let files = counted(findings.files, "file");
-    let are = if findings.records == 1 { "is as it was" } else { "are as they were" };
-    context.notes.note(&format!("{records} in {files} ({bytes}) {are} written{ids}"));
+    let are = if findings.records == 1 { "is intact" } else { "are intact" };
+    context.notes.note(&format!("{records} in {files} ({bytes}) {are}{ids}"));
 }
 
 fn corruption_error(findings: &Findings) -> CommandError {
     let is_damage = |finding: &&Finding| finding.severity == Severity::Damage;
     let damage: Vec<&Finding> = findings.list.iter().filter(is_damage).collect();
     if damage.iter().any(|finding| finding.kind == FindingKind::Metadata) {
-        let message = "the log's parameters are damaged, and without them nothing can be read";
+        let message = "the log's parameters are corrupt, so no record can be read";
         return CommandError::new(Exit::Corrupt, message)
-            .hint("`loghold log repair` can often find out what they were");
+            .hint("`loghold log repair` can often recover the parameters");
     }
     let ids = damage.iter().filter_map(|finding| finding.at.ids);
     let lost = ids.map(|(first, last)| last.get().saturating_sub(first.get()).saturating_add(1)).sum::<u64>();
-    let places = counted(damage.len(), "damaged place");
+    let places = counted(damage.len(), "corrupt region");
     let records = counted(lost, "record");
     CommandError::new(Exit::Corrupt, format!("{places}, {records} cannot be read"))
-        .hint("restore the log from a backup, or see what `loghold log repair` would do")
+        .hint("restore the log from a backup, or run `loghold log repair` to see the possible repairs")
 }

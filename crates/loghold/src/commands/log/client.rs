@@ -123,13 +123,13 @@ fn trim_query(arguments: &TrimArguments) -> String {
 
 fn parse_response<T: DeserializeOwned>(response: io::Result<(StatusCode, Bytes)>) -> CommandResult<T> {
     let (status, body) = response.map_err(|error| {
-        CommandError::new(Exit::Error, format!("`loghold serve`, which writes this log, has ended: {error}"))
-            .hint("what was printed is kept; run the command again")
+        CommandError::new(Exit::Error, format!("`loghold serve`, which writes this log, has exited: {error}"))
+            .hint("records whose ids were printed are stored; run the command again")
     })?;
     let version_mismatch = |_| {
         CommandError::new(
             Exit::Error,
-            "`loghold serve`, which writes this log, is of another version: restart it",
+            "`loghold serve`, which writes this log, runs a different version: restart it",
         )
     };
     if status.is_success() {

@@ -15,7 +15,7 @@ pub(crate) fn run(context: &LogContext, command: Option<ConsumersCommand>) -> Co
     if let Some(ConsumersCommand::Rm { consumer: name }) = command {
         if !reader.remove_consumer(&name).map_err(|error| consumer_error(&name, error))? {
             let hint = similar_name(&name, &consumers).map_or_else(
-                || "`loghold log consumers` lists those that there are".to_string(),
+                || "`loghold log consumers` lists the consumers".to_string(),
                 |name| format!("did you mean {name}?"),
             );
             return Err(CommandError::new(Exit::NotFound, format!("there is no consumer {name}")).hint(hint));
@@ -33,9 +33,8 @@ pub(crate) fn commit(context: &LogContext, name: &str, id: u64) -> CommandResult
     // A new consumer name may be a typo, so fetch the existing names for a suggestion.
     let others = if consumer.is_new() { Some(reader.consumers()?) } else { None };
     consumer.reset(TransId::new(id)).map_err(|error| match error {
-        rtrans::Error::BeyondEnd { .. } => {
-            CommandError::new(Exit::NotFound, error.to_string()).hint("a position is a record that is there")
-        }
+        rtrans::Error::BeyondEnd { .. } => CommandError::new(Exit::NotFound, error.to_string())
+            .hint("the position must be the id of an existing record"),
         other => consumer_error(name, other),
     })?;
     if let Some(others) = others {

@@ -33,8 +33,8 @@ pub(crate) fn run(context: &LogContext, dir: Option<&Path>) -> CommandResult<Exi
     };
     let measured = measure(dir).map_err(|error| match error {
         Error::NotALog { path } => {
-            CommandError::new(Exit::NotFound, format!("{} is no directory", path.display()))
-                .hint("name the directory where a log is, or is to be")
+            CommandError::new(Exit::NotFound, format!("{} is not a directory", path.display()))
+                .hint("name the directory of an existing or planned log")
         }
         other => other.into(),
     })?;

@@ -39,13 +39,13 @@ pub(crate) fn run(context: &LogContext, arguments: &ImportLogArguments) -> Comma
     // Open the source log first, so that a wrong path does not leave an empty target log behind.
     let from = Reader::open(&arguments.from).map_err(|error| match error {
         Error::NotALog { path } => {
-            CommandError::new(Exit::NotFound, format!("{} holds no log", path.display()))
-                .hint("name the directory of the log that is to be copied")
+            CommandError::new(Exit::NotFound, format!("{} contains no log", path.display()))
+                .hint("name the directory of the log to import")
         }
         other => other.into(),
     })?;
     if is_same_dir(&arguments.from, context.dir()?) {
-        return Err(CommandError::usage("a log is not imported into itself"));
+        return Err(CommandError::usage("cannot import a log into itself"));
     }
     let options = open_options(arguments.create, &arguments.parameters)?;
     let scheduling = context.apply_scheduling(arguments.scheduling);
@@ -89,12 +89,12 @@ pub(crate) fn run(context: &LogContext, arguments: &ImportLogArguments) -> Comma
         return Ok(Exit::Done);
     }
     for damage in imported.damaged.iter().take(10) {
-        context.notes.note(&format!("damaged: {damage}"));
+        context.notes.note(&format!("corrupt: {damage}"));
     }
     let lost = counted(imported.lost, "record");
     Err(CommandError::new(
         Exit::Corrupt,
-        format!("{lost} of the other log could not be read, and are not in this one"),
+        format!("{lost} of the source log could not be read, and were not imported"),
     ))
 }
 
@@ -116,7 +116,8 @@ fn resume_or_new_marker(
     let from = from.canonicalize().unwrap_or_else(|_| from.to_owned());
     if last > 0 {
         let message = format!(
-            "all of {} is copied after record {last}, also the records that a finished import has copied before",
+            "importing all of {} after record {last}, including any records that an earlier, completed \
+             import copied",
             from.display()
         );
         context.notes.note(&message);
@@ -133,11 +134,13 @@ fn import_error(
 ) -> CommandError {
     if let Error::Unsupported { .. } = error {
         return CommandError::usage(format!(
-            "an import from {} was cut off, and the records after {} are not all from the log that is named now",
+            "an import from {} was interrupted, and the records after {} are not all from the log given now",
             marker.from, marker.after
         ))
         .hint(format!(
-            "name that log to continue with it, or remove the records after {0}: `loghold log truncate --after {0}`; where those records are to stay, remove the file {MARKER_FILE} in the log's directory",
+            "name that log to resume the import, or remove the records after {0} with `loghold log \
+             truncate --after {0}`; to keep those records, remove the file {MARKER_FILE} from the log's \
+             directory",
             marker.after
         ));
     }
@@ -149,7 +152,8 @@ fn import_error(
     match last.map_or(0, TransId::get).saturating_sub(marker.after) {
         0 => failure,
         count => failure.hint(format!(
-            "{} of the other log were copied: the same command continues after them, and `loghold log truncate --after {}` takes them back",
+            "{} of the source log were copied: run the same command to resume, or `loghold log truncate \
+             --after {}` to undo the import",
             counted(count, "record"),
             marker.after
         )),
@@ -180,9 +184,9 @@ impl ImportMarker {
         let marker = String::from_utf8(bytes).ok().and_then(|text| ImportMarker::parse(&text));
         let damaged = || {
             CommandError::usage(format!(
-                "the file `{MARKER_FILE}` in the log's directory is none that an import has left"
+                "the file `{MARKER_FILE}` in the log's directory is not a valid import marker"
             ))
-            .hint("remove it when no import into this log was cut off")
+            .hint("remove the file, unless an import into this log was interrupted")
         };
         marker.ok_or_else(damaged).map(Some)
     }
@@ -207,7 +211,7 @@ impl ImportMarker {
 }
 
 fn marker_io_error(error: &io::Error) -> CommandError {
-    CommandError::io(format!("the file `{MARKER_FILE}` of an import"), error)
+    CommandError::io(format!("accessing the import marker `{MARKER_FILE}`"), error)
 }
 
 #[cfg(test)]

@@ -120,7 +120,7 @@ fn progress_line(verb: &str, elapsed: Duration, done: u64, total: Option<u64>) -
         format!(", {} left", show_duration(Duration::from_secs(seconds.max(1))))
     });
     if done == 0 {
-        return format!("{verb}, for {} now", show_duration(elapsed));
+        return format!("{verb}, {} elapsed", show_duration(elapsed));
     }
     format!("{verb} {}{of_total}, {}/s{left}", show_bytes(done), show_bytes(rate))
 }
@@ -140,7 +140,7 @@ pub(crate) fn run_with_progress<T: Send + 'static>(
             Err(RecvTimeoutError::Disconnected) => {
                 return Err(CommandError::new(
                     crate::process::exit::Exit::Error,
-                    "the work ended without an outcome",
+                    "the task exited without a result",
                 ));
             }
         }

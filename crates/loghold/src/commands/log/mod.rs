@@ -46,7 +46,7 @@ impl LogContext {
         self.log
             .as_deref()
             .filter(|dir| !dir.as_os_str().is_empty())
-            .ok_or_else(|| CommandError::usage("no log is named").hint("give --log DIR, or set LOGHOLD_LOG"))
+            .ok_or_else(|| CommandError::usage("no log is given").hint("give --log DIR, or set LOGHOLD_LOG"))
     }
 
     /// Opens the log for reading. Another process may be writing it.
@@ -108,7 +108,8 @@ impl LogContext {
             opened.map_err(|error| if has_parameters { error.into() } else { open_existing_error(error) })?;
         if is_new && matches!(self.disk()?.keeps_names(), Ok(false)) {
             self.notes.note(
-                "its file system cannot sync a directory: a power cut may take new files of the log away",
+                "the log's file system does not support fsync on directories: a power failure may lose new \
+                 log files",
             );
         }
         let recovery = log.recovery();
@@ -116,7 +117,7 @@ impl LogContext {
             self.notes.note(&recovery.to_string());
         }
         if !recovery.damaged.is_empty() {
-            self.notes.note("what is damaged cannot be read, all else can: see `loghold log check`");
+            self.notes.note("corrupt records cannot be read, but all others can: see `loghold log check`");
         }
         Ok(log)
     }
@@ -127,8 +128,8 @@ impl LogContext {
 fn open_existing_error(error: Error) -> CommandError {
     match error {
         Error::BadParameters { .. } => {
-            CommandError::new(Exit::Corrupt, format!("the log's parameters are damaged: {error}"))
-                .hint("`loghold log repair` can often find out what they were")
+            CommandError::new(Exit::Corrupt, format!("the log's parameters are corrupt: {error}"))
+                .hint("`loghold log repair` can often recover the parameters")
         }
         other => other.into(),
     }
@@ -138,7 +139,8 @@ fn open_existing_error(error: Error) -> CommandError {
 fn open_options(create: bool, parameters: &ParametersArguments) -> CommandResult<Options> {
     let parameters = parameters.explicit();
     if !create && parameters.is_some() {
-        return Err(CommandError::usage("parameters are given when a log is created").hint("add --create"));
+        return Err(CommandError::usage("log parameters can only be given when a log is created")
+            .hint("add --create"));
     }
     let create = if create { Create::IfMissing } else { Create::Never };
     Ok(Options { parameters, create, ..Options::default() })

@@ -52,10 +52,10 @@ impl SkippedRecords {
                     self.gaps.iter().any(|(from, upto)| *from <= first && last <= *upto)
                 });
                 if is_repaired_gap {
-                    self.notes.note(&format!("passed over what a repair has given up: {corruption}"));
+                    self.notes.note(&format!("skipped records that a repair has given up: {corruption}"));
                 } else {
                     self.damaged += 1;
-                    self.notes.note(&format!("damaged: {corruption}"));
+                    self.notes.note(&format!("corrupt: {corruption}"));
                 }
                 Ok(())
             }
@@ -71,9 +71,9 @@ impl SkippedRecords {
     /// Returns the command's result: an error after corruption, or [`Exit::Incomplete`] if records were trimmed.
     pub(crate) fn exit_status(&self) -> CommandResult<Exit> {
         if self.damaged > 0 {
-            let places = counted(self.damaged, "place");
-            return Err(CommandError::new(Exit::Corrupt, format!("records are damaged in {places}"))
-                .hint("`loghold log check` says what else is"));
+            let places = counted(self.damaged, "region");
+            return Err(CommandError::new(Exit::Corrupt, format!("records are corrupt in {places}"))
+                .hint("run `loghold log check` to check the whole log"));
         }
         Ok(if self.trimmed.is_some() { Exit::Incomplete } else { Exit::Done })
     }
@@ -111,7 +111,9 @@ impl RecordPrinter<'_> {
         {
             let since = format_timestamp(since);
             let until = format_timestamp(until);
-            return Err(CommandError::usage(format!("there is no time from {since} to before {until}")));
+            return Err(CommandError::usage(format!(
+                "the time range from {since} to {until} (exclusive) is empty"
+            )));
         }
         // A `--since` or `--until` time that no record has reached maps to the log's next id. Read that id before the
         // time lookups, because records that are appended concurrently may be later than `now`.
@@ -174,16 +176,16 @@ impl RecordPrinter<'_> {
         }
         let message = match self.arguments.ranges.as_slice() {
             [] if times.is_some() => empty_time_range_message(self.arguments),
-            [] => "no record of that kind is there".to_string(),
+            [] => "no matching record exists".to_string(),
             ranges => {
                 let ranges: Vec<String> = ranges.iter().map(RecordRange::format).collect();
-                format!("no record of {} is there", ranges.join(", "))
+                format!("no record exists in {}", ranges.join(", "))
             }
         };
         let last = self.reader.next_id().previous();
         let first = self.reader.first_id();
         let hint = match last {
-            Some(last) if first <= last => format!("the log holds {first} to {last}"),
+            Some(last) if first <= last => format!("the log contains records {first} to {last}"),
             Some(_) => format!("the log is empty: the records before {first} were trimmed"),
             None => "the log is empty".to_string(),
         };
@@ -198,7 +200,7 @@ fn empty_time_range_message(arguments: &ReadArguments) -> String {
     let describe = |word, moment: Option<TimeSpec>| {
         moment.map_or_else(String::new, |moment| format!(" {word} {}", format_timestamp(moment.resolve(now))))
     };
-    let kind = if arguments.types.is_empty() { "" } else { " of that kind" };
+    let kind = if arguments.types.is_empty() { "" } else { " matching the filter" };
     let since = describe("since", arguments.since);
     let until = describe("before", arguments.until);
     format!("no record{kind} was appended{since}{until}")

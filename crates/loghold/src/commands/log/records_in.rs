@@ -36,7 +36,10 @@ pub(crate) fn for_each_record(
             return Ok(true);
         }
         if is_first && (line.starts_with(b"\xff\xfe") || line.starts_with(b"\xfe\xff")) {
-            notes.note("the input looks like UTF-16, which is not split into lines: convert it with `iconv -f UTF-16 -t UTF-8`");
+            notes.note(
+                "the input looks like UTF-16, which cannot be split into lines: convert it with `iconv -f \
+                 UTF-16 -t UTF-8`",
+            );
         }
         is_first = false;
         on_record(line, is_terminated)
@@ -83,7 +86,7 @@ fn for_each_frame(
                 "a frame of {len} bytes is longer than {} MiB",
                 RECORD_BYTES_MAX >> 20
             ))
-            .hint("--framed wants each record's length in front of it: 4 bytes, little-endian"));
+            .hint("--framed expects a length prefix before each record: 4 bytes, little-endian"));
         }
         record.clear();
         // The buffer grows only as bytes arrive, so a bogus length prefix allocates nothing.

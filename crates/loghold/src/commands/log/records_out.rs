@@ -16,7 +16,7 @@ const PREVIEW_CHARS_MAX: usize = 120;
 /// Creates the output writer for records. Fails if `--framed` is used without `-o raw`.
 pub(crate) fn record_writer(format: OutputFormat, print: PrintArguments) -> CommandResult<OutputWriter> {
     if print.framed && format != OutputFormat::Raw {
-        return Err(CommandError::usage("--framed is about bytes alone").hint("add -o raw"));
+        return Err(CommandError::usage("--framed applies only to raw output").hint("add -o raw"));
     }
     Ok(OutputWriter::new(format))
 }

@@ -59,7 +59,9 @@ pub(super) fn fail_over(
         let confirmed = TransId::new(first - 1);
         open_consumer(replica.log.reader(), DEFAULT_RELAY_CONSUMER, Role::Relay)?.reset(confirmed)?;
         let advice = "append to it, and keep `loghold log relay` running";
-        context.notes.note(&format!("this log has the stream {name} from record {first} on: {advice}"));
+        context
+            .notes
+            .note(&format!("this log is the primary of the stream {name} from record {first} on: {advice}"));
         Ok(())
     })
 }
@@ -89,10 +91,16 @@ fn relay_error(error: Error) -> CommandError {
     match error {
         Error::Log(error) => error.into(),
         Error::Gone { .. } => CommandError::new(Exit::Incomplete, error.to_string()).hint(
-            "begin with a backup of the log or of another replica (`loghold log backup`), which has them",
+            "start from a backup of the log or of another replica (`loghold log backup`) that contains \
+             these records",
         ),
-        Error::Diverged { after } | Error::Fenced { after } => CommandError::new(Exit::Error, error.to_string()).hint(format!(
-            "`loghold log truncate --after {after}` removes what only this log has, and `loghold log replica` follows the stream then"
+        Error::Diverged { after } | Error::Fenced { after } => CommandError::new(
+            Exit::Error,
+            error.to_string(),
+        )
+        .hint(format!(
+            "run `loghold log truncate --after {after}` to remove the records that only this log has, then \
+             `loghold log replica` to follow the stream"
         )),
         other => CommandError::new(Exit::Error, other.to_string()),
     }

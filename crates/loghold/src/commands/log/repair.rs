@@ -37,15 +37,16 @@ pub(crate) fn run(context: &LogContext, arguments: &RepairArguments) -> CommandR
     })?;
     let Some(repaired) = repaired else {
         if steps.is_empty() {
-            context.notes.note("nothing has to be mended");
+            context.notes.note("nothing needs repair");
             return Ok(Exit::Done);
         }
         context.notes.note(match (plan.actions.is_empty(), full_plan.actions.is_empty()) {
-            (false, _) => "nothing was changed: make a backup of the directory, then add --yes to repair it",
+            (false, _) => "nothing was changed: back up the directory, then add --yes to repair the log",
             (true, false) => {
-                "nothing was changed: make a backup of the directory first; --give-up --yes removes unreadable records for ever"
+                "nothing was changed: back up the directory first; --give-up --yes removes unreadable \
+                 records permanently"
             }
-            (true, true) => "nothing here can be mended: restore the log from a backup",
+            (true, true) => "the corruption cannot be repaired: restore the log from a backup",
         });
         return Ok(if findings.is_sound() { Exit::Done } else { Exit::Corrupt });
     };
@@ -55,7 +56,8 @@ pub(crate) fn run(context: &LogContext, arguments: &RepairArguments) -> CommandR
     }
     let damage = repaired.findings.list.iter().find(|finding| finding.severity == rtrans::Severity::Damage);
     let first = damage.map_or_else(String::new, |finding| format!(": {}", finding.at));
-    Err(CommandError::new(Exit::Corrupt, format!("damage is left{first}")).hint(
-        "restore the log from a backup, or add --give-up; records of format 1 are left behind by an import",
+    Err(CommandError::new(Exit::Corrupt, format!("corruption remains{first}")).hint(
+        "restore the log from a backup, or add --give-up; for format 1, import the log into a new one, \
+         which skips the unreadable records",
     ))
 }

@@ -27,7 +27,7 @@ pub(super) fn start_retention(
             match LogRetention::apply(&rules, &log) {
                 Err(Error::Closed) => return,
                 result => last_problem
-                    .report(&notes, result.err().map(|error| format!("the log is not trimmed: {error}"))),
+                    .report(&notes, result.err().map(|error| format!("cannot trim the log: {error}"))),
             }
         }
     };

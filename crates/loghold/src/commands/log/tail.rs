@@ -94,11 +94,12 @@ impl LogTail<'_> {
             consumer.reset(begin.previous()).map_err(|error| consumer_error(&name, error))?;
         } else if has_start {
             let position = format_position(consumer);
-            notes.note(&format!("{name} is there already, and continues after {position}"));
+            notes.note(&format!("the consumer {name} already exists, and continues after {position}"));
         }
         if exec.is_none() && !stdout().is_terminal() {
             notes.note(&format!(
-                "{name} is done with a record once it is written to stdout; with --exec COMMAND, once the command has succeeded"
+                "the consumer {name} commits a record once it is written to stdout; with --exec COMMAND, \
+                 once the command has succeeded"
             ));
         }
         if let Some(was) = consumer.set_back_from() {
@@ -118,7 +119,7 @@ impl LogTail<'_> {
             let advice = if self.arguments.follow { "waiting for it" } else { "-f waits for it" };
             self.context
                 .notes
-                .note(&format!("record {from} is not there yet, the next one is {next}: {advice}"));
+                .note(&format!("record {from} does not exist yet, and the next record is {next}: {advice}"));
         }
         if !self.arguments.follow {
             self.print_existing(from..next, None)?;
@@ -207,7 +208,7 @@ impl LogTail<'_> {
             if self.count > count_before {
                 last_record_at = clock.monotonic();
             } else if let Some(timeout) = timeout.filter(|timeout| idle_for >= *timeout) {
-                let message = format!("no record came for {}", show_duration(timeout));
+                let message = format!("no record arrived for {}", show_duration(timeout));
                 return Err(CommandError::new(Exit::TimedOut, message));
             }
             if let (RecordSource::Consumer(consumer), Some(last_processed)) = (&mut source, last_processed) {
@@ -297,5 +298,5 @@ fn exec(
         format!("records {} to {}", first.id, last.id)
     };
     Err(CommandError::new(Exit::Error, format!("the command failed on {ids}: {status}"))
-        .hint("the consumer begins there when it is run again"))
+        .hint("the consumer resumes there on the next run"))
 }

@@ -11,7 +11,7 @@ use crate::terminal::output::{or_none, print_object};
 
 pub(crate) fn run(context: &LogContext, arguments: &TrimArguments) -> CommandResult<Exit> {
     if arguments.before == Some(0) {
-        return Err(CommandError::usage("ids begin with 1: before 0 there is nothing to trim"));
+        return Err(CommandError::usage("ids start at 1: there is nothing to trim before 0"));
     }
     if let Some(served) = context.find_server()? {
         return print_trimmed(context, served.trim(arguments)?);

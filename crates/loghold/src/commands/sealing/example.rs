@@ -14,10 +14,10 @@ const SAMPLE_RECORDS: usize = 4;
 
 /// Returns an example plan as TOML. Its store is the directory `store` in the working directory.
 pub(super) fn example_plan(log: Option<&Path>) -> CommandResult<String> {
-    let store =
-        std::path::absolute("store").map_err(|error| CommandError::io("the present directory", &error))?;
+    let store = std::path::absolute("store")
+        .map_err(|error| CommandError::io("resolving the current directory", &error))?;
     let store = Url::from_file_path(store)
-        .map_err(|()| CommandError::usage("the present directory cannot be written as a URL"))?;
+        .map_err(|()| CommandError::usage("the current directory cannot be written as a URL"))?;
     let records = match log {
         Some(log) => first_records(log)?,
         None => Vec::new(),
@@ -33,7 +33,8 @@ pub(super) fn example_plan(log: Option<&Path>) -> CommandResult<String> {
     let last = blocks.end();
     let log = log_option(log);
     Ok(format!(
-        "{text}\n# Records to look at before anything is sealed:\n# loghold read --plan plan.toml{log} {first}..={last}\n"
+        "{text}\n# Preview the records before sealing:\n# loghold read --plan plan.toml{log} \
+         {first}..={last}\n"
     ))
 }
 

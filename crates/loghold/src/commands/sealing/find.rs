@@ -44,7 +44,8 @@ pub(crate) fn run(arguments: &FindArguments, settings: &Settings) -> CommandResu
     }
     let store = open_store_to_read(url, settings)?;
     let log = open_source_log(arguments.unsealed.log.as_ref(), plan.as_ref())?;
-    let or_log = if log.is_some() { " or in the log" } else { "; --plan and --log look in the log as well" };
+    let or_log =
+        if log.is_some() { " or in the log" } else { "; add --plan and --log to search the log too" };
     let mut found = find_in_chunks(&store, block)?;
     if let Some(plan) = plan
         && let Some(log) = log

@@ -50,7 +50,8 @@ pub(super) fn accept_if_confirmed(url: &str, settings: &Settings) -> CommandResu
 fn loss_error(error: Error) -> CommandError {
     match error {
         Error::Damaged { .. } => CommandError::from(error).hint(
-            "nothing was changed; a list of columns, and the files of the layout sqd, have to come back from a backup",
+            "nothing was changed; a column list, and the files of the sqd layout, must be restored from a \
+             backup",
         ),
         other => other.into(),
     }
@@ -63,6 +64,6 @@ pub(super) fn run_accept_clock(url: &str, settings: &Settings) -> CommandResult<
         return Err(CommandError::new(Exit::NotFound, format!("nothing is sealed into {url}")));
     }
     accept_clock(&store)?;
-    let state = "the rows that are too old by the clock expire within an hour".to_owned();
+    let state = "rows past their retention by the current clock expire within an hour".to_owned();
     print_object(settings.format, &ClockReport { url }, || vec![("accepted", state)])
 }

@@ -53,7 +53,7 @@ pub(super) fn start(mut keeper: Keeper, notes: Notes) -> CommandResult<SyncSende
 fn retention_delay_warning(keeper: &Keeper) -> Option<String> {
     let late_by = show_duration(Duration::from_hours(keeper.expires_late_by()?.as_secs() / 3600));
     Some(format!(
-        "old rows expire {late_by} late, because the clock has jumped ahead or nothing ran for long. If it is right, run \
-         `loghold store accept-clock URL`"
+        "retention is delayed by {late_by}, because the clock jumped ahead or nothing ran for a long time. \
+         If the clock is correct, run `loghold store accept-clock URL`"
     ))
 }

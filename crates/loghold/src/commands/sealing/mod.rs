@@ -48,9 +48,11 @@ fn split_positionals<'a>(
         ([operand], Some(plan)) => Ok((&plan.store, operand)),
         ([url, operand], None) => Ok((url, operand)),
         ([], Some(_)) => {
-            Err(CommandError::usage(format!("{operand_name} is missing: the plan names the store alone")))
+            Err(CommandError::usage(format!("{operand_name} is missing: the plan names only the store")))
         }
-        ([_, _], Some(_)) => Err(CommandError::usage("a URL and --plan: the plan names the store already")),
+        ([_, _], Some(_)) => {
+            Err(CommandError::usage("give either a URL or --plan: the plan already names the store"))
+        }
         _ => Err(CommandError::usage(format!(
             "name the store: URL {operand_name}, or --plan FILE {operand_name}"
         ))),

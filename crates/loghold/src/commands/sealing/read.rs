@@ -82,7 +82,7 @@ fn with_chunk_cache(store: Store, settings: &Settings) -> Store {
         Err(failure) => {
             let notes = Notes::new(settings);
             if notes.is_verbose() {
-                notes.note(&format!("no chunk is taken from the hold: {}", failure.message));
+                notes.note(&format!("cannot use the local chunks: {}", failure.message));
             }
             store
         }
@@ -99,12 +99,12 @@ fn report_coverage(reading: &Reading, blocks: &Range<u64>, notes: &Notes) -> Exi
         _ => "no lines".to_string(),
     };
     let missing =
-        if gaps.is_empty() { String::new() } else { format!("; none of {}", format_block_ranges(gaps)) };
+        if gaps.is_empty() { String::new() } else { format!("; missing: {}", format_block_ranges(gaps)) };
     if !notes.is_quiet() && (!is_complete || !gaps.is_empty() || notes.is_verbose()) {
         notes.note(&format!("{summary}{missing}"));
     }
     for (first, last) in lost {
-        notes.note(&format!("records {first}..={last} are neither in a chunk nor in the log any more"));
+        notes.note(&format!("records {first}..={last} are not in any chunk, and no longer in the log"));
     }
     if is_complete && lost.is_empty() { Exit::Done } else { Exit::Incomplete }
 }
@@ -114,7 +114,7 @@ fn print_line(out: &mut OutputWriter, line: &Line) -> CommandResult<()> {
     let bytes = match line {
         Line::Record { record, .. } => sealer::Envelope::value_of(record.type_no, &record.bytes),
         _ if out.format == OutputFormat::Raw => {
-            let message = "bytes alone are printed of records only, and these are rows or a rollback";
+            let message = "-o raw prints only records, but this output has rows or a rollback";
             return Err(CommandError::usage(message).hint("use -o jsonl"));
         }
         _ => b"",

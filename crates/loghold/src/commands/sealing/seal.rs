@@ -80,7 +80,7 @@ struct SealInputs<'a> {
 /// Reads the plan file. The argument parser requires `--plan` and `--log`, except with `--example`.
 fn read_inputs(arguments: &SealArguments) -> CommandResult<SealInputs<'_>> {
     let (Some(log), Some(plan)) = (&arguments.log, &arguments.plan) else {
-        return Err(CommandError::usage("--log and --plan are needed"));
+        return Err(CommandError::usage("--log and --plan are required"));
     };
     let (plan, maintenance) = read_plan_with_maintenance(plan)?;
     Ok(SealInputs { plan, maintenance, log })
@@ -108,7 +108,7 @@ fn seal_ready_chunks(sealer: &mut Sealer, out: &mut OutputWriter, notes: &Notes)
         report_step(sealer, &step, out, notes)?;
         if let Step::Waiting { records } = step {
             if records > 0 {
-                notes.note(&format!("{records} final records wait for the rest of their chunk"));
+                notes.note(&format!("{records} final records are waiting for their chunk to fill"));
             }
             report_misfits(notes, sealer.unplaced(), UNPLACED);
             return Ok(Exit::Done);
@@ -164,7 +164,7 @@ fn follow(
             reported_misfit = first;
             report_misfits(notes, sealer.unplaced(), UNPLACED);
         }
-        last_problem.report(notes, step.as_ref().err().map(|error| format!("{error}; trying again")));
+        last_problem.report(notes, step.as_ref().err().map(|error| format!("{error}; retrying")));
         Ok(())
     };
     sealer.keep_sealing(on_step, || stop.exit())

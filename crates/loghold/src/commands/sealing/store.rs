@@ -142,23 +142,26 @@ fn check(url: &str, endpoints: &[String], depth: Depth, settings: &Settings) -> 
         .hint(hint))
 }
 
-const JOURNAL_HINT: &str = "put these objects back from a backup of the store, if you can. A running owner, or the directory of the last owner \
-                      when it starts, uploads missing objects again within a minute, and damaged ones when it has read them back. \
-                      Otherwise start a server: it names the streams that have lost records, and how to give those up";
+const JOURNAL_HINT: &str = "restore these objects from a backup of the store, if you can. A running owner, \
+                            or a server started on the last owner's directory, uploads missing objects \
+                            again within a minute, and corrupt objects once it has read them back. \
+                            Otherwise start a server: it reports which streams have lost records, and how \
+                            to accept the loss";
 
-const DAMAGE_HINT: &str = "put missing and damaged objects back from a backup of the store. Otherwise run `loghold stream accept-loss NAME` \
-                      for a stream, or give them up with `loghold store accept-loss`. `loghold store repair` mends a compaction that does not hold what it replaces";
+const DAMAGE_HINT: &str = "restore missing and corrupt objects from a backup of the store. Otherwise \
+                           accept the loss with `loghold stream accept-loss NAME` for a stream, or with \
+                           `loghold store accept-loss`. `loghold store repair` fixes a compaction whose \
+                           output does not contain the chunks that it replaces";
 
 fn repair(url: &str, begun: Begun, settings: &Settings) -> CommandResult<Exit> {
     ensure_store_exists(url)?;
     let set_aside = chunk_store::repair(&settings.open_store(url)?, begun).map_err(|error| match error {
         Error::Damaged { .. } => CommandError::from(error).hint(
-            "nothing was changed, because no compaction caused this. `loghold store check` names all objects \
-             that have to come back from a backup of the store",
+            "nothing was changed, because no compaction caused this. `loghold store check` lists all \
+             objects that must be restored from a backup of the store",
         ),
-        Error::Store { .. } if begun == Begun::Refuse => {
-            CommandError::from(error).hint("if a repair was interrupted, and none runs now, add --force")
-        }
+        Error::Store { .. } if begun == Begun::Refuse => CommandError::from(error)
+            .hint("if a repair was interrupted, and none is running now, add --force"),
         other => other.into(),
     })?;
     let report = RepairReport { url: url.to_owned(), set_aside };
@@ -182,7 +185,8 @@ fn continue_with_log(arguments: &ContinueArguments, settings: &Settings) -> Comm
         continue_store(&plan, &log, &store, options).map_err(continue_error)?;
     if let Some(id) = first_late {
         Notes::new(settings).note(&format!(
-            "record {id} names a block that is sealed already: it goes to _rejected.parquet, as do all records before the first new block"
+            "record {id} belongs to a block that is already sealed: it goes to _rejected.parquet, as do \
+             all records before the first new block"
         ));
     }
     let report = ContinueReport {
@@ -212,17 +216,17 @@ fn continue_with_log(arguments: &ContinueArguments, settings: &Settings) -> Comm
 fn continue_error(error: Error) -> CommandError {
     match error {
         Error::Plan { key, what } if key == "from" => CommandError::usage(what).hint(
-            "--from names the first record of the log that is not in the store: 1 for a new log, or the record \
-             after the last one of a backup. With --force it overrules the store",
+            "--from is the first record of the log that is not in the store: 1 for a new log, or the \
+             record after the last one in a backup. Add --force to override the store",
         ),
         Error::Plan { key, what } if key == "late" => CommandError::usage(what).hint(
-            "nothing was changed. If the store has these records, skip them with --from ID --force. Otherwise let \
-             the plan say late = \"reject\", which keeps them in _rejected.parquet",
+            "nothing was changed. If the store has these records, skip them with --from ID --force. \
+             Otherwise set late = \"reject\" in the plan, which keeps them in _rejected.parquet",
         ),
         Error::Plan { key, what } if key == "log" => CommandError::usage(what),
         Error::Damaged { .. } | Error::Halted(Halt::StoreBehind { .. }) => CommandError::from(error).hint(
-            "put the missing manifests back, if you can. If only the newest ones are missing, --force continues after \
-             the last one that is there, and seals again what the log still has",
+            "restore the missing manifests, if you can. If only the newest ones are missing, --force \
+             continues after the last existing manifest, and reseals the records that the log still has",
         ),
         other => other.into(),
     }
@@ -249,7 +253,8 @@ fn compact(arguments: &CompactArguments, settings: &Settings) -> CommandResult<E
         Compacted::Merged(chunk) => reports.push(SealedChunkReport::new(&chunk)),
         Compacted::Overtaken(blocks) => {
             notes.note(&format!(
-                "blocks {blocks:?} are skipped: another compaction, an erasure or the expiry was first"
+                "skipped blocks {blocks:?}: a concurrent compaction, erasure or retention run changed them \
+                 first"
             ));
         }
         _ => {}

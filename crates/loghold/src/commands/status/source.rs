@@ -41,7 +41,7 @@ impl StatusSource {
         let is_named = watched.server.is_some();
         if is_named && !context.settings.global.data_dir.is_empty() {
             return Err(CommandError::usage(
-                "--server and --data-dir contradict each other: give one of them",
+                "--server and --data-dir cannot be used together: give one of them",
             ));
         }
         if !is_named && !context.settings.data_dirs().is_empty() {
@@ -107,7 +107,8 @@ fn with_connect_hint(failure: CommandError, client: &ApiClient, is_explicit: boo
         return failure;
     }
     CommandError::usage(format!("no data directory is given, and {}", failure.message)).hint(
-        "start `loghold serve DIR`, name a daemon with --server, or name a data directory with --data-dir",
+        "start `loghold serve DIR`, give a server address with --server, or give a data directory with \
+         --data-dir",
     )
 }
 

@@ -55,7 +55,9 @@ pub(super) fn print_status(
     if hidden == 0 {
         return Ok(Exit::Done);
     }
-    print(|out| writeln!(out, "These are the busiest. `loghold streams` also lists the other {hidden}."))
+    print(|out| {
+        writeln!(out, "Showing the busiest streams. `loghold streams` also lists the other {hidden}.")
+    })
 }
 
 /// Elides the middle of a long stream name, which would push the other columns off the screen. Stream names are ASCII.
@@ -93,7 +95,7 @@ fn status_lines(
 fn stream_lines(report: &StreamsReport) -> [(&'static str, String); 3] {
     let rows: Option<u64> = report.streams.iter().map(|row| row.rows).sum();
     let summary = match (report.streams.len(), rows) {
-        (0, _) => "none yet; `loghold append NAME FILE` makes the first one".to_owned(),
+        (0, _) => "none yet; `loghold append NAME FILE` creates one".to_owned(),
         (count, Some(rows)) => format!("{count}, with {}", counted(rows, "row")),
         (count, None) => count.to_string(),
     };
@@ -104,8 +106,11 @@ fn stream_lines(report: &StreamsReport) -> [(&'static str, String); 3] {
     };
     let free = report.free_bytes.map(|free| format!(": {} free", show_bytes(free))).unwrap_or_default();
     let journal = report.journal_behind_ms.map(|behind| {
-        let waits =
-            if report.waits_for_bucket { "answers wait for it" } else { "answers do not wait for it" };
+        let waits = if report.waits_for_bucket {
+            "acknowledgments wait for it"
+        } else {
+            "acknowledgments do not wait for it"
+        };
         format!("; the bucket is {behind} ms behind, and {waits}")
     });
     [
@@ -116,7 +121,7 @@ fn stream_lines(report: &StreamsReport) -> [(&'static str, String); 3] {
 }
 
 fn table_line(PlannedTable { table, rows, unsealed }: &PlannedTable) -> String {
-    let rows = rows.map_or_else(|| "its rows are not known yet".to_owned(), |rows| counted(rows, "row"));
+    let rows = rows.map_or_else(|| "row count not known yet".to_owned(), |rows| counted(rows, "row"));
     let unsealed =
         (*unsealed > 0).then(|| format!("; its dataset has {} to seal", counted(*unsealed, "record")));
     format!("{table}: {rows}{}", unsealed.unwrap_or_default())
@@ -137,10 +142,10 @@ fn hold_lines(report: &StatusReport) -> Vec<(&'static str, String)> {
     let chunks = &report.chunks;
     let mut parts = vec![format!("{} ready ({})", chunks.ready, show_bytes(chunks.ready_bytes))];
     let others = [
-        (chunks.queued + chunks.staging, "to come"),
+        (chunks.queued + chunks.staging, "pending"),
         (chunks.failed, "failed"),
         (chunks.away, "away"),
-        (chunks.retired + chunks.removing, "going"),
+        (chunks.retired + chunks.removing, "being removed"),
     ];
     parts.extend(
         others.iter().filter(|(count, _)| *count > 0).map(|(count, label)| format!("{count} {label}")),

@@ -108,8 +108,9 @@ impl AppendReport<'_> {
             return print_object(format, self, Vec::new);
         }
         let skipped = self.skipped.filter(|skipped| *skipped > 0);
-        let skipped =
-            skipped.map(|skipped| format!(", and skipped {skipped} that it had")).unwrap_or_default();
+        let skipped = skipped
+            .map(|skipped| format!(", and skipped {skipped} already in the stream"))
+            .unwrap_or_default();
         print(|out| {
             writeln!(
                 out,
@@ -122,7 +123,7 @@ impl AppendReport<'_> {
 
     fn with_total(&self, failure: CommandError) -> CommandError {
         let message =
-            format!("{}; appended {} of other files", failure.message, counted(self.records, "record"));
+            format!("{}; appended {} from other files", failure.message, counted(self.records, "record"));
         CommandError { message, ..failure }
     }
 
@@ -156,11 +157,11 @@ fn check_stdin_usage(arguments: &AppendArguments, notes: &Notes) -> CommandResul
     match arguments.files.iter().filter(|path| path.as_os_str() == "-").count() {
         2.. => Err(CommandError::usage("stdin can be read only once: give - only once")),
         1 if io::stdin().is_terminal() && Path::new(name).is_file() => {
-            Err(CommandError::usage(format!("{name} is a file, but the name of the stream comes first"))
+            Err(CommandError::usage(format!("{name} is a file, but the stream name must come first"))
                 .hint(format!("loghold append NAME {name}")))
         }
         1 if io::stdin().is_terminal() => {
-            notes.note("type a record on each line, and end with ^D");
+            notes.note("type one record per line, and finish with ^D");
             Ok(())
         }
         _ => Ok(()),
@@ -268,7 +269,7 @@ async fn report_misfits(client: &ApiClient, name: &str, is_unwrapped: bool) {
         let values = counted(stream.row.misfits, "value");
         client
             .notes
-            .note(&format!("the table has {values} in _rest or _raw: `loghold stream show` says why"));
+            .note(&format!("the table has {values} in _rest or _raw: `loghold stream show` explains why"));
     }
 }
 

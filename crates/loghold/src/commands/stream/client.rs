@@ -194,7 +194,7 @@ impl ApiClient {
     /// its first attempt may have made the change, which `effect` describes.
     pub(super) fn warn_if_retried(&self, effect: &str) {
         if self.was_retried.get() {
-            self.notes.note(&format!("the request was sent again, so its first try may have {effect}"));
+            self.notes.note(&format!("the request was retried, so the first attempt may have {effect}"));
         }
     }
 
@@ -202,9 +202,9 @@ impl ApiClient {
     pub(super) fn unexpected_response(&self, detail: &str) -> CommandError {
         CommandError::new(
             Exit::Error,
-            format!("{} does not answer like a daemon with streams: {detail}", self.server),
+            format!("{} does not respond like a Loghold server with streams: {detail}", self.server),
         )
-        .hint("--server names the --http address of `loghold serve DIR`")
+        .hint("--server must be the --http address of `loghold serve DIR`")
     }
 
     async fn with_retries<T>(&self, attempt: impl AsyncFn() -> Result<T, AttemptError>) -> CommandResult<T> {
@@ -227,7 +227,7 @@ impl ApiClient {
             }
             if has_responded && !has_warned {
                 has_warned = true;
-                self.notes.note(&format!("{}; trying again", failure.message));
+                self.notes.note(&format!("{}; retrying", failure.message));
             }
             self.was_retried.set(self.has_connected());
             tokio::time::sleep(delay).await;
@@ -261,7 +261,7 @@ impl ApiClient {
             rejection.map_or_else(|| self.unexpected_response(&status.to_string()), CommandError::from);
         if status == StatusCode::UNAUTHORIZED {
             failure = CommandError::new(Exit::Error, format!("{} needs a valid token", self.server))
-                .hint("give it with --token-file FILE, or in LOGHOLD_HTTP_TOKEN");
+                .hint("pass the token with --token-file FILE, or set LOGHOLD_HTTP_TOKEN");
         }
         if is_from_proxy || matches!(status, StatusCode::SERVICE_UNAVAILABLE | StatusCode::REQUEST_TIMEOUT) {
             return AttemptError::Transient(
@@ -276,17 +276,18 @@ impl ApiClient {
         let server = &self.server;
         let cause = root_cause(error);
         if error.is_connect() {
-            let failure = CommandError::new(Exit::Error, format!("no daemon answers at {server}: {cause}"));
+            let failure =
+                CommandError::new(Exit::Error, format!("cannot connect to a server at {server}: {cause}"));
             return AttemptError::Transient(
-                failure.hint("start one with `loghold serve DIR`, or name its address with --server"),
+                failure.hint("start one with `loghold serve DIR`, or give its address with --server"),
                 RETRY_DELAY,
             );
         }
         self.is_in_doubt.set(true);
         let message = if error.is_timeout() {
-            format!("the daemon at {server} does not answer in time")
+            format!("the request to the server at {server} timed out")
         } else {
-            format!("the connection to {server} broke: {cause}")
+            format!("the connection to {server} was lost: {cause}")
         };
         AttemptError::Transient(CommandError::new(Exit::Error, message), RETRY_DELAY)
     }
@@ -312,7 +313,7 @@ fn authorization_headers(file: Option<&Path>) -> CommandResult<HeaderMap> {
     let read_token = |file: &Path| {
         let text = read_secrets(file, TOKEN_FILE_BYTES_MAX)?;
         let token = most_privileged_token(&String::from_utf8_lossy(&text)).map(str::to_owned);
-        token.ok_or_else(|| CommandError::usage(format!("{} has no token", file.display())))
+        token.ok_or_else(|| CommandError::usage(format!("{} contains no token", file.display())))
     };
     let token = match (file, variable("LOGHOLD_HTTP_TOKEN"), variable("LOGHOLD_HTTP_TOKEN_FILE")) {
         (Some(file), ..) => read_token(file)?,
@@ -320,7 +321,8 @@ fn authorization_headers(file: Option<&Path>) -> CommandResult<HeaderMap> {
         (None, None, Some(file)) => read_token(&PathBuf::from(file))?,
         (None, None, None) => return Ok(HeaderMap::new()),
     };
-    let invalid_token = |_| CommandError::usage("the token has characters that cannot be sent");
+    let invalid_token =
+        |_| CommandError::usage("the token contains characters that are not valid in an HTTP header");
     let mut value = HeaderValue::try_from(format!("Bearer {token}")).map_err(invalid_token)?;
     value.set_sensitive(true);
     Ok(HeaderMap::from_iter([(AUTHORIZATION, value)]))

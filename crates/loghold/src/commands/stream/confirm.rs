@@ -25,7 +25,7 @@ pub(super) fn confirm_for_stream(
     if before.id.is_some() && fetch_stream()?.id != before.id {
         return Err(CommandError::new(
             Exit::Error,
-            format!("nothing was removed: {name} is another stream by now"),
+            format!("nothing was removed: the stream {name} was recreated in the meantime"),
         ));
     }
     Ok(before)

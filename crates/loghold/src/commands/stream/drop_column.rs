@@ -33,7 +33,8 @@ pub(super) fn run(
             client.notes.note(&format!("not reached: {place}"));
         }
         client.notes.note(&preview.log_line());
-        let action = format!("remove all old and future values of {path} from the table of {name} for good");
+        let action =
+            format!("permanently remove all existing and future values of {path} from the table of {name}");
         confirm_for_stream(name, |_| action, server, settings)?;
     }
     let report: DropReport =
@@ -47,7 +48,7 @@ pub(super) fn run(
     print_object(settings.format, &report, || {
         let mut lines = vec![
             ("old values", report.old_values.clone()),
-            ("new values", format!("the table leaves out {path} from now on")),
+            ("new values", format!("the table omits {path} from now on")),
             ("log", report.log_line()),
             ("store", report.files_line()),
         ];

@@ -45,7 +45,8 @@ pub(super) fn run(arguments: &EraseArguments, settings: &Settings) -> CommandRes
     let as_of = current_thread_runtime()?.block_on(validate_ids(&connect()?, name, &records, before))?;
     if records.len() > PENDING_ERASED_MAX as u64 {
         print_message(&format!(
-            "warning: the rows are erased in rounds of {PENDING_ERASED_MAX}, and each further round waits for the grace period of the one before"
+            "warning: the rows are erased in rounds of {PENDING_ERASED_MAX}, and each round waits for the \
+             grace period of the previous one"
         ));
     }
     // With `--yes`, skip the preview of the rows to erase, because the output of a script may be logged.
@@ -62,8 +63,11 @@ pub(super) fn run(arguments: &EraseArguments, settings: &Settings) -> CommandRes
         for (label, value) in preview.lines() {
             print_message(&format!("{label:9} {value}"));
         }
-        let action =
-            format!("erase {} of the table {} for good", counted(records.len(), "record"), preview.table);
+        let action = format!(
+            "permanently erase {} from the table {}",
+            counted(records.len(), "record"),
+            preview.table
+        );
         if condition.is_some() { confirm(&action) } else { confirm_after_input(&action) }?;
     }
     current_thread_runtime()?.block_on(erase(&connect()?, name, &records, as_of, settings))
@@ -93,8 +97,9 @@ async fn validate_ids(
         && before.timeline() != after.timeline()
         && records.last() > Some(before.id.get())
     {
-        let message =
-            format!("the newest records of {name} may have got other numbers meanwhile: choose them again");
+        let message = format!(
+            "the newest records of {name} may have been renumbered in the meantime: select them again"
+        );
         return Err(CommandError::new(Exit::Error, message));
     }
     if let Some(last) = as_of.map(|place| place.id.get())
@@ -113,7 +118,10 @@ async fn validate_ids(
     }
     if others_leaving > 0 {
         let others = counted(others_leaving, "other record");
-        client.notes.note(&format!("the log loses whole files, so new consumers will also miss {others}. The table keeps all other rows"));
+        client.notes.note(&format!(
+            "the log deletes whole files, so new consumers will also miss {others}. The table keeps all \
+             other rows"
+        ));
     }
     Ok(as_of)
 }
@@ -164,9 +172,10 @@ async fn erase(
     let mut report = erase_batch(client, name, &batches.next().unwrap_or_default(), as_of).await?;
     for batch in batches {
         if let Some(reason) = &report.parsed.failure {
-            let message = format!("only a part of the rows was erased: {reason}");
-            return Err(CommandError::new(Exit::Incomplete, message)
-                .hint("remove the cause, and run the command again"));
+            let message = format!("only some of the rows were erased: {reason}");
+            return Err(
+                CommandError::new(Exit::Incomplete, message).hint("fix the cause, and run the command again")
+            );
         }
         wait_for_room(client, name, batch.len(), report.parsed).await?;
         report = erase_batch(client, name, &batch, as_of).await?;
@@ -187,20 +196,22 @@ async fn wait_for_room(
     while status.in_files.max(status.in_log) > room {
         let pending = status.pending_lines().join("; ");
         if let Some(reason) = &status.failure {
-            let message = format!("only a part of the rows was erased: {reason}");
-            return Err(CommandError::new(Exit::Incomplete, message)
-                .hint("remove the cause, and run the command again"));
+            let message = format!("only some of the rows were erased: {reason}");
+            return Err(
+                CommandError::new(Exit::Incomplete, message).hint("fix the cause, and run the command again")
+            );
         }
         if status.in_log > room && status.log_waits_for.is_some() {
-            let message =
-                format!("only a part of the rows was erased, and no more can be while there are {pending}");
+            let message = format!(
+                "only some of the rows were erased, and no more can be erased while there are {pending}"
+            );
             return Err(CommandError::new(Exit::Incomplete, message)
                 .hint(format!("run the command again when `loghold stream show {name}` lists no erasure")));
         }
         if !has_noted {
             has_noted = true;
             client.notes.note(&format!(
-                "the next round waits for {pending}. You may stop the command, and run it again later"
+                "the next round waits for {pending}. You can stop the command, and run it again later"
             ));
         }
         tokio::time::sleep(ROUND_POLL_INTERVAL).await;
@@ -255,7 +266,8 @@ fn print_report(
     if let Some(reason) = &status.failure {
         return Err(CommandError::new(Exit::Incomplete, format!("the erasure is not finished: {reason}"))
             .hint(format!(
-                "the daemon has noted it, and tries again; `loghold stream show {name}` has the progress"
+                "the server has recorded the erasure, and keeps retrying; `loghold stream show {name}` \
+                 shows the progress"
             )));
     }
     Ok(exit)
@@ -278,13 +290,13 @@ impl ErasureStatus {
         let remaining = show_duration(Duration::from_secs(self.files_stay_ms.unwrap_or(0).div_ceil(1000)));
         let stay = match self.files_stay_ms {
             Some(0) => "which are due to be removed".to_owned(),
-            _ => format!("for {remaining} of the grace"),
+            _ => format!("for the remaining {remaining} of the grace period"),
         };
         let until = self.log_waits_for.as_ref().map(|names| {
             if self.is_log_kept {
-                ", which has the cleanup-policy compact".to_owned()
+                ", which has cleanup-policy compact".to_owned()
             } else {
-                format!(", until these consumers have passed them: {names}")
+                format!(", until these consumers have read past them: {names}")
             }
         });
         let locations = [

@@ -117,7 +117,7 @@ pub(super) async fn by_condition(
     let sql = format!("SELECT arrow_typeof(\n{condition}\n) FROM \"{name}\" LIMIT 1");
     let (_, types) = query_rows(client, &sql).await.map_err(condition_error)?;
     if types.iter().flatten().flatten().any(|name| name != "Boolean") {
-        return Err(reject("the condition gives a value, and not true or false"));
+        return Err(reject("the condition is not a boolean expression"));
     }
     if let Some(column) = erase_ambiguity::shadowed_column(condition, &columns) {
         let message = format!(
@@ -134,11 +134,13 @@ pub(super) async fn by_condition(
     if let Some(partial) = erase_ambiguity::with_partial_matches(condition)
         && select(client, name, &partial, "true").await? != records
     {
-        return Err(CommandError::usage("nothing was erased: engines disagree on whether ~ matches a part of a string, and that decides here")
-.hint("use regexp_matches(column, 'pattern') for a part, or put ^ and $ around the pattern for the whole string"));
+        return Err(CommandError::usage("nothing was erased: the selected rows depend on whether ~ matches \
+                                        a substring or the whole string, and engines differ on that")
+.hint("use regexp_matches(column, 'pattern') to match a substring, or put ^ and $ around the pattern to \
+       match the whole string"));
     }
     if records.is_empty() {
-        return Err(CommandError::new(Exit::NotFound, "no row fits the condition, so nothing was erased"));
+        return Err(CommandError::new(Exit::NotFound, "no row matches the condition, so nothing was erased"));
     }
     Ok(records)
 }
@@ -186,14 +188,15 @@ async fn ensure_no_misfit_selected(
         let selected = select(client, name, condition, &format!("{misfit} IS NOT NULL")).await?;
         if !selected.is_empty() {
             let message = format!(
-                "nothing was erased: in {}, {} is NULL only because its value does not fit the column",
+                "nothing was erased: in {}, {} is NULL only because its value does not match the column type",
                 counted(selected.len(), "selected row"),
                 column.name
             );
             return Err(CommandError::usage(message).hint(format!("the values are in _rest: to keep those rows, write (CONDITION) AND {misfit} IS NULL; any condition that mentions _rest is accepted")));
         }
         print_message(&format!(
-            "warning: the condition does not see {} of {} that did not fit the column: compare {misfit} too",
+            "warning: the condition does not see {} of {} that did not match the column type: compare \
+             {misfit} too",
             counted(column.misfits, "value"),
             column.name
         ));
@@ -209,7 +212,7 @@ pub(super) fn from_stdin() -> CommandResult<RecordSet> {
         .map_err(|reason| CommandError::usage(reason).hint(hint))?;
     // Empty input is an error, because the query that feeds the pipe may have failed.
     if records.is_empty() {
-        return Err(CommandError::new(Exit::NotFound, "stdin names no record, so nothing was erased"));
+        return Err(CommandError::new(Exit::NotFound, "stdin lists no records, so nothing was erased"));
     }
     let mut set = RecordSetBuilder::default();
     set.extend(&records).and_then(|()| set.finish()).map_err(|error| condition_error(too_scattered(error)))
@@ -226,7 +229,7 @@ fn too_scattered(TooScattered(first_excess): TooScattered) -> CommandError {
 /// condition.
 fn condition_error(failure: CommandError) -> CommandError {
     let cause = failure.message.rsplit_once(" (line ").map_or(&*failure.message, |(cause, _)| cause);
-    let cause =
-        cause.replace("the query cannot go on with WHEN", "the condition is not one whole expression");
+    let cause = cause
+        .replace("the query cannot go on with WHEN", "the condition is not a single complete expression");
     CommandError { message: format!("nothing was erased: {cause}"), ..failure }
 }

@@ -89,7 +89,7 @@ fn is_auxiliary(name: &OsStr) -> bool {
 }
 
 fn note_skipped(skipped: &[String], notes: &Notes) {
-    note_names(notes, skipped, "name", "skipped as hidden, auxiliary or no regular file");
+    note_names(notes, skipped, "name", "skipped as hidden, auxiliary or not a regular file");
 }
 
 /// Prints one note for all `names`, such as `2 files WHAT: a, b`. Prints nothing if there are none.
@@ -119,7 +119,7 @@ fn missing_file_error(path: &Path, error: &io::Error) -> CommandError {
     } else if name.contains(['*', '?', '[']) {
         let message = format!("there is no file {name}: the pattern was quoted, or the shell found no match");
         CommandError { message, ..failure }
-            .hint("append expands no patterns: leave out the quotes, or give the directory")
+            .hint("append does not expand glob patterns: remove the quotes, or give the directory")
     } else {
         failure
     }

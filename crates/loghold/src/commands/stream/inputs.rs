@@ -85,7 +85,7 @@ impl Input {
         let metadata = metadata.map_err(|error| input.read_error(&error))?;
         if metadata.is_dir() {
             return Err(CommandError::usage(format!("{} is a directory", display_name(path)))
-                .hint("give it as an argument"));
+                .hint("pass the directory as an argument"));
         }
         if !metadata.is_file() {
             return Ok(input);
@@ -110,9 +110,9 @@ impl Input {
         }
         let has_structure = count > 0 && matches!(records.format(), Format::Json | Format::Csv);
         if format == Format::Unknown && is_named_parquet(path) && !has_structure {
-            let problem = if metadata.len() == 0 { "is empty" } else { "does not begin like one" };
+            let problem = if metadata.len() == 0 { "is empty" } else { "has no Parquet header" };
             return Err(CommandError::usage(format!(
-                "{} is named as a Parquet file, but {problem}",
+                "{} has a Parquet file name, but {problem}",
                 input.name()
             ))
             .hint("write or download it again; if it is text, add --format lines"));
@@ -304,10 +304,11 @@ impl Input {
     fn remarks(&self, records: &RecordReader<'_>) -> Vec<String> {
         let guess = match records.format() {
             Format::Csv if self.format == Format::Unknown => {
-                Some("it is read as CSV; --format lines would keep each line as text")
+                Some("the input is read as CSV; use --format lines to keep each line as text")
             }
             Format::Lines if self.format != Format::Lines => Some(
-                "it is no JSON, so each line is a record of text, in the column _text; for CSV, add --format csv",
+                "the input is not JSON, so each line becomes a text record in the column _text; for CSV, \
+                 add --format csv",
             ),
             _ => None,
         };
@@ -339,8 +340,9 @@ impl Input {
     fn parse_error(&self, error: &intake::Error) -> CommandError {
         let failure = CommandError::new(Exit::Usage, format!("{}: {error}", display_name(&self.path)));
         if self.is_stdin() && failure.message.contains("the JSON is broken") {
-            return failure
-                .hint("if JSON and plain text are mixed, --format lines makes a record of each line");
+            return failure.hint(
+                "if JSON and plain text are mixed, use --format lines to append each line as a record",
+            );
         }
         failure
     }
@@ -356,7 +358,7 @@ impl<R: Read> Read for CountingReader<'_, R> {
 
 impl Read for PendingInput {
     fn read(&mut self, _: &mut [u8]) -> io::Result<usize> {
-        Err(io::Error::other("the rest has not come yet"))
+        Err(io::Error::other("more input is pending"))
     }
 }
 

@@ -19,7 +19,7 @@ pub(crate) fn run(server: &ServerArguments, settings: &Settings) -> CommandResul
     let client = ApiClient::new(server, settings)?;
     let StreamsReport { streams, .. } = current_thread_runtime()?.block_on(client.get(&[]))?;
     if streams.is_empty() {
-        client.notes.note("there is no stream yet: `loghold append NAME FILE` makes one");
+        client.notes.note("there are no streams yet: `loghold append NAME FILE` creates one");
     }
     print_rows(settings.format, &HEADINGS, &streams, |stream| cells(stream).into())
 }
@@ -44,9 +44,9 @@ fn consumers_cell(row: &StreamRow) -> String {
     let Some(slowest) = &row.slowest_consumer else { return "none".to_owned() };
     let behind = format!("{} is {} behind", slowest.name, counted(slowest.lag, "record"));
     match (row.consumer_count, slowest.lag) {
-        (1, 0) => format!("{} has read all", slowest.name),
+        (1, 0) => format!("{} is caught up", slowest.name),
         (1, _) => behind,
-        (count, 0) => format!("{count} have read all"),
+        (count, 0) => format!("{count} are caught up"),
         (count, _) => format!("{count}, of which {behind}"),
     }
 }

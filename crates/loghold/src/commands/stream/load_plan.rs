@@ -110,8 +110,9 @@ impl LoadPlan {
         findings.print(resumes, notes);
         if resumes && known.is_incomplete && plan.steps.iter().any(|step| matches!(step, Step::Send(..))) {
             notes.print_line(
-                "warning: the stream may have records of files that it does not remember, and would get those again: \
-                 its log was damaged or is older than its table, or it has had too many files",
+                "warning: the stream may contain records from files that it no longer tracks, and these \
+                 would be duplicated: its log was corrupt or is older than its table, or it has received \
+                 too many files",
             );
         }
         Ok(plan)
@@ -178,11 +179,12 @@ impl LoadPlan {
             return Ok(());
         }
         let message = format!(
-            "it is unknown what is missing of {}, so nothing of it was sent",
+            "cannot determine which records of {} are missing, so none of them were sent",
             list_names(notes, &self.unclear)
         );
         Err(CommandError::new(Exit::Incomplete, message).hint(
-            "give the options and the key=value directories of the first run, or append the file without --resume, which repeats the records that the stream still has",
+            "use the same options and key=value directories as in the first run, or append the file \
+             without --resume, which duplicates the records that the stream still has",
         ))
     }
 }
@@ -198,13 +200,14 @@ pub(super) async fn fetch_known(
     if resumes && let Some(pipe) = inputs.iter().find(|input| input.bytes().is_none()) {
         return Err(CommandError::usage(format!("--resume needs files, and {} is a pipe", pipe.name()))
             .hint(
-                "a pipe cannot be recognised before it is read: save it to a file, which may be compressed",
+                "a pipe cannot be identified before it is read: save the data to a file, which may be \
+                 compressed",
             ));
     }
     if inputs.len() > Sources::REMEMBERED {
-        let reason = format!("a stream remembers {}", counted(Sources::REMEMBERED, "file"));
+        let reason = format!("a stream tracks at most {}", counted(Sources::REMEMBERED, "file"));
         if resumes {
-            return Err(CommandError::usage(format!("{reason}, and these are {}", inputs.len()))
+            return Err(CommandError::usage(format!("{reason}, and this load has {}", inputs.len()))
                 .hint("load them in several commands, and finish each before the next"));
         }
         client.notes.note(&format!("{reason}, so this load cannot be resumed"));
@@ -215,7 +218,7 @@ pub(super) async fn fetch_known(
     }
     match client.get_if_supported::<SourcesReport>(&[stream, "sources"]).await? {
         None if resumes => {
-            let message = format!("the server at {} does not store the progress of files", client.server);
+            let message = format!("the server at {} does not track load progress", client.server);
             Err(CommandError::new(Exit::Error, message).hint("--resume needs a server of this version"))
         }
         report => Ok(report.map(KnownFiles::from)),
@@ -327,19 +330,22 @@ impl Findings {
 
     fn print(self, resumes: bool, notes: &Notes) {
         let note = |names: &[String], what: &str| note_names(notes, names, "file", what);
-        note(&self.copies, "equal to an earlier one of this command, and appended too");
+        note(&self.copies, "identical to an earlier file in this command, and also appended");
         note(&self.other_partitions, "appended before with other key=value directories");
         if !resumes {
             let repeated = [self.complete, self.partial, self.read_differently, self.doubtful].concat();
-            return note(&repeated, "appended before, and now again (--resume sends only what is missing)");
+            return note(
+                &repeated,
+                "appended before, and now appended again (--resume sends only what is missing)",
+            );
         }
         note(&self.complete, "skipped as already appended");
-        note(&self.partial, "continued after the records that the stream has");
-        note(&self.cut_lines, "appended before up to the middle of a line, which now follows whole");
+        note(&self.partial, "resumed after the records that the stream already has");
+        note(&self.cut_lines, "appended before up to the middle of a line, which is now appended in full");
         // A file that is short, or was edited near its start, has nothing in common with its earlier version.
-        note(&self.new, "taken for new, as an edited file is too, and appended whole");
-        note(&self.changed, "with the beginning of a known file but other content, and appended whole");
+        note(&self.new, "treated as new (as an edited file would be), and appended in full");
+        note(&self.changed, "starting like a known file but with different content, and appended in full");
         note(&self.read_differently, "appended before with another format or --each");
-        note(&self.doubtful, "appended before, of which the stream may have lost records");
+        note(&self.doubtful, "appended before, but the stream may have lost some of the records");
     }
 }

@@ -34,16 +34,16 @@ pub(super) fn run(
     // Pinning a column's type creates the stream if it does not exist. Point out a stream without records, because its
     // name may be mistyped.
     if report.parsed.next == 1 {
-        client
-            .notes
-            .note(&format!("the stream {name} has had no record yet, so the pin waits for the first one"));
+        client.notes.note(&format!(
+            "the stream {name} has no records yet, so the pin takes effect with the first one"
+        ));
     }
     print_report(&report, server, settings.format)
 }
 
 /// Awaits a request that rewrites a table, and shows meanwhile that it is running.
 pub(super) async fn with_progress<T>(client: &ApiClient, response: impl Future<Output = T>) -> T {
-    let mut meter = ProgressMeter::new(&client.notes, "writing the rows again");
+    let mut meter = ProgressMeter::new(&client.notes, "rewriting the rows");
     let mut response = Box::pin(response);
     loop {
         match tokio::time::timeout(PROGRESS_INTERVAL, &mut response).await {
@@ -65,9 +65,7 @@ pub(super) fn cancel(name: &str, server: &ServerArguments, settings: &Settings) 
         .block_on(client.fetch_json(|| client.stream_request(Method::DELETE, &[name, "pins"], &[])))?;
     let paths = &report.parsed.cancelled;
     if paths.is_empty() {
-        client
-            .notes
-            .note("no pin was under way; to undo one that is finished, pin the type from before, or auto");
+        client.notes.note("no pin was in progress; to undo a completed pin, pin the previous type, or auto");
         client.warn_if_retried("cancelled one");
     }
     print_object(settings.format, &report, || {

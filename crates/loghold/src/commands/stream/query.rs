@@ -46,7 +46,7 @@ pub(crate) fn run(arguments: &QueryArguments, settings: &Settings) -> CommandRes
 pub(super) async fn print_query(client: &ApiClient, sql: &str, settings: &Settings) -> CommandResult<()> {
     let format = match (settings.global.output, settings.format) {
         (Output::Parquet, _) if stdout().is_terminal() => {
-            return Err(CommandError::usage("Parquet is no text").hint("add > FILE.parquet"));
+            return Err(CommandError::usage("cannot write Parquet to a terminal").hint("add > FILE.parquet"));
         }
         (Output::Parquet, _) => Format::Parquet,
         (Output::Csv, _) => Format::Csv,
@@ -129,7 +129,7 @@ impl<'a> RowReader<'a> {
             parse_error: None,
         };
         reader.columns =
-            reader.next_line().await?.ok_or_else(|| client.unexpected_response("it is empty"))?;
+            reader.next_line().await?.ok_or_else(|| client.unexpected_response("the response is empty"))?;
         Ok(reader)
     }
 
@@ -157,7 +157,7 @@ impl<'a> RowReader<'a> {
         match &self.parse_error {
             Some(error) => Err(self.client.unexpected_response(error)),
             None if self.line.is_empty() => Ok(None),
-            None => Err(self.client.unexpected_response("it ends within a line")),
+            None => Err(self.client.unexpected_response("the response ends in the middle of a line")),
         }
     }
 }
@@ -205,6 +205,6 @@ impl QueryResponse {
             None if is_complete => return Ok(None),
             None => "the connection was lost",
         };
-        Err(CommandError::new(Exit::Incomplete, format!("the answer is incomplete: {reason}")))
+        Err(CommandError::new(Exit::Incomplete, format!("the result is incomplete: {reason}")))
     }
 }

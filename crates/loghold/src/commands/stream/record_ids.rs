@@ -25,7 +25,7 @@ fn parse_lines(text: &str) -> Result<Vec<u64>, String> {
     lines
         .map(|(line, line_number)| {
             parse_id(line)
-                .ok_or_else(|| format!("line {line_number} is no value of {COLUMN}: {:?}", shown(line)))
+                .ok_or_else(|| format!("line {line_number} is not a value of {COLUMN}: {:?}", shown(line)))
         })
         .collect()
 }
@@ -33,7 +33,7 @@ fn parse_lines(text: &str) -> Result<Vec<u64>, String> {
 fn parse_json(text: &str) -> Result<Vec<u64>, String> {
     let mut ids = Vec::new();
     for value in Deserializer::from_str(text).into_iter() {
-        let rows = match value.map_err(|error| format!("the input is no JSON: {error}"))? {
+        let rows = match value.map_err(|error| format!("the input is not JSON: {error}"))? {
             Value::Array(rows) => rows,
             row => vec![row],
         };
@@ -41,7 +41,7 @@ fn parse_json(text: &str) -> Result<Vec<u64>, String> {
             let cell = if row.is_object() { row.get(COLUMN) } else { Some(&row) };
             // Some engines put long numbers into quotes.
             let id = cell.and_then(|cell| cell.as_u64().or_else(|| parse_id(cell.as_str()?)));
-            let id = id.ok_or_else(|| format!("row {} has no number in {COLUMN}", ids.len() + 1))?;
+            let id = id.ok_or_else(|| format!("row {} has no integer in {COLUMN}", ids.len() + 1))?;
             ids.push(id);
         }
     }

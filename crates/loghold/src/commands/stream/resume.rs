@@ -16,7 +16,7 @@ pub(super) fn run(name: &str, server: &ServerArguments, settings: &Settings) -> 
         .block_on(client.fetch_json(|| client.stream_request(Method::DELETE, &[name, "pause"], &[])))?;
     let was_paused = response.get("was_paused") == Some(&Value::Bool(true));
     if !was_paused {
-        client.warn_if_retried("ended a pause");
+        client.warn_if_retried("resumed the stream");
     }
     let outcome = if was_paused { "resumed" } else { "not paused" };
     print_object(settings.format, &response, || vec![(outcome, name.to_owned())])

@@ -29,7 +29,7 @@ pub(super) fn run_if_confirmed(
 ) -> CommandResult<Exit> {
     let action = |StreamDetails { row, .. }: &StreamDetails| {
         let rows = row.rows.map_or_else(|| "all its rows".to_owned(), |rows| counted(rows, "row"));
-        format!("remove the stream {name} and the table {} with {rows} for good", row.table)
+        format!("permanently remove the stream {name} and the table {} with {rows}", row.table)
     };
     remove(name, confirm_for_stream(name, action, server, settings)?.id, server, settings)
 }
@@ -58,7 +58,9 @@ fn remove(
         }
         response => response?,
     };
-    client.notes.note("backups keep their copies, and so do machines that keep chunks of its store");
+    client
+        .notes
+        .note("the data remains in backups, and on machines that keep chunks from the stream's store");
     print_object(settings.format, &removed, || vec![("removed", name.to_owned())])
 }
 

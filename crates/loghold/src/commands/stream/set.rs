@@ -31,13 +31,13 @@ pub(super) fn run(
     };
     if changes.iter().any(is_expiry_by_age) {
         client.notes.note(&format!(
-            "expire counts from the arrival of a record, not from a time in it. To remove rows by event time, run \
-             `loghold stream erase {name} --where \"COLUMN < 'DATE'\"`"
+            "expire counts from a record's arrival, not from a timestamp in the record. To remove rows by \
+             event time, run `loghold stream erase {name} --where \"COLUMN < 'DATE'\"`"
         ));
     }
     let rows = if yes { 0 } else { send(Some("dry-run"))?.rows_removed_max };
     if rows > 0 {
-        let action = format!("remove up to {} of {name} for good", counted(rows, "row"));
+        let action = format!("permanently remove up to {} of {name}", counted(rows, "row"));
         confirm_for_stream(name, |_| action, server, settings)?;
     }
     let report = send((yes || rows > 0).then_some("yes"))?;

@@ -67,7 +67,7 @@ fn summary_lines(stream: &StreamDetails) -> Vec<(&'static str, String)> {
     if let Some(erasing) = &stream.erasing {
         let mut progress = erasing.pending_lines();
         if let Some(reason) = &erasing.failure {
-            progress.push(format!("it fails: {reason}"));
+            progress.push(format!("failing: {reason}"));
         }
         lines.extend(progress.into_iter().map(|line| ("erasing", line)));
     }
@@ -105,7 +105,7 @@ fn column_remarks(stream: &str, column: &Column, option: &str) -> Vec<String> {
         let values = counted(column.misfits, "value");
         lines.push(format!("misfits: {name} is {kind}, so it left {values} in _rest{first}"));
         if kind == "time" && matches!(column.mend.as_deref(), Some("long" | "double")) {
-            lines.push("  a number counts as a time only within the years 2001 to 2099".to_owned());
+            lines.push("  a number is read as a timestamp only within the years 2001 to 2099".to_owned());
         }
     }
     if let Some(pin_type) = &column.mend
@@ -116,9 +116,9 @@ fn column_remarks(stream: &str, column: &Column, option: &str) -> Vec<String> {
         let has_dash = stream.starts_with('-') || path.starts_with('-');
         let arguments =
             if has_dash { format!("{option} -- {arguments}") } else { format!(" {arguments}{option}") };
-        lines.push(format!("  to mend it: loghold stream pin{arguments}"));
+        lines.push(format!("  to fix it: loghold stream pin{arguments}"));
         if pin_type == "text" && kind != "bool" {
-            lines.push(format!("  SQL then has to cast {name} to calculate with it"));
+            lines.push(format!("  SQL must then cast {name} to calculate with it"));
         }
         match (kind.as_str(), pin_type.as_str()) {
             ("time", "long") => lines.push("  earlier values with a fraction then move to _rest".to_owned()),

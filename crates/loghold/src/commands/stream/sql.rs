@@ -30,11 +30,11 @@ pub(crate) fn run(arguments: &SqlArguments, settings: &Settings) -> CommandResul
         current_thread_runtime()?.block_on(client.get(&[]))?;
     let catalog = engines
         .and_then(|engines| catalog_url(&engines, &client.server))
-        .ok_or_else(|| client.unexpected_response("it names no catalog"))?;
+        .ok_or_else(|| client.unexpected_response("the response names no catalog"))?;
     ensure_extensions()?;
     let has_key = std::env::var_os(KEY_VARIABLE).is_some_and(|key| !key.is_empty());
     if needs_key && !has_key {
-        let hint = format!("put one of the daemon's --keys into {KEY_VARIABLE}, as ACCESS_KEY:SECRET");
+        let hint = format!("set {KEY_VARIABLE} to one of the server's --keys, as ACCESS_KEY:SECRET");
         return Err(
             CommandError::new(Exit::Error, format!("the catalog at {catalog} needs a key")).hint(hint)
         );
@@ -95,7 +95,7 @@ fn ensure_extensions() -> CommandResult<()> {
     }
     let message = format!("DuckDB lacks extensions that it needs to read the tables: {}", missing.join(", "));
     Err(CommandError::new(Exit::Error, message).hint(format!(
-        "get them once with {}, or use `loghold query`, which needs no DuckDB",
+        "install them once with {}, or use `loghold query`, which does not need DuckDB",
         install_command(&missing)
     )))
 }
@@ -108,9 +108,9 @@ fn spawn_error(error: &io::Error) -> CommandError {
     if error.kind() != ErrorKind::NotFound {
         return CommandError::new(Exit::NotRunnable, format!("running {DUCKDB}: {error}"));
     }
-    CommandError::new(Exit::NoCommand, "there is no duckdb on the PATH").hint(format!(
-        "`loghold query` answers SQL without it. Or get DuckDB with `pip install duckdb-cli`, `brew install duckdb` or from https://duckdb.org/install, and its \
-         extensions with {}",
+    CommandError::new(Exit::NoCommand, "duckdb was not found on the PATH").hint(format!(
+        "`loghold query` runs SQL without DuckDB. Or install DuckDB with `pip install duckdb-cli`, `brew \
+         install duckdb` or from https://duckdb.org/install, and its extensions with {}",
         install_command(&EXTENSIONS)
     ))
 }

@@ -37,13 +37,17 @@ impl Table {
     /// Says why its files are not its rows.
     pub(super) fn description(&self) -> String {
         let (root, format) = (self.root.display(), self.format);
-        format!("{root} is a table of {format}, whose files may also have deleted rows and duplicates")
+        format!(
+            "{root} is a table in the {format} format, whose files may also contain deleted rows and \
+             duplicates"
+        )
     }
 
     pub(super) fn error(&self) -> CommandError {
         CommandError::usage(self.description()).hint(format!(
-            "export its rows to Parquet with an engine that reads {}, such as Spark or Trino, into a directory outside of \
-             the table, and append that; to append files of the table as they are, name each file",
+            "export its rows to Parquet with an engine that reads {}, such as Spark or Trino, into a \
+             directory outside the table, and append that directory; to append the table's files as they \
+             are, name each file",
             self.format
         ))
     }

@@ -84,7 +84,7 @@ impl Tail<'_> {
                 (false, false) => {
                     return Err(CommandError::new(
                         Exit::Incomplete,
-                        "the daemon's answer ended before its last record",
+                        "the server's response ended before the last record",
                     ));
                 }
             }

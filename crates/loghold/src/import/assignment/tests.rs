@@ -104,7 +104,7 @@ fn gzip_is_decompressed_and_plain_bytes_are_unchanged() {
     let compressed = compressed.finish().unwrap();
     assert_eq!(decompress(compressed.clone()).unwrap(), SAMPLE);
     assert_eq!(decompress(SAMPLE.to_vec()).unwrap(), SAMPLE);
-    assert!(decompress(compressed[..compressed.len() - 9].to_vec()).unwrap_err().contains("damaged"));
+    assert!(decompress(compressed[..compressed.len() - 9].to_vec()).unwrap_err().contains("corrupt"));
 }
 
 #[test]
@@ -226,10 +226,10 @@ fn patch_offset(out: &mut [u8], from: usize) {
 fn inconsistent_chunks_are_rejected() {
     assert_eq!(read_chunks(&Sample::default().bytes(), &ChunkFilter::default()).unwrap().len(), 1);
     assert!(Sample { first_block: 5, ..Sample::default() }.error().contains("its first block"));
-    assert!(Sample { dataset: "s3://solana", ..Sample::default() }.error().contains("another dataset"));
+    assert!(Sample { dataset: "s3://solana", ..Sample::default() }.error().contains("its dataset differs"));
     assert!(Sample { repeat: 2, ..Sample::default() }.error().contains("listed twice"));
     assert!(Sample { name: "../x.parquet", ..Sample::default() }.error().contains("file name"));
-    assert!(Sample { base: "moonbeam", ..Sample::default() }.error().contains("do not make a URL"));
+    assert!(Sample { base: "moonbeam", ..Sample::default() }.error().contains("do not form a valid URL"));
 }
 
 #[test]
@@ -247,8 +247,8 @@ fn a_chunk_whose_id_is_not_understood_is_passed_over_and_counted() {
 
 #[test]
 fn an_assignment_cannot_name_files_of_this_machine() {
-    assert!(Sample { url: "file:///etc/passwd", ..Sample::default() }.error().contains("of the kind file:"));
-    assert!(Sample { base: "file:///etc", ..Sample::default() }.error().contains("of the kind file:"));
+    assert!(Sample { url: "file:///etc/passwd", ..Sample::default() }.error().contains("URL scheme file:"));
+    assert!(Sample { base: "file:///etc", ..Sample::default() }.error().contains("URL scheme file:"));
 }
 
 proptest! {

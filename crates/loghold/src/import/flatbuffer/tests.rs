@@ -34,12 +34,12 @@ fn a_text_is_read_and_an_absent_field_is_none() {
 fn a_length_beyond_the_end_is_an_error_and_no_shorter_text() {
     for len in [4, 100, u32::MAX] {
         let problem = text_of(&with_vector(len, b"abc")).unwrap_err();
-        assert!(problem.contains(&format!("says {len} elements")), "{problem}");
+        assert!(problem.contains(&format!("declares {len} elements")), "{problem}");
     }
     // Two bytes hold one `u16`, but only half of a table offset.
     let bytes = with_vector(1, &[7, 0]);
     assert_eq!(root(&bytes).unwrap().u16_vector(0).unwrap().unwrap().iter_u16().collect::<Vec<_>>(), [7]);
-    assert!(root(&bytes).unwrap().table_vector(0).unwrap_err().contains("says 1 elements"));
+    assert!(root(&bytes).unwrap().table_vector(0).unwrap_err().contains("declares 1 elements"));
 }
 
 #[test]
@@ -69,6 +69,6 @@ fn a_field_list_outside_the_buffer_is_an_error() {
     for len in [0u8, 3, 5, 200] {
         let mut bytes = with_vector(0, &[]);
         bytes[4] = len;
-        assert!(root(&bytes).unwrap_err().contains("impossible length"), "{len}");
+        assert!(root(&bytes).unwrap_err().contains("invalid length"), "{len}");
     }
 }

@@ -60,7 +60,7 @@ fn the_real_manifests_cut_by_blocks_are_read_whole() {
 fn the_real_manifest_partitioned_by_key_is_rejected() {
     let Some(text) = read_real_manifest("ethereum_slots.dataset_manifest.json") else { return };
     let problem = read_manifest(&text, None, &base()).unwrap_err();
-    assert!(problem.contains("cut by key (0x00 to 0x0f) and not by block range"), "{problem}");
+    assert!(problem.contains("partitioned by key (0x00 to 0x0f) instead of by block range"), "{problem}");
 }
 
 #[test]
@@ -87,11 +87,11 @@ fn each_file_becomes_a_chunk() {
 #[test]
 fn invalid_manifests_are_rejected() {
     for (text, reason) in [
-        ("[]".to_string(), "it is not a manifest"),
+        ("[]".to_string(), "it is not a JSON manifest"),
         ("{}".to_string(), "it lists no files"),
         (r#"{"files": []}"#.to_string(), "it has no name"),
         (r#"{"datasets": {"a": 1, "b": []}}"#.to_string(), "one of \"a\", \"b\""),
-        (manifest_of(&["c__v1__0x00_to_0x0f.parquet"]), "cut by key"),
+        (manifest_of(&["c__v1__0x00_to_0x0f.parquet"]), "partitioned by key"),
         (manifest_of(&["c__v1__5_to_4.parquet"]), "not a range of blocks"),
         (manifest_of(&["c__v1__0_to_18446744073709551615.parquet"]), "not a range of blocks"),
         (manifest_of(&["c__v1__+1_to_4.parquet"]), "file name"),
@@ -126,5 +126,5 @@ fn a_size_is_the_same_however_a_program_writes_it() {
         assert_eq!(read(&text).unwrap().chunks[0].bytes(), bytes, "{size}");
     }
     let wrong = manifest_of(&["a__0_to_9.parquet"]).replace("\"n_bytes\": 7", "\"n_bytes\": 7.5");
-    assert!(read(&wrong).unwrap_err().contains("7.5 is no number of bytes"));
+    assert!(read(&wrong).unwrap_err().contains("7.5 is not a number of bytes"));
 }

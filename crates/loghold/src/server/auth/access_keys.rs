@@ -111,26 +111,28 @@ fn parse(text: &str) -> Result<Vec<KeyEntry>, String> {
         }
         if !words.is_empty() && secret.contains(" #") {
             return Err(format!(
-                "has a # before the rights in line {number}, and a comment needs a line of its own"
+                "has a # before the permissions in line {number}; a comment needs its own line"
             ));
         }
         let looks_like_permissions =
             |word: &str| word.ends_with('*') || word.trim_end_matches('=').contains('=');
         if contains_grant(secret) || secret.split_whitespace().skip(1).any(looks_like_permissions) {
-            return Err(format!("has rights in line {number} that are not a blank and then name= or read="));
+            return Err(format!(
+                "has invalid permissions in line {number}: expected a space, then name= or read="
+            ));
         }
         if words
             .split_whitespace()
             .any(|word| !word.starts_with("name=") && word.split('=').next() != Some("read"))
         {
             return Err(format!(
-                "has a word in line {number} that is neither name= nor read=, and a key only reads"
+                "has a word other than name= or read= in line {number}; access keys are read-only"
             ));
         }
         let permissions =
             Permissions::parse(words).map_err(|reason| format!("{reason}, in line {number}"))?;
         if entries.iter().any(|entry| entry.key == key && entry.permissions != permissions) {
-            return Err(format!("has the key of line {number} twice, with different rights"));
+            return Err(format!("has the key of line {number} twice, with different permissions"));
         }
         entries.push(KeyEntry { key: key.to_owned(), secret: secret.to_owned(), permissions });
     }

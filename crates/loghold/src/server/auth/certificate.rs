@@ -45,15 +45,17 @@ pub(crate) fn read_expiry(file: &Path) -> Option<SystemTime> {
 /// Returns a health condition if the certificate has expired or expires soon.
 pub(crate) fn health_condition(expiry: Option<SystemTime>) -> Option<HealthCondition> {
     let (code, message) = match expiry?.duration_since(Clock::system().wall()) {
-        Ok(left) if left <= WARNING_PERIOD => {
-            ("certificate_ends", format!("the certificate of this server ends in {}", show_duration(left)))
-        }
+        Ok(left) if left <= WARNING_PERIOD => (
+            "certificate_ends",
+            format!("the TLS certificate of this server expires in {}", show_duration(left)),
+        ),
         Ok(_) => return None,
-        Err(_) => ("certificate_ended", "the certificate of this server has ended".to_owned()),
+        Err(_) => ("certificate_ended", "the TLS certificate of this server has expired".to_owned()),
     };
     Some(HealthCondition::new(
         code,
         message,
-        "Renew it; the daemon loads the new files by itself. Clients cannot connect once it has ended.",
+        "Renew the certificate; the server loads the new files automatically. Clients cannot connect once \
+         it has expired.",
     ))
 }

@@ -77,9 +77,11 @@ impl Permissions {
                 Some(("name", name)) if name.len() <= NAME_BYTES_MAX && ensure_stream_name(name).is_ok() => {
                     permissions.name = Some(name.to_owned());
                 }
-                Some(("name", _)) => return Err("has a name that is not 1 to 64 of A-Z a-z 0-9 . _ -"),
+                Some(("name", _)) => {
+                    return Err("has an invalid name (expected 1 to 64 characters from A-Z a-z 0-9 . _ -)");
+                }
                 Some(("monitor", _)) => {
-                    return Err("gives streams to monitor, which is for the whole daemon");
+                    return Err("limits monitor to streams, but that scope applies to the whole server");
                 }
                 Some((scope, patterns)) => permissions.grant(scope, patterns)?,
                 None => word
@@ -93,13 +95,13 @@ impl Permissions {
 
     fn grant(&mut self, scope: &str, patterns: &str) -> Result<(), &'static str> {
         let scope = Scope::from_name(scope)
-            .ok_or("has a word that is none of name=, append, read, administer and monitor")?;
+            .ok_or("has a word other than name=, append, read, administer or monitor")?;
         for (index, pattern) in patterns.split(',').enumerate() {
             if index > 0 && Scope::from_name(pattern).is_some() {
-                return Err("has a scope among its streams: put a blank before it, and not a comma");
+                return Err("has a scope in a list of streams: separate scopes with a space, not a comma");
             }
             if ensure_stream_name(&pattern.replace('*', "x")).is_err() {
-                return Err("has a pattern of streams that is not made of A-Z a-z 0-9 . _ - and *");
+                return Err("has a stream pattern with characters other than A-Z a-z 0-9 . _ - and *");
             }
             self.grants.push((scope, pattern.to_owned()));
         }

@@ -37,11 +37,14 @@ impl Tokens {
             let (token, rest) = line.split_once(char::is_whitespace).unwrap_or((line, ""));
             if token.len() < TOKEN_BYTES_MIN || !token.chars().all(|letter| letter.is_ascii_graphic()) {
                 return Err(format!(
-                    "has no token in line {number}: {TOKEN_BYTES_MIN} letters and digits or more"
+                    "has no token in line {number}: a token needs at least {TOKEN_BYTES_MIN} letters and \
+                     digits"
                 ));
             }
             if contains_grant(token) {
-                return Err(format!("has rights in line {number} without a token and a blank before them"));
+                return Err(format!(
+                    "has permissions in line {number} that do not follow a token and a space"
+                ));
             }
             let permissions =
                 Permissions::parse(rest).map_err(|reason| format!("{reason}, in line {number}"))?;
@@ -52,7 +55,7 @@ impl Tokens {
             tokens.push(TokenEntry { digest, permissions: Arc::new(permissions) });
         }
         if tokens.is_empty() {
-            return Err(format!("has no token: {TOKEN_BYTES_MIN} letters and digits or more"));
+            return Err(format!("has no token: a token needs at least {TOKEN_BYTES_MIN} letters and digits"));
         }
         Ok(Tokens(Arc::new(ArcSwap::from_pointee(tokens))))
     }

@@ -133,7 +133,7 @@ impl JobState {
     fn name(&self) -> String {
         match self.config.followed_store() {
             Some(store) => format!("the follower of {}", redact_urls(store.as_str())),
-            None => "the worker of the fleet".to_owned(),
+            None => "the fleet worker".to_owned(),
         }
     }
 
@@ -177,7 +177,7 @@ impl JobState {
             return Some(HealthCondition::new(
                 "job_failing",
                 message,
-                "Remove the cause. The daemon tries again by itself.",
+                "Fix the cause. The server retries automatically.",
             ));
         }
         self.config.followed_store()?;
@@ -186,16 +186,17 @@ impl JobState {
             .stalled
             .map(|(_, since)| Clock::system().monotonic().saturating_sub(since));
         let reason = if silent_for > STORE_TIMEOUT {
-            "its store does not answer"
+            "its store does not respond"
         } else if stalled_for > Some(STALL_TIMEOUT) {
-            "its chunks do not arrive"
+            "its downloads are stalled"
         } else {
             return None;
         };
         Some(HealthCondition::new(
             "follower_stuck",
-            format!("{} gets no new chunks: {reason}", self.name()),
-            "Check the store and the network. Until then, queries on this machine lack the newest records.",
+            format!("{} receives no new chunks: {reason}", self.name()),
+            "Check the store and the network. Until this is fixed, queries on this machine miss the newest \
+             records.",
         ))
     }
 
@@ -227,7 +228,7 @@ impl JobState {
             let backoff = next_backoff(clock.monotonic().saturating_sub(started_at), last_backoff);
             worker.prune_pending_downloads();
             let error = match result {
-                Ok(exit) => CommandError::new(exit, "it has ended"),
+                Ok(exit) => CommandError::new(exit, "it exited"),
                 Err(error) => {
                     notes.print_error(&error);
                     error
@@ -237,7 +238,7 @@ impl JobState {
                 return;
             }
             notes.note(&format!(
-                "`{name}` has ended with {}, and is run again in {}",
+                "`{name}` exited with status {}, and restarts in {}",
                 error.exit as u8,
                 show_duration(backoff)
             ));

@@ -120,7 +120,8 @@ impl Worker {
     /// Drops the persisted download requests for chunks that have arrived or were removed.
     pub(crate) fn prune_pending_downloads(&self) {
         if let Err(error) = self.pending_downloads.prune(&self.hold) {
-            tracing::warn!(%error, "chunks that have come, or were removed, are asked for again at the next start");
+            tracing::warn!(%error, "chunks that were already downloaded or removed will be requested again \
+                                    at the next start");
         }
     }
 
@@ -130,7 +131,7 @@ impl Worker {
             HealthCondition::new(
                 "disk_away",
                 message,
-                "Mount it. Until then its chunks cannot be read, and no chunk is downloaded.",
+                "Mount the disk. Until then, its chunks cannot be read, and no chunks are downloaded.",
             )
         };
         self.unmounted.iter().map(condition).collect()
@@ -138,7 +139,7 @@ impl Worker {
 }
 
 fn resume_pending_downloads(hold: &Hold, dir: &Path) -> CommandResult<Arc<PendingDownloads>> {
-    let failed = |error: io::Error| CommandError::io("reading what was asked for before", &error);
+    let failed = |error: io::Error| CommandError::io("reading the pending downloads", &error);
     let pending = PendingDownloads::open(dir).map_err(failed)?;
     pending.resume(hold).map_err(failed)?;
     Ok(Arc::new(pending))

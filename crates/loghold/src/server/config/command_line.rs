@@ -28,13 +28,16 @@ pub(crate) fn read() -> CommandResult<ServerConfig> {
     let matches = args::command().get_matches();
     let (parsed, file) = config::load(&matches)?;
     let Arguments { command: Command::Serve(mut arguments), mut global } = parsed else {
-        return Err(CommandError::usage("the command line is none of `serve`"));
+        return Err(CommandError::usage("the command is not `serve`"));
     };
     let location = resolve_location(&mut arguments, &mut global)?;
     let settings = Settings::resolve(&global, |name| std::env::var_os(name));
     let served_plan = resolve_plan(&mut arguments)?;
     settings.hold_options().map_err(|failure| match settings.data_dirs() {
-        [] => failure.hint("`loghold serve DIR` takes records into streams; to serve only buckets or a log, give --data-dir DIR, or set LOGHOLD_DATA_DIR"),
+        [] => failure.hint(
+            "run `loghold serve DIR` to ingest records into streams; to serve only buckets or a log, give \
+             --data-dir DIR, or set LOGHOLD_DATA_DIR",
+        ),
         _ => failure,
     })?;
     let listener = match arguments.kafka {
@@ -116,17 +119,16 @@ fn resolve_location(
         dir,
     };
     if arguments.ack == Some(Ack::Bucket) && !location.has_journal() {
-        let message = "--ack bucket needs a store in a bucket, and this one is a directory";
-        return Err(CommandError::usage(message).hint(
-            "give a new DIR a bucket with --store s3://BUCKET/PREFIX, or leave out --ack and LOGHOLD_ACK",
-        ));
+        let message = "--ack bucket needs a store in a bucket, but this store is a directory";
+        return Err(CommandError::usage(message)
+            .hint("start with a new DIR and --store s3://BUCKET/PREFIX, or omit --ack and LOGHOLD_ACK"));
     }
     // A server that restarts after being fenced ignores `--take-over`. Otherwise two servers with that option would
     // fence each other forever.
     arguments.take_over &= !was_fenced();
     if arguments.bucket.iter().any(|bucket| bucket.name == STREAMS_BUCKET) {
-        let message = format!("the bucket {STREAMS_BUCKET} has the tables of the streams");
-        return Err(CommandError::usage(message).hint("give yours another name, as in --bucket OTHER=URL"));
+        let message = format!("the bucket name {STREAMS_BUCKET} is reserved for stream tables");
+        return Err(CommandError::usage(message).hint("choose another name, as in --bucket OTHER=URL"));
     }
     arguments.bucket.push(NamedBucket { name: STREAMS_BUCKET.to_owned(), url: location.store_url()? });
     arguments.http.get_or_insert(SocketAddr::from(([127, 0, 0, 1], API_PORT)));
@@ -151,7 +153,7 @@ fn resolve_plan(arguments: &mut ServeArguments) -> CommandResult<Option<ServedPl
     let plan = read_plan(&file)?;
     let log = arguments.log.clone().or_else(log_dir_from_env);
     let log =
-        log.ok_or_else(|| CommandError::usage("no log is named").hint("give --log DIR, or set LOGHOLD_LOG"))?;
+        log.ok_or_else(|| CommandError::usage("no log is given").hint("give --log DIR, or set LOGHOLD_LOG"))?;
     Reader::open(&log).map_err(sealer::Error::from)?;
     // With `--http` the server accepts appends, so it opens the plan's log as its writer. Without `--http` or `--log`,
     // it only reads the log in `LOGHOLD_LOG`, which another process may then write.
@@ -172,9 +174,13 @@ fn bucket_for_plan(plan: &Plan, arguments: &ServeArguments) -> CommandResult<Opt
     }
     let name = NamedBucket::sanitize_name(&plan.dataset);
     if arguments.bucket.iter().any(|bucket| bucket.name == name) {
-        let message =
-            format!("the log is sealed into {}, and the bucket {name} is somewhere else", plan.store);
-        return Err(CommandError::usage(message).hint("name the store too, as --bucket OTHER_NAME=URL"));
+        let message = format!(
+            "the log is sealed into {}, but the bucket {name} points to a different location",
+            plan.store
+        );
+        return Err(
+            CommandError::usage(message).hint("add the store as a bucket too, with --bucket OTHER_NAME=URL")
+        );
     }
     Ok(Some(NamedBucket { name, url }))
 }
@@ -198,8 +204,8 @@ fn ensure_no_stream_options(arguments: &ServeArguments) -> CommandResult<()> {
         ("streams-max", arguments.streams_max.is_some()),
     ];
     if let Some((name, _)) = options.into_iter().find(|(_, is_given)| *is_given) {
-        return Err(CommandError::usage(format!("--{name} is for named streams"))
-            .hint("name their directory: `loghold serve DIR`"));
+        return Err(CommandError::usage(format!("--{name} applies only to named streams"))
+            .hint("give their directory: `loghold serve DIR`"));
     }
     Ok(())
 }

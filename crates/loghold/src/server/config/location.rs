@@ -18,12 +18,15 @@ use crate::terminal::notes::Notes;
 pub(crate) const STREAMS_BUCKET: &str = "loghold";
 
 /// The hint for a startup error caused by a store outage. `is_store_outage` recognizes such errors by this text.
-const OUTAGE_HINT: &str = "start it again when the store responds and accepts the credentials";
+const OUTAGE_HINT: &str = "start the server again when the store responds and accepts the credentials";
 
 /// The hint for a startup error caused by another owner. `is_namespace_conflict` recognizes such errors by this text.
-const CONFLICT_HINT: &str = "give this daemon its own with --namespace NAME; if that machine is lost, or this is a restored backup or a copy of the store, add --take-over";
+const CONFLICT_HINT: &str = "give this server its own namespace with --namespace NAME; if that machine is \
+                             lost, or this is a restored backup or a copy of the store, add --take-over";
 
-const JOURNAL_HINT: &str = "put that object back, or start on the directory of the last owner; otherwise run `loghold store accept-loss URL` with the URL of --store, which lets the next start restore everything that is readable";
+const JOURNAL_HINT: &str = "restore that object, or start on the last owner's directory; otherwise run \
+                            `loghold store accept-loss URL` with the URL of --store, which lets the next \
+                            start restore everything that is readable";
 
 /// The data directory, store and namespace of the named streams. A reload cannot change them.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -145,7 +145,7 @@ impl ServerConfig {
     pub(crate) fn ensure_reloadable(&self, newer: &ServerConfig) -> CommandResult<()> {
         if newer.location != self.location {
             return Err(CommandError::usage(
-                "another directory, store or namespace for the streams needs a restart",
+                "changing the directory, store or namespace of the streams needs a restart",
             ));
         }
         let needs_restart = newer.memory != self.memory
@@ -160,7 +160,7 @@ impl ServerConfig {
             || newer.is_query_timeout_explicit != self.is_query_timeout_explicit;
         if needs_restart {
             return Err(CommandError::usage(
-                "another value of memory, ack, put-every, advertise, s3-advertised or a limit of queries needs a restart",
+                "changing memory, ack, put-every, advertise, s3-advertised or a query limit needs a restart",
             ));
         }
         let has_same_ports = newer.s3 == self.s3
@@ -175,7 +175,8 @@ impl ServerConfig {
             return Ok(());
         }
         Err(CommandError::usage(
-            "other addresses need a restart, and so does adding or removing the first bucket, keys, a token or a certificate",
+            "changing an address needs a restart, and so does adding or removing the first bucket, keys, a \
+             token or a certificate",
         ))
     }
 
@@ -206,7 +207,7 @@ impl ServerConfig {
             let bytes = show_bytes(bytes);
             let limit = show_bytes(limit);
             notes.note(&format!(
-                "the daemon may take {bytes} of memory, and the system ends it at {limit}: see --memory"
+                "the memory budget is {bytes}, but the system kills the server at {limit}: see --memory"
             ));
         }
         Budget::new(bytes)
@@ -242,7 +243,11 @@ impl ServerConfig {
         let mut warnings = Vec::new();
         let buckets = &self.buckets;
         if self.auth.tokens.is_some() && self.auth.keys.is_none() && !buckets.is_empty() {
-            warnings.push("--http-token does not protect the port for engines (--s3), so every user of this machine can read all tables: add --keys".to_owned());
+            warnings.push(
+                "--http-token does not protect the catalog and S3 address (--s3), so every user of this \
+                 machine can read all tables: add --keys"
+                    .to_owned(),
+            );
         }
         if self.settings.global.limit_rate.is_some()
             && buckets.iter().any(|bucket| bucket.url.scheme() != "file")

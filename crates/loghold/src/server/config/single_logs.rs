@@ -78,13 +78,14 @@ impl SingleLogs {
                 && served.store != plan.store
             {
                 Notes::new(&config.settings).note(&format!(
-                    "the plans of {} and {} share the consumer {}, so a trim may take records that one of them needs: set `consumer` in one",
+                    "the plans of {} and {} share the consumer {}, so a trim may remove records that one \
+                     of them needs: set `consumer` in one plan",
                     served.dataset, plan.dataset, plan.consumer
                 ));
             }
             if !is_served(&plan, config) {
                 Notes::new(&config.settings).note(&format!(
-                    "the tables of {} are not served: for that, name {} as a bucket",
+                    "the tables of {} are not served: to serve them, add {} as a bucket",
                     plan.dataset,
                     redact_urls(&plan.store)
                 ));
@@ -93,7 +94,7 @@ impl SingleLogs {
         let Some(ServedPlan { plan, .. }) = &config.served_plan else { return Ok(()) };
         if plan.dataset == "main" {
             Notes::new(&config.settings)
-                .note("DuckDB finds no namespace that is called main: give the dataset another name");
+                .note("DuckDB cannot find a namespace named main: give the dataset another name");
         }
         open_plan_store(plan, config, &config.settings)?;
         Ok(())
@@ -111,7 +112,7 @@ impl SingleLogs {
         checked.recv_timeout(VALIDATION_TIMEOUT).unwrap_or_else(|_| {
             Err(CommandError::new(
                 Exit::Error,
-                "a changed plan cannot be checked, because its store does not answer",
+                "cannot check a changed plan, because its store does not respond",
             ))
         })
     }
@@ -278,13 +279,13 @@ impl PlanSource for PlanFile {
             OutputEvent::Untaken(untaken) => report_dropped_values(notes, untaken),
             OutputEvent::LostRace => notes.note(LOST_RACE),
             OutputEvent::Unplaced(misfits) => report_misfits(notes, Some(misfits), UNPLACED),
-            OutputEvent::Retrying(error) => notes.note(&format!("{error}; trying again")),
+            OutputEvent::Retrying(error) => notes.note(&format!("{error}; retrying")),
             OutputEvent::MaintenanceFailed(error) => notes.note(&maintenance_failed_message(error)),
             OutputEvent::Failed(error, backoff) => {
                 let failure = CommandError::from(error.clone());
                 notes.print_error(&failure);
                 notes.note(&format!(
-                    "`seal` has ended with {}, and is run again in {}",
+                    "`seal` exited with status {}, and restarts in {}",
                     failure.exit as u8,
                     show_duration(backoff)
                 ));

@@ -118,7 +118,7 @@ pub(super) fn handle_startup_error(
     if !(was_serving && is_store_outage(&error)) {
         return Err(error);
     }
-    Notes::new(&config.settings).print_line(&format!("{}; trying again", error.message));
+    Notes::new(&config.settings).print_line(&format!("{}; retrying", error.message));
     runtime.block_on(async {
         let mut stop = if let Some(promoted) = promoted { promoted.stop } else { StopSignal::listen()? };
         let exit = timeout(RESTART_DELAY, stop.received()).await.map_err(|_| restart_as_fenced())?;
@@ -131,10 +131,11 @@ pub(super) fn handle_startup_error(
 fn ensure_same_protection(local: &Endpoints, owner: &Endpoints) -> CommandResult<()> {
     if let Some(option) = local.protections_lacking(owner).first() {
         let message = format!(
-            "the last owner of this namespace has {option}, and this daemon would serve its records without"
+            "the last owner of this namespace used {option}, and this server would serve its records \
+             without that protection"
         );
         return Err(CommandError::usage(message).hint(format!(
-            "give this one {option} too; to do without, stop the owner, and add --take-over"
+            "give this server {option} too; to run without it, stop the owner, and add --take-over"
         )));
     }
     Ok(())
@@ -150,7 +151,7 @@ async fn run_standby(
     let mut stop = StopSignal::listen()?;
     let mut hangups = Signals::listen(&[Signal::HUP])?;
     let route = watch::Sender::new(ProxyRoute::Wait {
-        reason: "the owner has not answered yet".to_owned(),
+        reason: "the owner has not responded yet".to_owned(),
         since: None,
     });
     let running = watch::Sender::new(());
@@ -207,7 +208,7 @@ async fn run_standby(
     let on_ready = || {
         if !std::mem::replace(&mut has_reported, true) {
             report(&sockets)?;
-            notes.note("clients can use these addresses like those of the owner; ^C stops");
+            notes.note("clients can use these addresses in the same way as the owner's; ^C stops");
         }
         Ok(())
     };
@@ -232,7 +233,7 @@ async fn run_standby(
         }
     };
     drop(monitor);
-    notes.note("taking the namespace over");
+    notes.note("failover: taking over the namespace");
     let local_ports = Arc::new(OwnerPorts::new(&loopback_endpoints(config, &sockets), config));
     let is_socket_activated = sockets.is_socket_activated;
     Ok(StartupAction::Failover(Box::new(PromotedStandby {
@@ -262,7 +263,7 @@ async fn reload_credentials(
         match Credentials::read(&config.auth) {
             Ok(newer) => {
                 credentials.replace(newer);
-                notes.note("token and certificate were read again");
+                notes.note("reloaded the tokens and certificate");
             }
             Err(error) => notes.note(&error.message),
         }

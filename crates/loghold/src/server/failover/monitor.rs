@@ -141,7 +141,9 @@ impl FailoverMonitor {
                 && since.elapsed() > LIVE_OWNER_TIMEOUT
             {
                 return Err(self.ownership_error().await.hint(
-                    "that daemon lives: to stand by for it, let it listen where this machine can reach it, and see its --advertise; for tables of its own, give this one --namespace NAME; if this store is a copy, let the copying finish first",
+                    "the owner is still running: to run as its standby, make it listen on an address that \
+                     this machine can reach, and check its --advertise; for separate tables, give this \
+                     server --namespace NAME; if this store is a copy, wait until the copying has finished",
                 ));
             }
             drop(
@@ -168,7 +170,7 @@ impl FailoverMonitor {
         if let Some(reason) = &error
             && self.bucket_error.borrow().is_none()
         {
-            self.notes().note(&format!("this standby cannot take over while the bucket fails: {reason}"));
+            self.notes().note(&format!("this standby cannot take over while bucket requests fail: {reason}"));
         }
         self.bucket_error.send_replace(error);
         status.unwrap_or(OwnerStatus::Silent)
@@ -200,18 +202,18 @@ impl FailoverMonitor {
         let endpoints = owner.endpoints.unwrap_or_default();
         notes.note(&match proxy_incompatibility(&self.endpoints, &endpoints) {
             Some(reason) => format!(
-                "standing by for the daemon of {}, and passing nothing on, because {reason}",
+                "standing by for the server of {}, but not proxying requests, because {reason}",
                 owner.location
             ),
             None => {
-                format!("standing by for the daemon of {}, and passing all requests on to it", owner.location)
+                format!("standing by for the server of {}, and proxying all requests to it", owner.location)
             }
         });
         if endpoints.options != self.endpoints.options {
             let theirs = endpoints.options.join(" ");
             let ours = self.endpoints.options.join(" ");
             notes.print_line(&format!(
-                "the owner has begun with `{theirs}`, and after a take-over `{ours}` will count"
+                "the owner was started with `{theirs}`, but `{ours}` will apply after a failover"
             ));
         }
     }
@@ -225,7 +227,7 @@ impl FailoverMonitor {
         let tables = host::OwnNames(&["names.json", "scratch/#"]);
         for (dir, names) in [(CACHE_DIR, cache), (TABLES_DIR, tables)] {
             if let Err(error) = hold.remove_own(dir.as_ref(), names) {
-                self.notes().note(&format!("copies of rows stay on this machine: {error}"));
+                self.notes().note(&format!("cannot delete this machine's copies of rows: {error}"));
             }
         }
     }
@@ -242,9 +244,12 @@ impl FailoverMonitor {
             String::new()
         };
         match (can_fail_over, self.has_joined) {
-            (true, _) => self.notes().note(&format!("{reason}; this one takes over if the bucket shows no sign of it")),
+            (true, _) => self.notes().note(&format!(
+                "{reason}; this standby takes over if the owner's heartbeats in the bucket stop"
+            )),
             (false, true) => self.notes().print_line(&format!(
-                "{reason}; it may have records that the bucket lacks, so start it again, or start this one with --take-over"
+                "{reason}; the owner may have records that are not in the bucket, so restart it, or start \
+                 this server with --take-over"
             )),
             (false, false) => return Err(self.ownership_error().await),
         }
@@ -270,6 +275,6 @@ impl FailoverMonitor {
 /// Replaces the owner's name in `reason` by "it", for a message that already names the owner.
 fn shorten_reason(reason: &str) -> String {
     reason
-        .find("does not answer")
-        .map_or_else(|| "it does not answer".to_owned(), |index| format!("it {}", reason.split_at(index).1))
+        .find("does not respond")
+        .map_or_else(|| "it does not respond".to_owned(), |index| format!("it {}", reason.split_at(index).1))
 }

@@ -86,7 +86,7 @@ pub(super) async fn probe(probes: Probes) {
             *route = ProxyRoute::Wait { reason, since };
         });
     };
-    pause(format!("the daemon of {location} has not answered yet"));
+    pause(format!("the server of {location} has not responded yet"));
     let Some(peer) = ports.get(Port::Http) else {
         reachability.send_replace(Reachability::Unreachable);
         return;
@@ -117,10 +117,10 @@ pub(super) async fn probe(probes: Probes) {
         match (&result, proxy_incompatibility(local, &endpoints)) {
             (Ok(()), None) => drop(route.send_replace(ProxyRoute::Forward(Arc::clone(ports)))),
             (Ok(()), Some(reason)) => {
-                pause(format!("nothing is passed on to the daemon of {location}, because {reason}"));
+                pause(format!("requests are not proxied to the server of {location}, because {reason}"));
             }
             (Err(error), _) => {
-                pause(format!("the daemon of {location} does not answer at {}: {error}", peer.address));
+                pause(format!("the server of {location} does not respond at {}: {error}", peer.address));
             }
         }
         let current = if result.is_ok() { Reachability::Reachable } else { Reachability::Unreachable };
@@ -133,11 +133,11 @@ pub(super) async fn probe(probes: Probes) {
 /// at least as strict. All ports but the HTTP API pass TLS through, so both servers must use TLS or neither.
 pub(super) fn proxy_incompatibility(local: &Endpoints, owner: &Endpoints) -> Option<&'static str> {
     if local.has_tokens && !owner.has_tokens {
-        Some("it asks for no token, and this one has --http-token")
+        Some("the owner requires no token, and this server has --http-token")
     } else if local.has_keys && !owner.has_keys {
-        Some("it asks for no key, and this one has --keys")
+        Some("the owner requires no access key, and this server has --keys")
     } else {
         (local.certificate.is_some() != owner.certificate.is_some())
-            .then_some("only one of the two has --tls-cert")
+            .then_some("only one of the two servers has --tls-cert")
     }
 }

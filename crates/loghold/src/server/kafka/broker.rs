@@ -64,7 +64,7 @@ impl Caller {
     /// Logs an error and returns it. Most clients show only the error code, so the server log is the only place for the
     /// message.
     pub(super) fn log_error(&self, error: KafkaError) -> KafkaError {
-        self.broker.log_rate_limited(format!("{self} was refused: {error}"));
+        self.broker.log_rate_limited(format!("{self} was rejected: {error}"));
         error
     }
 
@@ -91,7 +91,7 @@ impl Caller {
     pub(super) fn authorize_topic(&self, scope: Scope, topic: &str) -> KafkaResult<()> {
         self.authorize(scope, ErrorCode::TopicAuthorizationFailed)?;
         if !self.sender.permissions.allows(scope, topic) {
-            let message = format!("its token lacks the scope {} for the stream {topic}", scope.name());
+            let message = format!("the token lacks the scope {} for the stream {topic}", scope.name());
             return Err(self.log_error(ErrorCode::TopicAuthorizationFailed.with_message(message)));
         }
         Ok(())
@@ -102,7 +102,7 @@ impl Caller {
         if self.sender.permissions.allows_any(scope) {
             Ok(())
         } else {
-            Err(self.log_error(code.with_message(format!("its token lacks the scope {}", scope.name()))))
+            Err(self.log_error(code.with_message(format!("the token lacks the scope {}", scope.name()))))
         }
     }
 
@@ -120,7 +120,7 @@ impl Caller {
     ) -> KafkaResult<u32> {
         u32::try_from(index).ok().filter(|index| *index < count).ok_or_else(|| {
             let message = format!(
-                "it asks for partition {index} of {}, which has {}",
+                "partition {index} does not exist in {}, which has {}",
                 stream.name(),
                 counted(count, "partition")
             );

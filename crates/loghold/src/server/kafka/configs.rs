@@ -39,7 +39,7 @@ const RETENTION_MS_MAX: u64 = 100 * 365 * 86_400_000;
 const RETENTION_BYTES_MAX: u64 = 1 << 50;
 
 pub(super) const REPLICATION_UNSUPPORTED: &str =
-    "a daemon has one disk, so more than one replica needs --ack bucket, or else --kafka-accept-replicas";
+    "a server has one disk, so more than one replica needs --ack bucket or --kafka-accept-replicas";
 
 /// The value that a client requests for a topic config that sets a limit, such as `retention.ms`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -192,13 +192,13 @@ impl<'w> ConfigUpdate<'w> {
                     Some(["compact", "delete"].into_iter().filter(is_included).collect::<Vec<_>>().join(","));
             }
             _ if matches!(operation, ConfigOperation::Append | ConfigOperation::Subtract) => {
-                return Err(invalid_config(format!("the setting {name:?} is no list")));
+                return Err(invalid_config(format!("the setting {name:?} is not a list")));
             }
             (CLEANUP_POLICY, _) => self.cleanup_policy = Some(value.unwrap_or("default").to_owned()),
             (RETENTION_MS, _) => self.retention_ms = parse_limit(RETENTION_MS_MAX)?,
             (RETENTION_BYTES, _) => self.retention_bytes = parse_limit(RETENTION_BYTES_MAX)?,
             (MAX_MESSAGE_BYTES, _) if parse_limit(BATCH_BYTES_MAX as u64)? == Some(Limit::Unlimited) => {
-                return Err(invalid_config(format!("{MAX_MESSAGE_BYTES} is at most {BATCH_BYTES_MAX}")));
+                return Err(invalid_config(format!("{MAX_MESSAGE_BYTES} must be at most {BATCH_BYTES_MAX}")));
             }
             (MAX_MESSAGE_BYTES, _) => self.max_message_bytes = parse_limit(u64::MAX)?,
             (MIN_INSYNC_REPLICAS, Some(count)) if count.parse().is_ok_and(|count: u16| count > 1) => {
@@ -247,7 +247,8 @@ impl<'w> ConfigUpdate<'w> {
             (Some(Limit::Value(age)), Some(expiry)) if age <= expiry => {}
             (Some(Limit::Value(_) | Limit::Unlimited), Some(expiry)) => {
                 return Err(invalid_config(format!(
-                    "{RETENTION_MS} is at most {expiry} here, because rows expire then, and their records with them"
+                    "{RETENTION_MS} must be at most {expiry}, the table retention, because records are \
+                     deleted with their rows"
                 )));
             }
             _ => {}

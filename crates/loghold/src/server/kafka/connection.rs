@@ -74,7 +74,7 @@ pub(super) async fn serve(broker: Arc<Broker>, socket: TcpStream, slot: Slot) {
         }
         Ok(Err(error)) if error.kind() == io::ErrorKind::InvalidData => {
             caller.broker.log_rate_limited(format!(
-                "a Kafka client at {} was refused, because this daemon needs TLS: {error}",
+                "a Kafka client at {} was rejected, because this server requires TLS: {error}",
                 caller.peer
             ));
         }
@@ -160,12 +160,14 @@ async fn read_request(
     };
     let Ok(Ok(len)) = timeout(idle_max, reader.read_u32()).await else { return Ok(None) };
     if len.to_be_bytes().starts_with(&TLS_HELLO) {
-        return Err(ErrorCode::InvalidRequest.with_message("it uses TLS, and this daemon has no --tls-cert"));
+        return Err(
+            ErrorCode::InvalidRequest.with_message("the client uses TLS, but this server has no --tls-cert")
+        );
     }
     let len = len as usize;
     if len > bytes_max {
         return Err(ErrorCode::MessageTooLarge.with_message(format!(
-            "a request has at most {bytes_max} bytes, or this is not Kafka's protocol"
+            "the request exceeds {bytes_max} bytes, or does not use the Kafka protocol"
         )));
     }
     let server = &session.caller.broker.server;

@@ -88,7 +88,7 @@ pub(super) fn ensure_group_access(caller: &Caller, group: &str) -> KafkaResult<(
     }
     Err(caller.log_error(
         ErrorCode::InvalidGroupId
-            .with_message(format!("the name of a group has 1 to {GROUP_ID_BYTES_MAX} bytes")),
+            .with_message(format!("a group id must have 1 to {GROUP_ID_BYTES_MAX} bytes")),
     ))
 }
 
@@ -101,7 +101,8 @@ pub(super) fn ensure_group_capacity(caller: &Caller, name: &str) -> KafkaResult<
     if state.groups.len() >= GROUPS_MAX && !state.groups.contains_key(name) {
         drop(state);
         return Err(caller.log_error(
-            ErrorCode::GroupMaxSizeReached.with_message(format!("{GROUPS_MAX} groups have members already")),
+            ErrorCode::GroupMaxSizeReached
+                .with_message(format!("the limit of {GROUPS_MAX} groups with members has been reached")),
         ));
     }
     Ok(())
@@ -152,14 +153,14 @@ pub(super) fn with_group_reserving<T>(
     let result = if !entry.is_authorized(permissions) {
         Err(caller.log_error(
             ErrorCode::GroupAuthorizationFailed
-                .with_message(format!("the members of the group {name:?} may read other streams")),
+                .with_message(format!("the members of the group {name:?} have different read permissions")),
         ))
     } else if has_memory {
         work(&mut entry.group, now)
     } else {
         Err(caller.log_error(
             ErrorCode::CoordinatorNotAvailable
-                .with_message("the members of groups take all memory that there is for them"),
+                .with_message("the memory budget for group members is exhausted"),
         ))
     };
     if entry.group.take_dirty() {

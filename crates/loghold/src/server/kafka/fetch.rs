@@ -199,7 +199,7 @@ impl TopicFetch {
             // On `FencedLeaderEpoch`, the client sends `OffsetForLeaderEpoch`, and so detects whether records that it
             // has read were truncated.
             if request.current_leader_epoch.is_some_and(|epoch| epoch < topic.first_epoch) {
-                return Err(ErrorCode::FencedLeaderEpoch.with_message("the topic has a later epoch"));
+                return Err(ErrorCode::FencedLeaderEpoch.with_message("the topic has a newer leader epoch"));
             }
             let offsets = topic.offsets(partition);
             let offset = u64::try_from(request.fetch_offset)

@@ -201,7 +201,7 @@ async fn delete_group(caller: &Caller, name: &str) -> KafkaResult<()> {
         if !topics.iter().all(|topic| caller.sender.permissions.allows(Scope::Administer, topic)) {
             return Err(caller.log_error(
                 ErrorCode::GroupAuthorizationFailed
-                    .with_message("the group has offsets in streams that its token may not administer"),
+                    .with_message("the group has offsets in streams that this token may not administer"),
             ));
         }
     }

@@ -61,8 +61,9 @@ fn list_topic(caller: &Caller, name: &str, requests: &[(i32, i64)]) -> Vec<(i32,
             LATEST => OffsetMatch { timestamp: NO_TIMESTAMP, offset: offsets.end, id: ids.end },
             EARLIEST => OffsetMatch { timestamp: NO_TIMESTAMP, offset: offsets.start, id: ids.start },
             ..EARLIEST => {
-                return Err(ErrorCode::UnsupportedVersion
-                    .with_message("only the beginning, the end and times can be looked up"));
+                return Err(ErrorCode::UnsupportedVersion.with_message(
+                    "only the earliest offset, the latest offset and timestamps can be looked up",
+                ));
             }
             timestamp => match search.found.get(&(partition, timestamp)) {
                 Some(found) => *found,

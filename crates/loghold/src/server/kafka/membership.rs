@@ -65,7 +65,7 @@ fn fenced_instance() -> KafkaError {
 }
 
 pub(super) fn rebalance_in_progress() -> KafkaError {
-    ErrorCode::RebalanceInProgress.with_message("the members of the group are joining again")
+    ErrorCode::RebalanceInProgress.with_message("the group is rebalancing")
 }
 
 impl Group {
@@ -140,7 +140,7 @@ impl Group {
     fn assign(&mut self, assignments: Vec<(String, Bytes)>) -> KafkaResult<()> {
         if assignments.iter().any(|(_, assignment)| assignment.len() > MEMBER_BYTES_MAX) {
             return Err(ErrorCode::GroupMaxSizeReached
-                .with_message(format!("an assignment has at most {MEMBER_BYTES_MAX} bytes")));
+                .with_message(format!("an assignment must not exceed {MEMBER_BYTES_MAX} bytes")));
         }
         let mut assignments: HashMap<_, _> = assignments.into_iter().collect();
         for state in &mut self.members {
@@ -214,7 +214,8 @@ impl Group {
     fn renew_session(&mut self, member: &MemberIdentity, now: Duration) -> KafkaResult<usize> {
         let index = self.member_index(member)?;
         if member.generation != self.generation {
-            return Err(ErrorCode::IllegalGeneration.with_message("the group has another generation by now"));
+            return Err(ErrorCode::IllegalGeneration
+                .with_message("the generation id is not the group's current generation"));
         }
         self.members.get_mut(index).ok_or_else(unknown_member)?.last_heartbeat = now;
         Ok(index)

@@ -65,7 +65,7 @@ async fn accept(broker: &Arc<Broker>, listener: &TcpListener, connections: &mut 
         match listener.accept().await {
             Ok(_) if !connections.try_free_slot(EVICTION_IDLE_MIN) => {
                 broker.log_rate_limited(format!(
-                    "a Kafka client was turned away, because {connections_max} are connected already"
+                    "a Kafka client was rejected, because {connections_max} clients are already connected"
                 ));
             }
             Ok((socket, _)) => {

@@ -89,7 +89,8 @@ pub(super) async fn delete(
         .collect();
     let allowed = |topic: &str| {
         if subscribed.contains(topic) {
-            Err(ErrorCode::GroupSubscribedToTopic.with_message("a member of the group reads this topic"))
+            Err(ErrorCode::GroupSubscribedToTopic
+                .with_message("a member of the group is subscribed to this topic"))
         } else {
             Ok(())
         }
@@ -157,7 +158,7 @@ async fn commit_topic(
                     caller.log_deletion(&format!("the offset of the group {group:?} in the stream {topic}"));
                 }
                 (false, true) => caller.broker.server.notes().note(&format!(
-                    "the stream {topic} keeps its records for the new group {group:?}, asked by {}",
+                    "the stream {topic} retains its records for the new group {group:?}, as requested by {}",
                     caller.sender
                 )),
                 _ => {}
@@ -203,12 +204,14 @@ fn parse_commit(
 ) -> KafkaResult<OffsetCommit> {
     if text.len() > METADATA_BYTES_MAX {
         return Err(ErrorCode::OffsetMetadataTooLarge
-            .with_message(format!("the text of a commit has at most {METADATA_BYTES_MAX} bytes")));
+            .with_message(format!("commit metadata must not exceed {METADATA_BYTES_MAX} bytes")));
     }
     let position = match offset {
         NO_OFFSET => GroupPosition::Unset,
         EARLIEST => GroupPosition::Earliest,
-        ..EARLIEST => return Err(ErrorCode::OffsetOutOfRange.with_message(format!("{offset} is no offset"))),
+        ..EARLIEST => {
+            return Err(ErrorCode::OffsetOutOfRange.with_message(format!("{offset} is not a valid offset")));
+        }
         offset => GroupPosition::Offset(offset.unsigned_abs()),
     };
     // Treat a committed leader epoch of 0 as absent: no record in Loghold has that epoch, and some clients send 0 for

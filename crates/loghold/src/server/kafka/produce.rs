@@ -156,15 +156,13 @@ fn validate(
 ) -> KafkaResult<(NamedStream, u32)> {
     caller.authorize_topic(Scope::Append, topic)?;
     if !(-1..=1).contains(&acks) {
-        return Err(
-            caller.log_error(ErrorCode::InvalidRequiredAcks.with_message("acks is one of 0, 1 and all"))
-        );
+        return Err(caller.log_error(ErrorCode::InvalidRequiredAcks.with_message("acks must be 0, 1 or all")));
     }
     let stream = caller.broker.streams.find(topic).map_err(to_kafka_error)?;
     if let Some(limit) = stream.settings().batch_bytes_max
         && batch_len as u64 > limit
     {
-        let message = format!("a batch for {topic} has at most {limit} bytes, by its max.message.bytes");
+        let message = format!("a batch for {topic} must not exceed {limit} bytes (max.message.bytes)");
         return Err(caller.log_error(ErrorCode::MessageTooLarge.with_message(message)));
     }
     let partition = caller.validate_partition(&stream, stream.partitions(), index)?;
@@ -217,8 +215,10 @@ async fn enqueue(
 
 async fn decompress(caller: &Caller, batch: &Batch, memory: &mut RequestMemory) -> KafkaResult<Records> {
     let too_large = || {
-        ErrorCode::MessageTooLarge
-            .with_message(format!("a batch has at most {} MiB when it is unpacked", BATCH_BYTES_MAX >> 20))
+        ErrorCode::MessageTooLarge.with_message(format!(
+            "a batch must not exceed {} MiB after decompression",
+            BATCH_BYTES_MAX >> 20
+        ))
     };
     if !batch.is_compressed() {
         return batch.decompress(BATCH_BYTES_MAX)?.ok_or_else(too_large);

@@ -28,9 +28,8 @@ const LISTING_APIS: [ApiKey; 6] = [
     ApiKey::DescribeGroups,
 ];
 
-const NO_TRANSACTIONS: &str = "transactions are not offered: leave out transactional.id";
-const NO_TOKEN: &str =
-    "this daemon needs a token that it knows, as the password of SASL with the mechanism PLAIN";
+const NO_TRANSACTIONS: &str = "transactions are not supported: remove transactional.id";
+const NO_TOKEN: &str = "this server requires a valid token as the SASL/PLAIN password";
 
 /// A pending response. Only responses to Produce requests are not ready immediately.
 pub(super) type PendingResponse = BoxFuture<'static, EncodedResponse>;
@@ -132,8 +131,7 @@ impl Session {
                 Box::pin(dispatch(&self.caller, request)).await?
             }
             Request::SaslHandshake { mechanism } => {
-                let message =
-                    format!("it asks for the SASL mechanism {mechanism:?}, and only PLAIN is offered");
+                let message = format!("the SASL mechanism {mechanism:?} is not supported: use PLAIN");
                 self.expects_raw_sasl = mechanism == "PLAIN" && version == 0;
                 Response::SaslHandshake(if mechanism == "PLAIN" {
                     Ok(())
@@ -164,7 +162,7 @@ impl Session {
         // after a revocation.
         if needs_token && self.permissions().as_ref() != Some(&self.caller.sender.permissions) {
             return Err(ErrorCode::SaslAuthenticationFailed
-                .with_message("a reload has removed or changed its token while it waited"));
+                .with_message("a reload removed or changed the token while the request was waiting"));
         }
         self.last_response_was_large = reserved_bytes(&bytes) > 0;
         memory.shrink(reserved_bytes(&bytes));
@@ -181,7 +179,7 @@ impl Session {
             .and_then(|password| String::from_utf8(password.to_vec()).ok());
         if self.permissions().is_none() {
             return Err(ErrorCode::SaslAuthenticationFailed
-                .with_message("the password is none of the daemon's tokens"));
+                .with_message("the password is not one of the server's tokens"));
         }
         Ok(())
     }
@@ -264,7 +262,9 @@ async fn dispatch(caller: &Caller, request: Request) -> KafkaResult<Response> {
         | Request::Fetch(_)
         | Request::SaslHandshake { .. }
         | Request::SaslAuthenticate { .. } => {
-            return Err(ErrorCode::Unknown.with_message("the session answers this request"));
+            return Err(
+                ErrorCode::Unknown.with_message("internal error: this request reached the wrong handler")
+            );
         }
     })
 }

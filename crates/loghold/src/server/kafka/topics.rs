@@ -99,7 +99,7 @@ pub(super) async fn metadata(
 /// Fails unless the client's token has some scope for the topic. The error does not reveal whether the topic exists.
 fn ensure_visible(caller: &Caller, topic: &str) -> KafkaResult<()> {
     if !caller.sender.permissions.can_see(topic) {
-        let message = format!("its token has no scope for the stream {topic}");
+        let message = format!("the token has no scope for the stream {topic}");
         return Err(caller.log_error(ErrorCode::TopicAuthorizationFailed.with_message(message)));
     }
     Ok(())
@@ -118,7 +118,7 @@ async fn create_topic(caller: &Caller, topic: &NewTopic, is_dry_run: bool) -> Ka
     let streams = &caller.broker.streams;
     caller.authorize_topic(Scope::Append, &topic.name)?;
     let already_exists =
-        || ErrorCode::TopicAlreadyExists.with_message(format!("the topic {} exists already", topic.name));
+        || ErrorCode::TopicAlreadyExists.with_message(format!("the topic {} already exists", topic.name));
     if streams.find(&topic.name).is_ok() {
         // A retrying client treats `TopicAlreadyExists` as success. So with `--ack bucket`, first wait until the
         // stream's creation is replicated to the bucket.
@@ -128,7 +128,9 @@ async fn create_topic(caller: &Caller, topic: &NewTopic, is_dry_run: bool) -> Ka
         return Err(already_exists());
     }
     let log_error = |error: KafkaError| {
-        caller.log_error(error.code.with_message(format!("the topic {:?} was not made: {error}", topic.name)))
+        caller.log_error(
+            error.code.with_message(format!("the topic {:?} was not created: {error}", topic.name)),
+        )
     };
     ensure_stream_name(&topic.name).map_err(to_kafka_error).map_err(log_error)?;
     let settings = initial_settings(caller, topic).map_err(log_error)?;
@@ -169,7 +171,7 @@ fn initial_settings(caller: &Caller, topic: &NewTopic) -> KafkaResult<Vec<Settin
         2.. => return Err(ErrorCode::InvalidReplicationFactor.with_message(REPLICATION_UNSUPPORTED)),
         _ => {
             return Err(
-                ErrorCode::InvalidReplicationFactor.with_message("the replication factor is at least 1")
+                ErrorCode::InvalidReplicationFactor.with_message("the replication factor must be at least 1")
             );
         }
     }
@@ -229,7 +231,7 @@ pub(super) async fn add_partitions(
             let before = std::mem::replace(&mut update.partitions, validate_partition_count(count)?);
             if update.partitions <= before {
                 return Err(ErrorCode::InvalidPartitions.with_message(format!(
-                    "it has {before} partitions already, and that number can only grow"
+                    "the topic already has {before} partitions, and the number can only grow"
                 )));
             }
             Ok(())

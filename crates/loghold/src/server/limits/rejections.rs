@@ -103,7 +103,7 @@ impl fmt::Display for RejectionCounter {
         let verb = if self.count == 1 { "was" } else { "were" };
         write!(
             f,
-            "{} {verb} refused since the daemon's start, the last {}",
+            "{} {verb} rejected since the server started, the last {}",
             counted(self.count, "append"),
             self.last
         )
@@ -113,7 +113,7 @@ impl fmt::Display for RejectionCounter {
 impl fmt::Display for ClientInfo {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match (self.address, &self.permissions.name) {
-            (None, _) => f.write_str("a shell of this user"),
+            (None, _) => f.write_str("a local command"),
             (Some(address), Some(name)) => write!(f, "{name} at {address}"),
             (Some(address), None) => write!(f, "{address}"),
         }?;

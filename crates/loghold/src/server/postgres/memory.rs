@@ -70,7 +70,7 @@ impl SessionMemory {
         if resize(&mut self.statements, bytes, &self.token_bytes, pool, pool.capacity_bytes() / 4) {
             return Ok(());
         }
-        let message = "prepared statements exceed this client's share of the memory for them";
+        let message = "prepared statements exceed this client's memory quota";
         Err(QueryError::new(QueryErrorKind::Memory, message)
             .hint("close statements and cursors that are no longer needed, or raise --memory"))
     }
@@ -80,8 +80,8 @@ impl SessionMemory {
         if resize(&mut self.results, bytes, &self.token_bytes, &budget.statements, 0) {
             return Ok(());
         }
-        let message = "the rest of this result was discarded, because half-read results exceed this client's \
-                       share of the memory for them";
+        let message = "the rest of this result was discarded, because partly read results exceed this \
+                       client's memory quota";
         Err(QueryError::new(QueryErrorKind::Memory, message)
             .hint("close cursors that are no longer needed, read the result in one piece, or raise --memory"))
     }

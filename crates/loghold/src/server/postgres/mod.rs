@@ -67,7 +67,7 @@ async fn accept(port: &Arc<Port>, listener: &TcpListener, connections: &mut Conn
 /// negotiation, so this completes it first.
 pub(super) async fn reject_on_standby(socket: TcpStream, tls: Option<Tls>, reason: String) {
     let mut connection = Connection::new(socket, tls, false, CancelKey { process_id: 0, secret: 0 });
-    let message = format!("this server is a standby, and cannot pass the connection on: {reason}");
+    let message = format!("this server is a standby, and cannot proxy the connection: {reason}");
     let error = QueryError::new(QueryErrorKind::Busy, message)
         .hint("check that the owner is up, and that it runs with --postgres")
         .sql_state("57P03");

@@ -61,7 +61,7 @@ impl Port {
         if clients.len() >= self.clients_max {
             let message = format!("too many clients: {} are connected already", self.clients_max);
             return Err(QueryError::new(QueryErrorKind::Busy, message)
-                .hint("close idle connections, or raise --memory and the limit of open files")
+                .hint("close idle connections, or raise --memory and the open file limit")
                 .sql_state("53300"));
         }
         let (sender, cancellations) = watch::channel(());

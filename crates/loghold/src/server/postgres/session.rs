@@ -180,7 +180,9 @@ impl Session<'_> {
     fn permissions(&self) -> Result<Arc<Permissions>, End> {
         let current = authorize(self.server, &self.token).map_err(End::Fatal)?;
         if !self.results.permissions().all(|earlier| current.includes(earlier, Scope::Read)) {
-            return Err(End::Fatal(permission_denied("a reload has narrowed the token of an open result")));
+            return Err(End::Fatal(permission_denied(
+                "a reload has reduced the token's permissions while a result was open",
+            )));
         }
         Ok(current)
     }

@@ -190,7 +190,11 @@ impl Upstream {
     /// Probes the peer, and fails unless it is the owner with this claim id.
     pub(crate) async fn probe_owner(&self, id: &str, message: Option<HeaderValue>) -> io::Result<()> {
         let is_owner = self.probe(message).await?.get(OWNER_HEADER).is_some_and(|value| value == id);
-        if is_owner { Ok(()) } else { Err(io::Error::other("another program answers there")) }
+        if is_owner {
+            Ok(())
+        } else {
+            Err(io::Error::other("a different program is listening at that address"))
+        }
     }
 }
 

@@ -110,7 +110,7 @@ pub(crate) async fn connect_to_owner<T>(
             ProxyRoute::Forward(ports) => {
                 match dial(ports.get(port).ok_or("the owner has no such port")?).await {
                     Ok(connection) => return Ok((connection, ports)),
-                    Err(error) => format!("the owner does not answer: {error}"),
+                    Err(error) => format!("the owner does not respond: {error}"),
                 }
             }
             ProxyRoute::Wait { reason, .. } if is_stopping => return Err(reason),

@@ -90,9 +90,12 @@ pub(super) async fn collect(
 }
 
 pub(super) fn timeout_error(limit: Duration) -> QueryError {
-    let message = format!("the query has taken {}, with the sending of its answer", show_duration(limit));
+    let message = format!(
+        "the query exceeded the time limit of {}, which includes sending the result",
+        show_duration(limit)
+    );
     let hint = if limit < sealer::Objects::KEPT_FOR {
-        "ask for fewer rows, or give the daemon a longer --query-time"
+        "select fewer rows, or raise the server's --query-time"
     } else {
         "split the query into ranges of _record"
     };

@@ -106,7 +106,7 @@ impl EngineProcess {
             .process_group(0)
             .kill_on_drop(true);
         let failed = |reason: &dyn std::fmt::Display| {
-            QueryError::new(QueryErrorKind::Busy, format!("the engine cannot be started: {reason}"))
+            QueryError::new(QueryErrorKind::Busy, format!("cannot start the query engine: {reason}"))
         };
         let mut process = command.spawn().map_err(|error| failed(&error))?;
         let (input, output) =
@@ -217,14 +217,14 @@ fn crash_error(stderr_text: &str, signal: Option<i32>) -> QueryError {
     } else if signal == Some(Signal::KILL.as_raw()) && stderr_text.is_empty() {
         QueryError::new(
             QueryErrorKind::Engine,
-            "the engine was killed, which the system does when it lacks memory",
+            "the query engine was killed, probably because the system ran out of memory",
         )
     } else {
         QueryError::new(
             QueryErrorKind::Engine,
             format!(
-                "the engine has died at this query: {}",
-                stderr_text.trim().lines().next().unwrap_or("it said nothing")
+                "the query engine crashed during this query: {}",
+                stderr_text.trim().lines().next().unwrap_or("no error output")
             ),
         )
     }

@@ -160,7 +160,7 @@ impl QueryPool {
             };
             return Err(QueryError::new(
                 QueryErrorKind::Query,
-                format!("this daemon answers no SQL, because it {reason}"),
+                format!("this server does not run SQL, because it {reason}"),
             ));
         }
         let admission = match self.queue.try_admit() {
@@ -185,7 +185,7 @@ impl QueryPool {
                 QueryErrorKind::Memory,
                 format!("the query needs more than {} of memory", show_bytes(memory)),
             )
-            .hint("sort, group or join fewer rows, or give the daemon more --query-memory"),
+            .hint("sort, group or join fewer rows, or raise the server's --query-memory"),
             _ => error,
         })
     }

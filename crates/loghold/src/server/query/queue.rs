@@ -89,7 +89,7 @@ impl QueryQueue {
     fn busy(&self, reason: &str) -> QueryError {
         let running = self.limits.concurrency;
         let message =
-            format!("{running} other queries are running, which is what --queries allows, and {reason}");
+            format!("{running} other queries are running, which is the limit set by --queries, and {reason}");
         QueryError::new(QueryErrorKind::Busy, message)
     }
 
@@ -120,7 +120,7 @@ impl<'q> Place<'q> {
         };
         permit
             .inspect(|_| queue.record_admission())
-            .ok_or_else(|| queue.busy(&format!("this one has waited for {}", show_duration(limit))))
+            .ok_or_else(|| queue.busy(&format!("this query has waited for {}", show_duration(limit))))
     }
 
     /// Returns once the query cannot expect a regular engine soon.

@@ -74,7 +74,7 @@ impl SpillQuota<'_> {
 
     fn disk_full_error(&self) -> QueryError {
         let message = format!(
-            "the query needs more than {} of memory, and the disk has no space to spare for it",
+            "the query needs more than {} of memory, and there is not enough disk space to spill",
             show_bytes(self.limits.memory)
         );
         QueryError::new(QueryErrorKind::Disk, message).hint(

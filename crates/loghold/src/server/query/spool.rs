@@ -296,7 +296,7 @@ async fn run_blocking<T: Send + 'static>(
 }
 
 fn disk_full_error() -> QueryError {
-    QueryError::new(QueryErrorKind::Disk, "the disk has no space to spare for the unread rows of this result")
+    QueryError::new(QueryErrorKind::Disk, "there is not enough disk space for the unread rows of this result")
         .hint(format!("{HINT}, or free space on the data directory's disk"))
 }
 

@@ -167,7 +167,7 @@ impl QueryTables {
         if count >= TABLES_MAX {
             return Err(QueryError::new(
                 QueryErrorKind::Query,
-                format!("a query reads {TABLES_MAX} tables at most"),
+                format!("a query can read at most {TABLES_MAX} tables"),
             ));
         }
         let table = self.open(&key).await?.ok_or_else(not_found)?;
@@ -181,16 +181,20 @@ impl QueryTables {
         let catalog = &self.catalog;
         if let Some(owner) = catalog.owner_of(namespace).await.map_err(|error| to_query_error(&error))? {
             let address = owner.endpoints.and_then(|endpoints| endpoints.http).unwrap_or(owner.location);
-            let message = format!("another daemon has the newest rows of the namespace {namespace}");
-            return Err(QueryError::new(QueryErrorKind::Query, message)
-                .hint(format!("ask it at {address}, or use an engine with the catalog")));
+            let message = format!("another server has the newest rows of the namespace {namespace}");
+            return Err(QueryError::new(QueryErrorKind::Query, message).hint(format!(
+                "query that server at {address}, or use an external engine with the catalog"
+            )));
         }
         catalog.open_table(namespace, name).await.map_err(|error| to_query_error(&error))
     }
 
     async fn files(&self, number: usize, columns: Vec<u32>) -> Result<Vec<DataFile>, QueryError> {
         let unknown = || {
-            QueryError::new(QueryErrorKind::Engine, "the engine has asked for a table that it has not opened")
+            QueryError::new(
+                QueryErrorKind::Engine,
+                "the query engine requested a table that it has not opened",
+            )
         };
         let table = locked(&self.open).get(number).map(|(_, table)| Arc::clone(table)).ok_or_else(unknown)?;
         let list = move || {
@@ -203,8 +207,9 @@ impl QueryTables {
     }
 
     async fn read(&self, name: &str, range: Range<u64>) -> Result<Bytes, QueryError> {
-        let forbidden =
-            || QueryError::new(QueryErrorKind::Engine, "the engine has asked for bytes that it may not read");
+        let forbidden = || {
+            QueryError::new(QueryErrorKind::Engine, "the query engine requested bytes that it may not read")
+        };
         let url = locked(&self.files).get(name).cloned().ok_or_else(forbidden)?;
         if range.end.saturating_sub(range.start) > PAYLOAD_BYTES_MAX as u64 {
             return Err(forbidden());

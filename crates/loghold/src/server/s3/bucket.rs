@@ -242,5 +242,5 @@ fn short_digest(text: &str) -> String {
 /// Opens the directory in which a bucket's listings are cached for use during an outage.
 fn open_listings_dir(cache_dir: &Path, bucket: &str) -> CommandResult<Disk> {
     let dir: PathBuf = cache_dir.join(LISTINGS_DIR).join(short_digest(bucket));
-    Disk::open(&dir).map_err(|error| CommandError::io("opening the directory of lists", &error))
+    Disk::open(&dir).map_err(|error| CommandError::io("opening the directory of cached listings", &error))
 }

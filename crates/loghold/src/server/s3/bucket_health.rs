@@ -54,18 +54,19 @@ impl BucketHealth {
         let label = &self.label;
         if let Some(reason) = &*locked(&self.last_error) {
             let advice =
-                "Check the bucket's name, and the credentials and the endpoint in the daemon's environment.";
+                "Check the bucket name, and the credentials and endpoint in the server's environment.";
             return Some(HealthCondition::new(
                 "bucket_refuses",
                 format!("{label} cannot be read: {reason}"),
                 advice,
             ));
         }
-        let message = format!("{label} does not answer: {}", self.outage.reason()?);
+        let message = format!("{label} does not respond: {}", self.outage.reason()?);
         Some(HealthCondition::new(
             "bucket_away",
             message,
-            "Check the bucket and the network. Until then, engines can only read what the daemon has a copy of.",
+            "Check the bucket and the network. Until this is fixed, engines can only read what is in the \
+             bucket cache.",
         ))
     }
 

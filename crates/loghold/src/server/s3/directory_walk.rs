@@ -171,7 +171,8 @@ impl DirectoryWalker {
         for entry in entries {
             let entry = entry?;
             let Some(mut key) = entry.file_name().to_str().map(|name| [folder, name].concat()) else {
-                let message = "a directory has names that are not UTF-8, such as this one, and they are left out of lists";
+                let message = "a directory contains names that are not UTF-8, such as this one, which are \
+                               omitted from listings";
                 HAS_WARNED.call_once(|| tracing::warn!(name = ?entry.path(), "{message}"));
                 continue;
             };

@@ -155,14 +155,14 @@ impl IcebergRest {
         let parts: Vec<&str> = parts.iter().map(AsRef::as_ref).collect();
         if head.method == Method::POST && parts == ["oauth", "tokens"] {
             let Ok(form) = timeout(FORM_TIMEOUT, Limited::new(body, FORM_BYTES_MAX).collect()).await else {
-                let message = "the form did not come to its end in ten seconds".to_owned();
+                let message = "the request body was not received within 10 seconds".to_owned();
                 return Err(IcebergError(StatusCode::BAD_REQUEST, "BadRequestException", message));
             };
             let form = form.map(Collected::to_bytes).unwrap_or_default();
             return Ok((self.issue_token(&head.headers, &form)?, None));
         }
         if !matches!(head.method, Method::GET | Method::HEAD) {
-            let message = "this catalog only reads: tables come from the logs that are sealed".to_owned();
+            let message = "this catalog is read-only: tables are created by sealing logs".to_owned();
             return Err(IcebergError(StatusCode::NOT_ACCEPTABLE, "UnsupportedOperationException", message));
         }
         let (access, permissions) = self.authenticate(&head.headers)?;
@@ -200,7 +200,7 @@ impl IcebergRest {
                 self.load_table(namespace, table, head.method == Method::HEAD, &access).await
             }
             _ => {
-                let message = format!("there is no {path} here");
+                let message = format!("the path {path} does not exist");
                 Err(IcebergError(StatusCode::NOT_FOUND, "NoSuchEndpointException", message))
             }
         }
@@ -304,7 +304,7 @@ impl IcebergRest {
 /// Returns a 503 response for a table whose owner is unreachable. `reason` completes a sentence about the owner.
 pub(super) fn unavailable(namespace: &str, reason: &str) -> Response<Body> {
     let message =
-        format!("the daemon of the namespace {namespace} has the newest rows of this table, and it {reason}");
+        format!("the server of the namespace {namespace} has the newest rows of this table, but it {reason}");
     let error = json!({"error": {"message": message, "type": "ServiceUnavailableException", "code": 503}});
     let mut response = Response::new(full_body(error.to_string().into()));
     *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
@@ -349,7 +349,9 @@ fn no_table(namespace: &str, table: &str) -> IcebergError {
 
 fn not_authorized() -> IcebergError {
     let message =
-        "a key of --keys and its secret are needed, as the id and the secret of a client".to_owned();
+        "authentication is required: use an access key from --keys and its secret key as the client id and \
+         client secret"
+            .to_owned();
     IcebergError(StatusCode::UNAUTHORIZED, "NotAuthorizedException", message)
 }
 

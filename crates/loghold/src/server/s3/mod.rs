@@ -174,7 +174,8 @@ impl S3Service {
         }
         if config.buckets.iter().any(|bucket| bucket.name == iceberg_rest::CATALOG_PREFIX) {
             notes.note(&format!(
-                "a bucket is called {}, so there are no tables for SQL here",
+                "a bucket is named {}, which is the path of the Iceberg catalog, so the catalog is not \
+                 served",
                 iceberg_rest::CATALOG_PREFIX
             ));
         }
@@ -267,7 +268,7 @@ impl S3State {
     }
 
     pub(super) fn health_conditions(&self) -> Vec<HealthCondition> {
-        let advice = "Mount its disk or make the directory, and reload the service.";
+        let advice = "Mount its disk or create the directory, and reload the service.";
         let skipped = self
             .buckets
             .skipped
@@ -283,5 +284,5 @@ fn open_cache(config: &ServerConfig, dir: &std::path::Path) -> CommandResult<Cac
     let mut options = CacheOptions::default();
     options.bytes_max = config.cache_size - listing_cache_bytes(config.cache_size);
     options.free_bytes_min = config.settings.hold_options()?.limits.free_bytes_min;
-    Cache::open(dir, options).map_err(|error| CommandError::io("opening the cache", &error))
+    Cache::open(dir, options).map_err(|error| CommandError::io("opening the bucket cache", &error))
 }

@@ -126,7 +126,7 @@ impl NamespaceProxy {
                 _ if resource != ResourceKind::Table => None,
                 Ok(None) => None,
                 Ok(Some(_)) => {
-                    Some(unavailable(&namespace, "does not take this key: give both daemons the same --keys"))
+                    Some(unavailable(&namespace, "rejects this key: give both servers the same --keys"))
                 }
                 Err(reason) => Some(unavailable(&namespace, &reason)),
             }
@@ -140,17 +140,20 @@ impl NamespaceProxy {
         namespace: &str,
         request: Request<axum::body::Body>,
     ) -> Result<Option<Response<Incoming>>, String> {
-        let owner =
-            self.catalog.owner_of(namespace).await.map_err(|error| format!("is not known: {error}"))?;
+        let owner = self
+            .catalog
+            .owner_of(namespace)
+            .await
+            .map_err(|error| format!("cannot be identified: {error}"))?;
         let Some(owner) = owner else { return Ok(None) };
         let Some(endpoints) = &owner.endpoints else { return Ok(None) };
         if request.headers().contains_key(FORWARDED) {
-            return Err("is not at its address any more".to_owned());
+            return Err("is no longer at its advertised address".to_owned());
         }
         if self.has_keys && !endpoints.has_keys {
-            return Err("asks for no key: give both daemons the same --keys".to_owned());
+            return Err("requires no key: give both servers the same --keys".to_owned());
         }
-        let address = endpoints.engines.as_ref().ok_or("has no address for engines")?;
+        let address = endpoints.engines.as_ref().ok_or("has no catalog and S3 address")?;
         let exchange = async {
             let peer = self.peer_of(namespace, &owner, endpoints, address).await?;
             let connection = match peer.connection().await {
@@ -166,7 +169,7 @@ impl NamespaceProxy {
             timeout(RESPONSE_TIMEOUT, exchange).await.unwrap_or_else(|elapsed| Err(elapsed.into()));
         response
             .map(Some)
-            .map_err(|error| format!("does not answer at {address} ({}): {error}", owner.location))
+            .map_err(|error| format!("does not respond at {address} ({}): {error}", owner.location))
     }
 
     /// Returns the client for an owner. A new owner first has to show that it uses this store, because the claims in a

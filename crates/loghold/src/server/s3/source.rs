@@ -57,7 +57,8 @@ pub(super) fn open_store(
         let message =
             format!("the buckets would be read from http://{local_address}, which is this endpoint itself");
         return Err(CommandError::usage(message).hint(
-            "the endpoint in the environment is for engines; say with --source where the buckets are, such as https://s3.eu-west-1.amazonaws.com",
+            "the endpoint in the environment is for query engines; give the location of the buckets with \
+             --source, such as https://s3.eu-west-1.amazonaws.com",
         ));
     }
     let trust = || {
@@ -102,7 +103,7 @@ pub(super) fn open_store(
 }
 
 fn open_directory(url: &Url) -> CommandResult<BucketSource> {
-    let path = url.to_file_path().map_err(|()| CommandError::usage(format!("{url} is no directory")))?;
+    let path = url.to_file_path().map_err(|()| CommandError::usage(format!("{url} is not a directory")))?;
     let cannot_serve = |error: &dyn std::fmt::Display| {
         CommandError::usage(format!("{} cannot be served: {error}", path.display()))
     };

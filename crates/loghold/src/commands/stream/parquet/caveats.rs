@@ -53,37 +53,41 @@ impl Caveat {
                 "key=value directories are ignored for files that are not Parquet"
             }
             Caveat::MixedTypes => {
-                "the files have different types, so a new column gets a common one, and _exact or _rest keeps what \
-                 that cannot show"
+                "the files have different types, so a new column gets a common type, and _exact or _rest \
+                 keeps the values that it cannot represent"
             }
             Caveat::Untyped => "a column without a type and without values is not created",
-            Caveat::DuplicateName => "a column whose name occurs twice gets a number",
+            Caveat::DuplicateName => "a duplicate column name gets a numeric suffix",
             Caveat::NestedAsJson => {
                 "a struct or list becomes JSON if it is too deep, or if its name looks like data"
             }
             Caveat::WideDecimal => "decimals of more than 38 digits become text",
-            Caveat::TimeAsText => "times of day and intervals become text in the form of ISO 8601",
+            Caveat::TimeAsText => "times of day and intervals become ISO 8601 strings",
             Caveat::Duration { digits: 0 } => "durations become numbers of seconds",
             Caveat::Duration { digits: 3 } => "durations become numbers of milliseconds",
             Caveat::Duration { digits: 6 } => "durations become numbers of microseconds",
             Caveat::Duration { .. } => "durations become numbers of nanoseconds",
             Caveat::Binary => "binary values that are not plain text become \\x and their hexadecimal digits",
-            Caveat::NotFinite => "NaN and infinities are NULL in a column of numbers, and are kept in _rest",
-            Caveat::YearOutOfRange => "times outside the years 1 to 9999 are NULL, and are kept in _rest",
-            Caveat::Nanoseconds => "a column shows microseconds, and the nanoseconds are kept in _exact",
+            Caveat::NotFinite => "NaN and infinities are NULL in a numeric column, and are kept in _rest",
+            Caveat::YearOutOfRange => {
+                "timestamps outside the years 1 to 9999 are NULL, and are kept in _rest"
+            }
+            Caveat::Nanoseconds => {
+                "timestamp columns have microsecond precision, and the nanoseconds are kept in _exact"
+            }
             Caveat::InvalidJson => "values that are not valid JSON become JSON strings",
             Caveat::Empty => {
                 "lists, structs and maps that contain no value may be NULL, and are kept in _exact"
             }
-            Caveat::NotCopied => {
-                "the records get new ids and times of arrival, so these columns are not copied"
-            }
+            Caveat::NotCopied => "the records get new ids and arrival times, so these columns are not copied",
             Caveat::CopiedAsData => "these system columns become ordinary columns, with names such as _key_2",
             Caveat::MisfitCopied => {
-                "misfits in _rest are copied where there is no cell, so export without _rest if the query masks one of these columns"
+                "misfits (type mismatches) in _rest are copied where the cell is NULL, so export without \
+                 _rest if the query masks one of these columns"
             }
             Caveat::MisfitDropped => {
-                "misfits in _rest are not copied where the query has changed or omitted their column"
+                "misfits (type mismatches) in _rest are not copied where the query has changed or omitted \
+                 their column"
             }
             Caveat::RawDropped => {
                 "a row is copied from its cells, and not from its original record, if that has other values or keys"

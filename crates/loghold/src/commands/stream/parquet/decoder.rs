@@ -79,7 +79,7 @@ impl Decoder {
             }
             _ => {
                 return Err(CommandError::usage("the Parquet file has no footer")
-                    .hint("it is truncated, or still being written"));
+                    .hint("the file is truncated, or still being written"));
             }
         }
         let (metadata, scalar_types) = decode(|| read_footer(&file))?;
@@ -230,7 +230,7 @@ fn with_views(field: &FieldRef) -> FieldRef {
 fn ensure_readable(metadata: &ParquetMetaData) -> CommandResult<()> {
     for column in metadata.row_groups().iter().flat_map(RowGroupMetaData::columns) {
         if column.file_path().is_some_and(|path| !path.is_empty()) {
-            return Err(CommandError::usage("this Parquet file only has the metadata of other files"));
+            return Err(CommandError::usage("this Parquet file contains only the metadata of other files"));
         }
         let is_supported = match column.compression_codec() {
             CompressionCodec::UNCOMPRESSED | CompressionCodec::ZSTD => true,
@@ -287,7 +287,7 @@ fn decode<T, E: Display>(step: impl FnOnce() -> Result<T, E>) -> CommandResult<T
 }
 
 fn damaged(reason: impl Display) -> CommandError {
-    CommandError::usage(format!("the Parquet file is damaged or unreadable: {reason}"))
+    CommandError::usage(format!("the Parquet file is corrupt or unreadable: {reason}"))
 }
 
 fn read_error(error: &io::Error) -> CommandError {

@@ -157,10 +157,11 @@ impl Export {
             true => Ok(WholeUse::Key),
             false if has_cells || line.is_some() => Ok(WholeUse::Dropped),
             // Either the query has removed all cells, or a table of rule 1 has made none, and this is the only copy.
-            false => Err(
-                "it has no cell, so its _raw or _rest may have what the query has removed; export without them: \
-                 `SELECT * EXCLUDE (_raw, _rest)`, and add `, _raw AS raw, _rest AS rest` to keep them as text",
-            ),
+            false => {
+                Err("all of its columns are NULL, so its _raw or _rest may contain data that the query \
+                     removed; export without them: `SELECT * EXCLUDE (_raw, _rest)`, and add `, _raw AS \
+                     raw, _rest AS rest` to keep them as text")
+            }
         }
     }
 }

@@ -110,8 +110,8 @@ impl ParquetLoad {
         }
         if self.has_export && self.source.is_none() {
             notes.note(
-                "an export has neither the keys nor the JSON types of its stream, so keys such as @timestamp become \
-                 their SQL names, and JSON becomes text; `--like STREAM` restores both",
+                "an export does not include the stream's original keys or JSON types, so keys such as \
+                 @timestamp become their SQL names, and JSON becomes text; `--like STREAM` restores both",
             );
         }
         self.types.settle(&mut self.caveats);

@@ -111,7 +111,8 @@ pub(super) fn conflict_notes(wanted: &[ColumnType], declared: &[ColumnType]) -> 
         let (path, wanted) = (&wanted.path, wanted.kind.as_deref().unwrap_or_default());
         let (reason, column) = match (&declared.kind, declared.obstacle.as_deref()) {
             (Some(kind), _) => (
-                "existing columns keep their types, and _exact or _rest keeps what those cannot show"
+                "existing columns keep their types, and _exact or _rest keeps the values that they cannot \
+                 represent"
                     .to_owned(),
                 format!("{path} ({kind} instead of {wanted})"),
             ),

@@ -94,7 +94,7 @@ impl LineEditor {
         match action(file) {
             Ok(result) => Some(result),
             Err(error) => {
-                self.notes.note(&format!("the history is not saved: {}: {error}", file.path.display()));
+                self.notes.note(&format!("cannot save the history: {}: {error}", file.path.display()));
                 self.history = None;
                 None
             }

@@ -41,7 +41,7 @@ Ctrl+C cancels a query, or clears the input.
   .mode FORMAT             Choose table, vertical, csv, json, jsonl or raw
                 \x         Switch between table and vertical
   .help         \?         Show this help
-  .quit         \q         Leave, as exit and Ctrl+D do";
+  .quit         \q         Quit (also exit or Ctrl+D)";
 
 const MODE_HINT: &str = "the formats are table, vertical, csv, json, jsonl and raw";
 
@@ -64,7 +64,8 @@ struct Prompt {
 pub(crate) fn run(arguments: &QueryArguments, settings: &Settings) -> CommandResult<Exit> {
     if settings.global.output == Output::Parquet {
         return Err(CommandError::usage("no query is given").hint(
-            "a Parquet file has one result: try `loghold query -o parquet 'FROM NAME' > FILE.parquet`",
+            "a Parquet file holds one query result: try `loghold query -o parquet 'FROM NAME' > \
+             FILE.parquet`",
         ));
     }
     let client = ApiClient::new(&arguments.server, settings)?;
@@ -168,8 +169,10 @@ impl Prompt {
             ("help" | ".help" | r"\?" | r"\h", _) => print_message(HELP),
             (".mode", format) => {
                 let output = Output::from_str(format, true).ok().filter(|output| *output != Output::Parquet);
-                let unknown =
-                    || CommandError::usage(format!("the prompt has no format {format:?}")).hint(MODE_HINT);
+                let unknown = || {
+                    CommandError::usage(format!("the format {format:?} is not available at the prompt"))
+                        .hint(MODE_HINT)
+                };
                 self.set_output(output.ok_or_else(unknown)?);
             }
             (r"\x", "") if self.settings.global.output == Output::Vertical => self.set_output(Output::Table),

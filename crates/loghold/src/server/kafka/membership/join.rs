@@ -72,17 +72,18 @@ impl Group {
     fn validate_join(&self, request: &JoinGroupRequest, index: Option<usize>) -> KafkaResult<()> {
         if !SESSION_TIMEOUT_RANGE_MS.contains(&request.session_timeout_ms) {
             return Err(ErrorCode::InvalidSessionTimeout
-                .with_message("session.timeout.ms is between a second and 30 minutes"));
+                .with_message("session.timeout.ms must be between 1 second and 30 minutes"));
         }
         let bytes: usize = request.protocols.iter().map(|(name, metadata)| name.len() + metadata.len()).sum();
         if bytes > MEMBER_BYTES_MAX || (index.is_none() && self.members.len() >= MEMBERS_MAX) {
             let message = format!(
-                "a group has at most {MEMBERS_MAX} members, each with {MEMBER_BYTES_MAX} bytes of subscriptions"
+                "a group can have at most {MEMBERS_MAX} members, each with at most {MEMBER_BYTES_MAX} \
+                 bytes of subscriptions"
             );
             return Err(ErrorCode::GroupMaxSizeReached.with_message(message));
         }
         if request.protocol_type.is_empty() {
-            return Err(ErrorCode::InconsistentGroupProtocol.with_message("its protocol type is empty"));
+            return Err(ErrorCode::InconsistentGroupProtocol.with_message("the protocol type is empty"));
         }
         // Unlike in Kafka, a member's own earlier protocols do not count, so a single member can change its assignor.
         let mut common: BTreeSet<_> = request.protocols.iter().map(|(name, _)| name.as_str()).collect();
@@ -97,7 +98,7 @@ impl Group {
             return Ok(());
         }
         Err(ErrorCode::InconsistentGroupProtocol
-            .with_message("it has no strategy of assigning in common with the other members of its group"))
+            .with_message("the consumer has no assignment strategy in common with the other group members"))
     }
 
     /// At the limit, the oldest pending member is dropped. If that client is still alive, it requests a new id.
