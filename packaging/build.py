@@ -13,7 +13,7 @@ import tempfile
 import zipfile
 
 ROOT = pathlib.Path(__file__).parents[1]
-SUMMARY = "Takes events, and shows them to SQL engines at once as Iceberg tables"
+SUMMARY = "Ingests events and serves them immediately to SQL engines as Iceberg tables"
 
 # The optional packages of the Python client.
 EXTRAS = {"arrow": ["pyarrow>=18"], "pandas": ["pandas>=2.1", "pyarrow>=18"], "polars": ["polars", "pyarrow>=18"]}
@@ -40,7 +40,7 @@ def version_of(program: pathlib.Path) -> str:
 
 
 def debian(program: pathlib.Path, folder: pathlib.Path) -> pathlib.Path:
-    """A package for Debian and its like, with the service, man pages and completions."""
+    """Builds a Debian package with the service, man pages and completions."""
     architecture = subprocess.run(["dpkg", "--print-architecture"], check=True, capture_output=True, text=True).stdout.strip()
     with tempfile.TemporaryDirectory() as place:
         tree = pathlib.Path(place)
@@ -59,7 +59,10 @@ def debian(program: pathlib.Path, folder: pathlib.Path) -> pathlib.Path:
         put("usr/share/doc/loghold/uPlot.LICENSE", (ROOT / "crates/loghold/src/server/http/page/vendor/uPlot.LICENSE").read_bytes())
         for shell, path in SHELLS.items():
             put(path, said(program, "completions", shell).encode())
-        commands = re.findall(r"^  ([a-z][a-z-]+)  ", said(program, "--help"), re.M)
+        usage = said(program, "--help")
+        commands = re.findall(r"^  ([a-z][a-z-]+)  ", usage, re.M)
+        for tools in re.findall(r"^  (?:single logs|local chunks) +(.+)$", usage, re.M):
+            commands += tools.split(", ")
         for words in [[], *([command] for command in commands)]:
             page = gzip.compress(said(program, "man", *words).encode(), mtime=0)
             put(f"usr/share/man/man1/{'-'.join(['loghold', *words])}.1.gz", page)
@@ -86,7 +89,7 @@ def debian(program: pathlib.Path, folder: pathlib.Path) -> pathlib.Path:
 
 
 def wheel(program: pathlib.Path, folder: pathlib.Path) -> pathlib.Path:
-    """The program and its Python client, for this kind of machine."""
+    """Builds a wheel with the program and the Python client, for this platform."""
     version, platform = version_of(program), re.sub(r"[-.]", "_", sysconfig.get_platform())
     tag, info = f"py3-none-{platform}", f"loghold-{version}.dist-info"
     metadata = f"Metadata-Version: 2.1\nName: loghold\nVersion: {version}\nSummary: {SUMMARY}\nRequires-Python: >=3.10\n"

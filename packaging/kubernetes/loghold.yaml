@@ -1,6 +1,6 @@
-# Two daemons behind one service. One owns the streams, and the other passes its clients on and stands by.
+# Two servers behind one Service: the owner of the streams, and a standby that proxies requests to it until a failover.
 #
-# Push the image of packaging/container to your registry, and put its name and your store below. Then:
+# Push the image of packaging/container to your registry, and set the image name and your store below. Then:
 # kubectl create secret generic loghold --from-file keys=KEYS-FILE --from-file token=TOKEN-FILE
 # kubectl create secret generic loghold-bucket --from-env-file CREDENTIALS-FILE
 # kubectl apply -f packaging/kubernetes/loghold.yaml
@@ -18,7 +18,7 @@ spec:
     metadata:
       labels: {app: loghold}
     spec:
-      # Otherwise the service's name makes variables that begin with LOGHOLD_.
+      # Otherwise Kubernetes injects LOGHOLD_ environment variables, derived from the Service name.
       enableServiceLinks: false
       automountServiceAccountToken: false
       # With the container's securityContext, this meets the Pod Security Standard `restricted`.
@@ -46,7 +46,7 @@ spec:
               exec /usr/bin/loghold serve --s3 "$any:9000" --kafka "$any:9092" --postgres "$any:5432" --http "$any:9700" "$@"
             - sh
           args:
-            # The volume belongs to root, so the daemon makes a directory of its own in it.
+            # The volume belongs to root, so the server creates its own subdirectory.
             - /data/loghold
             # Kafka clients connect to this name, which resolves in every Kubernetes namespace.
             - --kafka-advertised
@@ -91,11 +91,11 @@ spec:
             httpGet: {path: /readyz, port: http}
             periodSeconds: 2
           lifecycle:
-            # The service needs a moment until it sends no more connections here.
+            # Wait until the Service has stopped routing new connections to this pod.
             preStop:
               exec: {command: [sleep, "3"]}
           resources:
-            # The storage is for the cache and the logs, which keep seven days unless you set --keep. A node that runs short
+            # The storage is for the cache and the logs, which retain seven days unless you set --keep. A node that runs short
             # of disk space first evicts the pods that exceed their request, so raise it to fit your streams.
             requests: {cpu: "1", memory: 2Gi, ephemeral-storage: 10Gi}
             limits: {memory: 2Gi}

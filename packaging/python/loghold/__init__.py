@@ -1,23 +1,23 @@
-"""Asks a running `loghold serve --http` for streams, files, leases and records.
+"""Python client for a Loghold server: streams, SQL queries, DataFrames, files, leases and records.
 
     import loghold
 
-    daemon = loghold.Client()                               # http://127.0.0.1:9700, or LOGHOLD_HTTP
-    orders = daemon.stream("orders")
-    orders.append({"id": 7, "total": 19.99})                # the first append makes the stream and its table
-    print(daemon.query("SELECT * FROM orders WHERE id = ?", 7))
-    print(orders.frame())                                   # a frame of Polars, with the record already in it
+    client = loghold.Client()                               # http://127.0.0.1:9700, or LOGHOLD_HTTP
+    orders = client.stream("orders")
+    orders.append({"id": 7, "total": 19.99})                # the first append creates the stream and its table
+    print(client.query("SELECT * FROM orders WHERE id = ?", 7))
+    print(orders.frame())                                   # a Polars DataFrame that already has the record
 
-    frame = daemon.query_pandas("SELECT id, total FROM orders")    # or query_polars, or query_arrow
-    daemon.stream("copy").extend(frame)                     # new columns get the frame's types
+    frame = client.query_pandas("SELECT id, total FROM orders")    # or query_polars, or query_arrow
+    client.stream("copy").extend(frame)                     # new columns get the frame's types
 
-    with daemon.scan("blocks", 5000, 15000, table="logs") as logs:
-        print(logs.select("address").unique().collect())    # a lazy frame of Polars; a lease holds its files
+    with client.scan("blocks", 5000, 15000, table="logs") as logs:
+        print(logs.select("address").unique().collect())    # a Polars LazyFrame; a lease protects its files
 
-    daemon.append(b'{"number": 7}')                         # durable when it returns
-    for record in daemon.follow("backend"):                 # continues after a restart of the server
+    client.append(b'{"number": 7}')                         # durable when it returns
+    for record in client.follow("backend"):                 # resumes after a server restart
         print(record.id, record.data)
-        daemon.commit("backend", record.id)
+        client.commit("backend", record.id)
 """
 
 from __future__ import annotations
@@ -69,9 +69,9 @@ if typing.TYPE_CHECKING:
 
 
 class Problem(Exception):
-    """Why a request was not answered. `code` is a word for programs.
+    """A failed request. `status` is the HTTP status, and `code` is the machine-readable error code.
 
-    Besides the codes of the server, there is `gateway` when a proxy cannot reach it, and `not_loghold` for any other answer of another program.
+    Besides the server's codes, `gateway` means that a proxy cannot reach the server, and `not_loghold` that another program responded.
     """
 
     def __init__(self, status: int, code: str, detail: str) -> None:
@@ -80,7 +80,7 @@ class Problem(Exception):
 
 
 class RecordId(int):
-    """The id of a record. After a rollback another record may get the same number: `at` tells them apart, and `commit` sends it."""
+    """A record id. A rollback can cause the number to be reused; `at` identifies the record uniquely, and `commit` sends it."""
 
     at: str
 
@@ -98,14 +98,14 @@ class Record:
 
 
 def _token_in(file: str | None) -> str | None:
-    """The file may be the daemon's own, with several tokens. Returns the first that allows everything, or else the first."""
+    """Reads a token file, which may be the server's own. Returns the first unrestricted token, or else the first token."""
     if not file:
         return None
     try:
         with open(file, encoding="utf-8-sig") as opened:
             text = opened.read()
     except OSError:
-        # The variable may be meant for the daemon alone. If that needs a token, its refusal says so.
+        # The variable may be meant for the server alone. If the server requires a token, its error says so.
         return None
     has_comments = len(text.split()) > 1
     lines = [line.split(maxsplit=1) for line in text.splitlines() if line.strip()]
@@ -114,25 +114,25 @@ def _token_in(file: str | None) -> str | None:
 
 
 class Client:
-    """A daemon, with its streams, its hold and its single log. Each call has a connection of its own, so that threads may share it."""
+    """A client for a server's streams, local chunks and single log. It is thread-safe, because each call opens its own connection."""
 
     def __init__(self, address: str | None = None, token: str | None = None, timeout: float = 60) -> None:
         url = address or os.environ.get("LOGHOLD_HTTP", ADDRESS)
         self._url = urllib.parse.urlsplit(url if "://" in url else f"http://{url}")
         if self._url.scheme not in ("http", "https") or "@" in self._url.netloc or self._url.query or self._url.fragment:
-            raise ValueError("an address has the form http://host:port/path or https://host:port/path, and a token is given by itself")
+            raise ValueError("the address must have the form http://host:port/path or https://host:port/path; pass a token separately")
         self._token = token or os.environ.get("LOGHOLD_HTTP_TOKEN") or _token_in(os.environ.get("LOGHOLD_HTTP_TOKEN_FILE"))
         self._timeout = timeout
 
     def stream(self, name: str) -> Stream:
-        """The stream of this name. It does not have to exist before its first append."""
+        """Returns a handle for the named stream. The first append creates the stream."""
         return Stream(self, name)
 
     def query(self, sql: str, *values: object, **named: object) -> list[dict[str, typing.Any]]:
-        """The rows that answer SQL. `?` or `$1` in it stands for one of `values`, and `$name` for one of `named`.
+        """Runs a SQL query and returns its rows. The placeholders `?` and `$1` bind `values`, and `$name` binds `named`.
 
-        The rows have the values of JSON, so a time is a text. A decimal is a float, or a `Decimal` if a float would lose digits.
-        An answer that breaks off raises an exception.
+        The rows contain JSON values, so a timestamp is a string. A decimal is a float, or a `Decimal` if a float would lose digits.
+        An incomplete response raises an exception.
         """
         return self._query(sql, values, named, "application/json", parse_rows)
 
@@ -160,17 +160,17 @@ class Client:
         return to_polars(table)
 
     def find(self, dataset: str, block: int) -> dict[str, typing.Any]:
-        """The chunk that holds a block."""
+        """Returns the chunk that contains a block."""
         return self._json("GET", "find", {"dataset": dataset, "block": block})
 
     def files(self, dataset: str, start: int, end: int, table: str | None = None) -> list[str]:
-        """The paths of the files with the blocks from `start` on and before `end`. They may go: `lease` holds them."""
+        """Returns the paths of the files with the blocks from `start` to `end` (exclusive). Use `lease` to protect them from deletion."""
         query = {"dataset": dataset, "blocks": f"{start}..{end}", "table": table}
         return [file["path"] for file in self._json("GET", "files", query)["files"]]
 
     @contextlib.contextmanager
     def lease(self, dataset: str, start: int, end: int, table: str | None = None, seconds: int = 600) -> Iterator[list[str]]:
-        """The same files, which stay as they are until the block ends. All blocks have to be there."""
+        """Like `files`, but protects the files until the `with` statement exits. All blocks must be available."""
         query = {"dataset": dataset, "blocks": f"{start}..{end}", "table": table, "for": f"{seconds}s", "owner": f"python {os.getpid()}"}
         taken = self._json("POST", "leases", query)
         name = f"leases/{urllib.parse.quote(taken['lease']['name'])}"
@@ -193,7 +193,7 @@ class Client:
     def scan(
         self, dataset: str, start: int, end: int, table: str | None = None, column: str = "block_number"
     ) -> Iterator[polars.LazyFrame]:
-        """A lazy frame with the rows of these blocks and no others; `column` has their numbers."""
+        """Yields a Polars LazyFrame with exactly the rows of these blocks. `column` contains the block numbers."""
         import polars
 
         with self.lease(dataset, start, end, table) as files:
@@ -201,12 +201,12 @@ class Client:
             yield rows.filter(polars.col(column).is_between(start, end, closed="left"))
 
     def append(self, *records: bytes, type: int = 0, durability: str = "disk") -> int:
-        """Appends records, all or none, and gives the id of the first. They are there once, also when the answer is lost or the server starts anew.
+        """Appends records atomically, and returns the first id. Retries after a lost response or a server restart create no duplicates.
 
-        A record may have any bytes, or none, and is stored as it is.
+        A record may contain any bytes or be empty, and is stored unchanged.
         """
         if not records:
-            raise ValueError("give at least one record")
+            raise ValueError("at least one record is required")
         # A view counts bytes, also of an array of larger items, and cannot be made of a text or a number.
         views = [memoryview(record) for record in records]
         if len(views) == 1:
@@ -229,16 +229,16 @@ class Client:
         return int(answer["first"])
 
     def read(self, first: int | None = None, count: int = 1000) -> list[Record]:
-        """Records that are there, from `first` on, or from the first one that was not trimmed."""
+        """Returns up to `count` existing records, starting at `first` or at the oldest retained record."""
         with self._ask("GET", "log/records", {"from": first, "limit": count}) as answer:
             return list(_records(answer))
 
     def follow(self, consumer: str, start: str | None = None) -> Iterator[Record]:
-        """What this consumer has not seen, and then each record as it comes.
+        """Yields the records after this consumer's position, and then each new record as it arrives.
 
-        A new consumer begins with the first record, or at `start`: "end", or a time such as "15m" ago. When the server ends, also behind a proxy,
-        it is tried again for the time of `timeout`; then the exception comes. After a rollback it raises a `Problem` whose code is `rolled_back`:
-        follow again.
+        A new consumer starts at the first record, or at `start`: "end", or a time such as "15m" ago. If the server stops, even behind a proxy,
+        the client retries for `timeout` seconds and then raises the error. After a rollback, it raises a `Problem` with the code `rolled_back`:
+        call `follow` again.
         """
         query = {"consumer": consumer, "start": start, "follow": "true"}
         headers: dict[str, str] = {}
@@ -262,9 +262,9 @@ class Client:
             answer = self._again(connect)
 
     def commit(self, consumer: str, id: int) -> None:
-        """Notes that a consumer is done with all records up to this one. Give it the `id` of a record as it came: that names it for good.
+        """Commits a consumer's position. Pass a record's `id` object unchanged, because it identifies the record even after a rollback.
 
-        While the server restarts, it tries again for the time of `timeout`, as `follow` does.
+        While the server restarts, the client retries for `timeout` seconds, as `follow` does.
         """
         path, position = f"log/consumers/{urllib.parse.quote(consumer, safe='')}", getattr(id, "at", id)
         self._again(lambda: self._json("PUT", path, {"position": position}))
@@ -272,7 +272,7 @@ class Client:
     def _query(self, sql: str, values: tuple[object, ...], named: dict[str, object], media_type: str, parse: Callable[[bytes], T]) -> T:
         """`parse` has to raise `ValueError` for an incomplete result, because a proxy may hide that the connection broke."""
         if values and named:
-            raise ValueError("give the parameters either in order or by name")
+            raise ValueError("pass the parameters either by position or by name")
         body = json.dumps({"sql": sql, "parameters": named or values}, default=as_json, allow_nan=False).encode()
         try:
             with self._ask("POST", "query", {}, body, {"Content-Type": "application/json", "Accept": media_type}) as answer:
@@ -288,10 +288,10 @@ class Client:
         except ValueError:
             _, has_reason, reason = result.rpartition(b'"Loghold broke this answer off: ')
             why = reason.decode(errors="replace") if has_reason else "the connection was lost"
-            raise Problem(answer.status, "incomplete", f"the answer is incomplete: {why}") from None
+            raise Problem(answer.status, "incomplete", f"the response is incomplete: {why}") from None
 
     def _again(self, call: Callable[[], T]) -> T:
-        """Calls until the server answers, or the time is over."""
+        """Retries `call` until the server responds or the timeout expires."""
         ends = time.monotonic() + self._timeout
         while True:
             try:
@@ -339,17 +339,17 @@ class Stream:
         self._client, self._path = client, f"streams/{urllib.parse.quote(name, safe='')}"
 
     def append(self, *records: Mapping[str, object] | bytes) -> int:
-        """Appends records, all or none, and gives the id of the first. They are there once, also when the answer is lost or the server is busy.
+        """Appends records atomically, and returns the first id. Retries after a lost response or a busy server create no duplicates.
 
-        A mapping becomes JSON: times and dates in RFC 3339, and a `Decimal` or `UUID` as text. NumPy's values become those of Python,
+        A mapping becomes JSON: timestamps and dates in RFC 3339, and a `Decimal` or `UUID` as a string. NumPy values become Python values,
         and `NaT` and `NA` become null. Bytes are stored as they are.
         """
         if not records:
-            raise ValueError("give at least one record")
+            raise ValueError("at least one record is required")
         return self._send(b"".join(map(_framed, records)))
 
     def extend(self, records: Iterable[Mapping[str, object] | bytes | Frame] | Frame, *, strict: bool = True) -> int:
-        """Appends any number of records in batches, and gives their number. After an exception, the earlier batches are there.
+        """Appends any number of records in batches, and returns the count. After an exception, earlier batches remain appended.
 
         `records` may be a pandas or Polars frame, or an Arrow table, batch or reader. That needs pyarrow. New columns get the frame's types.
         If the table would not return a value unchanged, this raises `ValueError` before it sends anything. With `strict=False`, it
@@ -371,13 +371,13 @@ class Stream:
         return count
 
     def scan(self, key: str | None = None) -> polars.LazyFrame:
-        """A lazy frame of the table, with all records up to this call. It needs polars and pyiceberg.
+        """Returns the table as a Polars LazyFrame, with all records appended before this call. It needs polars and pyiceberg.
 
         If the server has `--keys`, `key` or LOGHOLD_CATALOG_KEY is "ACCESS_KEY:SECRET".
         """
         listing, key = self._client._json("GET", "streams", {}), key or os.environ.get("LOGHOLD_CATALOG_KEY")
         if listing["needs_key"] and not key:
-            raise ValueError("the catalog needs one of the daemon's --keys: give ACCESS_KEY:SECRET as `key`, or in LOGHOLD_CATALOG_KEY")
+            raise ValueError("the catalog needs one of the server's --keys: pass ACCESS_KEY:SECRET as `key`, or in LOGHOLD_CATALOG_KEY")
         import polars
         from pyiceberg.catalog.rest import RestCatalog
 
@@ -393,7 +393,7 @@ class Stream:
         return polars.scan_iceberg(table, storage_options=dict(table.io.properties))
 
     def frame(self, key: str | None = None) -> polars.DataFrame:
-        """All rows of the table, in memory. `scan` reads only what a query needs."""
+        """Loads the whole table into a Polars DataFrame. `scan` reads only what a query needs."""
         return self.scan(key).collect()
 
     def _extend_with_frame(self, frame: object, library: str, strict: bool) -> int:
@@ -416,7 +416,7 @@ class Stream:
             except Problem as problem:
                 if problem.code == "not_loghold" or problem.status not in (http.HTTPStatus.NOT_FOUND, http.HTTPStatus.METHOD_NOT_ALLOWED):
                     raise
-                detail = "the server is too old to take the types of a frame: update it, or send the rows as dictionaries"
+                detail = "the server is too old to accept a frame's types: upgrade it, or send the rows as dictionaries"
                 raise Problem(problem.status, problem.code, detail) from None
         return columns
 
@@ -441,7 +441,7 @@ class Stream:
 
 
 def _framed(record: Mapping[str, object] | bytes) -> bytes:
-    """A record after its length."""
+    """Returns the record with its length prefix."""
     if isinstance(record, Mapping):
         record = json.dumps(dict(record), default=as_json, ensure_ascii=False, separators=(",", ":")).encode(errors="backslashreplace")
     if not isinstance(record, (bytes, bytearray)):
@@ -450,26 +450,26 @@ def _framed(record: Mapping[str, object] | bytes) -> bytes:
 
 
 def _is_unanswered(error: Exception) -> bool:
-    """Whether the server gave no answer of its own, so that it may be starting again."""
+    """Returns whether the server itself did not respond, so that it may be restarting."""
     return not isinstance(error, Problem) or error.code == "gateway"
 
 
 def _problem_of(answer: http.client.HTTPResponse) -> Problem:
-    """The reason of a refusal. A proxy gives its reasons in any form."""
+    """Converts an error response to a `Problem`. A proxy's error body may have any format."""
     body = answer.read()
     if answer.headers.get_content_type() == "application/problem+json":
         with contextlib.suppress(Problem, KeyError):
             problem = _parsed(answer.status, body)
             return Problem(answer.status, problem["code"], problem["detail"])
     code = "gateway" if answer.status in GATEWAY_STATUSES else "not_loghold"
-    return Problem(answer.status, code, f"a proxy or another program answers with {answer.status} {answer.reason}")
+    return Problem(answer.status, code, f"a proxy or another program responded with {answer.status} {answer.reason}")
 
 
 def _parsed(status: int, text: bytes) -> dict[str, typing.Any]:
     with contextlib.suppress(ValueError):
         if isinstance(value := json.loads(text), dict):
             return value
-    raise Problem(status, "not_loghold", f"the answer is not one of Loghold: {text[:100]!r}")
+    raise Problem(status, "not_loghold", f"the response is not from Loghold: {text[:100]!r}")
 
 
 def _records(lines: Iterable[bytes]) -> Iterator[Record]:

@@ -126,7 +126,7 @@ def _scalar_kind(path: str, type: pa.DataType) -> str | None:
         return "text"
     if extension == "arrow.json":
         return "json"
-    raise TypeError(f"the column {path} has the type {type}, which a table lacks: cast it to a string or a number")
+    raise TypeError(f"the column {path} has the type {type}, which tables do not support: cast it to a string or a number")
 
 
 def _looks_like_data(key: str) -> bool:

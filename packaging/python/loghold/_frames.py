@@ -57,7 +57,7 @@ def _reader(frame: typing.Any, library: str) -> pa.RecordBatchReader:
     try:
         return pa.RecordBatchReader.from_stream(frame)
     except pa.ArrowInvalid as error:
-        raise TypeError(f"this {type(frame).__name__} is no Arrow stream of rows: {error}") from None
+        raise TypeError(f"this {type(frame).__name__} is not an Arrow stream of rows: {error}") from None
 
 
 def _from_polars(frame: typing.Any) -> pa.Table:
@@ -75,7 +75,7 @@ def _from_polars(frame: typing.Any) -> pa.Table:
             arrays.append((column.cast(polars.Decimal(DECIMAL_DIGITS_MAX, 0)) if is_wide else column).to_arrow())
         except (TypeError, pa.ArrowInvalid, polars.exceptions.PolarsError) as error:
             what = f"integers of more than {DECIMAL_DIGITS_MAX} digits" if is_wide else f"the type {column.dtype}"
-            raise TypeError(f"the column {column.name} has {what}, which a table lacks: convert it to strings") from error
+            raise TypeError(f"the column {column.name} has {what}, which tables do not support: convert it to strings") from error
     return pa.Table.from_arrays(arrays, frame.columns)
 
 

@@ -52,7 +52,7 @@ def to_arrow(frame: pandas.DataFrame) -> pa.Table:
             arrays.append(_array(column))
         except UnicodeEncodeError:
             repair = 'column.str.encode("utf-8", "backslashreplace").str.decode("utf-8")'
-            raise TypeError(f"the column {name} has a string with a lone surrogate, which UTF-8 lacks. Escape it, as in `{repair}`.") from None
+            raise TypeError(f"the column {name} has a string with a lone surrogate, which UTF-8 cannot encode. Escape it, as in `{repair}`.") from None
         except (TypeError, ValueError, OverflowError, pa.ArrowNotImplementedError) as error:
             raise TypeError(f'the column {name} cannot be appended: {error}. Convert it to one type, as in `column.map(str, na_action="ignore")`.') from None
     return pa.Table.from_arrays(arrays, [name for name, _ in columns])

@@ -63,7 +63,7 @@ def _polars_type(name: str, type: pa.DataType) -> pa.DataType:
         return field.with_type(_polars_type(name, field.type))
 
     if type == INTERVAL or pa.types.is_decimal256(type) or pa.types.is_union(type):
-        raise TypeError(f"the column {name} has values of the type {type}, which Polars lacks: cast them to VARCHAR in the query")
+        raise TypeError(f"the column {name} has values of the type {type}, which Polars does not support: cast them to VARCHAR in the query")
     if pa.types.is_timestamp(type) and (type.tz or "").startswith(("+", "-")):
         return pa.timestamp(type.unit, "UTC")
     if pa.types.is_struct(type):

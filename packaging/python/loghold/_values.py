@@ -57,7 +57,7 @@ def _numpy_as_json(numpy: typing.Any, value: typing.Any) -> object:
 def _no_json(value: object) -> TypeError:
     name = type(value).__name__
     hint = "a number in a unit of your choice, such as seconds" if name.lower().startswith("timedelta") else "a string, a number or a list"
-    return TypeError(f"a value of the type {name} has no form in JSON: convert it to {hint}")
+    return TypeError(f"a value of the type {name} is not JSON serializable: convert it to {hint}")
 
 
 def parse_rows(text: bytes) -> list[dict[str, typing.Any]]:

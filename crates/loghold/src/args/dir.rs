@@ -18,13 +18,13 @@ pub(crate) fn path_mistake(path: &Path) -> Option<String> {
     let text = path.to_str()?;
     let quoted = |quote: char| text.len() > 1 && text.starts_with(quote) && text.ends_with(quote);
     let problem = if text == "~" || text.starts_with("~/") {
-        "`~` stands for a home directory only where a shell expands it: write the whole path"
+        "`~` was not expanded by a shell: use the full path"
     } else if quoted('"') || quoted('\'') {
-        "the quotes belong to the name: leave them out"
+        "the path contains literal quotes: remove them"
     } else if text.ends_with(['\r', '\n']) {
-        "the name ends with a line break: save the file of variables with LF line ends"
+        "the path ends with a line break: save the environment file with LF line endings"
     } else if text.contains("://") {
-        "this is a URL, and a directory of this machine is wanted"
+        "expected a local directory, not a URL"
     } else {
         return None;
     };

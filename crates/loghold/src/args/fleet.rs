@@ -15,70 +15,74 @@ use crate::args::sealing::parse_store;
 use crate::text::block_range::{parse_block, parse_open_block_range};
 
 pub(crate) const FLEET_HELP: &str = "\
-The workers of a fleet share the chunks of a store. They need no other server: each worker writes to the store which chunks it has, and a planner \
-writes there which chunks each worker should have. Run on each worker:
+A fleet is a set of workers that share the chunks of a store. It needs no coordination service: each worker \
+reports its chunks to the store, and a planner writes the placement (the chunks that each worker should \
+have) to the store. Run on each worker:
   loghold serve --fleet s3://bucket/prefix ...
 and on one or two machines:
   loghold fleet run --fleet s3://bucket/prefix --copies 2
-The store keeps the number of copies: `loghold fleet copies 3` changes it for all planners. Workers keep their chunks while the planner or the store is down.";
+The replication factor is saved in the store, so `loghold fleet copies 3` changes it for all planners. \
+Workers keep their chunks while the planner or the store is down.";
 
 pub(crate) const FOLLOW_HELP: &str = "\
-SOURCE is a file or a URL, as for `loghold chunk import`: an assignment, a manifest, a listing, or SQD's network state, which names its newest \
-assignment. The hold gets exactly the chunks that SOURCE names. While SOURCE cannot be read, or names none, nothing changes:
+SOURCE is a file or a URL, as for `loghold chunk import`: an assignment, a manifest, a listing, or SQD's \
+network state, which points to the latest assignment. The local chunk store is kept in sync with exactly \
+the chunks that SOURCE lists. Nothing changes while SOURCE is unreadable or lists no chunks:
   loghold --data-dir /srv/hold fleet follow https://metadata.sqd-datasets.io/network-state-mainnet.json --worker PEERID";
 
 pub(crate) const COPIES_HELP: &str = "\
-Give one number for all chunks, or numbers for some blocks or a dataset: 2, 1000000..=3, eth=3, eth:1000000..=3. If several cover a chunk, the last one \
-counts. They replace all earlier numbers:
+Each rule sets the number of copies for all chunks, a block range or a dataset: 2, 1000000..=3, eth=3, \
+eth:1000000..=3. If several rules match a chunk, the last one wins. The new rules replace all previous ones:
   loghold fleet copies 2 eth=3";
 
 pub(crate) const RUN_HELP: &str = "\
---copies takes the same values as `loghold fleet copies`.
+--copies accepts the same rules as `loghold fleet copies`.
 
-Readers avoid a worker that is silent for --silent-after. After --lost-after other workers fetch its chunks. If several workers and more than a fifth \
-of all are silent, the planner changes nothing until they are back, or until `loghold fleet drain` gives them up.
+Readers avoid a worker that has sent no heartbeat for --silent-after. After --lost-after, other workers \
+download its chunks. If several workers, and more than a fifth of the fleet, are silent, the planner \
+freezes the placement until they return or `loghold fleet drain` removes them.
 
-Several planners may run at the same time: one of them wins each placement, and the others continue from it.";
+Several planners can run concurrently: one of them wins each placement, and the others continue from it.";
 
 /// The place where a fleet meets.
 #[derive(Debug, Clone, Args, Serialize, Deserialize)]
 pub(crate) struct Meeting {
-    /// The store whose chunks are shared; the workers also coordinate there
+    /// The store whose chunks the fleet shares; workers also coordinate through it
     #[arg(long, value_name = "URL", value_parser = parse_store, env = "LOGHOLD_FLEET")]
     pub(crate) fleet: Url,
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum FleetCommand {
-    /// Keep this machine's share of the chunks; `serve --fleet` does the same
+    /// Join a fleet as a worker, and keep the assigned chunks locally; same as `serve --fleet`
     Join(JoinArguments),
-    /// Keep the chunks that a published list names, such as SQD's assignment of chunks to workers
+    /// Keep local chunks in sync with a published list, such as an SQD assignment
     #[command(after_help = FOLLOW_HELP)]
     Follow(FollowArguments),
-    /// Assign chunks to workers, and adapt to changes until stopped
+    /// Run the planner, which continuously assigns chunks to workers
     #[command(after_help = RUN_HELP)]
     Run(RunArguments),
     /// Assign chunks to workers once
     #[command(after_help = RUN_HELP, alias = "plan")]
     Place(PlanArguments),
-    /// Show the workers, and how many chunks each has and still lacks
+    /// Show the workers, with their stored and missing chunks
     Status(Meeting),
-    /// Show which workers have a block and can be read
+    /// List the reachable workers that have a block
     Route(BlockArguments),
-    /// Show for each worker whether it should have a block, and whether it has it
+    /// Show whether a block is assigned to each worker, and whether the worker has it
     Why(BlockArguments),
-    /// Set or show how many workers should have each chunk
+    /// Set or show the replication factor: the number of workers that store each chunk
     #[command(after_help = COPIES_HELP)]
     Copies {
         #[command(flatten)]
         meeting: Meeting,
-        /// The number of copies; without it, the current numbers are printed
+        /// The number of copies; if omitted, the current rules are printed
         #[arg(value_name = "[WHAT=]N", value_parser = parse_copies)]
         copies: Vec<Rule>,
     },
-    /// Move all chunks of a worker to others, so that it can be removed
+    /// Move all chunks off a worker, so that it can be decommissioned
     Drain(DrainArguments),
-    /// Allow a worker to be off for maintenance, without moving its chunks
+    /// Put a worker into maintenance mode, so that it can be offline without its chunks being moved
     Pause(PauseArguments),
 }
 
@@ -86,22 +90,22 @@ pub(crate) enum FleetCommand {
 pub(crate) struct JoinArguments {
     #[command(flatten)]
     pub(crate) meeting: Meeting,
-    /// This worker's name, which must stay the same after a restart [default: the name of the machine]
+    /// This worker's name, which must be stable across restarts [default: the hostname]
     #[arg(long, value_name = "NAME", env = "LOGHOLD_WORKER")]
     pub(crate) name: Option<String>,
-    /// The name of this worker's rack; copies of a chunk go to different racks
+    /// This worker's rack; copies of a chunk are placed in different racks
     #[arg(long, value_name = "NAME", env = "LOGHOLD_RACK")]
     pub(crate) rack: Option<String>,
-    /// Hold at most this much, such as 900GiB [default: all free space except --keep-free]
+    /// The maximum total size of this worker's chunks, such as 900GiB [default: all free space except --keep-free]
     #[arg(long, value_name = "SIZE", value_parser = parse_bytes, env = "LOGHOLD_CAPACITY")]
     pub(crate) capacity: Option<u64>,
-    /// The address at which others read from this worker, such as `http://10.0.0.5:9000`
+    /// The URL at which other machines read from this worker, such as `http://10.0.0.5:9000`
     #[arg(long, value_name = "URL", env = "LOGHOLD_ADDRESS")]
     pub(crate) address: Option<Url>,
-    /// Time between two signs of life
+    /// The heartbeat interval
     #[arg(long, value_name = "TIME", default_value = DEFAULT_HEARTBEAT_INTERVAL, value_parser = parse_duration, env = "LOGHOLD_SIGN_EVERY")]
     pub(crate) every: Duration,
-    /// How long to keep chunks after other workers have taken them over
+    /// How long to keep chunks after they have moved to other workers
     #[arg(long, value_name = "TIME", default_value = DEFAULT_DRAIN, value_parser = parse_duration, env = "LOGHOLD_DRAIN")]
     pub(crate) drain: Duration,
 }
@@ -135,10 +139,10 @@ impl JoinArguments {
 pub(crate) struct FollowArguments {
     #[command(flatten)]
     pub(crate) import: ImportArguments,
-    /// Time between two reads of the list
+    /// The polling interval for the list
     #[arg(long, value_name = "TIME", default_value = "1m", value_parser = parse_duration)]
     pub(crate) every: Duration,
-    /// How long to keep chunks that the list no longer names, after all others have arrived
+    /// How long to keep chunks that have left the list, after all listed chunks are downloaded
     #[arg(long, value_name = "TIME", default_value = "2m", value_parser = parse_duration)]
     pub(crate) drain: Duration,
 }
@@ -148,13 +152,13 @@ pub(crate) struct FollowArguments {
 pub(crate) struct PlanningArguments {
     #[command(flatten)]
     pub(crate) meeting: Meeting,
-    /// Also share the chunks of this store; repeatable [default: as in the last placement]
+    /// Also distribute the chunks of this store; repeatable [default: as in the last placement]
     #[arg(long, value_name = "URL", value_parser = parse_store)]
     pub(crate) store: Vec<Url>,
-    /// How many workers should have each chunk, unless `fleet copies` has set it; repeatable [default: as in the last placement, or 1]
+    /// The replication factor, unless `fleet copies` has set it; repeatable [default: as in the last placement, or 1]
     #[arg(long, value_name = "[WHAT=]N", value_parser = parse_copies)]
     pub(crate) copies: Vec<Rule>,
-    /// Move at most this much at the same time to balance the workers, such as 1TiB [default: no limit]
+    /// The maximum data in transit during rebalancing, such as 1TiB [default: no limit]
     #[arg(long, value_name = "SIZE", value_parser = parse_bytes)]
     pub(crate) moves_max: Option<u64>,
 }
@@ -163,13 +167,13 @@ pub(crate) struct PlanningArguments {
 pub(crate) struct RunArguments {
     #[command(flatten)]
     pub(crate) planning: PlanningArguments,
-    /// Time between two checks for changes
+    /// The interval between checks for changes
     #[arg(long, value_name = "TIME", default_value = "30s", value_parser = parse_duration)]
     pub(crate) every: Duration,
-    /// Time without a sign of life after which readers avoid a worker
+    /// The heartbeat timeout after which readers avoid a worker
     #[arg(long, value_name = "TIME", default_value = "90s", value_parser = parse_duration)]
     pub(crate) silent_after: Duration,
-    /// Time without a sign of life after which other workers fetch its chunks
+    /// The heartbeat timeout after which a worker's chunks are reassigned
     #[arg(long, value_name = "TIME", default_value = "10m", value_parser = parse_duration)]
     pub(crate) lost_after: Duration,
 }
@@ -178,7 +182,7 @@ pub(crate) struct RunArguments {
 pub(crate) struct PlanArguments {
     #[command(flatten)]
     pub(crate) planning: PlanningArguments,
-    /// Write nothing; show what would move, and what does not fit
+    /// Show which chunks would move and which do not fit, without writing a placement
     #[arg(long)]
     pub(crate) dry_run: bool,
 }
@@ -187,10 +191,10 @@ pub(crate) struct PlanArguments {
 pub(crate) struct BlockArguments {
     #[command(flatten)]
     pub(crate) meeting: Meeting,
-    /// The dataset's name or id
+    /// The dataset name or id
     #[arg(value_parser = Dataset::parse)]
     pub(crate) dataset: Dataset,
-    /// The block
+    /// The block number
     #[arg(value_parser = parse_block)]
     pub(crate) block: u64,
 }
@@ -199,12 +203,12 @@ pub(crate) struct BlockArguments {
 pub(crate) struct DrainArguments {
     #[command(flatten)]
     pub(crate) meeting: Meeting,
-    /// The worker's name
+    /// The worker name
     pub(crate) name: String,
-    /// Cancel the drain, and let the worker take chunks again
+    /// Cancel the drain, so that the worker receives chunks again
     #[arg(long)]
     pub(crate) undo: bool,
-    /// Wait until other workers have all its chunks, so that it can be switched off
+    /// Wait until other workers have all of its chunks, so that it can be shut down
     #[arg(long, conflicts_with = "undo")]
     pub(crate) wait: bool,
 }
@@ -213,9 +217,9 @@ pub(crate) struct DrainArguments {
 pub(crate) struct PauseArguments {
     #[command(flatten)]
     pub(crate) meeting: Meeting,
-    /// The worker's name
+    /// The worker name
     pub(crate) name: String,
-    /// End the maintenance
+    /// End maintenance mode
     #[arg(long)]
     pub(crate) undo: bool,
 }
@@ -225,7 +229,7 @@ fn parse_copies(text: &str) -> Result<Rule, String> {
     let text = text.trim();
     let (scope, copies) = text.rsplit_once('=').unwrap_or(("", text));
     let copies = copies.trim().parse().ok().filter(|copies| (0..=100).contains(copies));
-    let copies: u32 = copies.ok_or("a number of copies is 0 to 100, such as 2 or eth=3")?;
+    let copies: u32 = copies.ok_or("expected 0 to 100 copies, such as 2 or eth=3")?;
     let scope = scope.trim();
     let all = 0..u64::MAX;
     let (dataset, blocks) = match (scope, parse_open_block_range(scope)) {

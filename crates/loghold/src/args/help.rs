@@ -41,19 +41,19 @@ const WITHOUT_RESULTS: [&str; 5] = ["with", "sql-init", "debug", "completions", 
 /// parameters.
 const HIDDEN_HEADINGS: [(&str, &str); 2] =
     [("log append", PARAMETERS_HEADING), ("log import", PARAMETERS_HEADING)];
-const PARAMETERS_HEADING: &str = "Parameters, which never change";
+const PARAMETERS_HEADING: &str = "Log parameters (fixed at creation)";
 
 /// The command groups of the top-level help, each with its heading.
 const COMMAND_GROUPS: [(&str, &[&str]); 3] = [
-    ("Most people need these six", &["serve", "append", "query", "tail", "streams", "status"]),
-    ("Look after the daemon and its streams", &["stream", "sql", "backup", "top", "config", "store"]),
-    ("Learn more, or report a bug", &["demo", "man", "completions", "debug"]),
+    ("Common commands", &["serve", "append", "query", "tail", "streams", "status"]),
+    ("Administration", &["stream", "sql", "backup", "top", "config", "store"]),
+    ("Documentation and diagnostics", &["man", "completions", "debug"]),
 ];
 
 /// Commands that users of named streams do not need. The top-level help lists only their names.
 const TOOL_GROUPS: [(&str, &[&str]); 2] = [
     ("single logs", &["log", "seal", "read", "find"]),
-    ("local chunks", &["apply", "chunk", "files", "lease", "with", "sql-init", "fleet"]),
+    ("local chunks", &["apply", "chunk", "files", "lease", "with", "sql-init", "fleet", "demo"]),
 ];
 
 /// Options of `serve` that users of named streams do not need. They appear in `--help`, but not in `-h`.
@@ -99,9 +99,9 @@ fn with_grouped_help(root: Command) -> Command {
     let usage = "{about}\n\n{usage-heading} loghold <COMMAND> [OPTIONS]\n\n";
     let tools =
         TOOL_GROUPS.map(|(subject, names)| format!("  {subject:<12} {}\n", names.join(", "))).concat();
-    let more = "`loghold COMMAND --help` describes a command and its options.{after-help}\n";
+    let more = "Run `loghold COMMAND --help` for a command's options and examples.{after-help}\n";
     root.help_template(format!(
-        "{usage}{}{heading}Tools that streams do not need:{heading:#}\n{tools}\n{more}",
+        "{usage}{}{heading}Lower-level tools (not needed for streams):{heading:#}\n{tools}\n{more}",
         groups.concat()
     ))
 }

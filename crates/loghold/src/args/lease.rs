@@ -15,83 +15,83 @@ use url::Url;
 
 #[derive(Debug, Clone, Subcommand, Serialize, Deserialize)]
 pub(crate) enum LeaseCommand {
-    /// List the leases
+    /// List active leases
     Ls,
-    /// Protect the chunks that contain a range of blocks
+    /// Create a lease on the chunks that contain a block range
     New(LeaseNewArguments),
     /// Extend a lease
     Renew(LeaseRenewArguments),
-    /// End leases; their files may be removed even while programs read them
+    /// Revoke leases; their files can then be deleted even while programs are reading them
     Break(LeaseBreakArguments),
 }
 
 pub(crate) const WITH_HELP: &str = "\
 The command gets these environment variables:
-  LOGHOLD_FILES       the paths of the files, one per line; not set if they are longer than 96 KiB
-  LOGHOLD_FILES_JSON  the name of a file with what `loghold files -o json` prints, of any length
-  LOGHOLD_LEASE       the name of the lease
+  LOGHOLD_FILES       the file paths, one per line; unset if the list exceeds 96 KiB
+  LOGHOLD_FILES_JSON  a file with the output of `loghold files -o json`; no size limit
+  LOGHOLD_LEASE       the lease name
   LOGHOLD_DATA_DIR    the data directories
-The lease is renewed while the command runs, and released when it ends. Other commands can use the data directory meanwhile.
+The lease is renewed while the command runs, and released when it exits. Other commands can use the data directory concurrently.
 
-The exit code is that of the command, or 128 and the number of the signal that ended it; 126 when the command cannot be run, 127 when it \
-does not exist. SIGTERM, SIGHUP, SIGINT and SIGQUIT are passed on to the command.";
+The exit code is that of the command, or 128 plus the number of the signal that killed it; 126 if the command cannot be run, 127 if it \
+does not exist. SIGTERM, SIGHUP, SIGINT and SIGQUIT are forwarded to the command.";
 
 #[derive(Debug, Clone, Args, Serialize, Deserialize)]
 pub(crate) struct LeaseNewArguments {
-    /// The dataset: a name or an id
+    /// The dataset name or id
     #[arg(value_parser = Dataset::parse)]
     pub(crate) dataset: Dataset,
-    /// The blocks, a..b or a..=b
+    /// The block range: a..b or a..=b
     #[arg(value_parser = parse_block_range)]
     pub(crate) blocks: Blocks,
     /// A name of 1 to 64 characters: a-z 0-9 . _ - [default: generated]
     #[arg(long)]
     pub(crate) name: Option<String>,
-    /// A note on who needs the files
+    /// A free-form note that identifies the lease holder
     #[arg(long, default_value = "")]
     pub(crate) owner: String,
-    /// How long the lease lasts unless it is renewed, 1s to 30d
+    /// The lease duration, unless it is renewed: 1s to 30d
     #[arg(long = "for", value_name = "TIME", default_value = "10m", value_parser = parse_duration)]
     pub(crate) lifetime: Duration,
-    /// Take the lease even if some of the blocks are not here
+    /// Create the lease even if some blocks are not available locally
     #[arg(long)]
     pub(crate) allow_gaps: bool,
 }
 
 #[derive(Debug, Clone, Args, Serialize, Deserialize)]
 pub(crate) struct LeaseRenewArguments {
-    /// The lease
+    /// The lease name
     pub(crate) name: String,
-    /// How long the lease lasts from now on, 1s to 30d
+    /// The new lease duration, counted from now: 1s to 30d
     #[arg(long = "for", value_name = "TIME", default_value = "10m", value_parser = parse_duration)]
     pub(crate) lifetime: Duration,
 }
 
 #[derive(Debug, Clone, Args, Serialize, Deserialize)]
 pub(crate) struct LeaseBreakArguments {
-    /// The leases
+    /// The lease names
     #[arg(value_name = "NAME", required = true)]
     pub(crate) names: Vec<String>,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct WithArguments {
-    /// The dataset: a name or an id
+    /// The dataset name or id
     #[arg(value_parser = Dataset::parse)]
     pub(crate) dataset: Dataset,
-    /// The blocks, a..b or a..=b
+    /// The block range: a..b or a..=b
     #[arg(value_parser = parse_block_range)]
     pub(crate) blocks: Blocks,
     /// Only files of this table: NAME or NAME.parquet; repeatable
     #[arg(long, value_name = "NAME")]
     pub(crate) table: Vec<String>,
-    /// Run the command even if some of the blocks are not here
+    /// Run the command even if some blocks are not available locally
     #[arg(long)]
     pub(crate) allow_gaps: bool,
-    /// How long the lease lasts if this process is killed, 3s to 30d
+    /// How long the lease lasts if this process is killed: 3s to 30d
     #[arg(long, value_name = "TIME", default_value = "10m", value_parser = parse_duration)]
     pub(crate) lease: Duration,
-    /// Wait this long for another process that uses the data directory
+    /// How long to wait if another process has locked the data directory
     #[arg(long, value_name = "TIME", default_value = "0s", value_parser = parse_duration)]
     pub(crate) wait: Duration,
     /// The command and its arguments
@@ -101,10 +101,10 @@ pub(crate) struct WithArguments {
 
 #[derive(Debug, Args)]
 pub(crate) struct SqlInitArguments {
-    /// The engine
+    /// The SQL engine
     #[arg(value_enum)]
     pub(crate) engine: SqlEngine,
-    /// Print how to attach the tables of a running `loghold serve`
+    /// Print the code that attaches the tables of a running `loghold serve`
     #[arg(long, value_name = "URL", num_args = 0..=1, require_equals = true, default_missing_value = "http://127.0.0.1:9000", value_parser = parse_s3_url)]
     pub(crate) attach: Option<Url>,
 }

@@ -57,12 +57,12 @@ pub(crate) use self::suggestions::parse;
 #[command(next_help_heading = "Global options")]
 #[expect(clippy::struct_excessive_bools, reason = "each is a switch of the command line")]
 pub(crate) struct GlobalArguments {
-    #[arg(
-        help = "The directory for local chunks; repeat it for several disks [env: LOGHOLD_DATA_DIR, separated by :]"
-    )]
+    #[arg(help = "The data directory for local chunks; repeat for multiple disks [env: LOGHOLD_DATA_DIR, \
+            separated by :]")]
     #[arg(long, global = true, value_name = "DIR", value_hint = ValueHint::DirPath, value_parser = dir_parser())]
     pub(crate) data_dir: Vec<PathBuf>,
-    /// Print results as a table, json, jsonl (one document per line), or raw (only the bytes of records); `query` also has csv, parquet and vertical
+    /// The output format: table, json, jsonl (one document per line) or raw (record bytes only); `query` also supports
+    /// csv, parquet and vertical
     #[arg(
         short,
         long,
@@ -76,20 +76,20 @@ pub(crate) struct GlobalArguments {
     /// The same as -o json
     #[arg(long, global = true, conflicts_with = "output", hide = true)]
     pub(crate) json: bool,
-    #[arg(help = "Use colours; auto means on a terminal, unless NO_COLOR is set")]
+    #[arg(help = "When to use color; auto means on a terminal, unless NO_COLOR is set")]
     #[arg(long, global = true, value_name = "WHEN", value_enum, default_value_t)]
     pub(crate) color: ColorChoice,
     /// Print only errors on stderr
     #[arg(short, long, global = true, conflicts_with = "verbose")]
     pub(crate) quiet: bool,
-    /// Print more on stderr, such as what happens to each chunk
+    /// Print details on stderr, such as the progress of each chunk
     #[arg(short, long, global = true)]
     pub(crate) verbose: bool,
     /// Allow downloads from loopback and private addresses (never from link-local ones)
     #[arg(long, global = true)]
     #[arg(help_heading = DOWNLOAD_HEADING)]
     pub(crate) allow_private: bool,
-    /// Allow file:// URLs and local paths; use it only with descriptors that you trust
+    /// Allow file:// URLs and local paths; use only with trusted descriptors
     #[arg(long, global = true)]
     #[arg(help_heading = DOWNLOAD_HEADING)]
     pub(crate) allow_files: bool,
@@ -97,11 +97,12 @@ pub(crate) struct GlobalArguments {
     #[arg(long, global = true, value_name = "RATE", value_parser = parse_rate)]
     #[arg(help_heading = DOWNLOAD_HEADING)]
     pub(crate) limit_rate: Option<u64>,
-    /// Downloads and appends to streams leave this much free on each disk, such as 10GiB [default: 1GiB, at most a tenth of the disk]
+    /// The disk space that downloads and stream appends leave free on each disk, such as 10GiB [default: 1GiB, at most
+    /// a tenth of the disk]
     #[arg(long, global = true, value_name = "SIZE", value_parser = parse_bytes)]
     #[arg(help_heading = DOWNLOAD_HEADING)]
     pub(crate) keep_free: Option<u64>,
-    /// Open at most N requests at once, 1 to 1024 [default: 256]
+    /// The maximum number of concurrent requests, 1 to 1024 [default: 256]
     #[arg(long, global = true, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1024))]
     #[arg(help_heading = DOWNLOAD_HEADING)]
     pub(crate) connections: Option<u32>,
@@ -109,7 +110,7 @@ pub(crate) struct GlobalArguments {
     #[arg(long, global = true, value_name = "FILE", value_hint = ValueHint::FilePath)]
     #[arg(help_heading = DOWNLOAD_HEADING)]
     pub(crate) ca_file: Vec<PathBuf>,
-    /// If a URL that begins with PREFIX fails, try it with OTHER instead; repeatable
+    /// If a URL that starts with PREFIX fails, retry it with the prefix OTHER; repeatable
     #[arg(long, global = true, value_name = "PREFIX=OTHER", value_parser = parse_mirror)]
     #[arg(help_heading = DOWNLOAD_HEADING)]
     pub(crate) mirror: Vec<Mirror>,
@@ -146,84 +147,84 @@ pub(crate) enum OutputFormat {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Append JSON, CSV or lines of text to a stream
+    /// Append JSON, CSV, Parquet or text lines to a stream
     #[command(after_help = stream::APPEND_HELP)]
     Append(stream::AppendArguments),
-    /// Answer SQL over the tables of streams
+    /// Run SQL on the server's built-in engine, or open a SQL prompt
     #[command(after_help = stream::QUERY_HELP)]
     Query(stream::QueryArguments),
-    #[command(after_help = stream::SQL_HELP, about = "Open DuckDB on the tables of streams")]
+    #[command(after_help = stream::SQL_HELP, about = "Run SQL in a locally installed DuckDB, with all tables attached")]
     Sql(stream::SqlArguments),
-    /// Print the last records of a stream, and follow it
+    /// Print the last records of a stream; -f follows it
     Tail(stream::TailArguments),
     /// List the streams with their rows, rate, lag, size and consumers
     Streams(stream::ServerArguments),
-    /// Show a stream's columns, choose their types, change its settings, erase rows, or remove it
+    /// Manage a stream: schema, retention, erasure, repair and removal
     #[command(subcommand, arg_required_else_help = true)]
     Stream(stream::StreamCommand),
-    /// Copy the streams of a daemon, which may run meanwhile
+    /// Take an online backup of a server's streams
     #[command(after_help = stream::BACKUP_HELP)]
     Backup(stream::BackupArguments),
     /// Manage local chunks
     #[command(subcommand, arg_required_else_help = true)]
     Chunk(ChunkCommand),
-    /// Append to, read and maintain a single log, without a daemon
+    /// Append to, read and maintain a single log, without a server
     #[command(arg_required_else_help = true)]
     Log(log::LogArguments),
-    /// Print the paths of the files that contain a range of blocks
+    /// Print the paths of the files that contain a block range
     Files(FilesArguments),
-    /// Protect files from removal for a limited time
+    /// Manage leases, which temporarily protect local files from deletion
     #[command(subcommand, arg_required_else_help = true)]
     Lease(lease::LeaseCommand),
     /// Run a command while a lease protects the files that it reads
     #[command(after_help = lease::WITH_HELP)]
     With(lease::WithArguments),
-    /// Print what a SQL engine needs to read tables and local chunks
+    /// Print the setup code with which a SQL engine reads tables and local chunks
     SqlInit(lease::SqlInitArguments),
-    /// Turn finished records of a log into Parquet files in a store, each record once
+    /// Seal (flush) the final records of a log to Parquet files in a store, exactly once
     #[command(after_help = sealing::SEAL_HELP)]
     Seal(sealing::SealArguments),
-    /// Print the records of a dataset: from its sealed chunks, then from the log
+    /// Print a dataset's records, from its sealed chunks and then from the log
     #[command(after_help = sealing::READ_HELP)]
     Read(sealing::ReadLineArguments),
     /// Show whether a block is in a sealed chunk or still in the log
     #[command(after_help = sealing::FIND_HELP)]
     Find(sealing::FindArguments),
-    /// Check a store, merge its small chunks, or describe its tables
+    /// Verify, repair or compact a store, or write its Iceberg metadata
     #[command(subcommand, arg_required_else_help = true)]
     Store(sealing::StoreCommand),
     /// Download the sealed chunks of a store, and keep them up to date
     #[command(after_help = apply::APPLY_HELP)]
     Apply(apply::ApplyArguments),
-    /// Share the chunks of a store among many workers
+    /// Distribute the chunks of a store across workers
     #[command(subcommand, arg_required_else_help = true, after_help = fleet::FLEET_HELP)]
     Fleet(fleet::FleetCommand),
-    /// Show whether all is well, and what to do if it is not
+    /// Show the health status, with advice for each problem
     Status {
-        /// End with the exit code 1 if something needs care
+        /// Exit with code 1 if any condition (health problem) is active
         #[arg(long)]
         check: bool,
         #[command(flatten)]
         watched: stream::WatchedArguments,
     },
-    /// Show the status with the last hour's rates, updated every two seconds
+    /// Show the live status, with the last hour's rates
     Top {
-        /// Time between two updates
+        /// The refresh interval
         #[arg(long, value_name = "TIME", default_value = "2s", value_parser = parse_duration)]
         interval: Duration,
         #[command(flatten)]
         watched: stream::WatchedArguments,
     },
-    /// Run the daemon, which takes records and serves their tables to SQL engines
+    /// Run the server, which ingests records and serves them as SQL tables
     #[command(after_help = serve::SERVE_SHORT_HELP, after_long_help = serve::SERVE_HELP)]
     Serve(serve::ServeArguments),
-    /// Show the settings of `serve`
+    /// Show the effective server configuration
     #[command(subcommand, arg_required_else_help = true)]
     Config(serve::ConfigCommand),
     /// Collect information for a bug report
     #[command(subcommand, arg_required_else_help = true)]
     Debug(DebugCommand),
-    /// Show what Loghold can do, on this machine and without a network
+    /// Demonstrate the download, lookup and deletion of local chunks, offline
     #[command(after_help = DEMO_HELP)]
     Demo(DemoArguments),
     /// Print a completion script for a shell
@@ -232,7 +233,7 @@ pub(crate) enum Command {
         #[arg(value_enum)]
         shell: Shell,
     },
-    /// Print the man page of the program, or of a command such as `chunk get`
+    /// Print the man page for loghold, or for a command such as `chunk get`
     Man {
         /// The command [default: the whole program]
         #[arg(value_name = "COMMAND")]
@@ -242,13 +243,13 @@ pub(crate) enum Command {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum DebugCommand {
-    /// Print the settings, the state and details of the machine as one JSON document, without secrets
+    /// Print the configuration, state and machine details as one JSON document, without secrets
     Bundle(stream::WatchedArguments),
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct DemoArguments {
-    /// Use these records: JSON Lines with `kind`, and a rising `number` or `block_number`
+    /// Use these records: JSON Lines with `kind` and an increasing `number` or `block_number`
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
     pub(crate) input: Option<PathBuf>,
     /// Generate N chunks, 2 to 1000
@@ -262,67 +263,70 @@ pub(crate) struct DemoArguments {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ChunkCommand {
-    /// Download the chunks that descriptors name, and wait for them
+    /// Download the chunks listed in descriptor files, and wait until they are ready
     #[command(after_help = DESCRIPTOR_HELP)]
     Get(GetArguments),
-    /// Remove chunks by id, or by dataset and blocks
+    /// Delete chunks by id, or by dataset and block range
     Rm(RemoveArguments),
     /// List local chunks
     Ls(ListArguments),
-    /// Print the path and the id of the chunk that contains a block
+    /// Print the path and id of the chunk that contains a block
     Find(FindArguments),
     /// Explain the state of a block or a chunk
     Why(WhyArguments),
-    /// Wait until all blocks of a range are here
+    /// Wait until all blocks in a range are available locally
     Wait(WaitArguments),
-    /// Print the paths of the files that contain a range of blocks
+    /// Print the paths of the files that contain a block range
     Files(FilesArguments),
-    /// Compare chunks with their digests, and download damaged ones again
+    /// Verify chunk checksums, and download corrupt chunks again
     Verify(VerifyArguments),
-    /// Make descriptors from a listing, an assignment or a manifest
+    /// Create descriptors from a listing, an assignment or a manifest
     #[command(after_help = IMPORT_HELP)]
     Import(ImportArguments),
 }
 
-const DESCRIPTOR_HELP: &str = r#"A descriptor is a JSON object. The input has one or more of them, as an array or one after the other:
+const DESCRIPTOR_HELP: &str = r#"A descriptor is a JSON object. The input contains one or more, as an array or concatenated:
   {"id": "0x<64 hex digits>", "dataset_id": "0x<64 hex digits>" or "<name>",
    "block_range": {"start": 0, "end": 36},
    "files": {"blocks.parquet": "https://...#sha256=<hex>&size=<bytes>"}, "priority": 0}
-The range does not include its end. A dataset's name stands for its SHA-256.
-The part after the # is optional, and is checked: sha256, blake3, size.
-priority is optional; higher ones come first.
+The range excludes its end. A dataset name is converted to an id with SHA-256.
+The URL fragment after # is optional, and lists values to verify: sha256, blake3, size.
+priority is optional; chunks with a higher priority are downloaded first.
 
-After ^C, run the same command again to continue the downloads.
-Exit codes: 4 when some chunks failed, 6 when all failed."#;
+After ^C, run the same command again to resume the downloads.
+Exit codes: 4 if some chunks failed, 6 if all failed."#;
 
 const DEMO_HELP: &str = "\
-Some steps read the files of a chunk and compare them with its descriptor. They show the first digits of each SHA-256, and the path below the data directory.
+Some steps verify a chunk's files against its descriptor. They print the first digits of each SHA-256, and \
+the path relative to the data directory.
 
-In JSON, a step has number, what, proof, files and seconds. files has the whole path and sha256 of each file, and is empty if the step compares none. If a path is not UTF-8, path is null, and path_url has its exact bytes.";
+In JSON output, each step has the fields number, what, proof, files and seconds. files lists the full path \
+and sha256 of each verified file, and is empty if the step verifies none. If a path is not UTF-8, path is \
+null and path_url contains its exact bytes.";
 
 const IMPORT_HELP: &str = "\
 SOURCE is a directory, a file, or an s3://, gs://, az:// or http(s):// URL:
-  a listing in SQD's layout  <top>/<first block>-<last block>-<hash>/<table>.parquet; a chunk counts
-                             when its blocks.parquet is there. The dataset's name is the bucket's
+  a listing in SQD's layout  <top>/<first block>-<last block>-<hash>/<table>.parquet; a chunk is listed
+                             once its blocks.parquet exists. The dataset name is the bucket
                              URL, or --dataset.
-  an SQD assignment          FlatBuffer, version 1, plain or gzipped; --worker picks the chunks of
+  an SQD assignment          FlatBuffer, version 1, plain or gzipped; --worker selects the chunks of
                              one worker.
   a manifest                 JSON with files[{name, n_bytes}] whose names end in
                              __<first>_to_<last>.parquet.
-The id of a chunk is the SHA-256 of the dataset's name, a zero byte, and the chunk's path.";
+The chunk id is the SHA-256 of the dataset name, a zero byte, and the chunk's path.";
 
 #[derive(Debug, Args)]
 pub(crate) struct GetArguments {
-    /// Files with descriptors, or - for stdin
+    /// Descriptor files, or - for stdin
     #[arg(value_name = "FILE|-", required = true, value_hint = ValueHint::FilePath)]
     pub(crate) inputs: Vec<PathBuf>,
-    /// Stop waiting after this time, such as 90s, 5m or 1h
+    /// The overall timeout, such as 90s, 5m or 1h
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub(crate) timeout: Option<Duration>,
-    /// Give up on a chunk if its source fails, or sends nothing, for longer than this
+    /// Retry timeout: fail a chunk if its source keeps failing or stalls for this long
     #[arg(long, value_name = "TIME", default_value = "30s", value_parser = parse_duration)]
     pub(crate) patience: Duration,
-    /// Give up on a chunk after N failed attempts in a row instead
+    /// Fail a chunk after N consecutive failed attempts, instead of using --patience
     #[arg(long, value_name = "N", conflicts_with = "patience", value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) give_up_after: Option<u32>,
 }
@@ -330,13 +334,13 @@ pub(crate) struct GetArguments {
 #[derive(Debug, Args, Serialize, Deserialize)]
 #[command(group = ArgGroup::new("what").required(true).args(["ids", "dataset"]))]
 pub(crate) struct RemoveArguments {
-    /// Ids, or their first digits
+    /// Chunk ids or id prefixes
     #[arg(value_name = "ID", value_parser = IdPrefix::parse)]
     pub(crate) ids: Vec<IdPrefix>,
     /// All chunks of this dataset
     #[arg(long, value_parser = Dataset::parse)]
     pub(crate) dataset: Option<Dataset>,
-    /// Only chunks inside this range of blocks, a..b or a..=b
+    /// Only chunks within this block range: a..b or a..=b
     #[arg(long, value_name = "RANGE", conflicts_with = "ids", value_parser = parse_block_range)]
     pub(crate) blocks: Option<Blocks>,
 }
@@ -366,7 +370,7 @@ pub(crate) enum StateName {
 
 #[derive(Debug, Args, Serialize, Deserialize)]
 pub(crate) struct FindArguments {
-    /// The dataset: a name or an id
+    /// The dataset name or id
     #[arg(value_parser = Dataset::parse)]
     pub(crate) dataset: Dataset,
     /// The block number
@@ -376,7 +380,7 @@ pub(crate) struct FindArguments {
 
 #[derive(Debug, Args, Serialize, Deserialize)]
 pub(crate) struct WhyArguments {
-    /// A dataset, followed by a block; or a chunk id, or its first digits
+    /// A dataset (followed by a block number), or a chunk id or id prefix
     #[arg(value_name = "DATASET|ID")]
     pub(crate) subject: String,
     /// The block number
@@ -386,39 +390,39 @@ pub(crate) struct WhyArguments {
 
 #[derive(Debug, Args, Serialize, Deserialize)]
 pub(crate) struct WaitArguments {
-    /// The dataset: a name or an id
+    /// The dataset name or id
     #[arg(value_parser = Dataset::parse)]
     pub(crate) dataset: Dataset,
-    /// The blocks, a..b or a..=b
+    /// The block range: a..b or a..=b
     #[arg(value_parser = parse_block_range)]
     pub(crate) blocks: Blocks,
-    /// Stop waiting after this time, such as 90s, 5m or 1h
+    /// The overall timeout, such as 90s, 5m or 1h
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub(crate) timeout: Option<Duration>,
 }
 
 #[derive(Debug, Args, Serialize, Deserialize)]
 pub(crate) struct FilesArguments {
-    /// The dataset: a name or an id
+    /// The dataset name or id
     #[arg(value_parser = Dataset::parse)]
     pub(crate) dataset: Dataset,
-    /// The blocks, a..b or a..=b; all of them if left out
+    /// The block range: a..b or a..=b [default: all blocks]
     #[arg(long, value_name = "RANGE", value_parser = parse_block_range)]
     pub(crate) blocks: Option<Blocks>,
     /// Only files of this table: NAME or NAME.parquet; repeatable
     #[arg(long, value_name = "NAME")]
     pub(crate) table: Vec<String>,
-    /// Protect these files from removal for this time, 1s to 30d
+    /// Create a lease that protects these files from deletion for this long, 1s to 30d
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub(crate) lease: Option<Duration>,
 }
 
 #[derive(Debug, Args, Serialize, Deserialize)]
 pub(crate) struct VerifyArguments {
-    /// Ids, or their first digits; all chunks if left out
+    /// Chunk ids or id prefixes [default: all chunks]
     #[arg(value_name = "ID", value_parser = IdPrefix::parse)]
     pub(crate) ids: Vec<IdPrefix>,
-    /// Read at most this much a second, such as 100MiB/s
+    /// Limit the read rate, such as 100MiB/s
     #[arg(long, value_parser = parse_rate)]
     pub(crate) rate: Option<u64>,
 }
@@ -428,7 +432,7 @@ pub(crate) struct ImportArguments {
     /// A directory, a file or a URL; a URL that ends in / is listed
     #[arg(value_name = "SOURCE", value_hint = ValueHint::AnyPath)]
     pub(crate) source: String,
-    /// The dataset's name or id; from an assignment, import only its chunks
+    /// The dataset name or id; for an assignment, import only this dataset's chunks
     #[arg(long, value_parser = Dataset::parse)]
     pub(crate) dataset: Option<Dataset>,
     /// The format of SOURCE
@@ -437,7 +441,7 @@ pub(crate) struct ImportArguments {
     /// For an assignment: only the chunks of the worker with this peer id
     #[arg(long, value_name = "PEERID", value_parser = PeerId::parse)]
     pub(crate) worker: Option<PeerId>,
-    /// The URL of a manifest's files [default: beside the manifest]
+    /// The base URL of a manifest's files [default: the manifest's directory]
     #[arg(long, value_name = "URL")]
     pub(crate) base_url: Option<url::Url>,
 }

@@ -8,14 +8,15 @@ use crate::args::dir::dir_parser;
 
 /// The help of `seal`. Keep its lines within 78 characters: users copy the example plan, and wrapping would corrupt it.
 pub(crate) const SEAL_HELP: &str = "\
-A plan is a TOML file. `loghold seal --example` prints one for any log. Its
-table has columns = \"auto\": each record is one row, each key becomes a
-column, and what fits no column stays in the row, in `_rest`. Such a table is
-the only one of its plan. pins = { price = \"decimal(18,2)\" } in it chooses a
-type, also later: text, json, bool, long, double, decimal(p,s), date, time or
-local_time.
+A plan is a TOML file that maps records to tables. `loghold seal --example`
+prints one that works for any log. It uses columns = \"auto\" (schema
+inference): each record becomes a row, each key becomes a column, and values
+that fit no column are kept in `_rest`. Such a table must be the only one in
+its plan. pins = { price = \"decimal(18,2)\" } overrides a column's type, also
+after sealing has started: text, json, bool, long, double, decimal(p,s), date,
+time or local_time.
 
-A plan that is written by hand names its blocks, tables and columns:
+A plan with an explicit schema defines its blocks, tables and columns:
 
   dataset = \"ethereum-mainnet\"
   store = \"s3://bucket/prefix\"     # or file:///dir, gs://, az://
@@ -23,7 +24,7 @@ A plan that is written by hand names its blocks, tables and columns:
   first_block = 0                  # default
   finality = { lag = 64 }          # blocks that must follow; or \"mark\"
   late = \"stop\"                    # default; \"reject\" sets late blocks aside
-  zone = \"UTC\"                     # of times without a zone; or \"+02:00\"
+  zone = \"UTC\"                     # for timestamps without one; or \"+02:00\"
   retain = \"all\"                   # default; \"unsealed\" trims the log
   consumer = \"sealer\"              # default; each dataset needs its own
   layout = \"loghold\"               # default; or \"sqd\"
@@ -32,12 +33,12 @@ A plan that is written by hand names its blocks, tables and columns:
   records = 100000
   bytes = \"256MiB\"                 # default
   age = \"10m\"
-  [upkeep]                         # merges chunks, and removes dead files
-  grace = \"1h\"                     # default; how long queries may take
+  [upkeep]                         # enables compaction and file cleanup
+  grace = \"1h\"                     # default; longest query duration
   expire = \"30d\"                   # or \"1TiB\", or both; default \"never\"
   [[table]]
   file = \"records.parquet\"
-  columns = \"raw\"                  # the records as they are
+  columns = \"raw\"                  # the unmodified records
   [[table]]
   where = { kind = \"block\" }       # or type = 1, of `log append --type`
   file = \"blocks.parquet\"
@@ -46,74 +47,74 @@ A plan that is written by hand names its blocks, tables and columns:
     { name = \"time\", type = \"timestamp_s\", from = \"header.time\" },
   ]
 
-Types of columns:
-  i64, u64, f64, decimal(p, s)     numbers, also as text or as 0x...
-  bool                             true and false, 1 and 0, also as text
-  utf8                             text; numbers as they are written
+Column types:
+  i64, u64, f64, decimal(p, s)     numbers, also as strings or 0x...
+  bool                             true and false, 1 and 0, also as strings
+  utf8                             strings; numbers keep their spelling
   json                             any value, as JSON text
   binary                           bytes as hex; encoding = \"base64\"
   date                             2024-05-01
-  timestamp_s, timestamp_ms,       times as text, or numbers that count
-  timestamp_us, timestamp_ns       this unit; kept to the microsecond
+  timestamp_s, timestamp_ms,       timestamp strings, or Unix times in
+  timestamp_us, timestamp_ns       this unit; microsecond precision
   list(TYPE)                       a list of values of one type
 
-`dataset`, `store` and one table are required, and so are `numbering` and
-`finality` unless the columns are \"auto\". With retain = \"unsealed\" or
+`dataset`, `store` and one table are required. `numbering` and `finality` are
+also required unless the columns are \"auto\". With retain = \"unsealed\" or
 finality = \"mark\" the sealer is the log's writer, so run it inside
-`loghold serve` if others append.
+`loghold serve` if other processes append.
 
-A missing value and null fit each column that is not `required`. A record
-that fits no table goes to _rejected.parquet, with the reason. So does one
-with nothing that the plan names: no block, no value of a `where`, and no key
-of a column. Values that no column takes are reported with each chunk and by
---why, unless a raw table keeps their record.
+Columns are nullable unless they are `required`. A record that fits no table
+is written to _rejected.parquet, with the reason. So is a record that has none
+of the plan's fields: no block, no `where` value and no column key. Values
+that map to no column are reported with each chunk and by --why, unless a raw
+table stores their record.
 
-You can stop sealing at any moment: the same command continues, and no
-record is sealed twice. To seal a log again, or into a second dataset, give
-the plan another `store` and another `consumer`. Without [upkeep], sealed
-chunks stay for ever. With it, earlier versions of Loghold refuse the store.
+Sealing can be interrupted at any time: the same command resumes it, and no
+record is sealed twice. To seal a log again, or into a second dataset, change
+both `store` and `consumer`. Without [upkeep], sealed chunks are never
+deleted. With it, older Loghold versions cannot open the store.
 
 If the log has a relay, only the records that it has confirmed are sealed.
 
-Exit codes: 1 when you have to decide (a block names another parent, or the
-log has another history: see `loghold store continue`), 2 when the plan does
-not fit the log, 5 when the store is damaged, 6 when it fails or overwrites
-objects.";
+Exit codes: 1 if manual action is needed (a block has an unexpected parent, or
+the log has diverged from the store: see `loghold store continue`), 2 if the
+plan does not match the log, 5 if the store is corrupt, 6 if the store fails
+or overwrites existing objects.";
 
 pub(crate) const READ_HELP: &str = "\
 loghold read --plan plan.toml --log DIR 0..100     sealed chunks, then the log
 loghold read s3://bucket/prefix 0..=99             sealed chunks only
-A range is a..b (without b), a..=b, or a.. without an end. If a raw table has all records, they are printed as they were appended. \
-From a table with columns = \"auto\" they have the same values, but their keys may have another order. \
-Otherwise the rows of the typed tables are printed, and those of _rejected. Local chunks are read from the data directory.
-Exit codes: 1 when the log has another history than the store, 3 when the directory of the store is missing, 4 when a part of the range is missing, 5 when a chunk is damaged.";
+A range is a..b (excluding b), a..=b, or a.. (open-ended). If a raw table contains all records, they are printed exactly as appended. \
+Records from a table with columns = \"auto\" have the same values, but their key order may differ. \
+Otherwise, the rows of the typed tables and of _rejected are printed. Local chunks are read from the data directory.
+Exit codes: 1 if the log has diverged from the store, 3 if the store directory is missing, 4 if part of the range is missing, 5 if a chunk is corrupt.";
 
 #[derive(Debug, Args)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a flag of the command line")]
 pub(crate) struct SealArguments {
-    /// The directory of the log
+    /// The log directory
     #[arg(long, value_name = "DIR", value_hint = ValueHint::DirPath, value_parser = dir_parser(), env = "LOGHOLD_LOG")]
     #[arg(required_unless_present = "example")]
     pub(crate) log: Option<PathBuf>,
-    /// The plan, or - for stdin
+    /// The plan file, or - for stdin
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, required_unless_present = "example")]
     pub(crate) plan: Option<PathBuf>,
-    /// Print a plan that makes one row of each record, with a column for each key
+    /// Print an example plan that infers the schema: one row per record, one column per key
     #[arg(long)]
     pub(crate) example: bool,
-    /// Seal the records that are finished now, and end; this is the default
+    /// Seal the records that are final now, then exit; this is the default
     #[arg(long, conflicts_with = "follow")]
     pub(crate) once: bool,
-    /// Continue with new records
+    /// Keep running, and seal new records
     #[arg(long)]
     pub(crate) follow: bool,
-    /// Treat the log as complete: also seal the last block, and chunks that are not full
+    /// Treat the log as complete: also seal the last block and partial chunks
     #[arg(long, conflicts_with = "follow")]
     pub(crate) end: bool,
     /// Seal the first chunk even if most of its records are rejected
     #[arg(long)]
     pub(crate) force: bool,
-    /// Seal nothing; show the progress of sealing, and what would happen to the next records
+    /// Show the sealing progress and what would happen to the next records, without sealing
     #[arg(long, conflicts_with_all = ["follow", "once", "end"])]
     pub(crate) why: bool,
 }
@@ -122,36 +123,35 @@ pub(crate) struct SealArguments {
 // as the command's help.
 #[derive(Debug, Args)]
 pub(crate) struct UnsealedArguments {
-    /// The plan of the dataset, or - for stdin
+    /// The dataset's plan file, or - for stdin
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
     pub(crate) plan: Option<PathBuf>,
     #[arg(help = LOG_HELP, long, value_name = "DIR", value_hint = ValueHint::DirPath, value_parser = dir_parser(), requires = "plan")]
     pub(crate) log: Option<PathBuf>,
 }
 
-const LOG_HELP: &str =
-    "The directory of the log, for records that are not sealed yet [env: LOGHOLD_LOG, with --plan]";
+const LOG_HELP: &str = "The log directory, for unsealed records [env: LOGHOLD_LOG, with --plan]";
 
 #[derive(Debug, Args)]
 pub(crate) struct ReadLineArguments {
-    /// The store, unless --plan names it, and the blocks
+    /// The store (omit with --plan) and the block range
     #[arg(value_names = ["URL", "RANGE"], num_args = 0..=2)]
     pub(crate) words: Vec<String>,
     #[command(flatten)]
     pub(crate) unsealed: UnsealedArguments,
-    /// Continue with new records
+    /// Keep running, and print new records
     #[arg(long, requires = "plan")]
     pub(crate) follow: bool,
 }
 
 pub(crate) const FIND_HELP: &str = "\
 loghold find --plan plan.toml --log DIR 17         prints `chunk` and its path in the store, or `head` for the log
-loghold find s3://bucket/prefix 17                 looks at sealed chunks only
-`loghold chunk find` looks at local chunks. Exit code 3: there is no record of the block, or no store.";
+loghold find s3://bucket/prefix 17                 searches sealed chunks only
+`loghold chunk find` searches local chunks. Exit code 3: the block has no records, or the store does not exist.";
 
 #[derive(Debug, Args)]
 pub(crate) struct FindArguments {
-    /// The store, unless --plan names it, and the block
+    /// The store (omit with --plan) and the block number
     #[arg(value_names = ["URL", "BLOCK"], num_args = 0..=2)]
     pub(crate) words: Vec<String>,
     #[command(flatten)]
@@ -160,7 +160,7 @@ pub(crate) struct FindArguments {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum StoreCommand {
-    /// Verify the manifests, columns and files of a store, and that it refuses to overwrite an object
+    /// Verify a store's manifests, schemas and files, and its support for conditional writes
     #[command(after_help = CHECK_HELP)]
     Check {
         #[arg(
@@ -171,83 +171,86 @@ pub(crate) enum StoreCommand {
         /// Another endpoint of the same store, such as a second node; repeatable
         #[arg(long, value_name = "ENDPOINT")]
         endpoint: Vec<String>,
-        /// Read only the end of each file, and compare no digests
+        /// Read only the footer of each file, and skip checksums
         #[arg(long)]
         quick: bool,
     },
-    /// Mend a store that two compactions at the same time have made unreadable
+    /// Repair a store that two concurrent compactions have made unreadable
     Repair {
         #[arg(help = "The store, as for `check`", value_name = "URL", value_parser = parse_store)]
         url: url::Url,
-        /// Finish a repair that was interrupted; no other repair may be running
+        /// Finish an interrupted repair; no other repair may be running
         #[arg(long)]
         force: bool,
     },
-    /// Continue a store with a new, restored or rolled back log, and keep the records of both
+    /// Resume sealing into a store from a new, restored or rolled-back log, and keep the records of both
     #[command(after_help = CONTINUE_HELP)]
     Continue(ContinueArguments),
-    /// Give up the chunks and manifests that somebody has removed, so that the rest can be read
+    /// Discard the chunks and manifests that are lost, so that the remaining data is readable
     #[command(after_help = LOSS_HELP)]
     AcceptLoss {
         #[arg(help = "The store, as for `check`", value_name = "URL", value_parser = parse_store)]
         url: url::Url,
-        /// Do not ask first
+        /// Skip the confirmation prompt
         #[arg(short, long)]
         yes: bool,
     },
-    /// Let rows expire by the clock as it is now, although it has jumped ahead
+    /// Accept a forward jump of the clock, so that retention uses the current time
     AcceptClock {
         #[arg(help = "The store, as for `check`", value_name = "URL", value_parser = parse_store)]
         url: url::Url,
     },
-    /// Merge small chunks once; in a store without upkeep, the old ones stay
+    /// Compact small chunks once; in a store without maintenance (upkeep), the replaced chunks are kept
     Compact(CompactArguments),
     /// Write Iceberg metadata into the store, for engines that cannot reach `loghold serve`
     Iceberg {
-        #[arg(help = "The store, as for `check`. Run the command again after new chunks were sealed")]
+        #[arg(help = "The store, as for `check`. Run the command again after new chunks are sealed")]
         #[arg(value_name = "URL", value_parser = parse_store)]
         url: url::Url,
     },
 }
 
 const CHECK_HELP: &str = "\
-The check names each object that is missing or damaged. Sealers and compactions may run beside it.
-Exit codes: 5 when an object is missing or damaged, 6 when the store fails, overwrites objects or does not delete them.";
+The command lists each missing or corrupt object. Sealing and compaction can run concurrently.
+Exit codes: 5 if an object is missing or corrupt, 6 if the store fails, overwrites existing objects or does \
+not delete them.";
 
 const LOSS_HELP: &str = "\
-A chunk goes whole, even if some of its files are there. The store has epochs afterwards, so earlier versions of Loghold \
-refuse it. For a named stream, use `loghold stream accept-loss NAME`. With the URL of a server's --store, the command \
-accepts the gaps in a journal that keep a server from starting.";
+A chunk is discarded as a whole, even if some of its files still exist. The store uses epochs afterwards, \
+so older Loghold versions cannot open it. For a named stream, use `loghold stream accept-loss NAME`. Given \
+the URL of a server's --store, the command accepts the journal gaps that prevent the server from starting.";
 
 const CONTINUE_HELP: &str = "\
-The sealed records stay as they are. The records that only this log has follow them in the tables, with the next \
-numbers in the column `transid`. The log keeps its own ids. The command may run beside `serve`, and may be repeated.";
+Sealed records are not changed. Records that exist only in this log are added after them in the tables, \
+with the next numbers in the column `transid`. The log keeps its own ids. The command is idempotent, and \
+can run while `serve` is running.";
 
 #[derive(Debug, Args)]
 pub(crate) struct ContinueArguments {
-    /// The plan of the dataset, or - for stdin
+    /// The dataset's plan file, or - for stdin
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
     pub(crate) plan: PathBuf,
-    /// The directory of the log
+    /// The log directory
     #[arg(long, value_name = "DIR", value_hint = ValueHint::DirPath, value_parser = dir_parser(), env = "LOGHOLD_LOG")]
     pub(crate) log: PathBuf,
-    /// The first record of the log that is not in the store; only needed if the command asks for it
+    /// The first log record that is not in the store; needed only if the command requests it
     #[arg(long, value_name = "ID", value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) from: Option<u64>,
-    /// Continue although records were trimmed unsealed, the newest manifests are missing, or the store disagrees with --from
+    /// Continue even if unsealed records were trimmed, the newest manifests are missing, or the store contradicts
+    /// --from
     #[arg(long)]
     pub(crate) force: bool,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct CompactArguments {
-    /// The plan of the dataset, or - for stdin
+    /// The dataset's plan file, or - for stdin
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
     pub(crate) plan: PathBuf,
-    /// Merge at most this many bytes into one chunk, up to 2 GiB
+    /// The maximum size of a compacted chunk, up to 2 GiB
     #[arg(long, value_name = "BYTES", default_value_t = 256 << 20, value_parser = clap::value_parser!(u64).range(1..=2 << 30))]
     pub(crate) bytes_max: u64,
-    /// Merge at least this many chunks into one
+    /// The minimum number of chunks to compact into one
     #[arg(long, value_name = "N", default_value_t = 2, value_parser = clap::value_parser!(u32).range(2..=100_000), hide = true)]
     pub(crate) chunks_min: u32,
 }
@@ -262,7 +265,7 @@ pub(crate) fn parse_store(text: &str) -> Result<url::Url, String> {
             directory_url(text)
         }
         Err(url::ParseError::RelativeUrlWithoutBase) => {
-            Err("there is no such directory, and a bucket is named as in s3://BUCKET/PREFIX".to_owned())
+            Err("no such directory; for a bucket, use s3://BUCKET/PREFIX".to_owned())
         }
         parsed => parsed.map_err(|error| error.to_string()),
     }
@@ -271,7 +274,7 @@ pub(crate) fn parse_store(text: &str) -> Result<url::Url, String> {
 /// Converts a directory path into an absolute `file://` URL.
 pub(crate) fn directory_url(path: &str) -> Result<url::Url, String> {
     let path = std::path::absolute(path).map_err(|error| error.to_string())?;
-    url::Url::from_directory_path(path).map_err(|()| "it is neither a URL nor a path".to_owned())
+    url::Url::from_directory_path(path).map_err(|()| "expected a URL or a path".to_owned())
 }
 
 #[cfg(test)]

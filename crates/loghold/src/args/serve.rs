@@ -15,30 +15,38 @@ use crate::args::sealing::{directory_url, parse_store};
 use streams::{Ack, LogRetention, StreamDefaults, TableRetentionRule, parse_namespace};
 
 pub(crate) const SERVE_SHORT_HELP: &str = "\
-The first record that is sent to a name makes a stream and its table:
+The first record sent to a new name creates a stream and its table:
 
   loghold serve ./data &
   curl -d '{\"id\":7,\"total\":19.99}' localhost:9700/v1/streams/orders/records
   loghold query 'SELECT count(*), sum(total) FROM orders'
 
-`loghold serve --help` also has the options for single logs, local chunks and copies of buckets.";
+`loghold serve --help` also lists the options for single logs, local chunks and the bucket cache.";
 
 pub(crate) const SERVE_HELP: &str = "\
-With DIR, the first record that is sent to a name makes a stream and its table:
+With DIR, the first record sent to a new name creates a stream and its table:
 
   loghold serve ./data &
   curl -d '{\"id\":7,\"total\":19.99}' localhost:9700/v1/streams/orders/records
   loghold query 'SELECT count(*), sum(total) FROM orders'
 
-A bucket is NAME, for s3://NAME, or NAME=URL: s3://bucket/prefix, gs://bucket/prefix, az://container/prefix or file:///directory. Loghold \
-reads it with the credentials of its environment. Engines need none:
+Retention has two settings. --expire is the TTL of table rows: expired rows disappear from queries. --keep is the \
+retention of the write-ahead log: it limits how far back consumers can read, and never removes rows. Compaction of \
+small Parquet files is automatic.
+
+For high availability, run the same command with --store and --ack bucket on two machines. One server becomes the \
+owner (primary), and the other a standby that proxies requests to it. Failover is automatic.
+
+--bucket serves a read-only cache of a bucket. Its value is NAME, for s3://NAME, or NAME=URL with s3://bucket/prefix, \
+gs://bucket/prefix, az://container/prefix or file:///directory. The server reads the bucket with the credentials in \
+its environment, so engines need only placeholders:
 
   AWS_ENDPOINT_URL_S3=http://127.0.0.1:9000 AWS_ACCESS_KEY_ID=local AWS_SECRET_ACCESS_KEY=local
   AWS_REGION=us-east-1 AWS_ALLOW_HTTP=true
 
-They continue to read s3://NAME/..., and `loghold sql-init --attach` prints how they read tables. Everything is read-only.
+Engines keep using s3://NAME/... paths. `loghold sql-init --attach` prints the code that attaches the tables.
 
-The file of --config takes the same settings, and can also run sealers and followers. The command line overrides the environment, and \
+The --config file accepts the same settings, and can also run sealers and followers. The command line overrides the environment, and \
 the environment overrides the file:
 
   bucket = [\"data\", \"other=gs://bucket/prefix\"]
@@ -48,7 +56,7 @@ the environment overrides the file:
   [[apply]]                           # runs `loghold apply --follow`; repeatable
   from = \"s3://data/sealed\"
 
-SIGTERM stops the server after the current requests are answered. SIGHUP makes it read its files again.";
+SIGTERM stops the server after in-flight requests complete. SIGHUP reloads the configuration, tokens, keys and certificate.";
 
 pub(crate) const DEFAULT_NAMESPACE: &str = "default";
 
@@ -69,13 +77,13 @@ pub(crate) const STREAM_DEFAULTS: [(&str, &str); 10] = [
 
 /// The help heading of rarely needed options.
 const ADVANCED_HEADING: &str = "Advanced options";
-const ACCESS_HEADING: &str = "Access";
+const ACCESS_HEADING: &str = "Authentication and TLS";
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ConfigCommand {
-    /// Print the settings that `serve` would use with the same options
+    /// Print the configuration that `serve` would use with the same options
     Show {
-        /// Show where each setting comes from
+        /// Show the source of each setting
         #[arg(long)]
         origin: bool,
         #[command(flatten)]
@@ -88,162 +96,172 @@ pub(crate) enum ConfigCommand {
 #[command(group(ArgGroup::new("operators").args(["dir", "http"]).multiple(true)))]
 #[expect(clippy::struct_excessive_bools, reason = "each is a flag of the command")]
 pub(crate) struct ServeArguments {
-    /// Keep named streams in this directory, which is made if necessary
+    /// The data directory for named streams; created if it does not exist
     #[arg(value_name = "DIR", value_hint = ValueHint::DirPath, value_parser = dir_parser())]
     pub(crate) dir: Option<PathBuf>,
     #[arg(
-        help = "Put the tables of the streams here, such as s3://bucket/prefix [default: below DIR, or as at the first start]"
+        help = "The store for the streams' tables, such as s3://bucket/prefix [default: inside DIR, or as \
+            at the first start]"
     )]
     #[arg(long, value_name = "URL", env = "LOGHOLD_STREAMS_STORE", value_parser = parse_store)]
     pub(crate) store: Option<Url>,
-    #[arg(
-        help = "Answer when a change is on this machine's `disk`, or in the `bucket` of --store too, so that a lost machine loses nothing [default: disk]"
-    )]
+    #[arg(help = "When to acknowledge a write: after fsync to the local `disk`, or once it is also in the \
+            `bucket` of --store. With `bucket`, losing the machine loses no acknowledged record, and a \
+            standby fails over automatically [default: disk]")]
     #[arg(long, value_name = "WHERE", env = "LOGHOLD_ACK", value_parser = parse_ack)]
     pub(crate) ack: Option<Ack>,
 
-    /// Copy new changes to the bucket this often; each copy is a request that costs money [default: 250ms]
+    /// The interval for replicating changes to the bucket; each upload is a billed request [default: 250ms]
     #[arg(help_heading = ADVANCED_HEADING, long, value_name = "TIME", value_parser = parse_put_every)]
     pub(crate) put_every: Option<Duration>,
 
-    /// Tell other daemons to reach this one at this name or address [default: the one that it listens at, or this machine's]
+    /// The hostname or IP address at which a standby and other servers reach this server [default: the listen address,
+    /// or this machine's address]
     #[arg(help_heading = ADVANCED_HEADING, long, value_name = "HOST", env = "LOGHOLD_ADVERTISE", value_parser = parse_host)]
     pub(crate) advertise: Option<String>,
 
-    /// Seal a record of a stream into Parquet after this time at the latest [default: 1m]
+    /// Seal interval: the maximum time until a record is flushed to Parquet; queries see it before that [default: 1m]
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub(crate) seal_after: Option<Duration>,
     #[arg(
-        help = "Remove rows that are older, such as 30d, or beyond a size, such as 1TiB. NAME=30d or NAME=never is for one stream and this run, and `loghold stream set` stores it; repeatable [default: never]"
+        help = "Table retention (TTL): delete rows older than an age such as 30d, or beyond a size such as \
+            1TiB. NAME=30d or NAME=never overrides it for one stream in this run only; `loghold stream set` \
+            is persistent. Repeatable [default: never]"
     )]
     #[arg(long, value_name = "[NAME=]BOUND", value_parser = TableRetentionRule::parse)]
     pub(crate) expire: Vec<TableRetentionRule>,
     #[arg(
-        help = "Keep sealed records in the log for consumers: up to an age, up to a size such as 10GiB, while they are `unseen`, or `all`; repeatable. Rows stay, and so does what a consumer has not read [default: 7d, and all for --log]"
+        help = "Log retention: how long sealed records remain readable by consumers. An age, a size such as \
+            10GiB, `unseen` (until all consumers have read them) or `all`; repeatable. Never deletes table \
+            rows (see --expire) or records that a consumer has not read [default: 7d, and all for --log]"
     )]
     #[arg(long, value_name = "BOUND", value_parser = LogRetention::parse, requires = "logs")]
     pub(crate) keep: Vec<LogRetention>,
-    /// Keep replaced files for this long, for the queries that are running [default: 1h]
+    /// Grace period: how long files replaced by compaction, retention or erasure are kept for running queries [default:
+    /// 1h]
     #[arg(long, value_name = "TIME", value_parser = parse_age)]
     pub(crate) grace: Option<Duration>,
-    /// The namespace of the tables; each daemon of a store has its own [default: default, or as at the first start]
+    /// The Iceberg namespace of the tables; servers that share a store own separate namespaces [default: default, or as
+    /// at the first start]
     #[arg(long, value_name = "NAME", value_parser = parse_namespace)]
     pub(crate) namespace: Option<String>,
-    /// Take the namespace from a machine that is lost, and continue its tables
+    /// Force a failover: take over the namespace from a lost machine, and continue its tables
     #[arg(long)]
     pub(crate) take_over: bool,
-    #[arg(
-        help = "The address for Kafka's clients, or off [default with DIR: 127.0.0.1:9092, if that is free]"
-    )]
+    #[arg(help = "The Kafka listen address, or off [default with DIR: 127.0.0.1:9092, if that is free]")]
     #[arg(long, value_name = "ADDRESS", env = "LOGHOLD_KAFKA", value_parser = parse_kafka)]
     pub(crate) kafka: Option<ListenAddress>,
-    #[arg(
-        help = "Tell Kafka's clients to connect to this address [default: the address of their first connection]"
-    )]
+    #[arg(help = "The address advertised to Kafka clients [default: the address of their first connection]")]
     #[arg(help_heading = ADVANCED_HEADING, long, value_name = "HOST:PORT", env = "LOGHOLD_KAFKA_ADVERTISED", value_parser = parse_advertised)]
     pub(crate) kafka_advertised: Option<AdvertisedAddress>,
-    /// Give a topic so many partitions if the Kafka client that makes it names no number [default: 1]
+    /// The partition count of a new topic, if the Kafka client specifies none [default: 1]
     #[arg(help_heading = ADVANCED_HEADING, long, value_name = "COUNT", value_parser = streams::parse_partitions)]
     pub(crate) kafka_partitions: Option<u32>,
-    /// Accept topics that ask for several replicas without --ack bucket, although only this disk has their newest records
+    /// Accept topics with a replication factor above 1 without --ack bucket, although their newest records are only on
+    /// this disk
     #[arg(help_heading = ADVANCED_HEADING, long)]
     pub(crate) kafka_accept_replicas: bool,
-    #[arg(
-        help = "The address for PostgreSQL's clients, which run read-only SQL, such as 5433 [default: off]"
-    )]
+    #[arg(help = "The PostgreSQL listen address for read-only SQL, such as 5433 [default: off]")]
     #[arg(long, value_name = "ADDRESS", env = "LOGHOLD_POSTGRES", value_parser = parse_postgres)]
     pub(crate) postgres: Option<ListenAddress>,
-    /// Remove a group of Kafka's consumers when it has had no member for this long [default: 7d]
+    /// Delete a Kafka consumer group after it has been empty for this long [default: 7d]
     #[arg(help_heading = ADVANCED_HEADING, long, value_name = "TIME", value_parser = parse_age)]
     pub(crate) group_expiry: Option<Duration>,
-    /// Make at most this many streams [default: 1000]
+    /// The maximum number of streams [default: 1000]
     #[arg(help_heading = ADVANCED_HEADING, long, value_name = "COUNT")]
     pub(crate) streams_max: Option<usize>,
-    #[arg(
-        help = "Take at most this much memory, such as 2GiB; work beyond that waits [default: 3/4 of the container's or service's limit, or half of the machine's]"
-    )]
+    #[arg(help = "The server's memory budget, such as 2GiB, excluding SQL queries. When it is exhausted, \
+            background work waits, and requests wait up to 10s before they fail with a retryable error \
+            [default: 3/4 of the container's or service's limit, or half of the machine's memory]")]
     #[arg(long, value_name = "SIZE", env = "LOGHOLD_MEMORY", value_parser = parse_memory)]
     pub(crate) memory: Option<u64>,
-    /// Keep an append over HTTP waiting this long while the server is busy, such as on a full disk, before its client is told to retry
+    /// Backpressure timeout: how long an HTTP append waits while the server is busy, such as on a full disk, before the
+    /// client is told to retry
     #[arg(help_heading = ADVANCED_HEADING, long, value_name = "TIME", default_value = "4s", env = "LOGHOLD_APPEND_WAIT", value_parser = parse_append_wait)]
     pub(crate) append_wait: Duration,
-    /// Run at most this many SQL queries at a time, each in a process of its own, plus one short query; 0 answers no SQL
+    /// The maximum number of concurrent SQL queries, plus one short query; each runs in its own process. 0 disables SQL
     #[arg(help_heading = ADVANCED_HEADING, long, value_name = "COUNT", default_value = "2", env = "LOGHOLD_QUERIES", value_parser = parse_queries)]
     pub(crate) queries: usize,
     #[arg(
-        help = "Let one SQL query take this much memory, besides --memory [default: 1GiB, or its part of what --memory leaves]"
+        help = "The memory limit per SQL query, in addition to --memory [default: 1GiB, or its share of the \
+            memory outside --memory]"
     )]
     #[arg(help_heading = ADVANCED_HEADING, long, value_name = "SIZE", env = "LOGHOLD_QUERY_MEMORY", value_parser = parse_query_memory)]
     pub(crate) query_memory: Option<u64>,
-    /// Let one SQL query spill this much to the data directory's disk; 0 disables spilling
+    /// The disk space that each SQL query may spill to in the data directory; 0 disables spilling
     #[arg(help_heading = ADVANCED_HEADING, long, value_name = "SIZE", default_value = "16GiB", env = "LOGHOLD_QUERY_DISK", value_parser = parse_query_disk)]
     pub(crate) query_disk: u64,
-    /// End an SQL query after this time, which is 10m at most; unless it is set, a result that keeps flowing may take 10m
+    /// The SQL query timeout, at most 10m. If it is not set, a query that keeps streaming results may run for 10m
     #[arg(help_heading = ADVANCED_HEADING, long, value_name = "TIME", default_value = "30s", env = "LOGHOLD_QUERY_TIME", value_parser = parse_query_time)]
     pub(crate) query_time: Duration,
-    /// Read more settings from this TOML file
+    /// The configuration file (TOML)
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, env = "LOGHOLD_CONFIG")]
     pub(crate) config: Option<PathBuf>,
-    /// Serve this bucket; repeatable
+    /// Serve this bucket through the read-only bucket cache; repeatable
     #[arg(long, value_name = "NAME[=URL]", env = "LOGHOLD_BUCKET", value_parser = parse_bucket)]
     pub(crate) bucket: Vec<NamedBucket>,
-    /// The address for engines; port 0 chooses a free port
+    /// The listen address of the Iceberg catalog and the S3 API; port 0 selects a free port
     #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:9000", env = "LOGHOLD_S3", value_parser = parse_address)]
     pub(crate) s3: SocketAddr,
-    /// Tell engines to read files at this URL, which a proxy passes on to --s3 [default: the address that they have asked]
+    /// The S3 URL advertised to engines, if a proxy forwards it to --s3 [default: the address in their request]
     #[arg(help_heading = ADVANCED_HEADING, long, value_name = "URL", env = "LOGHOLD_S3_ADVERTISED", value_parser = parse_advertised_url)]
     pub(crate) s3_advertised: Option<Url>,
-    /// The endpoint of the buckets, whatever the variables say [default: that of the environment]
+    /// The endpoint of the cached buckets; overrides the environment variables [default: from the environment]
     #[arg(help_heading = ADVANCED_HEADING)]
     #[arg(long, value_name = "URL", env = "LOGHOLD_SOURCE", value_parser = parse_endpoint)]
     pub(crate) source: Option<Url>,
     #[arg(help_heading = ACCESS_HEADING)]
     #[arg(
-        help = "File of accepted credentials, one ACCESS_KEY:SECRET per line; name=NAME and read=STREAMS may follow [default: any client on this machine]"
+        help = "Require an access key from this file at --s3: one ACCESS_KEY:SECRET per line, optionally \
+            followed by name=NAME and read=STREAMS [default: any client on this machine may connect]"
     )]
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, env = "LOGHOLD_KEYS")]
     pub(crate) keys: Option<PathBuf>,
     #[arg(
-        help = "The address for producers and operators: the API, a page, metrics and probes [default with DIR: 127.0.0.1:9700]"
+        help = "The HTTP listen address for the API, the web UI, metrics and health probes [default with \
+            DIR: 127.0.0.1:9700]"
     )]
     #[arg(long, value_name = "ADDRESS", env = "LOGHOLD_HTTP", value_parser = parse_address)]
     pub(crate) http: Option<SocketAddr>,
     #[arg(help_heading = ACCESS_HEADING)]
     #[arg(
-        help = "Require a token of this file at --http, --kafka and --postgres; name=NAME and scopes may follow it: append, read, administer, monitor, or one for some streams, such as append=orders* [default: any client on this machine may connect]"
+        help = "Require a token from this file at --http, --kafka and --postgres. A token may be followed \
+            by name=NAME and by scopes: append, read, administer, monitor, or a per-stream scope such as \
+            append=orders* [default: any client on this machine may connect]"
     )]
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, requires = "operators", env = "LOGHOLD_HTTP_TOKEN_FILE")]
     pub(crate) http_token: Option<PathBuf>,
-    /// Print messages as JSON, one object per line
+    /// Print the server's log messages as JSON, one object per line
     #[arg(help_heading = ADVANCED_HEADING)]
     #[arg(long, env = "LOGHOLD_JSON_MESSAGES")]
     pub(crate) json_messages: bool,
     /// The released name of --json-messages
     #[arg(long, env = "LOGHOLD_JSON_LOG", hide = true)]
     pub(crate) json_log: bool,
-    /// Serve TLS with the certificates in this PEM file
+    /// Enable TLS with the certificate chain in this PEM file
     #[arg(help_heading = ACCESS_HEADING)]
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, requires = "tls_key", env = "LOGHOLD_TLS_CERT")]
     pub(crate) tls_cert: Option<PathBuf>,
-    /// The PEM file with the key of the certificate
+    /// The PEM file with the certificate's private key
     #[arg(help_heading = ACCESS_HEADING)]
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, requires = "tls_cert", env = "LOGHOLD_TLS_KEY")]
     pub(crate) tls_key: Option<PathBuf>,
-    /// Serve the tables of this sealing plan, with records that are not sealed yet
+    /// Serve the tables of this sealing plan, including unsealed records
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
     pub(crate) plan: Option<PathBuf>,
     #[arg(
-        help = "The directory of the log [env: LOGHOLD_LOG, with --plan]; programs append to it at --http"
+        help = "The directory of a single log, to which clients append at --http [env: LOGHOLD_LOG, with \
+            --plan]"
     )]
     #[arg(long, value_name = "DIR", value_hint = ValueHint::DirPath, value_parser = dir_parser())]
     pub(crate) log: Option<PathBuf>,
-    /// Keep a share of the chunks of this store, as `fleet join` does
+    /// Join the fleet of this store as a worker, like `fleet join`
     #[arg(long, value_name = "URL", value_parser = parse_store, env = "LOGHOLD_FLEET")]
     pub(crate) fleet: Option<Url>,
-    /// Cache at most this much of what engines read, such as 100GiB
+    /// The maximum size of the bucket cache, such as 100GiB
     #[arg(long, value_name = "SIZE", default_value = "10GiB", env = "LOGHOLD_CACHE_SIZE", value_parser = parse_bytes)]
     pub(crate) cache_size: u64,
-    /// Serve copies up to this age while a bucket does not answer
+    /// The maximum age of cached data that is served while a bucket is unreachable
     #[arg(help_heading = ADVANCED_HEADING)]
     #[arg(long, value_name = "TIME", default_value = "1d", env = "LOGHOLD_STALE_MAX", value_parser = parse_duration)]
     pub(crate) stale_max: Duration,
@@ -306,7 +324,7 @@ pub(crate) fn parse_ack(text: &str) -> Result<Ack, String> {
     match text.trim() {
         "disk" => Ok(Ack::Disk),
         "bucket" => Ok(Ack::Bucket),
-        _ => Err("it is disk or bucket".to_owned()),
+        _ => Err("expected disk or bucket".to_owned()),
     }
 }
 
@@ -316,7 +334,7 @@ pub(crate) fn parse_put_every(text: &str) -> Result<Duration, String> {
     let allowed = Duration::from_millis(10)..=Duration::from_secs(2);
     let interval = parse_duration(text)?;
     if !allowed.contains(&interval) {
-        return Err("it is between 10ms and 2s".to_owned());
+        return Err("must be between 10ms and 2s".to_owned());
     }
     Ok(interval)
 }
@@ -326,7 +344,7 @@ pub(crate) fn parse_host(text: &str) -> Result<String, String> {
     let text = text.trim();
     let host = if text.parse::<std::net::Ipv6Addr>().is_ok() { format!("[{text}]") } else { text.to_owned() };
     let invalid =
-        |_| "it is a name or an address that other daemons can connect to, without a port".to_owned();
+        |_| "expected a hostname or IP address that other servers can connect to, without a port".to_owned();
     parse_advertised(&format!("{host}:1")).map(|advertised| advertised.host).map_err(invalid)
 }
 
@@ -343,7 +361,7 @@ fn parse_listen_address(text: &str, example_port: u16) -> Result<ListenAddress, 
         "off" => Ok(ListenAddress::Off),
         text => parse_address(text)
             .map(ListenAddress::At)
-            .map_err(|_| format!("it is an address such as 127.0.0.1:{example_port}, or off")),
+            .map_err(|_| format!("expected an address such as 127.0.0.1:{example_port}, or off")),
     }
 }
 
@@ -356,7 +374,7 @@ pub(crate) fn parse_advertised(text: &str) -> Result<AdvertisedAddress, String> 
     {
         return Ok(AdvertisedAddress { host: host.to_owned(), port });
     }
-    Err("it is an address that clients can connect to, such as loghold.example.com:9092".to_owned())
+    Err("expected an address that clients can connect to, such as loghold.example.com:9092".to_owned())
 }
 
 pub(crate) fn parse_advertised_url(text: &str) -> Result<Url, String> {
@@ -367,14 +385,14 @@ pub(crate) fn parse_advertised_url(text: &str) -> Result<Url, String> {
             && url.fragment().is_none()
     };
     let url = parse_endpoint(text).ok().filter(is_plain);
-    url.ok_or_else(|| "it is a URL that engines can reach, such as https://example.com/lake".to_owned())
+    url.ok_or_else(|| "expected a URL that engines can reach, such as https://example.com/lake".to_owned())
 }
 
 pub(crate) fn parse_memory(text: &str) -> Result<u64, String> {
     let bytes = parse_bytes(text)?;
     if bytes < Budget::BYTES_MIN {
         let minimum = show_bytes(Budget::BYTES_MIN);
-        return Err(format!("that is {}, and the daemon needs {minimum} at least", show_bytes(bytes)));
+        return Err(format!("{} is too small: the server needs at least {minimum}", show_bytes(bytes)));
     }
     Ok(bytes)
 }
@@ -385,7 +403,7 @@ pub(crate) fn parse_query_disk(text: &str) -> Result<u64, String> {
     if (1..bytes_min).contains(&bytes) {
         let least = show_bytes(bytes_min);
         return Err(format!(
-            "spilling needs {least} at least; write a unit, as in 10GiB, or 0 to disable it"
+            "spilling needs at least {least}; add a unit, as in 10GiB, or use 0 to disable it"
         ));
     }
     Ok(bytes)
@@ -397,7 +415,7 @@ pub(crate) const QUERY_BYTES_MIN: u64 = 128 << 20;
 pub(crate) fn parse_query_memory(text: &str) -> Result<u64, String> {
     let bytes = parse_bytes(text)?;
     if bytes < QUERY_BYTES_MIN {
-        return Err(format!("a query needs {} at least", show_bytes(QUERY_BYTES_MIN)));
+        return Err(format!("a query needs at least {}", show_bytes(QUERY_BYTES_MIN)));
     }
     Ok(bytes)
 }
@@ -407,14 +425,14 @@ pub(crate) fn parse_queries(text: &str) -> Result<usize, String> {
         .parse()
         .ok()
         .filter(|count| *count <= 256)
-        .ok_or_else(|| "it is a number from 0 to 256".to_owned())
+        .ok_or_else(|| "expected a number from 0 to 256".to_owned())
 }
 
 /// Parses how long an append waits under backpressure. Nearly all clients time out before the maximum.
 pub(crate) fn parse_append_wait(text: &str) -> Result<Duration, String> {
     let wait = parse_duration(text)?;
     if wait > Duration::from_mins(10) {
-        return Err("it is 10m at most".to_owned());
+        return Err("must be at most 10m".to_owned());
     }
     Ok(wait)
 }
@@ -425,7 +443,7 @@ pub(crate) fn parse_query_time(text: &str) -> Result<Duration, String> {
     let allowed = Duration::from_millis(100)..=sealer::Objects::KEPT_FOR;
     let timeout = parse_duration(text)?;
     if !allowed.contains(&timeout) {
-        return Err("it is between 100ms and 10m".to_owned());
+        return Err("must be between 100ms and 10m".to_owned());
     }
     Ok(timeout)
 }
@@ -459,7 +477,8 @@ pub(crate) fn parse_bucket(text: &str) -> Result<NamedBucket, String> {
         },
     };
     if name.is_empty() || name.len() > 255 || !name.bytes().all(is_bucket_name_byte) {
-        return Err("a bucket's name has letters, digits, `-`, `.` and `_`: give NAME or NAME=URL".to_owned());
+        return Err("expected NAME or NAME=URL, where NAME contains only letters, digits, `-`, `.` and `_`"
+            .to_owned());
     }
     let url = match Url::parse(&url) {
         Ok(url) => url,
@@ -467,9 +486,7 @@ pub(crate) fn parse_bucket(text: &str) -> Result<NamedBucket, String> {
     };
     let has_location = if url.scheme() == "file" { url.to_file_path().is_ok() } else { url.has_host() };
     if !has_location || !(url.scheme() == "file" || buckets::SCHEMES.contains(&url.scheme())) {
-        return Err(
-            "the URL is none of s3://BUCKET, gs://BUCKET, az://CONTAINER and file:///DIRECTORY".to_owned()
-        );
+        return Err("expected s3://BUCKET, gs://BUCKET, az://CONTAINER or file:///DIRECTORY".to_owned());
     }
     Ok(NamedBucket { name, url })
 }
@@ -480,14 +497,14 @@ pub(crate) fn parse_address(text: &str) -> Result<SocketAddr, String> {
     // A port alone, such as `9000` or `:9000`, means the loopback address.
     match text.trim_start_matches(':').parse::<u16>() {
         Ok(port) => Ok(SocketAddr::from(([127, 0, 0, 1], port))),
-        Err(_) => text.parse().map_err(|_| "an address is of the form 127.0.0.1:9000".to_owned()),
+        Err(_) => text.parse().map_err(|_| "expected an address such as 127.0.0.1:9000".to_owned()),
     }
 }
 
 pub(crate) fn parse_endpoint(text: &str) -> Result<Url, String> {
     let url = Url::parse(text.trim()).map_err(|error| error.to_string())?;
     let is_server = matches!(url.scheme(), "http" | "https") && url.has_host();
-    if is_server { Ok(url) } else { Err("it is not of the form https://HOST".to_owned()) }
+    if is_server { Ok(url) } else { Err("expected a URL of the form https://HOST".to_owned()) }
 }
 
 /// Parses the address of a server's S3 port: a URL, or any form that `--s3` accepts.

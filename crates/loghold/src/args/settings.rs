@@ -88,12 +88,12 @@ impl Settings {
     /// Returns the options for opening the hold. Fails if no data directory is given.
     pub(crate) fn hold_options(&self) -> CommandResult<Options> {
         if self.data_dirs.is_empty() {
-            return Err(CommandError::usage("no data directory is given")
-                .hint(format!("give --data-dir DIR, or set {DATA_DIR_VARIABLE}")));
+            return Err(CommandError::usage("no data directory is specified")
+                .hint(format!("use --data-dir DIR, or set {DATA_DIR_VARIABLE}")));
         }
         if let Some((dir, problem)) = self.data_dirs.iter().find_map(|dir| Some((dir, path_mistake(dir)?))) {
             return Err(CommandError::usage(format!(
-                "{DATA_DIR_VARIABLE} names {}: {problem}",
+                "{DATA_DIR_VARIABLE} contains {}: {problem}",
                 dir.display()
             )));
         }

@@ -17,15 +17,20 @@ pub(crate) const DEFAULT_SERVER: &str = "http://127.0.0.1:9700";
 
 const SERVER_HEADING: &str = "Server options";
 
-const TOKEN_HELP: &str =
-    "Send the token in this file [default: LOGHOLD_HTTP_TOKEN, or the file LOGHOLD_HTTP_TOKEN_FILE]";
+const TOKEN_HELP: &str = "Authenticate with the token in this file [default: LOGHOLD_HTTP_TOKEN, or the file \
+     LOGHOLD_HTTP_TOKEN_FILE]";
 
 pub(crate) const APPEND_HELP: &str = "\
-The input is JSON (an object, an array, lines, or indented values), CSV with a header, or lines of text. It may be compressed with gzip or zstd. A file may also be Parquet, whose types become the types of new columns. The first append makes the stream and its table.
+The input is JSON (an object, an array, JSON Lines or pretty-printed values), CSV with a header row, or text lines, \
+optionally compressed with gzip or zstd. A file may also be Parquet, in which case new columns get its types. \
+The first append creates the stream and its table.
 
-Files are checked first, so a fault in one appends nothing. Records from a pipe are appended as they come, and a failure says how many there were.
+Files are validated first, so nothing is appended if one has an error. Records from a pipe are appended as \
+they arrive, and an error reports how many were appended.
 
-A directory stands for the files below it, sorted by name, except for hidden ones and those such as _SUCCESS. The stream remembers each file by its content, so --resume continues any interrupted load. Without it, a file is appended again.
+A directory is read recursively in name order, skipping hidden files and markers such as _SUCCESS. The stream \
+tracks each file by its content, so --resume continues an interrupted load without duplicates. Without \
+--resume, loading a file again appends its records again.
 
 Examples:
   loghold append clicks clicks.json.gz
@@ -34,22 +39,28 @@ Examples:
   tail -F app.log | loghold append app --format lines";
 
 pub(crate) const QUERY_HELP: &str = "\
-The daemon answers, with every record that it has acknowledged. Write the SQL as for DuckDB. SHOW TABLES lists the tables, and DESCRIBE NAME the columns of one.
+The query runs on the server, and sees every acknowledged record. It uses DuckDB's SQL dialect, but needs no \
+DuckDB installation; `loghold sql` runs DuckDB itself. SHOW TABLES lists the tables, and DESCRIBE NAME shows a \
+table's columns.
 
-On a terminal, the table fits its width, and wide rows turn vertical, with one field on each line. -o vertical always prints them so.
+On a terminal, the table is fitted to the window, and wide rows are printed vertically, one field per line. \
+-o vertical forces that layout.
 
--o json, jsonl, csv and parquet print the rows in these formats. -o raw prints only values, with a tab between them.
+-o json, jsonl, csv and parquet export the rows in those formats. -o raw prints only tab-separated values.
 
-On a terminal, `loghold query` without SQL opens a prompt with completion. Its history is in ~/.local/state/loghold/sql_history, or below XDG_STATE_HOME.
+On a terminal, `loghold query` without SQL opens an interactive prompt with completion. Its history is saved \
+in ~/.local/state/loghold/sql_history, or under XDG_STATE_HOME.
 
 Examples:
   loghold query 'SELECT customer.city, sum(total) FROM orders GROUP BY ALL'
   loghold query -o parquet 'SELECT * FROM orders' > orders.parquet";
 
 pub(crate) const SQL_HELP: &str = "\
-This runs the duckdb on the PATH, 1.4 or later, with its extensions iceberg, avro and httpfs. The tables of all streams are attached as lh. The exit code is DuckDB's, or 127 if there is no duckdb.
+Requires duckdb 1.4 or later on the PATH, with the extensions iceberg, avro and httpfs. The query runs on this \
+machine, with all stream tables attached as the catalog lh. To run SQL on the server instead, without \
+installing anything, use `loghold query`. The exit code is DuckDB's, or 127 if duckdb is not found.
 
-If the daemon has --keys, set LOGHOLD_CATALOG_KEY to ACCESS_KEY:SECRET.
+If the server runs with --keys, set LOGHOLD_CATALOG_KEY to ACCESS_KEY:SECRET.
 
 Example:
   loghold sql 'SELECT count(*), sum(total) FROM orders'";
@@ -58,10 +69,11 @@ const PIN_HELP: &str = "\
 Types that parse a string:
   fields(FORMAT)      json, logfmt, access_log, syslog, or a pattern with <name> for a field and <_> for the rest
   date(FORMAT)        strftime directives, such as %d.%m.%Y
-  timestamp(FORMAT)   the same with a time of day
-  double(1.234,5)     numbers in text with a decimal comma; double(1,234.5) with a point
+  timestamp(FORMAT)   the same, with a time of day
+  double(1.234,5)     numeric strings with a decimal comma; double(1,234.5) for a decimal point
 
-The type auto removes a pin, and accepts a dropped column again. No pin loses a value.
+The type auto removes a pin, and re-enables a dropped column. A pin never loses data: values that do not fit \
+the type are kept in _rest.
 
 Examples:
   loghold stream pin orders total 'decimal(18,2)'
@@ -70,55 +82,63 @@ Examples:
   loghold stream pin bank Date 'date(%m/%d/%Y)'";
 
 const DROP_COLUMN_HELP: &str = "\
-The table is rewritten without the values, and later records lose them too. The log keeps each record whole for as long as the setting keep says, so tail and Kafka consumers still get them.
+The table is rewritten without the column's values, and they are also omitted from future rows. The log \
+retains complete records according to the setting keep, so tail and Kafka consumers still receive the values.
 
 Examples:
   loghold stream drop-column users profile.password
-  loghold stream pin users profile.password auto     # accepts it again";
+  loghold stream pin users profile.password auto     # re-enables the column";
 
 const ERASE_HELP: &str = "\
-Without --where, the input has values of the column _record: one on each line, or as `loghold query` prints them with -o json, jsonl or raw.
+Without --where, the command reads _record values from stdin: one per line, or the output of `loghold query` \
+with -o json, jsonl or raw.
 
-The command ends when the rows have left the table, and says what is still waiting. Replaced files go after the grace. Consumers skip the records at once. The log deletes them with all earlier ones, as soon as its consumers have passed them. `loghold stream show` has the progress.
+The command exits once the rows are gone from the table, and reports which deletions are still pending. \
+Replaced files are deleted after the grace period. Consumers skip the records immediately. The log deletes \
+them, together with all earlier records, once its consumers have read past them. `loghold stream show` \
+reports the progress.
 
-Before you repeat an erasure after a take-over or a restore, run the query again. The number of a record that was lost goes to another one.
+Before you retry an erasure after a failover or a restore, run the query again: the _record numbers of lost \
+records are reused.
 
 Example:
   loghold stream erase orders --where \"email = 'a@example.com'\"";
 
 const SET_HELP: &str = "\
-The settings are:
-  expire      when rows leave the table: an age since their arrival such as 30d, a size such as 1TiB, or never
-  keep        which sealed records stay in the log: an age, a size, unseen, or all
-  seal-after  how long a record waits at most until it is in the store
+Settings:
+  expire      table retention (TTL): an age since arrival such as 30d, a size such as 1TiB, or never
+  keep        log retention for consumers; does not affect rows: an age, a size, unseen, or all
+  seal-after  the maximum time until a record is flushed to the store
 
-Only Kafka's clients notice these:
-  partitions      how many the topic has; the number can only grow
+Settings that affect only Kafka clients:
+  partitions      the topic's partition count; it can only increase
   cleanup-policy  delete; compact, which keeps every record in the log; or compact,delete
-  batch-bytes     the largest batch that a producer may send
+  batch-bytes     the maximum size of a producer batch
 
-Two bounds are separated by a comma. The value default leaves a setting to the daemon's option of the same name. The stream stores its settings in its directory and in the store, so they survive a take-over.
+Separate two limits with a comma. The value default reverts a setting to the server option of the same \
+name. Stream settings are saved in the stream's directory and in the store, so they survive a failover.
 
 Example:
   loghold stream set orders expire=30d keep=7d seal-after=10s";
 
 pub(crate) const BACKUP_HELP: &str = "\
-The copy has each stream as it was at one moment, with its log, its consumers, its settings and its table. `loghold serve TO` opens it. It has a store of its own, so it does not disturb the original.
+The backup contains a consistent snapshot of each stream: its log, consumers, settings and table. To restore \
+it, run `loghold serve TO`. The backup has its own store, so it does not affect the original.
 
-Run this on the daemon's machine, as its user, and with its credentials if the store is a bucket.
+Run the command on the server's machine, as the server's user, and with its credentials if the store is a bucket.
 
 Example:
   loghold backup ./data /mnt/backups/monday";
 
 #[derive(Debug, Args)]
 pub(crate) struct BackupArguments {
-    /// The directory of `loghold serve DIR`
+    /// The data directory of `loghold serve DIR`
     #[arg(value_name = "DIR", value_hint = ValueHint::DirPath, value_parser = dir_parser())]
     pub(crate) dir: PathBuf,
-    /// The directory for the copy, which is empty or missing
+    /// The backup directory, which must be empty or not exist
     #[arg(value_name = "TO", value_hint = ValueHint::DirPath, value_parser = dir_parser())]
     pub(crate) to: PathBuf,
-    /// Leave the tables in their store, if that is not in DIR. The copy then continues them with `serve TO --take-over`
+    /// Do not copy tables whose store is outside DIR. Restore such a backup with `serve TO --take-over`
     #[arg(long)]
     pub(crate) without_tables: bool,
 }
@@ -127,7 +147,7 @@ pub(crate) struct BackupArguments {
 #[derive(Debug, Clone, Args)]
 #[command(next_help_heading = SERVER_HEADING)]
 pub(crate) struct ServerArguments {
-    /// The daemon's API: a URL, HOST:PORT, or a port of this machine
+    /// The server's HTTP address: a URL, HOST:PORT, or a local port
     #[arg(long, value_name = "URL", env = "LOGHOLD_HTTP", hide_env_values = true, default_value = DEFAULT_SERVER, value_parser = parse_server)]
     pub(crate) server: Url,
     #[arg(help = TOKEN_HELP, long, value_name = "FILE", value_hint = ValueHint::FilePath)]
@@ -139,7 +159,8 @@ pub(crate) struct ServerArguments {
 #[command(next_help_heading = SERVER_HEADING)]
 pub(crate) struct WatchedArguments {
     #[arg(
-        help = "Ask the daemon at this URL, HOST:PORT or port [default without --data-dir: LOGHOLD_HTTP, or 9700]"
+        help = "The server's HTTP address: a URL, HOST:PORT, or a local port [default without --data-dir: \
+            LOGHOLD_HTTP, or 9700]"
     )]
     #[arg(long, value_name = "URL", value_parser = parse_server)]
     pub(crate) server: Option<Url>,
@@ -161,7 +182,7 @@ impl WatchedArguments {
 /// The stream that a command is about.
 #[derive(Debug, Args)]
 pub(crate) struct NamedStream {
-    /// The name of the stream
+    /// The stream name
     #[arg(value_name = "NAME", value_parser = parse_name)]
     pub(crate) name: String,
 }
@@ -170,22 +191,22 @@ pub(crate) struct NamedStream {
 pub(crate) struct AppendArguments {
     #[command(flatten)]
     pub(crate) stream: NamedStream,
-    /// Files with records, directories of them, or - for stdin
+    /// Input files or directories, or - for stdin
     #[arg(value_name = "FILE", default_value = "-", value_hint = ValueHint::AnyPath)]
     pub(crate) files: Vec<PathBuf>,
-    /// The format of the input; auto goes by the name of a file, and then by its beginning
+    /// The input format; auto detects it from the file name, and then from the content
     #[arg(long, value_enum, default_value = "auto")]
     pub(crate) format: InputFormat,
-    /// Make a record of each element of the array at this path, such as Records or data.items
+    /// Append one record per element of the array at this path, such as Records or data.items
     #[arg(long, value_name = "PATH")]
     pub(crate) each: Option<intake::BatchPath>,
-    /// The Parquet files were exported from this stream: restore the keys and the JSON types of its columns
+    /// For Parquet files exported from this stream: restore the original keys and JSON types of its columns
     #[arg(long, value_name = "STREAM")]
     pub(crate) like: Option<String>,
-    /// Send only the records of these files that the stream does not have yet
+    /// Resume an interrupted load: skip the records of these files that the stream already has
     #[arg(long)]
     pub(crate) resume: bool,
-    /// Give up if the daemon is away or busy for longer than this
+    /// Retry timeout: fail if the server is unreachable or busy for this long
     #[arg(long, value_name = "TIME", default_value = "5m", value_parser = parse_duration)]
     pub(crate) patience: Duration,
     #[command(flatten)]
@@ -207,13 +228,14 @@ pub(crate) enum InputFormat {
 pub(crate) struct TailArguments {
     #[command(flatten)]
     pub(crate) stream: NamedStream,
-    /// Wait for new records, until ^C
+    /// Wait for new records until ^C
     #[arg(short, long)]
     pub(crate) follow: bool,
-    /// Begin with the last N records [default: 10]
+    /// Start with the last N records [default: 10]
     #[arg(short = 'n', long, value_name = "N")]
     pub(crate) lines: Option<u64>,
-    /// Continue after the position of this consumer, and commit what was printed. A new consumer begins with the first record, or where -n says
+    /// Resume from this consumer's position, and commit the printed records. A new consumer starts at the first record,
+    /// or at -n
     #[arg(long, value_name = "NAME", value_parser = parse_name)]
     pub(crate) consumer: Option<String>,
     #[command(flatten)]
@@ -222,47 +244,48 @@ pub(crate) struct TailArguments {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum StreamCommand {
-    /// Show the columns of a stream's table, and the values that did not fit them
+    /// Show a stream's schema, settings and misfits (type mismatches)
     Show {
         #[command(flatten)]
         stream: NamedStream,
         #[command(flatten)]
         server: ServerArguments,
     },
-    /// Choose the type of a column, or parse its text; rows that are there are written again
+    /// Override a column's type, or parse its strings; existing rows are rewritten
     #[command(after_help = PIN_HELP)]
     Pin {
         #[command(flatten)]
         stream: NamedStream,
-        #[arg(help = "The path of the value in a record, such as total or items[].qty")]
+        #[arg(help = "The field's path in a record, such as total or items[].qty")]
         #[arg(required_unless_present = "cancel")]
         column: Option<String>,
         #[arg(
-            help = "text, json, bool, long, double, decimal(P,S), date, time, local_time, or one of those below"
+            help = "text, json, bool, long, double, decimal(P,S), date, time, local_time, or a parsing type \
+                listed below"
         )]
         #[arg(value_name = "TYPE", required_unless_present = "cancel")]
         kind: Option<String>,
-        /// Stop the pins of this stream that are not finished, and remove their files
+        /// Cancel the stream's unfinished pins, and delete their files
         #[arg(long, conflicts_with = "column")]
         cancel: bool,
         #[command(flatten)]
         server: ServerArguments,
     },
-    /// Remove a column's old and future values from the table
+    /// Remove a column's existing and future values from the table
     #[command(after_help = DROP_COLUMN_HELP)]
     DropColumn {
         #[command(flatten)]
         stream: NamedStream,
-        #[arg(help = "The path of the value in a record, such as password or items[].price")]
+        #[arg(help = "The field's path in a record, such as password or items[].price")]
         #[arg(value_name = "PATH")]
         column: String,
-        /// Do not ask first
+        /// Skip the confirmation prompt
         #[arg(short, long)]
         yes: bool,
         #[command(flatten)]
         server: ServerArguments,
     },
-    /// Store when its rows expire, what its log keeps, and how soon it is sealed
+    /// Change stream settings: table retention (TTL), log retention and the seal interval
     #[command(after_help = SET_HELP)]
     Set {
         #[command(flatten)]
@@ -270,47 +293,48 @@ pub(crate) enum StreamCommand {
         /// Settings such as expire=30d
         #[arg(value_name = "SETTING=VALUE", required = true, value_parser = parse_setting)]
         settings: Vec<Setting>,
-        /// Do not ask first if rows would be removed
+        /// Skip the confirmation prompt if rows would be deleted
         #[arg(short, long)]
         yes: bool,
         #[command(flatten)]
         server: ServerArguments,
     },
-    /// Erase some records from the table, the store and the log
+    /// Delete selected records permanently from the table, the store and the log
     #[command(after_help = ERASE_HELP)]
     Erase(EraseArguments),
-    /// Seal lost files again from the log, and give up the rest and damaged records, so that the table answers
+    /// Make a table readable after data loss: rebuild lost files from the log, and discard unrecoverable rows and
+    /// corrupt records
     AcceptLoss {
         #[command(flatten)]
         stream: NamedStream,
-        /// Do not ask first
+        /// Skip the confirmation prompt
         #[arg(short, long)]
         yes: bool,
         #[command(flatten)]
         server: ServerArguments,
     },
-    /// Let a table work again that was paused because the daemon had died twice in its work
+    /// Resume a table that was paused after the server crashed twice while processing it
     Resume {
         #[command(flatten)]
         stream: NamedStream,
         #[command(flatten)]
         server: ServerArguments,
     },
-    /// Remove a consumer, so that the log stops keeping records for it
+    /// Remove a consumer, so that the log no longer retains records for it
     RmConsumer {
         #[command(flatten)]
         stream: NamedStream,
-        /// The name of the consumer
+        /// The consumer name
         #[arg(value_parser = parse_name)]
         consumer: String,
         #[command(flatten)]
         server: ServerArguments,
     },
-    /// Remove a stream with its records and its table
+    /// Delete a stream with its records and its table
     Rm {
         #[command(flatten)]
         stream: NamedStream,
-        /// Do not ask first
+        /// Skip the confirmation prompt
         #[arg(short, long)]
         yes: bool,
         #[command(flatten)]
@@ -322,13 +346,13 @@ pub(crate) enum StreamCommand {
 pub(crate) struct EraseArguments {
     #[command(flatten)]
     pub(crate) stream: NamedStream,
-    /// Erase the rows for which this SQL is true [default: the records whose numbers are on stdin]
+    /// Erase the rows that match this SQL condition [default: the _record values on stdin]
     #[arg(long = "where", value_name = "CONDITION", allow_hyphen_values = true)]
     pub(crate) condition: Option<String>,
-    /// Show how many rows are selected and some of them, and erase nothing
+    /// Show the number of matching rows and a sample, without erasing anything
     #[arg(long)]
     pub(crate) dry_run: bool,
-    /// Do not ask first
+    /// Skip the confirmation prompt
     #[arg(short, long)]
     pub(crate) yes: bool,
     #[command(flatten)]
@@ -361,13 +385,13 @@ pub(crate) struct SqlArguments {
 /// Rejects only the names that would change the URL path of a request. The server does the full validation.
 fn parse_name(text: &str) -> Result<String, String> {
     if matches!(text, "" | "." | "..") {
-        return Err("a name has letters, digits, and . _ -".to_owned());
+        return Err("a name may contain only letters, digits, and . _ -".to_owned());
     }
     Ok(text.to_owned())
 }
 
 fn parse_setting(text: &str) -> Result<Setting, String> {
-    let (name, value) = text.split_once('=').ok_or("a setting has the form expire=30d")?;
+    let (name, value) = text.split_once('=').ok_or("expected SETTING=VALUE, such as expire=30d")?;
     Setting::parse(name, value)
 }
 
@@ -383,7 +407,8 @@ fn parse_server(text: &str) -> Result<Url, String> {
     let is_plain = |url: &Url| {
         matches!(url.scheme(), "http" | "https") && !url.authority().contains('@') && url.query().is_none()
     };
-    let usage = || format!("a server has the form {DEFAULT_SERVER}, and a token is given by itself");
+    let usage =
+        || format!("expected a URL such as {DEFAULT_SERVER}; pass a token separately, with --token-file");
     Url::parse(&full_url).ok().filter(is_plain).ok_or_else(usage)
 }
 

@@ -40,7 +40,7 @@ const VERBS: [(&[&str], &str); 10] = [
     (&["start", "run", "daemon"], "`loghold serve DIR` runs the server"),
     (
         &["delete", "del", "remove", "drop", "purge", "clear"],
-        "`loghold stream --help` says what each command for streams does",
+        "`loghold stream --help` describes the stream commands",
     ),
 ];
 
@@ -208,12 +208,21 @@ mod tests {
 
     #[test]
     fn whatever_removes_data_or_asks_first_is_listed_as_destructive() {
-        // `set` asks only for some settings, the next three select what a destructive command removes, and the last two
-        // give up a download or a request.
-        let harmless = ["set", "where", "older-than", "seen-by-all", "give-up-after", "patience"];
+        // `set` asks only for some settings, and the others select what a destructive command removes.
+        let harmless = ["set", "where", "older-than", "seen-by-all"];
         let removes = |help: Option<&StyledStr>| {
             let help = help.map(ToString::to_string).unwrap_or_default();
-            let verbs = ["Remove", "Erase", "Delete", "Give up", "Also remove", "Also give up", "Do not ask"];
+            let verbs = [
+                "Remove",
+                "Erase",
+                "Delete",
+                "Discard",
+                "Also delete",
+                "Also discard",
+                "Skip the confirmation",
+                "Table retention",
+                "Log retention",
+            ];
             verbs.iter().any(|verb| help.starts_with(verb))
         };
         let tree = command();

@@ -7,7 +7,9 @@ use streams::{Condition, ConditionKind};
 
 use crate::health::condition::HealthCondition;
 
-const TAKE_OVER_ADVICE: &str = "If the log was only moved, put it back. If it cannot be opened and `loghold log repair` does not help, move it away. If it is lost, restored from a backup or cut by force, start the daemon once with `--take-over`, which keeps the records of both the log and the table.";
+const TAKE_OVER_ADVICE: &str = "If the log was moved, move it back. If it cannot be opened and `loghold log \
+    repair` does not help, move it elsewhere. If it was lost, restored from a backup or forcibly truncated, \
+    start the server once with `--take-over`, which keeps the records of both the log and the table.";
 
 impl From<Condition> for HealthCondition {
     fn from(condition: Condition) -> HealthCondition {
@@ -22,86 +24,97 @@ impl From<Condition> for HealthCondition {
 /// Returns a health condition's code and its default advice, which `advice_for_stream` may override for a named stream.
 fn general_advice(kind: ConditionKind) -> (&'static str, &'static str) {
     match kind {
-        ConditionKind::LogUnavailable => {
-            ("log_away", "Mount the disk, or put the directory back. The daemon then continues by itself.")
-        }
-        ConditionKind::LogFailed => {
-            ("log_failed", "Remove the cause. After a fault of the disk, restart the daemon.")
-        }
+        ConditionKind::LogUnavailable => (
+            "log_away",
+            "Mount the disk, or move the directory back. The server then recovers automatically.",
+        ),
+        ConditionKind::LogFailed => ("log_failed", "Fix the cause. After a disk error, restart the server."),
         ConditionKind::LogFull => (
             "log_full",
-            "Make room on the disk, for example with `loghold stream rm NAME`, or with `loghold stream set NAME expire=SIZE keep=SIZE` while a little is free. No acknowledged record is lost, and appends then work again.",
+            "Free disk space, for example with `loghold stream rm NAME`, or with `loghold stream set NAME \
+             expire=SIZE keep=SIZE` while some space remains. Appends then resume, and no acknowledged \
+             record is lost.",
         ),
         ConditionKind::LogNotTrimmed => {
-            ("log_not_trimmed", "Remove the cause, such as another process that writes the log.")
+            ("log_not_trimmed", "Fix the cause, such as another process that is writing the log.")
         }
         ConditionKind::SealerFailing => (
             "job_failing",
-            "Remove the cause, and sealing continues by itself. If a record came late, `late = \"reject\"` in the plan sets it aside.",
+            "Fix the cause, and sealing resumes automatically. If a record arrived late, `late = \
+             \"reject\"` in the plan moves it to `_rejected`.",
         ),
         ConditionKind::SealerStuck => (
             "sealer_stuck",
-            "Check the store and the way to it. The records are safe in the log, and queries have them.",
+            "Check the store and the network. The records are safe in the log, and visible to queries.",
         ),
         ConditionKind::SealingHalted => (
             "sealing_halted",
-            "Set late records aside with `late = \"reject\"` in the plan, or roll the log back.",
+            "Set `late = \"reject\"` in the plan to move late records to `_rejected`, or roll the log back.",
         ),
         ConditionKind::RecordsUnsealed => (
             "records_unsealed",
-            "Run `loghold seal --follow`, or add `[[seal]]` to the settings. If a sealer runs, check that it reaches the store.",
+            "Run `loghold seal --follow`, or add `[[seal]]` to the configuration file. If a sealer is \
+             running, check that it can reach the store.",
         ),
         ConditionKind::RecordsRejected => (
             "records_rejected",
-            "The table `_rejected` has them, each with its reason. Correct the plan or the producer.",
+            "The table `_rejected` lists each record with the reason. Fix the plan or the producer.",
         ),
         ConditionKind::TableFailing => (
             "table_failing",
-            "`loghold store check URL` names what the store lacks, and `loghold seal --why` says whether the log fits it.",
+            "`loghold store check URL` lists what is missing from the store, and `loghold seal --why` shows \
+             whether the log matches it.",
         ),
         ConditionKind::TablePaused => {
-            ("table_paused", "Give the daemon more memory, and run `loghold stream resume`.")
+            ("table_paused", "Give the server more memory, and run `loghold stream resume`.")
         }
         ConditionKind::StreamUnreadable => (
             "table_failing",
-            r#"A damaged or missing `stream.json` is taken from the store as soon as that answers. If the store has none either, write `{"name":"NAME","pins":[]}` into it, with the name of the stream. For that and any other cause, restart the daemon."#,
+            r#"A corrupt or missing `stream.json` is restored from the store as soon as the store is reachable. If the store has no copy, write `{"name":"NAME","pins":[]}` to the file, with the stream's name. After that, or after fixing any other cause, restart the server."#,
         ),
         ConditionKind::FilesMissing => (
             "files_missing",
-            "Put them back from a backup, or give their rows up with `loghold store accept-loss URL`. `loghold store check URL` names all of them.",
+            "Restore the files from a backup, or discard their rows with `loghold store accept-loss URL`. \
+             `loghold store check URL` lists the files.",
         ),
         ConditionKind::MaintenanceFailing => (
             "upkeep_failing",
-            "Remove the cause, and upkeep continues by itself. If a file is missing or damaged, `loghold store accept-loss URL` gives it up.",
+            "Fix the cause, and maintenance resumes automatically. If a file is missing or corrupt, \
+             `loghold store accept-loss URL` discards it.",
         ),
         ConditionKind::RetentionDelayed => (
             "expiry_late",
-            "If the clock is right, run `loghold store accept-clock URL` with the URL of the table's store.",
+            "If the clock is correct, run `loghold store accept-clock URL` with the URL of the table's \
+             store.",
         ),
         ConditionKind::RetentionSuspended => {
-            ("expiry_held", "Store the bound that the stream is to have with `loghold stream set`.")
+            ("expiry_held", "Set the stream's retention with `loghold stream set`.")
         }
         ConditionKind::Fenced => (
             "namespace_lost",
-            "Send the producers to the other daemon. `loghold tail` still reads the records that were not sealed here.",
+            "Point producers at the new owner. `loghold tail` can still read this server's unsealed records.",
         ),
         ConditionKind::JournalLagging => (
             "journal_behind",
-            "Check the bucket and the way to it, and keep this machine's directory meanwhile. The daemon then catches up by itself.",
+            "Check the bucket and the network, and keep this machine's data directory. Replication then \
+             catches up automatically.",
         ),
         ConditionKind::CheckpointFailing => (
             "journal_grows",
-            "Let the daemon list and delete the objects in `_journal` and `_logs` of its store. Erasures, removals and repairs wait for that.",
+            "Grant the server permission to list and delete objects under `_journal` and `_logs` in its \
+             store. Erasures, removals and repairs are blocked until then.",
         ),
         ConditionKind::JournalDamaged => (
             "journal_damaged",
-            "Put the object back from a copy or an earlier version, and restart the daemon. Otherwise give its records up with `loghold stream accept-loss NAME`.",
+            "Restore the object from a backup or an earlier object version, and restart the server. \
+             Otherwise, discard its records with `loghold stream accept-loss NAME`.",
         ),
-        ConditionKind::RelayStuck => {
-            ("relay_stuck", "Check that `loghold log relay` runs, and that its servers answer.")
-        }
+        ConditionKind::RelayStuck => (
+            "relay_stuck",
+            "Check that `loghold log relay` is running, and that its NATS servers are reachable.",
+        ),
         ConditionKind::ConsumerStuck => {
-            ("consumer_stuck", "Start the consumer again, or remove it with `loghold log consumers rm`.")
+            ("consumer_stuck", "Restart the consumer, or remove it with `loghold log consumers rm`.")
         }
     }
 }
@@ -118,36 +131,45 @@ fn advice_for_stream(kind: ConditionKind, name: &str, consumer: Option<&str>) ->
     Some(match kind {
         ConditionKind::SealerFailing => {
             format!(
-                "Remove the cause, and sealing continues by itself. The records wait in the log. If the store has lost files, or a record is damaged, see {accept_loss}."
+                "Fix the cause, and sealing resumes automatically. The records remain in the log. If the \
+                 store has lost files, or a record is corrupt, see {accept_loss}."
             )
         }
         ConditionKind::TableFailing => {
             format!(
-                "Check that the store answers. If it has lost files, or a record is damaged, {accept_loss} mends what it can, and gives up the rest."
+                "Check that the store is reachable. If it has lost files, or a record is corrupt, \
+                 {accept_loss} repairs what it can and discards the rest."
             )
         }
         ConditionKind::TablePaused => format!(
-            "Its appends and its consumers go on. If the system has ended the daemon for its memory, raise that limit or lower `--memory`. Then run `loghold stream resume {name}`, or remove the stream."
+            "Appends and consumers are not affected. If the server was killed for running out of memory, \
+             raise its memory limit or lower `--memory`. Then run `loghold stream resume {name}`, or remove \
+             the stream."
         ),
         ConditionKind::FilesMissing => {
             format!(
-                "Put them back from a backup, or run {accept_loss}, which seals them again from the log, and gives up the rest."
+                "Restore the files from a backup, or run {accept_loss}, which rebuilds them from the log \
+                 where possible and discards the rest."
             )
         }
         ConditionKind::MaintenanceFailing => {
             format!(
-                "Remove the cause, and upkeep continues by itself. If a file is missing or damaged, {accept_loss} mends it or gives it up."
+                "Fix the cause, and maintenance resumes automatically. If a file is missing or corrupt, \
+                 {accept_loss} repairs or discards it."
             )
         }
         ConditionKind::JournalDamaged => format!(
-            "Put the object back from a copy or an earlier version, and restart the daemon. Otherwise run {accept_loss}, which names the lost records, and gives them up. Rows that are sealed stay in the table."
+            "Restore the object from a backup or an earlier object version, and restart the server. \
+             Otherwise, run {accept_loss}, which lists the lost records and discards them. Sealed rows \
+             remain in the table."
         ),
         ConditionKind::RetentionSuspended => format!(
-            "If `--expire` names it, correct that. Otherwise store a bound with `loghold stream set {name} expire=BOUND`. `expire=default` takes the bound for all streams."
+            "If `--expire` should name this stream, correct that option. Otherwise, set its retention with \
+             `loghold stream set {name} expire=BOUND`. `expire=default` applies the server-wide retention."
         ),
         ConditionKind::ConsumerStuck => {
             format!(
-                "Start the consumer again, or remove it with `loghold stream rm-consumer {name} {}`.",
+                "Restart the consumer, or remove it with `loghold stream rm-consumer {name} {}`.",
                 consumer?
             )
         }

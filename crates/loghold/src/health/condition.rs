@@ -64,18 +64,18 @@ pub(crate) const CONDITION_CODES: [(&str, &str); 40] = [
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "Trouble")]
 pub(crate) struct HealthCondition {
-    /// A word for programs. `docs/reference/conditions.md` has a line for each.
+    /// The machine-readable code, as listed in `docs/reference/conditions.md`.
     pub(crate) code: Cow<'static, str>,
-    /// `page` if it cannot wait, otherwise `ticket`.
+    /// `page` if the condition is urgent, otherwise `ticket`.
     pub(crate) severity: Cow<'static, str>,
-    /// Says what is wrong. It begins in lower case, and has no full stop.
+    /// A description of the problem, starting in lower case and without a final period.
     pub(crate) what: String,
-    /// Sentences with the next step. Commands stand between backticks.
+    /// The recommended action, in full sentences. Commands are enclosed in backticks.
     pub(crate) advice: String,
-    /// The named stream that it is about.
+    /// The affected named stream.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) stream: Option<String>,
-    /// How long the daemon has known about it.
+    /// The time since the server first observed the condition.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) for_ms: Option<u64>,
 }
@@ -96,8 +96,8 @@ impl HealthCondition {
 
     /// Redacts the message and the advice, for a caller whose token lacks the `monitor` scope.
     pub(crate) fn redact(&mut self) {
-        self.what = format!("the daemon has the condition {}", self.code);
-        "A token with the scope monitor shows more.".clone_into(&mut self.advice);
+        self.what = format!("the server has the condition {}", self.code);
+        "Use a token with the scope monitor to see details.".clone_into(&mut self.advice);
     }
 }
 
@@ -118,21 +118,21 @@ pub(crate) fn hold_conditions(
         let Some(reason) = &dir.paused else { continue };
         let path = dir.path.display();
         if dir.until_restart {
-            let message = format!("downloads into {path} wait: {reason}");
-            add("disk_failed", message, "Restart the program. If this happens again, replace the disk.");
+            let message = format!("downloads into {path} are paused: {reason}");
+            add("disk_failed", message, "Restart Loghold. If the error recurs, replace the disk.");
         } else {
             // The `disk_full` message omits the disk's byte counts, because `loghold status` reports them for each data
             // directory.
-            let message = format!("the disk of {path} is full for downloads");
-            add("disk_full", message, "Make room on it. The downloads continue by themselves.");
+            let message = format!("the disk of {path} has no space for downloads");
+            add("disk_full", message, "Free disk space. Downloads then resume automatically.");
         }
     }
     if totals.failed > 0 {
-        let message = format!("{} could not be fetched", counted(totals.failed, "chunk"));
+        let message = format!("{} could not be downloaded", counted(totals.failed, "chunk"));
         add(
             "fetch_failed",
             message,
-            "Each is tried again. `loghold chunk ls --state failed` has the reasons.",
+            "Downloads are retried automatically. `loghold chunk ls --state failed` shows the errors.",
         );
     }
     if totals.away > 0 {
@@ -140,17 +140,18 @@ pub(crate) fn hold_conditions(
         add(
             "chunks_away",
             message,
-            "Mount the disk, or move the files back. If they are gone for good, `loghold chunk rm` forgets them.",
+            "Mount the disk, or move the files back. If they are permanently lost, remove the chunks with \
+             `loghold chunk rm`.",
         );
     }
     if totals.unhealed > 0 {
-        let message = format!("{} damaged, and not whole again yet", counted(totals.unhealed, "chunk"));
-        add("chunks_damaged", message, "`loghold chunk verify` says why. Check the disk too.");
+        let message = format!("{} corrupt and not yet repaired", counted(totals.unhealed, "chunk"));
+        add("chunks_damaged", message, "Run `loghold chunk verify` for details, and check the disk.");
     }
     for source in sources.iter().filter(|source| source.closed_for.is_some()) {
-        let reason = source.last_error.as_deref().unwrap_or("it fails");
-        let message = format!("{} is paused for a while: {reason}", source.source);
-        add("source_failing", message, "Check the source, or name another one with `--mirror`.");
+        let reason = source.last_error.as_deref().unwrap_or("requests are failing");
+        let message = format!("{} is temporarily paused: {reason}", source.source);
+        add("source_failing", message, "Check the source, or add a fallback with `--mirror`.");
     }
     conditions
 }

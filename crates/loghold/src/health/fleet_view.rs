@@ -44,7 +44,8 @@ impl FleetView {
             "the store {} has lost the manifests of this worker's chunks",
             locked(&self.0).lost_store.as_ref()?
         );
-        let advice = "If its stream was removed, stop this worker and remove its data directory. Otherwise put the store back.";
+        let advice = "If the stream was removed, stop this worker and delete its data directory. Otherwise, \
+            restore the store.";
         Some(HealthCondition::new("fleet_store_gone", message, advice))
     }
 
@@ -67,23 +68,24 @@ pub(crate) fn fleet_conditions(outlook: &Outlook) -> Vec<HealthCondition> {
     if outlook.is_stopped() {
         // Truncate the planner's idle time to whole seconds, so that the health message changes less often.
         let quiet = show_duration(Duration::from_secs(outlook.quiet_for.as_secs()));
-        let message = format!("no planner has looked at the fleet for {quiet}");
+        let message = format!("no planner has checked the fleet for {quiet}");
         add(
             "planner_stopped",
             message,
             "Start `loghold fleet run` on any machine. Until then, no worker gets new chunks.",
         );
     } else if survey.is_frozen {
-        let message = format!("no chunk is moved, because {} workers are silent", survey.workers_silent);
-        let advice = "Start them again. Give up those that will not come back with `loghold fleet drain`.";
+        let message =
+            format!("the placement is frozen, because {} workers are silent", survey.workers_silent);
+        let advice = "Restart the workers. Remove those that will not return with `loghold fleet drain`.";
         add("planner_frozen", message, advice);
     }
     if survey.workers_lost > 0 {
-        let message = format!("workers of the fleet are lost: {}", survey.workers_lost);
-        add("workers_lost", message, "Start them again, or give them up with `loghold fleet drain`.");
+        let message = format!("lost workers in the fleet: {}", survey.workers_lost);
+        add("workers_lost", message, "Restart the workers, or remove them with `loghold fleet drain`.");
     }
     if survey.copies_overdue > 0 {
-        let message = format!("copies of chunks are missing in the fleet: {}", survey.copies_overdue);
+        let message = format!("missing chunk copies in the fleet: {}", survey.copies_overdue);
         add("copies_missing", message, "`loghold fleet status` shows which workers lack them, and why.");
     }
     conditions

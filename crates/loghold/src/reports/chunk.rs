@@ -15,7 +15,7 @@ use crate::text::block_range::format_block_range;
 use crate::text::id_prefix::short_id;
 use quantity::{milliseconds, show_bytes};
 
-/// A range of blocks, without `end`.
+/// A block range that excludes `end`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub(crate) struct BlocksReport {
     pub(crate) start: u64,
@@ -34,7 +34,7 @@ impl From<&std::ops::Range<u64>> for BlocksReport {
     }
 }
 
-/// The state of a chunk. Later versions may add fields, and keep the meaning of these.
+/// The state of a chunk. Later versions may add fields, but do not change existing ones.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub(crate) struct ChunkReport {
     pub(crate) id: String,

@@ -13,7 +13,7 @@ pub(crate) struct Columns {
 
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub(crate) struct ColumnType {
-    /// The keys that lead to the column, such as price, user.id or items[].price.
+    /// The column's path in a record, such as price, user.id or items[].price.
     pub(crate) path: String,
     /// In a request, the type to declare, or null to only look the column up. In a response, the column's type, or null
     /// if it has none.

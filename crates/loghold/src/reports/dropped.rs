@@ -9,15 +9,16 @@ use serde::{Deserialize, Serialize};
 /// The result of dropping a column, or of a dry run.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub(crate) struct DropReport {
-    /// The path of the column, with keys in the place of SQL names.
+    /// The column's path, using record keys instead of SQL names.
     pub(crate) dropped: String,
     /// Whether the table had a column with this path.
     pub(crate) had_column: bool,
-    /// Says which old values are removed, if any.
+    /// A description of the existing values that are removed, if any.
     pub(crate) old_values: String,
-    /// The stream's setting `keep`. The log has the values for that long, and until all consumers have read them.
+    /// The stream's log retention (`keep`). The log retains the values that long, and until all consumers have read
+    /// them.
     pub(crate) log_keeps: String,
-    /// How long the replaced files of the table stay at most.
+    /// The maximum time until the table's replaced files are deleted.
     pub(crate) files_stay_ms: u64,
     /// The places where the server cannot remove the values.
     pub(crate) beyond_reach: Vec<String>,
@@ -30,7 +31,8 @@ impl DropReport {
     pub(crate) fn log_line(&self) -> String {
         let keep = &self.log_keeps;
         format!(
-            "consumers still get the values, also future ones, for as long as the log keeps a record (keep={keep})"
+            "consumers still receive the values, including future ones, until log retention deletes the \
+             records (keep={keep})"
         )
     }
 

@@ -9,19 +9,19 @@ use serde::Serialize;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The last plan of a fleet, and the state of its workers. Its fields are stable.
+/// A fleet's latest placement and the state of its workers. The fields are stable.
 #[derive(Debug, Serialize, JsonSchema)]
 pub(crate) struct FleetReport {
-    /// The number of the last plan; 0 if there is none yet.
+    /// The number of the latest placement; 0 if there is none yet.
     pub(crate) plan: u64,
-    /// Copies of chunks that are missing because no worker has room for them.
+    /// Chunk copies that are missing because no worker has enough disk space.
     pub(crate) copies_short: u64,
     /// Copies of chunks that no reachable worker has. This includes `copies_short`.
     pub(crate) copies_missing: u64,
-    /// Copies in the same rack as another copy of their chunk, although there are more racks. Counted by the
-    /// planner when it last looked.
+    /// Copies that share a rack with another copy of the same chunk, although other racks exist, as of the planner's
+    /// last check.
     pub(crate) copies_sharing: u64,
-    /// The planner that looked last; null if none has reported yet.
+    /// The planner that checked the fleet most recently; null if none has reported yet.
     pub(crate) planner: Option<PlannerReport>,
     pub(crate) workers: Vec<WorkerReport>,
 }
@@ -30,9 +30,9 @@ pub(crate) struct FleetReport {
 #[derive(Debug, Serialize, JsonSchema)]
 pub(crate) struct PlannerReport {
     pub(crate) last_look_ms: u64,
-    /// Whether it has missed so many looks that it counts as stopped.
+    /// Whether the planner has missed enough checks to be considered stopped.
     pub(crate) is_stopped: bool,
-    /// Whether it changes nothing because too many workers are silent.
+    /// Whether the placement is frozen because too many workers are silent.
     pub(crate) is_frozen: bool,
 }
 
@@ -40,22 +40,22 @@ pub(crate) struct PlannerReport {
 #[derive(Debug, Serialize, JsonSchema)]
 pub(crate) struct WorkerReport {
     pub(crate) name: String,
-    /// `here`, `silent`, `paused` for maintenance, `leaving`, `lost`, or `new` before its first plan.
+    /// `here`, `silent`, `paused` for maintenance, `leaving`, `lost`, or `new` before its first placement.
     pub(crate) state: &'static str,
-    /// The number of chunks that it should have.
+    /// The number of chunks assigned to the worker.
     pub(crate) chunks: u64,
-    /// How many of them are missing.
+    /// The number of assigned chunks that are missing.
     pub(crate) chunks_missing: u64,
-    /// The number of the plan that it follows.
+    /// The number of the placement that the worker follows.
     pub(crate) plan: u64,
     pub(crate) capacity: u64,
-    /// The time since its last sign of life, by the clock of the store.
+    /// The time since the worker's last heartbeat, by the store's clock.
     pub(crate) last_sign_ms: u64,
-    /// Bytes of the chunks that it has.
+    /// The total size of the worker's chunks.
     pub(crate) stored_bytes: u64,
-    /// How many more bytes fit on its disks; null if the worker runs an earlier version.
+    /// The remaining capacity of the worker's disks; null if the worker runs an older version.
     pub(crate) free_bytes: Option<u64>,
-    /// Codes of its problems. `stalled` means that it receives none of the chunks that it should fetch.
+    /// The worker's condition codes. `stalled` means that none of its pending downloads make progress.
     pub(crate) conditions: Vec<String>,
     pub(crate) rack: Option<String>,
     pub(crate) address: Option<String>,

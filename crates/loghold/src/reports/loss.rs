@@ -14,21 +14,21 @@ use crate::terminal::output::print_object;
 /// The maximum number of lost chunks, and of damaged record ranges, in the human-readable output.
 const SHOWN_MAX: usize = 10;
 
-/// Its fields are an interface.
+/// The lost or corrupt data of a table. The fields are stable.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub(crate) struct LossReport {
-    /// Whether the loss was accepted, and the rest of the table answers.
+    /// Whether the loss was accepted, so that the rest of the table is readable.
     is_accepted: bool,
-    /// Why the manifests cannot be read. Nobody knows the rows of a manifest that is gone.
+    /// Why the manifests cannot be read. The row count of a missing manifest is unknown.
     broken_chain: Option<String>,
-    /// The chunks that lack a file, or have a damaged one.
+    /// The chunks with a missing or corrupt file.
     chunks: Vec<LostChunk>,
-    /// How many chunks are whole.
+    /// The number of intact chunks.
     chunks_left: usize,
-    /// The first and the last of each run of damaged records in the log of a stream.
+    /// The first and last id of each range of corrupt records in a stream's log.
     #[serde(default)]
     damaged_records: Vec<[u64; 2]>,
-    /// The missing or damaged objects of the journal.
+    /// The missing or corrupt journal objects.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     journal_objects: Vec<String>,
 }
@@ -38,10 +38,10 @@ struct LostChunk {
     first_record: u64,
     last_record: u64,
     rows: u64,
-    /// How many of these rows are sealed again from the log of its stream.
+    /// The number of these rows that are rebuilt from the stream's log.
     #[serde(default)]
     rows_mended: u64,
-    /// One of its files that is missing or damaged.
+    /// One of the chunk's missing or corrupt files.
     file: String,
 }
 
@@ -108,7 +108,7 @@ impl LossReport {
         {
             return Err(CommandError::new(
                 Exit::Error,
-                "nothing was given up: the loss has changed since the question",
+                "nothing was discarded: the lost data has changed since the confirmation prompt",
             )
             .hint("run the command again to see what is lost now"));
         }
@@ -128,7 +128,7 @@ impl LossReport {
             given_up.push(format!("the rows of missing manifests ({reason}),"));
         }
         if damaged > 0 {
-            given_up.push(format!("{} of the log", counted(damaged, "damaged record")));
+            given_up.push(format!("{} of the log", counted(damaged, "corrupt record")));
         }
         if let Some(first) = self.journal_objects.first() {
             given_up
@@ -139,7 +139,7 @@ impl LossReport {
             steps.push(format!("seal {} again from the log", counted(repaired, "row")));
         }
         if !given_up.is_empty() {
-            steps.push(format!("give up {} for good", given_up.join(", and ")));
+            steps.push(format!("permanently discard {}", given_up.join(", and ")));
         }
         if self.chunks_left == 0 && !self.journal_objects.is_empty() {
             return format!("{}, and keep everything else", steps.join(", "));
@@ -173,7 +173,7 @@ impl LossReport {
                 && self.damaged_records.is_empty()
                 && self.chunks.iter().all(|chunk| chunk.rows_mended == chunk.rows);
             let state = match (self.is_accepted, is_repaired) {
-                (true, true) => "all rows are back",
+                (true, true) => "all rows are recovered",
                 (true, false) => "the loss is accepted",
                 (false, _) => "nothing is lost",
             };

@@ -23,22 +23,22 @@ pub(crate) fn chunks_containing(hold: &Hold, dataset: &Dataset, block: u64) -> V
 
 /// Builds the error for a missing block. The hint gives the state of its chunk, or else the nearest available ranges.
 pub(crate) fn block_not_found(hold: &Hold, dataset: &Dataset, block: u64) -> CommandError {
-    let message = format!("block {block} of {dataset} is not here");
+    let message = format!("block {block} of {dataset} is not available locally");
     let chunks = chunks_containing(hold, dataset, block);
     if let Some(status) = chunks.iter().find(|status| is_reachable(status)).or(chunks.first()) {
         let mut reason = vec![format!("chunk {} is {}", hex_id(&status.id), state_name(status.state))];
         match &status.last_error {
             Some(error) if status.attempts > 0 => {
-                reason.push(format!("after {} failed tries: {error}", status.attempts));
+                reason.push(format!("after {} failed attempts: {error}", status.attempts));
             }
             Some(error) => reason.push(error.clone()),
             None if !is_reachable(status) => {
-                reason.push("its files are not there or cannot be read".to_string());
+                reason.push("its files are missing or unreadable".to_string());
             }
             None => {}
         }
         if let Some(next_try) = status.next_try_in {
-            reason.push(format!("next try in {}", show_duration(next_try)));
+            reason.push(format!("next retry in {}", show_duration(next_try)));
         }
         return CommandError::new(Exit::NotFound, message).hint(reason.join(", "));
     }
@@ -51,14 +51,14 @@ pub(crate) fn block_not_found(hold: &Hold, dataset: &Dataset, block: u64) -> Com
     };
     coverage.sort_by_key(distance);
     CommandError::new(Exit::NotFound, message)
-        .hint(format!("these blocks are here: {}", format_block_ranges(&coverage)))
+        .hint(format!("available blocks: {}", format_block_ranges(&coverage)))
 }
 
 /// Builds the error for a dataset without any local chunk.
 pub(crate) fn dataset_not_found(hold: &Hold, dataset: &Dataset) -> CommandError {
     const SHOWN_MAX: usize = 5;
     let datasets = hold.datasets();
-    let failure = CommandError::new(Exit::NotFound, format!("no chunk of the dataset {dataset} is here"));
+    let failure = CommandError::new(Exit::NotFound, format!("the dataset {dataset} has no local chunks"));
     match dataset.near_name(&datasets) {
         Some(name) => failure.hint(format!("did you mean {name:?}?")),
         None if datasets.is_empty() => failure.hint("the data directory holds no chunks yet"),
@@ -67,7 +67,7 @@ pub(crate) fn dataset_not_found(hold: &Hold, dataset: &Dataset) -> CommandError 
             let shown: Vec<_> =
                 shown.map(|id| hold.dataset_name(*id).unwrap_or_else(|| hex_id(id))).collect();
             let more = if datasets.len() > SHOWN_MAX { " and others" } else { "" };
-            failure.hint(format!("datasets here: {}{more}", shown.join(", ")))
+            failure.hint(format!("local datasets: {}{more}", shown.join(", ")))
         }
     }
 }

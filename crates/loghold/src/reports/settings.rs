@@ -4,13 +4,13 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use streams::{EffectiveSettings, SettingView};
 
-/// One setting as it counts now.
+/// A stream setting with its effective value.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub(crate) struct SettingReport {
     name: String,
     value: String,
     source: SettingSource,
-    /// The value that the stream stores, even if another one counts.
+    /// The value stored with the stream, even if it is overridden.
     stored: Option<String>,
 }
 
@@ -18,20 +18,20 @@ pub(crate) struct SettingReport {
 #[derive(Clone, Copy, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 enum SettingSource {
-    /// The daemon's option for all streams, or its default.
+    /// The server-wide option, or its default.
     Default,
-    /// The stream stores it.
+    /// The stream's stored setting.
     Stream,
-    /// An option of this run that names the stream.
+    /// A per-stream command-line option of the running server.
     Option,
-    /// No rows expire, because the stream's own bound has gone missing.
+    /// Retention is suspended, because the stream's own `--expire` limit is no longer set.
     Held,
 }
 
-/// The answer to a change of settings.
+/// The result of changing stream settings.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub(crate) struct SetReport {
-    /// How many of the present rows the new settings remove at the most.
+    /// The maximum number of existing rows that the new settings delete.
     pub(crate) rows_removed_max: u64,
     pub(crate) settings: Vec<SettingReport>,
 }
@@ -55,13 +55,15 @@ impl SettingReport {
     /// Returns the label and the text of this setting's line in human-readable output.
     pub(crate) fn line(&self) -> (&'static str, String) {
         let source = match (self.source, &self.stored) {
-            (SettingSource::Default, _) => "as for all streams".to_owned(),
-            (SettingSource::Stream, _) => "its own".to_owned(),
-            (SettingSource::Option, None) => "by an option of this run".to_owned(),
+            (SettingSource::Default, _) => "server default".to_owned(),
+            (SettingSource::Stream, _) => "stream setting".to_owned(),
+            (SettingSource::Option, None) => "server option for this stream".to_owned(),
             (SettingSource::Option, Some(stored)) => {
-                format!("by an option of this run, and {stored} without that")
+                format!("server option for this stream, overriding {stored}")
             }
-            (SettingSource::Held, _) => "because its own bound has gone missing".to_owned(),
+            (SettingSource::Held, _) => {
+                "suspended, because the stream's own limit is no longer set".to_owned()
+            }
         };
         ("setting", format!("{}={} ({source})", self.name, self.value))
     }

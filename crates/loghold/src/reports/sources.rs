@@ -20,16 +20,16 @@ const MODES: [(LoadMode, &str); 3] =
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub(crate) struct SourcesReport {
     pub(crate) sources: Vec<SourceReport>,
-    /// Whether the stream may have records of files that it does not remember.
+    /// Whether the stream may contain records from files that it does not track.
     pub(crate) is_incomplete: bool,
 }
 
-/// How far one file was appended.
+/// The load progress of one file.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub(crate) struct SourceReport {
-    /// The 40 bytes by which the client identifies the file, in Base64 for URLs.
+    /// The 40 bytes by which the client identifies the file, in URL-safe Base64.
     pub(crate) key: String,
-    /// The file's first records up to this number were appended.
+    /// The number of records appended from the start of the file.
     pub(crate) records: u64,
     /// Whether the stream may have lost some of them.
     pub(crate) is_doubtful: bool,
@@ -75,7 +75,7 @@ pub(crate) fn parse_parts(text: &str) -> Result<Vec<SourcePart>, String> {
     let parts: Option<Vec<_>> = text.split(',').map(parse_part).collect();
     parts
         .filter(|parts| parts.len() <= HEADER_KEYS_MAX)
-        .ok_or_else(|| format!("it must list up to {HEADER_KEYS_MAX} items of the form KEY;START;COUNT;MODE"))
+        .ok_or_else(|| format!("expected up to {HEADER_KEYS_MAX} items of the form KEY;START;COUNT;MODE"))
 }
 
 fn parse_part(text: &str) -> Option<SourcePart> {

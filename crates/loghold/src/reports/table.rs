@@ -5,29 +5,29 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use streams::{ConsumerState, NamedStream, Stream, StreamStats, table_of};
 
-/// The named streams of a daemon.
+/// A server's named streams.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub(crate) struct StreamsReport {
     /// The namespace of their tables.
     pub(crate) namespace: String,
-    /// The URL of the store that has their tables.
+    /// The URL of the store that contains their tables.
     pub(crate) store: String,
-    /// The directory that has their logs.
+    /// The directory that contains their logs.
     pub(crate) dir: String,
-    /// The room on the disk of that directory.
+    /// The free space on that directory's disk.
     pub(crate) free_bytes: Option<u64>,
     /// The address of the Iceberg catalog.
     pub(crate) engines: Option<String>,
-    /// The address for Kafka's clients.
+    /// The Kafka address.
     pub(crate) kafka: Option<String>,
-    /// The address of the port of `--postgres`.
+    /// The address set by `--postgres`.
     pub(crate) postgres: Option<String>,
-    /// Whether the catalog asks for one of the daemon's `--keys`.
+    /// Whether the catalog requires one of the server's `--keys`.
     pub(crate) needs_key: bool,
-    /// Whether answers wait for the bucket.
+    /// Whether writes are acknowledged only after they reach the bucket.
     #[serde(default)]
     pub(crate) waits_for_bucket: bool,
-    /// How long the oldest change has waited that is not in the bucket. Null if the store is a directory.
+    /// The replication lag: the age of the oldest change that is not in the bucket. Null if the store is a directory.
     #[serde(default)]
     pub(crate) journal_behind_ms: Option<u64>,
     /// Settings that may not do what the operator expects. They do not affect health.
@@ -39,52 +39,52 @@ pub(crate) struct StreamsReport {
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub(crate) struct StreamRow {
     pub(crate) name: String,
-    /// Its table, with the namespace.
+    /// The table name, qualified with the namespace.
     pub(crate) table: String,
-    /// Null while the store was not read, and while the log cannot be read.
+    /// Null until the store has been read, and while the log is unreadable.
     pub(crate) rows: Option<u64>,
-    /// The records a second in the last minute.
+    /// Records per second over the last minute.
     pub(crate) rate: f64,
-    /// The records of each minute of the last hour, oldest first, since the daemon's start. It is only sent on request.
+    /// Records per minute over the last hour, oldest first, since the server started. Returned only on request.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) last_hour: Vec<u64>,
-    /// The records that are in the table, but not in the store yet.
+    /// The number of records that are visible in the table but not yet in the store.
     pub(crate) unsealed: u64,
-    /// How long the first of them has waited.
+    /// The age of the oldest unsealed record.
     pub(crate) lag_ms: Option<u64>,
-    /// The size of its files in the store.
+    /// The size of the table's files in the store.
     pub(crate) bytes: u64,
     /// The size of the replaced and expired files that wait for deletion. Null if the store is a bucket.
     pub(crate) pending_deletion_bytes: Option<u64>,
-    /// How many chunks these files are in.
+    /// The number of chunks that contain these files.
     pub(crate) chunks: usize,
-    /// How many values are in no column, but in `_rest` or `_raw`.
+    /// The number of values that are stored in `_rest` or `_raw` instead of a column.
     pub(crate) misfits: u64,
-    /// How many consumers it has, besides its sealer.
+    /// The number of consumers, excluding the sealer.
     pub(crate) consumer_count: usize,
-    /// The consumer for which the most records wait.
+    /// The consumer with the highest lag.
     pub(crate) slowest_consumer: Option<ConsumerReport>,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub(crate) struct ConsumerReport {
     pub(crate) name: String,
-    /// The last record that the consumer no longer needs.
+    /// The last record that the consumer has committed.
     position: Option<u64>,
-    /// The number of records that wait for the consumer.
+    /// The number of records after the consumer's position.
     pub(crate) lag: u64,
-    /// How long the first of them has waited.
+    /// The age of the oldest of these records.
     pub(crate) lag_ms: Option<u64>,
 }
 
-/// A table that a plan makes of a log.
+/// A table that a plan defines for a log.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub(crate) struct PlannedTable {
-    /// Its name, after that of its dataset.
+    /// The table name, qualified with the dataset name.
     pub(crate) table: String,
-    /// Its rows as they were some seconds ago. Null while the store was not read.
+    /// The row count, which may be a few seconds old. Null until the store has been read.
     pub(crate) rows: Option<u64>,
-    /// The records of its dataset that are not in the store yet.
+    /// The number of the dataset's records that are not yet in the store.
     pub(crate) unsealed: u64,
 }
 

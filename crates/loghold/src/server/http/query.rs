@@ -75,7 +75,7 @@ async fn next_frame(frames: &mut Receiver<ResultPiece>) -> ResultPiece {
     frames
         .recv()
         .await
-        .unwrap_or_else(|| Err(QueryError::new(QueryErrorKind::Busy, "the daemon is stopping")))
+        .unwrap_or_else(|| Err(QueryError::new(QueryErrorKind::Busy, "the server is stopping")))
 }
 
 /// Returns the final bytes of a response whose query failed after the status was sent. They carry the reason, and make
@@ -104,7 +104,7 @@ fn negotiate_format(headers: &HeaderMap) -> Result<Format, Problem> {
     }
     accepted.iter().find_map(format_for).ok_or_else(|| {
         let all = [Format::Lines, Format::Json, Format::Csv, Format::Arrow, Format::Parquet].map(media_type);
-        Problem::new("not_acceptable", format!("an answer is one of {}", all.join(", ")))
+        Problem::new("not_acceptable", format!("the available result formats are {}", all.join(", ")))
     })
 }
 
@@ -118,7 +118,7 @@ fn parse_query(body: &[u8], format: Format) -> Result<Query, Problem> {
         return Ok(Query { sql: body.to_owned(), protocol: Protocol::Http { parameters: None, format } });
     }
     let invalid_body = |error: serde_json::Error| {
-        Problem::invalid(format!("the body is no query: {error}"))
+        Problem::invalid(format!("the body is not a valid query: {error}"))
             .hint(r#"send SQL, or {"sql": "… $1 …", "parameters": [7]}"#)
     };
     let QueryBody { sql, parameters } = serde_json::from_str(body).map_err(invalid_body)?;

@@ -16,33 +16,40 @@ use crate::server::http::routing::route::{Route, RouteSpec};
 use crate::server::http::streams::{columns, drop_column, erasure, log, settings};
 use crate::server::http::{query, streams};
 
-const LOG_APPEND_SUMMARY: &str = "Append the body as one record. With `application/x-ndjson`, each line is a record; with `application/x-loghold-records`, each record follows its length (4 bytes, little-endian). Either all records are appended or none";
+const LOG_APPEND_SUMMARY: &str = "Append the body as one record. With `application/x-ndjson`, each line is \
+    a record; with `application/x-loghold-records`, records are length-prefixed (4 bytes, little-endian). \
+    The append is atomic";
 
-const STREAM_APPEND_SUMMARY: &str = "Append records: an object, an array or lines of JSON, which may be packed with gzip or zstd. The first append makes the stream and its table. Either all records are appended or none";
+const STREAM_APPEND_SUMMARY: &str = "Append records: a JSON object, an array or JSON Lines, optionally \
+    compressed with gzip or zstd. The first append creates the stream and its table. The append is atomic";
 
-const EXPORT_SUMMARY: &str = "Take a request of OpenTelemetry's protocol, as protobuf or JSON, and append a row for each log record, span or data point";
+const EXPORT_SUMMARY: &str =
+    "Ingest an OTLP request in protobuf or JSON, and append one row per log record, span or data point";
 
 const PROTOBUF: &str = "application/x-protobuf";
 
-const QUERY_SUMMARY: &str = "Answer SQL, which is the body, or `sql` in a JSON object beside `parameters`. `Accept` chooses the format";
+const QUERY_SUMMARY: &str = "Run a SQL query. The body is the SQL, or a JSON object with `sql` and \
+    `parameters`. `Accept` selects the result format";
 
 const DECLARE_SUMMARY: &str = "Declare the types of columns that do not exist yet. Existing columns keep their types, and no row is rewritten";
 
 const DROP_SUMMARY: &str =
-    "Remove the old and future values of a column from the table. It needs `yes`, and the log keeps them";
+    "Remove a column's existing and future values from the table. Requires `yes`; the log retains the values";
 
-const PIN_SUMMARY: &str = "Choose the type of a column. The answer comes when all rows have it";
+const PIN_SUMMARY: &str = "Override a column's type. The response is sent once all rows have the new type";
 
-const SETTINGS_SUMMARY: &str = "Store settings of a stream, given as parameters or as a JSON object. One that would remove rows needs `yes`";
+const SETTINGS_SUMMARY: &str = "Change stream settings, passed as parameters or as a JSON object. A change \
+    that would delete rows requires `yes`";
 
-const ERASE_SUMMARY: &str = "Erase the records in a JSON array of values of `_record`. The answer comes when the erasure is noted, and says what is waiting";
+const ERASE_SUMMARY: &str = "Erase the records in a JSON array of `_record` values. The response is sent \
+    once the erasure is recorded, and lists the pending deletions";
 
-const TRUNCATE_SUMMARY: &str = "Remove all records after a given one, if none of them is sealed";
+const TRUNCATE_SUMMARY: &str = "Delete all records after a given id, if none of them is sealed";
 
-const LOG_RETENTION_SUMMARY: &str = "Change what the log keeps until the program ends, as with `--keep`";
+const LOG_RETENTION_SUMMARY: &str = "Change the log retention, as with `--keep`, until the server exits";
 
 const READ_SUMMARY: &str =
-    "Records, one JSON object per line, or as server-sent events for clients that accept only those";
+    "Read records as JSON Lines, or as server-sent events if the client accepts only those";
 
 pub(super) fn all() -> Vec<Route> {
     [
@@ -65,19 +72,20 @@ fn get(path: &'static str, summary: &'static str) -> RouteSpec {
 fn server_routes() -> Vec<Route> {
     vec![
         // The liveness probe runs inline, so it needs no thread or memory that other requests could exhaust.
-        RouteSpec::new(Method::GET, "/livez", None, "Check that the program answers")
-            .async_handler(probes::live),
+        RouteSpec::new(Method::GET, "/livez", None, "Liveness probe").async_handler(probes::live),
         RouteSpec::new(
             Method::GET,
             "/readyz",
             None,
-            "Check that queries can be sent here, and show why if not",
+            "Readiness probe: whether the server can serve queries, and why not",
         )
         .blocking_handler(probes::ready),
-        RouteSpec::new(Method::GET, "/metrics", Some(Monitor), "Metrics for Prometheus")
+        RouteSpec::new(Method::GET, "/metrics", Some(Monitor), "Prometheus metrics")
             .blocking_handler(metrics::metrics)
             .produces(&[OPEN_METRICS, PROMETHEUS_TEXT]),
-        get("/openapi.json", "This description").blocking_handler(overview::openapi).allow_partial_access(),
+        get("/openapi.json", "This OpenAPI document")
+            .blocking_handler(overview::openapi)
+            .allow_partial_access(),
         RouteSpec::new(
             Method::GET,
             "/v1/status",
@@ -86,10 +94,10 @@ fn server_routes() -> Vec<Route> {
         )
         .blocking_handler(overview::status)
         .allow_partial_access(),
-        get("/v1/overview", "The data of the status page")
+        get("/v1/overview", "The data that the web UI shows")
             .blocking_handler(overview::get_overview)
             .allow_partial_access(),
-        get("/v1/bundle", "One document for a bug report, without secrets")
+        get("/v1/bundle", "A diagnostic bundle for bug reports, without secrets")
             .blocking_handler(overview::bundle),
         get("/v1/history", "Transferred bytes and free space in the last hour")
             .blocking_handler(overview::history),
@@ -104,10 +112,10 @@ fn server_routes() -> Vec<Route> {
 
 fn hold_routes() -> Vec<Route> {
     vec![
-        get("/v1/fleet", "The workers that share chunks with this one").blocking_handler(hold::fleet),
-        get("/v1/datasets", "The blocks that can be read").blocking_handler(hold::datasets),
-        get("/v1/coverage", "The state of a dataset's blocks, part by part").blocking_handler(hold::coverage),
-        get("/v1/chunks", "Chunks, page by page").blocking_handler(hold::chunks),
+        get("/v1/fleet", "The workers in this server's fleet").blocking_handler(hold::fleet),
+        get("/v1/datasets", "The locally available blocks").blocking_handler(hold::datasets),
+        get("/v1/coverage", "The state of a dataset's blocks, by range").blocking_handler(hold::coverage),
+        get("/v1/chunks", "List chunks, with pagination").blocking_handler(hold::chunks),
         get("/v1/chunks/{id}", "One chunk").blocking_handler(hold::chunk),
         get("/v1/find", "The chunk that contains a block").async_handler(hold::find),
         get("/v1/why", "The state of the chunks that contain a block").blocking_handler(hold::why),
@@ -117,7 +125,7 @@ fn hold_routes() -> Vec<Route> {
             Method::PUT,
             "/v1/assignment",
             Some(Administer),
-            "Keep exactly the chunks that these descriptors name",
+            "Set the assignment: keep exactly the chunks in these descriptors",
         )
         .async_handler(hold::assign)
         .consumes(JSON),
@@ -125,15 +133,15 @@ fn hold_routes() -> Vec<Route> {
             Method::POST,
             "/v1/verify",
             Some(Administer),
-            "Compare chunks with their digests, and download damaged ones again",
+            "Verify chunk checksums, and download corrupt chunks again",
         )
         .blocking_handler(hold::verify),
-        get("/v1/limits", "The limits of downloads").blocking_handler(hold::limits),
+        get("/v1/limits", "The download limits").blocking_handler(hold::limits),
         RouteSpec::new(
             Method::PUT,
             "/v1/limits",
             Some(Administer),
-            "Change the limits of downloads until the program ends",
+            "Change the download limits until the server exits",
         )
         .blocking_handler(hold::set_limits),
         get("/v1/leases", "Active leases").blocking_handler(hold::leases),
@@ -141,7 +149,7 @@ fn hold_routes() -> Vec<Route> {
             Method::POST,
             "/v1/leases",
             Some(Read),
-            "Take a lease on the files that contain a range of blocks",
+            "Create a lease on the files that contain a block range",
         )
         .blocking_handler(hold::create_lease),
         RouteSpec::new(Method::PUT, "/v1/leases/{name}", Some(Read), "Renew a lease")
@@ -150,7 +158,7 @@ fn hold_routes() -> Vec<Route> {
             Method::DELETE,
             "/v1/leases/{name}",
             Some(Read),
-            "End a lease, even that of another program",
+            "Revoke a lease, even one held by another program",
         )
         .blocking_handler(hold::end_lease),
     ]
@@ -170,12 +178,12 @@ fn stream_routes() -> Vec<Route> {
             .allow_partial_access(),
         get("/v1/streams/{stream}", "One stream, with its columns and its consumers")
             .async_handler(streams::show),
-        administer(Method::DELETE, "/v1/streams/{stream}", "Remove a stream with its log and its table")
+        administer(Method::DELETE, "/v1/streams/{stream}", "Delete a stream with its log and its table")
             .async_handler(streams::remove),
         administer(Method::PATCH, "/v1/streams/{stream}", SETTINGS_SUMMARY)
             .async_handler(settings::update)
             .consumes(JSON),
-        get("/v1/streams/{stream}/rows", "The newest rows of its table, as text for people")
+        get("/v1/streams/{stream}/rows", "The newest rows of the stream's table, formatted for display")
             .async_handler(streams::rows),
         get("/v1/streams/{stream}/records", READ_SUMMARY).async_handler(log::read).produces(&[NDJSON]),
         RouteSpec::new(Method::POST, "/v1/streams/{stream}/records", Some(Append), STREAM_APPEND_SUMMARY)
@@ -188,7 +196,7 @@ fn stream_routes() -> Vec<Route> {
             Method::GET,
             "/v1/streams/{stream}/sources",
             Some(Append),
-            "How far each file was appended",
+            "The load progress of each appended file",
         )
         .async_handler(append::sources),
         administer(Method::DELETE, "/v1/streams/{stream}/columns", DROP_SUMMARY)
@@ -197,26 +205,26 @@ fn stream_routes() -> Vec<Route> {
         administer(
             Method::DELETE,
             "/v1/streams/{stream}/pins",
-            "Stop the pins that are not finished, and remove their files",
+            "Cancel unfinished pins, and delete their files",
         )
         .async_handler(streams::cancel_pins),
         administer(
             Method::DELETE,
             "/v1/streams/{stream}/pause",
-            "Let a table work again that was paused after two deaths of the daemon",
+            "Resume a table that was paused after two server crashes",
         )
         .async_handler(streams::resume),
         administer(Method::POST, "/v1/streams/{stream}/erasures", ERASE_SUMMARY)
             .async_handler(erasure::erase)
             .consumes(JSON),
-        get("/v1/streams/{stream}/erasures", "Where values of erased records are still waiting")
+        get("/v1/streams/{stream}/erasures", "The progress of erasures: where erased values still exist")
             .async_handler(erasure::erasures),
-        get("/v1/streams/{stream}/loss", "Examine the log and the store, and name what is damaged or lost")
+        get("/v1/streams/{stream}/loss", "Check the log and the store, and list corrupt or lost data")
             .async_handler(erasure::loss),
         administer(
             Method::DELETE,
             "/v1/streams/{stream}/loss",
-            "Seal lost rows again from the log, and give up the rest, so that the table answers",
+            "Rebuild lost rows from the log and discard the rest, so that the table is readable",
         )
         .async_handler(erasure::accept_loss),
         RouteSpec::new(Method::PUT, consumer, Some(Read), "Set the position of a consumer")
@@ -225,7 +233,7 @@ fn stream_routes() -> Vec<Route> {
         administer(
             Method::POST,
             "/v1/streams/{stream}/trim",
-            "Remove sealed records from the log, and keep their rows",
+            "Delete sealed records from the log, and keep their rows",
         )
         .async_handler(log::trim),
         administer(Method::POST, "/v1/streams/{stream}/truncate", TRUNCATE_SUMMARY)
@@ -325,7 +333,7 @@ fn single_log_routes() -> Vec<Route> {
             Method::POST,
             "/v1/log/trim",
             Some(Administer),
-            "Remove old records, if all consumers have seen them",
+            "Delete old records that all consumers have read",
         )
         .async_handler(log::trim),
         RouteSpec::new(Method::POST, "/v1/log/truncate", Some(Administer), TRUNCATE_SUMMARY)

@@ -39,9 +39,10 @@ pub(in crate::server) async fn handle_request(
         }
         _ if let Err(problem) = protocol.ensure_http_version(version) => Err(problem),
         // Reject a request that another server has already proxied, because forwarding it again could create a loop.
-        _ if request.headers().contains_key(FORWARDED) => {
-            Err(Problem::new("busy", "another daemon has taken this one for the owner"))
-        }
+        _ if request.headers().contains_key(FORWARDED) => Err(Problem::new(
+            "busy",
+            "another server forwarded this request here, but this server is not the owner",
+        )),
         _ => proxy_to_owner(request, client, route, running).await,
     };
     protocol.translate(result.unwrap_or_else(|problem| problem.to_response()), version)
@@ -60,13 +61,14 @@ fn handle_locally(
         ("/livez", _) => text("text/plain", "ok\n"),
         // A standby without its bucket can still proxy requests, so it stays ready.
         ("/readyz", None) => {
-            let reason = bucket_error.map(|error| if may_monitor { error } else { "the bucket fails" });
+            let reason = bucket_error
+                .map(|error| if may_monitor { error } else { "requests to the bucket are failing" });
             let warning =
                 reason.map(|reason| format!("[!] {STANDBY_FAILING}: {reason}\n")).unwrap_or_default();
             text("text/plain", format!("[+] standing by\n{warning}ready\n"))
         }
         ("/readyz", Some(reason)) => {
-            let reason = if may_monitor { reason } else { "nothing can be passed on to the owner" };
+            let reason = if may_monitor { reason } else { "requests cannot be forwarded to the owner" };
             let mut response = text("text/plain", format!("[-] standing by: {reason}\nnot ready\n"));
             *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
             response
@@ -93,8 +95,12 @@ async fn proxy_to_owner(
     running: watch::Receiver<()>,
 ) -> Result<Response<Body>, Problem> {
     // The client is not authenticated yet, so the error must not reveal host names.
-    let owner_unreachable =
-        |_| Problem::new("busy", "this daemon stands by, and reaches no owner: its /readyz says why");
+    let owner_unreachable = |_| {
+        Problem::new(
+            "busy",
+            "this server is a standby and cannot reach the owner: see its /readyz for the cause",
+        )
+    };
     let (connection, _) = connect_to_owner(route, running.clone(), Port::Http, Upstream::accepted_connection)
         .await
         .map_err(owner_unreachable)?;
@@ -108,8 +114,9 @@ async fn proxy_to_owner(
         request.headers_mut().insert(FORWARDED_FOR, client);
     }
     let is_read_only = request.method().is_safe() || request.uri().path() == "/v1/query";
-    let effect = if is_read_only { "" } else { ", and a change may still appear" };
-    let owner_lost = |_| Problem::new("busy", format!("the owner has gone away before it answered{effect}"));
+    let effect = if is_read_only { "" } else { ", so the change may or may not have been applied" };
+    let owner_lost =
+        |_| Problem::new("busy", format!("the connection to the owner was lost before it responded{effect}"));
     let response = connection.send(request).await.map_err(owner_lost)?;
     Ok(end_on_shutdown(response.map(Body::new), running))
 }

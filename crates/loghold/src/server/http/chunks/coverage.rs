@@ -9,23 +9,23 @@ use serde::Serialize;
 
 use crate::operations::status::is_missing;
 
-/// The state of a part of the blocks. If several apply, the last one in this list counts.
+/// The state of a block range. If several states apply, the last one in this list wins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Part {
-    /// All of them can be read.
+    /// All blocks are available.
     Here,
-    /// None of them can be read, and none are wanted.
+    /// No block is available or requested.
     None,
-    /// Some of them can be read, and the others are not wanted.
+    /// Some blocks are available, and the others are not requested.
     Partly,
-    /// Some of them are being downloaded, or will be.
+    /// Some blocks are queued or downloading.
     Coming,
-    /// Some of them failed, or cannot be found on the disk.
+    /// Some blocks failed to download, or are missing from the disk.
     Failed,
 }
 
-/// Neighbouring blocks with the same state.
+/// Consecutive blocks with the same state.
 #[derive(Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub(crate) struct Run {
     pub(crate) start: u64,

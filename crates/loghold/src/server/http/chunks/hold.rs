@@ -77,7 +77,7 @@ pub(crate) struct Chunks {
 #[derive(Debug, Serialize, JsonSchema)]
 pub(crate) struct Files {
     files: Vec<FileReport>,
-    /// Blocks of the range that are not here.
+    /// Blocks in the range that are not available locally.
     gaps: Vec<BlocksReport>,
 }
 
@@ -94,9 +94,9 @@ pub(crate) struct Leased {
 
 #[derive(Debug, Serialize, JsonSchema)]
 pub(crate) struct Assigned {
-    /// The name of the last assignment, once all its chunks are here.
+    /// The name of the last assignment, once all of its chunks are downloaded.
     applied: Option<String>,
-    /// The number of chunks that are wanted, but not here.
+    /// The number of requested chunks that are not available yet.
     missing_chunks: usize,
 }
 
@@ -105,22 +105,22 @@ pub(crate) struct Verified {
     damaged: Vec<DamagedChunk>,
 }
 
-/// The limits of downloads. Its fields are stable.
+/// The download limits. The fields are stable.
 #[derive(Debug, Serialize, JsonSchema)]
 pub(crate) struct LimitsReport {
-    /// The most bytes per second, over all downloads.
+    /// The maximum total download rate.
     bytes_per_second_max: Option<u64>,
-    /// The most requests to sources at the same time.
+    /// The maximum number of concurrent requests to sources
     connections_max: u32,
-    /// Bytes that stay free on each disk.
+    /// The space to keep free on each disk.
     free_bytes_min: u64,
 }
 
 #[derive(Debug, Deserialize, JsonSchema)]
 pub(crate) struct CoverageParams {
-    /// A dataset: its name, or its id
+    /// A dataset name or id
     dataset: DatasetParam,
-    /// Blocks, as `0..100` without the last one, or `0..=99`
+    /// A block range: `0..100` (excluding the end) or `0..=99`
     blocks: Option<BlockRangeParam>,
     /// The number of parts to divide the blocks into
     parts: Option<IntervalsParam>,
@@ -128,26 +128,26 @@ pub(crate) struct CoverageParams {
 
 #[derive(Debug, Deserialize, JsonSchema)]
 pub(crate) struct ListChunksParams {
-    /// Only chunks of this dataset, given by its name or its id
+    /// Only chunks of this dataset, by name or id
     dataset: Option<DatasetParam>,
     /// Only chunks in this state; repeatable
     #[serde(default)]
     state: Vec<ChunkStateParam>,
     /// The `next` of the previous page
     after: Option<CursorParam>,
-    /// The most rows to return
+    /// The maximum number of chunks to return
     limit: Option<PageSizeParam>,
 }
 
 #[derive(Debug, Deserialize, JsonSchema)]
 pub(crate) struct ChunkParams {
-    /// The id of a chunk, or its first digits
+    /// A chunk id or id prefix
     id: ChunkIdParam,
 }
 
 #[derive(Debug, Deserialize, JsonSchema)]
 pub(crate) struct FindParams {
-    /// A dataset: its name, or its id
+    /// A dataset name or id
     dataset: DatasetParam,
     /// A block number
     block: BlockParam,
@@ -155,7 +155,7 @@ pub(crate) struct FindParams {
 
 #[derive(Debug, Deserialize, JsonSchema)]
 pub(crate) struct WhyParams {
-    /// A dataset: its name, or its id
+    /// A dataset name or id
     dataset: String,
     /// A block number
     block: BlockParam,
@@ -163,9 +163,9 @@ pub(crate) struct WhyParams {
 
 #[derive(Debug, Deserialize, JsonSchema)]
 pub(crate) struct FilesParams {
-    /// A dataset: its name, or its id
+    /// A dataset name or id
     dataset: DatasetParam,
-    /// Blocks, as `0..100` without the last one, or `0..=99`
+    /// A block range: `0..100` (excluding the end) or `0..=99`
     blocks: Option<BlockRangeParam>,
     /// Only files of this table; repeatable
     #[serde(default)]
@@ -174,16 +174,16 @@ pub(crate) struct FilesParams {
 
 #[derive(Debug, Deserialize, JsonSchema)]
 pub(crate) struct CreateLeaseParams {
-    /// A dataset: its name, or its id
+    /// A dataset name or id
     dataset: DatasetParam,
-    /// Blocks, as `0..100` without the last one, or `0..=99`
+    /// A block range: `0..100` (excluding the end) or `0..=99`
     blocks: Option<BlockRangeParam>,
     /// Only files of this table; repeatable
     #[serde(default)]
     table: Vec<String>,
     /// A name for the lease: 1 to 64 of a-z 0-9 . _ -
     name: Option<String>,
-    /// A note on who needs the files
+    /// A free-form note that identifies the lease holder
     owner: Option<String>,
     /// How long the lease lasts, such as 10m (the default)
     #[serde(rename = "for")]
@@ -213,7 +213,7 @@ pub(crate) struct AssignParams {
 
 #[derive(Debug, Deserialize, JsonSchema)]
 pub(crate) struct VerifyParams {
-    /// Only these chunks, given by their ids or first digits; repeatable. Without it, all chunks
+    /// Only these chunks, by id or id prefix; repeatable. The default is all chunks
     #[serde(default)]
     only: Vec<ChunkIdParam>,
 }
@@ -223,7 +223,7 @@ pub(crate) struct VerifyParams {
 pub(crate) struct SetLimitsParams {
     /// The total download rate, such as 10MiB/s, or `none`
     limit_rate: Option<RateParam>,
-    /// The most requests to sources at the same time
+    /// The maximum number of concurrent requests to sources
     connections: Option<ConnectionsParam>,
     /// Space to keep free on each disk, such as 10GiB
     keep_free: Option<SizeParam>,
@@ -236,7 +236,7 @@ fn run_operation<O: Operation>(call: &RequestContext, operation: &O) -> CommandR
 }
 
 pub(crate) fn fleet(call: &RequestContext, _: NoParams) -> Result<Json<FleetReport>, Problem> {
-    let detail = "this worker is in no fleet: `loghold serve --fleet URL` joins one";
+    let detail = "this server is not part of a fleet: join one with `loghold serve --fleet URL`";
     let fleet = call.reloadable.worker.fleet.as_ref().ok_or_else(|| Problem::new("no_fleet", detail))?;
     Ok(Json(report(fleet)?))
 }
@@ -334,7 +334,9 @@ fn find_files(
     let selection = FileSelection::find(hold, FileQuery { dataset: &dataset.0, blocks, tables: table })?;
     let count = selection.files.len();
     if count > FILES_MAX {
-        return Err(Problem::invalid(format!("these are {count} files: ask for {FILES_MAX} at the most")));
+        return Err(Problem::invalid(format!(
+            "the request matches {count} files, but the limit is {FILES_MAX}"
+        )));
     }
     Ok(selection)
 }
@@ -391,9 +393,7 @@ pub(crate) async fn assign(
     ensure_plain_body(&headers)?;
     let (body, reservation) = body::read(&api.body_pool, &headers, body, INPUT_BYTES_MAX).await?;
     if body.trim_ascii().is_empty() {
-        return Err(Problem::invalid(
-            "the request has no descriptors: `[]` wants nothing, and removes all chunks",
-        ));
+        return Err(Problem::invalid("the request has no descriptors: to delete all chunks, send `[]`"));
     }
     blocking(move || {
         let Worker { hold, pending_downloads: wishes, .. } = &*now.worker;
@@ -413,7 +413,7 @@ pub(crate) async fn assign(
             .map_err(CommandError::from)?;
         // Persist the descriptors of chunks that are still to be downloaded, so that the downloads resume after a
         // restart. Prune those of chunks that are no longer wanted.
-        let io_error = |error| CommandError::io("noting what is asked for", &error);
+        let io_error = |error| CommandError::io("saving the requested chunks", &error);
         wishes.add(&descriptors).map_err(io_error)?;
         wishes.prune(hold).map_err(io_error)?;
         Ok(Json(Assigned::of(hold)))

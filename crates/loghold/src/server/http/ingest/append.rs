@@ -28,13 +28,15 @@ pub(crate) struct AppendParams {
     /// The type of the records
     #[serde(rename = "type")]
     type_no: Option<RecordTypeParam>,
-    /// Answer when the records are safe: `disk` from a power cut (the default), `os` from the end of the program; `memory` means `os`
+    /// What the records survive once acknowledged: a power failure with `disk` (the default), a process crash with
+    /// `os`; `memory` is an alias of `os`
     durability: Option<DurabilityParam>,
-    /// Append only if this is the last record, given by its id or its `at`, even if it was trimmed; 0: if there has been none
+    /// Append only if this is the last record, even a trimmed one, by id or `at`; 0 means that the log has never had a
+    /// record
     behind: Option<RecordParam>,
-    /// Make a record of each element of the array at this path, such as Records, data.items or `streams[].values`
+    /// Append one record per element of the array at this path, such as Records, data.items or `streams[].values`
     each: Option<EachParam>,
-    /// The status of a success, for clients that take 201 for an error; 204 has no body
+    /// The success status code, for clients that treat 201 as an error; 204 has no body
     status: Option<SuccessStatusParam>,
 }
 
@@ -138,7 +140,7 @@ async fn wrap_in_envelope(
 ) -> Result<Append, Problem> {
     if append.type_no != 0 {
         return Err(Problem::invalid(
-            "a record has either a type or the headers of its event: leave the parameter type out",
+            "a record cannot have both a type and event headers: omit the parameter type",
         ));
     }
     let envelope = event.envelope();
@@ -147,7 +149,7 @@ async fn wrap_in_envelope(
         let limit = CONVERTED_BYTES_MAX >> 20;
         return Err(Problem::new(
             "too_large",
-            format!("the records have more than {limit} MiB, because each repeats the headers"),
+            format!("the records exceed {limit} MiB, because each one repeats the headers"),
         ));
     }
     api.body_pool.grow(reservation, reservation.bytes() + 2 * (bytes - append.body.len())).await?;

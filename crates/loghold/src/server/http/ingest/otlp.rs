@@ -51,7 +51,7 @@ pub(crate) async fn export_grpc(mut call: RequestContext, signal: Signal) -> Res
         if is_compressed {
             let encoding = single_header(&call.headers, "grpc-encoding")?.map(str::to_ascii_lowercase);
             let compression = Compression::parse(encoding.as_slice())?.ok_or_else(|| {
-                Problem::invalid("the message is compressed, but grpc-encoding does not say how")
+                Problem::invalid("the message is compressed, but grpc-encoding names no compression")
             })?;
             let bytes_max = bytes_max(&call);
             message =

@@ -13,7 +13,7 @@ pub(crate) fn write(
 ) -> fmt::Result {
     writer.write(&[(
         "memory_budget",
-        "The memory that the daemon may take, as `--memory` says",
+        "The memory budget, as set by `--memory`",
         BYTES,
         &gauge(budget.bytes),
     )])?;
@@ -22,21 +22,21 @@ pub(crate) fn write(
         |value: fn(&MemoryPool) -> usize| pools().map(move |(name, pool)| (name, value(pool) as u64));
     writer.gauges(
         "memory_room",
-        "The part of the budget for one use",
+        "Size of each pool in the memory budget",
         BYTES,
         "use",
         per_pool(MemoryPool::capacity_bytes),
     )?;
     writer.gauges(
         "memory_reserved",
-        "What is reserved of that part",
+        "Memory reserved from each pool",
         BYTES,
         "use",
         per_pool(MemoryPool::reserved_bytes),
     )?;
     writer.gauges(
         "memory_waiting",
-        "Requests and jobs that wait for memory",
+        "Requests and jobs waiting for memory",
         None,
         "use",
         per_pool(MemoryPool::waiters),

@@ -261,7 +261,7 @@ impl Collector for MetricsSnapshot {
 
 impl MetricsSnapshot {
     fn write_rejections(&self, writer: &mut MetricsWriter<'_>) -> fmt::Result {
-        let help = "Appends that were refused for any reason, by HTTP or Kafka's protocol, with the name of their token";
+        let help = "Appends rejected for any reason over HTTP or the Kafka protocol, by token name";
         let mut metric = writer.0.encode_descriptor("refused_appends", help, None, MetricType::Counter)?;
         self.rejections.iter().try_for_each(|(RejectionKey { stream, token, reason }, rejected)| {
             let labels = [("stream", stream.as_str()), ("token", token), ("reason", reason)];
@@ -270,13 +270,14 @@ impl MetricsSnapshot {
     }
 
     fn write_queries(&self, writer: &mut MetricsWriter<'_>) -> fmt::Result {
-        let help = "Clients that are logged in on the PostgreSQL port";
+        let help = "Authenticated clients on the PostgreSQL port";
         writer.write(&[("postgres_connections", help, None, &gauge(self.postgres_connections))])?;
         let help = "SQL queries that are running or queued";
         writer.gauges("queries_in_progress", help, None, "state", self.query_states.iter().copied())?;
-        let help = "SQL engine processes that were started";
+        let help = "SQL engine processes started";
         writer.write(&[("query_engines_started", help, None, &counter(self.query_engines_started))])?;
-        let help = "SQL queries that were answered, wrong, beyond a limit, failed, or left by their clients";
+        let help =
+            "SQL queries by outcome: successful, invalid, over a limit, failed, or abandoned by the client";
         let mut metric = writer.0.encode_descriptor("queries", help, None, MetricType::Counter)?;
         self.queries.iter().try_for_each(|(outcome, total)| {
             counter(*total).encode(metric.encode_family(&[("outcome", *outcome)])?)
@@ -285,8 +286,7 @@ impl MetricsSnapshot {
 
     fn write_hold(&self, writer: &mut MetricsWriter<'_>) -> fmt::Result {
         let totals = &self.totals;
-        let mut build =
-            writer.0.encode_descriptor("build", "The version of the program", None, MetricType::Info)?;
+        let mut build = writer.0.encode_descriptor("build", "The Loghold version", None, MetricType::Info)?;
         build.encode_info(&[("version", env!("CARGO_PKG_VERSION"))])?;
         let states = [
             ("ready", totals.ready),
@@ -299,34 +299,24 @@ impl MetricsSnapshot {
         ];
         writer.gauges("chunks", "Chunks by state", None, "state", states)?;
         let sum = |value: fn(&SourceStatus) -> u64| self.sources.iter().map(value).sum();
-        let resting = "Sources that get no requests for now, because they failed";
+        let resting = "Sources that are temporarily paused after failures";
         let resting_now = sum(|source| source.closed_for.is_some().into());
         writer.write(&[
-            ("chunk", "Bytes of chunks that can be read", BYTES, &gauge(totals.ready_bytes)),
+            ("chunk", "Size of the readable local chunks", BYTES, &gauge(totals.ready_bytes)),
             ("fetched", "Bytes received from sources", BYTES, &counter(totals.fetched_bytes)),
-            ("chunks_published", "Chunks that arrived", None, &counter(totals.published)),
-            ("chunks_removed", "Chunks that were removed", None, &counter(totals.removed)),
-            ("chunks_damaged", "Chunks that were found damaged", None, &counter(totals.damaged)),
-            ("download_failures", "Failed attempts to download", None, &counter(totals.failures)),
-            ("panics", "Tasks that crashed because of a bug in the program", None, &counter(totals.panics)),
+            ("chunks_published", "Chunks downloaded", None, &counter(totals.published)),
+            ("chunks_removed", "Chunks deleted", None, &counter(totals.removed)),
+            ("chunks_damaged", "Chunks found to be corrupt", None, &counter(totals.damaged)),
+            ("download_failures", "Failed download attempts", None, &counter(totals.failures)),
+            ("panics", "Tasks that panicked because of a bug", None, &counter(totals.panics)),
             ("requests_open", "Open requests to sources", None, &gauge(totals.connections)),
-            (
-                "requests",
-                "Requests to sources that succeeded",
-                None,
-                &counter(sum(|source| source.successes)),
-            ),
-            (
-                "request_failures",
-                "Requests to sources that failed",
-                None,
-                &counter(sum(|source| source.failures)),
-            ),
+            ("requests", "Successful requests to sources", None, &counter(sum(|source| source.successes))),
+            ("request_failures", "Failed requests to sources", None, &counter(sum(|source| source.failures))),
             ("sources_resting", resting, None, &gauge(resting_now)),
         ])?;
         let sources = self.sources.iter().take(SOURCES_MAX);
         let ago = sources.filter_map(|source| Some((&source.source, source.answered_ago?.as_secs())));
-        writer.gauges("source_answered", "Time since a source last answered", SECONDS, "source", ago)?;
+        writer.gauges("source_answered", "Time since a source last responded", SECONDS, "source", ago)?;
         writer.write(&[("leases", "Active leases", None, &gauge(self.leases as u64))])
     }
 
@@ -347,20 +337,20 @@ impl MetricsSnapshot {
     /// Writes the lag of each consumer, sealer and follower, in records and in seconds.
     fn write_lags(&self, writer: &mut MetricsWriter<'_>) -> fmt::Result {
         let consumers = self.consumers.iter();
-        let help =
-            "Records that wait for a consumer; if there are many consumers, only for those with the most";
+        let help = "Consumer lag in records; with many consumers, only for those with the highest lag";
         let lags = consumers.clone().map(|consumer| (&consumer.name, consumer.lag));
         writer.gauges("log_consumer_lag", help, None, "consumer", lags)?;
-        let help = "How long the oldest unread record has waited for a consumer";
+        let help = "Age of a consumer's oldest unread record";
         let waits = consumers.map(|consumer| (&consumer.name, consumer.lag_ms.unwrap_or_default() / 1000));
         writer.gauges("log_consumer_wait", help, SECONDS, "consumer", waits)?;
         let sealers = self.sealers.iter();
         let lags = sealers.clone().map(|backlog| (&backlog.dataset, backlog.records));
-        writer.gauges("sealer_lag", "Records that wait for a sealer", None, "dataset", lags)?;
-        let help = "How long the oldest unsealed record has waited for a sealer";
+        writer.gauges("sealer_lag", "Sealer lag in records", None, "dataset", lags)?;
+        let help = "Age of the oldest unsealed record";
         let waits = sealers.clone().map(|backlog| (&backlog.dataset, backlog.age.as_secs()));
         writer.gauges("sealer_wait", help, SECONDS, "dataset", waits)?;
-        let help = "Values of a table that shapes itself which are in no column, but in `_rest` or `_raw`";
+        let help = "Misfits: values of a table with an inferred schema that are stored in `_rest` or `_raw` \
+            instead of a column";
         let misfits = sealers.clone().map(|backlog| (&backlog.dataset, backlog.misfits));
         writer.gauges("misfits", help, None, "dataset", misfits)?;
         let rejected = sealers.map(|backlog| (&backlog.dataset, backlog.rejected));
@@ -371,17 +361,18 @@ impl MetricsSnapshot {
             "dataset",
             rejected,
         )?;
-        let help = "Bytes of the files that only this process has: of unsealed records, and of snapshots";
+        let help = "Size of the temporary files for unsealed records and snapshots, which exist only in \
+            this process";
         let scratch = [("memory", self.scratch_memory_bytes), ("disk", self.scratch_disk_bytes)];
         writer.gauges("snapshot", help, BYTES, "place", scratch)?;
         let followers = self.followers.iter();
         let help = "Records that are sealed in a store, but not yet downloaded by its follower";
         let lags = followers.clone().map(|(store, lag)| (store, lag.records));
         writer.gauges("follower_lag", help, None, "store", lags)?;
-        let help = "How long sealed records have been missing at a follower";
+        let help = "Age of a follower's download backlog";
         let waits = followers.clone().map(|(store, lag)| (store, lag.lasts.as_secs()));
         writer.gauges("follower_wait", help, SECONDS, "store", waits)?;
-        let help = "Time since a store last answered its follower";
+        let help = "Time since a store last responded to its follower";
         let ago = followers.map(|(store, lag)| (store, lag.answered_ago.as_secs()));
         writer.gauges("follower_store_answered", help, SECONDS, "store", ago)
     }
@@ -392,10 +383,11 @@ impl MetricsSnapshot {
         let Some(Outlook { survey, quiet_for, .. }) = &self.fleet else { return Ok(()) };
         let alive = survey.workers.saturating_sub(survey.workers_silent + survey.workers_lost);
         let states = [("here", alive), ("silent", survey.workers_silent), ("lost", survey.workers_lost)];
-        writer.gauges("fleet_workers", "Workers of the fleet by state", None, "state", states)?;
+        writer.gauges("fleet_workers", "Fleet workers by state", None, "state", states)?;
         let missing = "Copies of chunks that no reachable worker has";
-        let sharing = "Copies in the same rack as another copy of their chunk, although there are more racks";
-        let quiet = "Time since a planner last looked at the fleet";
+        let sharing =
+            "Copies that share a rack with another copy of the same chunk, although other racks exist";
+        let quiet = "Time since a planner last checked the fleet";
         writer.write(&[
             ("fleet_copies_missing", missing, None, &gauge(survey.copies_missing)),
             ("fleet_copies_sharing", sharing, None, &gauge(survey.copies_sharing)),
@@ -407,25 +399,19 @@ impl MetricsSnapshot {
     /// single log.
     fn write_traffic(&self, writer: &mut MetricsWriter<'_>) -> fmt::Result {
         if let Some(cache) = &self.cache {
-            let local = "Bytes that engines were sent from local disks";
-            let source = "Bytes that were downloaded from buckets";
-            let from_memory =
-                "Requests that were answered from earlier answers, while a bucket did not answer";
+            let local = "Bytes served to engines from local disks";
+            let source = "Bytes downloaded from buckets";
+            let from_memory = "Requests served from stale cache entries while a bucket was unreachable";
             writer.write(&[
                 ("cache", "Bytes of objects in the cache", BYTES, &gauge(cache.held_bytes)),
-                (
-                    "cache_disk",
-                    "Bytes that the files of these objects take on the disk",
-                    BYTES,
-                    &gauge(cache.disk_bytes),
-                ),
+                ("cache_disk", "Disk space used by the cached objects", BYTES, &gauge(cache.disk_bytes)),
                 ("cache_local", local, BYTES, &counter(cache.local_bytes)),
                 ("cache_source", source, BYTES, &counter(cache.source_bytes)),
                 ("answers_from_memory", from_memory, None, &counter(self.stale_responses)),
             ])?;
         }
         if let Some(endpoint) = &self.endpoint {
-            let help = "Answers to engines, by bucket and class of status";
+            let help = "S3 responses to engines, by bucket and status class";
             let mut metric = writer.0.encode_descriptor("s3_answers", help, None, MetricType::Counter)?;
             for (bucket, counts) in endpoint.responses().read() {
                 for (class, responses) in ["2xx", "3xx", "4xx", "5xx"].into_iter().zip(counts) {
@@ -435,7 +421,7 @@ impl MetricsSnapshot {
             }
         }
         if self.endpoint.is_some() {
-            let help = "Answers of the catalog, by class of status";
+            let help = "Catalog responses, by status class";
             let mut metric =
                 writer.0.encode_descriptor("catalog_answers", help, None, MetricType::Counter)?;
             for (class, responses) in ["2xx", "4xx", "5xx"].into_iter().zip(self.catalog_responses) {
@@ -445,14 +431,14 @@ impl MetricsSnapshot {
         if let Some(rejected) = self.appends_rejected {
             writer.write(&[(
                 "log_appends_refused",
-                "Appends that the log has not taken",
+                "Appends rejected by the log",
                 None,
                 &counter(rejected),
             )])?;
         }
         let mut write_latencies = |name: &str, histogram: &LatencyHistogram| {
             let LatencySnapshot { buckets, sum_micros } = histogram.snapshot();
-            writer.histogram(name, "Time until an answer begins", &buckets, sum_micros)
+            writer.histogram(name, "Latency until a response starts", &buckets, sum_micros)
         };
         if let Some(endpoint) = &self.endpoint {
             write_latencies("s3_answer", &endpoint.latencies())?;
@@ -461,15 +447,15 @@ impl MetricsSnapshot {
         if let Some(free) = self.log_free_bytes {
             writer.write(&[(
                 "log_disk_free",
-                "Free bytes on the disk of the log, or on that of the named streams",
+                "Free bytes on the disk of the log or the named streams",
                 BYTES,
                 &gauge(free),
             )])?;
         }
         if let Some(log) = &self.log {
             writer.write(&[
-                ("log_records", "Records that were appended", None, &counter(log.records)),
-                ("log", "Bytes of records that were appended", BYTES, &counter(log.bytes)),
+                ("log_records", "Records appended", None, &counter(log.records)),
+                ("log", "Bytes of records appended", BYTES, &counter(log.bytes)),
             ])?;
         }
         Ok(())
@@ -492,13 +478,8 @@ impl MetricsSnapshot {
                 *sum += count;
             }
         }
-        writer.histogram(
-            "log_sync",
-            "Duration of a sync to the disk",
-            &total.syncs_by_time,
-            total.sync_micros,
-        )?;
-        let help = "Delay from the end of a sync until a waiting thread continues";
+        writer.histogram("log_sync", "Duration of fsync calls", &total.syncs_by_time, total.sync_micros)?;
+        let help = "Delay from the end of an fsync until a waiting thread resumes";
         writer.histogram("log_wake", help, &total.wakes_by_time, total.wake_micros)
     }
 }

@@ -46,7 +46,7 @@ pub(crate) struct Sealing {
 
 #[derive(Debug, Serialize, JsonSchema)]
 pub(crate) struct SealingOf {
-    /// The name of its stream. The sealer of a plan has none.
+    /// The sealer's stream; absent for the sealer of a plan.
     #[serde(skip_serializing_if = "Option::is_none")]
     stream: Option<String>,
     state: Option<SealProgressReport>,
@@ -54,24 +54,23 @@ pub(crate) struct SealingOf {
     problem: Option<String>,
 }
 
-/// Everything that the status page shows. Its fields are stable.
+/// The data that the web UI shows. The fields are stable.
 #[derive(Debug, Serialize, JsonSchema)]
 pub(crate) struct Overview {
     version: &'static str,
-    /// When the program was started.
+    /// When the server started.
     began_unix_ms: u64,
     unix_ms: u64,
     status: StatusReport,
-    /// Whether the daemon has a directory for named streams. `/v1/streams` lists them.
+    /// Whether the server has named streams. `/v1/streams` lists them.
     has_streams: bool,
-    /// The tables that plans make of logs.
+    /// The tables that plans define for logs.
     tables: Vec<PlannedTable>,
-    /// The address for engines.
+    /// The catalog and S3 address.
     engines: Option<String>,
     /// Bytes of chunks that were downloaded from sources since the start.
     fetched_bytes: u64,
-    /// For each data directory, the time until its disk is full if it continues to fill as in the last hour;
-    /// null if it does not fill.
+    /// For each data directory, the time until its disk is full at the last hour's rate; null if usage is not growing.
     full_in_ms: Vec<Option<u64>>,
     cache: Option<CacheReport>,
     /// Counts of the responses to engines since the start.
@@ -87,7 +86,7 @@ pub(crate) struct Overview {
 pub(crate) struct BucketReport {
     name: String,
     answered: u64,
-    /// Requests with a mistake of the client, such as for an object that does not exist.
+    /// Requests that failed with a client error, such as for an object that does not exist.
     refused: u64,
     failed: u64,
 }
@@ -109,11 +108,11 @@ impl BucketReport {
 pub(crate) struct CacheReport {
     /// Bytes in the cache.
     held_bytes: u64,
-    /// Bytes that the files of these objects take on the disk. This is what the limit counts.
+    /// The disk space used by the cached objects. The size limit applies to this value.
     disk_bytes: u64,
-    /// The most bytes that the cache may have.
+    /// The cache size limit.
     held_bytes_max: u64,
-    /// Bytes that engines were sent from local disks since the start.
+    /// Bytes served to engines from local disks since the start.
     local_bytes: u64,
     /// Bytes that were downloaded from buckets since the start.
     source_bytes: u64,
@@ -121,14 +120,14 @@ pub(crate) struct CacheReport {
 
 #[derive(Debug, Deserialize, JsonSchema)]
 pub(crate) struct EventsParams {
-    /// Send the whole state, as in `/v1/overview`, once a second
+    /// Send the full state, as in `/v1/overview`, once per second
     overview: Option<BoolParam>,
 }
 
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) struct SealingParams {
-    /// Leave out the named streams, each of which takes some requests to the store
+    /// Omit the named streams, each of which costs several requests to the store
     only_plans: Option<BoolParam>,
 }
 
@@ -215,7 +214,7 @@ pub(crate) fn events(call: &RequestContext, params: EventsParams) -> Result<Resp
     let api = &call.api;
     let with_overview = is_on(params.overview.as_ref());
     let after =
-        parse_header(&call.headers, LAST_EVENT_ID, |id| EventId::parse(id).ok_or("no event has such an id"))?;
+        parse_header(&call.headers, LAST_EVENT_ID, |id| EventId::parse(id).ok_or("the event id is invalid"))?;
     let permit = api.event_streams.try_acquire()?;
     if !call.sender.permissions.allows_all(Scope::Read) {
         // Events of the hold (chunk cache) need read access to all streams. A token for only some streams gets just the

@@ -101,7 +101,7 @@ struct Check {
 /// Returns the readiness checks of the hold (the chunk cache). A full disk and a failing source do not fail readiness,
 /// because queries can still read the local chunks.
 fn checks(is_scanned: bool, dirs: &[DataDirStatus], unmounted: &[AwayDir]) -> Vec<Check> {
-    let scanning = (!is_scanned).then(|| "the data directories are still looked through".to_owned());
+    let scanning = (!is_scanned).then(|| "the data directories are still being scanned".to_owned());
     let mut checks = vec![Check { name: "chunks are known".to_owned(), failure: scanning }];
     for dir in dirs {
         let failure = if dir.until_restart { dir.paused.clone() } else { None };

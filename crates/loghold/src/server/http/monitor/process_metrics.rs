@@ -27,12 +27,12 @@ impl Collector for ProcessMetrics {
         let ticks = |field| ticks(&stat, field);
         if let Some((user, system)) = ticks(14).zip(ticks(15)) {
             let cpu = ConstCounter::new((user + system) / TICKS_PER_SECOND);
-            writer.write(&[("cpu", "Processor time", SECONDS, &cpu)])?;
+            writer.write(&[("cpu", "CPU time", SECONDS, &cpu)])?;
         }
         let booted =
             system_stat.lines().find_map(|line| line.strip_prefix("btime ")?.trim().parse::<f64>().ok());
         if let Some((booted, started)) = booted.zip(ticks(22)) {
-            let help = "When the program was started, in seconds since 1970";
+            let help = "Process start time, in seconds since the Unix epoch";
             writer.write(&[(
                 "start_time",
                 help,
@@ -46,10 +46,10 @@ impl Collector for ProcessMetrics {
         };
         if let Some((resident, anonymous)) = bytes("VmRSS:").zip(bytes("RssAnon:")) {
             writer.write(&[
-                ("resident_memory", "Memory in use", BYTES, &resident),
+                ("resident_memory", "Resident memory", BYTES, &resident),
                 (
                     "resident_memory_anon",
-                    "The part of it that is no page cache; `--memory` bounds it",
+                    "Resident memory excluding the page cache; `--memory` applies to this value",
                     BYTES,
                     &anonymous,
                 ),

@@ -13,31 +13,34 @@ use crate::server::http::monitor::metrics::MetricsSnapshot;
 use crate::server::http::monitor::stream_metrics::StreamMetrics;
 
 const SETTINGS: &str = "\
-# Settings of `loghold serve`
+# Server configuration
 
-Each setting is an option, and a key of [the file of settings](../service.md#put-the-settings-into-a-file), except for
-`config` and `take-over`. The directory of the streams is the argument DIR, and the key `dir`. This page is made from the code.
+Each setting is a `loghold serve` option and, except for `config` and `take-over`, a key in the \
+[configuration file](../service.md#configuration-file).
+The data directory for streams is the argument DIR, or the key `dir`. This page is generated from the code.
 
-| option or key | variable | default | meaning |
+| option or key | environment variable | default | description |
 |---|---|---|---|
 ";
 
 const METRICS: &str = "\
-# Metrics
+# Prometheus metrics
 
-[The daemon serves these](../service.md#watch-it) at `/metrics`, and adds `_total` to the names of counters. For a
-named stream, the label `dataset` has the stream's name. This page is made from the code.
+The server exposes these [metrics](../service.md#monitoring) at `/metrics`. Counter names have the suffix \
+`_total`.
+For a named stream, the label `dataset` is the stream name. This page is generated from the code.
 
-| name | kind | meaning |
+| name | type | description |
 |---|---|---|
 ";
 
 const ERROR_CODES_PAGE: &str = "\
-# Codes of refusals over HTTP
+# HTTP error codes
 
-Each error of [the HTTP API](http.md) has one of these in its field `code`. This page is made from the code.
+Each error response of the [HTTP API](http.md) has one of these values in its `code` field.
+This page is generated from the code.
 
-| code | status | meaning |
+| code | status | description |
 |---|---|---|
 ";
 

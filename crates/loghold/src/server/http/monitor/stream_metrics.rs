@@ -13,7 +13,7 @@ use crate::health::condition::HealthCondition;
 use crate::server::http::monitor::metrics::{BYTES, MetricsWriter, SECONDS, counter, gauge};
 
 pub(crate) const STANDBY_HELP: &str =
-    "1 while the daemon stands by; its only other metric then is the condition `standby_failing`";
+    "1 while the server is a standby; its only other metric is then the condition `standby_failing`";
 
 #[derive(Debug, Default)]
 pub(crate) struct StreamMetrics {
@@ -54,7 +54,7 @@ impl StreamMetrics {
     }
 
     pub(crate) fn write(&self, writer: &mut MetricsWriter<'_>) -> fmt::Result {
-        let help = "How long the oldest change has waited that is not in the bucket";
+        let help = "Replication lag: age of the oldest change that is not in the bucket";
         writer.write(&[
             ("journal_behind", help, SECONDS, &gauge(self.journal_lag.as_secs())),
             ("standby", STANDBY_HELP, None, &gauge(0)),
@@ -68,15 +68,15 @@ impl StreamMetrics {
         writer.gauges("stream_rows", "Rows in the table of a named stream", None, "stream", rows)?;
         let with_table = self.streams.iter().filter(|stream| stream.stats.rows.is_some());
         let bytes = with_table.map(|stream| (&stream.name, stream.stats.bytes));
-        let help = "Bytes of the files of a named stream's table";
+        let help = "Size of a named stream's table files";
         writer.gauges("stream", help, BYTES, "stream", bytes)?;
-        let help = "Records that were appended to a named stream";
+        let help = "Records appended to a named stream";
         self.write_counters(writer, "stream_records", help, |stream| stream.stats.appended)?;
-        let help = "Appends that the log of a named stream has not taken";
+        let help = "Appends rejected by the log of a named stream";
         self.write_counters(writer, "stream_appends_refused", help, |stream| stream.rejected_appends)?;
-        let help = "Records that wait for a consumer of a named stream; only for its ten slowest";
+        let help = "Consumer lag in records, for the ten slowest consumers of a named stream";
         self.write_consumers(writer, "stream_consumer_lag", help, None, |consumer| consumer.status.lag)?;
-        let help = "How long the oldest unread record has waited for a consumer of a named stream";
+        let help = "Age of the oldest unread record, for a consumer of a named stream";
         self.write_consumers(writer, "stream_consumer_wait", help, SECONDS, |consumer| {
             consumer.lag_time.unwrap_or_default().as_secs()
         })

@@ -58,7 +58,7 @@ export class Refused extends Error {
    * @param {{ code?: string, detail?: string, hint?: string, place?: [number, number] }} problem
    */
   constructor(status, problem) {
-    super(problem.detail ?? `the daemon has answered with the status ${status}`);
+    super(problem.detail ?? `the server responded with status ${status}`);
     this.status = status;
     this.hint = problem.hint;
     this.place = problem.place;
@@ -156,7 +156,7 @@ async function* linesOf(response) {
     while (reader) {
       const { done, value } = await reader.read().catch(() => ({ done: true, value: "?" }));
       if (done && (rest || value)) {
-        throw new Error(rest.startsWith('"Loghold') ? rest.slice(1) : "the response has broken off");
+        throw new Error(rest.startsWith('"Loghold') ? rest.slice(1) : "the response is incomplete");
       }
       if (done) {
         return;

@@ -17,12 +17,12 @@ export function drawBuckets(now) {
     name,
     ...[answered, refused, failed].map(number),
   ]);
-  showTable("#cache", ["Bucket", "Answered", "Refused", "Failed"], rows);
+  showTable("#cache", ["Bucket", "Succeeded", "Client errors", "Server errors"], rows);
   if (now.cache) {
     const { local_bytes: local, source_bytes: source, disk_bytes: held, held_bytes_max: most } = now.cache;
     const share = local + source ? ` (${Math.round((100 * local) / (local + source))} %)` : "";
-    write("#cache p", `Engines were given ${bytes(local)} from here${share}, and ${bytes(source)} came from buckets.`);
-    const meter = element("meter", { "aria-label": "Kept bytes", max: most, value: held });
-    put(find("#cache .rows"), [element("div", {}, meter, `${bytes(held)} of ${bytes(most)} kept`)]);
+    write("#cache p", `Served ${bytes(local)} from the cache${share}, and downloaded ${bytes(source)} from buckets.`);
+    const meter = element("meter", { "aria-label": "Cache size", max: most, value: held });
+    put(find("#cache .rows"), [element("div", {}, meter, `${bytes(held)} of ${bytes(most)} used`)]);
   }
 }

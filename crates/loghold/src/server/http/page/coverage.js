@@ -19,11 +19,11 @@ const SHAPES = /** @type {Record<string, [number, number]>} */ ({
 });
 
 const MEANINGS = /** @type {Record<string, string>} */ ({
-  here: "can be read",
-  partly: "some can be read",
-  coming: "on their way",
-  failed: "failed or away",
-  none: "not wanted here",
+  here: "available",
+  partly: "partly available",
+  coming: "downloading",
+  failed: "failed or missing",
+  none: "not requested",
 });
 
 export class Band {
@@ -97,7 +97,7 @@ export class Band {
     this.words.textContent = run
       ? `${range(run)}: ${MEANINGS[run.part]}`
       : `${range(this.blocks)}: ${[...parts].join(", ")}`;
-    this.button.setAttribute("aria-label", `Look closer at blocks ${range(this.blocks)}`);
+    this.button.setAttribute("aria-label", `Zoom in on blocks ${range(this.blocks)}`);
   }
 
   /** @param {MouseEvent} event */

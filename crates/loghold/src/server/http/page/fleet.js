@@ -12,7 +12,7 @@ export async function drawFleet() {
     worker.state,
     `${time(worker.last_sign_ms)} ago`,
     counted(worker.chunks, "chunk"),
-    worker.chunks_missing ? counted(worker.chunks_missing, "chunk") : "nothing",
+    worker.chunks_missing ? counted(worker.chunks_missing, "chunk") : "none",
     bytes(worker.stored_bytes),
     worker.free_bytes === null ? "" : bytes(worker.free_bytes),
     worker.rack ?? "",
@@ -23,7 +23,18 @@ export async function drawFleet() {
     "#fleet p",
     fleet.plan ? fleetInWords(fleet) : "No chunk is placed yet. Start loghold fleet run on any machine.",
   );
-  const headings = ["Worker", "State", "Last sign", "Share", "Missing", "Has", "Free", "Rack", "Address", "Needs care"];
+  const headings = [
+    "Worker",
+    "State",
+    "Heartbeat",
+    "Assigned",
+    "Missing",
+    "Stored",
+    "Free",
+    "Rack",
+    "Address",
+    "Conditions",
+  ];
   showTable("#fleet", headings, rows);
 }
 
@@ -31,10 +42,10 @@ export async function drawFleet() {
 function fleetInWords({ plan, copies_missing, copies_short, copies_sharing, planner }) {
   const facts = [
     copies_missing && `${counted(copies_missing, "copy", "copies")} missing`,
-    copies_short && `no room for ${number(copies_short)} of them`,
-    copies_sharing && `${counted(copies_sharing, "copy", "copies")} in the rack of another`,
+    copies_short && `no disk space for ${number(copies_short)} of them`,
+    copies_sharing && `${counted(copies_sharing, "copy", "copies")} sharing a rack`,
     planner?.is_stopped && `no planner for ${time(planner.last_look_ms)}`,
-    planner?.is_frozen && "too many workers are silent to decide anything",
+    planner?.is_frozen && "frozen because too many workers are silent",
   ];
   return [`Placement ${plan}`, ...facts.filter(Boolean)].join(", ");
 }

@@ -35,18 +35,18 @@ export function drawHold(now, before) {
   drawDisks(now);
   const sources = status.sources.map((source) => [
     source.source,
-    source.closed_for_ms ? `left alone for ${time(source.closed_for_ms)}` : counted(source.connections, "request"),
-    `${number(source.successes)} right, ${number(source.failures)} failed`,
+    source.closed_for_ms ? `paused for ${time(source.closed_for_ms)}` : counted(source.connections, "request"),
+    `${number(source.successes)} succeeded, ${number(source.failures)} failed`,
     source.last_error ?? "",
   ]);
-  showTable("#sources", ["Source", "Now", "Since the start", "Last failure"], sources);
+  showTable("#sources", ["Source", "State", "Requests since start", "Last failure"], sources);
   const leases = now.leases.map((lease) => [
     lease.name,
     lease.owner,
     time(lease.ends_in_ms),
-    counted(lease.chunks, "chunk") + (lease.held_back_bytes ? `, holds back ${bytes(lease.held_back_bytes)}` : ""),
+    counted(lease.chunks, "chunk") + (lease.held_back_bytes ? `, delays deleting ${bytes(lease.held_back_bytes)}` : ""),
   ]);
-  showTable("#leases", ["Lease", "Of", "Ends in", "Holds"], leases);
+  showTable("#leases", ["Lease", "Owner", "Expires in", "Protects"], leases);
 }
 
 /** @param {import("./api.js").Status} status */
@@ -82,7 +82,7 @@ function drawBlocks(status) {
     put(find("#datasets"), bandsShown);
   }
   const hidden = names.size - shown.length;
-  const none = names.size ? "" : "No chunk is here, and none is wanted.";
+  const none = names.size ? "" : "No chunks are stored or requested.";
   write("#blocks .more", hidden ? `${counted(hidden, "more dataset")}` : none);
 }
 
@@ -95,10 +95,10 @@ function drawMissing(status) {
       element("span", { title: chunk.dataset_id }, called(chunk)),
       range(chunk.block_range),
       chunk.state,
-      chunk.last_error ?? (chunk.state === "away" ? "its files cannot be found" : "waits for its turn"),
+      chunk.last_error ?? (chunk.state === "away" ? "its files cannot be found" : "queued"),
       chunk.next_try_ms === null ? "" : `in ${time(chunk.next_try_ms)}`,
     ]);
-  showTable("#missing", ["Dataset", "Blocks", "State", "Why", "Next try"], rows);
+  showTable("#missing", ["Dataset", "Blocks", "State", "Reason", "Next retry"], rows);
   const hidden = status.missing_chunks - status.missing.length + missing.length - rows.length;
   write("#missing .more", hidden > 0 ? `${counted(hidden, "more chunk")}: loghold chunk ls` : "");
 }
@@ -166,7 +166,7 @@ export async function drawDownloads() {
   const points = rates.map((rate, at) => `L${359 - rates.length + at} ${60 - (rate / (most || 1)) * 58}`);
   const path = points.length ? `M${359 - rates.length} 60${points.join("")}L358 60Z` : "";
   document.querySelector("#traffic path")?.setAttribute("d", path);
-  const words = most ? `${bytes(rates.at(-1) ?? 0)}/s now, ${bytes(most)}/s at the most` : "Nothing was fetched.";
+  const words = most ? `${bytes(rates.at(-1) ?? 0)}/s now, ${bytes(most)}/s peak` : "No downloads.";
   document.querySelector("#traffic svg")?.setAttribute("aria-label", words);
   write("#traffic p", words);
 }

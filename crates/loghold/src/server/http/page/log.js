@@ -15,19 +15,19 @@ export function drawLog(now, before) {
     rows === null ? "not known yet" : number(rows),
     unsealed ? counted(unsealed, "record") : "nothing",
   ]);
-  showTable("#tables", ["Table", "Rows", "To be sealed in its dataset"], rows);
+  showTable("#tables", ["Table", "Rows", "Unsealed in dataset"], rows);
   write("#tables p", `Engines find these tables in the Iceberg catalog at ${now.engines}.`);
   if (log) {
     const seconds = before ? (now.unix_ms - before.unix_ms) / 1000 : 0;
     const rate = seconds > 0 ? ((log.last ?? 0) - (before?.log?.last ?? log.last ?? 0)) / seconds : 0;
     const records = log.last === null ? "No record yet" : `Records ${number(log.first ?? 0)} to ${number(log.last)}`;
-    write("#log p", `${records}, ${number(Math.max(Math.round(rate), 0))} a second`);
+    write("#log p", `${records}, ${number(Math.max(Math.round(rate), 0))} per second`);
     showConsumers("#log", log.consumers);
   }
   find("#log").hidden = log === null;
   find("#jobs").hidden = jobs.length === 0;
   /** @param {import("./api.js").Job} job */
-  const state = (job) => (job.failed_with === null ? "is running" : "has failed, and is started again after a pause");
+  const state = (job) => (job.failed_with === null ? "is running" : "has failed, and will restart after a delay");
   put(
     find("#jobs ul"),
     jobs.map((job) => element("li", {}, sentence(`${job.name} ${state(job)}`))),
@@ -45,7 +45,7 @@ export function showConsumers(section, consumers) {
     consumer.lag ? counted(consumer.lag, "record") : "nothing",
     consumer.lag_ms === null ? "" : time(consumer.lag_ms),
   ]);
-  showTable(section, ["Consumer", "Last record done", "Still to read", "Waiting for"], rows);
+  showTable(section, ["Consumer", "Position", "Lag (records)", "Lag (time)"], rows);
 }
 
 export async function drawSealing() {
@@ -57,7 +57,7 @@ export async function drawSealing() {
     shown(state?.unsealed_records ?? ""),
     String(state?.reason ?? problem),
   ]);
-  showTable("#sealing", ["State", "Sealed to block", "Records to seal", "Why"], rows);
+  showTable("#sealing", ["State", "Sealed to block", "Unsealed records", "Reason"], rows);
 }
 
 /** @param {string | number} value */

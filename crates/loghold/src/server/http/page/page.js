@@ -64,9 +64,9 @@ function drawTop() {
     drawStreams(listing, latest.status.troubles);
   }
   document.body.classList.toggle("stale", isListingOld);
-  write("#connection", isListingOld ? "the figures of the streams are old" : "live");
+  write("#connection", isListingOld ? "stream statistics are stale" : "live");
   if (isListingOld && latest.status.is_well) {
-    say("The daemon does not answer about its streams", "care");
+    say("The stream list is unavailable", "care");
   }
 }
 
@@ -103,7 +103,7 @@ const askForStream = oneAtATime(async (now) => {
   const stream = streamInAddress();
   if (stream !== null && listing) {
     await drawStream(stream, listing, now).catch(() => {
-      write("#stream-problem", "The daemon does not answer about this stream, so this view is old.");
+      write("#stream-problem", "This stream could not be refreshed, so this view is stale.");
     });
   }
 });
@@ -141,9 +141,9 @@ async function follow(signal) {
     }
     if (!signal.aborted) {
       latest = null;
-      say(`The daemon has been silent since ${heardAt.toLocaleTimeString()}`, "care");
+      say(`The server has not responded since ${heardAt.toLocaleTimeString()}`, "care");
       document.body.classList.add("stale");
-      write("#connection", "no connection: this is how it was");
+      write("#connection", "no connection: showing the last known state");
       await new Promise((resolve) => setTimeout(resolve, pause));
       pause = Math.min(pause * 2, PAUSE_MS_MAX);
     }
@@ -154,8 +154,8 @@ async function follow(signal) {
 function askForToken(refused) {
   const lock = /** @type {HTMLDialogElement} */ (find("#lock"));
   const field = /** @type {HTMLInputElement} */ (find("#token"));
-  const why = refused.status === 401 ? "The daemon does not know that token." : "That token lacks the scope read.";
-  write("#verdict", "The daemon asks for a token");
+  const why = refused.status === 401 ? "That token is invalid." : "That token lacks the scope read.";
+  write("#verdict", "Authentication required");
   write("#lock p", field.value ? why : "");
   return new Promise((resolve) => {
     lock.addEventListener("close", () => resolve(keepToken(field.value)), { once: true });

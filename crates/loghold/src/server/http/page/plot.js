@@ -32,5 +32,5 @@ export function plot(minutes) {
 export function plotInWords(minutes) {
   const all = minutes.reduce((sum, records) => sum + records, 0);
   const busiest = `The busiest minute had ${number(Math.max(...minutes))}.`;
-  return all ? `${counted(all, "record")} came. ${busiest}` : "No record came.";
+  return all ? `${counted(all, "record")} received. ${busiest}` : "No records received.";
 }

@@ -172,16 +172,16 @@ function drawFigures(stream) {
     ["Rows", stream.rows === null ? "not known" : number(stream.rows)],
     ["Rate in the last minute", rate(stream.rate)],
     ["Size in the store", bytes(stream.bytes)],
-    ["To be sealed", unsealed(stream)],
+    ["Unsealed", unsealed(stream)],
   ];
   put(
     find("#figures dl"),
     figures.map(([name, value]) => element("div", {}, element("dt", {}, name), element("dd", {}, value))),
   );
   const expires = stream.expire.length
-    ? `It keeps at most ${stream.expire.join(" and ")} of rows`
-    : "Its rows never expire";
-  write("#figures p", `Its table is ${stream.table}. ${expires}.`);
+    ? `Retention: at most ${stream.expire.join(" and ")} of rows`
+    : "Rows never expire";
+  write("#figures p", `Table: ${stream.table}. ${expires}.`);
 }
 
 /**
@@ -202,7 +202,7 @@ async function drawHour(stream, { began_unix_ms: beganMs, unix_ms: nowMs }) {
       of: rows ? of : "",
       minutes: new Map(rows?.map(([minute, records]) => [Number(minute), Number(records)])),
     };
-    lacking = rows ? "" : " The plot lacks the records from before the daemon's start.";
+    lacking = rows ? "" : " The plot omits records from before the server started.";
   }
   const minutes = stream.last_hour.map(
     (records, at) => records + ((earlier.of === of && earlier.minutes.get(first + at)) || 0),
@@ -222,7 +222,7 @@ function drawColumns({ name, columns, notes, erasing, rows: left, next }) {
     const misfits = column.misfits ? element("span", { class: "tag" }, number(column.misfits)) : "";
     return [column.name, column.type, misfits, remarks.filter(Boolean).join(", ")];
   });
-  showTable("#columns", ["Column", "Type", "Misfits", "Remarks"], rows);
+  showTable("#columns", ["Column", "Type", "Misfits", "Notes"], rows);
   const unfit = columns.filter((column) => column.misfits > 0 && left !== 0).slice(0, MISFITS_MAX);
   const findings = unfit.map(({ name: column, path, type, misfits, first_misfit: first, mend }) => {
     const values = counted(misfits, "value does", "values do");
@@ -235,7 +235,7 @@ function drawColumns({ name, columns, notes, erasing, rows: left, next }) {
     const pin = mend ? [copyable(command("stream pin", [name, path, mend]))] : [];
     return element("li", {}, element("strong", {}, what), element("p", {}, where + step), ...pin);
   });
-  const erased = erasing ? ["values of erased records are still in files that wait for their removal"] : [];
+  const erased = erasing ? ["values of erased records are still in files that are pending deletion"] : [];
   const hasLostRows = left !== null && left < next - 1 && findings.length + notes.length > 0;
   const gone = hasLostRows ? ["these counts include the rows that have expired or been erased"] : [];
   const others = [...notes, ...gone, ...erased].map((note) => element("li", {}, sentence(note)));

@@ -44,13 +44,13 @@ export function drawStreams(listing, troubles) {
     unsealed(row),
     consumers(row),
   ]);
-  showTable("#streams", ["Stream", "Rows", "Last hour", "Rate", "Size", "To be sealed", "Consumers"], rows);
+  showTable("#streams", ["Stream", "Rows", "Last hour", "Rate", "Size", "Unsealed", "Consumers"], rows);
   find("#streams").hidden = streams.length === 0;
   const hidden = found.length - shown.length;
   const more = hidden ? `Search by name to see the other ${number(hidden)}. ` : "";
   const free = listing.free_bytes === null ? "" : `, whose disk has ${bytes(listing.free_bytes)} free`;
   const places = `The tables are stored in ${listing.store}, and the logs in ${listing.dir}${free}.`;
-  write("#streams .more", (found.length ? more : "No stream has such a name. ") + places);
+  write("#streams .more", (found.length ? more : "No stream matches. ") + places);
 }
 
 /**
@@ -59,7 +59,7 @@ export function drawStreams(listing, troubles) {
  */
 function remarks(row, isAiling) {
   return [
-    ...(isAiling ? [" ", element("span", { class: "tag care" }, "needs care")] : []),
+    ...(isAiling ? [" ", element("span", { class: "tag care" }, "unhealthy")] : []),
     ...(row.misfits ? [" ", element("span", { class: "tag" }, counted(row.misfits, "misfit"))] : []),
   ];
 }
@@ -69,7 +69,7 @@ export function unsealed(row) {
   if (row.unsealed) {
     return `${counted(row.unsealed, "record")}, for ${time(row.lag_ms ?? 0)}`;
   }
-  return row.rows === null ? "not known" : "nothing";
+  return row.rows === null ? "not known" : "none";
 }
 
 /** @param {import("./api.js").StreamRow} row */
@@ -78,7 +78,7 @@ function consumers({ consumer_count: count, slowest_consumer: slowest }) {
     return "none";
   }
   if (!slowest.lag) {
-    return count === 1 ? `${slowest.name} has read all` : `${number(count)} have read all`;
+    return count === 1 ? `${slowest.name} is caught up` : `${number(count)} are caught up`;
   }
   const behind = `${slowest.name} is ${counted(slowest.lag, "record")} behind`;
   return count === 1 ? behind : `${number(count)}, of which ${behind}`;

@@ -19,9 +19,9 @@ export function drawVerdict(now, listing, stream) {
   const rank = (trouble) => (trouble.stream === stream ? 0 : trouble.stream ? 2 : 1);
   const troubles = now.status.troubles.toSorted((one, other) => rank(one) - rank(other));
   if (troubles.length) {
-    say(`${counted(troubles.length, "thing needs", "things need")} care`, "care");
+    say(counted(troubles.length, "problem"), "care");
   } else {
-    say(["All is well", ...summary(now, listing)].join(": ") + forecast(now), "well");
+    say(["Healthy", ...summary(now, listing)].join(": ") + forecast(now), "well");
   }
   find("#troubles").hidden = troubles.length === 0;
   put(find("#troubles ul"), troubles.slice(0, TROUBLES_MAX).map(card));
@@ -69,13 +69,13 @@ function summary(now, listing) {
   }
   if (isHoldUsed(now)) {
     const coming = chunks.queued + chunks.staging;
-    return [`${counted(chunks.ready, "chunk")} can be read${coming ? `, ${number(coming)} to come` : ""}`];
+    return [`${counted(chunks.ready, "chunk")} available${coming ? `, ${number(coming)} pending` : ""}`];
   }
   const buckets = usersBuckets(now).length;
   if (buckets) {
     return [`engines can read ${counted(buckets, "bucket")}`];
   }
-  return [listing ? "no record has come yet" : "the log takes records"];
+  return [listing ? "no records yet" : "the log accepts records"];
 }
 
 /** Says which disk will be full first at the current rate. @param {import("./api.js").Overview} now */
@@ -83,5 +83,5 @@ function forecast(now) {
   const times = now.full_in_ms.filter((full) => full !== null);
   const soonest = Math.min(...times);
   const dir = now.status.data_dirs[now.full_in_ms.indexOf(soonest)];
-  return dir ? `. The disk of ${dir.path ?? dir.path_url} is full in ${time(soonest)} at this rate` : "";
+  return dir ? `. The disk of ${dir.path ?? dir.path_url} will be full in ${time(soonest)} at this rate` : "";
 }

@@ -98,7 +98,7 @@ pub(crate) fn streaming_response(media_type: &'static str, body: Body) -> Respon
 /// the bytes already queued reach the socket.
 pub(crate) async fn abort_error() -> std::io::Error {
     tokio::time::sleep(std::time::Duration::from_millis(100)).await;
-    std::io::Error::other("the answer is incomplete")
+    std::io::Error::other("the response is incomplete")
 }
 
 fn with_content_type(media_type: &'static str, body: Body) -> Response<Body> {
@@ -115,10 +115,10 @@ pub(crate) struct Problem {
     pub(crate) detail: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     hint: Option<String>,
-    /// The line and the column of a fault in SQL, both from 1 on.
+    /// The line and column of a SQL error, both starting at 1.
     #[serde(skip_serializing_if = "Option::is_none")]
     place: Option<Box<(u64, u64)>>,
-    /// The methods that a path takes, for the header `Allow`.
+    /// The methods that the path supports, for the `Allow` header.
     #[serde(skip)]
     allow: Option<String>,
 }
@@ -151,11 +151,11 @@ impl Problem {
     }
 
     pub(crate) fn no_log() -> Problem {
-        Problem::new("no_log", "no log is offered here: `loghold serve --log DIR` offers one")
+        Problem::new("no_log", "this server has no single log: start it with `loghold serve --log DIR`")
     }
 
     pub(crate) fn no_streams() -> Problem {
-        Problem::new("no_stream", "this daemon has no named streams: `loghold serve DIR` has them")
+        Problem::new("no_stream", "this server has no named streams: start it with `loghold serve DIR`")
     }
 
     /// Converts a transient error into a 503, because log shippers drop their data on statuses that they do not retry.
@@ -165,7 +165,7 @@ impl Problem {
     }
 
     pub(crate) fn conflicting_parameters(first: &str, second: &str) -> Problem {
-        Problem::invalid(format!("{first} and {second} contradict each other: give only one of them"))
+        Problem::invalid(format!("{first} and {second} contradict each other: specify only one of them"))
     }
 
     /// Returns the error for an invalid request.

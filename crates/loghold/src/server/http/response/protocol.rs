@@ -127,7 +127,7 @@ impl Protocol {
                 set_header(CONTENT_TYPE, GRPC);
                 set_header(HeaderName::from_static("grpc-accept-encoding"), "identity,gzip,zstd,deflate");
                 let message = if problem.status == 404 {
-                    "only the three services of OTLP are here".to_owned()
+                    "only the three OTLP services are supported".to_owned()
                 } else {
                     problem.message()
                 };
@@ -187,7 +187,7 @@ pub(crate) fn elastic_error(problem: &Problem) -> Value {
         _ => "illegal_argument_exception",
     };
     let reason = if problem.status == 404 {
-        "Loghold only takes documents from Elasticsearch's clients".to_owned()
+        "Loghold supports only document ingestion from Elasticsearch clients".to_owned()
     } else {
         problem.message()
     };

@@ -39,11 +39,11 @@ pub(crate) fn authenticate(
         Some(_) => !(is_public && header(headers, "sec-fetch-mode") == Some("navigate")),
     };
     if is_cross_origin {
-        return Err(Problem::new("other_origin", "pages of other addresses may not ask here"));
+        return Err(Problem::new("other_origin", "cross-origin requests are not allowed"));
     }
     let Some(tokens) = tokens else {
         if !is_loopback_host(host) {
-            let detail = "only requests to localhost, 127.0.0.1 and [::1] are answered";
+            let detail = "only requests to localhost, 127.0.0.1 and [::1] are accepted";
             return Err(Problem::new("other_host", detail));
         }
         return Ok(Permissions::all());
@@ -51,7 +51,7 @@ pub(crate) fn authenticate(
     match tokens.authenticate(headers) {
         Some(permissions) => Ok(permissions),
         None if is_public => Ok(Arc::default()),
-        None => Err(Problem::new("no_token", "send the token, as `Authorization: Bearer TOKEN`")),
+        None => Err(Problem::new("no_token", "send the token as `Authorization: Bearer TOKEN`")),
     }
 }
 

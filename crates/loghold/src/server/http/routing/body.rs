@@ -70,11 +70,12 @@ async fn read_frames(
         let Some(next) = upload.read(held_pool, body.frame()).await else {
             return Err(Problem::new(
                 "too_slow",
-                "the request has taken a minute, or was too slow while others waited for its memory",
+                "the request timed out after a minute, or was too slow while other requests waited for its \
+                 memory",
             ));
         };
         let Some(frame) = next else { break };
-        let Ok(data) = frame.map_err(|_| Problem::invalid("the body ends early"))?.into_data() else {
+        let Ok(data) = frame.map_err(|_| Problem::invalid("the body is incomplete"))?.into_data() else {
             continue;
         };
         let len = bytes.len() + data.len();
@@ -102,7 +103,7 @@ pub(crate) fn cost(len: usize) -> usize {
 }
 
 fn too_large(bytes_max: usize) -> Problem {
-    Problem::new("too_large", format!("a request has {} MiB at the most", bytes_max >> 20))
+    Problem::new("too_large", format!("the request exceeds the limit of {} MiB", bytes_max >> 20))
 }
 
 /// Reads and discards a rejected body. Most clients read the response only after they have sent the whole request.
@@ -128,8 +129,8 @@ pub(crate) async fn ensure_empty(body: Body) -> Result<(), Problem> {
             .await;
     match read.map(|read| read.map(Collected::to_bytes)) {
         Ok(Ok(body)) if matches!(body.trim_ascii(), b"" | b"{}" | b"null") => Ok(()),
-        Err(_) => Err(Problem::new("too_slow", "the request did not come to its end in a minute")),
-        _ => Err(Problem::invalid("this request takes no body")
-            .hint("give values in the address, as `?name=value`: /openapi.json lists them")),
+        Err(_) => Err(Problem::new("too_slow", "the request was not complete within a minute")),
+        _ => Err(Problem::invalid("this request does not accept a body")
+            .hint("pass values in the query string, as `?name=value`: /openapi.json lists them")),
     }
 }

@@ -23,8 +23,8 @@ pub(crate) fn single_header<'a>(headers: &'a HeaderMap, name: &str) -> Result<Op
     if values.next().is_some() {
         return Err(invalid("is given twice"));
     }
-    match value.to_str().map_err(|_| invalid("has characters that are not ASCII"))?.trim() {
-        "" => Err(invalid("is empty: give it a value, or leave it out")),
+    match value.to_str().map_err(|_| invalid("contains non-ASCII characters"))?.trim() {
+        "" => Err(invalid("is empty: set a value, or omit it")),
         text => Ok(Some(text)),
     }
 }
@@ -64,7 +64,7 @@ pub(crate) fn accepted_media_types(headers: &HeaderMap) -> Vec<String> {
 pub(crate) fn ensure_plain_body(headers: &HeaderMap) -> Result<(), Problem> {
     for (name, plain) in [(CONTENT_ENCODING, "identity"), (TRANSFER_ENCODING, "chunked")] {
         if let Some(coding) = list_items(headers, &name).iter().find(|coding| *coding != plain) {
-            let detail = format!("a body with the {name} {coding} cannot be read here");
+            let detail = format!("the {name} {coding} is not supported here");
             return Err(Problem::new("unsupported", detail).hint("send the body uncompressed"));
         }
     }
@@ -74,8 +74,8 @@ pub(crate) fn ensure_plain_body(headers: &HeaderMap) -> Result<(), Problem> {
 /// Returns the compression of the body. Fails on an unsupported content or transfer encoding.
 pub(crate) fn content_encoding(headers: &HeaderMap) -> Result<Option<Compression>, Problem> {
     if let Some(coding) = list_items(headers, &TRANSFER_ENCODING).iter().find(|coding| *coding != "chunked") {
-        let detail = format!("a body with the {TRANSFER_ENCODING} {coding} cannot be read here");
-        return Err(Problem::new("unsupported", detail).hint("name a compression in Content-Encoding"));
+        let detail = format!("the {TRANSFER_ENCODING} {coding} is not supported");
+        return Err(Problem::new("unsupported", detail).hint("specify the compression in Content-Encoding"));
     }
     Ok(Compression::parse(&list_items(headers, &CONTENT_ENCODING))?)
 }
@@ -92,7 +92,7 @@ pub(crate) fn ensure_unconditional(headers: &HeaderMap) -> Result<(), Problem> {
 /// Fails if the request has a header that the route cannot honor.
 pub(crate) fn ensure_absent(headers: &HeaderMap, name: &str) -> Result<(), Problem> {
     if headers.contains_key(name) {
-        return Err(Problem::invalid(format!("the header {name} would have no effect here: leave it out")));
+        return Err(Problem::invalid(format!("the header {name} has no effect on this route: omit it")));
     }
     Ok(())
 }

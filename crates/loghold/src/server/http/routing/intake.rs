@@ -60,12 +60,12 @@ pub(crate) async fn read_records(
         Ok(lines) => Ok((BodyFormat::Lines, lines, reservation)),
         // The cause is in the detail, which the server logs, because Python's handler never reads a response.
         Err(problem) if problem.code == "invalid" && is_form => Err(Problem::invalid(format!(
-            "the body is a form, as from Python's HTTPHandler, but has to be JSON: {}",
+            "the body is a form, such as Python's HTTPHandler sends, but must be JSON: {}",
             problem.detail
         ))),
         Err(problem) if problem.code == "invalid" => Err(problem.hint(
-            "nothing was appended; for a body that is no JSON, send the Content-Type text/csv, text/x-log (a record \
-             on each line) or application/octet-stream (one record)",
+            "nothing was appended; for a body that is not JSON, set the Content-Type to text/csv, \
+             text/x-log (one record per line) or application/octet-stream (one record)",
         )),
         Err(problem) => Err(problem),
     }
@@ -85,7 +85,9 @@ pub(crate) async fn unnest(
     each: BatchPath,
 ) -> Result<Bytes, Problem> {
     if form != BodyFormat::Lines {
-        return Err(Problem::invalid("each needs a body of JSON, and this one has another Content-Type"));
+        return Err(Problem::invalid(
+            "the parameter each requires a JSON body, but the request has another Content-Type",
+        ));
     }
     let sizes = 2 * body.len()..CONVERTED_BYTES_MAX;
     convert(&api.body_pool, reservation, body, sizes, move |lines: &Bytes, limit| {

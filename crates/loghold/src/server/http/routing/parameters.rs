@@ -73,7 +73,7 @@ parameter!(StartParam(StartPosition) = parse_start);
 // A record id with its timeline, such as `10.1797897430123456`. `RecordParam` also accepts a bare id.
 parameter!(
     PositionParam(rtrans::Place) =
-        |text: &str| text.parse().map_err(|_| "it is not what `as_of` says in an answer".to_owned())
+        |text: &str| text.parse().map_err(|_| "expected the `as_of` value of a response".to_owned())
 );
 parameter!(RecordParam(RecordRef) = RecordRef::parse, { "type": ["integer", "string"], "minimum": 0, "pattern": r"^[0-9]+(\.[0-9]+)?$" });
 
@@ -94,18 +94,18 @@ pub(crate) fn parse_bool(text: &str) -> Result<bool, &'static str> {
     match text.to_ascii_lowercase().as_str() {
         "" | "true" | "yes" | "on" | "1" => Ok(true),
         "false" | "no" | "off" | "0" => Ok(false),
-        _ => Err("it is true or false"),
+        _ => Err("expected true or false"),
     }
 }
 
 fn parse_u64<const MIN: u64, const MAX: u64>(text: &str) -> Result<u64, String> {
     let number = text.trim().parse().ok().filter(|number| (MIN..=MAX).contains(number));
-    number.ok_or_else(|| format!("it is a number from {MIN} to {MAX}"))
+    number.ok_or_else(|| format!("expected a number from {MIN} to {MAX}"))
 }
 
 fn parse_u32<const MIN: u32, const MAX: u32>(text: &str) -> Result<u32, String> {
     let number = text.trim().parse().ok().filter(|number| (MIN..=MAX).contains(number));
-    number.ok_or_else(|| format!("it is a number from {MIN} to {MAX}"))
+    number.ok_or_else(|| format!("expected a number from {MIN} to {MAX}"))
 }
 
 /// Parses a rate limit. Both `none` and 0 mean no limit.
@@ -122,13 +122,13 @@ fn parse_enum<T: ValueEnum>(text: &str) -> Result<T, String> {
     T::from_str(text, true).map_err(|_| {
         let values = T::value_variants().iter().filter_map(T::to_possible_value);
         let names: Vec<String> = values.map(|value| value.get_name().to_owned()).collect();
-        format!("it is one of {}", names.join(", "))
+        format!("expected one of {}", names.join(", "))
     })
 }
 
 fn parse_success_status(text: &str) -> Result<StatusCode, &'static str> {
     let statuses = [StatusCode::OK, StatusCode::CREATED, StatusCode::NO_CONTENT];
-    statuses.into_iter().find(|status| status.as_str() == text).ok_or("it is 200, 201 or 204")
+    statuses.into_iter().find(|status| status.as_str() == text).ok_or("expected 200, 201 or 204")
 }
 
 fn parse_start(text: &str) -> Result<StartPosition, String> {
@@ -150,7 +150,7 @@ fn parse_cursor(text: &str) -> Result<ChunkCursor, String> {
         let [dataset, start, end, id] = text.split('.').collect::<Vec<_>>().try_into().ok()?;
         Some((parse_hex_id(dataset)?, start.parse().ok()?, end.parse().ok()?, parse_hex_id(id)?))
     };
-    cursor().ok_or_else(|| "it is not the `next` of a page".to_owned())
+    cursor().ok_or_else(|| "expected the `next` value of a page".to_owned())
 }
 
 #[cfg(test)]

@@ -32,7 +32,7 @@ impl RawParams {
             .filter_map(|pair| pair.strip_suffix('='))
             .find(|name| ["force", "yes"].contains(name))
         {
-            return Err(Problem::invalid(format!("{name} has an empty value: it is true or false")));
+            return Err(Problem::invalid(format!("{name} has an empty value: expected true or false")));
         }
         let mut params: Vec<(String, Value)> = Vec::new();
         for (name, value) in form_urlencoded::parse(query.as_bytes()) {
@@ -69,13 +69,13 @@ impl RawParams {
 }
 
 pub(crate) fn not_utf8() -> Problem {
-    Problem::invalid("the address is not UTF-8")
+    Problem::invalid("the URL is not UTF-8")
 }
 
 fn unknown_parameter(name: &str, allowed: &[&str]) -> Problem {
     let suggestion =
         nearest_harmless(name, allowed).map(|suggestion| format!(": did you mean {suggestion}?"));
-    Problem::invalid(format!("there is no parameter {name:?} here{}", suggestion.unwrap_or_default()))
+    Problem::invalid(format!("unknown parameter {name:?}{}", suggestion.unwrap_or_default()))
 }
 
 fn invalid_parameter(name: &str, error: &serde_json::Error) -> Problem {
@@ -122,8 +122,8 @@ mod tests {
             ("block=1&rows=1&block=y&name=a", "block is \"y\""),
             ("name=a", "the parameter rows is missing"),
             ("rows=1&name=a&rows=1", "rows is given twice"),
-            ("rows=1&id=2", "there is no parameter \"id\""),
-            ("rows=1&name=%ff", "the address is not UTF-8"),
+            ("rows=1&id=2", "unknown parameter \"id\""),
+            ("rows=1&name=%ff", "the URL is not UTF-8"),
         ] {
             let message = read(query).unwrap_err();
             assert!(message.starts_with(prefix), "{query}: {message}");

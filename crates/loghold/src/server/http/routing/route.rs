@@ -211,11 +211,11 @@ impl Route {
             let sender = caller.sender.clone();
             let result = route.try_handle(api, caller, head, body).unwrap_or_else(reject).await;
             let outcome = match &result {
-                Err(problem) => format!("refused ({})", problem.code),
-                Ok(_) if is_dry_run => "only tried".to_owned(),
+                Err(problem) => format!("rejected ({})", problem.code),
+                Ok(_) if is_dry_run => "dry run".to_owned(),
                 Ok(_) => "done".to_owned(),
             };
-            logger.print_line(&format!("{request_line}: {outcome}, asked by {sender}"));
+            logger.print_line(&format!("{request_line}: {outcome}, requested by {sender}"));
             result
         });
         Box::pin(task.unwrap_or_else(|_| Err(streams::Error::Interrupted.into())))

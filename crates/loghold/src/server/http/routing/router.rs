@@ -158,7 +158,7 @@ fn build_axum_router(routes: Vec<Arc<Route>>, api: &Arc<ApiState>) -> axum::Rout
         let path = request.uri().path();
         let detail = match unsupported_protocol(path) {
             Some(cause) => cause.to_owned(),
-            None => format!("there is no {path}, but {native_paths}"),
+            None => format!("{path} does not exist; the available paths are {native_paths}"),
         };
         ready(Problem::new("not_found", detail).to_response())
     };
@@ -190,17 +190,18 @@ fn build_axum_router(routes: Vec<Arc<Route>>, api: &Arc<ApiState>) -> axum::Rout
 fn unsupported_protocol(path: &str) -> Option<&'static str> {
     if path.ends_with("/loki/api/v1/push") {
         return Some(
-            "Loki's API is not served: send its JSON to /v1/streams/NAME/records?each=streams[].values&status=204, \
-             or use OpenTelemetry",
+            "Loki's API is not supported: send its JSON to \
+             /v1/streams/NAME/records?each=streams[].values&status=204, or use OpenTelemetry",
         );
     }
     path.ends_with("/upload").then_some(
-        "the protocol of systemd-journal-upload is not served: pipe `journalctl -f -o json` into `loghold append NAME`",
+        "the systemd-journal-upload protocol is not supported: pipe `journalctl -f -o json` into `loghold \
+         append NAME`",
     )
 }
 
 fn method_not_allowed(methods: &str, path: &str, method: &Method) -> Problem {
-    Problem::method_not_allowed(methods, format!("{path} takes {methods}, and not {method}"))
+    Problem::method_not_allowed(methods, format!("{path} supports {methods}, not {method}"))
 }
 
 /// Checks a request's HTTP version. If the request has `LOG_ID_HEADER`, also checks that the directory of the single
@@ -218,7 +219,7 @@ fn admit(
         let current = api.server.current();
         let dir = current.config.log.as_ref().ok_or_else(Problem::no_log)?;
         if !directory_id(dir).is_ok_and(|actual| actual == expected) {
-            return Err(Problem::new("conflict", "another log is in the place of this one: open it again"));
+            return Err(Problem::new("conflict", "this log was replaced by another one: open it again"));
         }
     }
     match file {

@@ -20,7 +20,7 @@ pub(crate) struct Sample {
     pub(crate) unix_ms: u64,
     /// Bytes of chunks that were downloaded from sources.
     pub(crate) fetched_bytes: u64,
-    /// Bytes that engines were sent from local disks.
+    /// Bytes served to engines from local disks.
     pub(crate) local_bytes: u64,
     /// Bytes that were downloaded from buckets.
     pub(crate) source_bytes: u64,

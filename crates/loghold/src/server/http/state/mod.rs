@@ -108,7 +108,7 @@ impl ApiState {
 
 impl RequestLimit {
     pub(crate) fn try_acquire(&self) -> Result<OwnedSemaphorePermit, Problem> {
-        let full = |_| Problem::new("too_many", "as many requests of this kind are open as there may be");
+        let full = |_| Problem::new("too_many", "too many requests of this kind are open");
         Arc::clone(&self.0).try_acquire_owned().map_err(full)
     }
 }

@@ -26,7 +26,11 @@ const BATCH_KEYS: [&str; 13] = [
 pub(crate) fn hint(columns: &[ShapedColumn]) -> Option<String> {
     let has = |path: &str| columns.iter().any(|column| column.path == path);
     if ["resourceLogs", "resourceSpans", "resourceMetrics"].into_iter().any(has) {
-        return Some("records look like whole requests of OpenTelemetry: let the exporter's endpoint be the daemon's address, without a path".to_owned());
+        return Some(
+            "records look like whole OpenTelemetry requests: set the exporter's endpoint to the \
+            server's address, without a path"
+                .to_owned(),
+        );
     }
     if has("index._index") || has("create._index") {
         return Some(
@@ -34,7 +38,11 @@ pub(crate) fn hint(columns: &[ShapedColumn]) -> Option<String> {
         );
     }
     if has("streams[].values") {
-        return Some("records look like whole requests for Loki: for a row of each line, send them with ?each=streams[].values".to_owned());
+        return Some(
+            "records look like whole Loki requests: for one row per line, send them with \
+            ?each=streams[].values"
+                .to_owned(),
+        );
     }
     let leaves = columns.iter().filter(|column| !matches!(column.kind, Kind::Struct | Kind::List));
     let is_batch = |key: &&str| {
@@ -51,7 +59,8 @@ pub(crate) fn hint(columns: &[ShapedColumn]) -> Option<String> {
         .map(|column| column.path.as_str())
         .find(is_batch)?;
     Some(format!(
-        "records look like batches that are wrapped in an object: for a row of each element, send them with ?each={key}, or with `loghold append --each {}`",
+        "records look like batches wrapped in an object: for one row per element, send them with \
+         ?each={key}, or with `loghold append --each {}`",
         shell_word(key)
     ))
 }

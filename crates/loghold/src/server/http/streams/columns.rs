@@ -20,7 +20,9 @@ pub(crate) async fn declare(call: RequestContext, _: NoParams) -> Result<Json<Co
         Problem::invalid(format!("the body is not JSON such as {example}: {error}"))
     })?;
     if columns.len() > DECLARED_COLUMNS_MAX {
-        return Err(Problem::invalid(format!("a request has at most {DECLARED_COLUMNS_MAX} columns")));
+        return Err(Problem::invalid(format!(
+            "a request may declare at most {DECLARED_COLUMNS_MAX} columns"
+        )));
     }
     Ok(Json(Columns { columns: declare_in(api.streams(), &stream.unwrap_or_default(), columns).await? }))
 }

@@ -21,11 +21,11 @@ const BEYOND_REACH: [&str; 3] = [
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) struct DropParams {
-    /// The keys that lead to the column, such as password, user.email or items[].price
+    /// The column's path in a record, such as password, user.email or items[].price
     column: String,
-    /// Confirm that the values are removed for good
+    /// Confirm the permanent removal of the values
     yes: Option<BoolParam>,
-    /// Say what would be dropped, and change nothing
+    /// Report what would be dropped, without changing anything
     dry_run: Option<BoolParam>,
 }
 
@@ -41,8 +41,8 @@ pub(crate) async fn drop_column(
     let effect = table.shape().unwrap_or(&Shape::empty()).effect_of_drop(&pin);
     if !is_on(dry_run.as_ref()) {
         if !is_on(yes.as_ref()) {
-            let detail = format!("that would remove the values of {path} from {name} for good");
-            return Err(Problem::new("unconfirmed", detail).hint("add yes=true to do so"));
+            let detail = format!("this would permanently remove the values of {path} from {name}");
+            return Err(Problem::new("unconfirmed", detail).hint("add yes=true to confirm"));
         }
         api.streams().change(Target::Name(&name), pin).await?;
         table = stream.snapshot().await?;

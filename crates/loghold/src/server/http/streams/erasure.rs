@@ -17,37 +17,40 @@ const BODY_BYTES_MAX: usize = 32 * ERASED_MAX;
 
 const BEYOND_REACH: [&str; 3] = [
     "backups, old versions in the bucket, replicas of the log and their servers, and what readers have stored",
-    "holds and other daemons: they drop their copies by themselves, but only while they run",
-    "the names of columns that these records have made",
+    "local chunk stores and other servers, which delete their copies automatically, but only while running",
+    "the names of columns that these records created",
 ];
 
-/// Each count is of records whose values may still be in that place.
+/// The progress of erasures. Each count is the number of records whose values may still exist in that place.
 #[derive(Debug, Serialize, JsonSchema)]
 pub(crate) struct ErasingReport {
     in_table: u64,
-    /// Replaced files of the store, and the daemon's copies of them.
+    /// Replaced files in the store, and the server's cached copies of them.
     in_files: u64,
-    /// How long these files stay.
+    /// The time until these files are deleted.
     files_stay_ms: Option<u64>,
     in_log: u64,
-    /// The consumers that have not passed them yet.
+    /// The consumers that have not read past the records yet.
     log_waits_for: Option<String>,
     /// Whether the log keeps them, because the stream has the cleanup-policy compact.
     is_log_kept: bool,
-    /// How many other records leave the log with those of this request, because it loses whole files. Their rows stay.
+    /// The number of other records that are deleted from the log with these, because it deletes whole files. Their rows
+    /// remain.
     #[serde(skip_serializing_if = "Option::is_none")]
     others_leaving_log: Option<u64>,
-    /// For how many keys of a compacted topic an older value would become the latest. Only a dry run counts them.
+    /// The number of keys in a compacted topic that would revert to an older value. Counted only in a dry run.
     #[serde(skip_serializing_if = "Option::is_none")]
     keys_reverted: Option<u64>,
-    /// The last record of the stream, in the answer to a dry run. Ask for it before you choose the numbers, and give it as `as-of`.
+    /// The stream's last record, returned by a dry run. Request it before selecting the records, and pass it as
+    /// `as-of`.
     #[serde(skip_serializing_if = "Option::is_none")]
     as_of: Option<String>,
-    /// When the daemon opened the stream. If that has changed, an erasure may have been lost with its machine: repeat it with `as-of`.
+    /// When the server opened the stream. If this changes, an erasure may have been lost in a failover: retry it with
+    /// `as-of`.
     opened_ms: u64,
-    /// Why the last step has failed. It is tried again.
+    /// Why the last step failed. The step is retried automatically.
     failure: Option<String>,
-    /// The places where the daemon cannot remove values.
+    /// The places where the server cannot remove values.
     beyond_reach: Vec<&'static str>,
 }
 
@@ -85,9 +88,9 @@ impl From<ErasureProgress> for ErasingReport {
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) struct EraseParams {
-    /// Say what the log would lose, and erase nothing
+    /// Report what would be deleted from the log, without erasing anything
     dry_run: Option<BoolParam>,
-    /// Erase nothing if the numbers up to this record may have gone to other records, as after a take-over
+    /// Fail if the record numbers up to this one may have been reused, such as after a failover
     as_of: Option<PositionParam>,
 }
 
@@ -98,10 +101,13 @@ pub(crate) async fn erase(
     let RequestContext { api, headers, body, stream, .. } = call;
     let (body, _reservation) = body::read(&api.body_pool, &headers, body, BODY_BYTES_MAX).await?;
     let invalid_body =
-        |error| Problem::invalid(format!("the body is no JSON array of values of _record: {error}"));
+        |error| Problem::invalid(format!("the body is not a JSON array of _record values: {error}"));
     let records: Vec<u64> = serde_json::from_slice(&body).map_err(invalid_body)?;
     if records.len() > ERASED_MAX {
-        return Err(Problem::new("too_large", format!("one erasure takes {ERASED_MAX} records at most")));
+        return Err(Problem::new(
+            "too_large",
+            format!("an erasure may contain at most {ERASED_MAX} records"),
+        ));
     }
     let name = stream.unwrap_or_default();
     let stream = api.streams().get(&name);

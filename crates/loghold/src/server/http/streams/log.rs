@@ -57,24 +57,24 @@ pub(crate) struct LogReport {
     /// The id of the next record. A log has one even if all its records were trimmed.
     next: u64,
     pub(crate) consumers: Vec<ConsumerReport>,
-    /// The rules of `--keep` that are in effect.
+    /// The log retention rules (`--keep`) in effect.
     keep: Vec<String>,
 }
 
 #[derive(Debug, Deserialize, JsonSchema)]
 pub(crate) struct ReadParams {
-    /// The first record, given by its id or its `at`
+    /// The first record, by id or `at`
     from: Option<RecordParam>,
-    /// Begin after the position of this consumer. A new consumer is created
+    /// Start after this consumer's position. The consumer is created if it does not exist
     consumer: Option<String>,
-    /// Where a new consumer begins, or a reader without one: `first`, `end`, or a time such as 15m ago
+    /// Where a new consumer or an anonymous reader starts: `first`, `end`, or a time such as 15m (ago)
     start: Option<StartParam>,
     /// Only records of this type; repeatable
     #[serde(default, rename = "type")]
     types: Vec<RecordTypeParam>,
-    /// The most records to return
+    /// The maximum number of records to return
     limit: Option<CountParam>,
-    /// Continue with new records as they arrive
+    /// Keep the response open, and stream new records
     follow: Option<BoolParam>,
 }
 
@@ -83,9 +83,11 @@ pub(crate) struct LogAppendParams {
     /// The type of the records
     #[serde(rename = "type")]
     pub(crate) type_no: Option<RecordTypeParam>,
-    /// Answer when the records are safe: `disk` from a power cut (the default), `os` from the end of the program; `memory` means `os`
+    /// What the records survive once acknowledged: a power failure with `disk` (the default), a process crash with
+    /// `os`; `memory` is an alias of `os`
     pub(crate) durability: Option<DurabilityParam>,
-    /// Append only if this is the last record, given by its id or its `at`, even if it was trimmed; 0: if there has been none
+    /// Append only if this is the last record, even a trimmed one, by id or `at`; 0 means that the log has never had a
+    /// record
     pub(crate) behind: Option<RecordParam>,
 }
 
@@ -93,7 +95,8 @@ pub(crate) struct LogAppendParams {
 pub(crate) struct CommitParams {
     /// The name of the consumer: 1 to 64 of a-z 0-9 . _ -
     name: String,
-    /// The last record that the consumer no longer needs; 0: none. Give its `at`, which stays correct after a rollback, or its id
+    /// The last record that the consumer has processed, or 0 for none. Pass its `at`, which remains valid after a
+    /// rollback, or its id
     position: RecordParam,
 }
 
@@ -106,33 +109,34 @@ pub(crate) struct RemoveConsumerParams {
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) struct TrimParams {
-    /// The first record that stays
+    /// The first record to keep
     before: Option<CountParam>,
-    /// Remove records that are older than this, such as 7d
+    /// Delete records older than this, such as 7d
     older_than: Option<AgeParam>,
     /// Keep this many of the last records
     keep_records: Option<CountParam>,
-    /// Keep about this much of the last records, such as 10GiB, in whole data files
+    /// Keep approximately this much of the newest data, such as 10GiB, in whole data files
     keep_bytes: Option<SizeParam>,
-    /// Remove only records that all consumers have seen
+    /// Delete only records that all consumers have read
     seen_by_all: Option<BoolParam>,
-    /// Also remove records that a consumer has not seen
+    /// Also delete records that a consumer has not read
     force: Option<BoolParam>,
-    /// Report what would remain, and remove nothing
+    /// Report what would remain, without deleting anything
     dry_run: Option<BoolParam>,
 }
 
 #[derive(Debug, Deserialize, JsonSchema)]
 pub(crate) struct TruncateParams {
-    /// The last record that stays; 0 removes all
+    /// The last record to keep; 0 deletes all
     last: CountParam,
-    /// Also remove records that are sealed
+    /// Also delete sealed records
     force: Option<BoolParam>,
 }
 
 #[derive(Debug, Deserialize, JsonSchema)]
 pub(crate) struct LogRetentionParams {
-    /// Records to keep: an age such as 7d, a size such as 10GiB, `unseen` for those that a consumer has not seen, or `all`; repeatable
+    /// Log retention: an age such as 7d, a size such as 10GiB, `unseen` for records that a consumer has not read, or
+    /// `all`; repeatable
     keep: Vec<LogRetentionParam>,
 }
 
@@ -265,7 +269,7 @@ async fn authorize_group(
 
 fn log_new_consumer(call: &RequestContext, stream: &Stream, consumer: &str) {
     let message = format!(
-        "{} has the new consumer {consumer}, and keeps its records for it, asked by {}",
+        "{} has the new consumer {consumer}, and retains records for it, requested by {}",
         stream.location().description(),
         call.sender
     );
@@ -391,7 +395,7 @@ pub(crate) async fn trim(call: RequestContext, params: TrimParams) -> Result<Jso
     };
     if !trim.has_limit() && !trim.seen_by_all {
         let limits = "before, older-than, keep-records, keep-bytes, seen-by-all";
-        return Err(Problem::invalid(format!("say what is to stay, by one of {limits}")));
+        return Err(Problem::invalid(format!("specify which records to keep, with one of {limits}")));
     }
     if trim.seen_by_all && trim.force {
         return Err(Problem::conflicting_parameters("seen-by-all", "force"));

@@ -34,13 +34,13 @@ const ROWS_MAX: u64 = 100;
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) struct ShowParams {
-    /// Also send the records of each minute of the last hour
+    /// Also return the records per minute of the last hour
     last_hour: Option<BoolParam>,
 }
 
 #[derive(Debug, Deserialize, JsonSchema)]
 pub(crate) struct PreviewParams {
-    /// How many rows to send, at most 100 [default: 10]
+    /// The number of rows to return, at most 100 [default: 10]
     limit: Option<CountParam>,
 }
 
@@ -48,7 +48,7 @@ pub(crate) struct PreviewParams {
 pub(crate) struct RowsReport {
     /// Each field of a struct is a column of its own, such as `customer.city`.
     columns: Vec<String>,
-    /// The cells of each row as text, with the newest row first. A cell is cut after 200 characters.
+    /// The cells of each row as strings, newest row first. Cells are truncated to 200 characters.
     rows: Vec<Vec<Option<String>>>,
 }
 
@@ -58,19 +58,19 @@ pub(crate) struct StreamReport {
     row: StreamRow,
     #[serde(flatten)]
     log: LogReport,
-    /// No other stream has had it, whatever its name. Null until the store has answered a first time after an upgrade.
+    /// An id that no other stream has had, whatever its name. Null after an upgrade until the store first responds.
     id: Option<String>,
     /// The URL of its store.
     store: String,
     columns: Vec<ColumnReport>,
-    /// The pins that its table has.
+    /// The table's pins (type overrides).
     pins: Vec<PinReport>,
-    /// Sentences about records and keys that have no column, and about refused appends.
+    /// Notes about records and keys that have no column, and about rejected appends.
     notes: Vec<String>,
-    /// The bounds beyond which its rows expire.
+    /// The table retention (TTL) limits.
     expire: Vec<String>,
     settings: Vec<SettingReport>,
-    /// Null unless an erasure is waiting.
+    /// Null unless an erasure is pending.
     erasing: Option<ErasingReport>,
 }
 
@@ -84,32 +84,32 @@ pub(crate) struct PinReport {
 
 #[derive(Debug, Serialize, JsonSchema)]
 pub(crate) struct ColumnReport {
-    /// The keys that lead to its values, as a pin names them.
+    /// The column's path in a record, as used by a pin.
     path: String,
-    /// The same with the names that SQL shows.
+    /// The column's name in SQL.
     name: String,
     #[serde(rename = "type")]
     kind: String,
-    /// The record that made it.
+    /// The record that created the column.
     since: u64,
-    /// The record whose fraction made a double of a long.
+    /// The record whose fractional value widened the column from long to double.
     widened_at: Option<u64>,
     is_pinned: bool,
-    /// Whether another key had its name first.
+    /// Whether the column was renamed because another key already had its name.
     is_renamed: bool,
-    /// How many of its values are in `_rest`, and not in its cells.
+    /// The number of values that are stored in `_rest` instead of the column.
     misfits: u64,
     first_misfit: Option<u64>,
-    /// How many cells show another form than the record had, which is in `_exact`.
+    /// The number of cells that were converted; their original form is in `_exact`.
     conversions: u64,
-    /// The type of the pin that would take all misfits.
+    /// A pin type that would fit all misfits.
     mend: Option<String>,
 }
 
 #[derive(Debug, Serialize, JsonSchema)]
 pub(crate) struct Removed {
     removed: String,
-    /// The id of the stream, in the answer to a dry run.
+    /// The stream id, returned by a dry run.
     #[serde(skip_serializing_if = "Option::is_none")]
     id: Option<String>,
 }
@@ -117,9 +117,9 @@ pub(crate) struct Removed {
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) struct RemoveParams {
-    /// Give the id of the stream, and remove nothing
+    /// Return the stream id, without deleting anything
     dry_run: Option<BoolParam>,
-    /// Remove only the stream with this id, so that a repeated request cannot reach the next one of the same name
+    /// Delete the stream only if it has this id, so that a retry cannot delete a new stream with the same name
     id: Option<String>,
 }
 
@@ -130,13 +130,13 @@ pub(crate) struct Resumed {
 
 #[derive(Debug, Serialize, JsonSchema)]
 pub(crate) struct Cancelled {
-    /// The paths of the pins that were taken back.
+    /// The paths of the canceled pins.
     cancelled: Vec<String>,
 }
 
 #[derive(Debug, Deserialize, JsonSchema)]
 pub(crate) struct PinParams {
-    /// The keys that lead to the column, such as price, user.id or items[].price
+    /// The column's path in a record, such as price, user.id or items[].price
     column: String,
     /// One of text, json, bool, long, double, decimal(P,S), date, time, `local_time`, date(FORMAT), timestamp(FORMAT),
     /// fields(FORMAT), and auto, which removes the pin
@@ -267,7 +267,8 @@ fn describe(
     }
     if let Some(schema) = schema {
         for pin in stream.pins_missing_in(schema) {
-            notes.push(format!("the pin of {pin} is under way, and no record is sealed until it ends"));
+            notes
+                .push(format!("the pin of {pin} is in progress, and no record is sealed until it completes"));
         }
         notes.extend(schema_notes(schema, stream.name()));
         notes.extend(stream.notes_on_formats(schema));

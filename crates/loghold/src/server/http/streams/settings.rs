@@ -16,19 +16,19 @@ const BODY_BYTES_MAX: usize = 1 << 20;
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) struct SettingsParams {
-    /// When rows expire: an age such as 30d, a size such as 1TiB, both with a comma between them, `never`, or `default`
+    /// Table retention (TTL): an age such as 30d, a size such as 1TiB, both separated by a comma, `never`, or `default`
     expire: Option<String>,
-    /// Which sealed records the log keeps: an age, a size, both, `unseen`, `all`, or `default`
+    /// Log retention for sealed records: an age, a size, both, `unseen`, `all`, or `default`
     keep: Option<String>,
-    /// How long a record waits at most until it is sealed, or `default`
+    /// The maximum time until a record is sealed, or `default`
     seal_after: Option<String>,
-    /// How many partitions Kafka's clients see. The number can only grow
+    /// The Kafka partition count, which can only increase
     partitions: Option<String>,
     /// `delete`, `compact`, which keeps every record in the log, `compact,delete`, or `default`
     cleanup_policy: Option<String>,
     /// The largest batch that a Kafka producer may send, or `default`
     batch_bytes: Option<String>,
-    /// Also take settings that remove rows
+    /// Confirm settings that delete rows
     yes: Option<BoolParam>,
     /// Count the rows that would be removed, and change nothing
     dry_run: Option<BoolParam>,
@@ -65,17 +65,19 @@ fn parse_body(body: &[u8]) -> Result<Vec<Result<Setting, String>>, Problem> {
         return Ok(Vec::new());
     }
     let invalid_body = |error| {
-        Problem::invalid(format!(r#"the body is no JSON object such as {{"expire":"30d"}}: {error}"#))
+        Problem::invalid(format!(r#"the body is not a JSON object such as {{"expire":"30d"}}: {error}"#))
     };
     let object: Map<String, Value> = serde_json::from_slice(body).map_err(invalid_body)?;
     let setting = |(name, value): (&String, &Value)| match value {
         _ if ["yes", "dry-run", "dry_run"].contains(&name.as_str()) => {
-            Err(format!("{name} belongs in the query of the address"))
+            Err(format!("{name} belongs in the query string"))
         }
         Value::String(text) => Setting::parse(name, text),
         Value::Number(count) if name == "partitions" => Setting::parse(name, &count.to_string()),
         Value::Null => Setting::parse(name, "default"),
-        other => Err(format!("{name} is {other}, and a setting is a text with a unit, such as \"30d\"")),
+        other => {
+            Err(format!("{name} is {other}, but a setting must be a string with a unit, such as \"30d\""))
+        }
     };
     Ok(object.iter().map(setting).collect())
 }

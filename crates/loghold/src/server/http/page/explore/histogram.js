@@ -81,8 +81,8 @@ export async function fetchHistogram(stream, { table, fields, matches }, nowMs, 
     }
   }
   const notes = [
-    untimed ? `The histogram lacks ${counted(untimed, "row")} without ${time.name}.` : "",
-    later ? `The histogram lacks ${counted(later, "row")} with a later ${time.name}.` : "",
+    untimed ? `The histogram omits ${counted(untimed, "row")} without ${time.name}.` : "",
+    later ? `The histogram omits ${counted(later, "row")} with a later ${time.name}.` : "",
   ];
   return { buckets, levels, total, notes: notes.filter(Boolean), time };
 }

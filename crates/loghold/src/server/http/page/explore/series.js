@@ -65,7 +65,7 @@ export function chartOf({ columns, rows }) {
   const series = largest([...all.values()].filter(({ values }) => values.size > 0));
   const notes = [
     all.size > SERIES_MAX ? `The chart shows the largest ${SERIES_MAX} of ${number(all.size)} series.` : "",
-    skipped ? `The chart lacks ${counted(skipped, "value")} without a time or a finite number.` : "",
+    skipped ? `The chart omits ${counted(skipped, "value")} without a time or a finite number.` : "",
   ];
   const keys = [...new Set(rows.map((row) => row[x]))];
   return series.length ? { x: columns[x], keys, series, notes: notes.filter(Boolean) } : null;

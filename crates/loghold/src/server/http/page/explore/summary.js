@@ -58,5 +58,5 @@ function ofTypedQuery({ search, rows, fetched, chart }, notes) {
     return [counted(count, "row"), []];
   }
   const total = fetched.hasMore ? "" : ` of ${number(count)}`;
-  return [`The first ${number(rows.length)}${total} rows. The download has all`, []];
+  return [`The first ${number(rows.length)}${total} rows. The download contains all rows`, []];
 }
