@@ -2,6 +2,9 @@
 #
 # export LOGHOLD_TOKEN=$(openssl rand -hex 32) LOGHOLD_CATALOG_KEY=analyst:$(openssl rand -hex 32) MINIO_PASSWORD=$(openssl rand -hex 32)
 # docker compose -f packaging/container/compose.yaml up
+#
+# If the host cannot reach container addresses, as with Docker Desktop, its Kafka clients need
+# LOGHOLD_KAFKA_ADVERTISED: 127.0.0.1:9092 in the environment of loghold.
 services:
   minio:
     image: quay.io/minio/minio:RELEASE.2025-01-20T14-49-07Z

@@ -43,8 +43,8 @@ def pytest_configure(config):
     config.option.tbstyle = "short"
     # kafka-python would repeat these hundreds of times.
     config.addinivalue_line("filterwarnings", "ignore:(read|open)_text is deprecated:DeprecationWarning")
-    config.addinivalue_line("markers", "waits: it mostly waits for a timer, so the gates run it beside the tests that work")
-    config.addinivalue_line("markers", "prove(part): the gates leave it to this part of `cargo xtask prove`")
+    config.addinivalue_line("markers", "waits: it mostly waits for a timer, so the suite runs it beside the CPU-bound tests")
+    config.addinivalue_line("markers", "prove(part): the suite leaves it to this part of `cargo xtask prove`")
 
 
 def pytest_terminal_summary(terminalreporter):

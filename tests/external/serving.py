@@ -103,7 +103,7 @@ def expect(hold: Hold, operator: Operator, *codes: str) -> None:
     if page := getattr(operator, "page", None):
         told = [one["what"][0].upper() + one["what"][1:] + "." for one in status["troubles"]]
         until(lambda: shown_on(page) == told, f"the page says {told}", 20)
-        assert page.locator("#verdict").inner_text().startswith(f"{len(told)} thing" if told else "All is well")
+        assert page.locator("#verdict").inner_text().startswith(f"{len(told)} problem" if told else "Healthy")
     assert operator.ready().count("[!]") == len(codes)
     conditions = {key[1] for key, value in operator.metrics().items() if key[0] == "loghold_condition" and value}
     assert conditions == set(codes)

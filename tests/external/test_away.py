@@ -76,7 +76,7 @@ def test_a_mount_that_comes_late_brings_all_its_chunks(hold, filled, origin, pla
         urls = {"blocks.parquet": origin.put("late", dice.randbytes(FILE_BYTES))}
         late = write_descriptors(place / "late.jsonl", [descriptor("away", 90, 91, urls)])
         refused = hold.run("chunk", "get", late, code=None)
-        assert refused.code != 0 and "another mount" in refused.stderr, refused
+        assert refused.code != 0 and "different mount" in refused.stderr, refused
         # Damaged files are put aside on their own mount, and removals work in place.
         first, *others = sorted(contents.ids())
         hold.run("chunk", "rm", first)

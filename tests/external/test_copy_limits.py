@@ -187,7 +187,7 @@ def test_the_daemon_does_not_call_itself_by_way_of_another_address(copy: Copy) -
     with relay:
         copy.serve("--source", f"http://127.0.0.1:{relay.getsockname()[1]}", "--s3", str(port))
         threading.Thread(target=accept, daemon=True).start()
-        until(lambda: b"leads to this daemon itself" in copy.ask("/b/a")[1], "the loop is named")
+        until(lambda: b"points to this server itself" in copy.ask("/b/a")[1], "the loop is named")
         until(lambda: copy.troubles() == ["bucket_refuses"], "the status has it")
 
 

@@ -103,7 +103,7 @@ def test_versions_are_those_of_the_bucket(copy: Copy, s3: typing.Any) -> None:
         assert ours.get_object(Bucket="versions", Key="a", VersionId=version, Range="bytes=1-")["Body"].read() == body[1:]
     assert "Status" not in ours.get_bucket_versioning(Bucket="no-versions")
     for call, said in [
-        (lambda: ours.get_bucket_versioning(Bucket="versions"), "have versions"),
+        (lambda: ours.get_bucket_versioning(Bucket="versions"), "are versioned"),
         (lambda: ours.get_object(Bucket="versions", Key="a", VersionId="none"), "NoSuchVersion"),
         (lambda: ours.get_object(Bucket="missing", Key="a"), "NoSuchBucket"),
     ]:

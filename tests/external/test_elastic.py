@@ -21,16 +21,16 @@ def test_the_python_client_needs_only_the_address(daemon: Daemon) -> None:
         assert client.ping() and client.info()["version"]["number"] and client.cluster.health()["status"] == "green"
         assert client.indices.put_index_template(name="app", index_patterns=["app-*"])["acknowledged"]
         assert client.indices.exists(index="app") and client.indices.create(index="app")["acknowledged"]
-        with pytest.raises(elasticsearch.BadRequestError, match="no ingest pipeline"):
+        with pytest.raises(elasticsearch.BadRequestError, match="ingest pipelines are not supported"):
             client.indices.put_index_template(name="app", index_patterns=["app-*"], template={"settings": {"index.default_pipeline": "redact"}})
         sent: list[dict[str, Any]] = [{"_index": f"app-2026.03.{1 + n % 2:02}", "n": n, "user": {"name": f"Zoë {n}"}} for n in range(1200)]
         assert elasticsearch.helpers.bulk(client, sent, refresh="wait_for") == (1200, [])
         assert client.index(index="app", id="a/1", document={"n": 1200})["_id"] == "a/1"
         assert client.index(index="app", document={"n": 1201})["_id"] == "1202"
         client.indices.refresh(index="app")
-        with pytest.raises(elasticsearch.NotFoundError, match="only takes documents"):
+        with pytest.raises(elasticsearch.NotFoundError, match="supports only document ingestion"):
             client.search(index="app")
-        with pytest.raises(elasticsearch.BadRequestError, match="no ingest pipeline"):
+        with pytest.raises(elasticsearch.BadRequestError, match="ingest pipelines are not supported"):
             client.index(index="app", document={"password": "x"}, pipeline="redact")
     assert rows("SELECT _index, n, app.user FROM app WHERE n < 1200 ORDER BY _record") == sent
     assert rows("SELECT _id FROM app WHERE n >= 1200 ORDER BY n") == [{"_id": "a/1"}, {"_id": None}]
@@ -58,7 +58,7 @@ def test_each_item_has_an_outcome_of_its_own(idle: Daemon) -> None:
     assert answer["errors"] and found == [("create", 201), ("delete", 400), ("update", 400), *(("index", status) for status in (403, 400, 400, 201, 201))]
     right = {"Authorization": f"Bearer {TOKEN}"}
     assert rows("SELECT n FROM a ORDER BY n", **right) == [{"n": 1}, {"n": 5}] and rows("SELECT m FROM a2", **right) == [{"m": "caf\ufffd"}]
-    assert any("takes no delete" in note for note in idle.ask("/v1/streams/a", **right)["notes"])
+    assert any("delete is not supported" in note for note in idle.ask("/v1/streams/a", **right)["notes"])
     assert "line 3" in idle.ask("/a/_bulk", 400, "POST", b'{"index":{}}\n{"n":6}\n{"n":7}\n', **right)["error"]["reason"]
     assert rows("SELECT count(*) AS n FROM a", **right) == [{"n": 2}]
 

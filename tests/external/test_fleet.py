@@ -400,7 +400,7 @@ def test_every_surface_says_how_workers_do_whoever_plans(fleet):
 
         fleet.planners[0].kill()
         expect(hold, operator, "planner_stopped")
-        assert "no planner has looked" in fleet.run("status").stderr
+        assert "no planner has run" in fleet.run("status").stderr
         fleet.workers["a"].kill()
         until(lambda: states()["a"] == "silent", "it is silent, and no planner says so")
         told = fleet.run("status", code=4)
@@ -419,8 +419,8 @@ def test_every_surface_says_how_workers_do_whoever_plans(fleet):
         until(lambda: list(states().values()).count("silent") == 2, "two at once are silent")
         expect(hold, operator, "copies_missing", "planner_frozen", "workers_lost")
         told = fleet.run("status", code=4).stderr
-        assert "nothing is decided" in told, told
-        assert "nothing is decided" in fleet.run("plan", "--dry-run", code=4).stderr
+        assert "planning is suspended" in told, told
+        assert "planning is suspended" in fleet.run("plan", "--dry-run", code=4).stderr
         assert fleet_metrics()["loghold_fleet_workers", "silent"] == 2
         for name in "abc":
             fleet.join(name)
@@ -479,14 +479,14 @@ def test_who_was_lost_and_is_back_lets_nothing_go_before_a_planner_knows(fleet):
 
 @pytest.mark.waits
 def test_people_say_what_they_want_once_and_for_all_planners(fleet):
-    assert "nobody has said" in fleet.run("copies", code=3).stderr
+    assert "is not set for this fleet" in fleet.run("copies", code=3).stderr
     for name in "abc":
         fleet.join(name)
     fleet.plan()
     until(lambda: fleet.is_settled("abc"), "all is in place")
     other = fleet.plain.start("fleet", "run", "--fleet", fleet.url, "--copies", "3", *LOOKS)
     fleet.planners.append(other)
-    until(lambda: "not what the fleet goes by" in other.said(), "it is told that its number does not count")
+    until(lambda: "differs from the fleet's setting" in other.said(), "it is told that its number does not count")
     fleet.run("copies", "3")
     assert [row["copies"] for row in fleet.run("copies", "-o", "json").json()] == [3]
     until(lambda: min(fleet.copies()) == 3, "there are three of each")
@@ -508,7 +508,7 @@ def test_people_say_what_they_want_once_and_for_all_planners(fleet):
     fleet.run("pause", "a", "--undo")
     until(lambda: fleet.status()["a"]["state"] == "here", "the maintenance is over")
     told = fleet.run("drain", "a", "--wait")
-    assert "may be switched off" in told.stderr
+    assert "can be shut down" in told.stderr
     assert min(fleet.copies("bc")) == 2
     fleet.workers["a"].kill()
     assert fleet.run("status").code == 0
@@ -524,21 +524,21 @@ def test_a_drain_waits_for_a_planner_that_has_seen_a_lost_worker(fleet):
     until(lambda: fleet.status()["a"]["state"] == "lost", "it is lost")
     fleet.planners[0].kill()
     drain = fleet.plain.start("fleet", "drain", "--fleet", fleet.url, "a", "--wait")
-    until(lambda: "no planner has seen it yet" in drain.said(), "the old plan does not count")
+    until(lambda: "no planner has seen the drain request yet" in drain.said(), "the old plan does not count")
     fleet.plan()
-    until(lambda: "may be switched off" in drain.said(), "the planner has forgotten it")
+    until(lambda: "can be shut down" in drain.said(), "the planner has forgotten it")
     assert drain.process.wait() == 0
 
 
 def test_wrong_calls_say_what_is_wrong(fleet):
     assert "no worker has joined" in fleet.run("plan", code=3).stderr
-    assert "no chunk of this fleet" in fleet.run("route", "trial", "5", code=3).stderr
+    assert "not in any chunk of this fleet" in fleet.run("route", "trial", "5", code=3).stderr
     assert "has ever joined" in fleet.run("drain", "nobody", code=3).stderr
     fleet.join("a")
     until(lambda: "a" in fleet.status(), "it has joined")
     run = fleet.hold("other").run("fleet", "join", "--fleet", fleet.url, "--name", "a", *SIGNS, code=1)
-    assert "give each another name" in run.stderr
-    assert "no room for 30 copies" in fleet.run("plan", "--copies", "2", code=4).stdout
+    assert "give each worker a unique name" in run.stderr
+    assert "no disk space for 30 copies" in fleet.run("plan", "--copies", "2", code=4).stdout
 
 
 def test_a_hold_has_what_a_published_list_names(binary, place, origin):
@@ -571,4 +571,4 @@ def test_a_hold_has_what_a_published_list_names(binary, place, origin):
         following.signal(signal.SIGTERM)
         following.ended()
         serving.running.kill()
-    assert "everything stays as it is" in following.ended().stderr
+    assert "the current chunks" in following.ended().stderr

@@ -35,7 +35,7 @@ def test_downloads_stop_before_the_reserve_and_go_on_after_room_was_made(binary,
     hold = Hold(binary, file_system.mount_point / "data")
     file_system.leave_free(FREE_BYTES_MIN + 3 * FILE_BYTES)
     run = hold.run("chunk", "get", names, code=7)
-    assert "no room" in run.stderr and "hint: free some space" in run.stderr, run
+    assert "not enough disk space" in run.stderr and "hint: free some disk space" in run.stderr, run
     assert str(hold.data_dir) in run.stderr, f"which disk is full is not told:\n{run}"
     assert file_system.free_bytes() >= FREE_BYTES_MIN, "the reserve was used up"
     listed = contents.check_listed(hold)
@@ -62,7 +62,7 @@ def test_a_disk_that_others_fill_to_the_last_block_loses_nothing_and_still_remov
         running.kill()
     # The code is 0 if the last chunk had all of its space before the disk was full.
     assert run.code in (0, 7), run
-    assert run.code == 0 or "no room" in run.stderr or "No space left on device" in run.stderr, run
+    assert run.code == 0 or "not enough disk space" in run.stderr or "No space left on device" in run.stderr, run
     reported = set(running.reported())
     # Chunks are listed and found even if no block can be written.
     assert reported <= contents.check_listed(hold)

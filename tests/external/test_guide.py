@@ -45,14 +45,17 @@ def test_the_examples_of_a_page_print_what_it_shows(idle: Daemon, page: str, req
     run(idle, typed)
 
 
-@pytest.mark.usefixtures("bucket")
-def test_the_readme_begins_like_the_guide_and_its_bucket_is_read_through_the_daemon(idle: Daemon) -> None:
-    first, of_bucket = examples("README.md")
-    make_file, same, *_ = examples("docs/guide.md")
+def test_the_readme_begins_like_the_guide() -> None:
+    [first] = examples("README.md")
+    _, same, *_ = examples("docs/guide.md")
     assert first == same and first.promised
-    query, *_ = examples("docs/bucket-cache.md", "python")
-    kept = Example("sh", "ls cache/.objects | grep -c '^[0-9a-f]*$'\n", "1")
-    run(idle, [make_file, first, Example("sh", "kill %1 && wait\n"), of_bucket, query, kept])
+
+
+@pytest.mark.usefixtures("bucket")
+def test_the_example_of_the_bucket_cache_reads_through_the_cache(idle: Daemon) -> None:
+    serve, export, query, *_ = examples("docs/bucket-cache.md")
+    cached = Example("sh", "ls cache/.objects | grep -c '^[0-9a-f]*$'\n", "1")
+    run(idle, [serve, export, query, cached])
 
 
 def test_each_file_of_settings_in_the_manual_is_one(idle: Daemon) -> None:
@@ -77,4 +80,5 @@ def test_the_demo_shows_the_first_commands_and_leaves_nothing_behind(idle: Daemo
     assert done.returncode == 0, done
     answer = "count(*) sum(total) 1 19.99"
     assert is_like(f"… appended 3 records to clicks … {answer} … widened: kilos became double at record 3 …", done.stdout), done.stdout
+    assert is_like("… loghold chunk find --data-dir worker orders 2 …/first_block=0/last_block=2/chunk=0x…", done.stdout), done.stdout
     assert list(temporary.iterdir()) == []

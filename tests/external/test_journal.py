@@ -251,14 +251,14 @@ def test_a_standby_that_stops_refuses_the_requests_that_it_holds(members: list[M
     first.join()
     second.join()
     first.kill()
-    until(lambda: "start this one with --take-over" in second.said(), "the standby misses its owner")
+    until(lambda: "start this server with --take-over" in second.said(), "the standby misses its owner")
     with contextlib.closing(http.client.HTTPConnection(second.address, timeout=30)) as held:
         held.request("POST", "/v1/streams/a/records", b'{"n":1}')
         # Connections are accepted in their order, so the standby has that one after this answer.
         assert second.ask("/livez") == "ok\n"
         second.stop()
         answer = held.getresponse()
-        assert answer.status == 503 and b"reaches no owner" in answer.read()
+        assert answer.status == 503 and b"cannot reach the owner" in answer.read()
 
 
 def test_a_standby_that_stops_ends_the_answers_that_have_no_end_after_a_whole_item(members: list[Member]) -> None:
@@ -337,7 +337,7 @@ def test_a_standby_with_tls_knows_the_owner_by_its_claim_and_none_opens_a_door_t
     assert "has --http-token" in third.run("serve", third.place / "data", *third.options(*HELD), code=2).stderr
     assert "has --tls-cert" in third.run("serve", third.place / "data", *third.options(*HELD, *tokens), code=2).stderr
     third.join(*HELD, *tokens, *with_certificate(third), "--keys", third.file("keys", b"ann:secret"))
-    assert "asks for no key" in third.said()
+    assert "requires no access key" in third.said()
 
 
 def broken_off(member: Member) -> bytes:
@@ -398,12 +398,12 @@ def test_any_daemon_serves_the_fresh_tables_of_another_namespace_or_says_why_not
     for count in (1, 2):
         send(second, "orders", count)
         assert rows_at(first, "us.orders") == list(range(1, count + 1))
-    assert f"ask it at 127.0.0.1:{second.address.rpartition(':')[2]}" in by_sql(first, "FROM us.orders", 400)["hint"]
+    assert f"query that server at 127.0.0.1:{second.address.rpartition(':')[2]}" in by_sql(first, "FROM us.orders", 400)["hint"]
     second.kill()
     with contextlib.closing(http.client.HTTPConnection("127.0.0.1", first.engines)) as catalog:
         catalog.request("GET", "/v1/namespaces/us/tables/orders")
         answer = catalog.getresponse()
-        assert answer.status == 503 and b"does not answer" in answer.read()
+        assert answer.status == 503 and b"does not respond" in answer.read()
         catalog.request("GET", "/v1/namespaces/us/tables")
         assert catalog.getresponse().status == 200
 

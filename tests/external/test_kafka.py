@@ -113,7 +113,7 @@ def test_a_new_member_gets_its_id_first_and_joins_with_it(daemon: Daemon) -> Non
     assert (first["error_code"], state()) == (KafkaError.MEMBER_ID_REQUIRED, "EMPTY")
     joined = join_group(first["member_id"])
     assert (joined["error_code"], joined["member_id"], state()) == (0, first["member_id"], "COMPLETING_REBALANCING")
-    assert "was refused" not in said(daemon)
+    assert "was rejected" not in said(daemon)
 
 
 def test_a_kill_does_not_fence_a_static_member_that_has_just_got_a_new_id(daemon: Daemon) -> None:
@@ -168,7 +168,7 @@ def test_topics_are_made_described_and_deleted_and_the_rest_is_refused(daemon: D
         assert error.name() == name and (not words or (words in error.str() and words in said(daemon)))
     with pytest.raises(KafkaException, match="TRANSACTIONAL_ID_AUTHORIZATION_FAILED"):
         Producer(BROKER | {"transactional.id": "one"}).init_transactions(RUN_SECONDS_MAX)
-    assert "transactions are not offered" in said(daemon)
+    assert "transactions are not supported" in said(daemon)
     # A few kilobytes on the wire unpack to more than a batch may have.
     large = {"compression.type": "zstd", "message.max.bytes": 100 << 20}
     assert send("orders", {"value": bytes(20 << 20)}, **large) == ["MSG_SIZE_TOO_LARGE"]
@@ -202,7 +202,7 @@ def test_a_token_is_the_password_and_has_its_scopes_over_tls(idle: Daemon) -> No
 
     assert send("t", {"value": b"1"}, **using(WRITER)) == [0]
     assert send("t", {"value": b"2"}, **using(READER)) == ["TOPIC_AUTHORIZATION_FAILED"]
-    for settings, words in [(using("x" * 32), "none of the daemon's tokens"), (using("") | {"security.protocol": "SSL"}, "needs a token"), ({}, "needs TLS")]:
+    for settings, words in [(using("x" * 32), "not one of the server's tokens"), (using("") | {"security.protocol": "SSL"}, "requires a valid token"), ({}, "requires TLS")]:
         stranger = Producer(BROKER | settings)
         stranger.produce("t", b"3")
         until(lambda words=words: words in said(idle), words)
@@ -231,7 +231,7 @@ def test_a_waiting_fetch_gets_no_record_after_its_token_has_lost_the_right(idle:
         idle.process.send_signal(signal.SIGHUP)
         until(lambda: idle.open("/v1/streams/t/records", Authorization=f"Bearer {READER}").status in (401, 403), "the reload")
         idle.post("t", b"2", Authorization=f"Bearer {WRITER}")
-        until(lambda: "while it waited" in said(idle), "the refusal")
+        until(lambda: "while the request was waiting" in said(idle), "the refusal")
         assert [one.value() for one in consumer.consume(10, 0.5) if not one.error()] == []
 
 
@@ -239,7 +239,7 @@ def test_the_daemon_runs_without_the_default_port_but_not_without_one_that_is_na
     with socket.create_server(("127.0.0.1", 9092)):
         assert "9092" in idle.run("serve", idle.place / "data", "--kafka", "127.0.0.1:9092", code=1).stderr
         idle.serve()
-        assert "Kafka's clients cannot connect" in said(idle) and idle.ask("/v1/streams")["kafka"] is None
+        assert "Kafka clients cannot connect" in said(idle) and idle.ask("/v1/streams")["kafka"] is None
     idle.kill()
     idle.serve("--kafka", "off")
     with pytest.raises(ConnectionRefusedError):

@@ -181,7 +181,7 @@ def test_a_compacted_topic_keeps_every_record(idle: Daemon) -> None:
     send("t", *numbered(range(3)))
     send("plain", *numbered(range(3)))
     erased = idle.run("stream", "erase", "t", "--yes", stdin=b"2")
-    assert "unreadable in the log, which has the cleanup-policy compact" in erased.stdout
+    assert "unreadable in the log, which has cleanup-policy compact" in erased.stdout
     with reading({0: 0}) as consumer:
         until(lambda: consumer.get_watermark_offsets(TopicPartition("plain", 0), RUN_SECONDS_MAX) == (3, 3), "the other topic is empty")
         assert consumer.get_watermark_offsets(TopicPartition("t", 0), RUN_SECONDS_MAX) == (0, 3)
@@ -242,12 +242,12 @@ def test_the_settings_of_a_topic_are_those_of_its_stream(idle: Daemon) -> None:
         resource = ConfigResource("topic", "t", incremental_configs=[ConfigEntry(name, value, incremental_operation=operation)])
         return {"t": admin.incremental_alter_configs([resource])[resource]}
 
-    assert "rows expire then" in refused(change("retention.ms", "-1")).str()
+    assert "the table retention" in refused(change("retention.ms", "-1")).str()
     change("retention.ms", "1500")["t"].result(RUN_SECONDS_MAX)
     assert described("t", "retention.ms", "retention.bytes", "min.insync.replicas") == ["1500", "1000", "1"]
     admin.create_partitions([NewPartitions("t", 5)])["t"].result(RUN_SECONDS_MAX)
     assert described("t", "retention.bytes") == ["1000"]
-    assert "can only grow" in idle.run("stream", "set", "t", "partitions=2", code=2).stderr
+    assert "can only increase" in idle.run("stream", "set", "t", "partitions=2", code=2).stderr
     idle.run("stream", "set", "t", "keep=all", "partitions=6")
     assert described("t", "retention.ms", "retention.bytes") == [str(30 * 86_400_000), "-1"]
     assert len(admin.list_topics("t").topics["t"].partitions) == 6

@@ -37,7 +37,7 @@ def asking(daemon: Daemon, *words: str, on_retry: Callable[[], object] | None = 
             yield command
             keys.write(b"y\n")
             if on_retry:
-                read_until(command, b"trying again")
+                read_until(command, b"; retrying")
                 on_retry()
             command.wait(RUN_SECONDS_MAX)
         finally:
@@ -75,7 +75,7 @@ def test_an_erasure_refuses_numbers_that_a_take_over_has_set_free(members: list[
         for n in later:
             send(first, "a", n)
     code, said = ended(command)
-    assert (values(first), code) == ([1, 2, *later], 1) and "choose them again" in said
+    assert (values(first), code) == ([1, 2, *later], 1) and "select them again" in said
 
 
 def test_an_erasure_that_a_take_over_has_lost_is_repeated(members: list[Member]) -> None:
@@ -139,8 +139,8 @@ def test_a_command_whose_answer_was_lost_says_that_it_may_have_done_the_work(dae
                     answer = b"".join(iter(lambda: far.recv(1 << 16), b""))
                     near.sendall(b"" if is_lost else answer)
             own_code, said = ended(command)
-    assert own_code == code and "its first try may have" in said
-    assert "first try" not in daemon.run("stream", *words, code=code).stderr
+    assert own_code == code and "the first attempt may have" in said
+    assert "first attempt" not in daemon.run("stream", *words, code=code).stderr
 
 
 def test_a_removal_that_is_repeated_does_not_reach_the_next_stream_of_its_name(members: list[Member]) -> None:
@@ -165,7 +165,7 @@ def test_a_removal_that_is_repeated_does_not_reach_the_next_stream_of_its_name(m
         finally:
             command.send_signal(signal.SIGCONT)
         code, said = ended(command)
-    assert (values(first), code) == ([7], 0) and "trying again" in said
+    assert (values(first), code) == ([7], 0) and "; retrying" in said
 
 
 @pytest.mark.parametrize("of", ["stream", "store"])
@@ -180,7 +180,7 @@ def test_a_yes_accepts_only_the_loss_that_was_asked_about(idle: Daemon, of: str)
     with asking(idle, *words) as command:
         aside = second.rename(idle.place / "aside")
     code, said = ended(command)
-    assert code == 1 and "the loss has changed" in said
+    assert code == 1 and "the lost data has changed" in said
     aside.rename(second)
     with asking(idle, *words) as command:
         pass
@@ -204,7 +204,7 @@ def test_numbers_that_come_late_on_stdin_do_not_reach_other_records(idle: Daemon
             idle.ask("/v1/streams/a/truncate?last=1", method="POST")
         send(idle, "a", 7)
         code, said = ended(command)
-    assert code == 1 and "choose them again" in said
+    assert code == 1 and "select them again" in said
     assert idle.run("query", "-o", "raw", "SELECT n FROM a ORDER BY n").stdout.split() == ["1", "7"]
 
 
@@ -222,8 +222,8 @@ def test_a_pin_that_the_store_interrupts_says_that_it_goes_on_and_is_shown(membe
     send(first, "a", 1, 2)
     until(lambda: first.ask("/v1/streams/a")["chunks"] == 1, "the rows are sealed")
     first.way.fault = lambda method, path: (404, "") if method == "PUT" and "/chunks/" in path else None
-    assert "has noted the pin" in first.run("stream", "pin", "a", "n", "text", code=6).stderr
-    assert "the pin of n as text is under way" in first.run("stream", "show", "a").stdout
+    assert "has recorded the pin" in first.run("stream", "pin", "a", "n", "text", code=6).stderr
+    assert "the pin of n as text is in progress" in first.run("stream", "show", "a").stdout
     # The daemon looks at a table two seconds after a change, and at a quiet one only once a minute.
     time.sleep(4)
     first.way.fault = lambda *_: None

@@ -93,7 +93,7 @@ def test_a_trim_beside_the_daemon_answers_as_one_without_it(log, place, serve):
     log.directory.rename(place / "old")
     shutil.copytree(place / "old", log.directory)
     refused = LogProgram(log.binary, place / "old").run("append", stdin=b"lost", code=1)
-    assert "another log is in the place" in refused.stderr, refused
+    assert "this log was replaced by another one" in refused.stderr, refused
     assert log.append([b"here"]) == [10]
     serving.stop()
 

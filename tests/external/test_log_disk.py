@@ -136,7 +136,7 @@ def test_a_full_disk_leaves_the_first_records_of_the_input_and_no_later_ones(bin
     log.run("init", *parameters)
     wanted = [b"%d" % number for number in range(1, 400_001)]
     full = log.run("append", "--durability", level, stdin=b"\n".join(wanted), code=7)
-    assert "shows the last one" in full.stderr, full.stderr
+    assert "shows the last record" in full.stderr, full.stderr
     printed, records = ids_in(full.stdout), log.records()
     assert printed == list(range(1, len(printed) + 1)), "an id was printed twice, or none"
     assert records and records == wanted[: len(records)], "a later record took the place of one that found no room"
@@ -147,7 +147,7 @@ def test_a_backup_that_finds_no_room_is_no_log_and_says_what_to_do_with_it(binar
     log, copy = LogProgram(binary, place / "log"), LogProgram(binary, small_tmpfs / "copy")
     log.append([b"%d" % number * 100 for number in range(20_000)], "--create", "--durability", "os")
     full = log.run("backup", copy.directory, code=7)
-    assert "append again" not in full.stderr and f"the copy in {copy.directory} is no log yet" in full.stderr, full
+    assert "append again" not in full.stderr and f"the backup in {copy.directory} is incomplete" in full.stderr, full
     assert "back up again" in copy.run("ls", code=5).stderr
     assert run("mount", "-o", "remount,size=64m", str(small_tmpfs)).returncode == 0
     log.run("backup", copy.directory, code=2)
@@ -165,7 +165,7 @@ def test_an_import_that_finds_no_room_says_how_to_take_back_what_it_copied_or_to
     full = log.run("import", place / "other", code=7)
     count = len(log.ids()) - 1
     assert 0 < count < len(wanted) and log.records()[1:] == wanted[:count]
-    assert f"{count} records of the other log were copied" in full.stderr and "truncate --after 1`" in full.stderr, full
+    assert f"{count} records of the source log were copied" in full.stderr and "truncate --after 1`" in full.stderr, full
     # The indexes, which are written separately, may have found no space either. The next writer creates them.
     assert [one for one in log.check() if (one["severity"], one["kind"]) != ("mendable", "index")] == []
     # With more space, the import finishes. The size of a tmpfs can be changed.

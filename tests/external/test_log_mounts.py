@@ -45,7 +45,7 @@ def test_a_consumer_behind_a_mount_that_caches_gets_each_record_once_and_in_orde
         log.append([b"record %d" % number])
         consumer.wait_lines(number)
     assert consumer.lines() == [b"one", b"two", *(b"record %d" % number for number in range(3, 9))]
-    assert "damaged" not in consumer.errors
+    assert "corrupt" not in consumer.errors
     consumer.kill()
 
 

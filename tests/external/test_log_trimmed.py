@@ -24,7 +24,7 @@ def test_commands_that_read_get_what_is_left_and_miss_nothing(log: ServedLog, le
     assert tail(log) == tail(log, "--from", 0) == tail(log, "--since", "1h") == tail(log, "--type", 0) == left
     assert tail(log, "-n", 2) == left[-2:] and tail(log, "--from", 11) == []
     assert "trimmed" in log.run("tail", "--from", 2, code=4).stderr
-    assert ("holds 6 to 10" if left else "before 11 were trimmed") in log.run("read", 12, code=3).stderr
+    assert ("contains records 6 to 10" if left else "before 11 were trimmed") in log.run("read", 12, code=3).stderr
     assert log.check() == []
 
 
@@ -37,7 +37,7 @@ def test_a_follower_gets_what_is_left_and_then_the_next_record(log: ServedLog, l
 
 def test_a_follower_says_that_it_waits_for_a_record_beyond_the_end(log: ServedLog) -> None:
     follower = log.start("tail", "-f", "--from", 13, "--ids", "--timeout", "20s")
-    follower.wait_errors("record 13 is not there yet, the next one is 11: waiting")
+    follower.wait_errors("record 13 does not exist yet, and the next record is 11: waiting")
     log.append([b"x"] * 3)
     follower.wait_lines(1)
     assert follower.kill(signal.SIGTERM) == 143 and ids_in(follower.out) == [13]

@@ -33,9 +33,9 @@ def test_a_take_over_goes_on_after_a_short_outage(members: list[Member], method:
     first.join(*HELD)
     send(first, "a", 1, 2)
     first.stop()
-    second.way.fault = away_once(lambda asked, path: asked == method and "/_journal/" in path and "taking the namespace over" in second.said(), has_begun)
+    second.way.fault = away_once(lambda asked, path: asked == method and "/_journal/" in path and "taking over the namespace" in second.said(), has_begun)
     second.join(*HELD)
-    assert has_begun.is_set() and values(second) == [1, 2] and "trying again" not in second.said()
+    assert has_begun.is_set() and values(second) == [1, 2] and "; retrying" not in second.said()
 
 
 @pytest.mark.waits
@@ -45,9 +45,9 @@ def test_a_standby_outlives_an_outage_in_its_take_over(members: list[Member], th
     first.join(*HELD)
     send(first, "a", 1, 2)
     second.join(*HELD)
-    second.way.fault = lambda *_: AWAY if "taking the namespace over" in second.said() else None
+    second.way.fault = lambda *_: AWAY if "taking over the namespace" in second.said() else None
     first.stop()
-    until(lambda: second.said().count("trying again") >= 2, "it has begun again twice", 90)
+    until(lambda: second.said().count("; retrying") >= 2, "it has begun again twice", 90)
     if then == "is stopped":
         assert second.process
         second.process.terminate()
@@ -79,9 +79,9 @@ def test_no_backup_of_a_directory_without_its_streams_counts_as_whole(members: l
     second.join(*HELD)
     send(second, "b", 2)
     until(lambda: any("_streams/default/b" in key for key in second.way.minio.objects()), "the store knows the stream")
-    assert "b (it was left out" in first.run("backup", first.place / "data", first.place / "old", code=5).stderr
+    assert "b (it was skipped" in first.run("backup", first.place / "data", first.place / "old", code=5).stderr
     first.join(*HELD)
     first.until_role("standby")
     for words in ([], ["--without-tables"]):
-        assert "stands by" in first.run("backup", first.place / "data", first.place / "empty", *words, code=2).stderr
+        assert "is a standby" in first.run("backup", first.place / "data", first.place / "empty", *words, code=2).stderr
     second.run("backup", second.place / "data", second.place / "whole")

@@ -289,7 +289,7 @@ def happen(fleet, queries, names):
         until(lambda: set(fleet.says(killed, frozen)[2]) <= {"silent", "lost"}, "both are silent")
         is_much = len(fleet.workers) < 2 * 5
         # The next look of the planner shows it.
-        until(lambda: ("nothing is decided" in fleet.says()[1]) == is_much, "it is said whether anything is decided")
+        until(lambda: ("planning is suspended" in fleet.says()[1]) == is_much, "it is said whether anything is decided")
         code, notes, _ = fleet.says()
         # The exit code matches the notes. A larger fleet may already have replaced the missing copies.
         assert code == (4 if "copies are missing" in notes else 0)

@@ -46,13 +46,13 @@ def test_daemons_share_a_bucket_each_in_a_namespace_and_serve_the_sealed_tables_
             assert catalog(daemon).list_namespaces() == [("default",), ("edge",)]
             assert [column(daemon, table, "n") for table in ("default.orders", "edge.orders")] == [[1, 2.5], [7]]
         other.kill()
-        assert "cannot move" in other.run("serve", other.place / "data", *addresses, "--namespace", "third", code=2).stderr
+        assert "cannot be moved" in other.run("serve", other.place / "data", *addresses, "--namespace", "third", code=2).stderr
         # A directory remembers its store and its namespace, and starts while the bucket is silent.
         with Moto.silence():
             other.serve(*addresses)
             send(other, "orders", 8)
             send(other, "new", 9)
-            assert "does not answer" in other.ask("/v1/streams/new")["notes"][0]
+            assert "does not respond" in other.ask("/v1/streams/new")["notes"][0]
         until(lambda: all(row["rows"] for row in other.ask("/v1/streams")["streams"]), "the bucket is read")
         assert [column(other, table, "n") for table in ("edge.orders", "edge.new")] == [[7, 8], [9]]
 

@@ -79,7 +79,7 @@ def test_a_hold_on_a_disk_that_cannot_be_written_is_looked_at(binary, place, mou
     seen = Hold(binary, mount("seen", "mount", "--bind", "-o", "ro", hold.data_dir))
     assert list(seen.ready()) == [one["id"]]
     assert seen.run("files", "seen", "--blocks", "0..10").stdout.startswith(str(seen.data_dir))
-    assert "mount it writable" in seen.run("chunk", "verify", code=1).stderr
+    assert "mount the file system read-write" in seen.run("chunk", "verify", code=1).stderr
 
 
 def test_a_full_disk_costs_what_is_served_its_copy_and_no_query(binary, mount, moto, place):
@@ -101,9 +101,9 @@ def test_a_directory_that_cannot_be_synced_is_warned_of_once_and_used(binary, pl
     log = LogProgram(binary, place / "log")
     cannot = strace("fsync", "error=EINVAL", "1+")
     made = log.run("append", "--create", stdin=b"one\n", before=cannot)
-    assert made.stderr.count("cannot sync a directory") == 1, made
+    assert made.stderr.count("does not support fsync on directories") == 1, made
     again = log.run("append", stdin=b"two\n", before=cannot)
-    assert "cannot sync" not in again.stderr, again
+    assert "does not support fsync" not in again.stderr, again
     assert log.records() == [b"one", b"two"]
 
 

@@ -355,10 +355,10 @@ def test_a_token_opens_it_for_other_machines(binary, place):
         serving.running.signal(signal.SIGHUP)
 
     renew("too short")
-    until(lambda: "stay as they were" in "".join(serving.running._errors), "it says that the file is wrong")
+    until(lambda: "reload failed" in "".join(serving.running._errors), "it says that the file is wrong")
     assert [one["code"] for one in operator.ask("/v1/status", Authorization=f"Bearer {TOKEN}")["troubles"]] == ["settings_refused"]
     renew(TOKEN[::-1])
-    until(lambda: "read again" in "".join(serving.running._errors), "it says that it has read the file")
+    until(lambda: "reloaded the" in "".join(serving.running._errors), "it says that it has read the file")
     assert operator.ask("/v1/status", Authorization=f"Bearer {TOKEN[::-1]}")["is_well"]
     assert operator.ask("/v1/status", 401, Authorization=f"Bearer {TOKEN}")["code"] == "no_token"
     assert serving.stop().code == 0
@@ -405,7 +405,7 @@ def test_settings_are_read_anew_while_the_addresses_stay_and_wrong_ones_change_n
         until(lambda: text in "".join(serving.running._errors), text)
 
     assert read("one") == (200, "one") and read("two")[0] == 403
-    for wrong, why in (('bucket = "', "line 1"), (f'bucket = ["one={place}/one"]\nkeys = "{place}/keys"\n', "need a restart")):
+    for wrong, why in (('bucket = "', "line 1"), (f'bucket = ["one={place}/one"]\nkeys = "{place}/keys"\n', "needs a restart")):
         say(wrong)
         serving.running.signal(signal.SIGHUP)
         noted(why)

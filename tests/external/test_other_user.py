@@ -71,7 +71,7 @@ def test_a_data_directory_that_cannot_be_made_has_no_owner_to_run_as(open_place)
     private.mkdir(mode=0o700)
     refused = run_as_other(open_place, "chunk", "get", "--data-dir", absent, names)
     assert refused.returncode == 1, refused
-    assert f"{absent} is not there yet" in refused.stderr and "owns" not in refused.stderr, refused.stderr
+    assert f"{absent} does not exist" in refused.stderr and "owns" not in refused.stderr, refused.stderr
     assert not absent.exists()
     refused = run_as_other(open_place, "chunk", "get", "--data-dir", private, names)
     assert refused.returncode == 1 and "owns the data directory" in refused.stderr, refused
@@ -115,7 +115,7 @@ def test_a_lock_that_another_user_has_left_is_named_with_the_way_out(open_place)
     [lock] = service.rglob("transid.lock/debug")
     os.chown(lock, 0, 0)
     refused = run_as_other(open_place, *words, "tail", "--consumer", "debug")
-    assert refused.returncode == 1 and str(lock) in refused.stderr and "user 0 has made it" in refused.stderr, refused
+    assert refused.returncode == 1 and str(lock) in refused.stderr and "is owned by user 0" in refused.stderr, refused
     assert "owns the log" not in refused.stderr, refused
     subprocess.run(shlex.split(refused.stderr.split("`")[1]), check=True)
     as_user(open_place, *words, "tail", "--consumer", "debug")

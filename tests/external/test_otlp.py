@@ -145,7 +145,7 @@ def test_a_partial_success_and_a_refusal_have_the_forms_of_the_protocol(daemon: 
     written = json.dumps(as_otlp_json(MessageToDict(mixed))).encode()
     assert json.loads(post(daemon, "/v1/traces", written, kind=JSON))["partialSuccess"]["rejectedSpans"] == "1"
     cut = spans(3).SerializeToString()[:-1]
-    assert "protobuf is broken" in Status.FromString(post(daemon, "/v1/traces", cut, 400)).message
+    assert "protobuf is malformed" in Status.FromString(post(daemon, "/v1/traces", cut, 400)).message
     assert "/v1/traces" in json.loads(post(daemon, "/v1/logs", written, 400, JSON))["message"]
     assert PROTOBUF in json.loads(post(daemon, "/v1/traces", cut, 415, "text/plain"))["message"]
     post(daemon, "/v1/traces", b"\0" * (65 << 20), 413)
@@ -153,7 +153,7 @@ def test_a_partial_success_and_a_refusal_have_the_forms_of_the_protocol(daemon: 
     codes = [refusal(cut)[0], refusal(b"\0" * (65 << 20))[0], refusal(b"", "/grpc.health.v1.Health/Check")[0]]
     assert codes == ["INVALID_ARGUMENT", "RESOURCE_EXHAUSTED", "UNIMPLEMENTED"]
     assert [stream["name"] for stream in daemon.ask("/v1/streams")["streams"]] == ["otel_traces"] and len(daemon.records("otel_traces")) == 6
-    assert any("refused" in note for note in daemon.ask("/v1/streams/otel_traces")["notes"])
+    assert any("rejected" in note for note in daemon.ask("/v1/streams/otel_traces")["notes"])
 
 
 def test_tokens_and_tls_count_for_both_transports(idle: Daemon) -> None:

@@ -59,17 +59,17 @@ def test_the_page_tells_what_happens_and_goes_on_after_a_restart(browser, story,
     serving = start()
     page = opened(browser, serving)
     verdict = page.locator("#verdict")
-    expect(verdict).to_have_text("All is well: 3 chunks can be read")
+    expect(verdict).to_have_text("Healthy: 3 chunks available")
     expect(page.locator(".dataset rect.here")).to_have_count(2)
-    expect(page.locator(".under")).to_contain_text("0 to 49: can be read, not wanted here")
+    expect(page.locator(".under")).to_contain_text("0 to 49: available, not requested")
     expect(page.locator("#log tbody")).to_contain_text("backend12 records")
     hold.run("lease", "new", "blocks", "0..10", "--owner", MARKUP, "--name", "mine")
     expect(page.locator("#leases tbody")).to_contain_text(MARKUP)
 
     write_descriptors(place / "none.json", [descriptor("blocks", 20, 30, {"a.parquet": f"file://{files}/none"})])
     hold.run("chunk", "get", "--allow-files", place / "none.json", code=None)
-    expect(verdict).to_have_text("1 thing needs care")
-    expect(page.locator("#troubles strong")).to_have_text("1 chunk could not be fetched.")
+    expect(verdict).to_have_text("1 problem")
+    expect(page.locator("#troubles strong")).to_have_text("1 chunk could not be downloaded.")
     expect(page.locator(".dataset rect.failed")).to_have_count(1)
     expect(page.locator("#missing tbody")).to_contain_text("No such file")
     assert page.title() == "! Loghold"
@@ -128,7 +128,7 @@ def test_a_token_is_asked_for_and_kept_out_of_addresses(browser, binary, place):
     page.goto(serving.told["http"])
     page.get_by_role("textbox").fill("0123456789abcdef0123456789abcdef")
     page.get_by_role("button", name="Open").click()
-    expect(page.locator("#verdict")).to_contain_text("All is well")
+    expect(page.locator("#verdict")).to_contain_text("Healthy")
     assert not [url for url in asked if "0123456789" in url]
     page.close()
     assert serving.stop().code == 0

@@ -25,7 +25,7 @@ def snippet(page: Page, section: str, tool: str) -> str:
 def test_an_empty_daemon_shows_how_to_send_and_every_line_to_copy_works(idle: Daemon, browser: Browser) -> None:
     idle.serve()
     page = opened(browser, permissions=["clipboard-read", "clipboard-write"])
-    expect(page.locator("#verdict")).to_have_text("All is well: no record has come yet")
+    expect(page.locator("#verdict")).to_have_text("Healthy: no records yet")
     assert [section for section in (*NOT_IN_USE, "#streams") if page.locator(section).is_visible()] == []
     first = snippet(page, "#first", "curl")
     page.get_by_role("button", name="Copy").click()
@@ -43,7 +43,7 @@ def test_an_empty_daemon_shows_how_to_send_and_every_line_to_copy_works(idle: Da
     typed.append(Example("sh", pin + "\n", "… it_s text (pinned) …"))
     engines = {"Shell": "sh", "DuckDB": "sql", "Polars": "python", "PyIceberg": "python", "ClickHouse": "sql"}
     run(idle, typed + [Example(language, snippet(page, "#read", tool), "…19.99…") for tool, language in engines.items()])
-    expect(page.locator("#verdict")).to_have_text("All is well: 5 rows in 1 stream")
+    expect(page.locator("#verdict")).to_have_text("Healthy: 5 rows in 1 stream")
     open_tab(page, "Columns")
     expect(page.locator("#columns")).to_contain_text("pinned")
     expect(page.locator("#findings")).to_be_hidden()
@@ -55,10 +55,10 @@ def test_the_page_follows_a_stream_and_its_users_text_stays_text(idle: Daemon, b
     idle.ask("/v1/streams/orders/records?consumer=billing")
     idle.ask("/v1/streams/orders/consumers/billing?position=4000", method="PUT")
     page = opened(browser)
-    expect(page.locator("#verdict")).to_have_text("All is well: 5,000 rows in 1 stream")
+    expect(page.locator("#verdict")).to_have_text("Healthy: 5,000 rows in 1 stream")
     hour = "5,000 records came. The busiest minute had 5,000."
     row = row_with(page, "#streams", {"Rows": "5,000", "Consumers": "billing is 1,000 records behind", "Last hour": hour})
-    assert row["To be sealed"].startswith("5,000 records, for ")
+    assert row["Unsealed"].startswith("5,000 records, for ")
     assert [section for section in (*NOT_IN_USE, "#first") if page.locator(section).is_visible()] == []
 
     page.get_by_role("link", name="orders").click()
@@ -68,8 +68,8 @@ def test_the_page_follows_a_stream_and_its_users_text_stays_text(idle: Daemon, b
     page.locator("#rows td").first.click()
     expect(page.locator("#record .value").get_by_text(MARKUP)).to_have_count(2)
     page.go_back()
-    row_with(page, "#columns", {"Column": "n", "Type": "long", "Misfits": "1", "Remarks": ""})
-    row_with(page, "#consumers", {"Still to read": "1,001 records"})
+    row_with(page, "#columns", {"Column": "n", "Type": "long", "Misfits": "1", "Notes": ""})
+    row_with(page, "#consumers", {"Lag (records)": "1,001 records"})
     assert page.locator("img").count() == 0 and page.title() == "Loghold"
 
     idle.run("stream", "rm", "orders", "--yes")
@@ -90,22 +90,22 @@ def test_a_condition_names_its_stream_and_the_next_step_and_silence_is_noticed(i
     file.unlink()
     # The table of a quiet stream is checked only once a minute.
     send(idle, "orders", 2)
-    expect(page.locator("#troubles")).to_contain_text("Files of orders are not in its store")
+    expect(page.locator("#troubles")).to_contain_text("Files of orders are missing from its store")
     expect(page.locator("#troubles code").first).to_have_text("loghold stream accept-loss orders")
-    expect(page.locator("#streams tbody tr").first).to_contain_text("orders needs care")
+    expect(page.locator("#streams tbody tr").first).to_contain_text("orders unhealthy")
     idle.run("stream", "accept-loss", "orders", "--yes")
-    expect(page.locator("#verdict")).to_have_text("All is well: 3 rows in 2 streams")
+    expect(page.locator("#verdict")).to_have_text("Healthy: 3 rows in 2 streams")
 
     assert idle.process
     idle.process.send_signal(signal.SIGSTOP)
-    expect(page.locator("#verdict")).to_contain_text("The daemon has been silent since")
+    expect(page.locator("#verdict")).to_contain_text("The server has not responded since")
     idle.kill()
     idle.serve()
     send(idle, "clicks", 2)
-    expect(page.locator("#verdict")).to_have_text("All is well: 4 rows in 2 streams")
+    expect(page.locator("#verdict")).to_have_text("Healthy: 4 rows in 2 streams")
     # The events still come, but the requests for the streams fail.
     page.route("**/v1/streams?*", lambda route: route.abort())
-    expect(page.locator("#verdict")).to_have_text("The daemon does not answer about its streams")
+    expect(page.locator("#verdict")).to_have_text("The stream list is unavailable")
 
 
 def test_one_of_many_streams_is_found_by_its_name(idle: Daemon, browser: Browser) -> None:
@@ -123,7 +123,7 @@ def test_a_token_that_may_not_read_is_asked_for_again(idle: Daemon, browser: Bro
     sender, reader = "a" * 32, "b" * 32
     idle.serve("--http-token", idle.file("tokens", f"{sender} append\n{reader} read\n".encode()))
     page = opened(browser)
-    for token, said in (("c" * 32, ""), (sender, "The daemon does not know that token."), (reader, "That token lacks the scope read.")):
+    for token, said in (("c" * 32, ""), (sender, "That token is invalid."), (reader, "That token lacks the scope read.")):
         expect(page.locator("#lock p")).to_have_text(said)
         page.get_by_role("textbox").fill(token)
         page.get_by_role("button", name="Open").click()

@@ -56,7 +56,7 @@ def test_the_box_runs_filters_downloads_and_cancels(idle: Daemon, browser: Brows
     assert page.locator("#record .actions button, #rows th button").count() == 0
 
     run_sql(page, "SELECT n, note, customer, _record FROM orders")
-    expect(count).to_have_text("The first 1,000 rows. The download has all")
+    expect(count).to_have_text("The first 1,000 rows. The download contains all rows")
     with page.expect_download() as download:
         page.get_by_role("button", name="Download CSV").click()
     saved = [row[:2] for row in csv.reader(pathlib.Path(download.value.path()).read_text("utf-8-sig").splitlines())]

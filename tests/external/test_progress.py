@@ -170,7 +170,7 @@ def test_a_reload_refuses_a_plan_that_does_not_fit_its_store(stream: Streaming) 
     for count, (old, new) in enumerate([('type = "i64"', 'type = "utf8"'), ('"d"', '"e"'), ("/store", "/stoer")], 1):
         stream.plan.write_text(right.replace(old, new))
         stream.serving.running.signal(signal.SIGHUP)
-        until(lambda count=count: stream.said().count("stay as they were") == count, f"{new} is refused")
+        until(lambda count=count: stream.said().count("reload failed") == count, f"{new} is refused")
         assert stream.rows("d.t") == 15
     stream.expect("settings_refused")
     # After a start with the wrong name, the right one must not answer without the unsealed records.

@@ -76,5 +76,5 @@ def test_the_page_of_a_proxy_is_a_problem_with_its_status(log: ServedLog, status
 
 @pytest.mark.parametrize("address", ["htps://127.0.0.1:1", "http://me:secret@127.0.0.1:1", "127.0.0.1:1/?token=secret"])
 def test_an_address_is_refused_if_a_part_of_it_would_not_be_used(address: str) -> None:
-    with pytest.raises(ValueError, match="an address has the form"):
+    with pytest.raises(ValueError, match="the address must have the form"):
         loghold.Hold(address)

@@ -56,7 +56,7 @@ def test_the_envelope_of_a_cloud_event_and_of_a_webhook_is_kept(daemon: Daemon) 
 def test_one_bad_character_costs_one_character_on_every_way_in(daemon: Daemon) -> None:
     sent = [b'{"level":"error","m":"caf\xe9"}', rb'{"level":"error","m":"caf\ud83d"}']
     daemon.post("t", b"\n".join(sent))
-    assert "line 1 is the first with bytes" in daemon.run("append", "t", daemon.file("t.json", b"\n".join(sent))).stderr
+    assert "line 1 is the first with invalid UTF-8" in daemon.run("append", "t", daemon.file("t.json", b"\n".join(sent))).stderr
     producer = Producer({"bootstrap.servers": "127.0.0.1:9092"})
     for record in sent:
         producer.produce("t", record)
@@ -64,7 +64,7 @@ def test_one_bad_character_costs_one_character_on_every_way_in(daemon: Daemon) -
     daemon.post("t", b"level,m\ninfo,\xc3\xa9\nerror,caf\xe9\n", Content_Type="text/csv")
     assert rows("SELECT m, count(_raw) AS kept FROM t WHERE level = 'error' GROUP BY m") == [{"m": "caf\ufffd", "kept": 7}]
     assert daemon.records("t")[:6] == sent * 3
-    assert "7 records had bytes that are no character" in daemon.run("stream", "show", "t").stdout
+    assert "7 records had invalid characters" in daemon.run("stream", "show", "t").stdout
 
 
 def test_a_line_of_text_is_found_by_like_and_is_no_misfit(daemon: Daemon) -> None:

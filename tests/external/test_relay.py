@@ -190,10 +190,10 @@ def test_servers_that_could_lose_records_and_another_log_are_refused(cluster, ma
     relay = hold.start("log", "--log", str(place / "front"), "relay", "--replicas", "1", *plain)
     until(lambda: hold.run("log", "--log", str(place / "front"), "consumers", "-o", "json").json()[0]["position"] == 1, "it is sent")
     relay.kill()
-    assert "it is not known whether" in relay.ended().stderr
+    assert "cannot verify that" in relay.ended().stderr
     hold.run("log", "--log", str(place / "other"), "append", "--create", stdin="x\n")
-    assert "two logs" in hold.run("log", "--log", str(place / "other"), "relay", "--replicas", "1", *plain, code=1).stderr
-    assert "two logs" in hold.run("log", "--log", str(place / "other"), "replica", *plain, code=1).stderr
+    assert "different logs" in hold.run("log", "--log", str(place / "other"), "relay", "--replicas", "1", *plain, code=1).stderr
+    assert "different logs" in hold.run("log", "--log", str(place / "other"), "replica", *plain, code=1).stderr
 
 
 class Client:
@@ -265,7 +265,7 @@ def test_a_machine_that_wakes_after_a_takeover_adds_no_record(one, machines, pla
     writer.wait_lines(1)
     woken = relay("front")
     ended = woken.ended()
-    assert ended.code == 1 and "taken the stream over after record 10" in ended.stderr, ended
+    assert ended.code == 1 and "took over the stream after record 10" in ended.stderr, ended
     writer.put(b"lost\n")
     assert writer.ended() != 0, "it went on, and no other machine would have had its records"
     assert "take-over" in log("front", "append", stdin="lost\n", code=1).stderr
@@ -323,13 +323,13 @@ def test_histories_with_the_same_record_at_the_end_are_told_apart(one, machines,
     log("front", "truncate", "--after", 5)
     log("front", "append", stdin=numbered("other", 6, 9) + "heartbeat\nnext\n")
     ended = relay("front").ended()
-    assert ended.code == 1 and "the same up to record 5" in ended.stderr, ended
+    assert ended.code == 1 and "identical up to record 5" in ended.stderr, ended
     # The stream is deleted and created again while the copy runs.
     Client(servers.ports[0][0]).ask("STREAM.DELETE.trial")
     relay("front")
     is_sent("front", 11)
     ended = copy.ended()
-    assert ended.code == 1 and "same up to record 5" in ended.stderr, ended
+    assert ended.code == 1 and "identical up to record 5" in ended.stderr, ended
     log("copy", "truncate", "--after", 5)
     start("copy", "replica", *words)
     until(lambda: last_of(hold, place / "copy") == 11, "it follows")

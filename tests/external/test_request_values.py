@@ -62,7 +62,7 @@ def test_every_switch_is_described_as_one_and_refuses_other_values(log: ServedLo
 
 def test_a_wrong_choice_is_refused_with_the_right_ones(log: ServedLog) -> None:
     detail = log.serve().ask("/v1/log/records?durability=wrong", 400, "POST")["detail"]
-    assert re.search("durability.*it is one of .*disk", detail), detail
+    assert re.search("durability.*expected one of .*disk", detail), detail
     assert log.ids() == ALL
 
 
@@ -98,7 +98,7 @@ def test_every_path_that_takes_no_body_refuses_one(log: ServedLog) -> None:
     for path, methods in operator.ask("/openapi.json")["paths"].items():
         for method in (method for method, operation in methods.items() if "requestBody" not in operation):
             answer = operator.open(path.format(id="abcd", name="mine", stream="orders"), method.upper(), body, Content_Type="application/json")
-            assert answer.status == 400 and "no body" in json.load(answer)["detail"], (method, path)
+            assert answer.status == 400 and "does not accept a body" in json.load(answer)["detail"], (method, path)
     operator.ask("/v1/log/trim?before=9", 400, "POST", body)
     operator.ask("/", 405, "POST", "a record")
     assert log.ids() == ALL
@@ -199,7 +199,7 @@ def test_the_catalog_does_not_wait_for_ever_for_a_form(log: ServedLog) -> None:
     log.serve("--plan", log.plan())
     assert log.serving
     status, text = send(log.serving.address, "POST", "/v1/oauth/tokens", [("Transfer-Encoding", b"chunked")])
-    assert status == 400 and "ten seconds" in text
+    assert status == 400 and "10 seconds" in text
 
 
 def test_the_catalog_lists_namespaces_only_of_a_parent_that_is_there(log: ServedLog) -> None:

@@ -88,6 +88,6 @@ def test_an_earlier_server_takes_files_but_no_resume(idle: Daemon) -> None:
         try:
             words = ("append", "a", file, "--server", server.server_port)
             assert idle.run(*words).stdout == "appended 1 record to a\n"
-            assert "does not store the progress of files; nothing was appended" in idle.run(*words, "--resume", code=1).stderr
+            assert "does not track load progress; nothing was appended" in idle.run(*words, "--resume", code=1).stderr
         finally:
             server.shutdown()

@@ -139,7 +139,7 @@ def test_a_block_is_found_in_its_chunk_or_at_the_head(line):
     assert (head["place"], head["first_transid"], head["path"]) == ("head", RECORDS_PER_CHUNK + 1, None)
     store = f"file://{line.place}/sealed"
     assert line.loghold.run("find", store, "7", "-o", "json").json() == found
-    assert "--log look in the log" in line.loghold.run("find", store, str(RECORDS_PER_CHUNK), code=3).stderr
+    assert "--log to search the log" in line.loghold.run("find", store, str(RECORDS_PER_CHUNK), code=3).stderr
     line.loghold.run("find", *ways, str(len(line.appended)), code=3)
 
 

@@ -165,12 +165,12 @@ def check_refused(binary, server, place, dice):
     # moto keeps its objects between tests.
     url = f"s3://{BUCKET}/{place.name}/prefix"
     refused = loghold.run("store", "check", url, code=6)
-    assert "does not keep the first of several writers" in refused.stderr
+    assert "does not enforce conditional writes" in refused.stderr
     log, _ = filled_log(place, dice, 20)
     plan = place / "plan.toml"
     plan.write_text(PLAN.format(store=url))
     refused = loghold.run("seal", "--log", str(log), "--plan", str(plan), code=6)
-    assert "does not keep the first of several writers" in refused.stderr
+    assert "does not enforce conditional writes" in refused.stderr
     assert loghold.run("read", url, "0..20", code=4).stdout == ""
 
 
@@ -201,7 +201,7 @@ def test_endpoints_of_one_store_pass_and_those_of_two_are_refused(binary, place,
     nothing = place / "nothing"
     other_moto.upload(BUCKET, nothing)
     refused = loghold.run("store", "check", url, "--endpoint", other_moto.endpoint, code=6)
-    assert "does not keep the first of several writers" in refused.stderr
+    assert "does not enforce conditional writes" in refused.stderr
     assert "has no endpoints" in loghold.run("store", "check", f"file://{place}", "--endpoint", "http://x", code=2).stderr
 
 

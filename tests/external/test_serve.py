@@ -273,7 +273,7 @@ def test_a_command_that_fails_is_run_again_after_a_pause(serve, place):
     serving = serve(None, "--config", str(config))
 
     def told():
-        return "".join(serving.running._errors).count("is run again")
+        return "".join(serving.running._errors).count("and restarts in")
 
     until(lambda: told() > 0, "it fails")
     threading.Event().wait(1)

@@ -191,7 +191,7 @@ def test_errors_say_what_they_are(binary, serve, place, bucket):
     status, headers, body = answer(serving.address, "/mistyped?list-type=2")
     assert status == 404 and b"<Code>NoSuchBucket</Code>" in body and headers["x-amz-request-id"].encode() in body
     status, _, body = answer(serving.address, "/mistyped/a", "PUT")
-    assert status == 403 and b"this endpoint only reads" in body
+    assert status == 403 and b"this endpoint is read-only" in body
     hold = Hold(binary, place / "data")
     until(lambda: len(hold.run("status", "-o", "json").json()["troubles"]) == 2, "the status has both")
     assert {each["code"] for each in hold.run("status", "-o", "json").json()["troubles"]} == {"bucket_refuses"}

@@ -42,7 +42,7 @@ def test_a_token_reaches_only_the_streams_of_its_patterns(idle: Daemon) -> None:
     counts = [line for line in idle.ask("/metrics", **by(WATCH)).splitlines() if line.startswith("loghold_refused_appends")]
     assert any('stream="salaries"' in line and 'token="shop"' in line for line in counts), counts
     idle.open("/v1/streams/orders_eu", "DELETE", **by(ADMIN)).read()
-    until(lambda: "asked by operator at 127.0.0.1" in (idle.place / "serve.log").read_text(), "the change is printed")
+    until(lambda: "requested by operator at 127.0.0.1" in (idle.place / "serve.log").read_text(), "the change is printed")
 
 
 def test_kafkas_clients_have_the_same_patterns(idle: Daemon) -> None:

@@ -96,7 +96,7 @@ def test_a_lost_object_stops_only_its_stream_until_the_loss_is_accepted(members:
     assert name.removeprefix("tables/") in second.run("store", "check", STORE_URL, code=5).stderr
     second.join(*HELD, "--take-over")
     assert send(second, "b", 2)["first"] == 2 and "journal_damaged" in troubles(second)
-    assert "1 damaged record" in second.run("stream", "accept-loss", "a", "--server", second.address, code=2).stderr
+    assert "1 corrupt record" in second.run("stream", "accept-loss", "a", "--server", second.address, code=2).stderr
     second.run("stream", "accept-loss", "a", "--yes", "--server", second.address)
     assert send(second, "a", 3)["first"] == 3 and values(second) == [1, 3]
     until(lambda: troubles(second) == [], "the loss is accepted")

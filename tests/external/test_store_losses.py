@@ -66,7 +66,7 @@ def test_a_follower_keeps_failing_while_it_tries_again(stream: Streaming) -> Non
     stream.serve_alone("--allow-private")
     stream.expect("job_failing")
     end = time.monotonic() + 60
-    while stream.said().count("is run again") < 2:
+    while stream.said().count("and restarts in") < 2:
         assert stream.troubles() == {"job_failing"} and time.monotonic() < end
 
 

@@ -36,7 +36,7 @@ def test_a_damaged_record_is_given_up_alone_while_the_daemon_runs(idle: Daemon, 
     for path in (idle.place / "data/streams/a/log").rglob("data.*"):
         path.write_bytes(path.read_bytes().replace(b"<%d>" % damaged, b"<x>"))
     idle.serve()
-    assert "1 damaged record" in idle.run("stream", "accept-loss", "a", code=2).stderr
+    assert "1 corrupt record" in idle.run("stream", "accept-loss", "a", code=2).stderr
     assert f"record {damaged} of the log" in idle.run("stream", "accept-loss", "a", "--yes").stdout
     left = [number for number in range(1, 7) if number != damaged]
     assert send(idle, "a", 6)["first"] == 6 and rows(idle, "a") == in_log(idle, "a") == {number: str(number) for number in left}
@@ -96,14 +96,14 @@ def test_a_half_made_parsing_pin_and_drop_are_finished_by_the_next_daemon(idle: 
         for words in (("pin", "a", "log", "fields(logfmt)"), ("drop-column", "a", "log.secret", "--yes")):
             before = {key for key in bucket.minio.objects() if "/chunks/" in key}
             bucket.fault = lambda method, path: (403, "AccessDenied") if method == "PUT" and "/chunks/2-" in path else None
-            assert "has noted the pin" in idle.run("stream", *words, code=6).stderr
+            assert "has recorded the pin" in idle.run("stream", *words, code=6).stderr
             assert any("/chunks/0-" in key for key in set(bucket.minio.objects()) - before), "the rewrite has begun"
             idle.kill()
             bucket.fault = lambda *_: None
             if takes_over:
                 shutil.rmtree(idle.place / "data")
             idle.serve(*STORE, *AT_ONCE, *(["--take-over"] if takes_over else []))
-            until(lambda: not any("under way" in note for note in show(idle, "a")["notes"]), "the rewrite ends")
+            until(lambda: not any("in progress" in note for note in show(idle, "a")["notes"]), "the rewrite ends")
         seal_each(idle, "a", {"log": "n=4 secret=s4"})
         assert rows(idle, "a", "log.n") == {number + 1: str(number) for number in range(5)}
         assert rows(idle, "a", "_exact") == {number + 1: f'{{"log":"n={number} secret="}}' for number in range(5)}

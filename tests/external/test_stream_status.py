@@ -52,7 +52,7 @@ def test_a_store_that_is_not_reached_is_named_with_the_true_cause(idle: Daemon) 
 
 
 def test_top_says_when_the_daemon_is_gone_and_continues_when_it_is_back(idle: Daemon) -> None:
-    assert "no daemon answers" in idle.run("status", code=2).stderr
+    assert "cannot connect to a server" in idle.run("status", code=2).stderr
     idle.serve()
     top = idle.start("top", "--interval", "100ms", "-o", "jsonl")
     assert top.stdout and top.stderr and json.loads(top.stdout.readline())["streams"] == []

@@ -96,7 +96,7 @@ def test_rows_appear_before_the_result_ends(idle: Daemon) -> None:
 
 
 def test_an_aborted_result_has_no_row_count_and_no_partial_row(idle: Daemon) -> None:
-    error = "error: the answer is incomplete: the disk is full"
+    error = "error: the result is incomplete: the disk is full"
     for partial_row in [b"", b'["2","sec']:
         with mock_server(HEADER + b'["1","first"]\n' + partial_row + ABORT) as url:
             words = ["query", "--server", url, "SELECT 1"]

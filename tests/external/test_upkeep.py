@@ -51,7 +51,7 @@ def test_an_erasure_asks_on_the_terminal_while_stdin_has_the_ids(daemon: Daemon)
         script = f'exec 2<> {os.ttyname(terminal)}; echo 2 | "$0" stream erase a'
         done = subprocess.run(["bash", "-c", script, daemon.binary], env=daemon.environment, start_new_session=True, timeout=RUN_SECONDS_MAX, check=False)
         assert (done.returncode, show(daemon, "a")["rows"]) == (code, rows)
-        assert b"Erase 1 record of the table default.a" in os.read(keyboard, 4096)
+        assert b"Permanently erase 1 record from the table default.a" in os.read(keyboard, 4096)
         os.close(keyboard)
         os.close(terminal)
 

@@ -120,7 +120,7 @@ fn collect_lines(
     while let Some(record) = records.next_record()? {
         if lines.len() + record.len() > bytes_max {
             return Err(Error::TooLarge(format!(
-                "the records in the body total more than {}",
+                "the records in the body, converted to JSON lines, total more than {}",
                 format_limit(bytes_max)
             )));
         }

@@ -1,33 +1,32 @@
-//! Seals a log into Parquet chunks in an object store, and reads the chunks and the log as one sequence of
-//! records.
+//! *Seals* (flushes) a write-ahead log into immutable Parquet chunks in an object store, and reads the chunks and the
+//! log as one sequence of records.
 //!
-//! | Where | What |
+//! | Item | Purpose |
 //! |---|---|
-//! | [`Plan`] | what to seal, where chunks end, and where to store them |
-//! | [`Shape`], [`Pin`] | the columns of a table that shapes itself, and a type that a person chose |
-//! | [`Envelope`] | a record with a key, headers and a time besides its value |
-//! | [`Proposal`] | the plan to begin with |
-//! | [`Sealer`] | the loop that seals, one [`Step`] at a time |
-//! | [`AsyncSealer`] | the same for async programs |
-//! | [`why`] | how far a log is sealed, and what prevents the next chunk |
-//! | [`Misfits`], [`Untaken`] | the records that fit no table, and the values that no column takes |
-//! | [`Reading`] | the records of the chunks, then those of the log, as [`Line`]s |
-//! | [`LiveTables`], [`SealedTables`], [`Dataset`] | the same as Iceberg tables |
-//! | [`NewestRows`] | the last rows of a table, as text for people |
-//! | [`LiveStore`] | the same as objects, for engines that list files |
-//! | [`Objects`], [`Scratch`] | the files that only this process has, and the room for them |
-//! | [`Keeper`], [`Upkeep`] | merges chunks, lets rows expire, erases rows, and removes dead files |
-//! | [`SharedChain`] | lets the sealer, the keeper and the live tables of one process share what they write |
-//! | [`compact`] | merges small chunks once |
-//! | [`Loss`], [`Mender`], [`accept_loss`] | seals again what somebody else has removed, or gives it up |
-//! | [`PinGuard`], [`abandon_pin`] | stops a pin, and removes what it has written |
-//! | [`copy_table`] | copies a store that is in use |
-//! | [`audit`] | verifies a store, and names what is missing |
-//! | [`continue_store`] | lets a new or restored log continue a store |
-//! | [`first_in_step`], [`skip_lost_numbers`] | keep the numbers of a table equal to the ids of its log |
-//! | [`Store`] | where chunks are stored |
-//! | [`ManifestChain`], [`Manifest`] | the list of chunks, and one chunk of it |
-//! | [`Error`], [`Halt`] | what can go wrong, and why sealing stopped |
+//! | [`Plan`] | the configuration: tables, chunk boundaries, and the store |
+//! | [`Proposal`] | a starter plan |
+//! | [`Shape`], [`Pin`] | a table's inferred schema; a type override for a column |
+//! | [`Envelope`] | a record's value with its key, headers and timestamp |
+//! | [`Sealer`], [`AsyncSealer`] | the sealing loop, one [`Step`] at a time |
+//! | [`why`] | sealing progress, and what blocks the next chunk |
+//! | [`Misfits`], [`Untaken`] | records that match no table; values that match no column |
+//! | [`Reading`] | sealed and then unsealed records, as [`Line`]s |
+//! | [`LiveTables`], [`SealedTables`], [`Dataset`] | the records as Iceberg tables |
+//! | [`LiveStore`] | the records as objects, for engines that list files |
+//! | [`NewestRows`] | a table's latest rows, formatted for display |
+//! | [`Objects`], [`Scratch`] | files that exist only in this process, and their storage |
+//! | [`Keeper`], [`Upkeep`] | the compactor and its settings: compaction, retention, erasure, garbage collection |
+//! | [`compact`] | one compaction pass |
+//! | [`SharedChain`] | manifests shared by the sealer, the compactor and the live tables of one process |
+//! | [`Loss`], [`Mender`], [`accept_loss`] | repair of lost files from the log, or acceptance of their loss |
+//! | [`PinGuard`], [`abandon_pin`] | cancellation and cleanup of a type override in progress |
+//! | [`copy_table`] | an online copy of a store |
+//! | [`audit`] | verification of a store |
+//! | [`continue_store`] | continuation of a store by a new or restored log |
+//! | [`first_in_step`], [`skip_lost_numbers`] | alignment of a table's record numbers with the log's ids |
+//! | [`Store`] | the directory or bucket that contains the chunks |
+//! | [`ManifestChain`], [`Manifest`] | the list of chunks; one entry of it |
+//! | [`Error`], [`Halt`] | errors; reasons why sealing stopped |
 //!
 //! ```
 //! use rtrans::{Log, Options, Reader, TypeNo};

@@ -32,7 +32,7 @@ impl DropReport {
         let keep = &self.log_keeps;
         format!(
             "consumers still receive the values, including future ones, until log retention deletes the \
-             records (keep={keep})"
+             records (keep={keep}), and their bytes stay in the log's last file until it is full"
         )
     }
 

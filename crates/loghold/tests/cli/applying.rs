@@ -220,7 +220,7 @@ fn a_store_without_chunks_and_a_disk_without_room_are_said() {
     assert!(run.code == 0 && run.stderr.contains("nothing is sealed"), "{run:?}");
     sealed.seal(0, 9, &[]);
     let run = program.run(&["apply", "--from", &url, "--keep-free", "1000TiB"]);
-    assert!(run.code == 7 && run.stderr.contains("no room"), "{run:?}");
+    assert!(run.code == 7 && run.stderr.contains("no disk space"), "{run:?}");
     assert_eq!(program.run(&["apply", "--from", &url]).code, 0);
 }
 
@@ -240,7 +240,7 @@ fn a_directory_that_is_not_there_is_an_error_and_is_not_made() {
         assert!(run.stderr.contains(&format!("did you mean {}?", right.display())), "{run:?}");
     }
     let unlike = program.run(&["apply", "--from", "file:///nowhere/at/all"]);
-    assert!(unlike.code == 3 && unlike.stderr.contains("`loghold seal` makes it"), "{unlike:?}");
+    assert!(unlike.code == 3 && unlike.stderr.contains("`loghold seal` creates the directory"), "{unlike:?}");
     assert!(!program.path("storex").exists() && !program.path("data").exists());
     assert_eq!(program.run(&["apply", "--from", &store]).code, 0);
 }
@@ -254,12 +254,12 @@ fn a_directory_that_is_followed_is_waited_for_until_a_sealer_makes_it() {
     let mut stderr = BufReader::new(child.stderr.take().unwrap());
     let mut line = String::new();
     stderr.read_line(&mut line).unwrap();
-    assert!(line.contains("there is no directory") && line.contains("waited for"), "{line}");
+    assert!(line.contains("there is no directory") && line.contains("waiting for"), "{line}");
     assert!(!program.path("store").exists(), "it is the sealer's to make");
     std::fs::create_dir_all(program.path("store")).unwrap();
     line.clear();
     stderr.read_line(&mut line).unwrap();
-    assert!(line.contains("nothing is sealed in") && line.contains("waited for"), "{line}");
+    assert!(line.contains("nothing is sealed in") && line.contains("waiting for"), "{line}");
     sealed.seal(0, 9, &[]);
     line.clear();
     BufReader::new(child.stdout.take().unwrap()).read_line(&mut line).unwrap();

@@ -52,7 +52,7 @@ fn what_is_away_is_told_apart_and_can_be_forgotten() {
     assert_eq!(away[0]["state"], "away");
     assert_eq!(program.run(&["chunk", "verify"]).code, 0);
     assert_eq!(program.run(&["chunk", "rm", "--dataset", "trial"]).code, 0);
-    assert_eq!(program.run(&["chunk", "ls"]).stderr, "note: no chunk is here\n");
+    assert_eq!(program.run(&["chunk", "ls"]).stderr, "note: there are no local chunks\n");
 }
 
 #[test]

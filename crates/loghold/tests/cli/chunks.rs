@@ -38,7 +38,8 @@ fn getting_the_same_again_changes_nothing_and_other_content_is_refused() {
     let run = program.run_with(&["chunk", "get", "-"], &other);
     assert_eq!(run.code, 1, "{run:?}");
     assert!(
-        run.stderr.contains(&id_of(1)) && run.stderr.contains("hint: an id names immutable content"),
+        run.stderr.contains(&id_of(1))
+            && run.stderr.contains("hint: a chunk id identifies immutable content"),
         "{run:?}"
     );
 }
@@ -60,16 +61,16 @@ fn a_block_is_found_with_its_path_and_id() {
 fn what_is_not_here_ends_with_3_and_says_what_is() {
     let program = Program::with_three_chunks();
     for (arguments, words) in [
-        (&["chunk", "find", "trial", "25"][..], "hint: these blocks are here: 0..20, 30..40"),
-        (&["chunk", "why", "trial", "25"], "hint: these blocks are here:"),
+        (&["chunk", "find", "trial", "25"][..], "hint: available blocks: 0..20, 30..40"),
+        (&["chunk", "why", "trial", "25"], "hint: available blocks:"),
         (&["chunk", "find", "triall", "1"], "hint: did you mean \"trial\"?"),
         (&["chunk", "ls", "--dataset", "tiral"], "hint: did you mean \"trial\"?"),
-        (&["chunk", "find", "elsewhere", "1"], "hint: datasets here: trial\n"),
+        (&["chunk", "find", "elsewhere", "1"], "hint: local datasets: trial\n"),
         (&["chunk", "files", "trial", "--table", "block"], "hint: did you mean \"blocks\"?"),
-        (&["chunk", "rm", "0x09090909"], "there is no chunk 0x09090909"),
-        (&["chunk", "rm", "--dataset", "trial", "--blocks", "1..9"], "no chunk of trial is inside"),
-        (&["chunk", "why", "0x0909"], "there is no chunk 0x0909"),
-        (&["chunk", "verify", "0x0909"], "there is no chunk 0x0909"),
+        (&["chunk", "rm", "0x09090909"], "there is no local chunk 0x09090909"),
+        (&["chunk", "rm", "--dataset", "trial", "--blocks", "1..9"], "no chunk of trial is entirely within"),
+        (&["chunk", "why", "0x0909"], "there is no local chunk 0x0909"),
+        (&["chunk", "verify", "0x0909"], "there is no local chunk 0x0909"),
         (&["chunk", "get", "nowhere.json"], "reading nowhere.json"),
     ] {
         let run = program.run(arguments);
@@ -265,7 +266,7 @@ fn too_few_file_handles_are_an_error_and_no_panic() {
         let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
         assert!(!stderr.contains("panicked") && output.status.code() != Some(101), "{handles}: {stderr}");
         assert!(output.status.success() || stderr.contains("open files"), "{handles}: {stderr}");
-        let is_told_what_helps = stderr.contains("ulimit -n") || stderr.contains("given up");
+        let is_told_what_helps = stderr.contains("ulimit -n") || stderr.contains("download failed");
         assert!(output.status.success() || is_told_what_helps, "{handles}: {stderr}");
     }
 }
@@ -280,7 +281,7 @@ fn the_files_of_a_range_are_printed_and_gaps_end_with_4() {
     let gap = program.run(&["chunk", "files", "trial", "--blocks", "15..35", "-o", "jsonl"]);
     assert_eq!(gap.code, 4);
     assert_eq!(gap.stdout.lines().count(), 2);
-    assert!(gap.stderr.contains("blocks 20..30 of trial are not here"), "{}", gap.stderr);
+    assert!(gap.stderr.contains("blocks 20..30 of trial are not available locally"), "{}", gap.stderr);
     assert_eq!(program.run(&["chunk", "files", "trial"]).stdout.lines().count(), 3);
 }
 
@@ -291,7 +292,7 @@ fn waiting_for_what_is_here_ends_at_once_and_for_what_nobody_fetches_too() {
     let run = program.run(&["chunk", "wait", "trial", "0..40", "--timeout", "1h"]);
     assert_eq!(run.code, 4);
     assert!(
-        run.stderr.contains("blocks 20..30 of trial are not here, and nothing downloads them"),
+        run.stderr.contains("blocks 20..30 of trial are not available locally, and are not being downloaded"),
         "{}",
         run.stderr
     );
@@ -320,11 +321,14 @@ fn removing_takes_whole_chunks_only() {
     assert_eq!(run.code, 0, "{run:?}");
     let removed = |byte: u8| (id_of(byte), "removed".to_string());
     assert_eq!(states(&run), [removed(2), removed(3)]);
-    assert!(run.stderr.contains("1 chunk stays"), "{}", run.stderr);
+    assert!(run.stderr.contains("1 chunk is kept"), "{}", run.stderr);
     let run = program.run(&["chunk", "rm", "0x0101", "--json"]);
     assert_eq!(states(&run), [removed(1)]);
     let left = program.run(&["chunk", "ls"]);
-    assert_eq!((left.code, left.stdout.as_str(), left.stderr.as_str()), (0, "", "note: no chunk is here\n"));
+    assert_eq!(
+        (left.code, left.stdout.as_str(), left.stderr.as_str()),
+        (0, "", "note: there are no local chunks\n")
+    );
 }
 
 #[test]
@@ -336,8 +340,8 @@ fn a_damaged_chunk_is_healed_from_its_source() {
     assert_eq!(run.code, 0, "{run:?}");
     let report = run.json();
     assert_eq!((&report[0]["id"], &report[0]["is_healed"]), (&Value::from(id_of(1)), &Value::from(true)));
-    assert!(run.stderr.contains("2 chunks are sound, 1 was damaged"), "{}", run.stderr);
-    assert!(run.stderr.contains("note: a chunk is damaged, "), "the hold is not heard: {}", run.stderr);
+    assert!(run.stderr.contains("2 chunks are intact, 1 was corrupt"), "{}", run.stderr);
+    assert!(run.stderr.contains("note: a chunk is corrupt, "), "the hold is not heard: {}", run.stderr);
     assert_eq!(read(file.trim_end().as_ref()), [1; 1_000]);
     assert_eq!(program.run(&["chunk", "verify"]).stdout, "");
 }
@@ -351,17 +355,17 @@ fn a_damaged_chunk_whose_source_is_gone_ends_with_5() {
     let run = program.run(&["chunk", "verify", "0x0101", "0x0202", "--rate", "10MiB/s", "--allow-files"]);
     assert_eq!(run.code, 5, "{run:?}");
     assert!(
-        run.stdout.contains(&id_of(1)) && run.stderr.contains("1 damaged chunk could not be healed"),
+        run.stdout.contains(&id_of(1)) && run.stderr.contains("1 corrupt chunk could not be repaired"),
         "{run:?}"
     );
     let found = program.run(&["chunk", "find", "trial", "3"]);
     assert_eq!(found.code, 3, "a damaged chunk is found: {found:?}");
     let later = program.run(&["chunk", "verify"]);
-    let words = format!("found damaged and not here since: {}", id_of(1));
+    let words = format!("found corrupt earlier, and not replaced since: {}", id_of(1));
     assert!(later.code == 0 && later.stderr.contains(&words), "{later:?}");
     program.write("source/1.parquet", [1; 1_000]);
     assert_eq!(program.run(&["chunk", "get", "chunks.jsonl", "--allow-files"]).code, 0);
-    assert!(!program.run(&["chunk", "verify"]).stderr.contains("not here since"));
+    assert!(!program.run(&["chunk", "verify"]).stderr.contains("not replaced since"));
 }
 
 #[test]
@@ -380,7 +384,7 @@ fn a_data_directory_has_one_owner_at_a_time() {
     send_signal(&child, "TERM");
     assert!(looked.code == 0 && looked.stdout.lines().count() == 2, "{looked:?}");
     assert_eq!(run.code, 8, "{run:?}; the other said {line:?}");
-    assert!(run.stderr.contains("hint: one process at a time"), "{}", run.stderr);
+    assert!(run.stderr.contains("hint: only one process can own"), "{}", run.stderr);
     let mut rest = String::new();
     stderr.read_to_string(&mut rest).unwrap();
     assert_eq!(ended(child).code, 143, "{line}{rest}");

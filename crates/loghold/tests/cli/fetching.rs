@@ -61,11 +61,15 @@ fn a_file_that_is_not_there_ends_with_6_alone_and_with_4_beside_others() {
     let absent = descriptor(2, 10, 20, &served.url("absent"));
     let alone = get(&program, &[], std::slice::from_ref(&absent));
     assert_eq!(alone.code, 6, "{alone:?}");
-    assert!(alone.stderr.contains("given up") && alone.stderr.contains("404"), "{}", alone.stderr);
+    assert!(alone.stderr.contains("download failed") && alone.stderr.contains("404"), "{}", alone.stderr);
     let beside = get(&program, &[], &[absent, descriptor(1, 0, 10, &served.url("one"))]);
     assert_eq!(beside.code, 4, "{beside:?}");
     assert_eq!((&row(&beside, 1)["state"], &row(&beside, 2)["state"]), (&"ready".into(), &"failed".into()));
-    assert!(beside.stderr.contains("1 of 2 chunks are ready; 1 could not be had"), "{}", beside.stderr);
+    assert!(
+        beside.stderr.contains("1 of 2 chunks are ready; 1 could not be downloaded"),
+        "{}",
+        beside.stderr
+    );
 }
 
 #[test]
@@ -95,7 +99,7 @@ fn a_source_that_only_fails_is_named_and_given_up() {
     served.origin.set_fault("one", Plan::always(Fault::Status(500)));
     let run = get(&Program::new(), &["--patience", "2s"], &[descriptor(1, 0, 10, &served.url("one"))]);
     assert_eq!(run.code, 6, "{run:?}");
-    assert!(run.stderr.contains("given up") && run.stderr.contains("500"), "{}", run.stderr);
+    assert!(run.stderr.contains("download failed") && run.stderr.contains("500"), "{}", run.stderr);
 }
 
 #[test]
@@ -104,7 +108,7 @@ fn a_number_of_tries_can_be_asked_for() {
     let url = format!("{}#size=6", served.url("one"));
     let run = get(&Program::new(), &["--give-up-after", "2", "-v"], &[descriptor(1, 0, 10, &url)]);
     assert_eq!(run.code, 6, "{run:?}");
-    assert!(run.stderr.contains("try 1 failed, next in"), "{}", run.stderr);
+    assert!(run.stderr.contains("attempt 1 failed, retrying in"), "{}", run.stderr);
     let rows = run.json();
     assert_eq!(rows[0]["failed_tries"], 2, "{run:?}");
 }
@@ -172,7 +176,7 @@ fn control_c_ends_with_130_and_the_next_run_goes_on() {
     assert!(stopped.stderr.contains("kept: run the same command again to continue"), "{}", stopped.stderr);
     let kept = row(&stopped, 1)["bytes"].as_u64().unwrap();
     let listed = program.run(&["chunk", "ls"]);
-    assert!(listed.stderr.contains("no chunk is here, but parts of some"), "{listed:?}");
+    assert!(listed.stderr.contains("no complete local chunks, only partial downloads"), "{listed:?}");
 
     served.origin.clear_faults();
     let sent_before = served.origin.bytes_sent();
@@ -231,9 +235,9 @@ fn wrong_descriptors_are_refused_before_anything_is_fetched() {
     for (bad, words) in [
         (good.replace("dataset_id", "dataset"), "line 2, column "),
         (good.replace("dataset_id", "dataset"), "did you mean \"dataset_id\"?"),
-        (good.replace("\"end\":10", "\"end\":0"), "block_range: 0..0 holds no block"),
+        (good.replace("\"end\":10", "\"end\":0"), "block_range: the block range 0..0 is empty"),
         (good.replace("blocks.parquet", "../blocks.parquet"), "file name"),
-        (good.replace("\"end\":10", "\"end\":11"), "was given before with other content"),
+        (good.replace("\"end\":10", "\"end\":11"), "was already given with different content"),
         (descriptor(2, 0, 10, &format!("{}#sha1=00", served.url("one"))), "sha1"),
         (descriptor(2, 0, 10, "htps://data.example/one"), "did you mean \"https\"?"),
         (descriptor(2, 0, 10, "/etc/hosts"), "--allow-files"),
@@ -286,7 +290,10 @@ fn a_damaged_chunk_from_a_signed_address_says_what_to_do() {
     let run = program.run(&["chunk", "verify", "--json", "--allow-private"]);
     assert_eq!(run.code, 5, "{run:?}");
     let error = run.json()[0]["error"].as_str().unwrap().to_string();
-    assert!(error.contains("403") && error.contains("signed: ask for it again with `chunk get`"), "{error}");
+    assert!(
+        error.contains("403") && error.contains("presigned, request it again with `chunk get`"),
+        "{error}"
+    );
     assert!(!error.contains("s3cret"), "{error}");
     served.origin.clear_faults();
     assert_eq!(get(&program, &[], &[descriptor(1, 0, 10, &url)]).code, 0);

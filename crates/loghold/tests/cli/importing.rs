@@ -43,7 +43,7 @@ fn a_name_that_is_no_text_is_left_out_and_told() {
     rename(&program.write("logs", "logs"), &program.path("bucket").join(FIRST).join(strange));
     let run = program.run(&["chunk", "import", "bucket", "--dataset", "s3://moonbeam"]);
     assert_eq!(run.code, 0, "{run:?}");
-    let told = format!("left out as no file of a chunk: 1 object, such as {FIRST}/log\u{fffd}.parquet");
+    let told = format!("skipped 1 object outside any chunk, such as {FIRST}/log\u{fffd}.parquet");
     assert!(run.stderr.contains(&told), "{}", run.stderr);
     let descriptors = lines(&run);
     assert_eq!(descriptors.len(), 1);
@@ -105,7 +105,7 @@ fn descriptors_are_told_from_manifests() {
     let program = Program::with_three_chunks();
     let run = program.run(&["chunk", "import", "chunks.jsonl"]);
     assert_eq!((run.code, run.stdout.as_str()), (2, ""), "{run:?}");
-    assert!(run.stderr.contains("`loghold chunk get` takes them as they are"), "{run:?}");
+    assert!(run.stderr.contains("pass it to `loghold chunk get` instead"), "{run:?}");
 }
 
 #[test]
@@ -139,10 +139,10 @@ fn what_cannot_be_imported_says_why() {
     program.write("global.json", r#"{"datasets": {"contracts": {}}}"#);
     program.write("empty/readme.txt", "");
     for (arguments, code, words) in [
-        (&["chunk", "import", "keys.json"][..], 2, "cut by key"),
+        (&["chunk", "import", "keys.json"][..], 2, "partitioned by key"),
         (&["chunk", "import", "global.json"], 2, "global manifest"),
         (&["chunk", "import", "empty"], 2, "hint: give --dataset NAME"),
-        (&["chunk", "import", "empty", "--dataset", "d"], 3, "holds no complete chunk"),
+        (&["chunk", "import", "empty", "--dataset", "d"], 3, "contains no complete chunk"),
         (&["chunk", "import", "nowhere"], 3, "nowhere"),
         (&["chunk", "import", "keys.json", "--format", "sqd"], 2, "is a file"),
         (&["chunk", "import", "empty", "--format", "manifest"], 2, "is a directory"),

@@ -125,7 +125,11 @@ fn the_code_of_the_command_is_passed_on() {
 fn what_keeps_a_command_from_running_is_said() {
     let program = Program::with_three_chunks();
     for (arguments, code, words) in [
-        (&["with", "trial", "0..40", "--", "touch", "ran"][..], 4, "blocks 20..30 of trial are not here"),
+        (
+            &["with", "trial", "0..40", "--", "touch", "ran"][..],
+            4,
+            "blocks 20..30 of trial are not available locally",
+        ),
         (&["with", "trial", "20..30", "--allow-gaps", "--", "touch", "ran"], 4, "20..30"),
         (&["with", "trail", "0..20", "--", "touch", "ran"], 3, "did you mean \"trial\"?"),
         (
@@ -187,7 +191,7 @@ fn a_lease_that_is_broken_under_a_command_is_said_and_the_command_goes_on() {
     let script = format!("{binary} -q lease break $LOGHOLD_LEASE > broken; sleep 2; exit 7");
     let run = program.run(&["with", "trial", "0..20", "--lease", "3s", "--", "sh", "-c", &script]);
     assert_eq!(run.code, 7, "{run:?}");
-    assert!(run.stderr.contains("may go away"), "{run:?}");
+    assert!(run.stderr.contains("may be deleted"), "{run:?}");
 }
 
 #[test]

@@ -42,7 +42,7 @@ fn damage_before_the_last_records_of_a_type_is_not_complained_of() {
     let last = log(&program, &["read", "--last", "1", "--type", "7", "--ids"], "");
     assert_eq!((last.code, last.stdout.as_str(), last.stderr.as_str()), (0, "4\n", ""));
     let all = log(&program, &["read", "--last", "9", "--type", "7", "--ids"], "");
-    assert!(all.code == 5 && all.stderr.contains("damaged in 1 place"), "{all:?}");
+    assert!(all.code == 5 && all.stderr.contains("corrupt in 1 region"), "{all:?}");
     let tail = log(&program, &["tail", "-n", "9", "--type", "7", "--ids"], "");
     assert_eq!(
         (tail.code, tail.stdout.as_str(), tail.stderr.as_str()),
@@ -166,7 +166,7 @@ fn a_consumer_that_somebody_is_cannot_be_removed() {
     assert_eq!(log(&program, &["append"], "four\n").code, 0);
     lines.read_line(&mut String::new()).unwrap();
     let refused = log(&program, &["consumers", "rm", "sealer"], "");
-    let told = format!("process {} uses the consumer sealer", holder.id());
+    let told = format!("process {} is using the consumer sealer", holder.id());
     assert!(refused.code == 8 && refused.stderr.contains(&told), "{refused:?}");
     send_signal(&holder, "INT");
     assert_eq!(ended(holder).code, 130);

@@ -78,7 +78,7 @@ fn an_end_in_time_is_not_in_the_range_so_that_two_ranges_share_no_record() {
     assert_eq!(ids(&["--until", "2100-01-01", "--last", "2", "--reverse"]), "3\n2\n");
     assert_eq!(ids(&["--until", "2100-01-01", "--type", "7"]), "1\n2\n3\n");
     let reversed = log(&program, &["read", "--since", "1h", "--until", "2h"], "");
-    assert!(reversed.code == 2 && reversed.stderr.contains("no time from"), "{reversed:?}");
+    assert!(reversed.code == 2 && reversed.stderr.contains("the time range from"), "{reversed:?}");
     assert_eq!(log(&program, &["read", "--until", "2001-01-01"], "").code, 3);
 }
 

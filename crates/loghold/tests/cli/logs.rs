@@ -55,16 +55,16 @@ fn a_wrong_command_line_ends_with_2_and_makes_no_directory() {
     let program = Program::new();
     for (words, told) in [
         (&["apend"][..], "'append'"),
-        (&["read", "0"], "begin with 1"),
-        (&["read", "5..5"], "holds no record"),
+        (&["read", "0"], "start at 1"),
+        (&["read", "5..5"], "range 5..5 is empty"),
         (&["read", "1", "--last", "3"], "cannot be used with"),
-        (&["read", "--since", "soon"], "is no time"),
+        (&["read", "--since", "soon"], "is not a timestamp"),
         (&["init", "--format-version", "3"], "1..=2"),
         (&["init", "--size-per-index", "4", "--format-version", "1"], "36 to 4096"),
         (&["append", "--durability", "paper"], "disk"),
         (&["append", "--scheduling", "first"], "short-slice"),
         (&["append", "--data-blk-size", "8"], "--create"),
-        (&["ls", "-o", "raw"], "-o raw is for records"),
+        (&["ls", "-o", "raw"], "-o raw applies only to records"),
         (&["read", "--framed"], "-o raw"),
         (&["tail", "--timeout", "1s"], "--follow"),
         (&["tail", "-n", "+3"], "--from 3"),
@@ -120,7 +120,7 @@ fn a_backup_inside_of_the_log_and_a_doctor_of_nothing_are_told_what_to_do() {
     assert!(inside.code == 2 && inside.stderr.contains("outside"), "{inside:?}");
     assert!(!program.path("log/7").exists());
     let nowhere = log(&program, &["doctor", "nowhere"], "");
-    assert!(nowhere.code == 3 && nowhere.stderr.contains("no directory"), "{nowhere:?}");
+    assert!(nowhere.code == 3 && nowhere.stderr.contains("not a directory"), "{nowhere:?}");
 }
 
 #[test]
@@ -143,7 +143,7 @@ fn files_become_one_record_each_and_frames_are_taken_as_they_are_printed() {
     let disk = host::Disk::open(&program.path("")).unwrap();
     disk.create_file(std::path::Path::new("huge")).unwrap().set_len(1 << 40).unwrap();
     let huge = log(&program, &["append", "--file", "huge"], "");
-    assert!(huge.code == 2 && huge.stderr.contains("huge is longer than 1024 MiB"), "{huge:?}");
+    assert!(huge.code == 2 && huge.stderr.contains("huge is larger than 1024 MiB"), "{huge:?}");
 }
 
 #[test]
@@ -255,7 +255,7 @@ fn a_consumer_that_somebody_is_names_the_process_and_no_writer() {
     for words in [&["commit", "sealer", "1"][..], &["tail", "--consumer", "sealer"]] {
         let refused = log(&program, words, "");
         assert_eq!((refused.code, refused.stdout.as_str()), (8, ""), "{refused:?}");
-        let told = format!("process {} uses the consumer sealer", holder.id());
+        let told = format!("process {} is using the consumer sealer", holder.id());
         assert!(refused.stderr.contains(&told) && !refused.stderr.contains("writer"), "{refused:?}");
     }
     send_signal(&holder, "INT");
@@ -323,10 +323,10 @@ fn a_copy_says_what_to_do_with_a_directory_that_is_not_empty_and_with_a_path_to_
     let program = filled();
     program.write("backup/0/data.0", "of a backup that was cut off");
     let run = log(&program, &["backup", "backup"], "");
-    assert!(run.code == 2 && run.stderr.contains("a backup that was stopped"), "{run:?}");
+    assert!(run.code == 2 && run.stderr.contains("an interrupted backup"), "{run:?}");
     let run = log(&program, &["import", "nowhere"], "");
     assert_eq!(run.code, 3, "{run:?}");
-    assert!(run.stderr.contains("the log that is to be copied") && !run.stderr.contains("init"), "{run:?}");
+    assert!(run.stderr.contains("the log to import") && !run.stderr.contains("init"), "{run:?}");
 }
 
 #[test]
@@ -352,7 +352,7 @@ fn what_is_not_there_is_told_with_3_and_what_is() {
         let run = log(&program, words, "");
         assert_eq!((run.code, run.stdout.as_str()), (3, ""), "{words:?}: {run:?}");
     }
-    assert!(log(&program, &["read", "9"], "").stderr.contains("the log holds 1 to 3"));
+    assert!(log(&program, &["read", "9"], "").stderr.contains("the log contains records 1 to 3"));
 }
 
 #[test]

@@ -83,7 +83,7 @@ fn a_chunk_with_manifest_2_is_verified_and_found_damaged() {
     let verify = || program.run(&["chunk", "verify", "--data-dir", hold.to_str().unwrap(), "--json"]);
     let sound = verify();
     assert_eq!((sound.code, sound.json()), (0, serde_json::json!([])), "{sound:?}");
-    assert!(sound.stderr.contains("1 chunk is sound"), "{sound:?}");
+    assert!(sound.stderr.contains("1 chunk is intact"), "{sound:?}");
     let name = "dataset_id=0x07/first_block=0/last_block=9/chunk=0x02/blocks.parquet";
     damage(&hold.join(name.replace("0x07", &id_of(7)).replace("0x02", &id_of(2))));
     let damaged = verify();

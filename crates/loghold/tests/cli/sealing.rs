@@ -181,7 +181,7 @@ fn chunks_that_are_held_are_read_from_there() {
     let read = program.run(&["read", &url, "0..20", "--json"]);
     assert_eq!((read.code, blocks(&read).len()), (0, 20), "{read:?}");
     let without = program.run(&["read", &url, "0..20", "--json", "--data-dir", "store"]);
-    assert!(without.code == 5 && without.stderr.contains("it is not there"), "{without:?}");
+    assert!(without.code == 5 && without.stderr.contains("it is missing"), "{without:?}");
 }
 
 #[test]

@@ -52,7 +52,7 @@ fn a_wrong_command_line_ends_with_2_and_says_what_is_wrong() {
         (&["chunk", "find", "trial"], "<BLOCK>"),
         (&["chunk", "find", "trial", "-1"], "unexpected argument"),
         (&["chunk", "find", "0xabc", "1"], "not a dataset id"),
-        (&["chunk", "wait", "trial", "7..7"], "holds no block"),
+        (&["chunk", "wait", "trial", "7..7"], "is empty"),
         (&["chunk", "files", "trial", "--blocks", "7"], "FIRST..END"),
         (&["chunk", "ls", "--state", "reddy"], "'ready'"),
         (&["chunk", "ls", "-o", "yaml"], "table, json, jsonl"),

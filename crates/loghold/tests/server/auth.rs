@@ -61,7 +61,7 @@ fn a_token_allows_only_its_scopes_and_destructive_requests_are_logged() {
         .body("{}")
         .expect(201);
     wait_until("the truncation is logged", || server.log().contains("POST /v1/log/truncate?last=0: done"));
-    assert_contains(server.log(), "DELETE /v1/log/consumers/mine: refused (no_scope)");
+    assert_contains(server.log(), "DELETE /v1/log/consumers/mine: rejected (no_scope)");
     let openapi = server.get("/openapi.json").token(READER).expect(200).json();
     assert_eq!(openapi["paths"]["/v1/log/trim"]["post"]["security"][1], json!({"token": ["administer"]}));
 }
@@ -92,7 +92,7 @@ fn a_revoked_token_gets_no_more_records_on_an_open_response() {
         assert_eq!(next_line(&mut revoked), next_line(&mut kept));
         server.write("tokens", ADMIN);
         server.process().signal(Signal::HUP);
-        wait_until("the tokens are reloaded", || server.log().contains("read again"));
+        wait_until("the tokens are reloaded", || server.log().contains("reloaded the"));
         append();
         assert_contains(next_line(&mut kept), r#""id":2"#);
         let mut rest = Vec::new();

@@ -105,7 +105,7 @@ fn a_waiting_append_gives_its_memory_to_other_streams() {
     let waiting = begin(&server, "/v1/streams/orders/records", &large);
     server.append("other", "{}");
     server.append("other", &large);
-    assert_contains(read_response(waiting), "waits for its store");
+    assert_contains(read_response(waiting), "is waiting for its store");
 }
 
 #[test]

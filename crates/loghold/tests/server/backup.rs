@@ -82,8 +82,8 @@ fn a_backup_continues_after_corrupt_streams_and_can_move_to_another_store() {
     server.remove(&format!("{}/records.parquet", server.chunks("a")[0]));
     server.write("data/streams/b/log/metadata", "");
     let error = server.fail(5, "backup data copy");
-    assert_contains(&error, "damaged: a (");
-    assert_contains(&error, "; b (its log was left out");
+    assert_contains(&error, "corrupt: a (");
+    assert_contains(&error, "; b (its log was skipped");
     server.rename("copy/store", "store");
     server.restore("copy");
     server.restart(&format!("--store {}", server.url("store")));

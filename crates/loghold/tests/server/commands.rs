@@ -38,11 +38,11 @@ fn append_says_which_format_it_detected() {
     let server = TestServer::start("");
     assert_contains(
         server.pipe("12:00 up, at last\n", "append s").exit(0).stderr,
-        "each line is a record of text",
+        "each line becomes a text record",
     );
     assert_contains(server.pipe("zip,n\n10115,1\n01067,2\n", "append s").exit(0).stderr, "read as CSV");
     let note = server.pipe("a,b\n{\"\n", "append s --format lines").exit(0).stderr;
-    assert_eq!(note, "note: the table has 1 value in _rest or _raw: `loghold stream show` says why\n");
+    assert_eq!(note, "note: the table has 1 value in _rest or _raw: `loghold stream show` explains why\n");
     let expected =
         ["12:00 up, at last", r#"{"zip":"10115","n":1}"#, r#"{"zip":"01067","n":2}"#, "a,b", "{\""];
     assert_eq!(server.records("s"), expected.map(str::as_bytes));
@@ -109,7 +109,7 @@ fn tail_prints_the_last_records_or_those_that_a_consumer_has_not_read() {
 #[test]
 fn streams_lists_each_stream_with_its_rows() {
     let server = TestServer::start("");
-    assert_contains(server.run("streams").stderr, "no stream yet");
+    assert_contains(server.run("streams").stderr, "no streams yet");
     server.append("web-logs", LINES);
     wait_until("the rows are counted", || server.run("streams -o json").json()[0]["rows"] == 2);
     let table = server.run("streams").stdout;

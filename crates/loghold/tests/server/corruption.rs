@@ -87,7 +87,10 @@ fn lost_chunks_are_sealed_again_from_the_log_without_erased_rows() {
     for chunk in server.chunks("a") {
         server.remove(&format!("{chunk}/records.parquet"));
     }
-    assert_contains(server.fail(2, "stream accept-loss a"), "seal 7 rows again from the log, give up 1 row");
+    assert_contains(
+        server.fail(2, "stream accept-loss a"),
+        "seal 7 rows again from the log, permanently discard 1 row",
+    );
     accept_loss(&server);
     assert_eq!(server.append_numbers("a", [10]), 10);
     assert_eq!(server.column("a", "n"), json!([2, 3, 4, 6, 7, 8, 9, 10]));
@@ -162,7 +165,7 @@ fn a_corrupt_pin_or_erasure_changes_no_row() {
     server.replace("data/streams/a/stream.json", r#""n""#, r#""o""#);
     server.replace("data/streams/b/erasures.json", r#""count":1"#, r#""count":2"#);
     server.restart(SEAL_AT_ONCE);
-    server.wait_condition_mentions("erasures.json is damaged: it does not match its checksum");
+    server.wait_condition_mentions("erasures.json is corrupt: it does not match its checksum");
     wait_until("the store's metadata replaces the local copy", || {
         server.get("/v1/streams/a").send().status == 200
     });

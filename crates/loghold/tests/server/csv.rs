@@ -83,7 +83,7 @@ fn a_column_remembers_its_format_for_later_files() {
     post(&server, "s", "day;sum\n01/13/2026;2,50\n");
     assert_contains(
         post(&server, "s", "day;sum\n02/01/2026;1.200\n").join("\n"),
-        "a point divides thousands",
+        "a point is read as the thousands separator",
     );
     append(&server, "s", "day;sum\n03/01/2026;1.300\n");
     assert_eq!(strings(&server, "s", "day"), json!([null, "2026-01-13", "2026-02-01", "2026-03-01"]));
@@ -196,7 +196,7 @@ fn files_with_different_headers_agree_on_their_common_columns() {
 fn a_name_without_values_is_reported_and_takes_the_type_of_its_first_value() {
     let server = TestServer::start("");
     let note = append(&server, "pinned", "id,phone,\n1,,\n");
-    assert_contains(&note, "\"phone\" has no values, so it appears with its first value: ");
+    assert_contains(&note, "\"phone\" has no values, so it will appear with its first value: ");
     follow_hint(&server, &note, 0);
     assert_eq!(server.column("pinned", "phone"), json!([null]));
     append(&server, "s", "id,phone,\n1,,\n");

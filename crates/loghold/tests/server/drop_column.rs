@@ -174,7 +174,7 @@ fn a_drop_that_hits_a_corrupt_file_is_rolled_back_with_the_pins_within_it() {
     server.run("stream pin s user.city text");
     server.seal("s", with_secret(1));
     server.corrupt_chunk(&server.chunks("s")[0]);
-    assert_contains(server.fail(1, "stream drop-column s user --yes"), "taken back");
+    assert_contains(server.fail(1, "stream drop-column s user --yes"), "rolled back");
     server.run("stream accept-loss s --yes");
     server.seal("s", with_secret(2));
     assert_eq!(server.column("s", "s.user.e_mail"), json!([SECRET, SECRET]));

@@ -14,9 +14,9 @@ fn an_erasure_selects_its_rows_by_a_condition() {
     let erase = |condition: &str| format!("stream erase my-people --yes --where \"{condition}\"");
     for (condition, cause) in [
         ("emial = 'a'", "did you mean eMail?"),
-        ("_record", "not true or false"),
-        ("length(email) -- = 3", "not true or false"),
-        ("email", "not true or false"),
+        ("_record", "not a boolean expression"),
+        ("length(email) -- = 3", "not a boolean expression"),
+        ("email", "not a boolean expression"),
         (" ", "is empty"),
     ] {
         assert_contains(server.fail(2, &erase(condition)), cause);
@@ -56,7 +56,7 @@ fn erased_values_leave_the_table_at_once_and_every_file_after_the_grace_period()
 
     let ids = server.run(&format!("query -o raw \"SELECT _record FROM a WHERE mail = '{SECRET}'\"")).stdout;
     let report = server.pipe(ids, "stream erase a --yes").exit(0).stdout;
-    for words in ["3 records from the table", "of the grace", "have passed them: reader", "backups"] {
+    for words in ["3 records from the table", "of the grace", "have read past them: reader", "backups"] {
         assert_contains(&report, words);
     }
     assert_eq!(server.column("a", "n"), json!([1, 5]));

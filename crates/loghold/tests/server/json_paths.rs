@@ -129,7 +129,7 @@ fn dictionaries_structs_and_changing_paths_are_supported() {
         // The invalid path meets no document.
         assert_eq!(column(&format!("{doc}->>path")), json!(["1", null, null, "3"]), "{doc}");
         let error = server.query(&format!("SELECT {doc}->>'$.[' FROM {values}")).expect(400);
-        assert_contains(error.detail(), "is no path");
+        assert_contains(error.detail(), "is not a JSON path");
     }
     assert_eq!(column("{'k': [n, 7]}->>'$.k[0]'"), json!(["1", "2", "3", "4"]));
 }

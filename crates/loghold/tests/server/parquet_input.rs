@@ -273,7 +273,7 @@ fn the_directories_of_table_formats_are_rejected() {
     ] {
         server.write(&format!("{format}/t/{marker}"), "{}");
         export(&server, &format!("{format}/t/data/a.parquet"), "SELECT 1 AS n");
-        let problem = format!("{format}/t is a table of {format}");
+        let problem = format!("{format}/t is a table in the {format} format");
         for below in ["", "/t", "/t/data"] {
             assert_contains(server.fail(2, &format!("append s {format}{below}")), &problem);
         }
@@ -295,13 +295,10 @@ fn a_damaged_file_appends_nothing() {
         "overwritten",
         [&good[..200], &vec![0; good.len() / 2], &good[200 + good.len() / 2..]].concat(),
     );
-    assert_contains(server.fail(2, "append s good overwritten"), "overwritten: the Parquet file is damaged");
+    assert_contains(server.fail(2, "append s good overwritten"), "overwritten: the Parquet file is corrupt");
     for content in ["", "PAR1", "<html>Not Found</html>"] {
         server.write("bad.parquet", content);
-        assert_contains(
-            server.fail(2, "append s good bad.parquet"),
-            "bad.parquet is named as a Parquet file",
-        );
+        assert_contains(server.fail(2, "append s good bad.parquet"), "bad.parquet has a Parquet file name");
     }
     assert_eq!(server.stream_names(), json!([]));
     server.run("append s bad.parquet --format lines");

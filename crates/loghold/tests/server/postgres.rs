@@ -26,11 +26,11 @@ fn the_port_is_off_by_default_and_needs_a_token_beyond_localhost() {
     server.restart("--config postgres.toml");
     assert_eq!(server.get("/v1/streams").expect(200).json()["postgres"], server.postgres_address());
     let taken = format!("other --postgres {}", server.postgres_address());
-    assert_contains(server.fail_to_start(1, &taken), "give another one with --postgres");
+    assert_contains(server.fail_to_start(1, &taken), "choose another port with --postgres");
 
     let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
     let twice = format!("serve other --s3 0 --kafka off --http {port} --postgres {port}");
-    assert_contains(server.fail(1, &twice), "--http has this port too");
+    assert_contains(server.fail(1, &twice), "--http also uses this port");
 }
 
 #[test]
@@ -253,7 +253,7 @@ fn shutdown_tells_idle_and_busy_clients() {
 }
 
 fn reload_tokens(server: &TestServer, tokens: &str) {
-    let reloads = || server.log().matches("read again").count();
+    let reloads = || server.log().matches("reloaded the").count();
     let before = reloads();
     server.write("tokens", tokens);
     server.process().signal(Signal::HUP);

@@ -148,7 +148,7 @@ fn ctrl_c_ends_the_query_on_the_server_and_the_prompt_continues() {
     // The history cannot be saved below a file.
     server.write("home", "");
     let mut terminal = Terminal::open(&server, "query", |command| command);
-    assert_contains(terminal.expect(EDITING), "the history is not saved");
+    assert_contains(terminal.expect(EDITING), "cannot save the history");
 
     wait_for_running_queries(&server, 0);
     terminal.send(&format!("{ENDLESS}; SELECT 7 * 1111;\rSELECT 8 * 1111;\r"));
@@ -166,7 +166,7 @@ fn ctrl_c_ends_the_query_on_the_server_and_the_prompt_continues() {
     assert_contains(terminal.enter(CTRL_C), "the query was cancelled");
 
     server.kill();
-    terminal.send("SELECT 1;\r").expect("trying again");
+    terminal.send("SELECT 1;\r").expect("retrying");
     assert_contains(terminal.enter(CTRL_C), "the query was cancelled");
     terminal.send("\\q\r");
     terminal.process.exit(0);

@@ -98,7 +98,7 @@ fn an_explicit_timeout_ends_an_export_that_keeps_flowing() {
         for line in std::io::BufReader::new(server.begin_query(ENDLESS_EXPORT)).lines() {
             last_lines = format!("{}{}\r\n", tail(&last_lines), line.unwrap());
         }
-        assert_contains(&last_lines, "give the daemon a longer --query-time");
+        assert_contains(&last_lines, "raise the server's --query-time");
         assert!(!last_lines.ends_with(LAST_CHUNK));
     }
 }

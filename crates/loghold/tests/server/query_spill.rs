@@ -166,7 +166,7 @@ fn a_nearly_full_disk_is_left_to_appends_and_queries_use_all_their_memory() {
     let keep_free = disk.f_bavail * disk.f_frsize - reserve;
     server.restart(&format!("{SMALL_MEMORY} --keep-free {keep_free}B"));
 
-    assert_contains(server.query(ENDLESS_SORT).expect(422).detail(), "the disk has no space to spare");
+    assert_contains(server.query(ENDLESS_SORT).expect(422).detail(), "there is not enough disk space");
     server.append_numbers("t", [1]);
     let fits_in_memory = format!("{WIDE} SELECT n FROM wide WHERE n < 3400 ORDER BY text OFFSET 3399");
     assert_eq!(server.rows(&fits_in_memory), json!([{"n": 999}]));

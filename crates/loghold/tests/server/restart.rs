@@ -59,7 +59,7 @@ fn consumers_and_idempotency_keys_survive_a_kill() {
 #[test]
 fn a_second_server_on_the_same_directory_fails() {
     let server = TestServer::start("");
-    assert_contains(server.fail_to_start(8, "data --data-dir other"), "is served already");
+    assert_contains(server.fail_to_start(8, "data --data-dir other"), "is already in use");
 }
 
 #[test]

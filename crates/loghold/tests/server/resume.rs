@@ -187,7 +187,7 @@ fn a_file_is_recognised_by_its_content() {
     assert_eq!(logged(&server), [0, 1, 2, 3, 4]);
 
     server.write("a.jsonl", padded_lines(0..2, 600) + &lines(9..10));
-    assert_contains(server.run("append s a.jsonl --resume").stderr, "but other content");
+    assert_contains(server.run("append s a.jsonl --resume").stderr, "but with different content");
     assert_contains(server.run("append s a.jsonl").stderr, "--resume sends only what is missing");
     assert_eq!(logged(&server), [0, 1, 2, 3, 4, 0, 1, 9, 0, 1, 9]);
 }
@@ -202,7 +202,7 @@ fn a_file_that_is_short_or_edited_at_its_start_is_named_as_new() {
         let notes = server.run(&format!("append s {file} --resume")).stderr;
         assert_contains(
             notes,
-            &format!("taken for new, as an edited file is too, and appended whole: {file}"),
+            &format!("treated as new (as an edited file would be), and appended in full: {file}"),
         );
     }
 }
@@ -214,7 +214,7 @@ fn equal_files_and_prefixes_in_one_command_are_different_files() {
     server.write("d/b.jsonl", lines(0..1));
     server.write("d/c.jsonl", lines(0..2));
     server.run("append s d/a.jsonl");
-    assert_contains(server.run("append s d --resume").stderr, "equal to an earlier one");
+    assert_contains(server.run("append s d --resume").stderr, "identical to an earlier file");
     assert_eq!(resume(&server, "d"), [0, 4]);
     assert_eq!(logged(&server), [0, 0, 0, 1]);
 }
@@ -284,7 +284,7 @@ fn a_file_whose_rows_were_given_up_is_neither_skipped_silently_nor_sent() {
     server.trim("s", 2);
     server.run("stream accept-loss s --yes");
     server.write("d/c.jsonl", lines(2..3));
-    assert_contains(server.fail(4, "append s d --resume"), "unknown what is missing of d/a.jsonl,");
+    assert_contains(server.fail(4, "append s d --resume"), "which records of d/a.jsonl are missing,");
     server.run("append s d/a.jsonl");
     assert_eq!(resume(&server, "d"), [0, 3]);
     assert_eq!(server.column("s", "n"), json!([1, 2, 0]));
@@ -303,7 +303,7 @@ fn a_log_that_is_older_than_its_table_keeps_its_files_and_warns_of_others() {
     server.restore("copy");
     server.restart(&format!("{SEAL_AT_ONCE} --take-over"));
     assert_eq!(resume(&server, "a.jsonl"), [0, 2]);
-    assert_contains(server.run("append s b.jsonl --resume").stderr, "files that it does not remember");
+    assert_contains(server.run("append s b.jsonl --resume").stderr, "files that it no longer tracks");
 }
 
 #[test]
@@ -312,7 +312,7 @@ fn expiry_by_age_names_the_command_that_erases_by_event_time() {
     server.append("s", r#"[{"n":1,"ts":"2020-01-01T00:00:00Z"},{"n":2,"ts":"2026-01-01T00:00:00Z"}]"#);
     assert_eq!(server.run("stream set s expire=1GiB").stderr, "");
     let note = server.run("stream set s expire=30d").stderr;
-    assert_contains(&note, "counts from the arrival");
+    assert_contains(&note, "counts from a record's arrival");
     let command = note.split('`').nth(1).unwrap().trim_start_matches("loghold");
     server.run(&(command.replace("COLUMN", "ts").replace("DATE", "2025-01-01") + " --yes"));
     assert_eq!(server.column("s", "n"), json!([2]));

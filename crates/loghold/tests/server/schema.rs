@@ -45,7 +45,7 @@ fn a_pin_that_hits_a_corrupt_file_is_rolled_back_and_sealing_continues() {
     let server = TestServer::start(SEAL_AT_ONCE);
     server.seal_each("a", 1..=3);
     server.corrupt_chunk(&server.chunks("a")[1]);
-    assert_contains(server.fail(1, "stream pin a n text"), "taken back");
+    assert_contains(server.fail(1, "stream pin a n text"), "rolled back");
     server.seal_each("a", [4]);
     server.run("stream accept-loss a --yes");
     server.run("stream pin a n text");

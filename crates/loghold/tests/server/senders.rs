@@ -89,7 +89,7 @@ fn a_sniffing_client_keeps_the_address_that_it_used() {
 fn filter_path_shortens_a_bulk_response_and_fluent_bit_gets_a_short_one() {
     let server = TestServer::start("");
     let body = "{\"create\":{}}\n{}\n{\"delete\":{\"_id\":\"x\"}}\n";
-    let error = json!({ "type": "illegal_argument_exception", "reason": "a stream only grows, so it takes no delete" });
+    let error = json!({ "type": "illegal_argument_exception", "reason": "streams are append-only, so delete is not supported" });
     let created = json!({ "_index": "a", "_id": "1", "result": "created", "status": 201 });
     let rejected = json!({ "_index": "a", "_id": "x", "status": 400, "error": error });
     let short = json!({ "errors": true, "items": [{ "create": { "status": 201 } }, { "delete": { "status": 400, "error": error } }] });

@@ -9,7 +9,7 @@ fn settings_apply_at_once_and_survive_a_kill_and_a_lost_directory() {
     let mut server = TestServer::start("--store ./store --seal-after 1h");
     server.append_numbers("a", [1]);
     server.append_numbers("b", [1]);
-    assert_contains(server.run("stream set a expire=30d keep=1d,1GiB").stdout, "expire=30d (its own)");
+    assert_contains(server.run("stream set a expire=30d keep=1d,1GiB").stdout, "expire=30d (stream setting)");
     server.request("PATCH", "/v1/streams/a").body(r#"{"seal-after":"10ms"}"#).expect(200);
     wait_until("the record is sealed", || server.show("a")["unsealed"] == 0);
     assert_eq!(server.show("b")["unsealed"], 1);

@@ -43,7 +43,7 @@ fn a_new_stream_never_reports_its_first_record_as_sealed() {
 #[test]
 fn status_shortens_a_long_stream_name() {
     let server = TestServer::start("");
-    assert_contains(server.run(&format!("stream pin {}z n text", "a".repeat(120))).stderr, "no record yet");
+    assert_contains(server.run(&format!("stream pin {}z n text", "a".repeat(120))).stderr, "no records yet");
     assert_contains(server.run("status").stdout, &format!("\n{}…{}z ", "a".repeat(16), "a".repeat(14)));
 }
 
