@@ -25,14 +25,16 @@ VALUES: dict[str, list[Any]] = {
 
 # The alternatives of each kind are separated by semicolons, and `<kind>` stands for another expression.
 # `greatest` and `least` get no intervals: DuckDB 1.5 takes one day for more than 30 hours there.
+# `sim // 10` and `'0.1'` stay out of lists of integers. Both are listed differences: in DuckDB, the first is a double that
+# rounds the other items, and the second is rounded to 0.
 GRAMMAR = {
     "int": """n; m; version.major; 0; 1; 2; 7; -3; 20260101; 2026-01-01; (<int> + <int>); (m * <int>); (<int> - m); (<int> // 2); (<int> % 3); abs(<int>);
         length(<text>); year(<time>); hour(<time>); dayofweek(<time>); week(<time>); x::INT8; x::INT4; x::INT2; x::TINYINT; price::BIGINT;
         TRY_CAST(s AS INT); digits::INT; coalesce(n, <int>); nullif(<int>, <int>); greatest(n, <int>); len(tags); strpos(<text>, 'n');
         (day - DATE '2026-01-01'); date_diff('day', ts, seen); ok::INT; CASE WHEN <test> THEN <int> ELSE <int> END""",
     "big": """sim; user_id; 89470000000000000012; -89470000000000000012; 9007199254740993; 9007199254740992; 9007199254740992.0; 18446744073709551615; 7;
-        89470000000000000012.0; (sim + 1); (sim // 10); 8947000000000000001; (sim % 10); 89_470_000_000_000_000_013; '89470000000000000012'""",
-    "float": """x; price; 0.1; 0.7; 19.99; 19.994; 0.0; 7; n; 1e2; '0.1'; (n / m); (-(n / m)); (x / x); (x / m - n / m); (x % x); (0 * (n / m)); (price * 2);
+        89470000000000000012.0; (sim + 1); 8947000000000000001; (sim % 10); 89_470_000_000_000_000_013; '89470000000000000012'""",
+    "float": """x; price; 0.1; 0.7; 19.99; 19.994; 0.0; 7; n; 1e2; (n / m); (-(n / m)); (x / x); (x / m - n / m); (x % x); (0 * (n / m)); (price * 2);
         (price + 0.1); (x + 0.5); round(x); floor(<float>::DOUBLE); ceil(x); abs(x); (x ^ 0.5); sqrt(abs(x)); least(n / m, 1); coalesce(n / m, 0)""",
     "text": r"""s; digits; tags[1]; tags[-1]; 'Ann'; ''; 'a.org'; 'corp\ann'; '7'; 'a'; lower(<text>); upper(s); trim(<text>); (s || <text>); concat(s, digits);
         left(s, 3); left(s, -1); right(s, 2); substr(s, 2); substr(s, 0, 2); substr(s, -3); substr(s, -9, 3); split_part(s, '.', 1); split_part(s, '/', -1);
@@ -56,7 +58,8 @@ GRAMMAR = {
     "not": "; NOT",
     "test": """ok; NOT (<test>); ((<test>) AND (<test>)); ((<test>) OR (<test>)); (<test>) IS NOT TRUE; <text> IS NULL; <text> <not> LIKE <like>;
         s <not> ILIKE <like>; regexp_matches(s, <regex>); regexp_matches(s, <regex>, 'i'); s ~ <regex>; s !~ <regex>; contains(s, <text>);
-        starts_with(s, <text>); list_contains(tags, <text>); <time> <op> <spelled>; ts <not> IN (<spelled>, <spelled>); digits = <int>; n <op> '7'""",
+        starts_with(s, <text>); list_contains(tags, <text>); <time> <op> <spelled>; ts <not> IN (<spelled>, <spelled>); digits = <int>; n <op> '7';
+        (sim // 10) <op> <big>; <big> <op> (sim // 10); <float> <op> '0.1'; '0.1' <op> <float>; x <not> IN ('0.1', <float>)""",
 }
 
 # Each has one kind in the place of `A`, and the same or another in the place of `B`.

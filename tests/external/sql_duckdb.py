@@ -125,6 +125,8 @@ DIFFERENCES = [
         },
     ),
     Difference("`CASE` with numbers and strings", "SELECT CASE WHEN true THEN 1 ELSE '2' END"),
+    Difference("strings in a list after `ANY` or `ALL`", "SELECT 0::DOUBLE < ANY([0, '0.1'])"),
+    Difference("`//` of a decimal without places", "SELECT 15::DECIMAL(38, 0) // 10"),
     Difference(
         "aliases in `ORDER BY`",
         "SELECT id, - id AS n FROM t ORDER BY - n, id",
