@@ -25,7 +25,7 @@ fn a_version_1_stream_assigns_no_id_and_expires_no_row_until_its_store_responds(
     let mut server = TestServer::from_fixture("streams-1-continued");
     server.write("data/store/_streams", "not a directory");
     server.restart("--keep all --expire 1s");
-    assert_contains(server.post("orders", "{}").expect(503).detail(), "waits for its store");
+    assert_contains(server.post("orders", "{}").expect(503).detail(), "is waiting for its store");
     server.get("/v1/streams/orders/records").expect(503);
     server.remove("data/store/_streams");
     server.wait_conditions(&["expiry_held"]);
@@ -102,4 +102,84 @@ fn a_table_of_rule_3_opens_with_its_parsed_and_dropped_columns() {
 {"log":"n=3 pw=","day":"03.03.2026","old":3}
 "#;
     assert_eq!(rebuilt(&server, "s"), records);
+}
+
+/// Opens `sources-1`, a backup of three streams, and moves their input files to `files`.
+///
+/// - `finished` has complete loads that use every field of a source key. One file grew between two loads.
+/// - `partial` has the first request of a load: two of five records.
+/// - `lost` got `1.jsonl` to `5.jsonl`. The loss of the first one's chunk was accepted. Then the log was restored from a
+///   backup without the third, which stored control 10 and a doubtful control 9. Accepting the loss of the fourth one's
+///   chunk stored control 11.
+fn open_sources_fixture() -> TestServer {
+    let mut server = TestServer::from_fixture("sources-1");
+    server.rename("data/files", "files");
+    server.restart("--keep all");
+    server
+}
+
+/// Resumes a load, and returns how many records were appended and skipped.
+#[track_caller]
+fn resume(server: &TestServer, arguments: &str) -> [u64; 2] {
+    let report = server.run(&format!("append {arguments} --resume -o json")).json();
+    ["records", "skipped"].map(|field| report[field].as_u64().unwrap())
+}
+
+fn has_untracked_files(server: &TestServer, stream: &str) -> bool {
+    server.get(&format!("/v1/streams/{stream}/sources")).expect(200).json()["is_incomplete"]
+        .as_bool()
+        .unwrap()
+}
+
+#[test]
+fn stored_source_keys_identify_the_files_of_finished_loads() {
+    let server = open_sources_fixture();
+    let select = "SELECT n, padding, word, day, _text FROM finished ORDER BY _record";
+    let mut rows = server.rows(select);
+    assert_eq!(resume(&server, "finished files/finished"), [0, 6]);
+    assert_eq!(resume(&server, "finished files/each.json --each items"), [0, 2]);
+    assert_eq!(resume(&server, "finished files/text.log --format lines"), [0, 1]);
+    assert_eq!(server.rows(select), rows);
+    assert!(!has_untracked_files(&server, "finished"));
+
+    for row in rows.as_array_mut().unwrap() {
+        row.as_object_mut().unwrap().retain(|_, value| !value.is_null());
+    }
+    let expected = json!([
+        {"n": 1, "padding": "x".repeat(1024)}, {"n": 2}, {"n": 3}, {"n": 3}, {"n": 4, "word": "four"},
+        {"n": 5, "day": 1}, {"n": 6}, {"n": 7}, {"_text": "a line"},
+    ]);
+    assert_eq!(rows, expected);
+
+    let grown = "files/finished/a-grown.jsonl";
+    server.write(grown, server.read(grown) + "{\"n\":8}\n");
+    assert_eq!(resume(&server, "finished files/finished"), [1, 6]);
+    assert_eq!(server.column("finished", "n"), json!([1, 2, 3, 3, 4, 5, 6, 7, null, 8]));
+    server.assert_healthy();
+}
+
+#[test]
+fn stored_source_progress_resumes_a_load_with_each_missing_record_once() {
+    let mut server = open_sources_fixture();
+    assert_eq!(server.column("partial", "n"), json!([1, 2]));
+    assert_eq!(resume(&server, "partial files/partial.jsonl"), [3, 2]);
+    server.restart("--keep all");
+    assert_eq!(resume(&server, "partial files/partial.jsonl"), [0, 5]);
+    assert_eq!(server.by_record("partial"), json!({"1": 1, "2": 2, "3": 3, "4": 4, "5": 5}));
+}
+
+#[test]
+fn stored_source_progress_tells_which_files_may_have_lost_records() {
+    let server = open_sources_fixture();
+    assert!(has_untracked_files(&server, "lost"));
+    assert_eq!(resume(&server, "lost files/lost/2.jsonl files/lost/5.jsonl"), [0, 2]);
+    for doubtful in ["files/lost/1.jsonl", "files/lost/4.jsonl"] {
+        server.fail(4, &format!("append lost {doubtful} --resume"));
+    }
+    assert_eq!(server.by_record("lost"), json!({"2": 2, "3": 3, "5": 5}));
+
+    let doubtful = "lost files/lost/1.jsonl files/lost/4.jsonl";
+    server.run(&format!("append {doubtful}"));
+    assert_eq!(resume(&server, doubtful), [0, 2]);
+    assert_eq!(server.column("lost", "n"), json!([2, 3, 5, 1, 4]));
 }
