@@ -179,7 +179,7 @@ def test_while_the_bucket_is_away_changes_are_refused_and_no_reader_sees_them(me
     send(first, "a", 1)
     assert column(first, "default.a", "n") == [1]
     first.way.fault = lambda *_: AWAY
-    assert "may still appear" in first.post("a", b'{"n":2}', 503, Idempotency_Key="second")["detail"]
+    assert "may or may not have been applied" in first.post("a", b'{"n":2}', 503, Idempotency_Key="second")["detail"]
     assert "nothing was changed" in send(first, "a", 3, status=503)["detail"]
     assert [line["id"] for line in first.lines("a")] == [1] and column(first, "default.a", "n") == [1]
     assert "journal_behind" in troubles(first) and first.metrics()[("loghold_journal_behind_seconds",)] >= 10

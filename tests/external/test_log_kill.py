@@ -206,7 +206,7 @@ def test_a_follower_and_a_reader_are_told_of_trims_and_rollbacks(log):
     follower = log.start("tail", "-f", "--from", 1, "-o", "jsonl")
     follower.wait_lines(1000)
     log.run("truncate", "--after", 900)
-    follower.wait_errors("what followed record 900 is gone")
+    follower.wait_errors("the records after 900 were removed")
     log.append([b"again"])
     follower.wait_lines(1001)
     assert b'"id":901' in follower.lines()[-1] and b"again" in follower.lines()[-1]

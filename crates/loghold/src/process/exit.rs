@@ -298,7 +298,7 @@ mod tests {
     fn os_errors_come_with_a_hint() {
         for (kind, words) in [
             (io::ErrorKind::PermissionDenied, "owns"),
-            (io::ErrorKind::ReadOnlyFilesystem, "writable"),
+            (io::ErrorKind::ReadOnlyFilesystem, "read-write"),
             (io::ErrorKind::NotADirectory, "--data-dir"),
         ] {
             assert!(data_dir_hint(&io::Error::from(kind)).unwrap().contains(words), "{kind}");
@@ -309,7 +309,7 @@ mod tests {
         assert_eq!(data_dir_hint(&io::Error::other("else")), None);
         for (kind, words) in [
             (io::ErrorKind::PermissionDenied, "owns the log"),
-            (io::ErrorKind::ReadOnlyFilesystem, "writable"),
+            (io::ErrorKind::ReadOnlyFilesystem, "read-write"),
         ] {
             let failure = CommandError::from(rtrans::Error::from(io::Error::from(kind)));
             assert!(failure.exit == Exit::Error && failure.hint.unwrap().contains(words), "{kind}");

@@ -108,7 +108,7 @@ fn what_was_removed_or_cut_by_hand_is_not_handed_out() {
         remove_and_cut(&program);
         let run = program.run(arguments);
         assert_eq!((run.code, run.stdout.as_str()), (code, ""), "{arguments:?}: {run:?}");
-        let what = if arguments.contains(&"5") { "is away" } else { "is damaged" };
+        let what = if arguments.contains(&"5") { "is missing on disk" } else { "is corrupt" };
         assert!(run.stderr.contains(what), "{arguments:?}: {run:?}");
         assert_eq!(program.run(&["chunk", "find", "trial", "35"]).code, 0);
     }
@@ -150,7 +150,7 @@ fn what_was_removed_or_cut_in_another_layout_is_not_handed_out_and_fails_a_verif
                 }
                 let run = program.run(arguments);
                 assert_eq!(run.code, code, "{arguments:?}: {run:?}");
-                let what = if is_cut { "is damaged" } else { "is away" };
+                let what = if is_cut { "is corrupt" } else { "is missing on disk" };
                 assert!(run.stderr.contains(what), "{arguments:?}: {run:?}");
                 assert!(!run.stdout.contains("parquet") || code == 5, "{arguments:?}: {run:?}");
             }

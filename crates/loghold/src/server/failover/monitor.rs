@@ -202,11 +202,11 @@ impl FailoverMonitor {
         let endpoints = owner.endpoints.unwrap_or_default();
         notes.note(&match proxy_incompatibility(&self.endpoints, &endpoints) {
             Some(reason) => format!(
-                "standing by for the server of {}, but not proxying requests, because {reason}",
+                "standing by for the server at {}, but not proxying requests, because {reason}",
                 owner.location
             ),
             None => {
-                format!("standing by for the server of {}, and proxying all requests to it", owner.location)
+                format!("standing by for the server at {}, and proxying all requests to it", owner.location)
             }
         });
         if endpoints.options != self.endpoints.options {

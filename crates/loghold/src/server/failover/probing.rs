@@ -86,7 +86,7 @@ pub(super) async fn probe(probes: Probes) {
             *route = ProxyRoute::Wait { reason, since };
         });
     };
-    pause(format!("the server of {location} has not responded yet"));
+    pause(format!("the server at {location} has not responded yet"));
     let Some(peer) = ports.get(Port::Http) else {
         reachability.send_replace(Reachability::Unreachable);
         return;
@@ -117,10 +117,10 @@ pub(super) async fn probe(probes: Probes) {
         match (&result, proxy_incompatibility(local, &endpoints)) {
             (Ok(()), None) => drop(route.send_replace(ProxyRoute::Forward(Arc::clone(ports)))),
             (Ok(()), Some(reason)) => {
-                pause(format!("requests are not proxied to the server of {location}, because {reason}"));
+                pause(format!("requests are not proxied to the server at {location}, because {reason}"));
             }
             (Err(error), _) => {
-                pause(format!("the server of {location} does not respond at {}: {error}", peer.address));
+                pause(format!("the server at {location} does not respond on {}: {error}", peer.address));
             }
         }
         let current = if result.is_ok() { Reachability::Reachable } else { Reachability::Unreachable };

@@ -114,7 +114,7 @@ async fn proxy_to_owner(
         request.headers_mut().insert(FORWARDED_FOR, client);
     }
     let is_read_only = request.method().is_safe() || request.uri().path() == "/v1/query";
-    let effect = if is_read_only { "" } else { ", so the change may or may not have been applied" };
+    let effect = if is_read_only { "" } else { ", so the change may or may not have been applied yet" };
     let owner_lost =
         |_| Problem::new("busy", format!("the connection to the owner was lost before it responded{effect}"));
     let response = connection.send(request).await.map_err(owner_lost)?;
