@@ -14,8 +14,8 @@ import tomllib
 import pytest
 
 from hold import number_of
+from library_examples import readme_programs
 from manual import examples
-from origin import Origin
 
 pytestmark = pytest.mark.prove(part="packages")
 
@@ -64,12 +64,12 @@ def test_the_program_that_git_installs_runs(target, place):
     cargo(target, place, "install", "--quiet", "--locked", "--debug", *alike, "--git", ROOT.as_uri(), "--root", str(place), "loghold")
     done = subprocess.run([place / "bin/loghold", "demo", "--chunks", "4"], cwd=place, capture_output=True, text=True, timeout=120, check=False)
     assert done.returncode == 0, done
-    assert "8. the hold is closed and opened again" in done.stdout, done
+    assert "8. the data manager is closed and reopened" in done.stdout, done
 
 
 def test_the_readmes_commands_work_in_a_fresh_clone(place: pathlib.Path) -> None:
     """CI runs the test command in a fresh clone, so this leaves it out."""
-    demo, tests, install = re.findall(r"^(cargo [^#\n]*?) *(?:#|$)", (ROOT / "README.md").read_text(), re.MULTILINE)
+    demo, tests, install = re.findall(r"^(cargo (?!run )[^#\n]*?) *(?:#|$)", (ROOT / "README.md").read_text(), re.MULTILINE)
     assert f"\n{tests}\n" in (ROOT / ".ci/run").read_text()
     subprocess.run(["git", "clone", "--quiet", ROOT, place / "clone"], check=True)
     assert "appended 3 records to clicks" in cargo(place / "target", place / "clone", *demo.split()[1:])
@@ -112,7 +112,7 @@ def test_each_package_can_be_published(place: pathlib.Path) -> None:
 
 
 @pytest.mark.parametrize("way", ["packages", "git"])
-def test_programs_outside_of_the_workspace_run_and_survive_a_failed_sync(target: pathlib.Path, place: pathlib.Path, origin: Origin, way: str) -> None:
+def test_programs_outside_of_the_workspace_run_and_survive_a_failed_sync(target: pathlib.Path, place: pathlib.Path, way: str) -> None:
     if way == "git":
         if not (ROOT / ".git").exists():
             pytest.skip("this is no clone")
@@ -126,15 +126,14 @@ def test_programs_outside_of_the_workspace_run_and_survive_a_failed_sync(target:
     (place / "src/bin").mkdir(parents=True)
     (place / "Cargo.toml").write_text(manifest)
     shutil.copy(ROOT / "Cargo.lock", place)
-    of_log, of_hold = examples("README.md", "rust,no_run")
-    (place / "src/bin/readme.rs").write_text(of_log.code.replace("Ok(())", 'println!("{}", log.consumers()?[0].lag); Ok(())'))
-    # The README's address is only an example, so a server of this machine takes its place.
-    local = '{ let mut options = Options::new("readme-hold"); options.network = data_manager::options::Network::Private; options }'
-    code = of_hold.code.replace("https://example.com/0/logs.parquet", origin.put("logs.parquet", b"PAR1"))
-    (place / "src/bin/readme_hold.rs").write_text(code.replace('Options::new("hold")', local))
-    for page in ("embed-log", "embed-data-manager", "libraries"):
+    of_readme = readme_programs()
+    for name, program in of_readme.items():
+        (place / f"src/bin/readme_{name}.rs").write_text(program.code)
+    pages = {}
+    for page in ("embed-log", "embed-data-manager"):
         [program] = examples(f"docs/{page}.md", "rust,no_run")
         (place / f"src/bin/{page}.rs").write_text(program.code)
+        pages[page] = program.promised
     for example in EXAMPLES:
         shutil.copy(ROOT / "crates" / example, place / "src/bin")
     cargo(target, place, "build", "--quiet", "--bins")
@@ -144,13 +143,12 @@ def test_programs_outside_of_the_workspace_run_and_survive_a_failed_sync(target:
         assert done.returncode == 0, done
         return done.stdout
 
-    assert run(target / "debug/readme") == "0\n"
-    assert run(target / "debug/readme") == "0\n", "it goes on where it was"
-    assert (place / run(target / "debug/readme_hold").strip() / "logs.parquet").read_bytes() == b"PAR1"
-    shutil.rmtree(place / "orders")
+    for name, program in of_readme.items():
+        assert run(target / f"debug/readme_{name}") == program.promised
+    # Its page shows the output of the second run.
     run(target / "debug/embed-log")
-    for page in ("embed-log", "embed-data-manager", "libraries"):
-        assert f"```text\n{run(target / 'debug' / page)}```" in (ROOT / f"docs/{page}.md").read_text()
+    for page, promised in pages.items():
+        assert run(target / "debug" / page) == promised
     for example, (result, file, first) in EXAMPLES.items():
         name = pathlib.Path(example).stem
         assert run(target / "debug" / name, place / name) == f"{result} after 0 restarts\n"

@@ -89,7 +89,7 @@ async fn apply(hold: &Hold, name: &str, chunks: Range<u8>) -> Result<Option<Stri
             return Ok(None);
         }
         if let Event::Failed { reason, next_try: None, .. } =
-            events.next().await.ok_or("the hold is closed")?
+            events.next().await.ok_or("the data manager is closed")?
         {
             return Err(reason.into());
         }

@@ -409,7 +409,7 @@ impl DataCatalogue {
 
 /// Returns the error of a call to a closed hold.
 pub(crate) fn closed() -> Error {
-    Error::new(ErrorKind::Closed, "the hold is closed: open it again")
+    Error::new(ErrorKind::Closed, "the data manager is closed: open it again")
 }
 
 /// Turns the outcome of a lease change into a result. `None` means that there was no outcome in time.
@@ -418,7 +418,7 @@ fn told_lease(lease: Lease, outcome: Option<std::result::Result<(), (ErrorKind, 
     match outcome {
         Some(Ok(())) => Ok(lease),
         Some(Err((kind, reason))) => failed(kind, &reason),
-        None => failed(ErrorKind::TimedOut, "the disk did not answer in time"),
+        None => failed(ErrorKind::TimedOut, "the disk operation timed out"),
     }
 }
 

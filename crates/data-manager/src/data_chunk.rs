@@ -50,7 +50,8 @@ pub struct DataChunk {
     pub block_range: BlockRange,
     /// The URL of each file, by file name. A name has 1 to 128 characters of `[A-Za-z0-9._-]` and does not
     /// begin with a dot. A URL may end in `#sha256=<hex>`, `#blake3=<hex>` and `size=<bytes>`, joined by `&`.
-    /// These are checked during the download.
+    /// These are checked during the download. With [`DataManagerImpl::local`](crate::Hold::local), a path may
+    /// take the place of a URL.
     pub files: HashMap<String, String>,
 }
 

@@ -172,7 +172,7 @@ impl OpenDir {
             self.scan_into(&mut found, &contents.deleted, places)?;
             // A new data directory has no catalogue either, which is no reason for a warning.
             if !found.ready.is_empty() && self.access == Access::Own {
-                tracing::warn!(data_dir = %self.disk.root().display(), %doubt, "the catalogue was rebuilt from the directories");
+                tracing::warn!(data_dir = %self.disk.root().display(), %doubt, "the chunk catalog was rebuilt from the directories");
             }
         }
         Ok((contents, found))
@@ -200,9 +200,9 @@ impl OpenDir {
         });
         found.absent = absent.map(|ready_chunk| ready_chunk.record()).collect();
         let count = found.absent.len();
-        tracing::warn!(data_dir = %self.disk.root().display(), count, "chunks are away, and are hidden until they are back");
+        tracing::warn!(data_dir = %self.disk.root().display(), count, "chunks are missing on disk, and are hidden until their files return");
         for record in &found.absent {
-            self.note_damage(record.id, "its directory is not there".to_string());
+            self.note_damage(record.id, "its directory does not exist".to_string());
         }
     }
 
@@ -280,7 +280,7 @@ impl OpenDir {
             Ok(stat) => Ok(Some(stat.kind == Kind::Dir)),
             Err(error) if is_absent(&error) => Ok(Some(false)),
             Err(error) if faults::is_damage(&error) || error.kind() == io::ErrorKind::PermissionDenied => {
-                tracing::warn!(chunk = hex_id(&record.id), %error, "a chunk's directory cannot be looked at");
+                tracing::warn!(chunk = hex_id(&record.id), %error, "cannot read a chunk's directory");
                 Ok(None)
             }
             Err(error) => Err(error),
@@ -410,7 +410,7 @@ impl OpenDir {
             return self.disk.rename(staged, place);
         }
         if let Err(error) = self.set_aside(id, staged) {
-            tracing::warn!(chunk = hex_id(id), %error, "what a sound copy has replaced is removed, and not put aside");
+            tracing::warn!(chunk = hex_id(id), %error, "a replaced copy of a chunk is deleted instead of quarantined");
         }
         Ok(())
     }
@@ -442,7 +442,7 @@ fn take(disk: &Disk, shown: &str) -> Result<DirLock> {
     if !disk.keeps_names().map_err(failed)? {
         tracing::warn!(
             data_dir = shown,
-            "its file system cannot sync a directory: a power cut may take new chunks away"
+            "its file system cannot sync a directory: a power failure may lose new chunks"
         );
     }
     Ok(lock)
@@ -469,7 +469,7 @@ fn ensure_no_foreign_entries(disk: &Disk) -> io::Result<()> {
     }
     let Some(path) = foreign.first() else { return Ok(()) };
     let reason = format!(
-        "a hold did not create {}, and needs that place: move it, or choose another directory",
+        "the data manager did not create {}, but needs that path: move it, or choose another directory",
         path.display()
     );
     Err(io::Error::new(io::ErrorKind::AlreadyExists, reason))
@@ -480,10 +480,8 @@ fn make_own_dir(disk: &Disk, path: &Path) -> io::Result<()> {
     match disk.create_dir_all(path) {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
             aside::move_aside(disk, path).and_then(|()| disk.create_dir_all(path)).map_err(|failure| {
-                let reason = format!(
-                    "{} is there and is no directory, and cannot be moved aside: {failure}",
-                    path.display()
-                );
+                let reason =
+                    format!("{} is not a directory, and cannot be moved aside: {failure}", path.display());
                 io::Error::new(failure.kind(), reason)
             })
         }
@@ -496,7 +494,7 @@ fn make_own_dir(disk: &Disk, path: &Path) -> io::Result<()> {
 fn list_or_warn(disk: &Disk, path: &Path) -> Vec<Entry> {
     disk.list(path).unwrap_or_else(|error| {
         if !is_absent(&error) {
-            tracing::warn!(%error, "a directory cannot be read, and is left as it is");
+            tracing::warn!(%error, "cannot read a directory; skipping it");
         }
         Vec::new()
     })
@@ -521,8 +519,9 @@ fn lock_error(disk: &Disk, shown: &str, error: LockError) -> Error {
     let what = match error {
         LockError::Held { pid: Some(pid) } if pid == std::process::id() => {
             format!(
-                "open in this process ({pid}) already: close that hold first. If it was closed or dropped, its work has not \
-                 ended yet; on a single-threaded runtime, await `close_in_task` before the hold is dropped"
+                "already open in this process ({pid}): close that data manager first. If it was closed \
+                 or dropped, its tasks are still running; on a single-threaded runtime, await \
+                 `close_in_task` before dropping it"
             )
         }
         LockError::Held { pid } => {
@@ -535,8 +534,8 @@ fn lock_error(disk: &Disk, shown: &str, error: LockError) -> Error {
         // together, the second could move the lock that the first has just created.
         LockError::Io(error) if is_no_file() => {
             let what = format!(
-                "{shown}/{lock} is there and is no regular file, so that the data directory cannot be locked: no hold has \
-                 made it; see what it is, and move it away"
+                "{shown}/{lock} is not a regular file, so the data directory cannot be locked: the data \
+                 manager did not create it; inspect it and move it away"
             );
             return Error::io(what, error);
         }

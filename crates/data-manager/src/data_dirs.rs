@@ -67,7 +67,7 @@ impl DataDirs {
             let dir = u16::try_from(position)
                 .map_err(|_| Error::new(ErrorKind::Invalid, "more than 65,536 data directories"))?;
             let bytes_max = options.data_dirs.get(position).and_then(|data_dir| data_dir.bytes_max);
-            let space = disk.space().map_err(|error| Error::io("asking for free space", error))?;
+            let space = disk.space().map_err(|error| Error::io("reading the free disk space", error))?;
             opened.rooms.push(Room::new(disk.root().to_path_buf(), bytes_max, space.free, space.total));
             let (data_dir, file, found) = OpenDir::open(disk.clone(), dir, access, &mut opened.places)?;
             opened.dirs.push((data_dir, file));
@@ -88,7 +88,7 @@ impl DataDirs {
             let mut seen: HashSet<ChunkId> = hidden.map(|(record, _)| record.id).collect();
             opened.found.ready.retain(|ready_chunk| seen.insert(ready_chunk.id));
             opened.tell_apart().map_err(|error| {
-                Error::io("renumbering the chunks of data directories that were used apart", error)
+                Error::io("renumbering the chunks of data directories that were used separately", error)
             })?;
             opened.drop_repeated_parts(seen);
         }
@@ -143,7 +143,8 @@ impl DataDirs {
             } else if let Some((data_dir, Some(_))) = self.dirs.get(usize::from(staged.dir))
                 && let Err(error) = staging::discard(&data_dir.disk, &id)
             {
-                tracing::warn!(%error, "parts of a chunk that is elsewhere stay; the next start tries again");
+                tracing::warn!(%error, "cannot remove the partial download of a chunk that is in another directory; \
+                     retrying at the next start");
             }
         }
     }

@@ -31,7 +31,7 @@ use crate::download::shared::Shared;
 use crate::error::{Error, ErrorKind, Result};
 use crate::event::Watch;
 use crate::file_spec::{CheckedChunk, checked_chunk};
-use crate::options::{Limits, Options};
+use crate::options::{Limits, Network, Options};
 use crate::sorted::sorted;
 use crate::sources::Sources;
 use crate::status::{ChunkProgress, ChunkState, ChunkStatus, DataDirStatus, PinStatus, SourceStatus, Totals};
@@ -79,9 +79,11 @@ pub trait DataManager: Send + Sync {
     fn delete_chunk(&self, chunk_id: ChunkId);
 }
 
-/// The hold. It is cheap to clone. Dropping the last clone is like [`DataManagerImpl::close`], and waits as long.
+/// The data manager, also exported as [`Hold`](crate::Hold). It is cheap to clone.
+///
+/// Dropping the last clone is like [`DataManagerImpl::close`], and waits as long.
 #[derive(Clone)]
-#[doc(alias("cache", "chunk cache"))]
+#[doc(alias("cache", "chunk cache", "chunk store", "data manager"))]
 pub struct DataManagerImpl {
     inner: Arc<Inner>,
 }
@@ -128,6 +130,27 @@ impl DataManagerImpl {
     /// message has its process), and `Io` if a directory cannot be used.
     pub fn open(options: Options) -> Result<DataManagerImpl> {
         DataManagerImpl::open_with(options, Parts::default())
+    }
+
+    /// Opens a data manager in `data_dir` that also downloads from local sources: paths, `file://` URLs, and
+    /// servers on loopback or private addresses. Use it only with descriptors that you trust, because they can
+    /// name any file that the process can read.
+    ///
+    /// - A location that starts with `SCHEME://` is a URL, and is percent-decoded. Any other location is a path,
+    ///   in which every character is literal. To give a size or a digest after `#`, use a `file://` URL.
+    /// - A relative path is resolved against the working directory when the chunk is requested.
+    /// - The source must be a regular file, or a symbolic link to one. It is copied, and never modified.
+    /// - If a chunk has only local files and one of them cannot be opened, the download fails without a retry,
+    ///   and [`DataManagerImpl::wait_chunk`] returns the reason at once. Request the chunk again to retry.
+    ///
+    /// This is [`DataManagerImpl::open`] with [`Options::local_files`] and [`Network::Private`].
+    ///
+    /// # Errors
+    /// As [`DataManagerImpl::open`].
+    #[doc(alias("file", "path", "file system"))]
+    pub fn local(data_dir: impl Into<PathBuf>) -> Result<DataManagerImpl> {
+        let options = Options { local_files: true, network: Network::Private, ..Options::new(data_dir) };
+        DataManagerImpl::open(options)
     }
 
     /// Like [`DataManagerImpl::open`], with parts of the caller's own.
@@ -229,7 +252,7 @@ impl DataManagerImpl {
         match DataManagerImpl::open(Options::new(data_dir)) {
             Ok(manager) => manager,
             #[expect(clippy::panic, reason = "the signature, which users rely on, has no room for an error")]
-            Err(error) => panic!("cannot open the hold: {error}"),
+            Err(error) => panic!("cannot open the data manager: {error}"),
         }
     }
 
@@ -272,7 +295,7 @@ impl DataManagerImpl {
     /// damage. If its source no longer exists, that download fails with a message, and the hold still starts.
     /// A chunk that is on disk needs no source.
     fn checked(&self, chunk: DataChunk) -> Result<Arc<CheckedChunk>> {
-        let chunk = checked_chunk(chunk)?;
+        let chunk = checked_chunk(chunk, self.inner.shared.sources.paths())?;
         match self.inner.shared.check_served(&chunk) {
             Err(error) if self.inner.catalogue.read(|state| state.needs_source(&chunk.id)) => Err(error),
             _ => Ok(Arc::new(chunk)),
@@ -306,7 +329,10 @@ impl DataManagerImpl {
             let chunk_id = chunk.id;
             let each = Wanted { chunk: Arc::clone(&chunk), priority };
             if wanted.insert(chunk_id, each).is_some_and(|other| other.chunk != chunk) {
-                let message = format!("the assignment names chunk {} twice, differently", hex_id(&chunk_id));
+                let message = format!(
+                    "the assignment names chunk {} twice, with different descriptors",
+                    hex_id(&chunk_id)
+                );
                 return Err(Error::new(ErrorKind::Conflict, message));
             }
         }
@@ -518,7 +544,8 @@ impl DataManagerImpl {
 }
 
 impl Default for DataManagerImpl {
-    /// Opens the chunks in the directory `data` below the current one.
+    /// Opens the chunks in the directory `data` below the current one. Downloads come only from public web
+    /// servers and buckets; for local files use [`DataManagerImpl::local`].
     ///
     /// # Panics
     /// Panics if the directory cannot be used.
@@ -567,7 +594,7 @@ fn check_size(files: impl ExactSizeIterator<Item = usize>) -> Result<()> {
     for (count, what, most) in limits {
         if count > most {
             let message = format!(
-                "the assignment has {count} {what}, and at most {most} are taken: split it over more workers"
+                "the assignment has {count} {what}, but the limit is {most}: split it over more workers"
             );
             return Err(Error::new(ErrorKind::Invalid, message));
         }

@@ -97,7 +97,7 @@ pub trait DataSource: Send + Sync + fmt::Debug {
     fn list(&self, url: Url) -> BoxFuture<'_, Result<Vec<Listed>, SourceError>> {
         let error = SourceError::new(
             SourceErrorKind::Refused,
-            format!("{} cannot be listed: its kind of source has no listing", redacted(&url)),
+            format!("{} cannot be listed: this type of source does not support listing", redacted(&url)),
         );
         Box::pin(async move { Err(error) })
     }
@@ -182,8 +182,8 @@ impl Sent {
     pub(crate) fn into_plain(self, url: &Url) -> Result<FetchResponse, SourceError> {
         let Some(encoding) = self.encoding else { return Ok(self.response) };
         Err(SourceError::permanent(format!(
-            "{}: the source sends Content-Encoding {encoding:?} though identity was asked for; if the object is \
-             stored like that, put the digest of its stored bytes into the descriptor",
+            "{}: the source sends Content-Encoding {encoding:?} although identity was requested; if the \
+             object is stored like that, put the digest of its stored bytes into the descriptor",
             redacted(url)
         )))
     }

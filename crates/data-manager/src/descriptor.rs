@@ -258,7 +258,7 @@ impl<'de> Deserialize<'de> for RangeField {
                 }
                 let (Block(start), Block(end)) = (required(start, "start")?, required(end, "end")?);
                 if start >= end {
-                    let problem = format!("{start}..{end} holds no block (end is not in the range)");
+                    let problem = format!("the block range {start}..{end} is empty (end is exclusive)");
                     return Err(de::Error::custom(problem));
                 }
                 Ok(RangeField(start..end))
@@ -336,7 +336,7 @@ fn check_url(url: &str) -> Result<(), String> {
     }
     // The text is left out, because it may contain credentials.
     url::Url::parse(url).map(drop).map_err(|problem| {
-        format!("not a URL ({problem}): write it whole, such as https://data.example/blocks.parquet")
+        format!("not a URL ({problem}): use an absolute URL, such as https://data.example/blocks.parquet")
     })
 }
 

@@ -120,7 +120,7 @@ async fn fetch_all(job: &Arc<Job>, runs: &mut JoinSet<RunEnd>) -> Result<()> {
         Some(error) => Err(error),
         None if job.files.iter().all(|file| file.is_complete()) => Ok(()),
         None => {
-            Err(DownloadError::new(DownloadErrorKind::Damaged, "a file is not complete after its last run"))
+            Err(DownloadError::new(DownloadErrorKind::Damaged, "a file is incomplete after its last request"))
         }
     }
 }

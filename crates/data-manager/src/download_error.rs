@@ -35,6 +35,8 @@ pub(crate) struct DownloadError {
 pub(crate) enum DownloadErrorKind {
     /// The source failed.
     Source(SourceErrorKind),
+    /// A local file cannot be opened. This is usually a wrong path, so the caller gets the error at once.
+    LocalFile,
     /// No request was made, because the source is not being asked for a while after failures.
     Closed,
     /// The source sent nothing, or very little, for too long. Other downloads get its slot.
@@ -62,7 +64,9 @@ impl DownloadErrorKind {
     /// Returns the kind of failure that users see.
     pub(crate) fn failure(self) -> FailureKind {
         match self {
-            DownloadErrorKind::Source(SourceErrorKind::Permanent) => FailureKind::Missing,
+            DownloadErrorKind::Source(SourceErrorKind::Permanent) | DownloadErrorKind::LocalFile => {
+                FailureKind::Missing
+            }
             DownloadErrorKind::Source(SourceErrorKind::Refused) => FailureKind::Refused,
             DownloadErrorKind::Damaged => FailureKind::Damaged,
             DownloadErrorKind::NoRoom => FailureKind::NoRoom,
@@ -102,7 +106,7 @@ impl DownloadError {
 
     /// Returns the error for a source that is resting for this much longer.
     pub(crate) fn closed(source: &str, rest: Duration) -> DownloadError {
-        let message = format!("{source} is left alone after repeated failures");
+        let message = format!("{source} is temporarily skipped after repeated failures");
         DownloadError { kind: DownloadErrorKind::Closed, message, retry_after: Some(rest) }
     }
 
@@ -128,6 +132,7 @@ impl DownloadError {
     pub(crate) fn backoff(&self, mut attempts: u32, random: u64) -> Option<Duration> {
         let (first_ms, last_ms) = match self.kind {
             DownloadErrorKind::Source(SourceErrorKind::Refused)
+            | DownloadErrorKind::LocalFile
             | DownloadErrorKind::OtherMount
             | DownloadErrorKind::TooLarge => {
                 return None;
@@ -165,6 +170,16 @@ impl DownloadError {
     /// change soon.
     pub(crate) fn is_refusal(&self) -> bool {
         matches!(self.kind, DownloadErrorKind::Source(SourceErrorKind::Permanent | SourceErrorKind::Refused))
+    }
+
+    /// Returns this error as that of a chunk whose files are all local.
+    pub(crate) fn of_local_files(self) -> DownloadError {
+        match self.kind {
+            DownloadErrorKind::Source(SourceErrorKind::Permanent) => {
+                DownloadError { kind: DownloadErrorKind::LocalFile, ..self }
+            }
+            _ => self,
+        }
     }
 
     /// Returns whether the next attempt can continue from the staged parts.

@@ -20,7 +20,7 @@ pub(crate) fn check_file_names<'a>(names: impl Iterator<Item = &'a str>) -> Resu
     for name in names {
         check_file_name(name)?;
         if let Some(other) = seen.iter().find(|other| other.eq_ignore_ascii_case(name)) {
-            let rule = "is the same file on a disk that ignores upper and lower case";
+            let rule = "is the same file on a case-insensitive file system";
             return Err(format!("file name {} {rule} as {}", shown(name), shown(other)));
         }
         if seen.try_push(name).is_err() {
@@ -48,7 +48,7 @@ pub fn check_file_name(name: &str) -> Result<(), String> {
         (name.ends_with('.'), "ends with a dot"),
         (
             OURS.iter().any(|ours| is_or_extends(name, ours)),
-            "is kept for our own files (_chunk.json, _parts)",
+            "is reserved for internal files (_chunk.json, _parts)",
         ),
         (is_device(stem), "is a device on Windows"),
     ];

@@ -17,6 +17,19 @@ pub(crate) const URL_BYTES_MAX: usize = 16 << 10;
 
 const ADVICE: &str = "give an absolute URL such as https://data.example/blocks.parquet";
 
+/// Follows [`ADVICE`] for a location that may be meant as a path.
+const PATH_ADVICE: &str = "(in Rust, DataManagerImpl::local also accepts the path of a local file)";
+
+/// How a location without a URL scheme is interpreted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) enum Paths {
+    /// An absolute path stands for a file URL, so `#` starts its fragment. Other paths are rejected.
+    #[default]
+    AsUrls,
+    /// Every path is accepted, and all its characters are literal.
+    Literal,
+}
+
 /// One file of a chunk.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct FileSpec {
@@ -56,12 +69,13 @@ impl CheckedChunk {
 ///
 /// # Errors
 /// Returns [`ErrorKind::Invalid`] with the chunk, the file and the rule that is broken.
-pub(crate) fn checked_chunk(chunk: DataChunk) -> Result<CheckedChunk> {
+pub(crate) fn checked_chunk(chunk: DataChunk, paths: Paths) -> Result<CheckedChunk> {
     let id = chunk.id;
-    check(chunk).map_err(|reason| Error::new(ErrorKind::Invalid, format!("chunk {}: {reason}", hex_id(&id))))
+    check(chunk, paths)
+        .map_err(|reason| Error::new(ErrorKind::Invalid, format!("chunk {}: {reason}", hex_id(&id))))
 }
 
-fn check(chunk: DataChunk) -> std::result::Result<CheckedChunk, String> {
+fn check(chunk: DataChunk, paths: Paths) -> std::result::Result<CheckedChunk, String> {
     let DataChunk { id, dataset_id, block_range, files } = chunk;
     if block_range.is_empty() {
         return Err(format!(
@@ -70,7 +84,7 @@ fn check(chunk: DataChunk) -> std::result::Result<CheckedChunk, String> {
         ));
     }
     check_file_names(files.keys().map(String::as_str))?;
-    let specs = files.iter().map(|(name, url_text)| FileSpec::parse(name, url_text));
+    let specs = files.iter().map(|(name, url_text)| FileSpec::parse(name, url_text, paths));
     let mut specs = specs.collect::<std::result::Result<Vec<_>, String>>()?;
     specs.sort_unstable_by(|left, right| left.name.cmp(&right.name));
     let sizes = specs.iter().filter_map(|spec| spec.size);
@@ -83,23 +97,31 @@ fn check(chunk: DataChunk) -> std::result::Result<CheckedChunk, String> {
 impl FileSpec {
     /// Parses a file's name and URL. The URL's fragment may contain the file's size and digests.
     ///
-    /// An absolute path is treated as a file URL, which is only fetched if local files are allowed. In both,
-    /// a `#` in the path is written as `%23`.
-    pub(crate) fn parse(name: &str, url_text: &str) -> std::result::Result<FileSpec, String> {
+    /// A path becomes a file URL, which is only fetched if local files are allowed.
+    pub(crate) fn parse(name: &str, url_text: &str, paths: Paths) -> std::result::Result<FileSpec, String> {
         check_file_name(name)?;
         let of_file = |reason: String| format!("file {}: {reason}", shown(name));
         if url_text.len() > URL_BYTES_MAX {
             return Err(of_file(format!("its URL has more than {URL_BYTES_MAX} bytes")));
         }
-        let (place, fragment) = url_text.split_once('#').unzip();
-        let url = parse_place(place.unwrap_or(url_text)).map_err(of_file)?;
+        let (url, fragment) = if paths == Paths::Literal && is_path(url_text) {
+            (literal_path(url_text).map_err(of_file)?, None)
+        } else {
+            let (place, fragment) = url_text.split_once('#').unzip();
+            (parse_place(place.unwrap_or(url_text)).map_err(of_file)?, fragment)
+        };
         if url.as_str().len() > URL_BYTES_MAX {
             return Err(of_file(format!("its URL has more than {URL_BYTES_MAX} bytes when it is encoded")));
         }
         let mut spec = FileSpec { name: name.to_string(), url, size: None, sha256: None, sum: None };
         if let Some(fragment) = fragment {
+            let advice = if url_text.starts_with('/') {
+                "; if `#` is part of the path, use a file:// URL with %23 or, in Rust, DataManagerImpl::local"
+            } else {
+                ""
+            };
             spec.read_fragment(fragment)
-                .map_err(|reason| of_file(format!("{}: {reason}", redacted(&spec.url))))?;
+                .map_err(|reason| of_file(format!("{}: {reason}{advice}", redacted(&spec.url))))?;
         }
         Ok(spec)
     }
@@ -119,7 +141,7 @@ impl FileSpec {
         for pair in fragment.split('&') {
             // The pair is left out of the message: without a `=` it may be anything, even a secret.
             let (key, value) = pair.split_once('=').ok_or_else(|| {
-                "after `#` stand sha256=<hex>, blake3=<hex> and size=<bytes>, joined by `&`".to_string()
+                "after `#`, expected sha256=<hex>, blake3=<hex> or size=<bytes>, joined by `&`".to_string()
             })?;
             match key {
                 "size" => set_once(&mut self.size, key, parse_digits(value))?,
@@ -137,23 +159,41 @@ impl FileSpec {
 
 fn set_once<T>(slot: &mut Option<T>, key: &str, value: Option<T>) -> std::result::Result<(), String> {
     if slot.is_some() {
-        return Err(format!("the key {key} stands twice after `#`"));
+        return Err(format!("the key {key} appears twice after `#`"));
     }
     let wanted = if key == "size" { "a number of bytes" } else { "64 hex digits" };
     *slot = Some(value.ok_or_else(|| format!("the value of {key} after `#` is not {wanted}"))?);
     Ok(())
 }
 
+/// Returns whether a location is a path: it is not empty, and does not start with `SCHEME://`.
+fn is_path(text: &str) -> bool {
+    let is_scheme = |scheme: &str| {
+        scheme.starts_with(|first: char| first.is_ascii_alphabetic())
+            && scheme.chars().all(|each| each.is_ascii_alphanumeric() || matches!(each, '+' | '-' | '.'))
+    };
+    // The URL parser ignores leading whitespace.
+    !text.is_empty() && !text.trim_start().split_once("://").is_some_and(|(scheme, _)| is_scheme(scheme))
+}
+
+/// Returns the file URL of a path, without touching the disk. A `..` stays in the URL for the operating system to
+/// resolve, because the component before it may be a symbolic link.
+fn literal_path(text: &str) -> std::result::Result<Url, String> {
+    let path = std::path::absolute(text)
+        .map_err(|error| format!("cannot resolve its path against the working directory: {error}"))?;
+    Url::from_file_path(path).map_err(|()| format!("its path cannot be written as a URL: {ADVICE}"))
+}
+
 /// Error messages leave out the text, because credentials can only be removed from a valid URL.
 fn parse_place(text: &str) -> std::result::Result<Url, String> {
     if text.is_empty() {
-        return Err(format!("its URL is empty: {ADVICE}"));
+        return Err(format!("its URL is empty: {ADVICE} {PATH_ADVICE}"));
     }
     if text.starts_with('/') {
         return parse_path(text);
     }
     let url = Url::parse(text).map_err(|error| match error {
-        url::ParseError::RelativeUrlWithoutBase => format!("its URL is relative: {ADVICE}"),
+        url::ParseError::RelativeUrlWithoutBase => format!("its URL is relative: {ADVICE} {PATH_ADVICE}"),
         other => format!("its URL cannot be read ({other}): {ADVICE}"),
     })?;
     // The parser is lenient: it would read `file:a` as the path `/a`, and `https:a` as the host `a`.
@@ -172,7 +212,7 @@ fn parse_path(text: &str) -> std::result::Result<Url, String> {
     }
     let path = Path::new(text);
     if path.components().any(|component| component == Component::ParentDir) {
-        return Err(format!("its path has a `..`: {ADVICE}"));
+        return Err(format!("its path contains `..`: {ADVICE} {PATH_ADVICE}"));
     }
     Url::from_file_path(path).map_err(|()| format!("its path cannot be written as a URL: {ADVICE}"))
 }

@@ -114,7 +114,8 @@ pub(crate) fn check_name(name: &str) -> Result<(), String> {
         return Ok(());
     }
     Err(format!(
-        "lease name {} is not 1 to {LEASE_NAME_BYTES_MAX} of a-z 0-9 . _ - with a letter or digit in front",
+        "lease name {} must be 1 to {LEASE_NAME_BYTES_MAX} characters of a-z 0-9 . _ - and start with a \
+         letter or digit",
         shown(name)
     ))
 }
@@ -134,7 +135,7 @@ pub(crate) fn check_lifetime(lifetime: Duration) -> Result<(), String> {
         return Ok(());
     }
     Err(format!(
-        "a lease lives from {} s to {} days, and not {:.3} s",
+        "a lease must last from {} s to {} days, not {:.3} s",
         LIFETIMES.start().as_secs(),
         LIFETIMES.end().as_secs() / 86_400,
         lifetime.as_secs_f64()

@@ -1,86 +1,73 @@
-//! Keeps immutable chunks of a large history on local disks.
+//! Manages a worker's local copy of a dataset: downloads immutable chunks, finds them by block number, lists them,
+//! and deletes them.
 //!
-//! Chunks are downloaded, verified, and published as a whole. A lookup by block number takes no lock, and the
-//! chunk that it returns is pinned. A chunk's files are removed once it is no longer wanted and no reader has
-//! it pinned.
+//! A *chunk* is a set of files that covers a range of *blocks*, the numbers that order a dataset's records. The entry
+//! point is the data manager, [`DataManagerImpl`](data_manager::DataManagerImpl), which is also exported as [`Hold`].
+//! Downloads and deletions run in the background. Lookups and listings read memory, and take no lock.
 //!
 //! ```
 //! # let home = tempfile::tempdir().unwrap();
 //! # std::env::set_current_dir(home.path()).unwrap();
+//! # std::fs::write("blocks.parquet", b"PAR1").unwrap();
 //! use std::collections::HashMap;
-//! use data_manager::data_manager::DataManagerImpl;
+//! use std::time::Duration;
 //! use data_manager::data_chunk::DataChunk;
+//! use data_manager::data_manager::DataManagerImpl;
 //!
-//! // instantiate data manager
-//! let data_manager = DataManagerImpl::default();
-//! // download a chunk
-//! let chunk = DataChunk {
-//!     id: [1u8; 32],
-//!     dataset_id: [1u8; 32],
-//!     block_range: 0..35,
-//!     files: HashMap::from([
-//!         ("file.parquet".to_string(), "https://data.example/file.parquet".to_string())
-//!     ]),
-//! };
-//! data_manager.download_chunk(chunk)?;
-//! // find a specific chunk
-//! let the_chunk = data_manager.find_chunk([1u8; 32], 0);
-//! // delete available chunks
-//! data_manager.delete_chunk([1u8; 32]);
-//! // list available chunks
-//! let chunks = data_manager.list_chunks();
-//! # assert!(chunks.is_empty());
-//! # Ok::<(), data_manager::error::Error>(())
+//! let manager = DataManagerImpl::local("data")?;
+//! let (id, dataset_id) = ([1; 32], [7; 32]);
+//! let files = HashMap::from([("blocks.parquet".to_owned(), "./blocks.parquet".to_owned())]);
+//! manager.download_chunk(DataChunk { id, dataset_id, block_range: 0..36, files })?;
+//! manager.wait_chunk(id, Duration::from_secs(60))?;
+//!
+//! let chunk = manager.find_chunk(dataset_id, 35).expect("the download is complete");
+//! manager.delete_chunk(id);
+//! assert!(manager.list_chunks().is_empty());
+//! assert!(chunk.path().join("blocks.parquet").exists(), "the reference pins the files");
+//! # Ok::<(), data_manager::Error>(())
 //! ```
 //!
-//! A call records what is wanted and returns; the work happens in the background. This example waits for
-//! blocks, and pins a chunk:
+//! A [`ChunkRef`] *pins* its chunk: the files stay on disk until the last reference is dropped, even if the chunk is
+//! deleted meanwhile. There is no automatic eviction. A chunk stays until you delete it, or apply an [`Assignment`]
+//! (the complete set of wanted chunks) that omits it.
+//!
+//! # Sources
+//!
+//! [`local`](Hold::local) accepts paths, `file://` URLs and private addresses, so use it only with chunk descriptors
+//! that you trust. `default()`, [`new`](Hold::new) and [`open`](Hold::open) with default options accept only public
+//! web servers and buckets:
 //!
 //! ```
 //! # let home = tempfile::tempdir().unwrap();
-//! # let source = home.path().join("blocks.parquet");
-//! # std::fs::write(&source, b"PAR1").unwrap();
-//! # let url = format!("file://{}#size=4", source.display());
-//! # let data_dir = home.path().join("data");
-//! use std::collections::HashMap;
-//! use std::sync::Arc;
-//! use std::time::Duration;
-//! use data_manager::data_chunk::DataChunk;
-//! use data_manager::data_source::DataSource;
-//! use data_manager::data_manager::{DataManagerImpl, Parts};
-//! use data_manager::options::Options;
-//! use data_manager::sources::FileSource;
-//!
-//! // Our own descriptors may name files of this machine; nobody else's may.
-//! let files: Arc<dyn DataSource> = Arc::new(FileSource);
-//! let parts = Parts { sources: vec![("file".to_string(), files)], ..Parts::default() };
-//! let hold = DataManagerImpl::open_with(Options::new(data_dir), parts)?;
-//! let files = HashMap::from([("blocks.parquet".to_string(), url)]);
-//! hold.download_chunk(DataChunk { id: [1; 32], dataset_id: [7; 32], block_range: 0..36, files })?;
-//!
-//! let view = hold.wait_ready([7; 32], 0..36, Duration::from_secs(60))?;
-//! assert!(view.gaps.is_empty());
-//! let chunk = hold.find_chunk([7; 32], 35).expect("the wait ended well");
-//! hold.delete_chunk([1; 32]);
-//! assert!(hold.find_chunk([7; 32], 35).is_none(), "hidden at once");
-//! assert_eq!(std::fs::read(chunk.path().join("blocks.parquet")).unwrap(), b"PAR1", "and still there for its readers");
-//! # Ok::<(), data_manager::error::Error>(())
+//! # std::env::set_current_dir(home.path()).unwrap();
+//! # use std::collections::HashMap;
+//! # use data_manager::data_chunk::DataChunk;
+//! # use data_manager::data_manager::DataManagerImpl;
+//! let manager = DataManagerImpl::default();
+//! let chunk = |location: &str| DataChunk {
+//!     id: [1; 32],
+//!     dataset_id: [7; 32],
+//!     block_range: 0..36,
+//!     files: HashMap::from([("blocks.parquet".to_owned(), location.to_owned())]),
+//! };
+//! assert!(manager.check_chunk(chunk("https://data.example/blocks.parquet")).is_ok());
+//! assert!(manager.check_chunk(chunk("/srv/blocks.parquet")).is_err());
 //! ```
 //!
-//! | Where | What |
-//! |---|---|
-//! | [`data_manager`] | the hold, [`DataManagerImpl`](data_manager::DataManagerImpl), and its trait |
-//! | [`data_chunk`] | chunks, and pinned chunks |
-//! | [`assignment`] | the whole set of wanted chunks in one call |
-//! | [`descriptor`], [`dataset`] | chunks as JSON, and datasets by name |
-//! | [`options`] | limits, addresses, mirrors |
-//! | [`event`], [`status`] | changes as they happen, and the current state |
-//! | [`lease`] | named pins that survive a restart |
-//! | [`verify`] | checks of the files on disk |
-//! | [`data_source`], [`sources`] | where files come from, and the trait for sources of your own |
-//! | [`suggestion`] | the word that a misspelt one was meant to be |
+//! # Modules
 //!
-//! The hold evicts nothing by itself: a chunk stays until it is deleted or an assignment leaves it out.
+//! | Module | Contents |
+//! |---|---|
+//! | [`data_manager`] | the data manager and its trait |
+//! | [`data_chunk`] | chunks and their ids |
+//! | [`assignment`] | the complete set of wanted chunks, applied in one call |
+//! | [`descriptor`], [`dataset`] | chunk descriptors in JSON; dataset names |
+//! | [`options`] | limits, allowed sources, mirrors |
+//! | [`event`], [`status`] | change notifications; the current state |
+//! | [`lease`] | named pins that survive a restart |
+//! | [`verify`] | checksum verification of the files on disk |
+//! | [`data_source`], [`sources`] | the trait for custom sources; HTTP, object stores and local files |
+//! | [`suggestion`] | spelling suggestions for error messages |
 
 pub mod assignment;
 pub mod data_chunk;

@@ -84,8 +84,8 @@ pub(crate) fn expect_mounted(options: &Options) -> Result<()> {
             Err(Error::new(
                 ErrorKind::Missing,
                 format!(
-                    "the disk of the data directory {dir} is not mounted at {mount}: mount it; to begin anew without it, make the \
-                     directory {dir}/{}",
+                    "the disk of the data directory {dir} is not mounted at {mount}: mount it; to start \
+                     without it, create the directory {dir}/{}",
                     layout::CATALOGUE
                 ),
             ))

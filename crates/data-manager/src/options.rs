@@ -16,9 +16,12 @@ pub struct Options {
     /// Limits that can also be changed later.
     pub limits: Limits,
     /// Which addresses may be called. Default: only public ones, so that a descriptor from an untrusted
-    /// author cannot make this machine call its own network. For local files see
-    /// [`crate::sources::FileSource`].
+    /// author cannot make this machine call its own network.
     pub network: Network,
+    /// Whether chunks may name local files, by path or by `file://` URL. Default: `false`, because a descriptor
+    /// could then copy any file that the process can read. [`DataManagerImpl::local`](crate::Hold::local) sets
+    /// this option, and has the rules for paths.
+    pub local_files: bool,
     /// Other locations of the same objects, used when the first fails or stalls.
     pub mirrors: Vec<Mirror>,
     /// PEM files with certificate authorities to trust in addition to the system's.
@@ -32,6 +35,7 @@ impl Options {
             data_dirs: vec![DataDir { path: data_dir.into(), bytes_max: None }],
             limits: Limits::default(),
             network: Network::Public,
+            local_files: false,
             mirrors: Vec::new(),
             ca_files: Vec::new(),
         }

@@ -1,4 +1,5 @@
-//! Appends to a log, and reads it as a consumer that goes on where it was: `cargo run -p rtrans --example log -- DIRECTORY`.
+//! Appends to a log, and reads it with a consumer that resumes after a restart:
+//! `cargo run -p rtrans --example log -- DIRECTORY`.
 
 use std::error::Error;
 
@@ -12,7 +13,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         println!("appended {word} as {id}");
     }
     let mut consumer = log.consumer("printer")?;
-    // Two at a time: run it again, and it goes on with the next ones.
+    // Two at a time: the next run continues with the following records.
     for record in consumer.next_batch(2)? {
         println!("consumed {} {}", record.id, String::from_utf8_lossy(&record.bytes));
         consumer.commit(record.id)?;

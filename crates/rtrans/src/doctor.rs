@@ -79,7 +79,8 @@ pub fn measure(dir: impl AsRef<Path>) -> Result<Report, Error> {
     let mut warnings = warnings(&file_system, overwrite, large);
     if !disk.keeps_names()? {
         warnings.push(format!(
-            "{file_system} cannot sync a directory: a power cut may take new files away, with all that was called durable in them"
+            "{file_system} cannot sync a directory: a power failure may lose new files, including \
+             acknowledged records"
         ));
     }
     Ok(Report { path: disk.root().to_owned(), file_system, overwrite, extend, large, warnings })
@@ -119,15 +120,15 @@ fn warnings(file_system: &str, overwrite: Sample, large: Sample) -> Vec<String> 
     }
     if overwrite.p50 < FLUSH_MIN {
         warnings.push(format!(
-            "a sync takes {:?}, which is too short to be true: the volume ignores flushes, and a power cut takes what was \
-             called durable{}",
+            "a sync takes {:?}, which is implausibly fast: the volume ignores flushes, and a power \
+             failure will lose acknowledged records{}",
             overwrite.p50,
             if file_system == "overlay" { " (an overlay may be mounted `volatile`)" } else { "" }
         ));
     } else if large.min < overwrite.min.saturating_add(LARGE_EXTRA_MIN) {
         warnings.push(format!(
-            "writing and syncing 4 MiB takes {:?} at best, hardly longer than 4 KiB ({:?}): something may call durable what only its \
-             memory has",
+            "writing and syncing 4 MiB takes {:?} at best, hardly longer than 4 KiB ({:?}): a volatile \
+             write cache may be acknowledging syncs",
             large.min, overwrite.min
         ));
     }

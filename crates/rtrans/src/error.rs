@@ -16,7 +16,7 @@ pub enum Error {
     Io(Arc<io::Error>),
     /// The file system is full. Reads, positions and trims still work, and appends work again once there is
     /// room.
-    #[error("{0}: free some room and append again; reads still work")]
+    #[error("{0}: free some disk space and append again; reads still work")]
     DiskFull(#[source] Arc<io::Error>),
     /// The process or the system has no file handles left. The same call works once some are free. An append
     /// that failed in this way has left the log unchanged.
@@ -41,13 +41,13 @@ pub enum Error {
         path: PathBuf,
     },
     /// The directory contains no log.
-    #[error("{path} holds no log: create one, or correct the path")]
+    #[error("{path} contains no log: create one, or correct the path")]
     NotALog {
         /// The directory.
         path: PathBuf,
     },
     /// The directory already contains a log, and `Create::New` was requested.
-    #[error("{path} holds a log already")]
+    #[error("{path} already contains a log")]
     Exists {
         /// The directory.
         path: PathBuf,
@@ -71,7 +71,7 @@ pub enum Error {
         instead: &'static str,
     },
     /// Bytes on disk differ from what was written. All other records can still be read.
-    #[error("damaged: {0}")]
+    #[error("corrupt: {0}")]
     Corrupt(Corruption),
     /// The record was removed by a trim, and the log now begins later.
     #[error("the record was trimmed: the log begins at {first}")]
@@ -82,7 +82,7 @@ pub enum Error {
     /// The log was rolled back while it was being followed. The ids after `after` now belong to other
     /// records, or to none.
     #[error("the log was rolled back{}", match after {
-        Some(after) => format!(": what followed record {after} is gone"),
+        Some(after) => format!(": the records after {after} were removed"),
         None => " to nothing".to_owned(),
     })]
     RolledBack {
@@ -96,7 +96,7 @@ pub enum Error {
         upto: TransId,
     },
     /// The record is larger than the log accepts.
-    #[error("{bytes} bytes are more than the {bytes_max} that one record or batch may have")]
+    #[error("{bytes} bytes exceed the limit of {bytes_max} for one record or batch")]
     TooLarge {
         /// Its size.
         bytes: u64,
@@ -104,7 +104,7 @@ pub enum Error {
         bytes_max: u64,
     },
     /// Too many bytes are waiting to be written to disk, and the options say not to wait.
-    #[error("{in_flight_bytes_max} bytes are on their way to disk already: try again later")]
+    #[error("{in_flight_bytes_max} bytes are already waiting to be written: try again later")]
     Full {
         /// The limit.
         in_flight_bytes_max: u64,
@@ -124,7 +124,7 @@ pub enum Error {
         epoch: u64,
     },
     /// The name of a consumer is not 1 to 64 of the characters `A-Z a-z 0-9 . _ -`.
-    #[error("{name:?} is no consumer's name: use 1 to 64 of A-Z a-z 0-9 . _ -")]
+    #[error("{name:?} is not a valid consumer name: use 1 to 64 characters of A-Z a-z 0-9 . _ -")]
     BadName {
         /// The name.
         name: String,
@@ -148,7 +148,7 @@ pub enum Error {
     },
     /// The log was moved or removed while it was open, or another one has taken its place. A writer also gets
     /// this if another program has cut, overwritten, moved or removed a file that new records need.
-    #[error("{path} was moved, removed, replaced or cut while the log was open: open the log again")]
+    #[error("{path} was moved, removed, replaced or truncated while the log was open: open the log again")]
     Replaced {
         /// The directory in which the log was opened, or that file.
         path: PathBuf,

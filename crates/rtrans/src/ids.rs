@@ -10,6 +10,7 @@ use crate::names::number_of;
 /// The id of a record: 1, 2, 3 and so on, without holes, in the order in which records were appended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[doc(alias("offset", "LSN", "record id"))]
 pub struct TransId(NonZeroU64);
 
 impl TransId {
@@ -83,7 +84,7 @@ impl fmt::Display for Place {
 
 /// The error for a text that is not a place.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("it is no place of a record, such as 10.1797897430123456")]
+#[error("expected a record id with its timeline, such as 10.1797897430123456")]
 pub struct NoPlace;
 
 impl FromStr for Place {

@@ -1,13 +1,8 @@
-//! An embedded, durable transaction log: no server and no async runtime, one writer, and any number of
-//! readers in any process.
+//! An embedded write-ahead log (WAL) with group commit, crash recovery and named consumers. It needs no server and no
+//! async runtime. A log has one writer, and any number of readers in any process.
 //!
-//! | Where | What |
-//! |---|---|
-//! | [`Log`] | the writer: appends, group commit, trims, rollbacks |
-//! | [`Reader`] | reads by id, in order, backwards, by type or by time, and follows a writer in any process |
-//! | [`Consumer`] | a named reader that remembers its position |
-//! | [`Parameters`], [`Options`] | the parameters of a new log, and the options for opening one |
-//! | [`Recovery`], [`Error`] | what was repaired when the log was opened, and why a call failed |
+//! Each record has a sequential id, its [`TransId`], starting at 1. A [`Consumer`] (a *backend*) stores the id of the
+//! last record that it has processed, like a committed offset in Kafka. Delivery is at least once.
 //!
 //! ```
 //! use rtrans::{Log, Options, TypeNo};
@@ -15,31 +10,39 @@
 //! # let dir = tempfile::tempdir()?;
 //! # let dir = dir.path();
 //! let log = Log::open(dir, Options::default())?;
-//! let id = log.append(TypeNo(7), b"bytes")?; // durable when it returns
+//! let id = log.append(TypeNo(7), b"bytes")?; // returns after the fsync
 //! let record = log.read(id)?.expect("it was appended just now");
 //! assert_eq!(record.bytes, b"bytes");
 //!
 //! let mut backend = log.consumer("backend")?;
 //! for record in backend.next_batch(100)? {
-//!     backend.commit(record.id)?; // durable as well, and seen again after a restart
+//!     backend.commit(record.id)?; // after a restart, the consumer resumes here
 //! }
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
-//! # Many logs
+//! | Type | Purpose |
+//! |---|---|
+//! | [`Log`] | the writer: appends, retention, rollback |
+//! | [`Reader`] | reads by id, range, type or timestamp; follows a writer in any process |
+//! | [`Consumer`] | a named reader with a durable position |
+//! | [`Parameters`], [`Options`] | the seven fixed parameters of a log; the options for opening it |
+//! | [`Recovery`], [`Error`] | what crash recovery repaired; why a call failed |
 //!
-//! An idle log has no thread, and a small one takes a quarter of a mebibyte of disk. After [`Log::rest`] it has no file
-//! handle either, and neither have its open consumers. A write or a commit takes the handles again, until the next rest.
+//! # Many logs in one process
+//!
+//! An idle log has no thread, and a small log uses 256 KiB of disk space. [`Log::rest`] also closes the file descriptors
+//! of the log and of its open consumers. The next append or commit reopens them.
 //!
 //! # Features
 //!
 //! - `async` adds futures for any runtime. A [`Ticket`] is a future, and a [`Follow`] is a stream. `Log::enqueue`,
 //!   `Log::sync_async`, `Log::close_async`, `Consumer::batch` and `Consumer::save` wait without blocking.
-//! - `serde` serialises ids, records and reports.
+//! - `serde` serializes ids, records and reports.
 //!
-//! No future waits for a sync in the thread that polls it, except with [`Threads::None`], where callers do all the work.
-//! Records are read in that thread, usually from the page cache. [`Log::first_id`], [`Log::next_id`] and [`Log::last`] answer
-//! from memory. Dropping the last clone of an open log waits for its syncs, so await `Log::close_async` first.
+//! No future waits for an fsync on the thread that polls it, except with [`Threads::None`]. Records are read on that
+//! thread, usually from the page cache. [`Log::first_id`], [`Log::next_id`] and [`Log::last`] only read memory. Dropping
+//! the last clone of an open log blocks until its writes are synced, so await `Log::close_async` first.
 
 mod append;
 mod append_key;

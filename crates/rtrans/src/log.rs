@@ -535,7 +535,7 @@ fn ensure_no_foreign_files(disk: &Disk) -> Result<(), Error> {
     }
     let Some(name) = foreign else { return Ok(()) };
     let message =
-        format!("{} is no file of a log, and a new log would overwrite it", disk.root().join(name).display());
+        format!("{} is not a log file, and a new log would overwrite it", disk.root().join(name).display());
     Err(std::io::Error::new(std::io::ErrorKind::AlreadyExists, message).into())
 }
 

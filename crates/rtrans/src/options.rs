@@ -123,7 +123,7 @@ impl Options {
             if (min..=max).contains(&given) {
                 return Ok(());
             }
-            Err(Error::BadParameters { name, given, wanted: format!("it has to be {min} to {max}") })
+            Err(Error::BadParameters { name, given, wanted: format!("it must be {min} to {max}") })
         };
         bound("record_bytes_max", u64::from(self.record_bytes_max), 1, 1 << 30)?;
         bound("batch_bytes_max", u64::from(self.batch_bytes_max), 4 << 10, 16 << 20)?;

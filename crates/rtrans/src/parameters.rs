@@ -113,26 +113,26 @@ impl Parameters {
                 size_per_index == 4,
                 "size_per_index",
                 size_per_index,
-                "it has to be 4 in format 2, and other sizes need format 1 (--format-version 1)",
+                "it must be 4 in format 2, and other sizes need format 1 (--format-version 1)",
             )?;
         } else {
             let is_good = (36..=u64::from(SIZE_PER_INDEX_MAX)).contains(&size_per_index);
-            expect(is_good, "size_per_index", size_per_index, "it has to be 36 to 4096 in format 1")?;
+            expect(is_good, "size_per_index", size_per_index, "it must be 36 to 4096 in format 1")?;
         }
         let per_file = u64::from(self.index_num_per_file);
-        let wanted = "it has to be at least 1, and at most 2^28 in format 2";
+        let wanted = "it must be at least 1, and at most 2^28 in format 2";
         expect(per_file > 0 && (!is_2 || per_file <= 1 << 28), "index_num_per_file", per_file, wanted)?;
-        expect(self.index_file_num_per_dir > 0, "index_file_num_per_dir", 0, "it has to be at least 1")?;
+        expect(self.index_file_num_per_dir > 0, "index_file_num_per_dir", 0, "it must be at least 1")?;
         let blk = u64::from(self.data_blk_size);
         let is_good = blk > 0 && blk <= 1 << 20 && (!is_2 || blk.is_multiple_of(8));
-        expect(is_good, "data_blk_size", blk, "it has to be 1 to 2^20, in format 2 a multiple of 8")?;
+        expect(is_good, "data_blk_size", blk, "it must be 1 to 2^20, in format 2 a multiple of 8")?;
         let max_size = self.max_size_data_file;
-        expect(max_size >= blk, "max_size_data_file", max_size, "it has to be at least data_blk_size")?;
+        expect(max_size >= blk, "max_size_data_file", max_size, "it must be at least data_blk_size")?;
         let sizes = FORMAT_2_FILE_BYTES_MIN.max(blk.saturating_mul(2))..=FORMAT_2_FILE_BYTES_MAX;
-        let wanted = "format 2 takes 4096 bytes (and two blocks) to 2^30";
+        let wanted = "format 2 requires 4096 bytes (and two blocks) to 2^30";
         expect(!is_2 || sizes.contains(&max_size), "max_size_data_file", max_size, wanted)?;
         let codecs = if is_2 { 3 } else { 1 };
-        let wanted = "format 1 knows 0 and 1 (zlib), format 2 also 2 (LZ4) and 3 (zstd)";
+        let wanted = "format 1 supports 0 and 1 (zlib), format 2 also 2 (LZ4) and 3 (zstd)";
         expect(self.need_compress <= codecs, "need_compress", u64::from(self.need_compress), wanted)
     }
 

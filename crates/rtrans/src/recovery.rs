@@ -58,12 +58,12 @@ impl fmt::Display for Recovery {
         if let Some(torn) = &self.torn {
             let place = torn.path.display();
             parts.push(format!(
-                "an unfinished write of {} bytes at byte {} of {place} was cut",
+                "an unfinished write of {} bytes at byte {} of {place} was truncated",
                 torn.bytes, torn.offset
             ));
         }
-        parts.extend(self.damaged.iter().map(|damaged| format!("damaged: {damaged}")));
-        parts.extend(self.rebuilt.iter().map(|path| format!("{} is made again", path.display())));
+        parts.extend(self.damaged.iter().map(|damaged| format!("corrupt: {damaged}")));
+        parts.extend(self.rebuilt.iter().map(|path| format!("{} is rebuilt", path.display())));
         parts.extend(self.clamped.iter().map(|clamped| {
             format!("consumer {} was at {} and is set back to {}", clamped.name, clamped.from, clamped.to)
         }));

@@ -444,8 +444,8 @@ impl Segments {
     pub(crate) fn seek_time(&self, micros: u64, now: u64) -> Result<Option<TransId>, Error> {
         match self {
             Segments::Format1(_) => Err(Error::Unsupported {
-                what: "format 1 does not know when records were appended",
-                instead: "import the log into one of format 2, or search by what the records say",
+                what: "format 1 does not store append timestamps",
+                instead: "import the log into a new log of format 2, or search by the records' content",
             }),
             Segments::Format2(two) => Ok(two.seek_time(micros, now)?.and_then(TransId::new)),
         }

@@ -10,21 +10,22 @@ pub(super) fn same_content(id: &ChunkId, here: &Content, asked: &Content) -> Res
     if here == asked {
         return Ok(());
     }
-    Err(conflict(id, &format!("is known here as {here}, and was asked for as {asked}: {NEW_ID}")))
+    Err(conflict(id, &format!("already exists as {here}, but was requested as {asked}: {NEW_ID}")))
 }
 
 /// Checks that the size of the requested chunk is that of the chunk on disk. Only possible if the descriptor
 /// has the size of every file.
 pub(super) fn same_bytes(id: &ChunkId, here: u64, asked: &Wanted) -> Result<()> {
     match asked.bytes() {
-        Some(bytes) if bytes != here => {
-            Err(conflict(id, &format!("is here with {here} bytes, and was asked for with {bytes}: {NEW_ID}")))
-        }
+        Some(bytes) if bytes != here => Err(conflict(
+            id,
+            &format!("already exists with {here} bytes, but was requested with {bytes}: {NEW_ID}"),
+        )),
         _ => Ok(()),
     }
 }
 
-const NEW_ID: &str = "an id names immutable content, so give the new content an id of its own";
+const NEW_ID: &str = "chunks are immutable, so give the new content a new id";
 
 fn conflict(id: &ChunkId, what: &str) -> Error {
     Error::new(ErrorKind::Conflict, format!("chunk {} {what}", hex_id(id)))
@@ -43,8 +44,8 @@ pub(super) fn same_files(id: &ChunkId, here: &CheckedChunk, asked: &CheckedChunk
     });
     let Some((file, _)) = other else { return Ok(()) };
     let what = format!(
-        "was asked for before with another length or digest of {}: an id names immutable content; if what was asked for \
-         before was wrong, delete the chunk first",
+        "was requested earlier with a different size or digest for {}: chunks are immutable; if the \
+         earlier request was wrong, delete the chunk first",
         file.name
     );
     Err(conflict(id, &what))

@@ -202,16 +202,18 @@ impl Disks {
         for (_, room) in rooms.filter(|(dir, _)| staged_dir.is_none_or(|staged| staged == *dir)) {
             let reason = match &room.poison {
                 Some(reason) => {
-                    format!("{} takes no more writes until restarted: {reason}", room.path.display())
+                    format!("{} accepts no more writes until restarted: {reason}", room.path.display())
                 }
                 None => format!(
-                    "{} has {} free, of which {} are promised to running downloads and {} are kept free{}",
+                    "{} has {} free, of which {} are reserved for running downloads and {} are kept free{}",
                     room.path.display(),
                     shown(room.free_bytes),
                     shown(room.reserved_bytes),
                     shown(room.kept_free_bytes),
-                    room.bytes_max
-                        .map_or(String::new(), |max| format!(", and may hold {} of chunks", shown(max))),
+                    room.bytes_max.map_or(String::new(), |max| format!(
+                        ", and has a limit of {} for chunks",
+                        shown(max)
+                    )),
                 ),
             };
             if room.paused.replace((reason.clone(), bytes)).is_none() {
@@ -220,7 +222,7 @@ impl Disks {
             }
             reasons.push(reason);
         }
-        format!("no room for {}: {}", shown(bytes), reasons.join("; "))
+        format!("not enough disk space for {}: {}", shown(bytes), reasons.join("; "))
     }
 
     /// Reserves space for a download until it is released.

@@ -149,7 +149,7 @@ impl Leases {
     ) -> Result<LeaseChange> {
         if self.known.contains_key(name) {
             let message =
-                format!("there is a lease named {name} already: renew or break it, or use another name");
+                format!("a lease named {name} already exists: renew or break it, or use another name");
             return Err(Error::new(ErrorKind::Conflict, message));
         }
         self.check_room(chunks.len())?;
@@ -251,7 +251,7 @@ impl Leases {
     pub(crate) fn close(&mut self) {
         for held in self.known.values() {
             if let Phase::Writing { pending, .. } | Phase::Ending(pending) = &held.phase {
-                let closed = (ErrorKind::Closed, "the hold was closed meanwhile".to_string());
+                let closed = (ErrorKind::Closed, "the data manager was closed".to_string());
                 drop(pending.outcome.set(Err(closed)));
             }
             if let Phase::Writing { is_new: true, .. } = held.phase {
@@ -285,16 +285,14 @@ impl Leases {
     fn check_room(&self, more: usize) -> Result<()> {
         let refused = |what: String| Err(Error::new(ErrorKind::Invalid, what));
         if !(1..=LEASE_CHUNKS_MAX).contains(&more) {
-            return refused(format!("a lease holds 1 to {LEASE_CHUNKS_MAX} chunks, and not {more}"));
+            return refused(format!("a lease must have 1 to {LEASE_CHUNKS_MAX} chunks, not {more}"));
         }
         if self.known.len() >= LEASES_MAX {
-            return refused(format!(
-                "there are {LEASES_MAX} leases already, the most that may stand at once"
-            ));
+            return refused(format!("the limit of {LEASES_MAX} leases is reached"));
         }
         let chunk_count: usize = self.known.values().map(|held| held.record.chunks.len()).sum();
         if chunk_count + more > LEASED_CHUNKS_MAX {
-            return refused(format!("all leases together may hold {LEASED_CHUNKS_MAX} chunks"));
+            return refused(format!("all leases together may have at most {LEASED_CHUNKS_MAX} chunks"));
         }
         Ok(())
     }
@@ -367,13 +365,12 @@ impl Held {
 }
 
 fn missing(name: &str) -> Error {
-    let message =
-        format!("there is no such lease named {name}: its time is over, or it was released or broken");
+    let message = format!("there is no such lease named {name}: it has expired, or was released or broken");
     Error::new(ErrorKind::Missing, message)
 }
 
 fn busy(name: &str) -> Error {
-    Error::new(ErrorKind::Conflict, format!("the lease {name} is just being written: try again"))
+    Error::new(ErrorKind::Conflict, format!("the lease {name} is being written: try again"))
 }
 
 #[cfg(test)]

@@ -24,7 +24,7 @@ impl State {
         at: Moment,
     ) -> Result<LeaseChange> {
         if let Some(stranger) = chunks.iter().find(|chunk| !self.is_ours(chunk)) {
-            let message = format!("chunk {} is not one of this hold's", hex_id(&stranger.id()));
+            let message = format!("chunk {} is not in the local chunk store", hex_id(&stranger.id()));
             return Err(Error::new(ErrorKind::Missing, message));
         }
         let ids = sorted(chunks.iter().map(ChunkRef::id));

@@ -134,7 +134,8 @@ impl State {
         }
         let failed = self.disks.statuses().into_iter().next()?;
         let message = format!(
-            "no chunk can arrive, because the data directory {} takes no more writes: {}; close the hold, and open it again",
+            "cannot download chunks, because the data directory {} accepts no more writes: {}; close the \
+             data manager and reopen it",
             failed.path.display(),
             failed.paused.unwrap_or_default()
         );

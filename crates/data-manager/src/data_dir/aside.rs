@@ -20,11 +20,11 @@ pub(crate) fn move_aside(disk: &Disk, path: &Path) -> io::Result<()> {
             Ok(()) => {
                 disk.sync_dir(parent)?;
                 let (path, aside) = (disk.root().join(path), disk.root().join(aside));
-                tracing::warn!(path = %path.display(), aside = %aside.display(), "what stood in the place of our own was moved aside");
+                tracing::warn!(path = %path.display(), aside = %aside.display(), "a foreign file at a reserved path was moved aside");
                 return Ok(());
             }
         }
     }
-    let reason = format!("{} was in the way too often: remove what was moved aside", path.display());
+    let reason = format!("{} was moved aside too many times: remove the earlier copies", path.display());
     Err(io::Error::new(io::ErrorKind::AlreadyExists, reason))
 }

@@ -59,7 +59,7 @@ impl HiddenNames {
         if let Err(error) = written
             && error.kind() != done_before
         {
-            tracing::warn!(chunk = hex_id(&id), %error, "engines learn later whether to read a chunk");
+            tracing::warn!(chunk = hex_id(&id), %error, "cannot yet update whether query engines see a chunk");
             self.late.insert(id);
         }
     }

@@ -122,7 +122,7 @@ pub(crate) fn read(disk: &Disk, dir: u16, places: &mut Places) -> io::Result<Con
     };
     let mut contents = match IndexSnapshot::decode(&snapshot) {
         Ok(snapshot) if snapshot.generation > GENERATION_MAX => {
-            return without_snapshot(disk, "the snapshot has a number that none has".to_string());
+            return without_snapshot(disk, "the snapshot has an invalid number".to_string());
         }
         Ok(snapshot) => read_snapshot(&snapshot, dir, places),
         Err(reason) => return without_snapshot(disk, format!("the snapshot: {reason}")),
@@ -160,7 +160,7 @@ fn read_snapshot(snapshot: &IndexSnapshot<'_>, dir: u16, places: &mut Places) ->
         Ok(record) => contents.ready.extend(places.ready_chunk(record)),
         Err(missing) => {
             contents.doubt =
-                Some(format!("records {} to {} of the snapshot are damaged", missing.start, missing.end));
+                Some(format!("records {} to {} of the snapshot are corrupt", missing.start, missing.end));
         }
     });
     contents
@@ -168,7 +168,7 @@ fn read_snapshot(snapshot: &IndexSnapshot<'_>, dir: u16, places: &mut Places) ->
 
 fn read_journal(journal: &[u8], dir: u16, contents: &mut Contents) {
     if journal_generation(journal) != Some(contents.generation) {
-        contents.doubt.get_or_insert_with(|| "the journal is of another generation".to_string());
+        contents.doubt.get_or_insert_with(|| "the journal belongs to another generation".to_string());
         return;
     }
     let (entries, valid_len) = decode_journal(journal, contents.generation);
@@ -329,7 +329,7 @@ impl CatalogueFile {
             Ok(file) => *self = file,
             Err(error) if faults::is_full(&error) && self.is_current() => {
                 self.rewrite_from = self.journal_records.saturating_add(JOURNAL_RECORDS_MAX);
-                tracing::warn!(%error, "there is no room for a new catalogue snapshot: the journal grows on");
+                tracing::warn!(%error, "not enough disk space for a new catalog snapshot; the journal keeps growing");
             }
             Err(error) => return Err(error),
         }

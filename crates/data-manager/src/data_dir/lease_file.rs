@@ -49,7 +49,7 @@ pub(crate) fn read_all(disk: &Disk, dir: u16) -> io::Result<Vec<Loaded>> {
     let mut chunk_count = 0usize;
     for (position, name) in names.into_iter().enumerate() {
         let read = if position >= LEASES_MAX || chunk_count >= LEASED_CHUNKS_MAX {
-            Err("there are more leases here than may stand at once".to_string())
+            Err("the data directory has more leases than the limit allows".to_string())
         } else {
             match read_uncached(disk, &path_of(&name), BYTES_MAX) {
                 Ok(bytes) => decode(&name, &bytes),
@@ -63,7 +63,7 @@ pub(crate) fn read_all(disk: &Disk, dir: u16) -> io::Result<Vec<Loaded>> {
                 Loaded { record, dir, damage: None }
             }
             Err(reason) => {
-                tracing::warn!(data_dir = %disk.root().display(), lease = %name, %reason, "a lease cannot be read: nothing is removed here until it is broken");
+                tracing::warn!(data_dir = %disk.root().display(), lease = %name, %reason, "cannot read a lease: no chunk in this directory is removed until the lease is broken");
                 let record = LeaseRecord { name: name.into(), ..LeaseRecord::default() };
                 Loaded { record, dir, damage: Some(reason) }
             }

@@ -126,8 +126,8 @@ impl Manifest {
             return Err(format!("it has {} bytes, and at most {BYTES_MAX} are read", bytes.len()));
         }
         check_sum(bytes)?;
-        let document: Document = serde_json::from_slice(bytes)
-            .map_err(|error| format!("it is not a chunk's document: {error}"))?;
+        let document: Document =
+            serde_json::from_slice(bytes).map_err(|error| format!("it is not a chunk manifest: {error}"))?;
         if !FORMATS.contains(&document.format) {
             let newest = FORMATS.end();
             return Err(format!(

@@ -157,7 +157,9 @@ impl Publisher {
     fn expect_healthy(&self) -> Result<(), String> {
         match &self.poison {
             None => Ok(()),
-            Some(reason) => Err(format!("the data directory takes no more writes until restarted: {reason}")),
+            Some(reason) => {
+                Err(format!("the data directory accepts no more writes until restarted: {reason}"))
+            }
         }
     }
 
@@ -185,11 +187,11 @@ impl Publisher {
         match written.map(|()| self.file.journal.sync()) {
             // COMMIT POINT of a deletion: after a crash, the next start completes it.
             Ok(Ok(())) => self.catalogue.change(|state, effects| state.noted(&mine, effects)),
-            Ok(Err(error)) => drop(self.poisoned("syncing the catalogue's journal", &error)),
+            Ok(Err(error)) => drop(self.poisoned("syncing the catalog journal", &error)),
             // There is no space for a record in the journal. The chunks stay hidden, and are removed when
             // there is space.
             Err(error) => {
-                tracing::warn!(%error, "a deletion could not be written down, and waits");
+                tracing::warn!(%error, "cannot record a deletion; it is postponed");
                 self.catalogue.change(|state, effects| state.not_noted(mine, effects.now));
             }
         }
@@ -232,7 +234,7 @@ impl Publisher {
                 // This needs no sync. If it is lost, the next start looks for the directory and does not find
                 // it.
                 if let Err(error) = self.file.append([JournalEntry::Gone(record.id)]) {
-                    tracing::debug!(%error, "the end of a removal was not written down");
+                    tracing::debug!(%error, "cannot record the completion of a removal");
                 }
             }
             // An error means that the caller no longer waits.
@@ -252,7 +254,7 @@ impl Publisher {
         let hidden = self.catalogue.read(|state| state.hidden(dir));
         if let Err(error) = self.file.rewrite(&ready, &hidden) {
             // The next start finds out which snapshot is valid.
-            drop(self.poisoned("writing a new catalogue snapshot", &error));
+            drop(self.poisoned("writing a new catalog snapshot", &error));
         }
     }
 
@@ -274,7 +276,7 @@ impl Publisher {
         let promised = items.iter().filter(|(item, _)| !item.is_replacing);
         let promised = promised.map(|(item, _)| JournalEntry::Publishing(item.record.clone()));
         if let Err(error) = self.file.append(promised) {
-            fail_all(items, &DownloadError::disk("writing the catalogue's journal", &error));
+            fail_all(items, &DownloadError::disk("writing the catalog journal", &error));
             return;
         }
         // The files are complete, so the list of their parts is no longer needed. Before this point, a
@@ -399,8 +401,8 @@ fn not_moved(target: &Path, error: &io::Error) -> DownloadError {
         return DownloadError::disk("renaming a chunk into place", error);
     }
     let message = format!(
-        "{} lies on another mount than the data directory, and a chunk is moved there whole or not at all: give that disk a data \
-         directory of its own",
+        "{} is on a different mount than the data directory, so a chunk cannot be moved there \
+         atomically: use a separate data directory for that disk",
         target.parent().unwrap_or(target).display()
     );
     DownloadError::new(DownloadErrorKind::OtherMount, message)

@@ -62,7 +62,8 @@ pub(super) async fn verify_chunk(
             tokio::task::yield_now().await;
         }
         if file_sum(algorithm, file.size, &sums) != Some(file.sum) {
-            let message = format!("{}: its bytes are not the ones that were published", file.name);
+            let message =
+                format!("{}: checksum mismatch: the file has changed since it was downloaded", file.name);
             return Err(faults::invalid(message));
         }
     }
@@ -78,5 +79,5 @@ fn hash(file: &File, algorithm: Algorithm, segment: u64, file_len: u64) -> io::R
     file.read_blocks(&mut blocks)?;
     let mut hasher = SegmentHasher::new(algorithm, segment, file_len);
     hasher.update(blocks.bytes());
-    hasher.finish().ok_or_else(|| faults::invalid("the segment is not whole"))
+    hasher.finish().ok_or_else(|| faults::invalid("the segment is incomplete"))
 }

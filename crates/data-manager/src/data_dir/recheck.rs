@@ -32,7 +32,7 @@ pub(crate) async fn settle(shared: Arc<Shared>, data_dir: Arc<OpenDir>) {
     if data_dir.is_owned()
         && let Err(error) = blocking(|| data_dir.empty_trash())
     {
-        tracing::warn!(%error, "the trash could not be emptied; the next start tries again");
+        tracing::warn!(%error, "the trash could not be emptied; retrying at the next start");
     }
     // If the hold is closed right after its start, it waits only for the work up to here.
     tokio::task::yield_now().await;
@@ -40,7 +40,7 @@ pub(crate) async fn settle(shared: Arc<Shared>, data_dir: Arc<OpenDir>) {
     if !data_dir.has_seen_all
         && let Err(error) = find_unknown(&shared, &data_dir).await
     {
-        tracing::warn!(%error, "the data directory could not be walked to its end");
+        tracing::warn!(%error, "the scan of the data directory is incomplete");
     }
     shared.catalogue.change(|state, effects| {
         state.settled_dirs += 1;
@@ -103,7 +103,7 @@ pub(crate) async fn recheck(shared: &Shared, data_dir: &OpenDir, away: &HiddenCo
     };
     match seen {
         Ok(()) => {
-            tracing::info!(chunk = hex_id(&record.id), "a chunk that was away is back");
+            tracing::info!(chunk = hex_id(&record.id), "a missing chunk is available again");
             shared.catalogue.change(|state, effects| state.came_back(record.clone(), effects));
         }
         Err(error) if away.fault == Some(Fault::Damaged) && faults::is_damage(&error) => {
@@ -120,7 +120,7 @@ async fn find_unknown(shared: &Shared, data_dir: &OpenDir) -> io::Result<()> {
     let mut judge_next = || {
         let Some(candidate) = walk.next() else { return false };
         if let Err(error) = judge(shared, data_dir, &candidate) {
-            tracing::warn!(path = %candidate.path.display(), %error, "an unknown directory could not be judged; the next start tries again");
+            tracing::warn!(path = %candidate.path.display(), %error, "an unknown directory could not be checked; retrying at the next start");
         }
         true
     };
@@ -159,7 +159,7 @@ fn judge_alone(data_dir: &OpenDir, candidate: &Candidate) -> io::Result<Option<R
     match scan::look(&data_dir.disk, data_dir.dir, candidate) {
         Seen::Chunk(record) => Ok(Some(record)),
         Seen::Damaged(reason) if data_dir.is_owned() => {
-            tracing::warn!(chunk = hex_id(&candidate.id), %reason, "a damaged directory in a chunk's place is put aside");
+            tracing::warn!(chunk = hex_id(&candidate.id), %reason, "a corrupt chunk directory is moved aside");
             data_dir.put_aside(&candidate.id, &candidate.path).map(|()| None)
         }
         Seen::Damaged(_) | Seen::Other => Ok(None),
@@ -175,7 +175,7 @@ pub(crate) fn report(
 ) -> bool {
     let record = ready_chunk.record();
     if !faults::is_damage(error) {
-        tracing::warn!(chunk = hex_id(&record.id), %error, "a chunk could not be looked at; it stays");
+        tracing::warn!(chunk = hex_id(&record.id), %error, "cannot check a chunk; keeping it");
         return false;
     }
     let reason = error.to_string();
@@ -185,14 +185,14 @@ pub(crate) fn report(
     let (is_news, what) = if faults::is_proof(error) {
         let is_news =
             shared.catalogue.change(|state, effects| state.damaged(record.id, told, again, effects));
-        (is_news, "a chunk is damaged")
+        (is_news, "a chunk is corrupt")
     } else {
         // If the lengths are right, only the contents could not be read.
         let is_whole = scan::check(&data_dir.disk, &record).is_ok();
         let why = (told, if is_whole { Fault::Unreadable } else { Fault::Missing });
         let is_news =
             shared.catalogue.change(|state, effects| state.went_away(record.id, why, again, effects));
-        (is_news, "a chunk is away, and is hidden until it is back")
+        (is_news, "a chunk is missing on disk, and is hidden until its files return")
     };
     if is_news {
         tracing::warn!(chunk = hex_id(&record.id), reason, refetch, "{what}");

@@ -110,7 +110,7 @@ pub(crate) fn look(disk: &Disk, dir: u16, candidate: &Candidate) -> Seen {
         Err(error) if is_proof(&error) || is_empty() => Seen::Damaged(error.to_string()),
         // Somebody may still be copying the chunk, or the disk cannot be reached.
         Err(error) => {
-            tracing::warn!(chunk = hex_id(id), %error, "a directory in a chunk's place is no chunk as long as it is not whole");
+            tracing::warn!(chunk = hex_id(id), %error, "skipping an incomplete chunk directory");
             Seen::Other
         }
     }
@@ -120,7 +120,7 @@ fn look_at_own(disk: &Disk, dir: u16, path: &Path) -> io::Result<Record> {
     let manifest = Manifest::read(disk, path)?;
     let record = manifest.record(dir, 0);
     if record.path() != path {
-        return Err(invalid(format!("the manifest in {} is of another chunk", path.display())));
+        return Err(invalid(format!("the manifest in {} belongs to another chunk", path.display())));
     }
     check_sizes(disk, path, &manifest)?;
     Ok(record)
@@ -160,7 +160,7 @@ fn expect_file(kind: Kind, name: &str) -> io::Result<()> {
     if kind == Kind::File {
         return Ok(());
     }
-    Err(io::Error::new(io::ErrorKind::NotFound, format!("something else is in the place of the file {name}")))
+    Err(io::Error::new(io::ErrorKind::NotFound, format!("{name} is not a regular file")))
 }
 
 /// Checks that every file of another program's chunk exists, and that their total size is the same as when

@@ -69,7 +69,7 @@ pub(crate) async fn verify(
     let noted = data_dirs.iter().flat_map(|data_dir| data_dir.take_damage(|id| is_all || asked.contains(id)));
     let unhealed =
         shared.catalogue.read(State::unhealed).0.into_iter().filter(|id| is_all || asked.contains(id));
-    let unhealed = unhealed.map(|id| (id, "found damaged before, and not healed since".to_string()));
+    let unhealed = unhealed.map(|id| (id, "found corrupt earlier, and not yet repaired".to_string()));
     let mut told: HashSet<ChunkId> = found.damaged.iter().map(|(id, _)| *id).collect();
     found.damaged.extend(noted.chain(unhealed).filter(|(id, _)| told.insert(*id)));
     reporter.finish(found);

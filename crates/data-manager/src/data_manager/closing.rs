@@ -61,7 +61,7 @@ impl DataManagerImpl {
     pub(super) fn check_owned(&self) -> Result<()> {
         self.check_open()?;
         if self.inner.access == Access::Look {
-            let message = "the hold was opened to look at what is there, and changes nothing";
+            let message = "the data manager was opened read-only";
             return Err(Error::new(ErrorKind::Closed, message));
         }
         Ok(())

@@ -69,8 +69,8 @@ impl DataManagerImpl {
         let awaited = awaited(&self.inner.catalogue, dataset_id, gaps);
         let mut failures = awaited.iter().filter_map(|status| Some((status.id, status.last_error.as_ref()?)));
         match failures.next() {
-            None if awaited.is_empty() => "; no chunk with such blocks was asked for".to_string(),
-            None => format!("; chunks that are on their way: {}", awaited.len()),
+            None if awaited.is_empty() => "; no chunk with these blocks was requested".to_string(),
+            None => format!("; pending chunk downloads: {}", awaited.len()),
             Some((id, error)) => {
                 let others = match failures.count() {
                     0 => String::new(),
@@ -222,8 +222,8 @@ fn look_for_end(catalogue: &DataCatalogue, chunk_id: &ChunkId) -> Option<Result<
         return (!catalogue.is_left(chunk_id)).then_some(Ok(()));
     };
     let reason = format!(
-        "chunk {} is still here, and that it is deleted may not be durable: the data directory {} takes no more writes until \
-         restarted: {}",
+        "chunk {} is still here, and its deletion may not be durable: the data directory {} accepts no \
+         more writes until restarted: {}",
         hex_id(chunk_id),
         failed.path.display(),
         failed.paused.unwrap_or_default()
@@ -246,7 +246,7 @@ fn is_given_up(status: &ChunkStatus) -> bool {
 
 fn given_up_error(status: &ChunkStatus) -> Error {
     let reason = status.last_error.as_deref().unwrap_or("its download failed");
-    let message = format!("chunk {} is not available, and not tried again: {reason}", hex_id(&status.id));
+    let message = format!("chunk {} is not available, and will not be retried: {reason}", hex_id(&status.id));
     Error::new(ErrorKind::Source, message)
 }
 

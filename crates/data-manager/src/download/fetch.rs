@@ -201,7 +201,7 @@ impl Asked<'_> {
             };
             let too_slow = |why: &str| {
                 let silent_for = job.shared.clock.monotonic().saturating_sub(started).as_secs_f64();
-                let message = format!("{}: no answer for {silent_for:.1} s, {why}", redacted(&request.url));
+                let message = format!("{}: no response for {silent_for:.1} s, {why}", redacted(&request.url));
                 DownloadError::new(DownloadErrorKind::TooSlow, message)
             };
             tokio::select! {
@@ -212,7 +212,7 @@ impl Asked<'_> {
                     return Ok(self.continue_with(hedged));
                 }
                 () = self.gives_way(patience.give_way) => {
-                    return Err(too_slow("and others waited for its place"));
+                    return Err(too_slow("and other requests were waiting"));
                 }
                 () = sleep(patience.first_byte.saturating_sub(patience.overdue)) => {
                     return Err(too_slow("which is longer than it usually takes"));
@@ -281,7 +281,7 @@ impl Asked<'_> {
         let why = match pace {
             Pace::Crawling => format!("fewer than {CRAWL_BYTES} bytes in {CRAWL_TIME:?}"),
             Pace::Sound if !is_hopeless => return Ok(next),
-            Pace::Sound | Pace::Outpaced => "it brings much less than others do".to_string(),
+            Pace::Sound | Pace::Outpaced => "it is much slower than other requests".to_string(),
         };
         Err(writer.file.error(DownloadErrorKind::TooSlow, why))
     }
@@ -313,10 +313,10 @@ impl Asked<'_> {
             piece = body.next() => return Ok(piece.transpose()?),
             Some(fresh) = hedge => fresh,
             () = self.gives_way(STALL_HEDGE) => {
-                return too_slow("its body stalled, and others waited for its place".to_string());
+                return too_slow("its body stalled, and other requests were waiting".to_string());
             }
             () = outpaced, if silence_max.is_some() => return Ok(Some(Bytes::new())),
-            () = sleep(STALL_MAX) => return too_slow(format!("nothing came for {STALL_MAX:?}")),
+            () = sleep(STALL_MAX) => return too_slow(format!("no data received for {STALL_MAX:?}")),
         };
         *body = self.continue_with(hedged).body;
         Ok(Some(bytes))

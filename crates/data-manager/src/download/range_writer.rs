@@ -118,7 +118,7 @@ impl<'a> RangeWriter<'a> {
     pub(crate) fn next_range(&mut self) -> Result<Option<Range<u64>>> {
         if self.file.is_whole_only() {
             if self.start > 0 {
-                return Err(self.whole_only("another part of it was answered with the whole object"));
+                return Err(self.whole_only("the source returned the whole object for a range request"));
             }
             if self.ask == Ask::Part {
                 self.ask = Ask::Whole;
@@ -151,7 +151,7 @@ impl<'a> RangeWriter<'a> {
         self.file.plan(FilePlan::fetch_whole);
         // If the whole object was requested already, an immediate repetition cannot help.
         let kind = if self.ask == Ask::Part { DownloadErrorKind::WholeOnly } else { TRANSIENT };
-        self.file.error(kind, format!("{why}: it is fetched by one request instead"))
+        self.file.error(kind, format!("{why}: downloading it with a single request instead"))
     }
 
     /// Checks that a response is for the right object and position, and records what it says about the
@@ -170,7 +170,7 @@ impl<'a> RangeWriter<'a> {
         }
         let is_whole = response.offset == 0 && response.length.is_none_or(|length| total == Some(length));
         if is_whole && self.may_hide_rest(total) {
-            return Err(self.whole_only("the answer to a range does not show where the object ends"));
+            return Err(self.whole_only("the response to a range request lacks the object's size"));
         }
         // With a digest of the whole file, versions do not matter, and mirrors may name them differently.
         let validator = response.validator.as_ref().filter(|_| !spec.has_digest());
@@ -185,7 +185,7 @@ impl<'a> RangeWriter<'a> {
         let is_joinable = total.is_some() && (validator.is_some() || spec.has_digest());
         if !is_joinable && !is_whole {
             // Two responses could be of different versions without any sign of it.
-            return Err(self.whole_only("it has no version by which parts could be joined"));
+            return Err(self.whole_only("it has no strong ETag, so ranges cannot be combined"));
         }
         let asked_end = self.end.unwrap_or(FIRST_ASK_BYTES);
         let ignores_ranges =
@@ -219,7 +219,8 @@ impl<'a> RangeWriter<'a> {
     /// Checks where the bytes of a response belong, and sets the end of the run.
     fn place(&mut self, offset: u64, total: Option<u64>) -> Result<()> {
         if offset != self.reached() {
-            let why = format!("bytes from {} were asked for and come from {offset}", self.reached());
+            let why =
+                format!("bytes from {} were requested, but the response starts at {offset}", self.reached());
             return Err(self.whole_only(&why));
         }
         if !self.is_resumable {
@@ -261,13 +262,13 @@ impl<'a> RangeWriter<'a> {
             self.flush()?;
         }
         if self.end.is_none() && self.ask == Ask::WholeIfEmpty && self.reached() > FIRST_ASK_BYTES {
-            let why = "it has no first part by one answer, and no end by the next";
+            let why = "the source returned contradictory responses about the object's size";
             return Err(self.file.error(TRANSIENT, why));
         }
         let max = self.job.file_bytes_max;
         if self.end.is_none() && self.reached() > max {
             let why =
-                format!("its body has no end within {max} bytes: raise Limits::file_bytes_max to accept it");
+                format!("the response body exceeds {max} bytes: raise Limits::file_bytes_max to accept it");
             return Err(self.file.error(PERMANENT, why));
         }
         Ok(())

@@ -12,7 +12,7 @@ use crate::data_chunk::hex_id;
 use crate::download::bandwidth::Bandwidth;
 use crate::download::scheduler::{RequestScheduler, source_of};
 use crate::error::{Error, ErrorKind, Result};
-use crate::file_spec::{CheckedChunk, FileSpec};
+use crate::file_spec::{CheckedChunk, FileSpec, Paths};
 use crate::options::Mirror;
 use crate::sources::Sources;
 use crate::text::shown;
@@ -57,6 +57,11 @@ impl Shared {
             }
         }
         Ok(())
+    }
+
+    /// Returns whether `Options::local_files` is set, and all files of the chunk are local.
+    pub(crate) fn is_local(&self, chunk: &CheckedChunk) -> bool {
+        self.sources.paths() == Paths::Literal && chunk.files.iter().all(|file| file.url.scheme() == "file")
     }
 
     /// Removes the places whose sources are shunned, unless all of them are.

@@ -37,7 +37,7 @@ pub(crate) fn encode(record: &LeaseRecord) -> Vec<u8> {
 pub(crate) fn decode(name: &str, bytes: &[u8]) -> Result<LeaseRecord, String> {
     check_sum(bytes)?;
     let document: Document =
-        serde_json::from_slice(bytes).map_err(|error| format!("it is not a lease's document: {error}"))?;
+        serde_json::from_slice(bytes).map_err(|error| format!("it is not a lease file: {error}"))?;
     if document.format != FORMAT {
         return Err(format!("it has format {}, and this program reads format {FORMAT}", document.format));
     }
@@ -47,7 +47,7 @@ pub(crate) fn decode(name: &str, bytes: &[u8]) -> Result<LeaseRecord, String> {
         return Err("it is the file of another lease".to_string());
     }
     if document.lifetime_ms > milliseconds(*LIFETIMES.end()) {
-        return Err("its lifetime is longer than any lease lives".to_string());
+        return Err("its lifetime exceeds the limit".to_string());
     }
     if !(1..=LEASE_CHUNKS_MAX).contains(&document.chunks.len()) {
         return Err(format!(
@@ -58,7 +58,7 @@ pub(crate) fn decode(name: &str, bytes: &[u8]) -> Result<LeaseRecord, String> {
     let chunks: Option<Vec<ChunkId>> = document.chunks.iter().map(|id| parse_hex_id(id)).collect();
     let chunks = chunks.ok_or("an id in it is not 64 hex digits")?;
     if !chunks.is_sorted_by(|left, right| left < right) {
-        return Err("its chunks are not sorted, each once".to_string());
+        return Err("its chunks are not sorted and unique".to_string());
     }
     Ok(LeaseRecord {
         name: document.name.into(),

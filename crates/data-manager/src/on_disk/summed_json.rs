@@ -24,7 +24,7 @@ pub(crate) fn encode_with_sum(document: &impl Serialize) -> Vec<u8> {
 /// Verifies the checksum. It covers every byte before the comma in front of it, so that other programs can
 /// compute it too.
 pub(crate) fn check_sum(bytes: &[u8]) -> Result<(), String> {
-    let not_ours = "it does not end in the field `check`: it is cut off, or another program wrote it";
+    let not_ours = "it does not end in the field `check`: it is truncated, or another program wrote it";
     let rest = bytes.strip_suffix(CHECK_AFTER).ok_or(not_ours)?;
     let (rest, found) = rest.split_last_chunk::<8>().ok_or(not_ours)?;
     let covered = rest.strip_suffix(CHECK_BEFORE).ok_or(not_ours)?;
@@ -32,6 +32,6 @@ pub(crate) fn check_sum(bytes: &[u8]) -> Result<(), String> {
     if found == sum.as_bytes() {
         Ok(())
     } else {
-        Err(format!("its sum is {sum}, but its `check` says {}", shown(&String::from_utf8_lossy(found))))
+        Err(format!("its checksum is {sum}, but its `check` says {}", shown(&String::from_utf8_lossy(found))))
     }
 }

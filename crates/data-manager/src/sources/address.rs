@@ -36,10 +36,10 @@ pub(super) fn check_address(address: IpAddr, network: Network) -> Result<(), &'s
 pub(super) fn refusal(what: &str, kind: &str, network: Network) -> String {
     match network {
         Network::Public => format!(
-            "{what} is {kind}: not called, so that a descriptor from elsewhere cannot reach this network; allow private \
-             addresses with Options.network = Network::Private (--allow-private)"
+            "{what} is {kind}: not allowed, because an untrusted descriptor could reach the private \
+             network; allow private addresses with Options.network = Network::Private (--allow-private)"
         ),
-        Network::Private => format!("{what} is {kind}: never called"),
+        Network::Private => format!("{what} is {kind}: never allowed"),
     }
 }
 

@@ -54,7 +54,7 @@ pub(super) fn judge(
         StatusCode::OK | StatusCode::PARTIAL_CONTENT => {}
         // A condition has failed, although the request had none.
         StatusCode::PRECONDITION_FAILED if request.validator.is_none() => {
-            return Err(SourceError::permanent(format!("the source answered {status}")));
+            return Err(SourceError::permanent(format!("the source returned {status}")));
         }
         _ => return Err(failure_of_status(status, headers, now)),
     }
@@ -71,7 +71,7 @@ pub(super) fn judge(
             (Some(sent.end - offset), total)
         }
         (Extent::Part(..), None) => {
-            return Err(SourceError::transient("a part (206) was sent where the whole was asked for"));
+            return Err(SourceError::transient("a partial response (206) to a request for the whole object"));
         }
     };
     // A server that encodes while it sends gives the range of the bytes before that.
@@ -140,12 +140,12 @@ fn content_range_text(headers: &HeaderMap) -> &str {
 fn check_version(wanted: Option<&Validator>, found: Option<&Validator>) -> SourceResult<()> {
     match (wanted, found) {
         (Some(wanted), Some(found)) if wanted != found => Err(SourceError::changed(format!(
-            "the object is another version: ETag {} was asked for, {} sent",
+            "the object has changed: expected ETag {}, received {}",
             wanted.0, found.0
         ))),
         // It is unknown whether this is the same version, so the part cannot be joined to older ones.
         (Some(wanted), None) => Err(SourceError::changed(format!(
-            "a part (206) without a strong ETag, where ETag {} was asked for",
+            "a partial response (206) without a strong ETag; expected ETag {}",
             wanted.0
         ))),
         _ => Ok(()),
@@ -168,7 +168,9 @@ fn extent(status: StatusCode, declared: Option<u64>, headers: &HeaderMap) -> Sou
     let is_partial = status == StatusCode::PARTIAL_CONTENT;
     let Some((sent, total)) = content_range(text, declared) else {
         if is_partial {
-            return Err(SourceError::transient(format!("a part (206) with Content-Range {text:?}")));
+            return Err(SourceError::transient(format!(
+                "a partial response (206) with Content-Range {text:?}"
+            )));
         }
         return Ok(Extent::Whole { length: declared, total: declared });
     };
@@ -191,7 +193,7 @@ fn check_part(range: &Range<u64>, sent: &Range<u64>, total: Option<u64>) -> Sour
     if sent.contains(&range.start) && is_enough() {
         return Ok(());
     }
-    Err(SourceError::transient(format!("bytes {range:?} were asked for, and Content-Range says {sent:?}")))
+    Err(SourceError::transient(format!("bytes {range:?} were requested, but Content-Range is {sent:?}")))
 }
 
 /// Parses `bytes FIRST-LAST/TOTAL`. Returns a half-open range that is not empty, and the total, or `None` for
@@ -230,7 +232,7 @@ pub(super) fn failure_of_status(status: StatusCode, headers: &HeaderMap, now: Sy
         }
         _ => None,
     };
-    SourceError { retry_after, ..SourceError::new(kind, format!("the source answered {status}")) }
+    SourceError { retry_after, ..SourceError::new(kind, format!("the source returned {status}")) }
 }
 
 /// Returns the name of the body's encoding, if it has one. A body is never decoded: lengths, ranges and digests
@@ -264,7 +266,7 @@ pub(super) fn is_odd_page(url: &Url, headers: &HeaderMap) -> bool {
 pub(super) fn check_beginning(bytes: &[u8]) -> SourceResult<()> {
     if bytes.trim_ascii_start().starts_with(b"<") {
         return Err(SourceError::transient(
-            "an HTML page was sent in place of the file: a sign-in or error page?",
+            "an HTML page was sent in place of the file: a login or error page?",
         ));
     }
     Ok(())

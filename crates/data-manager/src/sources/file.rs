@@ -1,5 +1,5 @@
-//! Local files as a source, by `file://` URLs, such as a mounted share or a copied archive. Programs that
-//! want it must register it.
+//! Local files as a source, by `file://` URLs, such as a mounted share or a copied archive. It is used
+//! only with `Options::local_files`, or if a program registers it.
 //!
 //! It reads only regular files, and refuses URLs with the name of another host.
 
@@ -58,12 +58,12 @@ fn open(request: &FetchRequest) -> SourceResult<FetchResponse> {
     let metadata = file.metadata().map_err(|error| failure("reading its metadata", &error))?;
     let validator = version(&metadata);
     if request.validator.as_ref().is_some_and(|wanted| *wanted != validator) {
-        return Err(SourceError::changed("the file is another version"));
+        return Err(SourceError::changed("the file has changed"));
     }
     let total = metadata.len();
     let range = request.range.clone().unwrap_or(0..total);
     if request.range.is_some() && (range.is_empty() || range.start >= total) {
-        let what = format!("bytes {}..{} were asked for, the file has {total}", range.start, range.end);
+        let what = format!("bytes {}..{} were requested, but the file has {total}", range.start, range.end);
         return Err(SourceError::changed(what));
     }
     let end = range.end.min(total);
@@ -127,13 +127,15 @@ fn open_regular(path: &Path) -> SourceResult<File> {
 }
 
 fn path_of(url: &Url) -> SourceResult<PathBuf> {
-    let refused = || SourceError::refused("the URL names no file of this machine");
+    let refused = || SourceError::refused("the URL is not a valid local file URL");
     // For a check of the URL, an encoded slash is a part of a name. Here it would be a separator, so `..%2F`
     // would lead out of the directory.
     if url.path().to_ascii_lowercase().contains("%2f") {
         return Err(refused());
     }
     let path = url.to_file_path().map_err(|()| refused())?;
+    // `to_file_path` takes a name that ends in a letter and a colon for a Windows drive, and appends a slash.
+    let path = if url.path().ends_with('/') { path } else { path.components().collect() };
     if path.as_os_str().as_encoded_bytes().contains(&0) { Err(refused()) } else { Ok(path) }
 }
 
@@ -189,7 +191,7 @@ fn list(root: &Url) -> SourceResult<Vec<Listed>> {
                 unread.push((entry.path(), format!("{prefix}{name}/"), depth + 1));
             } else if metadata.is_file() {
                 let url = Url::from_file_path(entry.path())
-                    .map_err(|()| SourceError::permanent("a path that no URL can name"))?;
+                    .map_err(|()| SourceError::permanent("a path cannot be written as a URL"))?;
                 files.push(Listed { url, path: format!("{prefix}{name}"), size: Some(metadata.len()) });
             }
         }

@@ -103,7 +103,7 @@ impl HttpSource {
             match redirect(url, response.status(), response.headers())? {
                 None => return Ok(response),
                 Some(next) if next == *url || asked.contains(&next) => {
-                    return Err(SourceError::permanent("redirected in a circle"));
+                    return Err(SourceError::permanent("redirect loop"));
                 }
                 Some(next) => asked.push(std::mem::replace(url, next)),
             }
@@ -133,13 +133,13 @@ impl HttpSource {
             let (accepted, response) = self.ask(&request, &mut url).await?;
             if let Some(encoding) = accepted.sent.encoding {
                 let what =
-                    format!("the source sends Content-Encoding {encoding:?} though identity was asked for");
+                    format!("the source sends Content-Encoding {encoding:?} although identity was requested");
                 return Err(SourceError::permanent(what));
             }
             check_listing(&request.url, &url, response.headers())?;
             read_bounded(response, LISTING_PAGE_BYTES_MAX).await
         };
-        let stalled = |_| Err(SourceError::transient("the listing did not end within a minute"));
+        let stalled = |_| Err(SourceError::transient("the listing timed out after one minute"));
         let page = tokio::time::timeout(LISTING_PAGE_MAX, read).await.unwrap_or_else(stalled);
         page.map_err(|error| about(&url, error))
     }
@@ -184,7 +184,7 @@ fn conditions(request: &FetchRequest) -> SourceResult<HeaderMap> {
     }
     if let Some(range) = &request.range {
         let last = range.end.checked_sub(1).filter(|&last| last >= range.start);
-        let last = last.ok_or_else(|| SourceError::refused("an empty range was asked for"))?;
+        let last = last.ok_or_else(|| SourceError::refused("an empty range was requested"))?;
         let value = HeaderValue::from_str(&format!("bytes={}-{last}", range.start));
         headers.insert(RANGE, value.map_err(|_| SourceError::refused("the range cannot be written"))?);
     }
@@ -200,7 +200,7 @@ fn redirect(from: &Url, status: StatusCode, headers: &HeaderMap) -> SourceResult
     let location = headers.get(LOCATION).and_then(|value| std::str::from_utf8(value.as_bytes()).ok());
     let location = location.ok_or_else(|| SourceError::transient(format!("{status} without a Location")))?;
     let mut to =
-        from.join(location).map_err(|_| SourceError::transient(format!("{status} to what is not a URL")))?;
+        from.join(location).map_err(|_| SourceError::transient(format!("{status} to an invalid URL")))?;
     // A change from HTTP to HTTPS is safe. Any other change of the scheme is not.
     if to.scheme() != from.scheme() && (from.scheme(), to.scheme()) != ("http", "https") {
         let what = format!("redirected from {} to {}: not followed", from.scheme(), to.scheme());
@@ -257,7 +257,7 @@ pub(super) async fn read_bounded(response: Response, bytes_max: usize) -> Source
     while let Some(piece) = pieces.next().await {
         let piece = piece.map_err(client::failure)?;
         if whole.len().saturating_add(piece.len()) > bytes_max {
-            let what = format!("the answer is longer than {bytes_max} bytes");
+            let what = format!("the response is longer than {bytes_max} bytes");
             return Err(SourceError::permanent(what));
         }
         whole.extend_from_slice(&piece);

@@ -101,7 +101,7 @@ impl Tree {
                 Ok(())
             }
             None if !bucket.is_truncated => Ok(()),
-            _ => Err(beyond("more pages, which its server does not give")),
+            _ => Err(beyond("more pages, which the server does not return")),
         }
     }
 

@@ -18,6 +18,7 @@ use url::Url;
 
 use crate::data_source::{DataSource, SourceError, redacted};
 use crate::error::Result;
+use crate::file_spec::Paths;
 use crate::options::Options;
 use crate::suggestion::near_scheme;
 
@@ -30,15 +31,15 @@ pub use self::object::ObjectSource;
 #[derive(Debug, Clone, Default)]
 pub struct Sources {
     by_scheme: BTreeMap<String, Arc<dyn DataSource>>,
+    paths: Paths,
 }
 
 impl Sources {
     /// Returns the sources that any descriptor may use: `http`, `https` and, with the feature `object-store`,
     /// `s3`, `gs`, `az` and `abfs`.
     ///
-    /// Local files are not included, because a descriptor from an untrusted author could copy any file that
-    /// the process may read. If a program trusts the authors of its descriptors, it can register
-    /// [`FileSource`] for `file`.
+    /// `file` is included only with [`Options::local_files`], because a descriptor from an untrusted author
+    /// could copy any file that the process may read.
     ///
     /// # Errors
     /// Returns `Invalid` or `Io` if a certificate file or a proxy setting cannot be used.
@@ -47,6 +48,10 @@ impl Sources {
         let http: Arc<dyn DataSource> = Arc::new(HttpSource::new(options, Clock::system())?);
         sources.register("http", Arc::clone(&http));
         sources.register("https", http);
+        if options.local_files {
+            sources.register("file", Arc::new(FileSource));
+            sources.paths = Paths::Literal;
+        }
         #[cfg(feature = "object-store")]
         {
             let object: Arc<dyn DataSource> =
@@ -64,6 +69,11 @@ impl Sources {
         self.by_scheme.insert(scheme.to_ascii_lowercase(), source);
     }
 
+    /// Returns how the paths in descriptors are interpreted.
+    pub(crate) fn paths(&self) -> Paths {
+        self.paths
+    }
+
     /// Returns whether there is a source for a URL.
     pub fn serves(&self, url: &Url) -> bool {
         self.by_scheme.contains_key(url.scheme())
@@ -77,8 +87,8 @@ impl Sources {
     pub fn get(&self, url: &Url) -> std::result::Result<Arc<dyn DataSource>, SourceError> {
         self.by_scheme.get(url.scheme()).map(Arc::clone).ok_or_else(|| {
             let why = if url.scheme() == "file" {
-                "files of this machine are not read, so that a descriptor from elsewhere cannot have them copied; allow \
-                 them by registering sources::FileSource in Parts::sources (--allow-files)"
+                "local files are not allowed, because an untrusted descriptor could copy any file; allow them with \
+                 --allow-files (the loghold command) or DataManagerImpl::local (Rust)"
                     .to_string()
             } else {
                 let known: Vec<&str> = self.by_scheme.keys().map(String::as_str).collect();

@@ -102,7 +102,7 @@ impl ObjectSource {
             match (answered.try_recv(), failed) {
                 (Ok(answer), _) => answer,
                 (Err(_), Err(error)) => Err(failure(&error)),
-                (Err(_), Ok(_)) => Err(SourceError::transient("the store gave no answer")),
+                (Err(_), Ok(_)) => Err(SourceError::transient("the store did not respond")),
             }
         };
         get.await.map_err(|error| about(&url, error))
@@ -185,7 +185,7 @@ impl DataSource for ObjectSource {
 
     fn list(&self, url: Url) -> BoxFuture<'_, SourceResult<Vec<Listed>>> {
         Box::pin(async move {
-            let stalled = || SourceError::transient("the listing did not end in time");
+            let stalled = || SourceError::transient("the listing timed out");
             let listed = tokio::time::timeout(LISTING_MAX, self.list_all(&url)).await;
             listed.unwrap_or_else(|_| Err(stalled())).map_err(|error| about(&url, error))
         })
@@ -230,14 +230,15 @@ impl HttpService for Judge {
         let fetched = self.fetch(&taker.request, request).await;
         // This fails only if the caller has gone, and then nothing needs the response.
         let _caller_is_gone = taker.sender.try_send(fetched);
-        Err(wrapped(SourceError::transient("the answer was taken out")))
+        Err(wrapped(SourceError::transient("the response was already consumed")))
     }
 }
 
 impl Judge {
     async fn send(&self, mut request: HttpRequest) -> SourceResult<Response> {
         if !self.is_http_allowed && request.uri().scheme_str() != Some("https") {
-            let what = "the endpoint is not https; allow it with AWS_ALLOW_HTTP=true (or its like for Google and Azure)";
+            let what = "the endpoint is not https; allow it with AWS_ALLOW_HTTP=true (or the equivalent for \
+                 Google and Azure)";
             return Err(SourceError::refused(what));
         }
         request.headers_mut().insert(ACCEPT_ENCODING, HeaderValue::from_static("identity"));
@@ -253,7 +254,7 @@ impl Judge {
         match answer::judge(asked, status, response.headers(), self.clock.wall()) {
             Ok(accepted) => http::opened(&asked.url, &asked.url, accepted, response).await,
             Err(_) if status.is_redirection() => Err(SourceError::permanent(format!(
-                "the store answered {status}: is the region or endpoint in the environment right?"
+                "the store returned {status}: is the region or endpoint in the environment right?"
             ))),
             Err(error) if status.is_success() => Err(error),
             Err(error) => Err(with_code(error, response).await),
@@ -274,7 +275,7 @@ impl Judge {
         let body = http::read_bounded(response, ANSWER_BYTES_MAX).await?;
         if is_cut_short(&body) {
             let what =
-                "the store ends its listing early and names no way to the rest: it speaks an older protocol";
+                "the store truncates its listing without a continuation token: it uses an older protocol";
             return Err(SourceError::permanent(what));
         }
         let mut passed = HttpResponse::new(body.into());

@@ -54,7 +54,7 @@ pub(crate) async fn remove(shared: Arc<Shared>, targets: Vec<Target>, removal: R
 pub(crate) async fn discard(shared: Arc<Shared>, target: Target, task: u64, id: ChunkId) {
     let discard = async {
         if let Err(error) = blocking(|| staging::discard(&target.data_dir.disk, &id)) {
-            tracing::warn!(%error, "staged parts could not be removed; the next start tries again");
+            tracing::warn!(%error, "staged parts could not be removed; retrying at the next start");
         }
     };
     if has_panicked("discard", discard).await {
@@ -82,6 +82,7 @@ pub(crate) async fn look(shared: Arc<Shared>, targets: Vec<Target>, away: Vec<Hi
 
 async fn run_download(shared: &Arc<Shared>, target: &Target, order: Order) {
     let (id, task, progress) = (order.wanted.chunk.id, order.task, Arc::clone(&order.progress));
+    let is_local = shared.is_local(&order.wanted.chunk);
     let (error, spread) = match stage(shared, target, order) {
         Ok(job) => {
             let Err(error) = fetch_and_publish(&job, target).await else { return };
@@ -102,7 +103,7 @@ async fn run_download(shared: &Arc<Shared>, target: &Target, order: Order) {
         }
         staged_bytes = None;
     }
-    let error = (error, spread);
+    let error = (if is_local { error.of_local_files() } else { error }, spread);
     shared.catalogue.change(|state, effects| state.not_published((id, task), staged_bytes, error, effects));
 }
 
@@ -150,11 +151,11 @@ async fn run_removal(shared: &Shared, targets: &[Target], removal: &Removal) {
     for target in copies.filter(|_| *why == Hidden::Unwanted) {
         let copy = Record { dir: target.data_dir.dir, ..record.clone() };
         if let Err(error) = remove_from(shared, target, &copy, *why, false).await {
-            tracing::warn!(%error, "a copy of a removed chunk stays, and is a chunk again at the next start");
+            tracing::warn!(%error, "a copy of a removed chunk remains, and will reappear at the next start");
         }
     }
     if let Err(error) = remove_from(shared, home, record, *why, true).await {
-        tracing::warn!(%error, "a chunk could not be removed; it stays hidden and is tried again");
+        tracing::warn!(%error, "a chunk could not be removed; it stays hidden, and the removal will be retried");
         return catalogue.change(|state, effects| state.not_removed(removal, effects.now));
     }
     catalogue.removed(record.id, *task);

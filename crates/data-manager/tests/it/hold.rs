@@ -15,4 +15,5 @@ mod faults_start;
 mod fixture;
 mod leases;
 mod limits;
+mod local;
 mod odd_servers;

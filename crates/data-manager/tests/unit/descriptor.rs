@@ -74,7 +74,7 @@ fn wrong_values_are_refused_with_the_reason() {
         (ID, "0x01", "id: \"0x01\" is not an id"),
         ("\"ethereum\"", "\"0xabc\"", "dataset_id: 0xabc is not a dataset id"),
         ("\"ethereum\"", "7", "dataset_id: invalid type: integer `7`, expected a string"),
-        ("36", "0", "block_range: 0..0 holds no block"),
+        ("36", "0", "block_range: the block range 0..0 is empty"),
         ("36", "-1", "block_range: end: invalid value"),
         ("36", "18446744073709551616", "block_range: end:"),
         ("\"end\": 36", "\"end\": 36, \"end\": 37", "block_range: end is given twice"),

@@ -11,7 +11,7 @@ const SHA256: &str = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b78
 const BLAKE3: &str = "af1349b9f5f9a1a6a0404dea36dcc9499bcb25c9adc112b7cc9a93cae41f3262";
 
 fn parse(url_text: &str) -> std::result::Result<FileSpec, String> {
-    FileSpec::parse("a.parquet", url_text)
+    FileSpec::parse("a.parquet", url_text, Paths::AsUrls)
 }
 
 fn chunk(files: &[(&str, &str)]) -> DataChunk {
@@ -88,9 +88,9 @@ fn unknown_repeated_and_bad_keys_are_refused_by_name() {
     let cases = [
         (format!("md5={}", "0".repeat(32)), "md5"),
         (format!("SHA256={SHA256}"), "SHA256"),
-        (format!("sha256={SHA256}&sha256={SHA256}"), "sha256 stands twice"),
-        (format!("blake3={BLAKE3}&size=1&blake3={BLAKE3}"), "blake3 stands twice"),
-        ("size=1&size=1".to_string(), "size stands twice"),
+        (format!("sha256={SHA256}&sha256={SHA256}"), "sha256 appears twice"),
+        (format!("blake3={BLAKE3}&size=1&blake3={BLAKE3}"), "blake3 appears twice"),
+        ("size=1&size=1".to_string(), "size appears twice"),
         ("sha256=".to_string(), "value of sha256"),
         (format!("sha256={}", &SHA256[1..]), "value of sha256"),
         (format!("sha256=0x{SHA256}"), "value of sha256"),
@@ -102,9 +102,9 @@ fn unknown_repeated_and_bad_keys_are_refused_by_name() {
         ("size=1e3".to_string(), "value of size"),
         ("size=1 ".to_string() + "x", "value of size"),
         ("size=18446744073709551616".to_string(), "value of size"),
-        ("size".to_string(), "after `#` stand"),
-        (String::new(), "after `#` stand"),
-        ("size=1&".to_string(), "after `#` stand"),
+        ("size".to_string(), "after `#`, expected"),
+        (String::new(), "after `#`, expected"),
+        ("size=1&".to_string(), "after `#`, expected"),
         ("size=1#blake3=x".to_string(), "value of size"),
     ];
     for (fragment, expected) in cases {
@@ -142,13 +142,13 @@ fn a_url_that_is_too_long_is_refused_before_and_after_encoding() {
 
 #[test]
 fn a_bad_name_is_refused_before_its_url_is_looked_at() {
-    assert!(FileSpec::parse("../x", "").expect_err("hostile").contains("file name"));
+    assert!(FileSpec::parse("../x", "", Paths::AsUrls).expect_err("hostile").contains("file name"));
 }
 
 #[test]
 fn a_good_descriptor_comes_back_sorted_by_name() {
     let files = [("c", "/c"), ("a", "/a#size=1"), ("b", "https://data.example/b")];
-    let checked = checked_chunk(chunk(&files)).expect("good");
+    let checked = checked_chunk(chunk(&files), Paths::AsUrls).expect("good");
     let names: Vec<&str> = checked.files.iter().map(|file| file.name.as_str()).collect();
     assert_eq!(names, ["a", "b", "c"]);
     assert_eq!((checked.id, checked.dataset_id, checked.block_range), ([1; 32], [2; 32], 0..36));
@@ -166,7 +166,7 @@ fn a_descriptor_that_breaks_a_rule_is_invalid_and_says_which_chunk() {
     bad.push(chunk(&[("file.parquet", "")]));
     bad.push(chunk(&[("a", "/a#size=18446744073709551615"), ("b", "/b#size=1")]));
     for chunk in bad {
-        let error = checked_chunk(chunk.clone()).expect_err(&format!("{chunk:?}"));
+        let error = checked_chunk(chunk.clone(), Paths::AsUrls).expect_err(&format!("{chunk:?}"));
         assert_eq!(error.kind(), ErrorKind::Invalid);
         assert!(error.to_string().starts_with("chunk 0x0101"), "{error}");
     }
@@ -175,6 +175,6 @@ fn a_descriptor_that_breaks_a_rule_is_invalid_and_says_which_chunk() {
 #[test]
 fn the_ends_of_the_number_line_are_good_ranges() {
     for block_range in [0..1, 0..u64::MAX, u64::MAX - 1..u64::MAX] {
-        assert!(checked_chunk(DataChunk { block_range, ..chunk(&[("a", "/a")]) }).is_ok());
+        assert!(checked_chunk(DataChunk { block_range, ..chunk(&[("a", "/a")]) }, Paths::AsUrls).is_ok());
     }
 }

@@ -6,14 +6,15 @@ use proptest::prelude::*;
 use super::*;
 use crate::data_chunk::DataChunk;
 use crate::digest::SEGMENT_BYTES;
-use crate::file_spec::checked_chunk;
+use crate::file_spec::{Paths, checked_chunk};
 
 const VALUE: Sum = Sum::Xxh3([0xaa; 16]);
 const OTHER: Sum = Sum::Blake3([0xbb; 32]);
 
 fn chunk(files: &[(&str, &str)]) -> CheckedChunk {
     let files = files.iter().map(|(name, url)| ((*name).to_string(), (*url).to_string())).collect();
-    checked_chunk(DataChunk { id: [1; 32], dataset_id: [2; 32], block_range: 10..20, files }).expect("good")
+    checked_chunk(DataChunk { id: [1; 32], dataset_id: [2; 32], block_range: 10..20, files }, Paths::AsUrls)
+        .expect("good")
 }
 
 fn two_files() -> CheckedChunk {

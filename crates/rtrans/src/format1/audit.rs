@@ -43,7 +43,7 @@ pub(crate) fn audit(disk: &Disk, parameters: &Parameters, audit: &mut Audit<'_>)
         }
     }
     if let Some(torn) = bad.iter().find(|bad| bad.last >= next) {
-        let what = format!("an unfinished write: it is cut when the log is opened ({})", torn.why.what);
+        let what = format!("an unfinished write: it is truncated when the log is opened ({})", torn.why.what);
         let at = Corruption { what, ids: None, ..torn.why.clone() };
         audit.note(Severity::Note, FindingKind::TornTail, at);
     }

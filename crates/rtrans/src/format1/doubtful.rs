@@ -158,7 +158,7 @@ pub(super) fn judge_unreadable(
         let why = unreadable.iter().find(|bad| bad.first == first).map(|bad| bad.why.clone());
         let slot = form.geometry.slot_of(first)?;
         let ended = || {
-            let what = "the log ends here, although more had been durable";
+            let what = "the log ends here, although more records had been synced";
             Corruption::at(&slot.key().path(), slot.offset(form.layout.stride()), what)
         };
         Some(why.unwrap_or_else(ended).losing(first, last))

@@ -48,7 +48,7 @@ impl Geometry {
     /// original program break others.
     pub(crate) fn new(parameters: &Parameters) -> Result<Geometry, Error> {
         let at_least_1 = |name, given: u32| match given {
-            0 => Err(Error::BadParameters { name, given: 0, wanted: "it has to be at least 1".to_owned() }),
+            0 => Err(Error::BadParameters { name, given: 0, wanted: "it must be at least 1".to_owned() }),
             _ => Ok(u64::from(given)),
         };
         let per_file = at_least_1("index_num_per_file", parameters.index_num_per_file)?;

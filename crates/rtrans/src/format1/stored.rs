@@ -93,7 +93,7 @@ impl Form {
     /// Decodes the entry of a record, and compares it with the place where it was found.
     pub(crate) fn locate(&self, id: u64, slot: Slot, bytes: &[u8]) -> Result<Located, Error> {
         let wrong = |what: String| damaged(id, slot.key(), slot.offset(self.layout.stride()), what);
-        let entry = self.layout.decode(bytes).ok_or_else(|| wrong("it is no index entry".to_owned()))?;
+        let entry = self.layout.decode(bytes).ok_or_else(|| wrong("it is not an index entry".to_owned()))?;
         if entry.transid != id {
             return Err(wrong(format!("the index entry says transid {}, not {id}", entry.transid)));
         }
@@ -101,7 +101,10 @@ impl Form {
             return Err(wrong(format!("the index entry says directory {}, not {}", entry.dir_no, slot.dir)));
         }
         if entry.len > STORED_BYTES_MAX {
-            return Err(wrong(format!("the index entry says {} bytes, more than a record has", entry.len)));
+            return Err(wrong(format!(
+                "the index entry says {} bytes, more than the maximum record size",
+                entry.len
+            )));
         }
         let offset = self.geometry.offset_of(entry.address(), entry.len);
         let offset = offset.ok_or_else(|| wrong(format!("the index entry says block {}", entry.blk_no)))?;
@@ -158,7 +161,7 @@ impl Form {
 
     /// Returns the payload as it was appended.
     pub(crate) fn unpack<'a>(&self, located: &Located, stored: &'a [u8]) -> Result<Cow<'a, [u8]>, Error> {
-        let what = "the record cannot be decompressed, or becomes larger than a record is";
+        let what = "the record cannot be decompressed, or exceeds the maximum record size";
         let unpacked = self.packing.unpack(stored);
         unpacked.ok_or_else(|| damaged(located.id, located.key(), located.offset, what))
     }
@@ -174,7 +177,7 @@ pub(crate) fn beyond_numbers(id: u64) -> Error {
 fn lost_or_failed(id: u64, key: Key, offset: u64, cause: io::Error) -> Error {
     let what = match cause.kind() {
         io::ErrorKind::NotFound => "the file is missing",
-        io::ErrorKind::UnexpectedEof => "the file ends before what the record needs",
+        io::ErrorKind::UnexpectedEof => "the file ends before the record does",
         _ => return cause.into(),
     };
     damaged(id, key, offset, what)
@@ -230,7 +233,7 @@ pub(crate) fn recognise(files: &Files, parameters: &Parameters, dirs: &Dirs) -> 
 fn plain_or_refused(form: Form, parameters: &Parameters) -> Result<Form, Error> {
     let given = parameters.size_per_index;
     if !(ENTRY_BYTES..=SIZE_PER_INDEX_MAX).contains(&given) {
-        let wanted = "it has to be 36 to 4096 in format 1".to_owned();
+        let wanted = "it must be 36 to 4096 in format 1".to_owned();
         return Err(Error::BadParameters { name: "size_per_index", given: u64::from(given), wanted });
     }
     Ok(form)

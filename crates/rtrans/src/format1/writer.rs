@@ -217,7 +217,7 @@ impl Writer {
         }
         // Each frame is verified when it is taken out of the buffer, because memory can be damaged as well as
         // a disk.
-        let what = format!("record {} was damaged in memory before it was written", self.cursor.next);
+        let what = format!("record {} was corrupted in memory before it was written", self.cursor.next);
         Err(io::Error::new(io::ErrorKind::InvalidData, what).into())
     }
 

@@ -54,7 +54,7 @@ pub(super) fn measure(disk: &Disk, path: &Path) -> Result<(u64, bool), Error> {
 
 /// The error is not one of damage, because readers pass over damaged records.
 pub(super) fn error_of(path: &Path) -> Error {
-    let what = format!("{} is only in the bucket: read these records through the daemon", path.display());
+    let what = format!("{} is only in the bucket: read these records through the server", path.display());
     io::Error::new(io::ErrorKind::NotConnected, what).into()
 }
 

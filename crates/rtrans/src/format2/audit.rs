@@ -33,7 +33,7 @@ pub(crate) fn audit(disk: &Disk, parameters: &Parameters, audit: &mut Audit<'_>)
         audit.progress.bytes_all = audit.progress.bytes_all.saturating_add(len_of(disk, &path)?.unwrap_or(0));
     }
     for (from, last) in found.state.lost.iter().filter(|(from, last)| *last >= first.max(*from)) {
-        let at = Corruption::of(Path::new(""), "a repair has given them up").losing(*from, *last);
+        let at = Corruption::of(Path::new(""), "a repair has discarded them").losing(*from, *last);
         audit.note(Severity::Note, FindingKind::KnownGap, at);
     }
     Files { disk, parameters, found: &found, first, audit }.read()
@@ -79,8 +79,10 @@ impl Files<'_, '_> {
             }
         }
         if let Some(torn) = &self.found.recovery.torn {
-            let what =
-                format!("an unfinished write of {} bytes: it is cut when the log is opened", torn.bytes);
+            let what = format!(
+                "an unfinished write of {} bytes: it is truncated when the log is opened",
+                torn.bytes
+            );
             let at = Corruption::at(&torn.path, torn.offset, what);
             self.audit.note(Severity::Note, FindingKind::TornTail, at);
         }
@@ -108,7 +110,7 @@ impl Files<'_, '_> {
             let at = if upto >= later.first && later.number > missing {
                 // The file ends with these records, because later files are missing.
                 let path = data_path(self.parameters, missing);
-                let what = "the file is missing, or its head is damaged; its records cannot be read";
+                let what = "the file is missing, or its header is corrupt; its records cannot be read";
                 Corruption::of(&path, what)
             } else {
                 Corruption::at(&path, position, recover::DAMAGED)

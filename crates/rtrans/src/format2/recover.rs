@@ -26,11 +26,11 @@ use crate::recovery::{Recovery, Torn};
 use crate::tail_page::Tail;
 
 /// The message about damaged batches.
-pub(crate) const DAMAGED: &str = "records that had been durable do not match their checksums";
+pub(crate) const DAMAGED: &str = "synced records do not match their checksums";
 
 /// The message if nothing was ever written to a place that had been durable according to the file `tail`.
-const CUT_SHORT: &str = "the data ends here, but more had been durable: this may be a copy that was made while the log was written \
-                         (`loghold log backup` makes whole ones)";
+const CUT_SHORT: &str = "the data ends here, but more had been synced: this may be a copy taken while the log was being \
+     written (`loghold log backup` creates consistent copies)";
 
 /// A log as it was found on disk.
 #[derive(Debug, Default)]
@@ -377,7 +377,7 @@ impl Reading<'_> {
     fn missing(&self, number: u64) -> Corruption {
         let path = data_path(self.parameters, number);
         let is_there = self.files.iter().any(|(found, _)| *found == number);
-        let what = if is_there { "its head does not match its checksum" } else { "the file is missing" };
+        let what = if is_there { "its header does not match its checksum" } else { "the file is missing" };
         Corruption::of(&path, what)
     }
 
@@ -388,8 +388,7 @@ impl Reading<'_> {
             match kind {
                 Head::Damaged => {
                     let path = data_path(self.parameters, *number);
-                    let what =
-                        "its head does not match its checksum; it is put aside, with all that it holds";
+                    let what = "its header does not match its checksum; the whole file is moved aside";
                     let next = self.found.at.next;
                     self.found.gaps.push(Gap::new(Corruption::of(&path, what), next, next));
                     self.found.strays.push(*number);
@@ -434,7 +433,8 @@ fn read_heads(disk: &Disk, parameters: &Parameters) -> Result<Vec<(u64, Head)>, 
             // This is checked before the number. With other parameters the files would have other numbers,
             // and none would count.
             Head::Whole(head) if head.metadata_crc != parameters.checksum() => {
-                let what = "it is not what the data files were written under: `loghold log repair` can often find out what it said";
+                let what = "it does not match the parameters that the data files were written with: `loghold \
+                     log repair` can often restore it";
                 return Err(Corruption::of(Path::new(METADATA), what).into());
             }
             // The file waits to be used: its head still has the number of its earlier use.

@@ -249,7 +249,7 @@ impl Segment {
         let mut walk = self.walk();
         let Some((head, body)) = walk.batch_at(batch.offset.into())? else {
             let (first, last) = self.run_of(id);
-            let what = "the head of the batch is damaged, or the file ends before the batch does";
+            let what = "the batch header is corrupt, or the file ends before the batch does";
             return Err(self.damaged(first, last, Some(batch.offset), what));
         };
         let whole = batch::open(&head, body, self.head.generation, 1 << 31);

@@ -357,8 +357,8 @@ impl Writer {
     pub(crate) fn begin_at(&mut self, first: u64) -> Result<(), Error> {
         if self.active.is_some() || self.at.next > 1 {
             return Err(Error::Unsupported {
-                what: "another first id for a log that was written to",
-                instead: "make a new log",
+                what: "the first id of a non-empty log cannot be changed",
+                instead: "create a new log",
             });
         }
         let (before, timeline) = (self.state.clone(), self.state.timelines.next(self.opened_at));

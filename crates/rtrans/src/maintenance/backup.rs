@@ -76,8 +76,8 @@ impl Reader {
 fn copy_log(from: &Disk, to: &Path) -> Result<BackedUp, Error> {
     if is_inside(to, from.root()) {
         return Err(Error::Unsupported {
-            what: "a backup inside of the log that it copies",
-            instead: "name a directory outside: directories in a log are read as parts of it",
+            what: "the backup cannot be inside the log's directory",
+            instead: "choose a directory outside it, because subdirectories are read as part of the log",
         });
     }
     let to = Disk::open(to)?;

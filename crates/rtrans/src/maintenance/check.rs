@@ -103,14 +103,14 @@ fn audit_positions(disk: &Disk, audit: &mut Audit<'_>) -> Result<(), Error> {
             // since.
             Ok(Some(position)) if position.generation < in_log => continue,
             Ok(None) => {
-                "nothing in it is a position: the consumer continues at the position that the log itself has"
+                "it contains no valid position: the consumer resumes at the position stored in the log"
                     .to_owned()
             }
             Ok(Some(Position { transid, .. })) if transid > last => {
                 format!("it is at {transid}, beyond the last record: it is set back when the log is opened")
             }
             Ok(Some(_)) if positions::is_half_damaged(disk, &name)? => {
-                "one of its two places is damaged: the other one counts".to_owned()
+                "one of its two slots is corrupt: the other one is used".to_owned()
             }
             Ok(Some(_)) => continue,
             Err(Error::Io(error)) if error.kind() == ErrorKind::NotFound => continue,

@@ -128,8 +128,8 @@ fn files_of(log: &Reader) -> Result<&SegmentSet, Error> {
     match &log.segments {
         Segments::Format2(set) => Ok(set),
         Segments::Format1(_) => Err(Error::Unsupported {
-            what: "the files of format 1 do not only grow",
-            instead: "import the log into one of format 2",
+            what: "the files of format 1 are not append-only",
+            instead: "import the log into a new log of format 2",
         }),
     }
 }

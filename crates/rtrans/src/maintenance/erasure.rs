@@ -54,7 +54,7 @@ fn files_of(store: &mut Store) -> Result<&mut Writer, Error> {
         Store::Format2(writer) => Ok(writer),
         Store::Format1(_) => Err(Error::Unsupported {
             what: "format 1 removes whole directories only",
-            instead: "import the log into one of format 2",
+            instead: "import the log into a new log of format 2",
         }),
     }
 }

@@ -39,7 +39,7 @@ impl Log {
         self.expect_controls()?;
         if ![first, last].into_iter().all(|id| matches!(self.read(id), Err(Error::Corrupt(_)))) {
             return Err(Error::Unsupported {
-                what: "giving up records that are not damaged",
+                what: "cannot discard records that are not corrupt",
                 instead: "check the log again",
             });
         }

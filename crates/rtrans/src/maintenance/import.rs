@@ -105,8 +105,8 @@ pub fn resume_import(from: &Reader, to: &Log, after: Option<TransId>) -> Result<
 
 fn others_there() -> Error {
     Error::Unsupported {
-        what: "continuing an import after which the log has records of its own",
-        instead: "roll the log back to where the import began, and begin again",
+        what: "cannot resume the import, because other records were appended after it",
+        instead: "roll the log back to where the import started, and import again",
     }
 }
 

@@ -73,21 +73,21 @@ impl fmt::Display for Action {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Action::RestoreParameters(Parameters { format_version, .. }) => {
-                write!(f, "write {METADATA} again, as each data file has it: format {format_version}")
+                write!(f, "restore {METADATA} from the data files: format {format_version}")
             }
-            Action::RebuildIndex { path } => write!(f, "make {} again from its data", path.display()),
+            Action::RebuildIndex { path } => write!(f, "rebuild {} from its data", path.display()),
             Action::ForgetPosition { consumer } => {
-                write!(f, "remove {TRANSID}/{consumer}: the position that the log itself knows counts then")
+                write!(f, "remove {TRANSID}/{consumer}: the position stored in the log is used instead")
             }
-            Action::MendPosition { consumer } => write!(f, "set the position of {consumer} right"),
+            Action::MendPosition { consumer } => write!(f, "correct the position of {consumer}"),
             Action::CutTail { path, offset } => {
-                write!(f, "cut the unfinished write at the end of {}", path.display())?;
+                write!(f, "truncate the unfinished write at the end of {}", path.display())?;
                 offset.map_or(Ok(()), |offset| write!(f, ", from byte {offset} on"))
             }
             Action::GiveUp { at, first, upto } if first >= upto => {
-                write!(f, "pass over damage that cost no record: {at}")
+                write!(f, "skip corruption that affects no record: {at}")
             }
-            Action::GiveUp { at, .. } => write!(f, "GIVE UP what cannot be read: {at}"),
+            Action::GiveUp { at, .. } => write!(f, "DISCARD unreadable records: {at}"),
         }
     }
 }
@@ -193,8 +193,8 @@ pub fn repair_on(disk: &Disk, clock: &Clock, plan: &Plan) -> Result<Repaired, Er
     let now = plan_on(disk, &check_on(disk)?)?;
     if plan.actions.iter().any(|action| !now.actions.contains(action)) {
         return Err(Error::Unsupported {
-            what: "the log is no longer as it was when this repair was planned",
-            instead: "plan it again, and look at what it would do",
+            what: "the log has changed since this repair was planned",
+            instead: "plan the repair again, and review it",
         });
     }
     for action in &plan.actions {

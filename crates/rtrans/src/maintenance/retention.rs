@@ -215,8 +215,8 @@ impl Log {
             return Ok(());
         }
         Err(Error::Unsupported {
-            what: "format 1 has no place for marks, epochs and positions in other logs",
-            instead: "import the log into one of format 2",
+            what: "format 1 cannot store marks, epochs or positions in other logs",
+            instead: "import the log into a new log of format 2",
         })
     }
 
@@ -225,7 +225,7 @@ impl Log {
         let Segments::Format2(files_in_line) = &self.reader().segments else {
             return Err(Error::Unsupported {
                 what: "retention by size needs format 2",
-                instead: "limit the number of records, or import the log into one of format 2",
+                instead: "limit the number of records, or import the log into a new log of format 2",
             });
         };
         let line = files_in_line.line();

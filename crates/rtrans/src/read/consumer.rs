@@ -65,6 +65,7 @@ pub struct ConsumerStatus {
 /// assert_eq!(log.consumers()?[0].lag, 0);
 /// # Ok::<(), rtrans::Error>(())
 /// ```
+#[doc(alias("backend", "consumer group"))]
 pub struct Consumer {
     bookmark: Bookmark,
     follow: Follow,
@@ -312,7 +313,7 @@ impl Consumer {
         self.end_errand();
         let Some(commit) = self.bookmark.reader.commit().cloned() else {
             return Err(Error::Unsupported {
-                what: "a log that another process writes has no group commit to ride in",
+                what: "a consumer cannot join the group commit of a log that another process writes",
                 instead: "use `commit`, or `save` in a task",
             });
         };

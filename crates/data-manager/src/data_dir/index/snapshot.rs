@@ -179,21 +179,22 @@ impl<'a> IndexSnapshot<'a> {
     /// Reads the header and the tables. The error describes the damage in them. Damage in the records is
     /// reported by [`IndexSnapshot::for_each`].
     pub(crate) fn decode(file: &'a [u8]) -> Result<IndexSnapshot<'a>, String> {
-        let (header, rest) = file.split_first_chunk::<HEADER_BYTES>().ok_or("it is cut off in its header")?;
+        let (header, rest) = file.split_first_chunk::<HEADER_BYTES>().ok_or("its header is truncated")?;
         let (summed, sum) = header.split_last_chunk::<4>().ok_or("it has no header")?;
         let mut fields = Fields(summed);
         if fields.take() != Some(SNAPSHOT_MAGIC) {
-            return Err("it does not begin as a catalogue snapshot of format 1".to_string());
+            return Err("it is not a catalog snapshot of format 1".to_string());
         }
         if crc32fast::hash(summed).to_le_bytes() != *sum {
-            return Err("its header is damaged".to_string());
+            return Err("its header is corrupt".to_string());
         }
-        let header = Header::read(&mut fields).ok_or("its header is for a larger machine")?;
-        let too_short = "it is cut off in its tables";
+        let header = Header::read(&mut fields)
+            .ok_or("its header has sizes that exceed this machine's address space")?;
+        let too_short = "its tables are truncated";
         let tables_len = header.tables_len().ok_or(too_short)?;
         let (tables, body) = rest.split_at_checked(tables_len).ok_or(too_short)?;
         if crc32fast::hash(tables) != header.tables_sum {
-            return Err("its tables are damaged".to_string());
+            return Err("its tables are corrupt".to_string());
         }
         if body.len().div_ceil(RECORD_BYTES) > header.count {
             return Err("it continues after its last record".to_string());

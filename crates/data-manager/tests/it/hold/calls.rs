@@ -414,7 +414,7 @@ fn who_waits_in_vain_is_told_why() {
     let waited = |range| hold.wait_ready(DATASET, range, time).unwrap_err().to_string();
     let message = waited(10..20);
     assert!(
-        message.contains("10..20") && message.contains("no chunk with such blocks was asked for"),
+        message.contains("10..20") && message.contains("no chunk with these blocks was requested"),
         "{message}"
     );
     let mut watch = hold.watch();

@@ -298,7 +298,7 @@ fn a_program_notices_a_failed_sync_and_goes_on_with_a_new_hold() {
     sim.fail_sync_next();
     hold.download_chunk(chunk(2)).unwrap();
     let error = hold.wait_chunk(id(2), PATIENCE).unwrap_err();
-    assert!(error.kind() == ErrorKind::Io && error.to_string().contains("open it again"), "{error}");
+    assert!(error.kind() == ErrorKind::Io && error.to_string().contains("reopen it"), "{error}");
     assert_eq!(hold.ready(DATASET, 10..30).now_or_never().map(kind), Some(Some(ErrorKind::Io)));
     expect_event(&mut watch, "the pause", |event| matches!(event, Event::Paused { until_restart: true, .. }));
     assert!(hold.wait_ready(DATASET, 10..20, PATIENCE).is_ok(), "what is here can still be read");
@@ -327,7 +327,7 @@ fn a_hold_that_has_failed_refuses_requests_for_chunks_that_cannot_arrive() {
     let hold = failed(&SimDisk::new(1));
     for number in [2, 3] {
         let error = hold.download_chunk(chunk(number)).unwrap_err();
-        assert!(error.kind() == ErrorKind::Io && error.to_string().contains("open it again"), "{error}");
+        assert!(error.kind() == ErrorKind::Io && error.to_string().contains("reopen it"), "{error}");
     }
     assert!(hold.status(id(3)).is_none());
     assert_eq!(kind(hold.download_chunk(chunk(1))), None, "this chunk is here");

@@ -142,13 +142,13 @@ fn a_full_directory_pauses_and_goes_on_when_a_chunk_is_deleted() {
     hold.download_chunk(stock[2].chunk(&world.origin, Said::Size)).unwrap();
     let paused = expect_event(&mut watch, "the pause", |event| matches!(event, Event::Paused { .. }));
     let Event::Paused { reason, .. } = paused else { unreachable!() };
-    assert!(reason.contains("may hold 2.3 MiB"), "{reason}");
+    assert!(reason.contains("has a limit of 2.3 MiB"), "{reason}");
     let status = hold.data_dirs().remove(0);
     assert_eq!((status.ready_bytes, status.paused, status.until_restart), (2_000_000, Some(reason), false));
     let failed = expect_event(&mut watch, "the failure", |event| matches!(event, Event::Failed { .. }));
     let Event::Failed { reason, .. } = failed else { unreachable!() };
-    assert!(reason.contains("no room for 976.5 KiB"), "{reason}");
-    assert!(hold.status(stock[2].id()).unwrap().last_error.unwrap().contains("no room"));
+    assert!(reason.contains("not enough disk space for 976.5 KiB"), "{reason}");
+    assert!(hold.status(stock[2].id()).unwrap().last_error.unwrap().contains("not enough disk space"));
     hold.delete_chunk(stock[0].id());
     expect_event(&mut watch, "the end of the pause", |event| matches!(event, Event::Resumed(_)));
     assert_eq!(hold.data_dirs()[0].paused, None);
@@ -169,7 +169,7 @@ fn a_length_that_no_descriptor_says_is_checked_against_the_room_before_it_is_tak
     hold.download_chunk(stock[0].chunk(&world.origin, Said::Nothing)).unwrap();
     let failed = expect_event(&mut watch, "the failure", |event| matches!(event, Event::Failed { .. }));
     let Event::Failed { reason, .. } = failed else { unreachable!() };
-    assert!(reason.contains("no room"), "{reason}");
+    assert!(reason.contains("not enough disk space"), "{reason}");
     hold.download_chunk(stock[1].chunk(&world.origin, Said::Nothing)).unwrap();
     hold.wait_chunk(stock[1].id(), PATIENCE).unwrap();
     assert_nothing_wrong(&hold, &stock);

@@ -95,8 +95,8 @@ fn run(planned: Vec<(Trial, String, Plan)>) {
             }
             (Fate::Either, Event::Failed { reason, .. }) if reason.contains("http://") => {}
             (Fate::Failed(text), Event::Failed { reason, .. })
-                if reason.contains(text) && (reason.contains("http://") || reason.contains("left alone")) => {
-            }
+                if reason.contains(text)
+                    && (reason.contains("http://") || reason.contains("temporarily skipped")) => {}
             (_, outcome) => wrong.push(format!("{}: {outcome:?}", trial.what)),
         }
     }

@@ -182,7 +182,7 @@ fn mix(seed: u64, chunks: u32, shape: &Shape) {
         failed.len()
     );
     for (_, reason) in &failed {
-        assert!(reason.contains("http://") || reason.contains("left alone"), "no reason: {reason}");
+        assert!(reason.contains("http://") || reason.contains("temporarily skipped"), "no reason: {reason}");
     }
     assert!(events <= shape.events_max * u64::from(chunks), "{events} events for {chunks} chunks");
     let files = u64::from(chunks) * u64::try_from(shape.items.len()).unwrap();

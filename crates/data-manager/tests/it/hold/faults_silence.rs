@@ -201,9 +201,9 @@ async fn fails_within(manner: Manner, bound: Duration) -> String {
 #[tokio::test(start_paused = true)]
 async fn silence_is_reported_within_seconds_and_crawling_within_half_a_minute() {
     let reason = fails_within(Manner::Silent, seconds(16)).await;
-    assert!(reason.contains("no answer for 15.0 s"), "{reason}");
+    assert!(reason.contains("no response for 15.0 s"), "{reason}");
     let reason = fails_within(Manner::SilentAfter(10), seconds(40)).await;
-    assert!(reason.contains("fewer than 16384 bytes") || reason.contains("nothing came"), "{reason}");
+    assert!(reason.contains("fewer than 16384 bytes") || reason.contains("no data received"), "{reason}");
     let reason = fails_within(Manner::Rate(10), seconds(40)).await;
     assert!(reason.contains("fewer than 16384 bytes"), "{reason}");
 }

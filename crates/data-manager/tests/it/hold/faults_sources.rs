@@ -294,8 +294,8 @@ fn a_scheme_that_no_source_serves_is_refused_at_once_with_those_that_are() {
         ("htps://host/a", "Parts::sources"),
         ("htps://host/a", "file \"a.parquet\""),
         ("dataset://other/a", "no source serves the scheme \"dataset\""),
-        ("file:///etc/hosts", "files of this machine are not read"),
-        ("/etc/hosts", "files of this machine are not read"),
+        ("file:///etc/hosts", "local files are not allowed"),
+        ("/etc/hosts", "local files are not allowed"),
     ] {
         let chunks = vec![(chunk_at(place), Priority::default())];
         let assignment = Assignment { id: "all".to_string(), chunks, ..Assignment::default() };
@@ -348,7 +348,7 @@ fn a_damaged_chunk_whose_source_is_not_there_any_more_stops_no_start_and_says_wh
     expect_event(&mut watch, "the failure", |event| matches!(event, Event::Failed { next_try: None, .. }));
     let why = hold.why(chunk.dataset_id, chunk.block_range.start);
     let said = why[0].last_error.clone().unwrap_or_default();
-    assert!(said.contains("files of this machine are not read"), "{said}");
+    assert!(said.contains("local files are not allowed"), "{said}");
 }
 
 #[test]

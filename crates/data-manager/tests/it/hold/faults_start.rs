@@ -199,7 +199,7 @@ fn what_is_in_the_way_and_cannot_be_moved_is_named() {
     }
     let error = DataManagerImpl::open_with(world.options(), Parts::default()).unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Io);
-    assert!(error.to_string().contains(".staging is there and is no directory"), "{error}");
+    assert!(error.to_string().contains(".staging is not a directory"), "{error}");
 }
 
 #[test]
@@ -213,7 +213,7 @@ fn what_stands_in_the_place_of_the_lock_is_named_and_left_there() {
         let error = DataManagerImpl::open_with(world.options(), Parts::default()).expect_err(what);
         assert_eq!(error.kind(), ErrorKind::Io, "{what}");
         let message = error.to_string();
-        assert!(message.contains("hold/LOCK is there and is no regular file"), "{what}: {message}");
+        assert!(message.contains("hold/LOCK is not a regular file"), "{what}: {message}");
         assert!(message.contains("move it away"), "{what}: {message}");
         std::fs::rename(&lock, world.path().join("away")).expect("it was left there");
         expect_both(&world, what);

@@ -299,5 +299,5 @@ impl Oracle {
 }
 
 fn is_of_a_sync(reason: &str) -> bool {
-    ["syncing", "writing a new catalogue", "until restart"].iter().any(|text| reason.contains(text))
+    ["syncing", "writing a new catalog", "until restart"].iter().any(|text| reason.contains(text))
 }

@@ -416,7 +416,7 @@ fn who_waits_for_a_deletion_is_told_at_once_that_a_sync_has_failed() {
     world.pass(MOMENT);
     for number in [1, 2] {
         let (kind, message) = told(&world, number);
-        assert!(kind == ErrorKind::Io && message.contains("syncing the catalogue's journal"), "{message}");
+        assert!(kind == ErrorKind::Io && message.contains("syncing the catalog journal"), "{message}");
     }
     assert_eq!(told(&world, 3).0, ErrorKind::TimedOut, "nobody has deleted it");
     world.cut_power();
