@@ -52,7 +52,7 @@ pub fn cut(text: &[u8]) -> Result<Vec<DemoChunk>, String> {
 
 fn place(line: &[u8]) -> Result<(String, u64), String> {
     let record: Value = serde_json::from_slice(line).map_err(|error| error.to_string())?;
-    let kind = record.get("kind").and_then(Value::as_str).ok_or("it has no text in \"kind\"")?;
+    let kind = record.get("kind").and_then(Value::as_str).ok_or("it has no string in \"kind\"")?;
     let is_plain = !kind.is_empty() && kind.len() <= 64 && kind.bytes().all(|byte| byte.is_ascii_lowercase());
     if !is_plain {
         return Err("its \"kind\" is not 1 to 64 of a to z".to_string());

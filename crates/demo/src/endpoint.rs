@@ -24,15 +24,15 @@ pub(crate) async fn read_while_replaced(dir: &Path, object: Vec<u8>) -> Result<S
     let address = format!("http://{}", listener.local_addr()?);
     let bytes = tokio::select! {
         bytes = read_twice(&address, &bucket) => bytes?,
-        () = endpoint.serve(listener, std::future::pending()) => return Err("it has ended".into()),
+        () = endpoint.serve(listener, std::future::pending()) => return Err("the endpoint has stopped".into()),
     };
     if bytes != object {
         return Err("a reader got bytes of another version".into());
     }
     let (read, fetched) = (show_bytes(object.len() as u64), show_bytes(cache.counters().source_bytes));
     Ok(format!(
-        "{address}/demo/blocks: {read} read twice, {fetched} from the bucket;\nit was replaced in the middle of \
-         the second reading, which named its version and got its rest"
+        "{address}/demo/blocks: {read} read twice, {fetched} from the bucket;\nthe object was replaced \
+         during the second read, which still returned the original version"
     ))
 }
 

@@ -191,14 +191,15 @@ impl Story<'_> {
             .collect();
         let sizes = || chunks.iter().map(DemoChunk::bytes);
         let proof = format!(
-            "{} of {} to {}, {} in all, at http://{}/\nfaults: cut bodies, a 503 with Retry-After, a flipped byte, a stall, and a missing object",
+            "{} of {} to {}, {} in all, at http://{}/\nfailures: truncated bodies, a 503 with \
+             Retry-After, a flipped byte, a stall, a missing object",
             counted(chunks.len(), "chunk"),
             show_bytes(sizes().min().unwrap_or_default()),
             show_bytes(sizes().max().unwrap_or_default()),
             show_bytes(sizes().sum()),
             site.address,
         );
-        self.tell("a dataset is made and served over loopback by a faulty web server", proof)?;
+        self.tell("a dataset is generated and served over loopback by an unreliable web server", proof)?;
         Ok(Served { site, chunks, descriptors })
     }
 
@@ -215,7 +216,8 @@ impl Story<'_> {
             files.push(check_digests(&chunk, descriptor)?);
         }
         let proof = format!(
-            "{} ready, {} verified; {} requests, {} received, {} failed tries mended\nfor instance, in {}",
+            "{} ready, {} verified; {} requests, {} received, {} failed requests retried\nfor example, \
+             in {}",
             counted(served.descriptors.len() - 1, "chunk"),
             show_bytes(bytes),
             served.site.requests(),
@@ -249,8 +251,8 @@ impl Story<'_> {
         let why = hold.why(dataset, missing);
         let reason = why.first().and_then(|status| status.last_error.clone()).unwrap_or_default();
         let proof = format!(
-            "{found} of {found} blocks found in their chunks; find, pin and unpin: {} ns\nwhy block {missing} is not \
-             here:\n{reason}",
+            "{found} of {found} blocks found in their chunks; find, pin and unpin: {} ns\nwhy block \
+             {missing} is not available:\n{reason}",
             each.as_nanos()
         );
         self.tell("every block number is looked up", proof)
@@ -268,9 +270,9 @@ impl Story<'_> {
         let chunk = hold.wait_chunk(descriptor.id, PATIENCE)?;
         let files = check_digests(&chunk, descriptor)?;
         let coverage = hold.coverage(dataset_id(DATASET));
-        let proof = format!("blocks that are here now: {coverage:?}");
+        let proof = format!("available blocks: {coverage:?}");
         self.tell_with(
-            "the missing object turns up: asked for again with fresh URLs, it is fetched at once",
+            "the missing object appears: its chunk is requested with new URLs, and downloaded at once",
             proof,
             files,
         )
@@ -290,10 +292,11 @@ impl Story<'_> {
         hold.wait_gone(descriptor.id, PATIENCE)?;
         let took = self.clock.monotonic().saturating_sub(began);
         let proof = format!(
-            "hidden at once; gone {:.1} ms after the pin was dropped; its files read back whole under the pin:",
+            "hidden at once; removed {:.1} ms after the pin was dropped; its files were intact while \
+             pinned:",
             took.as_secs_f64() * 1e3
         );
-        self.tell_with("a chunk is deleted under a pin, and the pin is dropped", proof, files)
+        self.tell_with("a chunk is deleted while a reader pins it (holds a reference to it)", proof, files)
     }
 
     /// A flipped bit on disk is found and repaired.
@@ -306,14 +309,14 @@ impl Story<'_> {
         };
         flip_a_bit(&path)?;
         let what = Verify { chunks: vec![descriptor.id], ..Verify::default() };
-        let report = hold.verify(what)?.wait().ok_or_else(|| failed("the hold was closed"))?;
+        let report = hold.verify(what)?.wait().ok_or_else(|| failed("the data manager was closed"))?;
         let [(_, reason)] = report.damaged.as_slice() else {
-            return Err(failed("the damage was not found"));
+            return Err(failed("the corruption was not detected"));
         };
         let chunk = hold.wait_chunk(descriptor.id, PATIENCE)?;
         let files = check_digests(&chunk, descriptor)?;
-        let proof = format!("found: {reason}\nput aside, downloaded again, verified");
-        self.tell_with("a bit is flipped on disk, and verify looks", proof, files)
+        let proof = format!("found: {reason}\nquarantined, downloaded again, verified");
+        self.tell_with("a bit is flipped on disk, and verification detects and repairs it", proof, files)
     }
 
     /// After a restart exactly the complete chunks are found.
@@ -332,11 +335,11 @@ impl Story<'_> {
             return Err(failed(format!("block {first} was not found again")));
         }
         let proof = format!(
-            "{} found again, the first look-up answered {:.1} ms after the start",
+            "{} found again, the first lookup returned {:.1} ms after the start",
             counted(here, "chunk"),
             took.as_secs_f64() * 1e3
         );
-        self.tell("the hold is closed and opened again", proof)
+        self.tell("the data manager is closed and reopened", proof)
     }
 
     /// An S3 client gets a consistent object, although it is replaced in the middle of reading.
@@ -345,14 +348,14 @@ impl Story<'_> {
         let object: Vec<u8> = files.flatten().copied().collect();
         let proof = self.runtime.block_on(read_while_replaced(&self.data_dir.join(".objects"), object));
         let proof = proof.map_err(|error| failed(format!("reading through the endpoint: {error}")))?;
-        self.tell("a client of S3 reads through the endpoint while its object is replaced", proof)
+        self.tell("an S3 client reads through the bucket cache while its object is replaced", proof)
     }
 
     /// An appended record is in SQL at once.
     fn read_as_a_table(&mut self) -> Result<()> {
         let proof = append_and_look(&self.runtime, &self.data_dir.join(".demo"), &self.clock);
         let proof = proof.map_err(|error| failed(format!("the table: {error}")))?;
-        self.tell("a log is a table: each record is in the next query after its append", proof)
+        self.tell("a log is a table: each appended record is visible to the next query", proof)
     }
 }
 
@@ -418,5 +421,5 @@ fn flip_a_bit(path: &Path) -> Result<()> {
         file.read_exact_at(&mut byte, 0)?;
         file.write_all_at(&byte.map(|byte| byte ^ 1), 0)
     };
-    flip().map_err(|error| Error::Io("damaging a file", error))
+    flip().map_err(|error| Error::Io("corrupting a file", error))
 }

@@ -48,7 +48,7 @@ pub(crate) fn append_and_look(
         let rows = table.as_ref().and_then(|table| {
             table.metadata.pointer("/snapshots/0/summary/total-records").and_then(Value::as_str)
         });
-        Ok(rows.ok_or("it is not there")?.parse()?)
+        Ok(rows.ok_or("the table does not exist")?.parse()?)
     };
     let before = rows()?;
     append(RECORDS)?;

@@ -1,4 +1,5 @@
-//! `cargo demo`: runs the demo script with the built program. `cargo test` runs it as a smoke test.
+//! `cargo demo`: runs the demo script, from the first append to a worker's chunk lookup.
+//! `cargo test` runs it as a smoke test.
 
 use std::os::unix::process::CommandExt;
 use std::process::{Command, ExitCode};
