@@ -12,9 +12,9 @@ from library_examples import CRATES, readme_programs
 @pytest.mark.parametrize("name", CRATES)
 def test_an_example_prints_what_the_readme_shows_and_leaves_nothing_behind(binary: pathlib.Path, place: pathlib.Path, name: str) -> None:
     promised = readme_programs()[name].promised
-    target = next(parent for parent in binary.parents if (parent / "CACHEDIR.TAG").exists())
-    example = target / "debug/examples" / name
-    assert example.exists(), "run `cargo test` first: it builds the examples"
+    candidates = (parent / "debug/examples" / name for parent in binary.parents)
+    example = next((path for path in candidates if path.exists()), None)
+    assert example, "run `cargo test` first: it builds the examples"
     temporary = place / "tmp"
     temporary.mkdir()
     variables = os.environ | {"TMPDIR": str(temporary)}
