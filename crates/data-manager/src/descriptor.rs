@@ -119,7 +119,7 @@ fn without_repeats(read: Vec<Descriptor>) -> Result<Vec<Descriptor>, String> {
             Some(earlier) if *earlier == descriptor => {}
             Some(_) => {
                 let id = hex_id(&descriptor.id);
-                return Err(format!("descriptor {number}: id {id} was given before with other content"));
+                return Err(format!("descriptor {number}: id {id} was already given with different content"));
             }
         }
     }
