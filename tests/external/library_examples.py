@@ -3,7 +3,7 @@
 from manual import ROOT, Example, examples
 
 # The crate of each example, in the README's order.
-CRATES = {"data_manager": "data-manager", "backends": "rtrans"}
+CRATES = {"local": "data-manager", "backends": "rtrans"}
 
 
 def readme_programs() -> dict[str, Example]:

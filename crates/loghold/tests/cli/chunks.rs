@@ -108,7 +108,7 @@ fn what_was_removed_or_cut_by_hand_is_not_handed_out() {
         remove_and_cut(&program);
         let run = program.run(arguments);
         assert_eq!((run.code, run.stdout.as_str()), (code, ""), "{arguments:?}: {run:?}");
-        let what = if arguments.contains(&"5") { "is missing on disk" } else { "is corrupt" };
+        let what = if arguments.contains(&"5") { "is away" } else { "is corrupt" };
         assert!(run.stderr.contains(what), "{arguments:?}: {run:?}");
         assert_eq!(program.run(&["chunk", "find", "trial", "35"]).code, 0);
     }

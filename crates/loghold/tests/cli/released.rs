@@ -133,7 +133,7 @@ fn a_store_keeps_the_types_that_it_began_with() {
             program.run(&["seal", "--log", &log, "--plan", plan.to_str().unwrap(), "--json"])
         };
         let other = seal(plan.replace("\"price\", type = \"f64\"", "\"price\", type = \"utf8\""));
-        assert!(other.code == 2 && other.stderr.contains("as f64"), "{name}: {other:?}");
+        assert!(other.code == 2 && other.stderr.contains("the type f64"), "{name}: {other:?}");
         // A record without `at` fits only if columns may be null by default.
         let lines = "{\"number\":9}\n{\"number\":10,\"more\":\"x\"}\n{\"number\":11,\"at\":1700000011}\n{\"number\":12}";
         assert_eq!(program.run_with(&["log", "append", "--log", &log], lines).code, 0);

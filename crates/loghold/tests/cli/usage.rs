@@ -95,7 +95,7 @@ fn a_command_that_needs_a_data_directory_asks_for_one() {
         .output()
         .unwrap();
     assert_eq!(output.status.code(), Some(2));
-    assert!(String::from_utf8(output.stderr).unwrap().contains("hint: give --data-dir DIR"));
+    assert!(String::from_utf8(output.stderr).unwrap().contains("hint: use --data-dir DIR"));
 }
 
 #[test]

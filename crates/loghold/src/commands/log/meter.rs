@@ -159,6 +159,6 @@ mod tests {
             progress_line("imported", Duration::from_secs(4), 4 << 20, None),
             "imported 4.00 MiB, 1.00 MiB/s"
         );
-        assert_eq!(progress_line("copying", Duration::from_secs(4), 0, None), "copying, for 4s now");
+        assert_eq!(progress_line("copying", Duration::from_secs(4), 0, None), "copying, 4s elapsed");
     }
 }

@@ -1,4 +1,4 @@
-//! Downloads, finds, lists and deletes a chunk: `cargo run -p data-manager --example data_manager`.
+//! Downloads, finds, lists and deletes a chunk: `cargo run -p data-manager --example local`.
 #![expect(clippy::disallowed_methods, reason = "the example manages its temporary directory with std")]
 
 use std::{collections::HashMap, env, fs, process, time::Duration};
