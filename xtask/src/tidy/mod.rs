@@ -81,7 +81,7 @@ pub(crate) fn run(root: &Path) -> Result<(), String> {
     }
     match findings.iter().filter(|finding| finding.weight == Weight::Failure).count() {
         0 => Ok(()),
-        count => Err(format!("tidy: {count} to mend")),
+        count => Err(format!("tidy: {count} to fix")),
     }
 }
 
