@@ -198,8 +198,8 @@ fn prepared_statements_cannot_starve_appends_or_queries() {
     let error = loop {
         let mut client = server.postgres("");
         client.parse("large", &sql);
-        client.sync().expect_rows();
-        match client.sync().error {
+        // The quota is checked when the connection waits for input, which can be before or after the first Sync.
+        match client.sync().error.or_else(|| client.sync().error) {
             None => clients.push(client),
             Some(error) => break error,
         }
