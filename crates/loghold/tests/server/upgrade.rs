@@ -1,6 +1,6 @@
 //! Data directories of earlier releases.
 
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::harness::{SEAL_AT_ONCE, TestServer, assert_contains, text, wait_until};
 use crate::parsing::rebuilt;
@@ -102,6 +102,74 @@ fn a_table_of_rule_3_opens_with_its_parsed_and_dropped_columns() {
 {"log":"n=3 pw=","day":"03.03.2026","old":3}
 "#;
     assert_eq!(rebuilt(&server, "s"), records);
+}
+
+#[test]
+fn stored_number_and_time_formats_apply_to_later_records() {
+    let mut server = TestServer::from_fixture("shapes-3-formats");
+    server.restart(SEAL_AT_ONCE);
+    let stored = r#"{"comma":"1.200","point":"1,200","zoned":"01.03.2026 10:30 +0100","local":"03/01/2026 10:30","log":"no pairs"}"#;
+    let later = r#"{"comma":"2,500","point":"2,500","zoned":"02.04.2026 11:00 +0200","local":"04/02/2026 11:00","log":"none either"}"#;
+    server.seal("s", later);
+    assert_eq!(server.column("s", "comma"), json!([1200.0, 2.5]));
+    assert_eq!(server.column("s", "point"), json!([1200.0, 2500.0]));
+    assert_eq!(server.column("s", "zoned"), json!(["2026-03-01T09:30:00Z", "2026-04-02T09:00:00Z"]));
+    assert_eq!(server.column("s", "s.local"), json!(["2026-03-01T10:30:00", "2026-04-02T11:00:00"]));
+    assert_eq!(rebuilt(&server, "s"), format!("{stored}\n{later}\n"));
+
+    // The count of strings that do not match the pin of `log` continues from the stored one.
+    let chunk = server.chunks("s").pop().unwrap();
+    let schema: Value = serde_json::from_str(&server.read(&format!("{chunk}/_shape-1.json"))).unwrap();
+    let log = schema["root"]["fields"].as_array().unwrap().iter().find(|field| field["key"] == "log");
+    assert_eq!(log.unwrap()["tally"]["unmatched"], json!({"times": 2, "first": 1}));
+}
+
+/// Opens `offsets-2-repaired`, whose topic has three records in each of three partitions. Its log was corrupt twice, and
+/// was then replaced by an intact copy.
+///
+/// - The group `timeline` committed while the start of the log's timeline was destroyed.
+/// - The group `end` committed the estimated end offsets 4, 5 and 4 while the last record was corrupt. The offset index
+///   has the same estimates.
+fn open_repaired_fixture() -> TestServer {
+    let mut server = TestServer::from_fixture("offsets-2-repaired");
+    server.restart("--keep all");
+    server
+}
+
+#[test]
+fn stored_offsets_with_a_lost_timeline_recognize_their_log_by_the_append_time() {
+    assert_eq!(open_repaired_fixture().kafka().committed("timeline", 3), [1, 2, 3]);
+}
+
+#[test]
+fn stored_offset_estimates_are_corrected_once_the_corrupt_record_is_readable() {
+    let server = open_repaired_fixture();
+    let mut kafka = server.kafka();
+    assert_eq!([0, 1, 2].map(|partition| kafka.send(partition, [10])), [3, 3, 3]);
+    assert_eq!(kafka.committed("end", 3), [3, 3, 3]);
+}
+
+/// In `offsets-2-renumbered`, the group had read 1 and 2 when another server added 4, 5 and 6 to the table. The returning
+/// server was killed right after it had exchanged its log for the renumbered copy.
+#[test]
+fn stored_offsets_for_a_renumbered_log_apply_after_a_crash() {
+    let mut server = TestServer::from_fixture("offsets-2-renumbered");
+    for (number, offset) in [(7, 6), (8, 7)] {
+        server.restart(&format!("--keep all {SEAL_AT_ONCE}"));
+        assert_eq!(server.kafka().send(0, [number]), offset);
+        assert_eq!(server.kafka().committed_with_metadata("g", 1), [(5, "note".to_owned())]);
+        wait_until("the log replacement is finished", || !server.exists("data/streams/t/log/joining.json"));
+    }
+    assert_eq!(server.kafka().numbers(0, 5), [(5, 3), (6, 7), (7, 8)]);
+    assert_eq!(server.column("t", "n"), json!([1, 4, 5, 6, 2, 3, 7, 8]));
+}
+
+#[test]
+fn stored_claim_ids_recognize_a_store_that_was_restored_to_an_earlier_claim() {
+    let mut server = TestServer::from_fixture("offsets-2-repaired");
+    server.remove("data/store/_claims/default/00000000000000000003.json");
+    server.restart("--keep all");
+    assert_eq!(server.append_numbers("t", [10]), 10);
 }
 
 /// Opens `sources-1`, a backup of three streams, and moves their input files to `files`.
