@@ -28,7 +28,7 @@ pub(crate) const FOLLOW_HELP: &str = "\
 SOURCE is a file or a URL, as for `loghold chunk import`: an assignment, a manifest, a listing, or SQD's \
 network state, which points to the latest assignment. The local chunk store is kept in sync with exactly \
 the chunks that SOURCE lists. Nothing changes while SOURCE is unreadable or lists no chunks:
-  loghold --data-dir /srv/hold fleet follow https://metadata.sqd-datasets.io/network-state-mainnet.json --worker PEERID";
+  loghold --data-dir /srv/chunks fleet follow https://metadata.sqd-datasets.io/network-state-mainnet.json --worker PEERID";
 
 pub(crate) const COPIES_HELP: &str = "\
 Each rule sets the number of copies for all chunks, a block range or a dataset: 2, 1000000..=3, eth=3, \

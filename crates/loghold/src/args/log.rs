@@ -153,7 +153,7 @@ fn parse_lines(text: &str) -> Result<u64, String> {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Args)]
 #[command(next_help_heading = "Log parameters (fixed at creation)")]
 pub(crate) struct ParametersArguments {
-    /// The on-disk format: 1 is the original program's, 2 is Loghold's own
+    /// The on-disk format: 1 is for logs that other programs also access; 2 adds record timestamps and atomic batches
     #[arg(long, value_name = "1|2", value_parser = clap::value_parser!(u16).range(1..=2))]
     pub(crate) format_version: Option<u16>,
     /// The index entry size [default: 36, format 2: 4]

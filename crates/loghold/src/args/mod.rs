@@ -100,7 +100,6 @@ pub(crate) struct GlobalArguments {
     /// The disk space that downloads and stream appends leave free on each disk, such as 10GiB [default: 1GiB, at most
     /// a tenth of the disk]
     #[arg(long, global = true, value_name = "SIZE", value_parser = parse_bytes)]
-    #[arg(help_heading = DOWNLOAD_HEADING)]
     pub(crate) keep_free: Option<u64>,
     /// The maximum number of concurrent requests, 1 to 1024 [default: 256]
     #[arg(long, global = true, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1024))]
@@ -108,7 +107,6 @@ pub(crate) struct GlobalArguments {
     pub(crate) connections: Option<u32>,
     /// Also trust the certificate authorities in this PEM file; repeatable
     #[arg(long, global = true, value_name = "FILE", value_hint = ValueHint::FilePath)]
-    #[arg(help_heading = DOWNLOAD_HEADING)]
     pub(crate) ca_file: Vec<PathBuf>,
     /// If a URL that starts with PREFIX fails, retry it with the prefix OTHER; repeatable
     #[arg(long, global = true, value_name = "PREFIX=OTHER", value_parser = parse_mirror)]
@@ -306,13 +304,14 @@ null and path_url contains its exact bytes.";
 
 const IMPORT_HELP: &str = "\
 SOURCE is a directory, a file, or an s3://, gs://, az:// or http(s):// URL:
-  a listing in SQD's layout  <top>/<first block>-<last block>-<hash>/<table>.parquet; a chunk is listed
-                             once its blocks.parquet exists. The dataset name is the bucket
-                             URL, or --dataset.
-  an SQD assignment          FlatBuffer, version 1, plain or gzipped; --worker selects the chunks of
-                             one worker.
+  a listing in SQD's layout  <top>/<first block>-<last block>-<hash>/<table>.parquet.
+                             A chunk is listed once its blocks.parquet exists.
+                             The dataset name is the bucket URL, or --dataset.
+  an SQD assignment          FlatBuffer, version 1, plain or gzipped.
+                             --worker selects the chunks of one worker.
   a manifest                 JSON with files[{name, n_bytes}] whose names end in
                              __<first>_to_<last>.parquet.
+SQD (Subsquid) is a network that publishes blockchain data as Parquet chunks.
 The chunk id is the SHA-256 of the dataset name, a zero byte, and the chunk's path.";
 
 #[derive(Debug, Args)]

@@ -200,7 +200,7 @@ pub(crate) enum StoreCommand {
         #[arg(help = "The store, as for `check`", value_name = "URL", value_parser = parse_store)]
         url: url::Url,
     },
-    /// Compact small chunks once; in a store without maintenance (upkeep), the replaced chunks are kept
+    /// Compact small chunks once; the replaced chunks are deleted only if the plan has an `[upkeep]` section
     Compact(CompactArguments),
     /// Write Iceberg metadata into the store, for engines that cannot reach `loghold serve`
     Iceberg {
@@ -211,13 +211,22 @@ pub(crate) enum StoreCommand {
 }
 
 const CHECK_HELP: &str = "\
-The command lists each missing or corrupt object. Sealing and compaction can run concurrently.
-Exit codes: 5 if an object is missing or corrupt, 6 if the store fails, overwrites existing objects or does \
-not delete them.";
+URL is a server's store (--store, by default DIR/store), or the store of one table. The command lists each \
+missing or corrupt object. Sealing and compaction can run concurrently. To test a new location, give an \
+empty directory or bucket prefix.
+
+The test of conditional writes runs RACES rounds, in each of which WRITERS writers try to create the same \
+object. WINNERS is the most that succeeded in a round, and must be 1.
+
+Exit codes: 3 if the directory does not exist or is a server's data directory, 5 if an object is missing or \
+corrupt, 6 if the store fails, overwrites existing objects or does not delete them.
+
+Example:
+  loghold store check ./data/store";
 
 const LOSS_HELP: &str = "\
-A chunk is discarded as a whole, even if some of its files still exist. The store uses epochs afterwards, \
-so older Loghold versions cannot open it. For a named stream, use `loghold stream accept-loss NAME`. Given \
+A chunk is discarded as a whole, even if some of its files still exist. The command upgrades the store's format, \
+so Loghold versions before 0.1.3 cannot open it. For a named stream, use `loghold stream accept-loss NAME`. Given \
 the URL of a server's --store, the command accepts the journal gaps that prevent the server from starting.";
 
 const CONTINUE_HELP: &str = "\

@@ -21,7 +21,7 @@ pub(crate) const DATA_DIR_VARIABLE: &str = "LOGHOLD_DATA_DIR";
 
 /// The file that identifies a data directory of `loghold serve DIR`, and the subdirectory that contains its hold (chunk
 /// cache).
-const STREAMS_MARKER_FILE: &str = "loghold.json";
+pub(crate) const STREAMS_MARKER_FILE: &str = "loghold.json";
 pub(crate) const HOLD_DIR: &str = "hold";
 
 /// The resolved global settings of a command.

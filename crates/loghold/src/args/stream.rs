@@ -39,8 +39,8 @@ Examples:
   tail -F app.log | loghold append app --format lines";
 
 pub(crate) const QUERY_HELP: &str = "\
-The query runs on the server, and sees every acknowledged record. It uses DuckDB's SQL dialect, but needs no \
-DuckDB installation; `loghold sql` runs DuckDB itself. SHOW TABLES lists the tables, and DESCRIBE NAME shows a \
+The query runs on the server, and sees every acknowledged record. The SQL dialect is DataFusion's, with \
+additions from DuckDB; `loghold sql` runs DuckDB itself. SHOW TABLES lists the tables, and DESCRIBE NAME shows a \
 table's columns.
 
 On a terminal, the table is fitted to the window, and wide rows are printed vertically, one field per line. \
@@ -66,6 +66,17 @@ Example:
   loghold sql 'SELECT count(*), sum(total) FROM orders'";
 
 const PIN_HELP: &str = "\
+Types, with their aliases:
+  text                string, varchar
+  json                any JSON value
+  bool                boolean
+  long                bigint: a 64-bit integer
+  double              a 64-bit floating-point number
+  decimal(P,S)        P digits, S of them after the decimal point
+  date                a calendar date
+  time                timestamptz: a timestamp with time zone, not a time of day
+  local_time          timestamp: a timestamp without time zone
+
 Types that parse a string:
   fields(FORMAT)      json, logfmt, access_log, syslog, or a pattern with <name> for a field and <_> for the rest
   date(FORMAT)        strftime directives, such as %d.%m.%Y
@@ -123,7 +134,8 @@ Example:
 
 pub(crate) const BACKUP_HELP: &str = "\
 The backup contains a consistent snapshot of each stream: its log, consumers, settings and table. To restore \
-it, run `loghold serve TO`. The backup has its own store, so it does not affect the original.
+it, copy it and serve the copy, because a server modifies its directory: `cp -a TO NEW_DIR`, then `loghold serve \
+NEW_DIR`. The backup has its own store, so it does not affect the original.
 
 Run the command on the server's machine, as the server's user, and with its credentials if the store is a bucket.
 
@@ -138,7 +150,7 @@ pub(crate) struct BackupArguments {
     /// The backup directory, which must be empty or not exist
     #[arg(value_name = "TO", value_hint = ValueHint::DirPath, value_parser = dir_parser())]
     pub(crate) to: PathBuf,
-    /// Do not copy tables whose store is outside DIR. Restore such a backup with `serve TO --take-over`
+    /// Do not copy tables whose store is outside DIR. To restore such a backup, serve a copy with --take-over
     #[arg(long)]
     pub(crate) without_tables: bool,
 }

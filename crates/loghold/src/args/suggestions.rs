@@ -15,7 +15,7 @@ use crate::text::destructive::is_destructive;
 const VERB_PARENTS: [&str; 3] = ["loghold", "stream", "streams"];
 
 /// Verbs that are no commands, each group with its tip.
-const VERBS: [(&[&str], &str); 10] = [
+const VERBS: [(&[&str], &str); 11] = [
     (&["create", "new", "make", "init"], "the first `loghold append NAME FILE` creates a stream"),
     (
         &["append", "add", "insert", "load", "import", "ingest", "put", "send", "write"],
@@ -37,11 +37,22 @@ const VERBS: [(&[&str], &str); 10] = [
         &["query", "select", "search", "shell", "repl", "prompt"],
         "`loghold query SQL` runs a query, and `loghold query` opens a prompt",
     ),
+    (&["restore", "recover"], "to restore a backup, run `cp -a BACKUP DIR`, and then `loghold serve DIR`"),
     (&["start", "run", "daemon"], "`loghold serve DIR` runs the server"),
     (
         &["delete", "del", "remove", "drop", "purge", "clear"],
         "`loghold stream --help` describes the stream commands",
     ),
+];
+
+/// Options that `serve` does not have, each group with its tip. The retention options delete data, so their tip only
+/// points to the help.
+const SERVE_OPTIONS: [(&[&str], &str); 2] = [
+    (
+        &["ttl", "retention", "retention-period"],
+        "`loghold serve --help` describes the options for table retention (TTL) and for log retention",
+    ),
+    (&["port", "listen"], "'--http PORT' sets the port of the HTTP API, and '--s3 PORT' that of the catalog"),
 ];
 
 /// Parses the arguments of the process, of which the first is the program's name.
@@ -113,6 +124,11 @@ fn tip_for(invalid: &str, root: &Command, words: &[&str]) -> Option<String> {
     let (before, rest) = words.split_at(position);
     let command = before.iter().fold(root, |command, word| command.find_subcommand(word).unwrap_or(command));
     if let Some(option) = invalid.strip_prefix("--") {
+        if let Some((_, tip)) = SERVE_OPTIONS.iter().find(|(options, _)| options.contains(&option))
+            && command.get_name() == "serve"
+        {
+            return Some((*tip).to_owned());
+        }
         let value = rest.first()?.split_once('=').map(|(_, value)| value).or(rest.get(1).copied());
         return output_tip(command, option, value);
     }
@@ -243,6 +259,10 @@ mod tests {
             ("streams create a", "the first `loghold append NAME FILE` creates"),
             ("-q stream RENAME a b", "--like OLD"),
             ("describe a", "`loghold stream show NAME`"),
+            ("restore monday", "`cp -a BACKUP DIR`"),
+            ("serve data --ttl 30d", "table retention (TTL)"),
+            ("serve --retention=30d", "table retention (TTL)"),
+            ("serve data --port 8000", "'--http PORT'"),
             ("stream shw a", "'show'"),
             ("stream erase a --dry-rn", "'--dry-run'"),
             ("query --format csv", "'-o csv'"),

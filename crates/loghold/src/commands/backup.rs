@@ -1,6 +1,6 @@
 //! `loghold backup`: backs up the streams in a server's directory. The server may keep running.
 
-use quantity::show_bytes;
+use quantity::{shell_word, show_bytes};
 use serde::Serialize;
 use streams::{BackupReport, Identity, NodeConfig, back_up};
 
@@ -60,6 +60,6 @@ pub(crate) fn run(
     }
     let take_over = if *without_tables { " --take-over" } else { "" };
     Notes::new(settings)
-        .note(&format!("to serve the backup, run `loghold serve {}{take_over}`", to.display()));
+        .note(&format!("to restore the backup, serve a copy of it: `cp -a {} NEW_DIR`, then `loghold serve NEW_DIR{take_over}`", shell_word(&to.to_string_lossy())));
     Ok(Exit::Done)
 }

@@ -343,13 +343,13 @@ fn print_usage_hint(server: &ServerState, sockets: &Sockets) {
             node.namespace
         ),
         (None, Some(_)) => {
-            "query engines can connect to `address`, the Iceberg catalog and S3 endpoint; ^C stops \
-             (`loghold serve --help` shows their settings)"
+            "query engines can connect to `address`, the Iceberg catalog and S3 endpoint (`loghold serve \
+             --help` shows their settings); streams are disabled: they need `loghold serve DIR`; ^C stops"
                 .to_owned()
         }
         (None, None) => {
             "other commands can use this data directory; no bucket is configured, so none is served; \
-             ^C stops"
+             streams are disabled: they need `loghold serve DIR`; ^C stops"
                 .to_owned()
         }
     });

@@ -12,12 +12,12 @@ use streams::{Catalog, IfClaimed, Streams, Task};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
-use crate::process::exit::CommandResult;
+use crate::process::exit::{CommandError, CommandResult, Exit};
 use crate::server::chunks::jobs::{Job, JobState};
 use crate::server::chunks::worker::Worker;
 use crate::server::config::location;
 use crate::server::config::single_logs::SingleLogs;
-use crate::server::config::{ServerConfig, command_line};
+use crate::server::config::{HOLD_DIR, ServerConfig, command_line};
 use crate::server::control_socket::ControlSocket;
 use crate::server::http::HttpApi;
 use crate::server::listeners::{Credentials, Sockets, listen_log_socket};
@@ -79,7 +79,8 @@ impl Supervisor {
         if let Some(location) = &config.location {
             drop(Disk::open(&location.dir));
         }
-        let worker = Arc::new(Worker::open(&config, away_dirs(&config.settings.hold_options()?), runtime)?);
+        let worker = Worker::open(&config, away_dirs(&config.settings.hold_options()?), runtime);
+        let worker = Arc::new(worker.map_err(|failure| with_streams_dir(failure, &config))?);
         let hold = worker.hold.clone();
         Supervisor::start_with(config, credentials, promoted, worker, runtime).inspect_err(|_| hold.close())
     }
@@ -291,6 +292,19 @@ impl Supervisor {
         self.server.streams.close();
         self.close_worker();
     }
+}
+
+/// Restates a lock conflict on `DIR/hold` in terms of `DIR`, which is the path that the user gave. Another `--data-dir`
+/// would not help, because `DIR` is locked too.
+fn with_streams_dir(failure: CommandError, config: &ServerConfig) -> CommandError {
+    let Some(location) = &config.location else { return failure };
+    if failure.exit != Exit::Locked || config.settings.data_dirs() != [location.dir.join(HOLD_DIR)] {
+        return failure;
+    }
+    CommandError::new(Exit::Locked, failure.message.replace(&format!("/{HOLD_DIR} is "), " is ")).hint(format!(
+        "only one server can use {}: stop the other process, or run `loghold serve OTHER_DIR` on other ports",
+        location.dir.display()
+    ))
 }
 
 /// Returns the scratch space for the files of table snapshots, and the catalog's directory. If `data_dir` is not

@@ -19,6 +19,7 @@ mod json_paths;
 mod kafka_damage;
 mod kafka_offsets;
 mod kafka_recovery;
+mod mistakes;
 mod parquet_input;
 mod parsing;
 mod postgres;

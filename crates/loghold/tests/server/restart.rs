@@ -60,6 +60,9 @@ fn consumers_and_idempotency_keys_survive_a_kill() {
 fn a_second_server_on_the_same_directory_fails() {
     let server = TestServer::start("");
     assert_contains(server.fail_to_start(8, "data --data-dir other"), "is already in use");
+    let error = server.fail_to_start(8, "data");
+    assert_contains(&error, "`loghold serve OTHER_DIR`");
+    assert!(!error.contains("/hold") && !error.contains("--data-dir"), "{error}");
 }
 
 #[test]

@@ -15,7 +15,7 @@ fn show_explains_each_schema_change_and_suggests_a_pin_that_works() {
     let shown = server.run("stream show s").stdout;
     assert_contains(&shown, "widened: total became double at record 2");
     assert_contains(&shown, "the key E is the column E_2");
-    assert_contains(&shown, "left 1 value in _rest, first in record 2");
+    assert_contains(&shown, "with 1 value of another type in _rest, first in record 2");
     let hint =
         shown.lines().filter(|line| line.contains("qty")).find_map(|line| line.split_once(": loghold "));
     let pinned = server.run(hint.expect(&shown).1).stdout;

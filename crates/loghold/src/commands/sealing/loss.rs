@@ -6,6 +6,7 @@ use sealer::{Error, Loss, accept_clock, accept_loss};
 use serde::Serialize;
 
 use crate::args::settings::Settings;
+use crate::commands::sealing::note_if_no_table;
 use crate::process::exit::{CommandError, CommandResult, Exit};
 use crate::process::store_dir::ensure_store_exists;
 use crate::reports::loss::LossReport;
@@ -26,6 +27,7 @@ pub(super) fn accept(url: &str, settings: &Settings) -> CommandResult<Exit> {
         return LossReport::from_journals(&gaps).into_accepted().print(settings.format);
     }
     let loss = accept_loss(&store, &Clock::system()).map_err(loss_error)?;
+    note_if_no_table(&store, url, settings);
     LossReport::accepted(loss).print(settings.format)
 }
 
@@ -41,6 +43,7 @@ pub(super) fn accept_if_confirmed(url: &str, settings: &Settings) -> CommandResu
     };
     let report = find_loss()?;
     if report.is_empty() {
+        note_if_no_table(&settings.open_store(url)?, url, settings);
         return report.print(settings.format);
     }
     report.confirm(find_loss)?;

@@ -12,6 +12,7 @@ pub(crate) mod why;
 use crate::args::settings::Settings;
 use crate::plans::file::log_dir_from_env;
 use crate::process::exit::{CommandError, CommandResult};
+use crate::terminal::notes::Notes;
 use chunk_store::missing_dir;
 use rtrans::Reader;
 use sealer::{Error, Plan, Store};
@@ -35,6 +36,15 @@ pub(crate) fn open_source_log(
 /// Opens the store at a URL for reading. A local directory that does not exist counts as empty, and is not created.
 fn open_store_to_read(url: &str, settings: &Settings) -> Result<Store, Error> {
     if missing_dir(url).is_some() { Store::open_to_read(url) } else { settings.open_store(url) }
+}
+
+/// Call this before reporting that a table needs no repair, because that is also the result at a URL without a table.
+fn note_if_no_table(store: &Store, url: &str, settings: &Settings) {
+    if matches!(store.dataset(), Ok(None)) {
+        Notes::new(settings).note(&format!(
+            "there is no table directly at {url}: `loghold stream show NAME` prints the store of a stream's table"
+        ));
+    }
 }
 
 /// Splits the positional arguments into the store's URL and the operand. They are `URL OPERAND`, or only `OPERAND` if a

@@ -14,11 +14,11 @@ use streams::Damage;
 use crate::args::sealing::{CompactArguments, ContinueArguments, StoreCommand};
 use crate::args::settings::Settings;
 use crate::commands::log::meter::ProgressMeter;
-use crate::commands::sealing::{loss, open_store_to_read};
+use crate::commands::sealing::{loss, note_if_no_table, open_store_to_read};
 use crate::plans::file::read_plan;
 use crate::plans::messages::{CHUNK_HEADINGS, SealedChunkReport};
 use crate::process::exit::{CommandError, CommandResult, Exit};
-use crate::process::store_dir::ensure_store_exists;
+use crate::process::store_dir::{ensure_not_data_dir, ensure_store_exists};
 use crate::terminal::notes::Notes;
 use crate::terminal::output::{print_object, print_rows};
 
@@ -81,6 +81,7 @@ pub(crate) fn run(command: &StoreCommand, settings: &Settings) -> CommandResult<
 }
 
 fn check(url: &str, endpoints: &[String], depth: Depth, settings: &Settings) -> CommandResult<Exit> {
+    ensure_store_exists(url)?;
     let others = endpoints.iter().map(|endpoint| settings.open_store_at(url, Some(endpoint)));
     let store = settings.open_store(url)?;
     let notes = Notes::new(settings);
@@ -129,6 +130,12 @@ fn check(url: &str, endpoints: &[String], depth: Depth, settings: &Settings) -> 
         [report.url.clone()].into_iter().chain(counts).collect()
     })?;
     let Some((first, others)) = report.problems.split_first() else {
+        if report.manifests == 0 {
+            notes.note(&format!(
+                "found no table at {url}, so no table was verified: either nothing is sealed yet, or this is \
+                 not the URL of a server's store or of a table"
+            ));
+        }
         return Ok(deletion.map(|()| exit)?);
     };
     if let Err(error) = deletion {
@@ -155,7 +162,8 @@ const DAMAGE_HINT: &str = "restore missing and corrupt objects from a backup of 
 
 fn repair(url: &str, begun: Begun, settings: &Settings) -> CommandResult<Exit> {
     ensure_store_exists(url)?;
-    let set_aside = chunk_store::repair(&settings.open_store(url)?, begun).map_err(|error| match error {
+    let store = settings.open_store(url)?;
+    let set_aside = chunk_store::repair(&store, begun).map_err(|error| match error {
         Error::Damaged { .. } => CommandError::from(error).hint(
             "nothing was changed, because no compaction caused this. `loghold store check` lists all \
              objects that must be restored from a backup of the store",
@@ -164,6 +172,7 @@ fn repair(url: &str, begun: Begun, settings: &Settings) -> CommandResult<Exit> {
             .hint("if a repair was interrupted, and none is running now, add --force"),
         other => other.into(),
     })?;
+    note_if_no_table(&store, url, settings);
     let report = RepairReport { url: url.to_owned(), set_aside };
     print_object(settings.format, &report, || match &report.set_aside {
         Some(name) => vec![("repaired", format!("a compaction had lost a race; its manifest is now {name}"))],
@@ -176,6 +185,7 @@ fn repair(url: &str, begun: Begun, settings: &Settings) -> CommandResult<Exit> {
 
 fn continue_with_log(arguments: &ContinueArguments, settings: &Settings) -> CommandResult<Exit> {
     let plan = read_plan(&arguments.plan)?;
+    ensure_not_data_dir(&plan.store)?;
     let log = Reader::open(&arguments.log).map_err(Error::from)?;
     let mut options = Continuation::default();
     options.from = arguments.from.and_then(TransId::new);
@@ -233,6 +243,7 @@ fn continue_error(error: Error) -> CommandError {
 }
 
 fn write_iceberg_metadata(url: &str, settings: &Settings) -> CommandResult<Exit> {
+    ensure_not_data_dir(url)?;
     let written = write_iceberg(&open_store_to_read(url, settings)?)?;
     if written.is_empty() {
         return Err(CommandError::new(Exit::NotFound, format!("nothing is sealed into {url}")));
@@ -244,6 +255,7 @@ fn write_iceberg_metadata(url: &str, settings: &Settings) -> CommandResult<Exit>
 
 fn compact(arguments: &CompactArguments, settings: &Settings) -> CommandResult<Exit> {
     let plan = read_plan(&arguments.plan)?;
+    ensure_not_data_dir(&plan.store)?;
     let notes = Notes::new(settings);
     let store = open_store_to_read(&plan.store, settings)?;
     let chunks_min = usize::try_from(arguments.chunks_min).unwrap_or(usize::MAX);

@@ -160,6 +160,13 @@ fn check_stdin_usage(arguments: &AppendArguments, notes: &Notes) -> CommandResul
             Err(CommandError::usage(format!("{name} is a file, but the stream name must come first"))
                 .hint(format!("loghold append NAME {name}")))
         }
+        1 if arguments.files.len() == 1 && Path::new(name).is_file() => {
+            notes.note(&format!(
+                "{name} is the stream name here, and the records are read from stdin: to load the file {name}, \
+                 run `loghold append NAME {name}`"
+            ));
+            Ok(())
+        }
         1 if io::stdin().is_terminal() => {
             notes.note("type one record per line, and finish with ^D");
             Ok(())

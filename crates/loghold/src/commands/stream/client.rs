@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use connections::{CertificateAuthorities, Proxies, client_config_without_trust};
+use data_manager::suggestion::nearest;
 use host::Clock;
 use reqwest::header::{AUTHORIZATION, HeaderMap, HeaderValue, RETRY_AFTER};
 use reqwest::{Method, RequestBuilder, Response, StatusCode};
@@ -18,6 +19,7 @@ use crate::args::stream::ServerArguments;
 use crate::process::exit::{CommandError, CommandResult, Exit};
 use crate::process::input::read_secrets;
 use crate::reports::protocol::ProblemResponse;
+use crate::reports::table::StreamsReport;
 use crate::terminal::notes::Notes;
 
 /// How long to retry if the server has never responded. A script may have started it a moment ago.
@@ -128,6 +130,23 @@ impl ApiClient {
     /// Returns the JSON at a path below `/v1/streams`.
     pub(super) async fn get<T: DeserializeOwned>(&self, path: &[&str]) -> CommandResult<T> {
         self.fetch_json(|| self.stream_request(Method::GET, path, &[]).timeout(RESPONSE_TIMEOUT)).await
+    }
+
+    /// Returns a stream's details. The error for a missing stream suggests a similar name, so commands that delete data
+    /// must use [`ApiClient::get`] instead.
+    pub(super) async fn get_stream<T: DeserializeOwned>(&self, name: &str) -> CommandResult<T> {
+        let failure = match self.get(&[name]).await {
+            Err(failure) if failure.exit == Exit::NotFound => failure,
+            response => return response,
+        };
+        let Ok(StreamsReport { streams, .. }) = self.get(&[]).await else { return Err(failure) };
+        let names: Vec<&str> = streams.iter().map(|stream| stream.name.as_str()).collect();
+        Err(match nearest(name, &names).filter(|similar| *similar != name) {
+            Some(similar) => {
+                failure.hint(format!("did you mean {similar}? `loghold streams` lists the streams"))
+            }
+            None => failure,
+        })
     }
 
     /// Like [`ApiClient::get`], but returns `None` if the server is too old to have the route.

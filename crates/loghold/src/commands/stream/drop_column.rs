@@ -7,6 +7,7 @@ use crate::args::stream::ServerArguments;
 use crate::commands::stream::client::ApiClient;
 use crate::commands::stream::confirm::confirm_for_stream;
 use crate::commands::stream::pin::with_progress;
+use crate::commands::stream::report::StreamDetails;
 use crate::process::exit::{CommandResult, Exit};
 use crate::process::runtime::current_thread_runtime;
 use crate::reports::dropped::DropReport;
@@ -27,6 +28,13 @@ pub(super) fn run(
     let preview: DropReport = runtime.block_on(client.fetch_json(|| request(column, "dry-run")))?;
     // The request names the column by its keys, because its SQL name would mean nothing to a retry.
     let path = &preview.dropped;
+    // A key can be dropped before its first value, so an unknown column is no error. A repeated drop is no typo.
+    if !preview.had_column
+        && let Ok(stream) = runtime.block_on(client.get::<StreamDetails>(&[name]))
+        && stream.pins.iter().all(|pin| pin.path != *path)
+    {
+        client.notes.note(&stream.unknown_column_note(path));
+    }
     if !yes {
         client.notes.note(&format!("old values: {}", preview.old_values));
         for place in &preview.beyond_reach {

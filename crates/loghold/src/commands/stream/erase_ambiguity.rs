@@ -82,18 +82,39 @@ pub(super) fn shadowed_column<'c>(condition: &str, columns: &'c [Column]) -> Opt
 /// NULL although the records have a value. A condition that mentions `_rest`, the column that keeps those values, is
 /// assumed to handle them.
 pub(super) fn columns_with_misfits<'c>(condition: &str, columns: &'c [Column]) -> Vec<&'c Column> {
+    mentioned_columns(condition, columns, "_rest").into_iter().filter(|column| column.misfits > 0).collect()
+}
+
+/// Returns the text columns in `condition` that have converted values, which may be objects or arrays. A condition that
+/// mentions `_exact`, the column that keeps the originals, is assumed to handle them.
+pub(super) fn columns_with_conversions<'c>(condition: &str, columns: &'c [Column]) -> Vec<&'c Column> {
+    let mentioned = mentioned_columns(condition, columns, "_exact").into_iter();
+    mentioned.filter(|column| column.kind == "text" && column.conversions > 0).collect()
+}
+
+/// Returns the columns that `condition` mentions, or none if it mentions the system column `unless`.
+fn mentioned_columns<'c>(condition: &str, columns: &'c [Column], unless: &str) -> Vec<&'c Column> {
     let words = words(condition);
     let mentions = |name: &str| words.iter().any(|word| word.eq_ignore_ascii_case(name));
-    if mentions("_rest") {
+    if mentions(unless) {
         return Vec::new();
     }
-    columns.iter().filter(|column| column.misfits > 0 && mentions(last_segment(&column.name))).collect()
+    columns.iter().filter(|column| mentions(last_segment(&column.name))).collect()
 }
 
 /// Returns an SQL expression that is not NULL in the rows whose value did not match the type of `column`.
 pub(super) fn misfit_expression(column: &Column) -> String {
-    let is_plain = column.path.chars().all(|letter| letter.is_ascii_alphanumeric() || "_.".contains(letter));
-    if is_plain { format!("_rest->'$.{}'", column.path) } else { "_rest".to_owned() }
+    if has_plain_path(column) { format!("_rest->'$.{}'", column.path) } else { "_rest".to_owned() }
+}
+
+/// Returns an SQL expression for the text of a converted value of `column`. If the column's path is no JSON path, the
+/// expression is the object with all of the row's originals.
+pub(super) fn original_expression(column: &Column) -> String {
+    if has_plain_path(column) { format!("(_exact->>'$.{}')", column.path) } else { "_exact".to_owned() }
+}
+
+fn has_plain_path(column: &Column) -> bool {
+    column.path.chars().all(|letter| letter.is_ascii_alphanumeric() || "_.".contains(letter))
 }
 
 /// Returns the condition as `PostgreSQL` and `DuckDB` 2 read it, if that differs. There `~` and `!~` search for a

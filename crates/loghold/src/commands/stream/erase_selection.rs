@@ -131,6 +131,7 @@ pub(super) async fn by_condition(
     }
     let records = select(client, name, condition, "true").await?;
     ensure_no_misfit_selected(client, name, condition, &columns).await?;
+    warn_of_converted_containers(client, name, condition, &columns).await?;
     if let Some(partial) = erase_ambiguity::with_partial_matches(condition)
         && select(client, name, &partial, "true").await? != records
     {
@@ -200,6 +201,30 @@ async fn ensure_no_misfit_selected(
             counted(column.misfits, "value"),
             column.name
         ));
+    }
+    Ok(())
+}
+
+/// Warns if a text column in `condition` has objects or arrays. Their cells are JSON text, so a comparison with a value
+/// inside them is false. Converted numbers and booleans compare as expected.
+async fn warn_of_converted_containers(
+    client: &ApiClient,
+    name: &str,
+    condition: &str,
+    columns: &[Column],
+) -> CommandResult<()> {
+    for column in erase_ambiguity::columns_with_conversions(condition, columns) {
+        let original = erase_ambiguity::original_expression(column);
+        let sql =
+            format!("SELECT _record FROM \"{name}\" WHERE substr({original}, 1, 1) IN ('[', '{{') LIMIT 1");
+        let (_, rows) = query_rows(client, &sql).await.map_err(condition_error)?;
+        if !rows.is_empty() {
+            print_message(&format!(
+                "warning: the condition may miss values of {} inside objects or arrays that were converted to \
+                 text: to search those too, add OR {original} LIKE '%VALUE%'",
+                column.name
+            ));
+        }
     }
     Ok(())
 }

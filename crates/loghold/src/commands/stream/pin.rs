@@ -12,12 +12,20 @@ use crate::commands::log::meter::ProgressMeter;
 use crate::commands::stream::client::ApiClient;
 use crate::commands::stream::report::{StreamDetails, WithJson};
 use crate::commands::stream::show::print_report;
-use crate::process::exit::{CommandResult, Exit};
+use crate::process::exit::{CommandError, CommandResult, Exit};
 use crate::process::runtime::current_thread_runtime;
 use crate::terminal::output::print_object;
 
 /// How often the progress line is updated while the request is pending.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Type names of other systems that the server rejects, each group with the type to use.
+const FOREIGN_TYPES: [(&[&str], &str); 4] = [
+    (&["int", "integer", "smallint", "tinyint", "int2", "int4", "int8", "int32", "int64", "i64"], "long"),
+    (&["float", "real", "float4", "float8", "float32", "float64", "f64", "double precision"], "double"),
+    (&["decimal", "numeric"], "decimal(P,S), such as 'decimal(18,2)'"),
+    (&["datetime"], "time (a timestamp with time zone) or local_time (without one)"),
+];
 
 pub(super) fn run(
     name: &str,
@@ -29,16 +37,35 @@ pub(super) fn run(
     let client = ApiClient::new(server, settings)?;
     let request =
         || client.stream_request(Method::PUT, &[name, "pins"], &[("column", column), ("type", kind)]);
-    let report: WithJson<StreamDetails> =
-        current_thread_runtime()?.block_on(with_progress(&client, client.fetch_json(request)))?;
+    let report: WithJson<StreamDetails> = current_thread_runtime()?
+        .block_on(with_progress(&client, client.fetch_json(request)))
+        .map_err(|failure| with_type_hint(failure, kind))?;
     // Pinning a column's type creates the stream if it does not exist. Point out a stream without records, because its
     // name may be mistyped.
     if report.parsed.next == 1 {
         client.notes.note(&format!(
             "the stream {name} has no records yet, so the pin takes effect with the first one"
         ));
+    } else if !report.parsed.has_column(column) && expects_column(column, kind) {
+        client.notes.note(&report.parsed.unknown_column_note(column));
     }
     print_report(&report, server, settings.format)
+}
+
+/// Returns whether the table should have the column after this pin. `auto` may re-enable a dropped column, which has no
+/// values yet, and parsing `_text` replaces that column.
+fn expects_column(column: &str, kind: &str) -> bool {
+    column != "_text" && !["auto", "dropped"].contains(&kind.to_lowercase().as_str())
+}
+
+fn with_type_hint(failure: CommandError, kind: &str) -> CommandError {
+    let kind = kind.to_lowercase();
+    match FOREIGN_TYPES.iter().find(|(names, _)| names.contains(&kind.as_str())) {
+        Some((_, ours)) if failure.exit == Exit::Usage => {
+            failure.hint(format!("instead of {kind}, use {ours}"))
+        }
+        _ => failure,
+    }
 }
 
 /// Awaits a request that rewrites a table, and shows meanwhile that it is running.

@@ -1,5 +1,6 @@
 //! The parts of the server's stream reports that the commands use. With `-o json`, commands print the full response.
 
+use data_manager::suggestion::nearest;
 use serde::{Deserialize, Serialize, Serializer};
 use serde_json::Value;
 
@@ -34,6 +35,25 @@ pub(super) struct StreamDetails {
     #[serde(default)]
     pub(super) settings: Vec<SettingReport>,
     pub(super) erasing: Option<ErasureStatus>,
+}
+
+impl StreamDetails {
+    /// Returns whether a column has this path or SQL name.
+    pub(super) fn has_column(&self, path: &str) -> bool {
+        let is_same = |other: &str| other.replace('"', "") == path.replace('"', "");
+        self.columns.iter().any(|column| is_same(&column.path) || is_same(&column.name))
+    }
+
+    /// Says that the table has no column `path`, and suggests a similar one. A parent of `path` is never suggested,
+    /// because `path` may be a key inside a JSON column.
+    pub(super) fn unknown_column_note(&self, path: &str) -> String {
+        let is_parent =
+            |other: &str| path.strip_prefix(other).is_some_and(|rest| rest.starts_with(['.', '[']));
+        let paths = self.columns.iter().map(|column| column.path.as_str());
+        let candidates: Vec<&str> = paths.filter(|other| !is_parent(other)).collect();
+        let suggestion = nearest(path, &candidates).map(|similar| format!("; did you mean {similar}?"));
+        format!("the table has no column {path}{}", suggestion.unwrap_or_default())
+    }
 }
 
 /// The progress of a stream's erasures. Each `in_*` field counts the erased records whose data may still be in that

@@ -16,7 +16,7 @@ use crate::reports::settings::SettingReport;
 use crate::terminal::output::{escape_control, print, print_object, print_rows};
 
 pub(super) fn run(name: &str, server: &ServerArguments, settings: &Settings) -> CommandResult<Exit> {
-    let report = current_thread_runtime()?.block_on(ApiClient::new(server, settings)?.get(&[name]))?;
+    let report = current_thread_runtime()?.block_on(ApiClient::new(server, settings)?.get_stream(name))?;
     print_report(&report, server, settings.format)
 }
 
@@ -103,7 +103,7 @@ fn column_remarks(stream: &str, column: &Column, option: &str) -> Vec<String> {
         let first =
             column.first_misfit.map(|record| format!(", first in record {record}")).unwrap_or_default();
         let values = counted(column.misfits, "value");
-        lines.push(format!("misfits: {name} is {kind}, so it left {values} in _rest{first}"));
+        lines.push(format!("misfits: {name} has type {kind}, with {values} of another type in _rest{first}"));
         if kind == "time" && matches!(column.mend.as_deref(), Some("long" | "double")) {
             lines.push("  a number is read as a timestamp only within the years 2001 to 2099".to_owned());
         }

@@ -2,6 +2,7 @@
 
 use std::io::{self, IsTerminal, Write};
 
+use quantity::counted;
 use reqwest::{Method, Response};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
@@ -52,7 +53,8 @@ pub(crate) fn run(arguments: &TailArguments, settings: &Settings) -> CommandResu
 impl Tail<'_> {
     async fn print_all(&mut self) -> CommandResult<Exit> {
         let TailArguments { stream, follow, lines, consumer, .. } = self.arguments;
-        let report::StreamDetails { first, next, consumers, .. } = self.client.get(&[&stream.name]).await?;
+        let report::StreamDetails { row, first, next, consumers, .. } =
+            self.client.get_stream(&stream.name).await?;
         let first = first.unwrap_or(next);
         let lines = lines.unwrap_or(if consumer.is_some() { u64::MAX } else { DEFAULT_LINES });
         let from = next.saturating_sub(lines).max(first);
@@ -80,7 +82,13 @@ impl Tail<'_> {
             let is_complete = self.print_response(response).await?;
             match (follow, is_complete) {
                 (true, _) => tokio::time::sleep(RETRY_DELAY).await,
-                (false, true) => return Ok(Exit::Done),
+                (false, true) => {
+                    // An existing consumer gets no record whenever it has caught up, which needs no explanation.
+                    if self.position.is_none() && next > 1 && lines > 0 && !consumer_exists {
+                        self.note_no_records(row.rows);
+                    }
+                    return Ok(Exit::Done);
+                }
                 (false, false) => {
                     return Err(CommandError::new(
                         Exit::Incomplete,
@@ -89,6 +97,14 @@ impl Tail<'_> {
                 }
             }
         }
+    }
+
+    fn note_no_records(&self, rows: Option<u64>) {
+        let table = rows.map(|rows| format!("; the table has {} for `loghold query`", counted(rows, "row")));
+        self.client.notes.note(&format!(
+            "the log has no record to show, because an erasure or log retention removed the latest records{}",
+            table.unwrap_or_default()
+        ));
     }
 
     /// Prints a streaming response, and returns whether it was complete. The server sends blank lines as keepalives, so

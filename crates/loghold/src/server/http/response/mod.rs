@@ -133,9 +133,9 @@ impl Problem {
         Problem { title, status, code, detail: detail.into(), hint: None, place: None, allow: None }
     }
 
-    /// Returns a 405 error. `methods` lists the allowed methods, joined by "and".
+    /// Returns a 405 error. `methods` lists the allowed methods, separated by commas.
     pub(crate) fn method_not_allowed(methods: &str, detail: String) -> Problem {
-        Problem { allow: Some(methods.replace(" and ", ", ")), ..Problem::new("no_method", detail) }
+        Problem { allow: Some(methods.to_owned()), ..Problem::new("no_method", detail) }
     }
 
     pub(crate) fn hint(self, hint: impl Into<String>) -> Problem {

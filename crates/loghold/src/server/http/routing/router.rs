@@ -164,7 +164,7 @@ fn build_axum_router(routes: Vec<Arc<Route>>, api: &Arc<ApiState>) -> axum::Rout
     };
     let mut axum_router = axum::Router::new().fallback(not_found.clone());
     for (path, routes) in by_path {
-        let methods = routes.iter().map(|route| route.method.as_str()).collect::<Vec<_>>().join(" and ");
+        let methods = routes.iter().map(|route| route.method.as_str()).collect::<Vec<_>>().join(", ");
         let not_allowed = move |request: Request| {
             ready(method_not_allowed(&methods, request.uri().path(), request.method()).to_response())
         };
@@ -201,7 +201,7 @@ fn unsupported_protocol(path: &str) -> Option<&'static str> {
 }
 
 fn method_not_allowed(methods: &str, path: &str, method: &Method) -> Problem {
-    Problem::method_not_allowed(methods, format!("{path} supports {methods}, not {method}"))
+    Problem::method_not_allowed(methods, format!("{path} does not support {method}, only {methods}"))
 }
 
 /// Checks a request's HTTP version. If the request has `LOG_ID_HEADER`, also checks that the directory of the single
