@@ -482,7 +482,7 @@ fn a_note_names_the_cause_of_each_refused_key_and_its_pin() {
     );
     let wanted = [
         format!(
-            "1 value at the top went into _rest, {data}; to give one of these keys a column: loghold stream pin s KEY text"
+            "1 value at the top level went into _rest, {data}; to give one of these keys a column: loghold stream pin s KEY text"
         ),
         format!("1 value of r went into _rest, {data}; {mend}"),
         format!(
