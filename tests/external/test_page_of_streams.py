@@ -56,7 +56,7 @@ def test_the_page_follows_a_stream_and_its_users_text_stays_text(idle: Daemon, b
     idle.ask("/v1/streams/orders/consumers/billing?position=4000", method="PUT")
     page = opened(browser)
     expect(page.locator("#verdict")).to_have_text("Healthy: 5,000 rows in 1 stream")
-    hour = "5,000 records came. The busiest minute had 5,000."
+    hour = "5,000 records received. The busiest minute had 5,000."
     row = row_with(page, "#streams", {"Rows": "5,000", "Consumers": "billing is 1,000 records behind", "Last hour": hour})
     assert row["Unsealed"].startswith("5,000 records, for ")
     assert [section for section in (*NOT_IN_USE, "#first") if page.locator(section).is_visible()] == []

@@ -111,4 +111,4 @@ def test_the_plot_of_the_last_hour_survives_a_restart(idle: Daemon, browser: Bro
     idle.kill()
     idle.serve()
     idle.post("orders", b"{}\n" * 2)
-    expect(opened(browser, "#/streams/orders?tab=overview").locator("#hour p")).to_contain_text("42 records came.")
+    expect(opened(browser, "#/streams/orders?tab=overview").locator("#hour p")).to_contain_text("42 records received.")

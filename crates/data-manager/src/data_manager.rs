@@ -139,8 +139,9 @@ impl DataManagerImpl {
     /// - A location that starts with `SCHEME://` is a URL, and is percent-decoded. Any other location is a path,
     ///   in which every character is literal. To give a size or a digest after `#`, use a `file://` URL.
     /// - A relative path is resolved against the working directory when the chunk is requested.
-    /// - The source must be a regular file, or a symbolic link to one. It is copied, and never modified.
-    /// - If a chunk has only local files and one of them cannot be opened, the download fails without a retry,
+    /// - The source must be a regular file, or a symbolic link to one. It is copied in the background, so keep it
+    ///   unchanged until the chunk is ready. It is never modified.
+    /// - If a chunk has only local files and one of them is missing or not readable, the download fails without a retry,
     ///   and [`DataManagerImpl::wait_chunk`] returns the reason at once. Request the chunk again to retry.
     ///
     /// This is [`DataManagerImpl::open`] with [`Options::local_files`] and [`Network::Private`].

@@ -169,7 +169,9 @@ async fn verify(job: &Job, file: &StagedFile) -> Result<()> {
         let encoding = file.plan(|plan| plan.encoding.clone());
         let sent =
             encoding.map_or(String::new(), |name| format!("; it was sent with Content-Encoding {name:?}"));
-        let why = format!("its {what} digest is {found}, and the descriptor says {wanted}{sent}");
+        let why = format!(
+            "its {what} digest is {found}, but its descriptor or its first download has {wanted}{sent}"
+        );
         Err(file.error(DownloadErrorKind::Damaged, why))
     };
     if let Some(wanted) = spec.sum {

@@ -246,7 +246,8 @@ fn is_given_up(status: &ChunkStatus) -> bool {
 
 fn given_up_error(status: &ChunkStatus) -> Error {
     let reason = status.last_error.as_deref().unwrap_or("its download failed");
-    let message = format!("chunk {} is not available, and will not be retried: {reason}", hex_id(&status.id));
+    let message =
+        format!("chunk {} is not available until you request it again: {reason}", hex_id(&status.id));
     Error::new(ErrorKind::Source, message)
 }
 

@@ -118,6 +118,11 @@ fn open_regular(path: &Path) -> SourceResult<File> {
     // The file is checked before it is opened, because opening a pipe or a device can block or have side
     // effects. It is checked again after that, because the name may refer to another file by then.
     let metadata = std::fs::metadata(path).map_err(|error| failure("opening", &error))?;
+    if metadata.is_dir() {
+        return Err(SourceError::permanent(
+            "this is a directory, not a regular file: list each of its files",
+        ));
+    }
     if !metadata.is_file() {
         return Err(irregular());
     }
@@ -139,10 +144,12 @@ fn path_of(url: &Url) -> SourceResult<PathBuf> {
     if path.as_os_str().as_encoded_bytes().contains(&0) { Err(refused()) } else { Ok(path) }
 }
 
-/// Returns a version made of the length, the time of the last change and the inode.
+/// Returns a version made of the length, mtime, ctime and inode. Only ctime reveals an overwrite that preserves the
+/// length and mtime, as `cp -p` can.
 fn version(metadata: &Metadata) -> Validator {
-    let changed_ns = i128::from(metadata.mtime()) * 1_000_000_000 + i128::from(metadata.mtime_nsec());
-    Validator(format!("\"{:x}-{changed_ns:x}-{:x}\"", metadata.len(), metadata.ino()))
+    let modified_ns = i128::from(metadata.mtime()) * 1_000_000_000 + i128::from(metadata.mtime_nsec());
+    let changed_ns = i128::from(metadata.ctime()) * 1_000_000_000 + i128::from(metadata.ctime_nsec());
+    Validator(format!("\"{:x}-{modified_ns:x}-{changed_ns:x}-{:x}\"", metadata.len(), metadata.ino()))
 }
 
 fn failure(doing: &str, error: &io::Error) -> SourceError {
@@ -151,6 +158,7 @@ fn failure(doing: &str, error: &io::Error) -> SourceError {
         | io::ErrorKind::PermissionDenied
         | io::ErrorKind::NotADirectory
         | io::ErrorKind::IsADirectory
+        | io::ErrorKind::InvalidFilename
         | io::ErrorKind::InvalidInput => SourceErrorKind::Permanent,
         // For instance, a stale handle of a network file system, or too many open files.
         _ => SourceErrorKind::Transient,

@@ -138,8 +138,10 @@ fn a_source_that_is_not_a_regular_file_fails_at_once_and_can_be_requested_again(
     fs::create_dir(at("directory")).unwrap();
     symlink("nowhere", at("dangling")).unwrap();
     assert!(Command::new("mkfifo").arg(at("fifo")).status().unwrap().success());
+    let long = "x".repeat(300);
     let cases = [
         ("missing", "No such file"),
+        (long.as_str(), "too long"),
         ("dangling", "No such file"),
         ("directory", "not a regular file"),
         ("fifo", "not a regular file"),
@@ -170,8 +172,11 @@ fn a_download_that_a_restart_interrupts_never_mixes_two_versions_of_its_source()
     }
     manager.close();
 
+    // Like `cp -p`, this overwrite keeps the inode, the length and the modification time.
+    let modified = fs::metadata(&source).unwrap().modified().unwrap();
     let replacement = bytes_of(2, "file", 8 << 20);
     fs::write(&source, &replacement).unwrap();
+    fs::File::options().write(true).open(&source).unwrap().set_modified(modified).unwrap();
     let manager = DataManagerImpl::local(&data).unwrap();
     assert!(manager.list_chunks().is_empty());
     assert!(download(&manager, 1, text(&source)).unwrap() == replacement);
