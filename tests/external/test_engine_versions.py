@@ -27,8 +27,11 @@ from log_program import LogProgram, framed
 HERE = pathlib.Path(__file__).parent
 LIST = HERE.parents[1] / "xtask/engines.txt"
 NEWEST, OLDER = ([line.split()[0] for line in part.splitlines() if line and not line.startswith("#")] for part in LIST.read_text().split("[older]"))
+# Spark takes longer than all other engines together.
+IN_PROVE = [*OLDER, *(release for release in NEWEST if release.startswith("pyspark"))]
 RELEASES = [
-    pytest.param(release, id=release.replace("==", "-"), marks=[pytest.mark.prove(part="older engines")] * (release in OLDER)) for release in NEWEST + OLDER
+
+    pytest.param(release, id=release.replace("==", "-"), marks=[pytest.mark.prove(part="older engines")] * (release in IN_PROVE)) for release in NEWEST + OLDER
 ]
 # `cargo xtask` installs them here, next to the packages of this process.
 FOLDER = pathlib.Path(sys.prefix).with_name("engines")

@@ -335,7 +335,7 @@ def test_a_standby_with_tls_knows_the_owner_by_its_claim_and_none_opens_a_door_t
     second.join(*HELD, *tokens, *with_certificate(second))
     assert (status(second, "0123456789abcdef"), status(second, "fedcba9876543210")) == (201, 401)
     assert "used --http-token" in third.run("serve", third.place / "data", *third.options(*HELD), code=2).stderr
-    assert "has --tls-cert" in third.run("serve", third.place / "data", *third.options(*HELD, *tokens), code=2).stderr
+    assert "used --tls-cert" in third.run("serve", third.place / "data", *third.options(*HELD, *tokens), code=2).stderr
     third.join(*HELD, *tokens, *with_certificate(third), "--keys", third.file("keys", b"ann:secret"))
     assert "requires no access key" in third.said()
 
