@@ -202,7 +202,11 @@ def test_a_token_is_the_password_and_has_its_scopes_over_tls(idle: Daemon) -> No
 
     assert send("t", {"value": b"1"}, **using(WRITER)) == [0]
     assert send("t", {"value": b"2"}, **using(READER)) == ["TOPIC_AUTHORIZATION_FAILED"]
-    for settings, words in [(using("x" * 32), "not one of the server's tokens"), (using("") | {"security.protocol": "SSL"}, "requires a valid token"), ({}, "requires TLS")]:
+    for settings, words in [
+        (using("x" * 32), "not one of the server's tokens"),
+        (using("") | {"security.protocol": "SSL"}, "requires a valid token"),
+        ({}, "requires TLS"),
+    ]:
         stranger = Producer(BROKER | settings)
         stranger.produce("t", b"3")
         until(lambda words=words: words in said(idle), words)
