@@ -151,6 +151,7 @@ DIFFERENCES = [
             "list_sort(<ints>)": "list_sort($1, 'ASC', 'NULLS FIRST')",
             "list_sort(<texts>)": "list_sort($1, 'ASC', 'NULLS FIRST')",
             "list_sort(list_distinct(<ints>))": "(if(len($1) > list_count($1), [NULL], []) || list_sort(list_distinct($1)))",
+            "array_to_string(<list>, ',')": "if(list_count($1) = 0, '', array_to_string($1, ','))",
         },
     ),
     Difference(

@@ -9,6 +9,7 @@ mod group_estimate;
 mod input_order;
 mod join_filters;
 mod merge_joins;
+mod null_safe_joins;
 mod operator;
 mod shared_percentiles;
 mod sort_limits;
@@ -21,6 +22,7 @@ mod windows;
 use std::sync::Arc;
 
 use datafusion::execution::SessionStateBuilder;
+use datafusion::optimizer::Optimizer;
 use datafusion::physical_optimizer::optimizer::PhysicalOptimizer;
 use datafusion::physical_plan::operator_statistics::StatisticsRegistry;
 use query_wire::MemoryMode;
@@ -31,7 +33,9 @@ pub(crate) use crate::optimizer::input_order::InputOrder;
 /// Registers the optimizer rules for an engine in this mode.
 pub(crate) fn with_rules(builder: SessionStateBuilder, mode: MemoryMode) -> SessionStateBuilder {
     let estimates = StatisticsRegistry::with_providers(vec![Arc::new(group_estimate::GroupEstimate)]);
-    let mut builder = builder.with_statistics_registry(estimates);
+    let mut logical_rules = Optimizer::new().rules;
+    null_safe_joins::wrap_key_extraction(&mut logical_rules);
+    let mut builder = builder.with_statistics_registry(estimates).with_optimizer_rules(logical_rules);
     let mut physical_rules = PhysicalOptimizer::new().rules;
     join_filters::wrap_pushdown(&mut physical_rules);
     physical_rules.insert(0, Arc::new(sort_limits::SeparateSortLimits));
