@@ -23,6 +23,7 @@ pub(crate) mod rm;
 pub(crate) mod scan;
 pub(crate) mod selection;
 pub(crate) mod status;
+pub(crate) mod store_dir;
 pub(crate) mod verify;
 pub(crate) mod wait;
 pub(crate) mod why;

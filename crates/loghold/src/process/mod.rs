@@ -10,4 +10,3 @@ pub(crate) mod secrets;
 pub(crate) mod size_limit;
 pub(crate) mod stop;
 pub(crate) mod stop_signal;
-pub(crate) mod store_dir;

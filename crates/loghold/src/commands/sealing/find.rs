@@ -11,9 +11,9 @@ use serde::Serialize;
 use crate::args::sealing::FindArguments;
 use crate::args::settings::Settings;
 use crate::commands::sealing::{open_source_log, open_store_to_read, split_positionals};
+use crate::operations::store_dir::ensure_store_exists;
 use crate::plans::file::read_plan;
 use crate::process::exit::{CommandError, CommandResult, Exit};
-use crate::process::store_dir::ensure_store_exists;
 use crate::terminal::output::print_rows;
 use crate::text::block_range::parse_block;
 

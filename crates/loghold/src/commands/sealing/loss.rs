@@ -7,8 +7,8 @@ use serde::Serialize;
 
 use crate::args::settings::Settings;
 use crate::commands::sealing::note_if_no_table;
+use crate::operations::store_dir::ensure_store_exists;
 use crate::process::exit::{CommandError, CommandResult, Exit};
-use crate::process::store_dir::ensure_store_exists;
 use crate::reports::loss::LossReport;
 use crate::terminal::output::print_object;
 

@@ -5,6 +5,7 @@
 use std::path::{Path, PathBuf};
 
 use chunk_store::missing_dir;
+use data_manager::suggestion::nearest;
 use host::{Disk, Kind};
 use streams::{Identity, NodeConfig};
 use url::Url;
@@ -12,7 +13,6 @@ use url::Url;
 use crate::args::settings::STREAMS_MARKER_FILE;
 use crate::process::exit::{CommandError, CommandResult, Exit};
 use crate::process::secrets::redact_urls;
-use data_manager::suggestion::nearest;
 
 /// Fails if the store is a directory that does not exist, or is a server's data directory.
 pub(crate) fn ensure_store_exists(store: &str) -> CommandResult<()> {
