@@ -81,6 +81,14 @@ RULES = {
             SELECT ok, median(<number#1>) FILTER (WHERE <bool#2>), median(<number#1>), quantile_cont(<number#1>, 1) FILTER (WHERE <bool#2>) FROM t GROUP BY 1
         """),
     ),
+    "top-k sorts without a dynamic filter": Rule(
+        "^(?!.*DynamicFilter).*TopK",
+        lines("""
+            SELECT x, n, id FROM v ORDER BY x + n DESC, n, id LIMIT 5
+            SELECT <tied#1>, id FROM v ORDER BY <tied#1> IS NULL OR id % 7 = n, <tied#1> <direction>, id LIMIT 5
+            SELECT id, n FROM (SELECT id, - id AS n, n AS m FROM <source>) q ORDER BY n * 2 + m <direction>, m, id LIMIT 3
+        """),
+    ),
     "joins without a dynamic filter": Rule(
         "^(?!.*DynamicFilter).*HashJoinExec",
         lines("""

@@ -2,12 +2,12 @@
 
 mod cached_exprs;
 mod distinct_counts;
+mod dynamic_filters;
 mod few_groups;
 mod field_pushdown;
 mod first_last;
 mod group_estimate;
 mod input_order;
-mod join_filters;
 mod merge_joins;
 mod null_safe_joins;
 mod operator;
@@ -37,7 +37,7 @@ pub(crate) fn with_rules(builder: SessionStateBuilder, mode: MemoryMode) -> Sess
     null_safe_joins::wrap_key_extraction(&mut logical_rules);
     let mut builder = builder.with_statistics_registry(estimates).with_optimizer_rules(logical_rules);
     let mut physical_rules = PhysicalOptimizer::new().rules;
-    join_filters::wrap_pushdown(&mut physical_rules);
+    dynamic_filters::wrap_pushdown(&mut physical_rules);
     physical_rules.insert(0, Arc::new(sort_limits::SeparateSortLimits));
     if mode == MemoryMode::LowMemory {
         builder = builder.with_optimizer_rule(Arc::new(distinct_counts::DistinctCountsBySorting));

@@ -1,8 +1,8 @@
-//! The optimizer rules that save work without changing a result: for timestamps in UTC, percentiles and joins.
+//! The optimizer rules that save work without changing a result: for timestamps in UTC, percentiles, joins and sorts.
 
 use serde_json::json;
 
-use crate::harness::{TestServer, assert_contains};
+use crate::harness::{SEAL_AT_ONCE, TestServer, assert_contains};
 
 fn plan(server: &TestServer, sql: &str) -> String {
     server.rows(&format!("EXPLAIN {sql}")).to_string()
@@ -73,6 +73,21 @@ fn only_a_selective_join_filters_its_scan() {
             "SELECT count(low) AS n FROM (SELECT n, min(_record) AS low FROM t {condition} GROUP BY 1) JOIN t USING (n)"
         );
         assert_eq!(server.rows(&sql), json!([{"n": count}]));
+        assert_eq!(plan(&server, &sql).contains("DynamicFilter"), has_filter, "{sql}");
+    }
+}
+
+#[test]
+fn a_top_k_sort_filters_its_scan_unless_one_key_contains_another() {
+    let server = TestServer::start(SEAL_AT_ONCE);
+    for id in 1..=8 {
+        server.append("t", &json!({"id": id, "n": 10 * id}).to_string());
+        server.wait_sealed();
+    }
+    // A filter that took the stored `n` for the negated one would reject the later chunks.
+    for (keys, has_filter) in [("n, id", true), ("n + id", true), ("n + id, id", false)] {
+        let sql = format!("SELECT id, n FROM (SELECT id, -n AS n FROM t) ORDER BY {keys} LIMIT 1");
+        assert_eq!(server.rows(&sql), json!([{"id": 8, "n": -80}]), "{sql}");
         assert_eq!(plan(&server, &sql).contains("DynamicFilter"), has_filter, "{sql}");
     }
 }

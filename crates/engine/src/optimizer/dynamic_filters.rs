@@ -1,5 +1,11 @@
-//! Omits the dynamic filters of hash joins if they are unlikely to reject rows. Such a filter looks up each row of the
-//! probe side in the hash table while scanning it, which the join then does again.
+//! Decides which dynamic filters are pushed into scans.
+//!
+//! The filter of a hash join is omitted if it is unlikely to reject rows. It looks up each row of the probe side in the
+//! hash table while scanning it, which the join then does again.
+//!
+//! The filter of a top-k sort is omitted if one key contains another, as in `ORDER BY a + b, b`. `DataFusion` translates
+//! the keys to the scan's columns from the leaves up. After it has replaced `b`, it no longer recognizes `a + b`, and `a`
+//! would refer to another column. The keys of a join are always plain columns.
 
 use std::sync::Arc;
 
@@ -11,6 +17,7 @@ use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::aggregates::AggregateExec;
 use datafusion::physical_plan::execution_plan::CardinalityEffect;
 use datafusion::physical_plan::joins::HashJoinExec;
+use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::{ExecutionPlan, StatisticsArgs, StatisticsContext};
 
 /// The name of `DataFusion`'s rule that pushes dynamic filters into scans.
@@ -18,17 +25,17 @@ const PUSHDOWN_RULE: &str = "FilterPushdown(Post)";
 
 type Rule = Arc<dyn PhysicalOptimizerRule + Send + Sync>;
 
-/// Wraps `DataFusion`'s rule, whose setting applies to all joins of a plan.
+/// Wraps `DataFusion`'s rule, whose setting applies to all joins or sorts of a plan.
 #[derive(Debug)]
-struct SelectiveJoinFilters(Rule);
+struct SelectDynamicFilters(Rule);
 
 pub(super) fn wrap_pushdown(rules: &mut [Rule]) {
     for rule in rules.iter_mut().filter(|rule| rule.name() == PUSHDOWN_RULE) {
-        *rule = Arc::new(SelectiveJoinFilters(Arc::clone(rule)));
+        *rule = Arc::new(SelectDynamicFilters(Arc::clone(rule)));
     }
 }
 
-impl PhysicalOptimizerRule for SelectiveJoinFilters {
+impl PhysicalOptimizerRule for SelectDynamicFilters {
     fn name(&self) -> &'static str {
         PUSHDOWN_RULE
     }
@@ -45,8 +52,23 @@ impl PhysicalOptimizerRule for SelectiveJoinFilters {
         let mut config = config.clone();
         config.optimizer.enable_join_dynamic_filter_pushdown &=
             plan.exists(|node| Ok(node.downcast_ref::<HashJoinExec>().is_some_and(may_be_selective)))?;
+        config.optimizer.enable_topk_dynamic_filter_pushdown &= !plan
+            .exists(|node| node.downcast_ref::<SortExec>().map_or(Ok(false), is_top_k_with_nested_keys))?;
         self.0.optimize(plan, &config)
     }
+}
+
+fn is_top_k_with_nested_keys(sort: &SortExec) -> Result<bool> {
+    if sort.fetch().is_none() {
+        return Ok(false);
+    }
+    let keys = sort.expr();
+    for operand in keys.iter().flat_map(|key| key.expr.children()) {
+        if operand.exists(|part| Ok(keys.iter().any(|key| key.expr.eq(part))))? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Sides that scan the same number of rows are almost always a table and a summary of it, which has all its keys.
