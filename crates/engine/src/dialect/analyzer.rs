@@ -23,7 +23,7 @@ use datafusion::logical_expr::{
     cast, lit, when,
 };
 use datafusion::optimizer::AnalyzerRule;
-use engine_rows::{is_string, query_error, sql_type_name};
+use engine_rows::{arg_extreme_functions, is_string, query_error, sql_type_name};
 
 use crate::dialect::comparisons::{Operand, common_nested_type, nested_order};
 use crate::dialect::frames::{rewrite_frame, with_wide_range_keys};
@@ -392,6 +392,18 @@ impl Rewriter {
     }
 
     fn rewrite_window(&self, call: &mut WindowFunction) -> Result<()> {
+        // Intervals are compared by their keys, but the result must keep its months.
+        if let (name @ ("min" | "max"), [value]) = (call.fun.name(), call.params.args.as_slice())
+            && self.has_type(value, &INTERVAL)
+        {
+            if value.is_volatile() {
+                return Err(volatile_operand_error(&format!("{name} of intervals")));
+            }
+            let [arg_max, arg_min] = arg_extreme_functions();
+            call.fun = Arc::new(if name == "max" { arg_max } else { arg_min }).into();
+            call.params.args.push(value.clone().unalias());
+            call.params.distinct = false;
+        }
         if let ("min" | "max", [key]) | ("arg_min" | "arg_max", [_, key]) =
             (call.fun.name(), call.params.args.as_mut_slice())
         {
