@@ -71,7 +71,9 @@ def with_own_percentiles(phrase: Phrase) -> Phrase:
         fraction, rest = float(call[1] or 0.5), call[2] or ""
         mirrored = f"quantile_cont(- <number#1>, {1 - fraction}){rest}"
         rounded = f"CAST(CASE WHEN {call[0]} >= 0 THEN {call[0]} ELSE - {mirrored} END AS DECIMAL(38, 15))"
-        exact = f"quantile_cont(CAST(<number#1> AS DECIMAL(38, 15)), {fraction}){rest}"
+        # DuckDB interpolates with doubles. Between two integers, the exact result has no more places than the fraction.
+        places = len(str(fraction).partition(".")[2])
+        exact = f"round(quantile_cont(CAST(<number#1> AS DECIMAL(38, 15)), {fraction}){rest}, {places})"
         return f"if(typeof({call[0]}) LIKE '%,0)', {exact}, {rounded})"
 
     template, parts = phrase.template, phrase.parts
@@ -100,6 +102,7 @@ DIFFERENCES = [
             "CAST(<number> AS DECIMAL)": "CAST($1 AS DECIMAL(38, 10))",
             "(<decimal> * <decimal>)": "(($1 + 0::DECIMAL(19, 0)) * $2)",
             "sign(<int>)": "sign($1)::DOUBLE",
+            "time_bucket(<days>, <date>)": "time_bucket($1, $2)::TIMESTAMP",
             "trunc(<decimal>)": "(trunc($1) + ($1 - $1))",
         },
         with_whole_fractions,
