@@ -25,6 +25,7 @@ pub(crate) fn restrict_process(memory: u64, mode: MemoryMode) -> io::Result<()> 
     let _best_effort = setrlimit(Resource::Nofile, Rlimit { current: files, maximum: files });
     // The priority, the OOM score and Landlock are best-effort hardening. Some sandboxes and older kernels reject them.
     let _best_effort = setpriority_process(None, NICE);
+    let _best_effort = host::request_long_slice();
     if let Ok(file) = rustix::fs::open("/proc/self/oom_score_adj", OFlags::WRONLY, Mode::empty()) {
         let _best_effort = rustix::io::write(file, b"1000");
     }

@@ -9,7 +9,7 @@
 //! | [`locked`] | a mutex that a panic of another thread does not make useless |
 //! | [`Map`], [`Watch`] | a file's bytes without a system call each; a wake-up when another process writes a file |
 //! | [`Sendable`], [`send_file`], [`send_parts`] | a file's bytes on their way to a socket, without a copy |
-//! | [`Scheduling`] | how soon a thread runs while all cores are busy |
+//! | [`Scheduling`], [`request_long_slice`] | how soon a thread runs while all cores are busy |
 //! | [`allow_handles`], [`spare_handles`], [`expect_handles`], [`expect_threads`] | whether the process may open some more files, and have more threads |
 //! | [`memory_limits`], [`tune_allocator`] | how much memory the process may have, and how much freed memory it keeps |
 //! | [`OwnNames`] | tells a program's files from foreign ones |
@@ -50,7 +50,7 @@ pub use own_names::OwnNames;
 pub use private::{make_private, restrict_like};
 pub use publish::is_unpublished;
 pub use real::is_of_stranger;
-pub use scheduling::Scheduling;
+pub use scheduling::{Scheduling, request_long_slice};
 pub use sendfile::{Sendable, is_sendable, send_file, send_parts};
 pub use size_limit::{file_bytes_max, survive_size_limit};
 pub use watch::Watch;

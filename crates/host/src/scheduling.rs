@@ -62,6 +62,21 @@ impl Scheduling {
     }
 }
 
+/// Gives the calling thread, and the threads that it starts later, a longer time slice than the default. An ordinary
+/// thread that wakes up can then preempt them at once, because Linux prefers the shorter slice. Their share of the cores
+/// stays the same. Linux before 6.12 ignores this.
+///
+/// # Errors
+/// If a sandbox forbids the system calls.
+pub fn request_long_slice() -> io::Result<()> {
+    let mut attributes = Attributes { runtime: LONG_SLICE_NANOSECONDS, ..attributes()? };
+    call(libc::SYS_sched_setattr, &mut attributes, 0)
+}
+
+/// Just above Linux's default, which grows with the number of cores up to 3 ms. Threads with this slice wait about as
+/// long for each other.
+const LONG_SLICE_NANOSECONDS: u64 = 4_000_000;
+
 /// How long a thread with a short slice runs without interruption: the shortest time that Linux accepts.
 const SLICE_NANOSECONDS: u64 = 100_000;
 
@@ -223,6 +238,18 @@ mod tests {
             assert!(child.policy == SCHED_OTHER && [0, before.nice].contains(&child.nice), "{}", child.nice);
             assert_ne!(child.runtime, SLICE_NANOSECONDS);
         }
+    }
+
+    #[test]
+    fn a_long_slice_is_inherited_and_keeps_the_priority() {
+        let (before, child) = in_a_thread(|| {
+            let before = attributes().unwrap();
+            request_long_slice().unwrap();
+            (before, in_a_thread(|| attributes().unwrap()))
+        });
+        assert_eq!((child.policy, child.nice), (before.policy, before.nice));
+        // A kernel that ignores the request reports no slice.
+        assert_eq!(child.runtime, if before.runtime == 0 { 0 } else { LONG_SLICE_NANOSECONDS });
     }
 
     #[test]

@@ -33,7 +33,7 @@ const CRATES: &[Crate] = &[
     Crate { name: "query-wire", uses: &[], uses_in_tests: &[] },
     Crate { name: "postgres-wire", uses: &["query-wire"], uses_in_tests: &[] },
     Crate { name: "engine-rows", uses: &["query-wire"], uses_in_tests: &[] },
-    Crate { name: "engine", uses: &["engine-rows", "query-wire"], uses_in_tests: &[] },
+    Crate { name: "engine", uses: &["engine-rows", "host", "query-wire"], uses_in_tests: &[] },
     Crate { name: "quantity", uses: &[], uses_in_tests: &[] },
     Crate { name: "object-cache", uses: &["buckets", "host"], uses_in_tests: &[] },
     Crate { name: "http-server", uses: &["host"], uses_in_tests: &[] },

@@ -1,7 +1,7 @@
 //! Uses CPU affinity to keep one core free of queries while streams are being written.
 //!
-//! The lowest scheduling priority is not enough: Linux lets a scheduled thread run until the next tick, up to 4 ms
-//! later. Also, once the engines have used up a cgroup CPU quota, the server is throttled too.
+//! The lowest scheduling priority is not enough: Linux before 6.12 lets a scheduled thread run until the next tick, up
+//! to 4 ms later. Also, once the engines have used up a cgroup CPU quota, the server is throttled too.
 
 use std::ops::Range;
 use std::time::Duration;
