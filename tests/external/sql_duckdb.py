@@ -74,7 +74,7 @@ def with_own_percentiles(phrase: Phrase) -> Phrase:
         # DuckDB interpolates with doubles. Between two integers, the exact result has no more places than the fraction.
         places = len(str(fraction).partition(".")[2])
         exact = f"round(quantile_cont(CAST(<number#1> AS DECIMAL(38, 15)), {fraction}){rest}, {places})"
-        return f"if(typeof({call[0]}) LIKE '%,0)', {exact}, {rounded})"
+        return f"if(typeof({call[0]}) LIKE '%,0)', CAST({exact} AS DECIMAL(38, 15)), {rounded})"
 
     template, parts = phrase.template, phrase.parts
     if template.startswith("<statistic>") and parts[0].template.startswith(("median", "quantile_cont")):
