@@ -81,7 +81,7 @@ fn only_a_selective_join_filters_its_scan() {
 fn a_top_k_sort_filters_its_scan_unless_one_key_contains_another() {
     let server = TestServer::start(SEAL_AT_ONCE);
     for id in 1..=8 {
-        server.append("t", &json!({"id": id, "n": 10 * id}).to_string());
+        server.append("t", json!({"id": id, "n": 10 * id}).to_string());
         server.wait_sealed();
     }
     // A filter that took the stored `n` for the negated one would reject the later chunks.
