@@ -19,6 +19,7 @@ from sql_grammar import GRAMMAR
 RFC_3339 = r"strftime($1, '%Y-%m-%dT%H:%M:%S') || regexp_replace(strftime($1, '.%f'), '\.000000$|000$', '')"
 # Arrow pads no exponent, and has none above -6.
 ARROW_EXPONENT = r"regexp_replace(regexp_replace(CAST($1 AS VARCHAR), 'e\+?(-?)0*', 'e\1'), '(\d)\.?(\d*)e-5$', '0.0000\1\2')"
+PARSED_TIMESTAMP = "strptime(strftime(<local>, '%d.%m.%Y %H:%M'), '%d.%m.%Y %H:%M')"
 
 EXPONENT_LITERAL = re.compile(r"\(?(-?[\d.]+e\d+)\)?")
 # The last two parts of these templates are their operands.
@@ -122,7 +123,7 @@ DIFFERENCES = [
         "casts to strings",
         "SELECT TIMESTAMP '2026-03-02 09:30:00'::VARCHAR",
         {
-            "CAST(<local> AS VARCHAR)": f"({RFC_3339})",
+            "CAST(<local> AS VARCHAR)": f"({RFC_3339} || if(typeof($1) = 'TIMESTAMP WITH TIME ZONE', 'Z', ''))",
             "CAST(<instant> AS VARCHAR)": f"({RFC_3339} || 'Z')",
             "CAST(<double> AS VARCHAR)": f"regexp_replace({ARROW_EXPONENT}, '-?nan', 'NaN')",
         },
@@ -167,7 +168,11 @@ DIFFERENCES = [
     ),
     Difference("Unicode", "SELECT upper('ß')", {"upper(<text>)": "upper(replace($1, 'ß', 'ss'))"}),
     Difference("`~` and `!~`", "SELECT 'ab' ~ 'a'"),
-    Difference("`strftime` and `strptime`", "SELECT strftime(TIMESTAMP '2026-03-02 09:30:00.5', '%f')", {"'%S.%f'": "'%S.%n'"}),
+    Difference(
+        "`strftime` and `strptime`",
+        "SELECT strftime(TIMESTAMP '2026-03-02 09:30:00.5', '%f')",
+        {"'%S.%f'": "'%S.%n'", PARSED_TIMESTAMP: f"{PARSED_TIMESTAMP.replace('<local>', '$1')}::TIMESTAMPTZ"},
+    ),
     Difference("`epoch_ms`", "SELECT epoch_ms(TIMESTAMP '2026-03-02 09:30:00.0009')", {"epoch_ms(<moment>)": "(epoch_us($1) // 1000)"}),
     Difference(
         "`greatest` and `least` of intervals",

@@ -178,6 +178,9 @@ impl Rewriter {
             *input = round(vec![expr]);
         } else if let Some(rounded) = round_to_precision(&expr, &from, to, is_try_cast) {
             *input = rounded;
+        } else if *to == DataType::Boolean && (from.is_integer() || from.is_floating()) {
+            // `DataFusion` prunes files by casting their bounds, but both -1 and 1 are true, and the 0 between them is not.
+            *input = expr.not_eq(lit(ScalarValue::new_zero(&from)?));
         } else if *to == INTERVAL && is_string(&from) {
             *input = if is_try_cast { try_parse_interval(expr) } else { parse_interval(expr) };
         } else if let DataType::List(element) = to
