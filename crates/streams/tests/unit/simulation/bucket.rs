@@ -14,6 +14,8 @@ type Objects = BTreeMap<String, Bytes>;
 #[derive(Debug, Default)]
 pub(super) struct Bucket {
     pub(super) objects: Mutex<Objects>,
+    /// Whether uploads to the journal fail, while all other requests succeed.
+    pub(super) is_journal_withheld: Mutex<bool>,
     /// Writes that have timed out for their senders, but are still in flight.
     delayed: Mutex<Vec<Write>>,
 }
@@ -93,6 +95,12 @@ impl BucketClient {
     }
 
     fn write(&self, write: Write) -> Result<Created, Error> {
+        if let Write::Put(name, _) | Write::PutNew(name, _) = &write
+            && name.starts_with("_journal/")
+            && *locked(&self.bucket.is_journal_withheld)
+        {
+            return Err(timeout_error());
+        }
         match self.next_fault() {
             None => return Ok(self.bucket.apply(write)),
             Some(Fault::ResponseLost) => _ = self.bucket.apply(write),

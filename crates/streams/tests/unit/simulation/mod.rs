@@ -7,6 +7,7 @@ mod machine;
 mod model;
 mod operator;
 mod power_cuts;
+mod recovery;
 mod requests;
 mod run;
 mod server;

@@ -1,4 +1,4 @@
-//! `SimServer`: a simulated server with a journal and `--ack bucket`.
+//! `SimServer`: a simulated server whose store is a bucket. By default it has a journal and `--ack bucket`.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
@@ -30,6 +30,8 @@ pub(super) struct Command {
     pub(super) if_claimed: IfClaimed,
     /// How the server starts after it has stood by.
     pub(super) after_failover: IfClaimed,
+    /// `None` for a server without a journal.
+    pub(super) ack: Option<Ack>,
 }
 
 pub(super) fn client_of(bucket: &Arc<Bucket>) -> Arc<BucketClient> {
@@ -43,7 +45,14 @@ pub(super) fn store_of(client: &Arc<BucketClient>) -> Store {
 impl Command {
     pub(super) fn new(client: Arc<BucketClient>, disk: &SimDisk) -> Command {
         let (if_claimed, after_failover) = (IfClaimed::Fail, IfClaimed::Fail);
-        Command { client, disk: disk.clone(), folder: PathBuf::new(), if_claimed, after_failover }
+        Command {
+            client,
+            disk: disk.clone(),
+            folder: PathBuf::new(),
+            if_claimed,
+            after_failover,
+            ack: Some(Ack::Bucket),
+        }
     }
 
     pub(super) fn open_dir(&self) -> Result<StreamsDir, Error> {
@@ -61,7 +70,11 @@ impl Command {
             if_claimed: self.if_claimed,
             machine: "simulated".to_owned(),
             endpoints: None,
-            journal: Some(JournalSettings { ack: Ack::Bucket, round_interval: Duration::ZERO, transfers: 0 }),
+            journal: self.ack.map(|ack| JournalSettings {
+                ack,
+                round_interval: Duration::ZERO,
+                transfers: 0,
+            }),
         }
     }
 

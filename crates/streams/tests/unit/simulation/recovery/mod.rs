@@ -1,0 +1,55 @@
+//! Simulation of recoveries that join two histories of one stream: machines are lost with unreplicated records, their
+//! directories return, and backups without tables are restored. A model checks log and table after every step.
+//!
+//! To narrow a failure down, skip operations by name: `LOGHOLD_WITHOUT=Erase,Restore`.
+
+mod clients;
+mod model;
+mod readers;
+mod run;
+mod starts;
+mod view;
+
+use host::sim::repetitions;
+
+use super::seeds;
+use crate::Ack;
+
+const NAME: &str = "orders";
+
+/// What stays the same during a run.
+#[derive(Clone, Copy, Debug)]
+struct Setup {
+    /// `None` for a store without a journal.
+    ack: Option<Ack>,
+    partitions: u32,
+    is_compacted: bool,
+}
+
+impl Setup {
+    fn has_journal(self) -> bool {
+        self.ack.is_some()
+    }
+}
+
+#[test]
+fn with_a_lagging_journal_no_recovery_loses_doubles_or_revives_a_record() {
+    simulate(Some(Ack::Disk));
+}
+
+#[test]
+fn without_a_journal_no_recovery_loses_doubles_or_revives_a_record() {
+    simulate(None);
+}
+
+fn simulate(ack: Option<Ack>) {
+    for seed in seeds(repetitions(12, 300)) {
+        println!("LOGHOLD_SEED={seed}");
+        let setup = Setup {
+            ack,
+            partitions: if seed.is_multiple_of(2) { 1 } else { 3 },
+            is_compacted: seed % 3 == 2,
+        };
+        run::Run::new(seed, setup).run(60);
+    }
+}
