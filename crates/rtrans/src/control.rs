@@ -112,14 +112,25 @@ impl LogState {
             Control::SourcesInDoubt { first, last } => self.sources.doubt(*first, *last),
             Control::Fork(fork) => {
                 if fork.is_rollback && !self.timelines.has(fork.timeline) {
-                    self.keys.roll_back(fork.after);
-                    self.sources.roll_back(fork.after);
+                    self.roll_back(fork.after);
                 }
                 self.timelines.note(*fork);
                 for position in self.positions.values_mut() {
                     *position = position.rebased(&self.timelines);
                 }
             }
+        }
+    }
+
+    /// Forgets what is known about the ids after `after`, because other records will get them.
+    fn roll_back(&mut self, after: u64) {
+        self.keys.roll_back(after);
+        self.sources.roll_back(after);
+        self.first = self.first.min(after.saturating_add(1));
+        self.finalized = self.finalized.min(after);
+        self.lost.retain(|(first, last)| *first <= after || *last <= after);
+        for (_, last) in &mut self.lost {
+            *last = after.min(*last);
         }
     }
 

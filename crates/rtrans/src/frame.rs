@@ -173,6 +173,8 @@ pub(crate) struct Outgoing {
     pub(crate) controls: Vec<Control>,
     /// Microseconds since 1970.
     pub(crate) appended_at: u64,
+    /// The time that copied records keep, instead of the clock's.
+    pub(crate) original_time: Option<u64>,
     /// Bytes of all frames.
     pub(crate) pushed: usize,
 }

@@ -471,7 +471,11 @@ impl Log {
         Ok(Entry { records, controls, level: level.max(Level::Os), ..Entry::default() })
     }
 
-    fn entry_of<'a>(&self, batch: &'a Batch<'a>, controls: &'a [Control]) -> Result<Entry<'a>, Error> {
+    pub(crate) fn entry_of<'a>(
+        &self,
+        batch: &'a Batch<'a>,
+        controls: &'a [Control],
+    ) -> Result<Entry<'a>, Error> {
         let level = batch.level.unwrap_or(self.inner.commit.options.level);
         let entry = self.entry(&batch.records, controls, level)?;
         Ok(Entry { expect_last: batch.expect_last, epoch: batch.epoch, ..entry })

@@ -6,6 +6,7 @@ pub(crate) mod cut;
 mod erasure;
 mod gaps;
 pub(crate) mod import;
+mod joining;
 pub(crate) mod repair;
 pub(crate) mod retention;
 mod source_notes;

@@ -158,7 +158,7 @@ pub(crate) fn make_dir(disk: &Disk) -> Result<(), Error> {
     disk.sync_dir(Path::new("")).map_err(|error| Error::from(error).unclean())
 }
 
-fn path_of(name: &ConsumerName) -> PathBuf {
+pub(crate) fn path_of(name: &ConsumerName) -> PathBuf {
     Path::new(TRANSID).join(name.as_str())
 }
 

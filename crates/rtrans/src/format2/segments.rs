@@ -15,6 +15,8 @@ use super::batch::HOLE;
 use super::index_file::BatchEntry;
 use super::segment::{Segment, data_path};
 use super::segment_head::SegmentHead;
+use crate::append_key::KeyedAppend;
+use crate::control::Control;
 use crate::error::{Corruption, Error};
 use crate::parameters::Parameters;
 use crate::record::{Peeked, Record, RecordBatch, Selected};
@@ -181,6 +183,33 @@ impl SegmentSet {
     /// Marks the records before `first` as trimmed.
     pub(crate) fn trim(&self, first: u64) {
         self.first.fetch_max(first, Ordering::AcqRel);
+    }
+
+    /// Takes back the trim of the ids from `first` on, after a rollback to there.
+    pub(crate) fn untrim(&self, first: u64) {
+        self.first.fetch_min(first, Ordering::AcqRel);
+    }
+
+    /// Returns the keyed appends that the files of these records mention, except those that were rolled back.
+    pub(crate) fn keyed_appends(&self, mut ids: Range<u64>) -> Result<Vec<KeyedAppend>, Error> {
+        let mut appends = Vec::new();
+        while !ids.is_empty() {
+            let line = self.line.load();
+            let (segment, end) = self.segment_of(&line, ids.start)?;
+            let mut walk = segment.walk();
+            while let Some(batch) = walk.next_batch()? {
+                for control in batch.controls {
+                    if let Control::Keyed(append) = control
+                        && append.first.get().saturating_add(append.count.into()) <= end
+                    {
+                        appends.push(append);
+                    }
+                }
+            }
+            segment.release();
+            ids.start = end;
+        }
+        Ok(appends)
     }
 
     /// Adds a new file at the end. It replaces the records of earlier files from its own first record on.

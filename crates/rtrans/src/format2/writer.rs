@@ -347,6 +347,36 @@ impl Writer {
             return Err(error);
         }
         self.sync().map_err(Error::unclean)?;
+        self.segments.untrim(after.saturating_add(1));
+        self.publish();
+        Ok(())
+    }
+
+    /// Continues at the record `next`, durably. The commit point is the sync of a new data file that begins there.
+    pub(crate) fn skip_to(&mut self, next: u64, timeline: u64) -> Result<(), Error> {
+        let first = self.at.next;
+        if next <= first {
+            return Ok(());
+        }
+        self.sync().map_err(Error::unclean)?;
+        let before = self.state.clone();
+        self.state.apply(&Control::Fork(Fork {
+            timeline,
+            after: first.saturating_sub(1),
+            is_rollback: false,
+        }));
+        if self.state.first >= first {
+            self.state.apply(&Control::First(next));
+        } else {
+            self.state.apply(&Control::Lost { first, last: next.saturating_sub(1) });
+        }
+        if let Err(error) = self.rotate(next, 0) {
+            self.state = before;
+            return Err(error);
+        }
+        self.sync().map_err(Error::unclean)?;
+        self.has_timeline = false;
+        self.drop_before(self.state.first);
         self.publish();
         Ok(())
     }
@@ -458,7 +488,7 @@ impl Writer {
         let durable_upto = self.durable_seq();
         let Some(active) = &mut self.active else { return Err(Error::Closed) };
         self.time = next_time(self.time, micros_of(self.clock.wall()));
-        outgoing.appended_at = self.time;
+        outgoing.appended_at = outgoing.original_time.unwrap_or(self.time);
         let SegmentHead { generation, codec, .. } = active.segment.head;
         let codec = Codec::from_number(codec).unwrap_or_default();
         let batch = batch::encode(outgoing, Stamp { generation, seq: self.at.seq, durable_upto, codec });

@@ -124,7 +124,7 @@ impl Reader {
     }
 }
 
-fn files_of(log: &Reader) -> Result<&SegmentSet, Error> {
+pub(super) fn files_of(log: &Reader) -> Result<&SegmentSet, Error> {
     match &log.segments {
         Segments::Format2(set) => Ok(set),
         Segments::Format1(_) => Err(Error::Unsupported {

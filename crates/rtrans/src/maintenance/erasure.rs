@@ -26,7 +26,7 @@ impl Log {
     /// # Errors
     /// [`Error::Unsupported`] in format 1, and those of [`Log::append`].
     pub fn end_file_of(&self, id: TransId) -> Result<TransId, Error> {
-        let first = self.inner.commit.with_store(|store| files_of(store)?.end_file_of(id.get()))?;
+        let first = self.inner.commit.with_store(|store| writer_of(store)?.end_file_of(id.get()))?;
         Ok(TransId::new(first).unwrap_or(TransId::FIRST))
     }
 
@@ -35,7 +35,7 @@ impl Log {
     /// # Errors
     /// [`Error::Unsupported`] in format 1, and that of [`Log::failure`].
     pub fn file_end_of(&self, id: TransId) -> Result<TransId, Error> {
-        let first = self.inner.commit.with_store(|store| Ok(files_of(store)?.file_end_of(id.get())))?;
+        let first = self.inner.commit.with_store(|store| Ok(writer_of(store)?.file_end_of(id.get())))?;
         Ok(TransId::new(first).unwrap_or(TransId::FIRST))
     }
 
@@ -45,11 +45,11 @@ impl Log {
     /// # Errors
     /// [`Error::Unsupported`] in format 1, and those of the disk.
     pub fn remove_freed_files(&self) -> Result<(), Error> {
-        self.inner.commit.with_store(|store| files_of(store)?.remove_freed_files())
+        self.inner.commit.with_store(|store| writer_of(store)?.remove_freed_files())
     }
 }
 
-fn files_of(store: &mut Store) -> Result<&mut Writer, Error> {
+pub(super) fn writer_of(store: &mut Store) -> Result<&mut Writer, Error> {
     match store {
         Store::Format2(writer) => Ok(writer),
         Store::Format1(_) => Err(Error::Unsupported {
