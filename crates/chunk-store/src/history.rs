@@ -86,6 +86,11 @@ impl History {
         History { known_from: self.known_from.min(other.known_from), ..self }
     }
 
+    /// Returns the last sealed record of each timeline.
+    pub(crate) fn into_sealed(self) -> BTreeMap<u64, u64> {
+        self.sealed
+    }
+
     /// Returns the record of a log before which all are known to be sealed.
     pub(crate) fn sealed_before(&self, log: Timelines<'_>) -> TransId {
         let last = log.runs().filter_map(|(timeline, _, last)| Some(last.min(*self.sealed.get(&timeline)?)));

@@ -2,6 +2,8 @@
 //! Sealers, readers and followers all ask here, so that none of them joins a log and a store with different
 //! histories.
 
+use std::collections::BTreeMap;
+
 use rtrans::{Likeness, Place, Reader, TransId};
 
 use crate::chain::ManifestChain;
@@ -223,17 +225,44 @@ impl Origin {
     ) -> Result<(), Error> {
         let timeline = log.place(next).timeline();
         let witness = if timeline == 0 { witness(log, next)? } else { None };
-        let note = Note {
+        let note = self.continuation(head, Timelines { starts: &log.timelines(), next }, timeline);
+        Note { witness, ..note }.write(store, head).map(drop)
+    }
+
+    /// Notes that a log which is behind the store will get the missing ids on a new `timeline`. They count as sealed from
+    /// now on, and the log continues the store once it has all of them.
+    ///
+    /// # Errors
+    /// [`Error::Store`].
+    pub fn continue_after_catch_up(
+        &self,
+        store: &Store,
+        head: &Manifest,
+        log: &Reader,
+        timeline: u64,
+    ) -> Result<(), Error> {
+        let mut starts = log.timelines();
+        starts.push(Place::new(log.next_id(), timeline));
+        let next = TransId::after(TransId::new(head.last_transid));
+        self.continuation(head, Timelines { starts: &starts, next }, timeline).write(store, head).map(drop)
+    }
+
+    fn continuation(&self, head: &Manifest, log: Timelines<'_>, timeline: u64) -> Note {
+        Note {
             chunk: head.chunk.clone(),
             follows_another: false,
-            history: self.history().with(Timelines { starts: &log.timelines(), next }, false),
+            history: self.history().with(log, false),
             is_continuation: true,
-            next: next.get(),
+            next: log.next.get(),
             sequence: head.sequence,
             timeline,
-            witness,
-        };
-        note.write(store, head).map(drop)
+            witness: None,
+        }
+    }
+
+    /// Returns the last sealed record of each timeline that the notes know, by its id in the log.
+    pub fn sealed_timelines(&self) -> BTreeMap<u64, u64> {
+        self.history().into_sealed()
     }
 
     /// Removes the notes. Call it when another chunk has become the last one.

@@ -9,7 +9,7 @@ use std::time::{Duration, SystemTime};
 use chunk_store::Error;
 
 use crate::plan::upkeep::Upkeep;
-use crate::shape::Pin;
+use crate::shape::{PastDrop, Pin, Shape};
 use crate::values::column::{Column, ColumnKind};
 use crate::values::json::Json;
 use crate::values::json_path::JsonPath;
@@ -159,9 +159,16 @@ impl Columns {
     /// and take every record as a block of its own.
     #[expect(clippy::missing_panics_doc, reason = "the path is not empty")]
     pub fn auto(pins: &[Pin]) -> Columns {
+        Columns::auto_after(pins, &[])
+    }
+
+    /// Like [`Columns::auto`], for a table that has had these drops. They hold even if the chunks that knew them are lost.
+    pub fn auto_after(pins: &[Pin], past_drops: &[PastDrop]) -> Columns {
+        let to_json = |past| serde_json::to_string(past).expect("numbers and texts become JSON");
+        let past_drops = past_drops.iter().map(to_json).collect();
         let all = Column::new("*", ColumnKind::Json, JsonPath::new("*").expect("the path is not empty"));
         let pins = Some(pins.iter().map(|pin| (pin.path(), pin.type_text())).collect());
-        Columns::Typed(vec![Column { pins, ..all }])
+        Columns::Typed(vec![Column { pins, past_drops, ..all }])
     }
 
     fn written_pins(&self) -> Option<&[(String, String)]> {
@@ -224,6 +231,21 @@ impl Plan {
     pub fn pins(&self) -> Vec<Pin> {
         let written = self.tables.iter().filter_map(|table| table.columns.written_pins()).flatten();
         written.filter_map(|(path, kind)| Pin::parse(path, kind).ok()).collect()
+    }
+
+    pub(crate) fn past_drops(&self) -> Vec<PastDrop> {
+        let Some(Table { columns: Columns::Typed(columns), .. }) = self.auto_table() else {
+            return Vec::new();
+        };
+        let written = columns.iter().flat_map(|column| &column.past_drops);
+        written.map(|json| serde_json::from_str(json).expect("it was written from a past drop")).collect()
+    }
+
+    /// Returns the shape of the table that shapes itself, before its first record.
+    pub(crate) fn first_shape(&self) -> Shape {
+        let mut shape = Shape::new(&self.pins());
+        shape.add_past_drops(&self.past_drops(), 0);
+        shape
     }
 
     /// Returns whether every record can be had back from the chunks.

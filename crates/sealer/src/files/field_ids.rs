@@ -16,7 +16,7 @@ use crate::files::parquet_file::stored_schema;
 use crate::files::shaped::{self, Shaped};
 use crate::plan::Plan;
 use crate::rows::tables::schemas;
-use crate::shape::{Shape, id_of};
+use crate::shape::id_of;
 use crate::values::column::TypeSet;
 
 /// Returns the name of an object with columns. Each object has all columns of the previous one, in the same
@@ -128,7 +128,7 @@ impl FieldIds {
             let new = |file: &String| Shaped {
                 file: file.clone(),
                 generation: chain.head().and_then(shaped::generation).unwrap_or(1),
-                shape: Shape::new(&plan.pins()).into(),
+                shape: plan.first_shape().into(),
             };
             self.shaped = wanted.map(new);
         }

@@ -15,7 +15,6 @@ use crate::maintain::rewrite::rows_in;
 use crate::plan::Plan;
 use crate::seal::publishing::{Draft, put_files};
 use crate::seal::sealing::{set_id_and_path, with_shape};
-use crate::shape::Shape;
 
 /// Mends a table that shapes itself from a log with the same numbers. No sealer of the log may run meanwhile.
 #[derive(Debug)]
@@ -152,7 +151,15 @@ impl<'a> Mender<'a> {
     /// Publishes the rows of some pieces in the place of a run of chunks. Returns false if they do not fit the shape.
     fn replace(&mut self, run: &[Manifest], pieces: &[Piece<'_>]) -> Result<bool, Error> {
         let (Some(first), Some(last)) = (run.first(), run.last()) else { return Ok(false) };
-        let Some((shaped, is_final)) = self.shape_for(last)? else { return Ok(false) };
+        let Some((mut shaped, is_final)) = self.shape_for(last)? else { return Ok(false) };
+        if !is_final {
+            // The lost chunks may have been the only ones that knew of a drop, or of its end.
+            Arc::make_mut(&mut shaped.shape).follow_drops(
+                &self.plan.pins(),
+                &self.plan.past_drops(),
+                first.first_transid - 1,
+            );
+        }
         let job = (&self.scratch, Job::Mend(first.first_transid));
         let ((front, rows), after, ()) =
             shaped.encode(job, |filling| pieces.iter().try_for_each(|piece| self.add(piece, filling)))?;
@@ -202,7 +209,7 @@ impl<'a> Mender<'a> {
                 read => return Ok(read?.map(|shaped| (shaped, is_final))),
             }
         }
-        let (table, shape) = (self.plan.auto_table(), Arc::new(Shape::new(&self.plan.pins())));
+        let (table, shape) = (self.plan.auto_table(), Arc::new(self.plan.first_shape()));
         let new = table.zip(generation(chunk));
         Ok(new.map(|(table, generation)| (Shaped { file: table.file.clone(), generation, shape }, false)))
     }

@@ -73,8 +73,12 @@ pub(crate) fn apply_pins(
         take_back_pin(plan, chain, scratch)?;
     }
     let pins = plan.pins();
+    let past_drops = plan.past_drops();
     for _ in 0..RACES_MAX {
-        let Some(last) = chain.last_live().filter(|_| !pins.is_empty()).cloned() else { return Ok(()) };
+        let Some(last) = chain.last_live().filter(|_| !pins.is_empty() || !past_drops.is_empty()).cloned()
+        else {
+            return Ok(());
+        };
         let Some(mut shaped) = Shaped::of(chain.store(), &last)? else { return Ok(()) };
         // A rewrite reads the live chunks, and those of a half-made drop lack values that the table still shows.
         let is_withdrawn =
@@ -85,7 +89,7 @@ pub(crate) fn apply_pins(
             continue;
         }
         let lacking: Vec<_> = pins.iter().filter(|pin| !shaped.shape.has_pin(pin)).collect();
-        if lacking.is_empty() {
+        if lacking.is_empty() && past_drops.iter().all(|past| shaped.shape.has_past_drop(past)) {
             // Nobody would finish such a pin, and it keeps epochs, merges and erasures waiting.
             let is_replaced = |made: Arc<Shape>| pins.iter().any(|pin| !made.has_pin(pin));
             if shape_under_way(chain)?.is_some_and(is_replaced) && !abandon(chain, clock)? {
@@ -94,10 +98,11 @@ pub(crate) fn apply_pins(
             return Ok(());
         }
         let shape = Arc::make_mut(&mut shaped.shape);
-        if lacking
-            .into_iter()
-            .fold(false, |concerns_rows, pin| shape.pin_after(pin, last.last_transid) | concerns_rows)
-        {
+        let mut concerns_rows = shape.add_past_drops(&past_drops, last.last_transid);
+        for pin in lacking {
+            concerns_rows |= shape.pin_after(pin, last.last_transid);
+        }
+        if concerns_rows {
             rewrite(plan, chain, shaped, scratch, guard)?;
         } else {
             let (bytes, _memory) = scratch.work(Job::Pin(last.first_transid), |work| {

@@ -48,6 +48,8 @@ pub(crate) struct Scout {
     pub(crate) may_stride: bool,
     /// The first record that a relay has not confirmed. It is not read, because a take-over would lose it.
     unconfirmed: Option<TransId>,
+    /// The first record that the sealer's caller holds back.
+    pub(crate) limit: Option<TransId>,
     /// When final records were first seen to wait, by the clock that never jumps.
     waiting_since: Option<Duration>,
 }
@@ -79,6 +81,7 @@ impl Scout {
             end: None,
             may_stride: false,
             unconfirmed: None,
+            limit: None,
             waiting_since: None,
         }
     }
@@ -99,7 +102,8 @@ impl Scout {
         mark: Option<TransId>,
         clock: &Clock,
     ) -> Result<Option<TransId>, Error> {
-        self.unconfirmed = slowest_relay(log)?.map(|relay| TransId::after(relay.position));
+        let unrelayed = slowest_relay(log)?.map(|relay| TransId::after(relay.position));
+        self.unconfirmed = [unrelayed, self.limit].into_iter().flatten().min();
         let has_names = matches!(plan.numbering, Numbering::Fields(_)) && plan.late == Late::Stop;
         if self.may_stride && has_names && self.next == self.first {
             let start = self.clone();

@@ -96,6 +96,8 @@ pub struct Sealer {
     scratch: Scratch,
     /// The last record to seal, if the log is taken as complete.
     end: Option<TransId>,
+    /// The first record that must not be sealed yet.
+    limit: Option<TransId>,
     /// The records that the last chunk rejected.
     rejected: Option<Misfits>,
     /// The values that no column of the last chunk took.
@@ -152,6 +154,7 @@ impl Sealer {
             pin_guard: None,
             scratch: Scratch::default(),
             end: None,
+            limit: None,
             rejected: None,
             untaken: None,
         })
@@ -201,6 +204,15 @@ impl Sealer {
     pub fn to_end(mut self) -> Sealer {
         self.end = self.reader.last();
         self
+    }
+
+    /// Holds back the records from `first` on until the next call, for example because they are not replicated yet.
+    /// `None` holds back none.
+    pub fn hold_back_from(&mut self, first: Option<TransId>) {
+        self.limit = first;
+        if let Some(scout) = &mut self.scout {
+            scout.limit = first;
+        }
     }
 
     /// Like [`Sealer::seal_all`], and does not wait for a full chunk. Afterwards the plan decides again.
@@ -293,6 +305,7 @@ impl Sealer {
     fn new_scout(&self, resume: ResumePoint) -> Scout {
         let mut scout = Scout::new(&self.plan, &Base::of(&self.chain, resume));
         scout.end = self.end;
+        scout.limit = self.limit;
         // A writer finalizes records before it makes their chunk, so each of them has to be checked first.
         scout.may_stride = matches!(self.source, Source::Reader(_));
         scout

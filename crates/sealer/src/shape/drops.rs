@@ -13,13 +13,13 @@ use crate::shape::lines::{as_text, may_be_line, relocate_to_json, relocate_to_re
 use crate::shape::names::TEXT;
 use crate::shape::pins::{Pin, keys_of};
 use crate::shape::sent::unframed;
-use crate::shape::tree::Shape;
+use crate::shape::tree::{PastDrop, Shape};
 use crate::values::envelope::Envelope;
 use crate::values::json::Json;
 
-/// The filters of a shape, each with the last record to which it applies.
+/// Filters that remove dropped values, each with the last record to which it applies.
 #[derive(Debug)]
-pub(super) struct Drops(Vec<(u64, Filter)>);
+pub struct Drops(Vec<(u64, Filter)>);
 
 /// What is dropped from a value. It applies to each item of a list, so a value that fits no column loses the same keys.
 #[derive(Debug, Default)]
@@ -42,17 +42,40 @@ impl Shape {
 
     /// Returns what a record's row has of it, or `None` if no column of it is dropped.
     pub fn without_dropped(&self, record: &Record) -> Option<Record> {
+        Drops::of(self).strip(record)
+    }
+}
+
+impl PastDrop {
+    /// Returns whether this drop removes all that `other` does.
+    pub fn covers(&self, other: &PastDrop) -> bool {
+        self.last_record >= other.last_record && self.pins.first() == other.pins.first()
+    }
+
+    /// Returns this drop, ended at `last_record` at the latest.
+    #[must_use]
+    pub fn until(&self, last_record: u64) -> PastDrop {
+        PastDrop { last_record: self.last_record.min(last_record), pins: self.pins.clone() }
+    }
+}
+
+impl Drops {
+    /// Returns the filters of these drops.
+    pub fn new(drops: &[PastDrop]) -> Drops {
+        Drops(drops.iter().map(|past| (past.last_record, Filter::of(&past.pins))).collect())
+    }
+
+    /// Returns a record without its dropped values, or `None` if it has none.
+    pub fn strip(&self, record: &Record) -> Option<Record> {
         let envelope = Envelope::read(record.type_no, &record.bytes);
         let value = Envelope::value_of(record.type_no, &record.bytes);
-        let kept = Drops::of(self).apply(record.id.get(), value, envelope.is_some())?;
+        let kept = self.apply(record.id.get(), value, envelope.is_some())?;
         let Some(envelope) = envelope else { return Some(Record { bytes: kept, ..*record }) };
         let mut bytes = Vec::new();
         Envelope { value: Some(&kept), ..envelope }.write(&mut bytes);
         Some(Record { bytes, ..*record })
     }
-}
 
-impl Drops {
     pub(super) fn of(shape: &Shape) -> Drops {
         let past = shape.past_drops.iter().map(|past| (past.last_record, &past.pins));
         let all = past.chain([(u64::MAX, &shape.pins)]).map(|(last, pins)| (last, Filter::of(pins)));

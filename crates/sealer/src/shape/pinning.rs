@@ -60,7 +60,7 @@ impl Shape {
             self.move_on_at(last_record + 1);
         }
         if let Some(dropped) = self.pin_on(&pin.path).filter(|known| known.is_dropped()) {
-            self.past_drops.push(self.past_drop(dropped, last_record));
+            self.add_past_drops(&[self.past_drop(dropped, last_record)], last_record);
         }
         self.pin(pin)
     }
@@ -79,7 +79,45 @@ impl Shape {
         }
     }
 
-    fn past_drop(&self, dropped: &Pin, last_record: u64) -> PastDrop {
+    /// Returns the drops that have ended.
+    pub fn past_drops(&self) -> &[PastDrop] {
+        &self.past_drops
+    }
+
+    pub(crate) fn has_past_drop(&self, past: &PastDrop) -> bool {
+        past.last_record == 0 || self.past_drops.iter().any(|known| known.covers(past))
+    }
+
+    /// Adds the drops that this shape lacks. Returns whether its rows, which end with `last_record`, may have their values.
+    pub(crate) fn add_past_drops(&mut self, drops: &[PastDrop], last_record: u64) -> bool {
+        let mut concerns_rows = false;
+        for past in drops {
+            if !self.has_past_drop(past) {
+                let is_dropped = past.pins.first().is_some_and(|pin| self.has_pin(pin));
+                concerns_rows |= !is_dropped && !self.has_past_drop(&past.until(last_record));
+                self.move_on_at(last_record + 1);
+                self.past_drops.push(past.clone());
+                self.update_rule();
+            }
+        }
+        concerns_rows
+    }
+
+    /// Ends the drops of this shape that `pins` no longer has, at the records that `past_drops` names. Its own rows end with
+    /// `last_record`. A drop that it lacks altogether is left to the sealer, which has to rewrite those rows too.
+    pub(crate) fn follow_drops(&mut self, pins: &[Pin], past_drops: &[PastDrop], last_record: u64) {
+        let is_known = |past: &&PastDrop| past.pins.first().is_some_and(|pin| self.has_pin(pin));
+        let known: Vec<PastDrop> = past_drops.iter().filter(is_known).cloned().collect();
+        self.add_past_drops(&known, last_record);
+        for dropped in known.iter().filter_map(|past| past.pins.first()) {
+            if !pins.contains(dropped) {
+                self.pin(&dropped.removal());
+            }
+        }
+    }
+
+    /// Returns what remains of the pin `dropped` if its column is accepted again after `last_record`.
+    pub fn past_drop(&self, dropped: &Pin, last_record: u64) -> PastDrop {
         let parsing = self.pins.iter().filter(|pin| pin.parser().is_some());
         PastDrop { last_record, pins: [dropped].into_iter().chain(parsing).cloned().collect() }
     }

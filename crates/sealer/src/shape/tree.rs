@@ -81,8 +81,9 @@ pub struct Shape {
 /// sealed from the log again.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct PastDrop {
-    pub(super) last_record: u64,
+pub struct PastDrop {
+    /// The last record that loses its values.
+    pub last_record: u64,
     /// The pin that dropped it, and those that parsed strings at the time.
     pub(super) pins: Vec<Pin>,
 }

@@ -32,6 +32,8 @@ pub struct Column {
     /// Set for the one column `*` of a table that shapes itself, which stands for all keys: the paths and types of its
     /// pins, as a plan writes them.
     pub(crate) pins: Option<Vec<(String, String)>>,
+    /// The past drops of such a table, each as JSON.
+    pub(crate) past_drops: Vec<String>,
 }
 
 /// The types of columns, by the name that a plan gives them.
@@ -212,7 +214,18 @@ impl Column {
         let kind = if let Type::Simple(kind) = of { kind } else { ColumnKind::Utf8 };
         let is_optional = required != Some(true);
         let (encoding, zone) = (Encoding::default(), None);
-        Column { name, kind, from, is_optional, of, required, encoding, zone, pins: None }
+        Column {
+            name,
+            kind,
+            from,
+            is_optional,
+            of,
+            required,
+            encoding,
+            zone,
+            pins: None,
+            past_drops: Vec::new(),
+        }
     }
 
     /// Returns the precision and scale, if it is a `decimal(p, s)`.
