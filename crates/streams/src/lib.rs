@@ -17,7 +17,8 @@ mod catalog;
 mod condition;
 mod error;
 mod file_check;
-pub(crate) mod journal;
+pub(crate) mod id_set;
+mod journal;
 mod log;
 pub(crate) mod metadata;
 mod node;
@@ -46,7 +47,7 @@ pub use crate::metadata::settings::{
 };
 pub use crate::metadata::store::folders_of_tables;
 pub use crate::node::standby::{OwnerStatus, Standby, StartRole};
-pub use crate::stream::erased::ErasedRecords;
+pub use crate::stream::deletion::unreadable::UnreadableRecords;
 pub use catalog::{Catalog, CatalogBucket, Namespace, OpenTable, path_in};
 pub use condition::{Condition, ConditionKind};
 pub use error::{
@@ -71,14 +72,14 @@ pub use node::table_cache::TableCache;
 pub use output::{Backlog, Output, OutputEvent, OutputSettings, PlanSource, SealingMode, StoreSpace};
 pub use panic_guard::catch_panic;
 pub use registry::Streams;
-pub use stream::erasure::{ERASED_MAX, ErasureProgress, PENDING_ERASED_MAX};
-pub use stream::loss::Losses;
-pub use stream::offsets::{GroupCommitted, GroupPosition, OffsetCommit};
-pub use stream::readers::ClientKey;
+pub use stream::deletion::erasure::{ERASED_MAX, ErasureProgress};
+pub use stream::recovery::loss::Losses;
 pub use stream::settings::Confirmation;
 pub use stream::stats::StreamStats;
 pub use stream::table::StreamInfo;
-pub use stream::topic::Topic;
+pub use stream::topics::offsets::{GroupCommitted, GroupPosition, OffsetCommit};
+pub use stream::topics::readers::ClientKey;
+pub use stream::topics::topic::Topic;
 pub use stream::{NamedStream, SingleLogConfig, Stream};
 pub use task::{Task, blocking};
 pub use write::consumers::{
@@ -88,7 +89,7 @@ pub use write::declare::DeclareColumns;
 pub use write::log::OverrideLogRetention;
 pub use write::sources::{ListSources, SourceList};
 pub use write::streams::{Create, Remove, RemoveById, UpdateSettings};
-pub use write::tables::{AcceptLoss, CancelPins, EnsureSchema, Erase, Resume};
+pub use write::tables::{AcceptLoss, CancelPins, EnsureSchema, Erase, PurgeLog, Resume};
 pub use write::{Backoff, Change, Preconditions, Target, WritePermit};
 
 #[cfg(test)]

@@ -47,11 +47,11 @@ pub enum Limit {
     /// The number of consumer groups.
     #[error("the server has reached its limit of {0} consumer groups")]
     Groups(usize),
-    /// The number of records in the unfinished erasures of one stream.
+    /// The size of the set of a stream's erased ids, in MiB.
     #[error(
-        "a stream's pending erasures can cover at most {0} records: wait until `loghold stream show` lists none"
+        "the ids of this stream's erased records have reached their limit of {0} MiB: copy its rows to a new stream"
     )]
-    PendingErasures(usize),
+    ErasedIds(usize),
 }
 
 /// Why a request's record ids do not apply to the log that it addresses.

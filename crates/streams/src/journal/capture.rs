@@ -9,12 +9,12 @@ use std::path::Path;
 use std::sync::Arc;
 
 use host::{if_there, locked};
-use rtrans::{Cut, Log, TransId};
+use rtrans::{Cut, Log};
 
 use crate::error::Error;
 use crate::journal::image::{DataFile, Edit, HexBytes, LogImage, ROOT_FOLDER};
 use crate::journal::{JournalContext, local};
-use crate::log::journal_link::LogVersion;
+use crate::log::journal_link::{LogEnd, LogVersion};
 use crate::log::stream_log::StreamLog;
 use crate::metadata::dir::{METADATA_FILE, REMOVED, STREAMS};
 
@@ -46,9 +46,7 @@ pub(super) struct PendingRange {
 pub(super) struct CapturedLog {
     pub(super) table: String,
     pub(super) log: Arc<StreamLog>,
-    pub(super) version: LogVersion,
-    /// The id after the last captured record.
-    pub(super) next_id: TransId,
+    pub(super) end: LogEnd,
 }
 
 /// How much of a stream a replication round compares with the replicated `Image`. Each level includes the previous one.
@@ -125,6 +123,7 @@ impl Capture {
             edits.extend(removed_folder_edit(shared, format!("{REMOVED}/{table}"))?);
             edits.extend(small_files_edit(shared, &folder)?);
         }
+        let moment = writer.reader().moment();
         let (cut, last_common) = cut_log(shared, &folder, &writer, depth)?;
         let diff = diff_log(locked(&shared.image).log(&folder), &cut, last_common);
 
@@ -159,8 +158,7 @@ impl Capture {
         self.logs.push(CapturedLog {
             table: table.to_owned(),
             log: Arc::clone(log),
-            version,
-            next_id: cut.next,
+            end: LogEnd { version, next: cut.next, moment },
         });
         Ok(())
     }

@@ -34,7 +34,8 @@ pub(super) fn small_files(
         vec![METADATA_FILE.to_owned()]
     } else {
         let in_log = LOG_SMALL_FILES.iter().map(|name| format!("{LOG}/{name}"));
-        in_log.chain([METADATA_FILE, ERASURES, OFFSET_INDEX_FILE, OFFSETS].map(str::to_owned)).collect()
+        // An erased id enters the metadata before it leaves its request, so this order cannot miss it.
+        in_log.chain([ERASURES, METADATA_FILE, OFFSET_INDEX_FILE, OFFSETS].map(str::to_owned)).collect()
     };
     let mut files = BTreeMap::new();
     for name in names {

@@ -227,13 +227,13 @@ impl Replicator {
         // The bucket now has all records that this round read from the logs, so readers may see them.
         let now = shared.clock.monotonic();
         for captured in capture.logs {
-            captured.log.advance_watermark(captured.next_id, captured.version);
+            captured.log.advance_watermark(captured.end);
             let files_read_at = match self.replicated.get(&captured.table) {
                 Some(previous) if !files_read.contains(&captured.table) => previous.files_read_at,
                 _ => now,
             };
             self.replicated
-                .insert(captured.table, ReplicatedLog { version: captured.version, files_read_at });
+                .insert(captured.table, ReplicatedLog { version: captured.end.version, files_read_at });
         }
         self.dirty.root = false;
         self.dirty.tables.retain(|table| skipped.contains_key(table));

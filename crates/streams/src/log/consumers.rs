@@ -8,6 +8,7 @@ use host::{Clock, locked};
 use rtrans::{Moment, Reader, TransId};
 
 use crate::error::{AmbiguousId, Error};
+use crate::id_set::IdSet;
 use crate::log::read::StartPosition;
 use crate::log::record_ref::RecordRef;
 
@@ -85,24 +86,20 @@ impl ConsumerSessions {
         Ok(is_new)
     }
 
-    /// Advances a consumer past its next records for as long as `is_skipped` holds.
-    pub(crate) fn skip_while(
-        &self,
-        log: &Reader,
-        name: &str,
-        is_skipped: impl Fn(TransId) -> bool,
-    ) -> Result<(), Error> {
+    /// Moves a consumer past the records directly ahead of it that nobody can read.
+    pub(crate) fn skip(&self, log: &Reader, name: &str, unreadable: &IdSet) -> Result<(), Error> {
         let entry = self.entry(name);
         let _guard = locked(&entry);
         let Some(status) = log.consumer_status(name)? else { return Ok(()) };
-        let unread = TransId::after(status.position).max(log.first_id()).get()..log.next_id().get();
-        let Some(last) = unread.filter_map(TransId::new).take_while(|id| is_skipped(*id)).last() else {
+        let next = TransId::after(status.position).max(log.first_id()).get();
+        let readable = unreadable.first_absent(next).min(log.next_id().get());
+        if readable <= next {
             return Ok(());
-        };
+        }
         match log.consumer(name) {
             // Another process has the consumer open and commits its position itself, so leave the position unchanged.
             Err(rtrans::Error::Locked { .. }) => Ok(()),
-            consumer => Ok(consumer?.reset(Some(last))?),
+            consumer => Ok(consumer?.reset(TransId::new(readable - 1))?),
         }
     }
 

@@ -12,8 +12,8 @@ pub type GroupOffsets = BTreeMap<u32, (u64, String)>;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct StoredOffsets {
     pub(crate) offsets: GroupOffsets,
-    /// The first offset that the group needs in each partition whose commit does not say so, because there is none or
-    /// it was beyond the end.
+    /// The first offset that the group needs in each partition whose commit does not say so, because there is none, it
+    /// was beyond the end, or erased records follow it.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) keep_from: BTreeMap<u32, u64>,
     /// The id and timeline of the log's last record when the file was written. They show whether the log has been
@@ -26,7 +26,7 @@ pub(crate) struct StoredOffsets {
     /// A record that was damaged when the file was written, so that the partitions' end offsets were estimates.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) damaged: Option<u64>,
-    /// The offsets in a renumbered copy of the log. They take effect atomically with that copy.
+    /// The offsets in a renumbered copy of the log that an earlier version made. They count if that has replaced the log.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) renumbered: Option<Box<StoredOffsets>>,
     /// Only in files of version 1, which were valid while the group's consumer was at one of these positions.
@@ -64,7 +64,13 @@ impl StoredOffsets {
         self.committed(partition).or_else(|| self.keep_from.get(&partition).copied())
     }
 
-    fn committed(&self, partition: u32) -> Option<u64> {
+    /// Returns whether `offset` is among the erased records that directly follow the group's commit.
+    pub(crate) fn skips(&self, partition: u32, offset: u64) -> bool {
+        let range = self.committed(partition).zip(self.keep_from.get(&partition));
+        range.is_some_and(|(committed, needed)| (committed..*needed).contains(&offset))
+    }
+
+    pub(crate) fn committed(&self, partition: u32) -> Option<u64> {
         self.offsets.get(&partition).map(|(offset, _)| *offset)
     }
 

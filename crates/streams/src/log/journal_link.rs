@@ -1,13 +1,14 @@
 //! `JournalLink`: connects a log to the journal that replicates it to the bucket.
 //!
 //! With `--ack bucket`, records stay hidden from readers until they are replicated, like records above Kafka's high
-//! watermark.
+//! watermark. With either mode, only replicated records are sealed, so a table is never ahead of the journal.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use rtrans::{AbsentFiles, Log, Reader, TransId};
+use host::locked;
+use rtrans::{AbsentFiles, Log, Moment, Reader, TransId};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
@@ -27,6 +28,17 @@ pub(super) struct JournalLink {
     /// The high watermark that holds back acknowledgements and readers until records are replicated. `None` without
     /// `--ack bucket`.
     gate: Option<ReplicationGate>,
+    replicated: Mutex<Option<LogEnd>>,
+}
+
+/// How far a replication round has read a log.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct LogEnd {
+    pub(crate) version: LogVersion,
+    /// The id after the last record.
+    pub(crate) next: TransId,
+    /// Taken before the log was read. A later rollback gives some of the ids to other records.
+    pub(crate) moment: Moment,
 }
 
 #[derive(Debug)]
@@ -77,7 +89,7 @@ impl StreamLog {
             high_watermark: 0.into(),
             keyed_permits: Arc::new(Semaphore::new(KEYED_IN_FLIGHT_MAX)),
         });
-        self.journal.get_or_init(|| JournalLink { old_files, gate: held });
+        self.journal.get_or_init(|| JournalLink { old_files, gate: held, replicated: Mutex::default() });
     }
 
     fn replication_gate(&self) -> Option<&ReplicationGate> {
@@ -91,9 +103,24 @@ impl StreamLog {
         Some(LogVersion { generation: opened.generation, batches: opened.writer.as_ref()?.batches_written() })
     }
 
-    /// Advances the high watermark: the bucket has all records before `next`. Ignored if the log was replaced after
-    /// `version`.
-    pub(crate) fn advance_watermark(&self, next: TransId, version: LogVersion) {
+    /// Returns the first record that the journal is not known to have, or `None` without a journal.
+    pub(crate) fn first_unreplicated(&self) -> Option<TransId> {
+        let replicated = *locked(&self.journal.get()?.replicated);
+        let Some((end, opened)) = replicated.zip(self.last_opened()) else { return Some(TransId::FIRST) };
+        Some(match opened.reader.expect_kept(end.next, end.moment) {
+            _ if opened.generation != end.version.generation => TransId::FIRST,
+            Ok(()) => end.next,
+            Err(rtrans::Error::RolledBack { after }) => TransId::after(after),
+            Err(_) => TransId::FIRST,
+        })
+    }
+
+    /// Advances the high watermark: the bucket has all records before `end`. Ignored if the log was replaced since.
+    pub(crate) fn advance_watermark(&self, end: LogEnd) {
+        let LogEnd { version, next, .. } = end;
+        if let Some(link) = self.journal.get() {
+            *locked(&link.replicated) = Some(end);
+        }
         if let Some(opened) = self.last_opened()
             && opened.generation == version.generation
             && let Some(gate) = self.replication_gate()

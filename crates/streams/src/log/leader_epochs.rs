@@ -12,7 +12,7 @@ const EPOCH_ORIGIN_MICROS: u64 = 1_767_225_600_000_000;
 const MICROS_PER_EPOCH: u64 = 500_000;
 
 /// A safety margin for timeline numbers, which are timestamps but may be up to a second ahead of the clock.
-pub(super) const TIMELINE_SKEW_MAX: Duration = Duration::from_secs(2);
+const TIMELINE_SKEW_MAX: Duration = Duration::from_secs(2);
 
 /// The first record id of each leader epoch in a log. Both ids and epochs are strictly increasing.
 #[derive(Clone, Debug, Default)]

@@ -19,7 +19,6 @@ pub(crate) mod offset_scan;
 pub(crate) mod producers;
 pub(crate) mod read;
 pub(crate) mod record_ref;
-pub(crate) mod renumbering;
 pub(crate) mod retention;
 pub(crate) mod sources;
 pub(crate) mod state;

@@ -80,13 +80,26 @@ struct RecentBatch {
 }
 
 impl BatchSequence {
-    pub(super) fn to_key(self) -> AppendKey {
+    pub(crate) fn to_key(self) -> AppendKey {
         let [low, high] = self.epoch.to_le_bytes();
         let [a, b, c, d] = self.first.to_le_bytes();
         AppendKey::in_series(self.producer, [low, high, a, b, c, d])
     }
 
-    fn from_key(key: AppendKey) -> Option<BatchSequence> {
+    /// Returns the batch that follows this one's first `count` records.
+    pub(crate) fn after(self, count: u64) -> BatchSequence {
+        let first = (u64::from(self.first) + count) % SEQUENCE_MODULUS;
+        BatchSequence { first: u32::try_from(first).unwrap_or(0), ..self }
+    }
+
+    /// Returns whether the producer sent this batch before `other`.
+    pub(crate) fn is_before(self, other: BatchSequence) -> bool {
+        let distance = u64::from(other.first.wrapping_sub(self.first)) % SEQUENCE_MODULUS;
+        self.epoch < other.epoch
+            || (self.epoch == other.epoch && (1..SEQUENCE_MODULUS / 2).contains(&distance))
+    }
+
+    pub(crate) fn from_key(key: AppendKey) -> Option<BatchSequence> {
         let (producer, [low, high, first @ ..]) = key.series()?;
         Some(BatchSequence {
             producer,

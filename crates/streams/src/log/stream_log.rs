@@ -25,6 +25,7 @@ use crate::log::location::LogLocation;
 use crate::log::offset_assigner::OffsetAssigner;
 use crate::log::producers::Producers;
 use crate::log::sources::SourceAppender;
+use crate::panic_guard::catch_panic;
 use crate::task::blocking;
 
 #[derive(Debug)]
@@ -40,6 +41,8 @@ pub(crate) struct StreamLog {
     pub(crate) rollback_lock: Mutex<()>,
     was_written: AtomicBool,
     is_closed: AtomicBool,
+    /// Set during [`StreamLog::change_exclusively`], which must not hold up the replication of other logs.
+    is_exclusive: AtomicBool,
     idempotency: Mutex<IdempotencyCache>,
     dedup_pools: DedupPools,
     producers: Mutex<Producers>,
@@ -87,6 +90,7 @@ impl StreamLog {
             rollback_lock: Mutex::default(),
             was_written: AtomicBool::new(false),
             is_closed: AtomicBool::new(false),
+            is_exclusive: AtomicBool::new(false),
             idempotency: Mutex::default(),
             dedup_pools: dedup_pools.clone(),
             producers: Mutex::default(),
@@ -237,6 +241,7 @@ impl StreamLog {
         // Prefer the cached writer: checking whether the log was replaced on disk would wait for appends in flight.
         let opened = match self.last_opened().filter(|opened| opened.is_writable()) {
             Some(opened) => opened,
+            None if self.is_exclusive.load(Ordering::Relaxed) => return Err(rtrans::Error::Closed),
             None => self.opened_for_writing()?,
         };
         Ok((opened.writer.clone().ok_or(rtrans::Error::Closed)?, opened.generation))
@@ -289,21 +294,26 @@ impl StreamLog {
         Ok(())
     }
 
-    /// Lets `swap` replace the log at this location, and then opens whichever log is there, even if `swap` failed.
-    /// `swap` receives the only writer of the old log, with no records hidden, and must close it before replacing the
-    /// log. Appends and readers wait meanwhile.
-    pub(crate) fn replace(&self, swap: impl FnOnce(Log) -> Result<(), Error>) -> Result<(), Error> {
+    /// Gives `change` the only writer of the log, with no records hidden, and then opens the log as a new generation,
+    /// even if `change` failed. Appends and readers wait meanwhile, so `change` must not open the log through `self`.
+    pub(crate) fn change_exclusively(
+        &self,
+        change: impl FnOnce(&Log) -> Result<(), Error>,
+    ) -> Result<(), Error> {
         let old = self.opened_for_writing()?;
         let _guard = locked(&self.open_lock);
         let closed = match &old.writer {
             Some(writer) => writer.clone().close(),
             None => Ok(()),
         };
-        // A failure to close or swap the log must not return early, because the log has to be reopened in any case.
+        // A failure to close or change the log must not return early, because the log has to be reopened in any case.
         let replaced = match closed.and_then(|()| self.open_writer()) {
             Ok(log) => {
                 log.hide_from(None);
-                swap(log)
+                self.is_exclusive.store(true, Ordering::Relaxed);
+                let changed = catch_panic(|| change(&log));
+                self.is_exclusive.store(false, Ordering::Relaxed);
+                changed.and(log.close().map_err(Error::from))
             }
             Err(error) => Err(Error::from(error)),
         };

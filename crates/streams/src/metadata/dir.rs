@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::{Error, NotOwner};
 use crate::log::location::LogLocation;
+use crate::metadata::diverged::split_name;
 use crate::metadata::identity::{IDENTITY, Identity};
 use crate::metadata::name::{folder_with_id, random_id, table_of};
 use crate::metadata::own_files::{LOG_FILES, SPILL_FILES, STREAM_FILES, foreign_in_stream};
@@ -21,8 +22,7 @@ use crate::metadata::{MetadataDecodeError, StreamMetadata};
 pub(crate) const STREAMS: &str = "streams";
 pub(crate) const REMOVED: &str = "removed";
 pub(crate) const SET_ASIDE: &str = "set-aside";
-/// Holds diverged logs: local streams that a restore from the journal has replaced, until their records are carried
-/// over.
+/// Holds diverged logs, until their records are recovered.
 pub(crate) const DIVERGED: &str = "strays";
 pub(crate) const METADATA_FILE: &str = "stream.json";
 pub(crate) const ERASURES: &str = "erasures.json";
@@ -35,9 +35,9 @@ pub(crate) const NEXT_LOG: &str = "log.next";
 /// The working directory of the SQL engines, in which they create their spill files.
 const SPILL: &str = "query-spill";
 
-/// A marker file in a log that has replaced a stream's old log. It exists until the store has recorded that the new log
-/// continues the stream's table, and lists the pending erasures with the new log's record ids.
-const REPLACEMENT_MARKER: &str = "joining.json";
+/// Earlier versions replaced a log with a renumbered copy. This file is in such a copy until the store has recorded that it
+/// continues the table, and lists the pending erasures with the copy's record ids.
+pub(super) const REPLACEMENT_MARKER: &str = "joining.json";
 
 /// The name prefix of the empty files that exist while a memory-heavy background job of a stream runs. `CrashLoopGuard`
 /// counts one that it finds at startup as a crash of that job.
@@ -254,7 +254,7 @@ impl StreamsDir {
         self.metadata_at(&stream_path(table, METADATA_FILE))
     }
 
-    fn metadata_at(&self, path: &Path) -> Result<Option<StreamMetadata>, MetadataLoadError> {
+    pub(super) fn metadata_at(&self, path: &Path) -> Result<Option<StreamMetadata>, MetadataLoadError> {
         let bytes =
             self.read(path).map_err(|error| MetadataLoadError { source: error.into(), is_lost: false })?;
         let Some(bytes) = bytes else { return Ok(None) };
@@ -322,36 +322,9 @@ impl StreamsDir {
         self.log_location_at(&stream_path(table, LOG), stream)
     }
 
-    fn log_location_at(&self, path: &Path, stream: &str) -> LogLocation {
+    pub(super) fn log_location_at(&self, path: &Path, stream: &str) -> LogLocation {
         let simulated = self.simulated.as_ref().map(|open_folder| open_folder(path));
         LogLocation::Named { dir: self.root().join(path), stream: stream.to_owned(), simulated }
-    }
-
-    /// Creates an empty directory in which a replacement for a stream's log can be built.
-    pub(crate) fn create_next_log_dir(&self, table: &str) -> Result<LogLocation, Error> {
-        self.ensure_in_place()?;
-        self.remove_next_log(table)?;
-        self.disk.create_dir_all(&stream_path(table, NEXT_LOG))?;
-        self.make_log_private(table);
-        Ok(self.log_location_at(&stream_path(table, NEXT_LOG), table))
-    }
-
-    /// Atomically replaces a stream's log with the one built in [`StreamsDir::create_next_log_dir`]. This is the commit
-    /// point for both the log and `erasures`, which use the new log's record ids.
-    pub(crate) fn commit_log_replacement(
-        &self,
-        table: &str,
-        erasures: &[impl Serialize],
-    ) -> Result<(), Error> {
-        let next = stream_path(table, NEXT_LOG);
-        let log = stream_path(table, LOG);
-        self.write_erasures(&next.join(REPLACEMENT_MARKER), erasures)?;
-        if if_there(self.disk.stat(&log))?.is_some() {
-            self.disk.exchange(&next, &log)?;
-        } else {
-            self.disk.rename(&next, &log)?;
-        }
-        Ok(self.disk.sync_dir(&stream_folder(table))?)
     }
 
     /// Returns the pending erasures from the marker file of a log that has replaced a stream's old log. Returns `None`
@@ -361,6 +334,10 @@ impl StreamsDir {
         table: &str,
     ) -> Result<Option<Vec<T>>, Error> {
         self.read_erasures(&stream_path(table, LOG).join(REPLACEMENT_MARKER))
+    }
+
+    pub(crate) fn has_unfinished_replacement(&self, table: &str) -> bool {
+        self.disk.stat(&stream_path(table, LOG).join(REPLACEMENT_MARKER)).is_ok()
     }
 
     /// Finishes a log replacement: deletes the old log, which may contain erased records, and then the file that marks
@@ -390,7 +367,7 @@ impl StreamsDir {
         )
     }
 
-    fn read_erasures<T: DeserializeOwned>(&self, path: &Path) -> Result<Option<Vec<T>>, Error> {
+    pub(super) fn read_erasures<T: DeserializeOwned>(&self, path: &Path) -> Result<Option<Vec<T>>, Error> {
         let Some(bytes) = self.read(path)? else { return Ok(None) };
         let damaged = |reason: &str| {
             let advice = "remove that file, and request the unfinished erasures again";
@@ -489,8 +466,8 @@ impl StreamsDir {
         self.set_aside_from(STREAMS, table)
     }
 
-    fn set_aside_from(&self, folder: &str, table: &str) -> Result<PathBuf, Error> {
-        let name = folder_with_id(table, &random_id());
+    pub(super) fn set_aside_from(&self, folder: &str, table: &str) -> Result<PathBuf, Error> {
+        let name = folder_with_id(split_name(table).0, &random_id());
         self.create_private_folder(SET_ASIDE)?;
         self.move_stream(folder, table, SET_ASIDE, &name)?;
         Ok(self.root().join(SET_ASIDE).join(name))
@@ -505,14 +482,14 @@ impl StreamsDir {
 
     /// Durably renames `from/table` to `to/new_name`. Whatever has that name already is moved into the `set-aside`
     /// folder.
-    fn move_stream(&self, from: &str, table: &str, to: &str, new_name: &str) -> Result<(), Error> {
+    pub(super) fn move_stream(&self, from: &str, table: &str, to: &str, new_name: &str) -> Result<(), Error> {
         let target = Path::new(to).join(new_name);
         if if_there(self.disk.stat(&target))?.is_some() {
             self.set_foreign_aside(&target)?;
         }
         self.disk.rename(&Path::new(from).join(table), &target)?;
         let synced = [to, from].into_iter().try_for_each(|parent| self.disk.sync_dir(Path::new(parent)));
-        self.mark_dirty_after(ChangeScope::Table(table), synced)
+        self.mark_dirty_after(ChangeScope::Table(split_name(table).0), synced)
     }
 
     /// Recreates a stream's folder in a backup, empty. The folder is not a stream until it has metadata.
@@ -549,21 +526,25 @@ impl StreamsDir {
         Ok(self.disk.sync_dir(Path::new(SET_ASIDE))?)
     }
 
-    /// Returns the subfolders of `dir` that Loghold created: those whose stream metadata matches the folder's name, or
-    /// that have only the leftovers of an interrupted deletion.
-    fn own_folders(&self, dir: &str) -> Result<Vec<String>, Error> {
-        let mut tables = Vec::new();
-        for table in self.folders(dir)? {
-            let folder = Path::new(dir).join(&table);
-            let is_own = match self.metadata_at(&folder.join(METADATA_FILE)) {
-                Ok(Some(metadata)) => table_of(&metadata.name) == table,
-                _ => foreign_in_stream(&self.disk, &folder)?.is_empty(),
-            };
-            if is_own {
-                tables.push(table);
+    pub(super) fn own_folders(&self, dir: &str) -> Result<Vec<String>, Error> {
+        let mut names = Vec::new();
+        for name in self.folders(dir)? {
+            if self.is_own_folder(dir, &name)? {
+                names.push(name);
             }
         }
-        Ok(tables)
+        Ok(names)
+    }
+
+    /// Returns whether Loghold created a subfolder of `dir`: its stream metadata matches its name, or it has only the
+    /// leftovers of an interrupted deletion.
+    pub(super) fn is_own_folder(&self, dir: &str, name: &str) -> Result<bool, Error> {
+        let folder = Path::new(dir).join(name);
+        let table = if dir == DIVERGED { split_name(name).0 } else { name };
+        Ok(match self.metadata_at(&folder.join(METADATA_FILE)) {
+            Ok(Some(metadata)) => table_of(&metadata.name) == table,
+            _ => foreign_in_stream(&self.disk, &folder)?.is_empty(),
+        })
     }
 
     fn folders(&self, dir: &str) -> Result<Vec<String>, Error> {
@@ -578,60 +559,13 @@ impl StreamsDir {
     }
 }
 
-/// A *diverged log* is a local stream that a restore from the journal has replaced. It may have records that the
-/// journal lacks.
-impl StreamsDir {
-    /// Moves a local stream out of the way of a restore. If the table has a diverged log already, the stream is the
-    /// leftover of an interrupted restore, and is deleted.
-    pub(crate) fn move_to_diverged(&self, table: &str) -> Result<(), Error> {
-        let folder = stream_folder(table);
-        if if_there(self.disk.stat(&folder))?.is_none() {
-            return Ok(());
-        }
-        if self.diverged_tables()?.iter().any(|diverged| diverged == table) {
-            return self.delete_stream_folder(&folder);
-        }
-        self.create_private_folder(DIVERGED)?;
-        self.move_stream(STREAMS, table, DIVERGED, table)
-    }
-
-    pub(crate) fn diverged_tables(&self) -> Result<Vec<String>, Error> {
-        if if_there(self.disk.stat(Path::new(DIVERGED)))?.is_none() {
-            return Ok(Vec::new());
-        }
-        self.own_folders(DIVERGED)
-    }
-
-    /// Returns the metadata, the pending erasures and the location of a diverged log: a local stream that a restore
-    /// from the journal has replaced.
-    pub(crate) fn open_diverged<T: DeserializeOwned>(
-        &self,
-        table: &str,
-    ) -> Result<(StreamMetadata, Vec<T>, LogLocation), Error> {
-        let folder = Path::new(DIVERGED).join(table);
-        let metadata = self.metadata_at(&folder.join(METADATA_FILE)).map_err(|error| error.source)?;
-        let metadata = metadata.ok_or_else(|| Error::data_dir(format!("it has no {METADATA_FILE}")))?;
-        let erasures = self.read_erasures(&folder.join(ERASURES))?.unwrap_or_default();
-        Ok((metadata, erasures, self.log_location_at(&folder.join(LOG), table)))
-    }
-
-    pub(crate) fn remove_diverged(&self, table: &str) -> Result<(), Error> {
-        self.delete_stream_folder(&Path::new(DIVERGED).join(table))?;
-        Ok(self.disk.sync_dir(Path::new(DIVERGED))?)
-    }
-
-    pub(crate) fn set_diverged_aside(&self, table: &str) -> Result<PathBuf, Error> {
-        self.set_aside_from(DIVERGED, table)
-    }
-}
-
 impl fmt::Debug for StreamsDir {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("StreamsDir").field(&self.root()).finish()
     }
 }
 
-fn stream_folder(table: &str) -> PathBuf {
+pub(super) fn stream_folder(table: &str) -> PathBuf {
     Path::new(STREAMS).join(table)
 }
 

@@ -1,5 +1,5 @@
-//! `StreamMetadata`: a stream's identity, pins (type overrides) and settings. The directory and the store each have a
-//! copy.
+//! `StreamMetadata`: a stream's identity, pins (type overrides), settings and deletions. The directory and the store
+//! each have a copy.
 //!
 //! The copies can differ after a restored backup or a failover, and are merged by last-writer-wins. Each update gets a
 //! timestamp after all updates that its server knew of, so the order is right even if a clock is wrong.
@@ -7,13 +7,16 @@
 
 pub(crate) mod claim;
 pub(crate) mod defaults;
+pub(crate) mod deletions;
 pub(crate) mod dir;
+pub(crate) mod diverged;
 pub(crate) mod identity;
 pub(crate) mod kafka_files;
 pub(crate) mod name;
 pub(crate) mod own_files;
 pub(crate) mod owner;
 pub(crate) mod ownership;
+pub(crate) mod recovered;
 mod set_aside;
 pub(crate) mod settings;
 pub(crate) mod store;
@@ -24,13 +27,18 @@ use chunk_store::checksum;
 use sealer::{Pin, Shape};
 use serde::{Deserialize, Serialize};
 
+use crate::metadata::deletions::Deletions;
 use crate::metadata::name::{ensure_stream_name, folder_with_id, random_id, table_of};
+use crate::metadata::recovered::RecoveredRun;
 
 const VERSION: u32 = 2;
 
 /// The version of stored metadata that has a pin beyond a plain type. Earlier programs refuse it by this number. With
 /// version 2, they would take it for damaged, and replace it with an older copy.
 const VERSION_WITH_PARSING: u32 = 3;
+
+/// The version of stored metadata that has deletions or recovered records.
+const VERSION_WITH_DELETIONS: u32 = 4;
 
 /// How many ids of earlier streams with the same name are kept. Beyond this limit, creation timestamps decide the
 /// order.
@@ -56,8 +64,12 @@ pub(crate) struct StreamMetadata {
     /// The pins (type overrides), keyed by column path.
     pins: BTreeMap<String, Timestamped<Pin>>,
     settings: BTreeMap<String, Timestamped<String>>,
-    /// The highest record id that was ever erased.
+    /// The highest record id that an earlier version has erased. Those versions did not list the ids.
     pub(crate) erased_upto: u64,
+    #[serde(default, skip_serializing_if = "Deletions::is_empty")]
+    pub(crate) deletions: Deletions,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) recovered: Vec<RecoveredRun>,
 }
 
 /// A value with the timestamp of its last update, for last-writer-wins merging.
@@ -103,6 +115,8 @@ impl StreamMetadata {
             pins: BTreeMap::new(),
             settings: BTreeMap::new(),
             erased_upto: 0,
+            deletions: Deletions::default(),
+            recovered: Vec::new(),
         }
     }
 
@@ -133,7 +147,7 @@ impl StreamMetadata {
             .map_err(|_| MetadataDecodeError::Damaged("it does not match its checksum".to_owned()))?;
         let damaged = |error: serde_json::Error| MetadataDecodeError::Damaged(error.to_string());
         let metadata: StreamMetadata = match serde_json::from_slice(&bytes).map_err(damaged)? {
-            Version { version: Some(VERSION | VERSION_WITH_PARSING) } => {
+            Version { version: Some(VERSION..=VERSION_WITH_DELETIONS) } => {
                 StreamMetadata { version: VERSION, ..serde_json::from_slice(&bytes).map_err(damaged)? }
             }
             Version { version: Some(newer) } => return Err(MetadataDecodeError::NewerVersion(newer)),
@@ -169,7 +183,13 @@ impl StreamMetadata {
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let version = if self.has_only_plain_pins() { VERSION } else { VERSION_WITH_PARSING };
+        let version = if !self.deletions.is_empty() || !self.recovered.is_empty() {
+            VERSION_WITH_DELETIONS
+        } else if self.has_only_plain_pins() {
+            VERSION
+        } else {
+            VERSION_WITH_PARSING
+        };
         let stored = StreamMetadata { version, ..self.clone() };
         checksum::add(&serde_json::to_vec(&stored).expect("metadata is always serializable"))
     }
@@ -187,6 +207,8 @@ impl StreamMetadata {
 
     /// Merges this local metadata with the store's, if the store has any. Returns `None` if this stream has been
     /// removed.
+    ///
+    /// The result has only the local deletions. They are merged once the log is known to have the table's ids.
     pub(crate) fn merge(&self, stored: Option<&StreamMetadata>) -> Option<StreamMetadata> {
         let id = self.id.clone().unwrap_or_else(random_id);
         let completed =
@@ -223,7 +245,7 @@ impl StreamMetadata {
         Some(StreamMetadata { folder, made_ms, earlier, ..completed() })
     }
 
-    /// Returns this metadata with those pins and settings of `other` that are newer.
+    /// Returns this metadata with those pins and settings of `other` that are newer, and with its deletions.
     fn with_updates_from(&self, other: &StreamMetadata) -> StreamMetadata {
         fn take_newer<T: Clone>(
             target: &mut BTreeMap<String, Timestamped<T>>,
@@ -237,6 +259,9 @@ impl StreamMetadata {
         }
         let mut merged =
             StreamMetadata { erased_upto: self.erased_upto.max(other.erased_upto), ..self.clone() };
+        merged.deletions = other.deletions.clone();
+        let is_new = |run: &&RecoveredRun| !self.recovered.contains(run);
+        merged.recovered.extend(other.recovered.iter().filter(is_new).cloned());
         take_newer(&mut merged.pins, &other.pins);
         take_newer(&mut merged.settings, &other.settings);
         merged
@@ -250,6 +275,8 @@ impl StreamMetadata {
             pins: BTreeMap::new(),
             settings: BTreeMap::new(),
             erased_upto: 0,
+            deletions: Deletions::default(),
+            recovered: Vec::new(),
             ..self
         }
     }
@@ -310,7 +337,7 @@ impl StreamMetadata {
     }
 
     /// Returns a timestamp after all updates so far, even if the clock is behind.
-    fn next_timestamp(&self, now_ms: u64) -> u64 {
+    pub(crate) fn next_timestamp(&self, now_ms: u64) -> u64 {
         let pin_times = self.pins.values().map(|pin| pin.at_ms);
         let setting_times = self.settings.values().map(|setting| setting.at_ms);
         pin_times
@@ -381,8 +408,8 @@ mod tests {
             );
         }
         assert!(matches!(
-            StreamMetadata::decode(br#"{"version":4}"#),
-            Err(MetadataDecodeError::NewerVersion(4))
+            StreamMetadata::decode(br#"{"version":5}"#),
+            Err(MetadataDecodeError::NewerVersion(5))
         ));
     }
 

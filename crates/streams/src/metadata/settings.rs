@@ -15,7 +15,7 @@ pub(crate) const EXPIRE: &str = "expire";
 pub(crate) const KEEP: &str = "keep";
 const SEAL_AFTER: &str = "seal-after";
 pub(crate) const PARTITIONS: &str = "partitions";
-const CLEANUP_POLICY: &str = "cleanup-policy";
+pub(crate) const CLEANUP_POLICY: &str = "cleanup-policy";
 const BATCH_BYTES: &str = "batch-bytes";
 
 /// An internal setting that remembers the retention limit which `--expire NAME=…` once gave this stream. Users cannot
@@ -301,6 +301,10 @@ fn table_retention(metadata: &StreamMetadata, defaults: &StreamDefaults) -> (Upk
     }
     if let Some(limits) = parse_stored(metadata, EXPIRE, parse_retention) {
         return (with_limits(limits), SettingSource::Stream);
+    }
+    // The table of a compacted topic is the copy of its state that survives the loss of the log.
+    if parse_stored(metadata, CLEANUP_POLICY, CleanupPolicy::parse) == Some(CleanupPolicy::Compact) {
+        return (with_limits(Vec::new()), SettingSource::Default);
     }
     let general = with_limits(defaults.retention_limits(None).unwrap_or_default());
     if let Some(remembered) = parse_stored(metadata, EXPIRE_BY_OPTION, parse_retention)

@@ -12,7 +12,7 @@ use crate::metadata::{MetadataDecodeError, StreamMetadata};
 
 /// The store's folder for stream metadata. No namespace can have this name.
 const METADATA_FOLDER: &str = "_streams";
-const METADATA_BYTES_MAX: u64 = 16 << 20;
+const METADATA_BYTES_MAX: u64 = 64 << 20;
 
 /// Reads and writes the stream metadata of one namespace. All methods block on the store.
 #[derive(Clone, Debug)]

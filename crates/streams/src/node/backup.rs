@@ -269,7 +269,7 @@ impl BackupJob {
         }
 
         self.to.clear(table)?;
-        if self.from.replacement_erasures::<Value>(table)?.is_some() {
+        if self.from.has_unfinished_replacement(table) || !self.from.diverged_logs(table)?.is_empty() {
             return Err(Error::unavailable(format!(
                 "the log of {table} has not been reconciled with its table yet"
             )));

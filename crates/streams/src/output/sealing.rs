@@ -85,6 +85,7 @@ impl Output {
             Some(started) => started,
             none => none.insert(self.start_sealer(tables, sealing)?),
         };
+        started.sealer.hold_back_from(self.log.first_unreplicated());
         let mut step = None;
         if !started.has_stepped || started.sealer.wants_step() {
             let plan = &started.tables.plan;
@@ -135,6 +136,7 @@ impl Output {
 
     /// Seals all sealable records now, regardless of the size and age thresholds for a chunk.
     pub(crate) fn seal_now(&self) -> Result<(), Error> {
+        self.source().replicate()?;
         self.seal()?;
         self.settings().source.ensure_writable()?;
         if let Some(started) = &mut locked(&self.sealer).sealer {

@@ -94,6 +94,14 @@ pub trait PlanSource: fmt::Debug + Send + Sync {
         Ok(())
     }
 
+    /// Waits until the journal, if there is one, has all changes so far. Only replicated records are sealed.
+    ///
+    /// # Errors
+    /// Those of the bucket.
+    fn replicate(&self) -> Result<(), sealer::Error> {
+        Ok(())
+    }
+
     /// Receives an event of the sealer or the keeper.
     fn report(&self, event: OutputEvent<'_>);
 }

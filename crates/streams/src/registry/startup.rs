@@ -90,7 +90,14 @@ impl Streams {
         locked(&self.0.state).pending_removals = node.dir.pending_removals()?.into_iter().collect();
         self.0.groups.load(&node.dir);
         let streams = self.load_streams(&node)?;
-        self.for_each_parallel(&diverged, |table| merge_diverged_log(&node, table, &streams))?;
+        for table in
+            diverged.iter().filter(|table| streams.iter().all(|stream| stream.state.table != **table))
+        {
+            for name in node.dir.diverged_logs(table)? {
+                node.dir.set_diverged_aside(&name, &Superseded::DivergedLog.into())?;
+            }
+            node.dir.end_join(table)?;
+        }
         if is_taking_over {
             self.for_each_parallel(&streams, |stream| stream.run_step(continue_table).unwrap_or(Ok(())))?;
         }
@@ -225,25 +232,6 @@ impl Streams {
             work(item)
         })?;
         Ok(())
-    }
-}
-
-/// Appends the records of a diverged log (a former owner's local log, with records that the journal lacks) to the
-/// stream as restored from the journal. If that is impossible, the diverged log is set aside, because it may have the
-/// only copy of those records.
-fn merge_diverged_log(node: &Node, table: &str, streams: &[NamedStream]) -> Result<(), Error> {
-    let result = match streams.iter().find(|stream| table_of(stream.name()) == table) {
-        Some(stream) => stream.unless_removed(NamedStream::recover_diverged_log),
-        None => Err(Superseded::DivergedLog.into()),
-    };
-    match result {
-        Ok(()) => node.dir.remove_diverged(table),
-        Err(Error::Tables(error)) if error.is_transient() => Err(error.into()),
-        Err(reason) => {
-            let path = node.dir.set_diverged_aside(table)?;
-            tracing::warn!(table, "{reason}, so its log was moved to {}", path.display());
-            Ok(())
-        }
     }
 }
 

@@ -30,6 +30,7 @@ impl Stream {
     /// Checks the log and its consumers, and records the resulting health conditions.
     pub fn check_log(&self) {
         locked(&self.0.log_health).check_started_at = Some(self.0.log.clock.monotonic());
+        self.skip_unreadable();
         let conditions = health_check::check(&self.0.log, &self.log_retention(), &self.0.stalls);
         self.0.log.evict_excess_keys();
         let log_bytes = self.log_bytes_if_disk_is_low();
@@ -167,7 +168,7 @@ impl NamedStream {
             all.push(failing(format!("records of {name} cannot be erased: {reason}")));
         }
         if let Some(reason) = state.alignment.failure() {
-            all.push(failing(format!("the log of {name} cannot be renumbered to match its table: {reason}")));
+            all.push(failing(format!("the log of {name} cannot be joined with its table: {reason}")));
         }
         all.extend(conditions);
         if let Some(limit) = &state.settings().missing_limit {

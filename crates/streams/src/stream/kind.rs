@@ -15,7 +15,7 @@ use crate::error::Error;
 use crate::metadata::settings::{CleanupPolicy, EffectiveSettings};
 use crate::output::{NextStep, Output};
 use crate::stream::Stream;
-use crate::stream::erased::ErasedRecords;
+use crate::stream::deletion::unreadable::UnreadableRecords;
 use crate::stream::named::NamedState;
 
 #[derive(Debug)]
@@ -136,27 +136,34 @@ impl Stream {
         }
     }
 
-    /// Fails while the log may still be renumbered to match the ids in its table, so that no client sees ids that will
+    /// Fails while the log has yet to be joined with its table, so that no client sees ids that will
     /// change. Does not block.
     ///
     /// # Errors
     /// [`Error::Unavailable`].
     pub fn ensure_ids_final(&self) -> Result<(), Error> {
         match self.as_named() {
-            Some(named) => named.ensure_not_renumbering(),
+            Some(named) => named.ensure_not_joining(),
             None => Ok(()),
         }
     }
 
-    /// Returns the erased records that are still in the log, which readers must skip. The first call after a change may
-    /// block on the disk and the store.
+    /// Returns the records that are erased or lost. Readers skip them, and neither lag nor retention counts them. The first
+    /// call after a change may block on the disk.
     ///
     /// # Errors
-    /// Those of the disk and the store. The caller must not serve any record after an error.
-    pub fn erased_records(&self) -> Result<ErasedRecords, Error> {
+    /// Those of the disk. The caller must not serve any record after an error.
+    pub fn unreadable_records(&self) -> Result<Arc<UnreadableRecords>, Error> {
         match self.as_named() {
-            Some(named) => named.erased_in_log(),
-            None => Ok(ErasedRecords::default()),
+            Some(named) => named.load_unreadable(),
+            None => Ok(Arc::default()),
+        }
+    }
+
+    /// Moves consumers past the unreadable records directly ahead of them. After a failure they only hold back trims.
+    pub(super) fn skip_unreadable(&self) {
+        if let Some(named) = self.as_named() {
+            let _retried = named.move_consumers_past_unreadable();
         }
     }
 
@@ -184,10 +191,12 @@ impl Stream {
         }
     }
 
-    /// Makes the lag of each Kafka group count only the records that it has not read. A single log has no groups.
-    pub(super) fn correct_group_lag(&self, consumers: &mut [ConsumerStatus]) {
+    /// Makes each lag count only the records that its consumer can still read. After an error it stays an upper bound.
+    pub(super) fn correct_lag(&self, consumers: &mut [ConsumerStatus]) {
         if let Some(named) = self.as_named() {
-            named.count_group_lag(consumers);
+            for status in consumers.iter_mut().filter(|status| status.lag > 0) {
+                status.lag = status.lag.min(named.count_unread(status).unwrap_or(u64::MAX));
+            }
         }
     }
 

@@ -1,30 +1,19 @@
 //! `Stream`: one log and the datasets produced from it. A named stream has exactly one table, whose schema is inferred.
 
-mod alignment;
 pub(crate) mod background;
 mod crash_loop;
-mod damaged_groups;
-mod dead_files;
 mod declaring;
-mod diverged;
-mod diverged_sources;
-pub(crate) mod erased;
-pub(crate) mod erasure;
-mod erasure_requests;
+pub(crate) mod deletion;
 mod health;
 mod kind;
-pub(crate) mod loss;
 pub(crate) mod named;
-pub(crate) mod offsets;
 mod pinning;
-pub(crate) mod readers;
-mod refill;
-mod rejoin;
-mod renumbered_groups;
+pub(crate) mod recovery;
+mod rows;
 pub(crate) mod settings;
 pub(crate) mod stats;
 pub(crate) mod table;
-pub(crate) mod topic;
+pub(crate) mod topics;
 
 use std::cmp::Reverse;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -228,6 +217,7 @@ impl Stream {
         let writer = self.0.log.writer()?;
         self.register_consumers(writer.reader())?;
         self.restore_groups()?;
+        self.skip_unreadable();
         self.before_trim();
         Ok(writer)
     }
@@ -307,7 +297,7 @@ impl Stream {
         let _retried = self.restore_groups();
         let log = self.reader()?;
         let mut consumers = log.consumers()?;
-        self.correct_group_lag(&mut consumers);
+        self.correct_lag(&mut consumers);
         if consumers.len() > consumers_max {
             consumers.sort_unstable_by_key(|status| Reverse(status.lag));
             consumers.truncate(consumers_max);
@@ -322,7 +312,7 @@ impl Stream {
     pub fn state_for_consumer(&self, consumer: &str) -> Result<LogState, Error> {
         let log = self.reader()?;
         let mut status = log.consumer_status(consumer)?;
-        self.correct_group_lag(status.as_mut_slice());
+        self.correct_lag(status.as_mut_slice());
         Ok(self.state_with(&log, status))
     }
 

@@ -14,19 +14,20 @@ use sealer::{
 
 use crate::error::{Error, Superseded};
 use crate::metadata::StreamMetadata;
+use crate::metadata::deletions::Deletions;
 use crate::metadata::name::{RECORDS, SEALER, table_of};
 use crate::metadata::settings::{EffectiveSettings, record_expire_option, record_previous_retention};
 use crate::metadata::store::StoredMetadata;
 use crate::node::Node;
 use crate::output::{OutputEvent, PlanSource, StoreSpace};
-use crate::stream::alignment::IdAlignment;
 use crate::stream::crash_loop::CrashLoopGuard;
-use crate::stream::dead_files::DeadFiles;
-use crate::stream::erasure_requests::Erasures;
-use crate::stream::offsets::CommitLocks;
+use crate::stream::deletion::dead_files::DeadFiles;
+use crate::stream::deletion::requests::{ErasureRequest, Erasures};
 use crate::stream::pinning::PinControl;
-use crate::stream::readers::ActiveReaders;
-use crate::stream::topic::PartitionState;
+use crate::stream::recovery::alignment::IdAlignment;
+use crate::stream::topics::offsets::CommitLocks;
+use crate::stream::topics::readers::ActiveReaders;
+use crate::stream::topics::topic::PartitionState;
 
 /// Unsealed records are sealed once their total size reaches this limit, regardless of their age.
 pub(crate) const CHUNK_BYTES: u64 = 64 << 20;
@@ -43,6 +44,9 @@ const PUBLISH_ATTEMPTS_MAX: usize = 4;
 struct CurrentMetadata {
     metadata: Arc<StreamMetadata>,
     settings: Arc<EffectiveSettings>,
+    /// The store's deletions, as far as they are known, while they are not merged into `metadata`. Until the log is
+    /// known to continue the table, the same id may stand for different records in the two copies.
+    unmerged: Option<Deletions>,
 }
 
 /// The state of a named stream. Methods may block on the disk and the store, unless documented otherwise.
@@ -78,7 +82,7 @@ impl NamedState {
     pub(crate) fn new(metadata: StreamMetadata, node: &Arc<Node>) -> NamedState {
         let table = table_of(&metadata.name);
         let settings = EffectiveSettings::resolve(&metadata, &node.defaults());
-        let is_legacy = metadata.id.is_none();
+        let is_legacy = metadata.id.is_none() || node.dir.has_unfinished_replacement(&table);
         let named = NamedState {
             partitions: PartitionState::default(),
             readers: Mutex::default(),
@@ -93,6 +97,7 @@ impl NamedState {
             current: Mutex::new(CurrentMetadata {
                 metadata: Arc::new(metadata),
                 settings: Arc::new(settings),
+                unmerged: Some(Deletions::default()),
             }),
             table,
             revision: AtomicU64::new(0),
@@ -161,9 +166,29 @@ impl NamedState {
 
     fn set_metadata(&self, metadata: StreamMetadata) {
         let settings = EffectiveSettings::resolve(&metadata, &self.node.defaults());
-        *locked(&self.current) =
-            CurrentMetadata { metadata: Arc::new(metadata), settings: Arc::new(settings) };
+        let mut current = locked(&self.current);
+        current.metadata = Arc::new(metadata);
+        current.settings = Arc::new(settings);
         self.revision.fetch_add(1, Ordering::Release);
+        self.erasures.invalidate_unreadable();
+    }
+
+    /// Returns the deletions that the directory or the store knows. Does not block.
+    pub(super) fn deletions(&self) -> Deletions {
+        // Read first, because they enter the metadata before they leave here.
+        let stored = self.unmerged_deletions().unwrap_or_default();
+        self.metadata().deletions.union(&stored)
+    }
+
+    pub(super) fn unmerged_deletions(&self) -> Option<Deletions> {
+        locked(&self.current).unmerged.clone()
+    }
+
+    /// Adds the store's deletions to the local ones, now and at each later merge.
+    pub(super) fn adopt_stored_deletions(&self) -> Result<(), Error> {
+        self.update_metadata(|metadata, _| metadata.deletions = self.deletions())?;
+        locked(&self.current).unmerged = None;
+        Ok(())
     }
 
     /// Returns whether the local stream metadata has been merged with the copy in the store. Does not block.
@@ -212,10 +237,15 @@ impl NamedState {
                     self.node.now_ms(),
                 );
             }
-            // If the store's metadata records an erasure that the local metadata lacks, the data directory is an older
-            // backup. Its log may still contain the erased values, so purge them.
-            if merged.erased_upto > local.erased_upto {
-                self.erasures.purge_log_upto(merged.erased_upto)?;
+            let deletions = stored.metadata.as_ref().filter(|stored| stored.id == merged.id);
+            let deletions = deletions.map(|stored| stored.deletions.clone()).unwrap_or_default();
+            // The directory is older than an erasure by an earlier version, so its log may have the erased values.
+            if merged.erased_upto > local.erased_upto.max(deletions.listed_upto) {
+                self.erasures.add(ErasureRequest::purge(merged.erased_upto, 0))?;
+            }
+            match &mut locked(&self.current).unmerged {
+                Some(unmerged) => *unmerged = deletions,
+                None => merged.deletions = merged.deletions.union(&deletions),
             }
             self.adopt_metadata(merged);
         }
@@ -252,8 +282,10 @@ impl NamedState {
         let mut cached = locked(&self.stored);
         for _ in 0..PUBLISH_ATTEMPTS_MAX {
             let stored = self.load_stored(&mut cached)?;
-            let metadata = self.metadata();
-            if stored.metadata.as_ref() == Some(&*metadata) && !stored.is_damaged {
+            let unmerged = self.unmerged_deletions();
+            let mut metadata = StreamMetadata::clone(&self.metadata());
+            metadata.deletions = unmerged.unwrap_or(metadata.deletions);
+            if stored.metadata.as_ref() == Some(&metadata) && !stored.is_damaged {
                 return Ok(());
             }
             // Clear the cached copy of the store's metadata before writing, because a write that returns an error may
@@ -281,7 +313,7 @@ impl NamedState {
         self.node.ownership.ensure_owner()?;
         self.merge_with_store()?;
         self.publish_metadata()?;
-        if self.erasures.joining_requests()?.is_some() {
+        if self.node.dir.has_unfinished_replacement(&self.table) {
             return Err(Error::unavailable(format!(
                 "the log of {} has not been reconciled with its table yet",
                 self.name
@@ -294,7 +326,7 @@ impl NamedState {
 impl PlanSource for NamedState {
     fn plan(&self) -> Result<Plan, sealer::Error> {
         let file = format!("{RECORDS}.parquet");
-        let columns = Columns::auto(&self.metadata().pins());
+        let columns = Columns::auto_after(&self.metadata().pins(), &self.deletions().past_drops());
         Ok(Plan {
             dataset: self.name.clone(),
             store: self.table_store().url().to_owned(),
@@ -324,11 +356,16 @@ impl PlanSource for NamedState {
     }
 
     fn ensure_readable(&self) -> Result<(), sealer::Error> {
-        self.erasures.ensure_table_checked().map_err(Error::into_sealer_error)
+        self.erasures.ensure_no_row_reappeared().map_err(Error::into_sealer_error)
     }
 
     fn ensure_readable_from_log(&self, first: u64) -> Result<(), sealer::Error> {
-        self.erasures.ensure_none_taken_out_from(first).map_err(Error::into_sealer_error)
+        let erased = self.deletions().erased;
+        self.erasures.ensure_none_removed_from(first, &erased).map_err(Error::into_sealer_error)
+    }
+
+    fn replicate(&self) -> Result<(), sealer::Error> {
+        self.node.flush_journal(&self.table).map_err(Error::into_sealer_error)
     }
 
     fn store_space(&self) -> Option<StoreSpace> {

@@ -8,6 +8,7 @@ use host::locked;
 use sealer::{Dataset, Pin, PinGuard, SealedTables, Shape, abandon_pin};
 
 use crate::error::Error;
+use crate::metadata::deletions::EndedDrop;
 use crate::node::Node;
 use crate::stream::NamedStream;
 
@@ -120,8 +121,11 @@ impl NamedStream {
         let pin = self.resolve_pin(&table, pin)?;
         let applied = table.shape().and_then(|schema| schema.pin_at(&pin.path()));
         // The records that arrived while a column was dropped must not get their values when it is accepted again.
-        if pin.is_auto() && applied.is_some_and(Pin::is_dropped) {
-            output.seal_now()?;
+        let mut ended = None;
+        if let Some(dropped) = applied.filter(|applied| pin.is_auto() && applied.is_dropped()) {
+            let _aligned = self.lock_aligned()?;
+            let last = self.seal_all()?;
+            ended = table.shape().map(|schema| schema.past_drop(dropped, last));
         }
         if table.shape().is_some_and(|schema| schema.is_rewritten_by(&pin)) {
             let needed = table.sealed_bytes();
@@ -146,6 +150,9 @@ impl NamedStream {
             for within in known.iter().filter(|known| pin.drops(known) && known.path() != pin.path()) {
                 metadata.pin(within.removal(), now_ms);
             }
+            if let Some(range) = ended {
+                metadata.deletions.drops.push(EndedDrop { at_ms: metadata.next_timestamp(now_ms), range });
+            }
             metadata.pin(pin.clone(), now_ms);
         })?;
         output.wake();
@@ -167,6 +174,7 @@ impl NamedStream {
             error => error,
         })?;
         output.refresh()?;
+        self.adopt_drops_of_table()?;
         output.wake_keeper();
         Ok(())
     }

@@ -5,7 +5,9 @@ use sealer::{Expiry, Upkeep};
 
 use crate::error::Error;
 use crate::metadata::StreamMetadata;
-use crate::metadata::settings::{CleanupPolicy, EXPIRE, EffectiveSettings, KEEP, PARTITIONS, Setting};
+use crate::metadata::settings::{
+    CLEANUP_POLICY, CleanupPolicy, EXPIRE, EffectiveSettings, KEEP, PARTITIONS, Setting,
+};
 use crate::stream::NamedStream;
 
 /// Whether the user has confirmed settings that would delete rows.
@@ -47,7 +49,8 @@ impl NamedStream {
             self.ensure_no_dropped_values()?;
         }
         let has = |name| settings.iter().any(|setting| setting.name == name);
-        let is_stricter = has(EXPIRE) && after.is_stricter_than(&state.settings().maintenance);
+        let is_stricter =
+            (has(EXPIRE) || has(CLEANUP_POLICY)) && after.is_stricter_than(&state.settings().maintenance);
         let rows = if is_stricter { self.rows_expired_by(&after)? } else { 0 };
         match confirmation {
             Confirmation::DryRun => return Ok(rows),

@@ -79,7 +79,7 @@ impl NamedStream {
         let _retried = self.restore_group_consumers();
         let mut consumers = log.consumers().unwrap_or_default();
         consumers.retain(|consumer| consumer.name != SEALER);
-        self.count_group_lag(&mut consumers);
+        self.correct_lag(&mut consumers);
         consumers.sort_by_key(|consumer| std::cmp::Reverse(consumer.lag));
         stats.consumers = consumers.len();
         stats.slowest = self.state_with(&log, consumers.into_iter().take(CONSUMERS_MAX)).consumers;

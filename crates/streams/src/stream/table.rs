@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use host::locked;
 use rtrans::TransId;
-use sealer::{Dataset, Manifest, NewestRows, Shape};
+use sealer::{Dataset, Keeper, Manifest, NewestRows, Shape};
 
 use crate::error::Error;
 use crate::log::trim::Trim;
@@ -119,13 +119,20 @@ impl NamedStream {
         next_step
     }
 
-    /// Prepares a sealer step: rolls back aborted pins (type overrides), and renumbers the log if its record ids differ
-    /// from the table's.
+    /// Prepares a sealer step: rolls back aborted pins (type overrides), and compares the log with the table.
     pub(super) fn prepare_sealing(&self) -> Result<(), Error> {
         if self.state.pin_control.is_aborted() {
             self.roll_back_pins()?;
         }
         self.align_if_due()
+    }
+
+    /// Replicates and seals all records, and returns the last sealed one.
+    pub(super) fn seal_all(&self) -> Result<u64, Error> {
+        self.output.seal_now()?;
+        // Queries read the newly sealed records from the log until the manifests are reloaded.
+        self.output.refresh()?;
+        self.output.with_keeper(Keeper::last_sealed)?.ok_or(Error::Interrupted)
     }
 
     /// Runs one step of compaction, retention and erasure, and returns when to run the next one.

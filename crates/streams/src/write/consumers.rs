@@ -10,7 +10,7 @@ use crate::log::read::StartPosition;
 use crate::log::record_ref::RecordRef;
 use crate::log::state::LogState;
 use crate::stream::Stream;
-use crate::stream::offsets::{GroupCommitted, GroupPosition, OffsetCommit};
+use crate::stream::topics::offsets::{GroupCommitted, GroupPosition, OffsetCommit};
 use crate::task::blocking;
 use crate::write::{Change, WritePermit};
 

@@ -5,8 +5,8 @@ use sealer::Pin;
 
 use crate::error::{Completion, Error};
 use crate::stream::NamedStream;
-use crate::stream::erasure::ErasureProgress;
-use crate::stream::loss::Losses;
+use crate::stream::deletion::erasure::ErasureProgress;
+use crate::stream::recovery::loss::Losses;
 use crate::write::{Change, Preconditions, WritePermit};
 
 /// Cancels the pins (type overrides) that have not been applied to the table yet, and deletes the files written for
@@ -26,6 +26,11 @@ pub struct EnsureSchema(pub Vec<Pin>);
 /// request is then rejected if the ids up to that record may have been reassigned since, for example by a rollback.
 #[derive(Clone, Debug)]
 pub struct Erase(pub Vec<u64>, pub Option<Place>);
+
+/// Starts to remove all present records from the log, as an erasure does, but keeps their rows. The values of a dropped
+/// column then have no copy left.
+#[derive(Clone, Copy, Debug)]
+pub struct PurgeLog;
 
 /// Makes a table queryable again after the store has lost files: seals their records again, and gives up the records
 /// that the log no longer has.
@@ -107,6 +112,21 @@ impl Change for Erase {
             stream.begin_erasure(ids, last_place)?;
             stream.erasure_progress_blocking()
         })
+    }
+}
+
+impl Change for PurgeLog {
+    type Response = ();
+
+    fn preconditions(&self) -> Preconditions {
+        Preconditions { writes_to_store: true, ..Preconditions::default() }
+    }
+
+    fn begin(
+        self,
+        permit: WritePermit,
+    ) -> impl Future<Output = Result<Completion<Self::Response>, Error>> + Send {
+        permit.run_on_named(NamedStream::begin_purge)
     }
 }
 

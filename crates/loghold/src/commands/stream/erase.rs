@@ -7,7 +7,7 @@ use reqwest::Method;
 use reqwest::header::CONTENT_TYPE;
 use rtrans::Place;
 use serde::de::DeserializeOwned;
-use streams::{ERASED_MAX, PENDING_ERASED_MAX};
+use streams::ERASED_MAX;
 
 use crate::args::settings::Settings;
 use crate::args::stream::EraseArguments;
@@ -20,9 +20,6 @@ use crate::process::exit::{CommandError, CommandResult, Exit};
 use crate::process::runtime::current_thread_runtime;
 use crate::terminal::confirm::{confirm, confirm_after_input};
 use crate::terminal::output::{print_message, print_object};
-
-/// How often the command asks whether earlier rounds are finished, which takes as long as the grace period.
-const ROUND_POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 pub(super) fn run(arguments: &EraseArguments, settings: &Settings) -> CommandResult<Exit> {
     let EraseArguments { stream, condition, yes, dry_run, server } = arguments;
@@ -43,12 +40,6 @@ pub(super) fn run(arguments: &EraseArguments, settings: &Settings) -> CommandRes
         None => erase_selection::from_stdin()?,
     };
     let as_of = current_thread_runtime()?.block_on(validate_ids(&connect()?, name, &records, before))?;
-    if records.len() > PENDING_ERASED_MAX as u64 {
-        print_message(&format!(
-            "warning: the rows are erased in rounds of {PENDING_ERASED_MAX}, and each round waits for the \
-             grace period of the previous one"
-        ));
-    }
     // With `--yes`, skip the preview of the rows to erase, because the output of a script may be logged.
     if *dry_run || !yes {
         let preview = current_thread_runtime()?.block_on(Preview::fetch(
@@ -177,47 +168,9 @@ async fn erase(
                 CommandError::new(Exit::Incomplete, message).hint("fix the cause, and run the command again")
             );
         }
-        wait_for_room(client, name, batch.len(), report.parsed).await?;
         report = erase_batch(client, name, &batch, as_of).await?;
     }
     print_report(name, records, &report, settings)
-}
-
-/// Waits until the stream's unfinished erasures leave room for `count` more records. They finish when the files that they
-/// have replaced are deleted, and the log has lost their records.
-async fn wait_for_room(
-    client: &ApiClient,
-    name: &str,
-    count: usize,
-    mut status: ErasureStatus,
-) -> CommandResult<()> {
-    let room = PENDING_ERASED_MAX.saturating_sub(count) as u64;
-    let mut has_noted = false;
-    while status.in_files.max(status.in_log) > room {
-        let pending = status.pending_lines().join("; ");
-        if let Some(reason) = &status.failure {
-            let message = format!("only some of the rows were erased: {reason}");
-            return Err(
-                CommandError::new(Exit::Incomplete, message).hint("fix the cause, and run the command again")
-            );
-        }
-        if status.in_log > room && status.log_waits_for.is_some() {
-            let message = format!(
-                "only some of the rows were erased, and no more can be erased while there are {pending}"
-            );
-            return Err(CommandError::new(Exit::Incomplete, message)
-                .hint(format!("run the command again when `loghold stream show {name}` lists no erasure")));
-        }
-        if !has_noted {
-            has_noted = true;
-            client.notes.note(&format!(
-                "the next round waits for {pending}. You can stop the command, and run it again later"
-            ));
-        }
-        tokio::time::sleep(ROUND_POLL_INTERVAL).await;
-        status = client.get(&[name, "erasures"]).await?;
-    }
-    Ok(())
 }
 
 async fn erase_batch(

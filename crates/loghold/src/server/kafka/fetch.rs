@@ -167,13 +167,13 @@ impl TopicFetch {
             Ok(topic) => topic,
             Err(error) => return self.fail_all(&caller.log_error(to_kafka_error(error))),
         };
-        let erased = match stream.erased_records() {
-            Ok(erased) => erased,
+        let unreadable = match stream.unreadable_records() {
+            Ok(unreadable) => unreadable,
             Err(error) => return self.fail_all(&caller.log_error(to_kafka_error(error))),
         };
         let mut cursors = self.open_cursors(caller, stream, &topic);
         let mut open: Vec<_> = cursors.iter_mut().flatten().filter(|cursor| cursor.is_open).collect();
-        scan(&topic, &erased, &mut open, progress);
+        scan(&topic, &unreadable, &mut open, progress);
         if let Some(furthest) = open.iter().map(|cursor| cursor.position.id()).max() {
             stream.record_delivered(&topic, furthest);
         }
@@ -202,12 +202,15 @@ impl TopicFetch {
                 return Err(ErrorCode::FencedLeaderEpoch.with_message("the topic has a newer leader epoch"));
             }
             let offsets = topic.offsets(partition);
-            let offset = u64::try_from(request.fetch_offset)
-                .ok()
-                .filter(|offset| (offsets.start..=offsets.end).contains(offset));
-            let offset = offset.ok_or_else(|| {
-                ErrorCode::OffsetOutOfRange.with_message("the partition has no such offset")
-            })?;
+            let offset = match u64::try_from(request.fetch_offset) {
+                Ok(offset) if (offsets.start..=offsets.end).contains(&offset) => offset,
+                Ok(offset)
+                    if stream.is_erased_up_to_start(topic, partition, offset).map_err(to_kafka_error)? =>
+                {
+                    offsets.start
+                }
+                _ => return Err(ErrorCode::OffsetOutOfRange.with_message("the partition has no such offset")),
+            };
             let cursor = PartitionCursor::new(topic, partition, offset, to_usize(request.max_bytes));
             stream.record_fetch_position(&caller.alive, client, partition, offset, cursor.position.id());
             Ok(cursor)

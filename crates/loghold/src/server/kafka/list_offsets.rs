@@ -102,10 +102,10 @@ impl TimestampSearch {
         let earliest_append = UNIX_EPOCH
             + Duration::from_millis(earliest.min(Envelope::TIMES.end).unsigned_abs())
                 .saturating_sub(TIMESTAMP_SKEW_MAX);
-        let erased = stream.erased_records()?;
+        let unreadable = stream.unreadable_records()?;
         let mut position =
             topic.entry_at(topic.log.seek_time(earliest_append)?.unwrap_or(topic.ids().end))?;
-        let mut batches = batches_skipping_lost(&topic.log, position.id()..topic.ids().end);
+        let mut batches = batches_skipping_lost(&topic.log, &unreadable, position.id()..topic.ids().end);
         while self.needs_records_after(&position, topic)
             && let Some(batch) = batches.next().transpose()?
         {
@@ -114,7 +114,7 @@ impl TimestampSearch {
                 let (partition, offset) = position.partition_and_offset(record);
                 position.advance_past(record.id, partition, offset);
                 let Some(pending) = self.pending.get_mut(partition as usize) else { continue };
-                if pending.is_empty() || erased.contains(record.id) {
+                if pending.is_empty() || unreadable.is_erased(record.id) {
                     continue;
                 }
                 let timestamp = to_kafka_record(record).timestamp;

@@ -5,11 +5,10 @@ use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
 use budget::{MemoryPool, Reservation};
-use chunk_store::is_given_up;
 use kafka_wire::{BatchWriter, KafkaError, Record};
 use rtrans::{Error, Reader, RecordBatch, RecordRef, TransId};
 use sealer::Envelope;
-use streams::{ErasedRecords, IndexEntry, LeaderEpochs, Topic};
+use streams::{IndexEntry, LeaderEpochs, Topic, UnreadableRecords};
 
 use crate::server::kafka::broker::to_kafka_error;
 
@@ -168,7 +167,7 @@ impl PartitionCursor {
 /// where reading stopped. Blocks the thread.
 pub(super) fn scan(
     topic: &Topic,
-    erased: &ErasedRecords,
+    unreadable: &UnreadableRecords,
     cursors: &mut [&mut PartitionCursor],
     progress: &mut FetchProgress,
 ) {
@@ -188,7 +187,7 @@ pub(super) fn scan(
     {
         let mut position = IndexEntry::clone(from);
         let result =
-            read_from(topic, erased, &mut position, cursors, &cursor_by_partition, &epochs, progress);
+            read_from(topic, unreadable, &mut position, cursors, &cursor_by_partition, &epochs, progress);
         let position = Arc::new(position);
         let is_transient = result.as_ref().is_err_and(is_concurrent_change);
         let result = result.map_err(|error| to_kafka_error(error.into()));
@@ -217,14 +216,14 @@ fn is_concurrent_change(error: &Error) -> bool {
 /// the next one.
 fn read_from(
     topic: &Topic,
-    erased: &ErasedRecords,
+    unreadable: &UnreadableRecords,
     position: &mut IndexEntry,
     cursors: &mut [&mut PartitionCursor],
     cursor_by_partition: &[Option<usize>],
     epochs: &LeaderEpochs,
     progress: &mut FetchProgress,
 ) -> Result<(), Error> {
-    let mut batches = batches_skipping_lost(&topic.log, position.id()..topic.ids().end);
+    let mut batches = batches_skipping_lost(&topic.log, unreadable, position.id()..topic.ids().end);
     while position.id() < topic.ids().end && cursors.iter().any(|cursor| cursor.needs_record(position.id())) {
         let len = topic.log.peek(position.id()).map_or(0, |record| record.len);
         if !progress.try_reserve(len) {
@@ -245,7 +244,7 @@ fn read_from(
                 && cursor.remaining.contains(&offset)
             {
                 let epoch = epochs.epoch_of(record.id);
-                let is_added = if erased.contains(record.id) {
+                let is_added = if unreadable.is_erased(record.id) {
                     progress.skip_erased(cursor, offset, epoch, record)
                 } else {
                     progress.add_record(cursor, offset, epoch, record)
@@ -273,6 +272,7 @@ fn read_from(
 /// like those of a compacted topic.
 pub(super) fn batches_skipping_lost(
     log: &Reader,
+    unreadable: &UnreadableRecords,
     ids: Range<TransId>,
 ) -> impl Iterator<Item = Result<RecordBatch, Error>> {
     let end = ids.end;
@@ -282,7 +282,7 @@ pub(super) fn batches_skipping_lost(
             let first = batches.position()?;
             let batch = batches.next()?;
             let last = batches.position().unwrap_or(end).min(end).previous().filter(|last| *last >= first);
-            if batch.is_ok() || !last.is_some_and(|last| is_given_up(log, first..=last)) {
+            if batch.is_ok() || !last.is_some_and(|last| unreadable.covers(first..=last)) {
                 return Some(batch);
             }
         }

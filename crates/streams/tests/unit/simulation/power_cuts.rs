@@ -1,4 +1,4 @@
-//! Cuts the power at every disk call while an old copy of a directory renumbers its records to continue the table.
+//! Cuts the power at every disk call while an old copy of a directory joins its history with that of the table.
 
 use std::ops::RangeInclusive;
 
@@ -45,14 +45,14 @@ fn a_directory_that_comes_back_keeps_its_records_keys_positions_and_erasures_whe
         let was_cut = disk.calls() >= cut;
         disk.crash();
         let restarted = world.start(&disk, IfClaimed::TakeOver).unwrap();
-        assert_eq!(restarted.position_of("mailer", NAME), Some(8));
-        assert_eq!(append(&world, &restarted, 6..=7), [10, 11], "a repeat gets the new number of its record");
+        assert_eq!(restarted.position_of("mailer", NAME), Some(3), "it has not read the other records");
+        assert_eq!(append(&world, &restarted, 6..=7), [9, 10], "a repeat gets the new number of its record");
         world.block_on(restarted.streams.change(Target::All, RemoveGroup("mailer".to_owned()))).unwrap();
         world.settle(&restarted);
         let rows: Vec<_> = world.rows(&restarted.streams.find(NAME).unwrap()).into_iter().collect();
         assert_eq!(
             rows,
-            [(1, 1), (2, 2), (3, 3), (4, 8), (6, 10), (7, 11), (11, 4), (12, 5), (13, 6), (14, 7)]
+            [(1, 1), (2, 2), (3, 3), (4, 8), (6, 9), (7, 10), (11, 4), (12, 5), (13, 6), (14, 7)]
         );
         assert_eq!(restarted.streams.health(), []);
         assert!(

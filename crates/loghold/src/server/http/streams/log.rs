@@ -220,15 +220,14 @@ pub(crate) async fn read(call: RequestContext, params: ReadParams) -> Result<Res
         let (follow, rollback) = stream.read(&read)?;
         // The response must skip erased records. If their ids cannot be loaded, fail now with an error status rather
         // than in mid-response.
-        stream.erased_records()?;
-        let named_log = if is_named { Some(stream.reader()?) } else { None };
-        Ok::<_, Problem>((follow, rollback, named_log, stream))
+        stream.unreadable_records()?;
+        Ok::<_, Problem>((follow, rollback, stream))
     });
-    let (follow, rollback, named_log, stream) = opened.await?;
+    let (follow, rollback, stream) = opened.await?;
     let pool = server.budget.responses.clone();
     let sending = tokio::task::spawn_blocking(move || {
         let _permit = permit;
-        RecordStream::new(stream, follow, named_log, options, sender, pool).send(rollback.as_ref(), &running)
+        RecordStream::new(stream, follow, options, sender, pool).send(rollback.as_ref(), &running)
     });
     // If a read without `follow` stops early, abort the connection, so that the truncated response cannot look
     // complete. A read with `follow` just ends: it never implies completeness, and its client reconnects.

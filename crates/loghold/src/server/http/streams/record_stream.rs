@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use budget::{MemoryPool, Reservation};
 use bytes::Bytes;
-use chunk_store::is_given_up;
 use rtrans::{Error, Follow, Reader, Record, TransId};
 use serde::Serialize;
 use streams::Stream;
@@ -47,8 +46,6 @@ pub(crate) struct RecordStream {
     stream: Stream,
     options: ReadOptions,
     follow: Follow,
-    /// The log, if it belongs to a named stream. Reads then skip corrupt records whose loss an operator has accepted.
-    named_log: Option<Reader>,
     /// How many records may still be sent.
     remaining: u64,
     out: BodyWriter,
@@ -79,7 +76,6 @@ impl RecordStream {
     pub(crate) fn new(
         stream: Stream,
         follow: Follow,
-        named_log: Option<Reader>,
         options: ReadOptions,
         sender: mpsc::Sender<Bytes>,
         pool: MemoryPool,
@@ -89,7 +85,6 @@ impl RecordStream {
             stream,
             options,
             follow,
-            named_log,
             out: BodyWriter { buffer: Vec::new(), sender, pool, reservation: None },
         }
     }
@@ -140,10 +135,9 @@ impl RecordStream {
 
     /// Returns whether the corrupt records just skipped, from `first` on, are a loss that an operator has accepted.
     fn skipped_accepted_loss(&self, first: Option<TransId>) -> bool {
-        let Some(log) = &self.named_log else { return false };
         let Some(first) = first else { return false };
         let Some(last) = self.follow.position().and_then(TransId::previous) else { return false };
-        first <= last && is_given_up(log, first..=last)
+        self.stream.unreadable_records().is_ok_and(|unreadable| unreadable.covers(first..=last))
     }
 
     /// Returns whether the reader has skipped the records that `error` concerns (rolled back, trimmed or corrupt) and
@@ -160,8 +154,8 @@ impl RecordStream {
             return true;
         }
         // Look up the erased records anew for every record, because an erasure may begin while this response is open.
-        match self.stream.erased_records() {
-            Ok(erased) if erased.contains(record.id) => return true,
+        match self.stream.unreadable_records() {
+            Ok(unreadable) if unreadable.is_erased(record.id) => return true,
             Ok(_) => {}
             Err(error) => {
                 self.send_problem(&error.into());

@@ -78,11 +78,11 @@ impl View {
 /// Reads the whole log as a consumer would. Nothing else in this simulation reads records from a log.
 fn read_log(stream: &NamedStream) -> View {
     let topic = stream.topic().unwrap();
-    let erased = stream.erased_records().unwrap();
+    let erased = stream.unreadable_records().unwrap();
     let gaps = topic.log.gaps().unwrap();
     let mut view = View { first_in_log: topic.ids().start.get(), ..View::default() };
     let ids = (topic.ids().start.get()..topic.ids().end.get()).filter_map(TransId::new);
-    for id in ids.filter(|id| !erased.contains(*id)) {
+    for id in ids.filter(|id| !erased.is_erased(*id)) {
         let is_lost = gaps.iter().any(|(first, last)| (*first..=*last).contains(&id));
         let stored = match topic.log.read(id) {
             Err(rtrans::Error::Corrupt(_)) if is_lost => continue,

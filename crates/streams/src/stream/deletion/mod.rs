@@ -1,0 +1,10 @@
+//! Removes records and values from a named stream.
+//!
+//! The stream's metadata has what is deleted for good. A *request* in the data directory has the work that is left.
+
+pub(super) mod dead_files;
+pub(crate) mod erasure;
+mod merging;
+pub(super) mod requests;
+mod reverted_keys;
+pub(crate) mod unreadable;

@@ -1,0 +1,210 @@
+//! Brings a log that is behind its table to the table's end. It gets the missing records from their rows, or skips their
+//! ids.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use chunk_store::{Role, is_sealer, open_consumer};
+use rtrans::{Batch, ConsumerStatus, Log, Record, TransId, TypeNo};
+use sealer::{Envelope, Stamp};
+
+use crate::error::Error;
+use crate::id_set::IdSet;
+use crate::metadata::name::{SEALER, random_number};
+use crate::metadata::settings::CleanupPolicy;
+use crate::stream::recovery::history::{Prefix, TableHistory, timeline_after};
+use crate::stream::{NamedStream, rows};
+
+/// The target size of an append during a recovery.
+pub(super) const APPEND_BYTES: usize = 1 << 20;
+
+/// A log without consumers is refilled only if it lacks at most this many records, because the start waits for it.
+const UNCONSUMED_MAX: u64 = 1_000_000;
+
+/// Writes the records from a table into a log.
+struct Refill<'a> {
+    stream: &'a NamedStream,
+    log: &'a Log,
+    timeline: u64,
+    erased: IdSet,
+    /// The stamps of the erased records that were not in partition 0.
+    stamps: BTreeMap<u64, Stamp>,
+    /// The next append, whose records have the same time.
+    pending: Vec<Record>,
+    pending_bytes: usize,
+}
+
+impl NamedStream {
+    pub(super) fn catch_up(&self, log: &Log, table: &TableHistory, prefix: Prefix) -> Result<(), Error> {
+        let (store, origin) = (table.chain.store(), &table.origin);
+        let Some(head) = table.chain.head() else { return Ok(()) };
+        let next = log.next_id();
+        if next >= table.end {
+            return Ok(origin.continue_with(store, head, log.reader(), table.end)?);
+        }
+        // The lowest possible timeline, and so leader epoch: a client that has read these records need not rewind.
+        let earlier = next.previous().map(|last| log.reader().place(last).timeline());
+        let timeline = timeline_after(earlier.unwrap_or_else(|| random_number() >> 16));
+        origin.continue_after_catch_up(store, head, log.reader(), timeline)?;
+        // The table does not know which files its rows came from.
+        log.adopt_sources(Vec::new(), true)?;
+
+        let first = self.first_to_refill(log, table, prefix)?.clamp(next.get(), table.end.get());
+        let erased = self.state.deletions().erased;
+        let stamps = BTreeMap::new();
+        let mut refill =
+            Refill { stream: self, log, timeline, erased, stamps, pending: Vec::new(), pending_bytes: 0 };
+        refill.skip_to(first)?;
+        match refill.copy(first..table.end.get()) {
+            // Applications would restore only a part of their state from a compacted topic.
+            Err(error @ (Error::Unavailable(_) | Error::Tables(sealer::Error::Damaged { .. })))
+                if !self.is_compacted() =>
+            {
+                tracing::warn!(stream = self.name(), %error, "its log cannot be refilled from its table");
+                refill.skip_to(table.end.get())?;
+            }
+            copied => copied?,
+        }
+        log.sync()?;
+        Ok(open_consumer(log.reader(), SEALER, Role::Sealer)?.reset(table.end.previous())?)
+    }
+
+    fn first_to_refill(&self, log: &Log, table: &TableHistory, prefix: Prefix) -> Result<u64, Error> {
+        if self.settings().cleanup == CleanupPolicy::Compact {
+            let message = "its log is being rebuilt from its table: a Kafka group whose commits were lost starts at its \
+                auto.offset.reset position";
+            tracing::warn!(stream = self.name(), "{message}");
+            // A restore can make a stream with a dropped column a compacted topic, because settings are merged one by one.
+            let incomplete = self.sealed_schema()?.map_or(0, |schema| schema.last_incomplete_record());
+            if incomplete >= log.next_id().get() {
+                let message = "its compacted topic is not refilled from the rows that lack a dropped column";
+                tracing::warn!(stream = self.name(), "{message}");
+            }
+            return Ok(incomplete.saturating_add(1));
+        }
+        let has_consumers = log.consumers()?.iter().any(|consumer| !is_sealer(log.reader(), &consumer.name));
+        let is_near = log.last().is_some() && table.end.get() - log.next_id().get() <= UNCONSUMED_MAX;
+        let first = if has_consumers || is_near { log.next_id() } else { table.end };
+        Ok(table.shifted(prefix, prefix.end.get()).unwrap_or(first.get()))
+    }
+
+    /// Returns a timeline after all that the log has.
+    pub(super) fn new_timeline(&self, log: &Log) -> u64 {
+        let now = self.log().clock.wall().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let now = u64::try_from(now.as_micros()).unwrap_or(0);
+        timeline_after(log.reader().timelines().iter().map(|start| start.timeline()).fold(now, u64::max))
+    }
+}
+
+impl Refill<'_> {
+    fn copy(&mut self, ids: Range<u64>) -> Result<(), Error> {
+        if self.stream.partitions() > 1 && self.erased.count_in(ids.clone()) > 0 {
+            self.find_stamps(ids.clone())?;
+        }
+        let mut time = None;
+        for row in self.rows(ids.clone()) {
+            let row = row?;
+            time = row.appended_at;
+            self.fill_up_to(row.id.get(), time)?;
+            self.push(row)?;
+        }
+        self.fill_up_to(ids.end, time)?;
+        self.flush()
+    }
+
+    fn rows(&self, ids: Range<u64>) -> impl Iterator<Item = Result<Record, Error>> + use<> {
+        let erased = self.erased.clone();
+        let rows = rows::records(&self.stream.state.table_store(), ids);
+        rows.filter(move |row| !row.as_ref().is_ok_and(|row| erased.contains(row.id.get())))
+    }
+
+    /// Passes the ids without a row before `end`. An erased one gets an empty record, because each gap costs a data file.
+    fn fill_up_to(&mut self, end: u64, appended_at: Option<SystemTime>) -> Result<(), Error> {
+        let next = self.pending.last().map_or_else(|| self.log.next_id(), |last| last.id.next()).get();
+        if !(next..end).all(|id| self.erased.contains(id)) {
+            self.flush()?;
+            return self.skip_to(end);
+        }
+        for id in (next..end).filter_map(TransId::new) {
+            let mut record = Record { id, type_no: TypeNo(0), appended_at, bytes: Vec::new() };
+            if let Some(stamp) = self.stamps.remove(&id.get()) {
+                let mut envelope = Envelope::default();
+                envelope.stamp = Some(stamp);
+                envelope.write(&mut record.bytes);
+                record.type_no = Envelope::STAMPED_TYPE;
+            }
+            self.push(record)?;
+        }
+        Ok(())
+    }
+
+    /// Gives each offset that the rows of a partition leave out to an erased id between the same rows, so that all other
+    /// records keep their offsets, and none is used again.
+    fn find_stamps(&mut self, ids: Range<u64>) -> Result<(), Error> {
+        let mut free: BTreeSet<u64> = self.erased.within(ids.clone()).iter().collect();
+        let start = self.stream.end_offsets(self.log.reader())?;
+        let end = self.stream.table_end()?;
+        let rows = self.rows(ids.clone());
+        // For each partition, the id after its last known offset, and its next offset.
+        let mut known: BTreeMap<u32, (u64, u64)> = BTreeMap::new();
+        let mut reach = |partition: u32, id: u64, offset: Option<u64>| {
+            let (from, next) = known.entry(partition).or_insert((ids.start, start.offset(partition)));
+            let Some(offset) = offset else { return *next += 1 };
+            let taken: Vec<u64> = free.range(*from..id).zip(*next..offset).map(|(id, _)| *id).collect();
+            for (count, id) in (offset - taken.len() as u64..).zip(taken) {
+                free.remove(&id);
+                self.stamps.extend((partition > 0).then_some((id, Stamp { partition, count })));
+            }
+            (*from, *next) = (id + 1, offset + 1);
+        };
+        for row in rows {
+            let row = row?;
+            let stamp = Stamp::of(row.type_no, &row.bytes);
+            reach(
+                stamp.unwrap_or_default().partition,
+                row.id.get(),
+                stamp.map(|stamp| stamp.offset(row.id.get())),
+            );
+        }
+        for partition in 1..end.partitions() {
+            reach(partition, ids.end, Some(end.offset(partition)));
+        }
+        Ok(())
+    }
+
+    fn push(&mut self, record: Record) -> Result<(), Error> {
+        let is_other_time = self.pending.last().is_some_and(|last| last.appended_at != record.appended_at);
+        if is_other_time || self.pending_bytes >= APPEND_BYTES {
+            self.flush()?;
+        }
+        self.pending_bytes += record.bytes.len() + size_of::<Record>();
+        self.pending.push(record);
+        Ok(())
+    }
+
+    fn flush(&mut self) -> Result<(), Error> {
+        let node = &self.stream.state.node;
+        let records = std::mem::take(&mut self.pending);
+        let Some(first) = records.first() else { return Ok(()) };
+        node.reserve_disk_space(std::mem::take(&mut self.pending_bytes))?;
+        let batch =
+            records.iter().fold(Batch::new(), |batch, record| batch.push(record.type_no, &record.bytes));
+        let time = first.appended_at.unwrap_or_else(|| node.clock.wall());
+        Ok(self.log.append_copy(&batch.timeline(self.timeline), time)?)
+    }
+
+    /// Skips the ids before `end`, and names each consumer that will miss them.
+    fn skip_to(&self, end: u64) -> Result<(), Error> {
+        let records = end.saturating_sub(self.log.next_id().get());
+        let Some(end) = TransId::new(end).filter(|_| records > 0) else { return Ok(()) };
+        self.log.skip_to(end, self.timeline)?;
+        for ConsumerStatus { name: consumer, .. } in self.log.consumers()? {
+            if !is_sealer(self.log.reader(), &consumer) {
+                let message = "records that the consumer has not read are now only in the table, or are gone";
+                tracing::warn!(stream = self.stream.name(), consumer, records, "{message}");
+            }
+        }
+        Ok(())
+    }
+}

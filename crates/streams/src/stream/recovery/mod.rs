@@ -1,0 +1,18 @@
+//! Recovery of a named stream whose log and table have different histories, or have lost data.
+//!
+//! | Module | Purpose |
+//! |---|---|
+//! | [`alignment`] | when a log is compared with its table, and who waits for that |
+//! | [`join`] | the routine that joins two histories, built on [`history`], [`catch_up`], [`remainder`] and [`sources`] |
+//! | [`legacy`] | completes what earlier versions left half done |
+//! | [`lost_timeline`], [`loss`] | damage to the log or the store |
+
+pub(super) mod alignment;
+mod catch_up;
+mod history;
+mod join;
+mod legacy;
+pub(crate) mod loss;
+mod lost_timeline;
+mod remainder;
+mod sources;

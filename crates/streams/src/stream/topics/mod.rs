@@ -1,0 +1,6 @@
+//! A named stream as a Kafka topic: its partitions, its readers, and the offsets of its groups.
+
+mod damaged_groups;
+pub(crate) mod offsets;
+pub(crate) mod readers;
+pub(crate) mod topic;
