@@ -15,6 +15,10 @@ use crate::journal::{HEARTBEAT_INTERVAL, JournalContext};
 /// How often the heartbeat thread checks whether a heartbeat is due.
 const HEARTBEAT_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
+/// Heartbeats stop after this many rounds have written an entry and then failed, so that a standby takes over. An
+/// outage writes no entries, so a long upload after it still has heartbeats.
+const FAILED_ROUNDS_MAX: u32 = 3;
+
 #[derive(Debug)]
 pub(super) struct EntryWriter {
     shared: Arc<JournalContext>,
@@ -38,6 +42,12 @@ pub(super) struct EntryWriter {
     last_edits: Vec<Edit>,
     /// Whether the bucket has a checkpoint that was written under this server's current ownership claim.
     pub(super) has_checkpoint: bool,
+    /// Set from the retry of a failed round until a fencing check succeeds. No heartbeat is written meanwhile.
+    pub(super) awaits_fencing_check: bool,
+    /// How many rounds since the last commit have written an entry and then failed.
+    failed_rounds: u32,
+    /// The value of `last_entry` after the last committed or failed round.
+    entry_after_round: u64,
 }
 
 #[derive(Debug)]
@@ -61,6 +71,9 @@ impl EntryWriter {
             last_change: 0,
             last_edits: Vec::new(),
             has_checkpoint: false,
+            awaits_fencing_check: false,
+            failed_rounds: 0,
+            entry_after_round: 0,
         }
     }
 
@@ -86,6 +99,8 @@ impl EntryWriter {
     /// acknowledgement, so that the directory recognizes a journal that lacks them.
     pub(super) fn record_commit(&mut self, entry: u64, is_covered: bool) -> Result<(), Error> {
         self.is_covered = Some(is_covered);
+        self.failed_rounds = 0;
+        self.entry_after_round = entry;
         if self.committed > 0 && self.last_change <= self.committed {
             return Ok(());
         }
@@ -93,6 +108,13 @@ impl EntryWriter {
         LocalPosition { end, committed: entry, is_covered }.save(self.shared.dir.disk())?;
         self.committed = entry;
         Ok(())
+    }
+
+    /// Suspends heartbeats until the next fencing check, or until the next commit if rounds keep failing.
+    pub(super) fn record_failed_round(&mut self) {
+        self.awaits_fencing_check = true;
+        self.failed_rounds += u32::from(self.last_entry > self.entry_after_round);
+        self.entry_after_round = self.last_entry;
     }
 
     pub(super) fn last_position(&self) -> JournalPosition {
@@ -158,6 +180,9 @@ impl EntryWriter {
     /// Writes a heartbeat during long operations, so that no standby starts a failover. Errors are ignored, because the
     /// next round retries the entry.
     pub(super) fn heartbeat(&mut self) {
+        if self.awaits_fencing_check || self.failed_rounds >= FAILED_ROUNDS_MAX {
+            return;
+        }
         // No entry may follow a handover.
         if !self.is_heartbeat_due() || self.shared.progress.ensure_running().is_err() {
             return;

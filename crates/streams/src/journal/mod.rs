@@ -523,3 +523,7 @@ fn describe_cause(state: &RoundState) -> String {
         None => "the bucket is slow, or does not respond".to_owned(),
     }
 }
+
+#[cfg(test)]
+#[path = "../../tests/unit/journal.rs"]
+mod tests;

@@ -15,7 +15,7 @@ use crate::journal::image::{JournalPosition, scope_of_folder};
 use crate::journal::lineage::{Lineage, Point};
 use crate::journal::local_position::LocalPosition;
 use crate::journal::object::{Checkpoint, ObjectName};
-use crate::journal::progress::{CommittedRound, SkippedTables};
+use crate::journal::progress::{CommittedRound, RoundState, SkippedTables};
 use crate::journal::reconcile::{IfBehind, Outcome, Reconciled, reconcile};
 use crate::journal::upload::{UploadedParts, upload};
 use crate::log::journal_link::LogVersion;
@@ -205,10 +205,19 @@ impl Replicator {
         self.reconcile(IfBehind::GiveUp)?;
         let writer = self.writer()?;
 
+        // A standby takes every entry for a heartbeat, so an owner that cannot commit must write none. With
+        // `--ack disk` no standby waits for that, and even an uncommitted entry saves acknowledged records.
+        let is_retry = shared.progress.read(|state| state.round_error.is_some());
+        if is_retry && shared.settings.ack == Ack::Bucket {
+            locked(&writer).record_failed_round();
+            shared.ensure_owner()?;
+            locked(&writer).awaits_fencing_check = false;
+        }
+
         // A failed round may have left an uncommitted entry in the bucket. Committing it takes a fencing check, so this
         // round writes an entry even if nothing is new.
-        let must_commit = shared.progress.read(|state| state.has_waiters() || state.round_error.is_some())
-            || self.last_checkpoint.is_none();
+        let must_commit =
+            is_retry || shared.progress.read(RoundState::has_waiters) || self.last_checkpoint.is_none();
         locked(&writer).flush_pending()?;
         let DirectoryScan { mut capture, skipped, files_read } = self.scan_directory(&writer)?;
         let needs_entry = must_commit || !capture.edits.is_empty() || locked(&writer).is_heartbeat_due();
