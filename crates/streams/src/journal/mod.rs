@@ -145,6 +145,7 @@ impl Journal {
         ownership: &Arc<Ownership>,
         clock: &Clock,
     ) -> Result<Journal, Error> {
+        restore::resolve_replacements(dir)?;
         let position_at_open = LocalPosition::read(dir)?;
         dir.enable_dirty_tracking();
         let claims = ownership.claims();

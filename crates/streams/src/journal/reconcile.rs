@@ -194,6 +194,7 @@ fn replace_directory(
 ///
 /// Fails with a retryable error until the owner with the claim `owner_claim` has written a checkpoint.
 pub(crate) fn empty_directory(dir: &StreamsDir, store: &JournalStore, owner_claim: u64) -> Result<(), Error> {
+    restore::resolve_replacements(dir)?;
     if !dir.tables()?.is_empty() {
         let position = LocalPosition::read(dir)?;
         let history = LocalHistory::read(dir, position, &store.claims)?;

@@ -24,6 +24,9 @@ use crate::metadata::own_files::MEMBER_FILES;
 /// An upper bound on the records in the last `EDGE_BYTES` of a data file, which startup compares with the journal.
 const EDGE_RECORDS: u64 = 1024;
 
+/// The folder in the staging directory for local streams that are being replaced, and have bytes that the bucket lacks.
+const REPLACED: &str = "replaced";
+
 /// What a restore needs. Its methods block on the bucket.
 #[derive(Clone, Copy)]
 pub(super) struct Restore<'a> {
@@ -113,7 +116,30 @@ pub(super) fn delete_local_streams(dir: &StreamsDir, kept: &BTreeSet<String>) ->
     Ok(())
 }
 
+/// Deletes each stream in [`REPLACED`] whose replacement is in place, and moves the others back. After a crash, this must
+/// run before anything reads the directory's streams.
+pub(super) fn resolve_replacements(dir: &StreamsDir) -> Result<(), Error> {
+    let disk = dir.disk();
+    let replaced = Path::new(STAGING).join(REPLACED);
+    let Some(entries) = if_there(disk.list(&replaced))? else { return Ok(()) };
+    for entry in entries {
+        let old = replaced.join(&entry.name);
+        let live = Path::new(STREAMS).join(&entry.name);
+        if if_there(disk.stat(&live))?.is_some() {
+            disk.sync_dir(&Path::new(STAGING).join(STREAMS))?;
+            disk.sync_dir(Path::new(STREAMS))?;
+            dir.delete_stream_folder(&old)?;
+        } else {
+            disk.rename(&old, &live)?;
+        }
+    }
+    disk.sync_dir(Path::new(STREAMS))?;
+    disk.sync_dir(&replaced)?;
+    dir.delete(&replaced, OwnNames(&[]))
+}
+
 pub(super) fn delete_staging(dir: &StreamsDir) -> Result<(), Error> {
+    resolve_replacements(dir)?;
     for name in [STREAMS, REMOVED] {
         let parent = Path::new(STAGING).join(name);
         for entry in if_there(dir.disk().list(&parent))?.unwrap_or_default() {
@@ -157,7 +183,12 @@ impl Restore<'_> {
 
         // The staged folders are durable. Move the local streams out of the way, and rename the staged ones into place.
         match replaced {
-            Replaced::Deleted => delete_local_streams(dir, &with_local_bytes)?,
+            Replaced::Deleted => {
+                delete_local_streams(dir, &with_local_bytes)?;
+                for (_, table) in with_local_bytes.iter().filter_map(|folder| folder.split_once('/')) {
+                    move_to_replaced(dir, table)?;
+                }
+            }
             Replaced::Diverged => {
                 for (_, table) in folders.iter().filter_map(|folder| folder.split_once('/')) {
                     dir.move_to_diverged(table)?;
@@ -165,13 +196,7 @@ impl Restore<'_> {
             }
         }
         for folder in folders {
-            let staged = Path::new(STAGING).join(folder);
-            if replaced == Replaced::Deleted && with_local_bytes.contains(folder) {
-                // The bucket lacks some of these bytes, so no crash may leave them only in the staging directory.
-                dir.disk().exchange(&staged, Path::new(folder))?;
-            } else {
-                dir.disk().rename(&staged, Path::new(folder))?;
-            }
+            dir.disk().rename(&Path::new(STAGING).join(folder), Path::new(folder))?;
         }
         dir.disk().sync_dir(Path::new(STREAMS))?;
         dir.disk().sync_dir(Path::new(REMOVED))?;
@@ -208,6 +233,17 @@ impl Restore<'_> {
             }
         }
     }
+}
+
+/// Frees a stream's name, and keeps its bytes. The rename of the staged folder to that name is the commit point: after
+/// an earlier crash, [`resolve_replacements`] moves the stream back.
+fn move_to_replaced(dir: &StreamsDir, table: &str) -> io::Result<()> {
+    let disk = dir.disk();
+    let replaced = Path::new(STAGING).join(REPLACED);
+    disk.create_dir_all(&replaced)?;
+    disk.rename(&Path::new(STREAMS).join(table), &replaced.join(table))?;
+    disk.sync_dir(&replaced)?;
+    disk.sync_dir(Path::new(STREAMS))
 }
 
 fn folders_with_lost_extents(image: &Image) -> BTreeSet<String> {

@@ -174,3 +174,48 @@ fn a_long_upload_after_a_short_outage_has_heartbeats() {
     *locked(&owner.client.denied) = None;
     assert!(!world.fails_over_within(20, || owner.journal().heartbeat()));
 }
+
+/// Returns a former owner's disk, which has the only copy of record 1 and lacks record 2.
+fn disk_with_only_copy(world: &World) -> SimDisk {
+    let disk = SimDisk::new(1);
+    world.start(&disk).unwrap().append("only copy").unwrap();
+    disk.crash();
+    let successor = world.start(&SimDisk::new(2)).unwrap();
+    let shared = &successor.journal().shared;
+    let inherited: Vec<_> = locked(&shared.image).referenced_objects().map(ObjectName::from_id).collect();
+    successor.append("second").unwrap();
+    shared.store.delete(&inherited).unwrap();
+    disk
+}
+
+#[test]
+fn a_restore_by_plain_renames_keeps_the_only_copy_of_a_record_wherever_it_crashes() {
+    let original = World::new();
+    let original_disk = disk_with_only_copy(&original);
+    let mut has_crashed_between_renames = false;
+    for call in 1.. {
+        let world = World { time: original.time.clone(), bucket: original.bucket.fork() };
+        let disk = original_disk.fork();
+        let cut = disk.calls() + call;
+        disk.reseed(call);
+        disk.crash_at(cut);
+        drop(world.start(&disk));
+        if disk.calls() < cut {
+            break;
+        }
+        disk.crash();
+        if open_dir(&disk).unwrap().tables().unwrap().is_empty() {
+            has_crashed_between_renames = true;
+            let standby = open_dir(&disk.fork()).unwrap();
+            let store = JournalStore::new(&world.client().bucket, "shop", 0).unwrap();
+            reconcile::empty_directory(&standby, &store, 2).unwrap();
+            assert_eq!(standby.histories_set_aside().unwrap().len(), 1, "call {call}");
+        }
+        let server = world.start(&disk).unwrap();
+        let log = server.streams.find("t").unwrap().reader().unwrap();
+        let records: Vec<_> = log.scan(log.first_id()..).map(|record| record.unwrap().bytes).collect();
+        assert_eq!(records, [&b"only copy"[..], b"second"], "call {call}");
+        assert!(!disk.files().unwrap().iter().any(|(path, _)| path.starts_with("restoring/replaced")));
+    }
+    assert!(has_crashed_between_renames);
+}
