@@ -151,3 +151,70 @@ fn a_backup_is_no_more_readable_than_its_original() {
     server.run("backup data second");
     assert_eq!(["second", "second/streams", "second/store"].map(mode), [0o755, 0o700, 0o700]);
 }
+
+#[test]
+fn no_corrupt_file_of_one_stream_prevents_the_backup_of_another() {
+    let mut server = TestServer::start(SEAL_AT_ONCE);
+    server.seal_each("a", [1, 2]);
+    server.commit("a", "slow", 1);
+    server.erase("a", 2);
+    server.seal_each("b", [7]);
+    server.terminate();
+    let folders = ["data/streams/a", "data/store/default/a", "data/store/_streams/default/a"];
+    for file in folders.iter().flat_map(|folder| server.files(folder)) {
+        server.rename(&file, "intact");
+        server.write(&file, "x");
+        let output = server.program("backup data copy").output().unwrap();
+        assert!(matches!(output.status.code(), Some(0 | 5)), "{file}: {output:?}");
+        assert!(!server.read("copy/loghold.json").contains("unfinished"), "{file}: {output:?}");
+        server.remove("copy");
+        server.rename("intact", &file);
+    }
+    server.write("data/streams/a/erasures.json", "x");
+    assert_contains(server.fail(5, "backup data copy"), "a (it was skipped");
+    server.restore("copy");
+    server.restart("--take-over");
+    assert_eq!(server.stream_names(), json!(["b"]));
+    assert_eq!(server.column("b", "n"), json!([7]));
+    server.assert_healthy();
+}
+
+#[test]
+fn a_full_backup_refuses_a_store_that_is_no_copy_of_its_own_and_the_advice_works() {
+    let mut server = TestServer::start(&format!("--store ./store {SEAL_AT_ONCE}"));
+    server.seal_each("a", [1]);
+    server.run("backup data copy");
+    server.run("stream rm a --yes");
+    server.kill();
+    server.copy("copy/store", "whole");
+    server.copy("copy/store", "partial");
+    server.remove("partial/default/a/chunks");
+    for (store, reason) in [
+        ("./store", "another server has used it"),
+        ("./store --take-over", "another server has used it"),
+        ("./partial", "it lacks default/a/chunks/"),
+    ] {
+        assert_contains(server.fail_to_start(2, &format!("copy --store {store}")), reason);
+    }
+    for (options, has_spare_store) in
+        [("", false), ("--store ./data/store", false), ("--store ./whole", true)]
+    {
+        server.copy("copy", "next");
+        server.restore("next");
+        server.restart(options);
+        assert_eq!(server.column("a", "n"), json!([1]));
+        assert_eq!(server.log().contains("once this start has succeeded"), has_spare_store, "{options}");
+    }
+}
+
+#[test]
+fn a_full_backup_whose_store_was_moved_away_continues_the_original_store() {
+    let mut server = TestServer::start(&format!("--store ./store {SEAL_AT_ONCE}"));
+    server.seal_each("a", [1]);
+    server.run("backup data copy");
+    server.seal_each("a", [2]);
+    server.rename("copy/store", "kept");
+    server.restore("copy");
+    server.restart("--store ./store --take-over");
+    assert_eq!(server.column("a", "n"), json!([1, 2]));
+}

@@ -106,7 +106,7 @@ pub fn back_up(
         match job.copy_stream(&table) {
             Ok(Some(copied)) => report(copied),
             Ok(None) => {}
-            Err(Error::Superseded(reason)) => report(skipped_report(&table, &reason.to_string())),
+            Err(error) if concerns_one_stream(&error) => report(skipped_report(&table, &error.to_string())),
             Err(error) => return Err(error),
         }
     }
@@ -133,6 +133,18 @@ fn ensure_not_standby(dir: &StreamsDir, claim: &ClaimedNamespace) -> Result<(), 
         )));
     }
     Ok(())
+}
+
+/// Returns whether an error is about the contents of a stream. A failure of a disk or a store ends the backup instead.
+fn concerns_one_stream(error: &Error) -> bool {
+    use rtrans::Error::{BadParameters, Corrupt, NotALog, Unsupported};
+    match error {
+        Error::Superseded(_) | Error::DataDir(_) | Error::Tables(sealer::Error::Damaged { .. }) => true,
+        Error::Log(error) | Error::Tables(sealer::Error::Log(error)) => {
+            matches!(error, Corrupt(_) | NotALog { .. } | BadParameters { .. } | Unsupported { .. })
+        }
+        _ => false,
+    }
 }
 
 fn skipped_report(table: &str, reason: &str) -> BackupReport {
@@ -215,10 +227,7 @@ impl BackupJob {
                 self.merged_metadata(table)?.filter(|after| after.folder() == before.folder())
             else {
                 // The stream was removed or recreated during the copy.
-                self.to.clear(table)?;
-                if let Some(stores) = &self.tables {
-                    stores.target.store_in(&before.folder()).place().remove_folder("")?;
-                }
+                self.discard(table, &before)?;
                 continue;
             };
             match attempt {
@@ -231,10 +240,24 @@ impl BackupJob {
                 }
                 Ok(None) => {}
                 Err(transient @ Error::Unavailable(_)) => last_error = transient,
-                Err(error) => return Err(error),
+                Err(error) => {
+                    if concerns_one_stream(&error) {
+                        self.discard(table, &before)?;
+                    }
+                    return Err(error);
+                }
             }
         }
         Err(last_error)
+    }
+
+    /// Deletes the partial copy of a stream. A server could otherwise adopt its table without its pending erasures.
+    fn discard(&self, table: &str, metadata: &StreamMetadata) -> Result<(), Error> {
+        self.to.clear(table)?;
+        if let Some(stores) = &self.tables {
+            stores.target.store_in(&metadata.folder()).place().remove_folder("")?;
+        }
+        Ok(())
     }
 
     /// Returns a stream's local metadata, merged with the store's if the backup includes tables.

@@ -2,6 +2,7 @@
 //! a store for their tables.
 
 pub(crate) mod backup;
+mod backup_store;
 pub(crate) mod disk_space;
 pub(crate) mod standby;
 pub(crate) mod table_cache;
@@ -174,6 +175,11 @@ impl NodeConfig {
         }
     }
 
+    /// Returns the store's directory, or `None` for a bucket.
+    fn store_path(&self) -> Option<PathBuf> {
+        Url::parse(self.store.url()).ok().filter(|url| url.scheme() == "file")?.to_file_path().ok()
+    }
+
     /// Describes where this server runs.
     fn place(&self, dir: &StreamsDir) -> String {
         format!("{} on {}", dir.root().display(), self.machine)
@@ -206,17 +212,7 @@ impl NodeConfig {
                 claimed.store.as_deref().unwrap_or("its own store")
             )));
         }
-        if !dir.streams()?.is_empty() && self.metadata_store(&self.namespace).tables()?.is_empty() {
-            let message = format!(
-                "{} has no table of this backup: copy all of {path}/{STORE} there first",
-                self.store.url()
-            );
-            return Err(Error::Invalid(message));
-        }
-        tracing::warn!(
-            "remove {path}/{STORE} once this start has succeeded: it is then unused, and erasures do not apply \
-             to it"
-        );
+        self.ensure_copy_of_backup(identity, dir)?;
         Ok(None)
     }
 }
@@ -287,7 +283,6 @@ impl Node {
     }
 
     pub(crate) fn store_disk(&self) -> Option<Disk> {
-        let url = Url::parse(self.config.store.url()).ok().filter(|url| url.scheme() == "file")?;
-        Disk::open_existing(&url.to_file_path().ok()?).ok()
+        Disk::open_existing(&self.config.store_path()?).ok()
     }
 }
