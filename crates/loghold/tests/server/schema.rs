@@ -51,3 +51,31 @@ fn a_pin_that_hits_a_corrupt_file_is_rolled_back_and_sealing_continues() {
     server.run("stream pin a n text");
     assert_eq!(server.column("a", "n"), json!(["1", "2", "3", "4"]));
 }
+
+#[test]
+fn removing_a_pin_restores_a_double_or_a_long_whenever_its_rows_were_sealed() {
+    let server = TestServer::start(SEAL_AT_ONCE);
+    let record = r#"{"price":20.0,"count":20,"items":[{"weight":1.0}]}"#;
+    let pin_all = |stream: &str, kind: &str| {
+        for column in ["price", "count", "items[].weight"] {
+            server.run(&format!("stream pin {stream} '{column}' '{kind}'"));
+        }
+    };
+    for (number, kinds) in ["decimal(9,2)", "double", "text long"].into_iter().enumerate() {
+        let [early, late] = ["early", "late"].map(|name| format!("{name}{number}"));
+        server.seal(&early, r#"{"n":1}"#);
+        server.seal(&late, record);
+        for stream in [early, late] {
+            for kind in kinds.split(' ') {
+                pin_all(&stream, kind);
+            }
+            server.seal(&stream, record);
+            pin_all(&stream, "auto");
+            let types = server.rows(&format!(
+                "SELECT arrow_typeof(price) p, arrow_typeof(count) c, arrow_typeof(items[1].weight) w \
+                 FROM {stream} LIMIT 1"
+            ));
+            assert_eq!(types, json!([{"p": "Float64", "c": "Int64", "w": "Float64"}]), "{stream}");
+        }
+    }
+}

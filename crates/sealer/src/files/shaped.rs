@@ -165,6 +165,7 @@ impl Filling<'_, '_> {
         self.need(usize::try_from(chunk.bytes()).unwrap_or(0))?;
         let (reader, memory) = reader_of_shape(&own.file, store.read_file(chunk, &own.file)?)?;
         self.need(memory)?;
+        self.rows.rewrite_from(&own.shape);
         for rows in reader {
             let rows = rows.map_err(|error| unread(&own.file, error))?;
             // Its records are in memory too.

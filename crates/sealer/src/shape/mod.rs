@@ -11,6 +11,7 @@ mod choice;
 mod decimal_mark;
 mod declared;
 mod document;
+mod doubles;
 mod drop_effect;
 mod drops;
 mod formats;

@@ -7,6 +7,7 @@ mod usual;
 
 use std::borrow::Cow;
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use arrow_array::{ArrayRef, RecordBatch, make_array};
@@ -50,6 +51,8 @@ const COLUMN_BYTES: usize = 4 << 10;
 #[derive(Debug)]
 pub(crate) struct Rows {
     shape: Shape,
+    /// During a rewrite, the shape of the rows from which the records were rebuilt.
+    earlier: Option<Arc<Shape>>,
     drops: Drops,
     leaves: usize,
     root: Slot,
@@ -94,6 +97,7 @@ impl Rows {
         let ((system, types, sent, placed, schema_ids), len, bytes, items, objects, usual, appended) =
             Default::default();
         Rows {
+            earlier: None,
             drops: Drops::of(&shape),
             shape,
             leaves,
@@ -110,6 +114,14 @@ impl Rows {
             usual,
             appended,
         }
+    }
+
+    /// Announces that the next records are rebuilt from rows of the shape `earlier`.
+    pub(crate) fn rewrite_from(&mut self, earlier: &Arc<Shape>) {
+        if self.shape.has_newest_rule() {
+            self.shape.root.inherit_doubles(&earlier.root);
+        }
+        self.earlier = Some(Arc::clone(earlier));
     }
 
     pub(crate) fn into_shape(self) -> Shape {
@@ -191,6 +203,7 @@ impl Rows {
         let (leaves, items, objects) = (&mut self.leaves, &mut self.items, &mut self.objects);
         let mut fold = Fold {
             record: id,
+            earlier: self.earlier.as_ref().map(|shape| &shape.root),
             appended_micros: self.appended.1,
             has_rule_2,
             pins,

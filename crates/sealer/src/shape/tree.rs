@@ -119,6 +119,7 @@ pub(super) struct Node {
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) has_twin: bool,
     /// This struct was full under rule 1, and gets no more fields. Earlier rows have values of those keys in `_rest`.
+    /// For a pinned column without fields, see [`Node::set_inferred_double`].
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) is_closed: bool,
     /// The record from which on the name means the twin.

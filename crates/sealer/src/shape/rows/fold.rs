@@ -18,6 +18,8 @@ use crate::values::value::Cell;
 /// What all columns share while a record is split.
 pub(super) struct Fold<'s> {
     pub(super) record: u64,
+    /// During a rewrite, the root of the columns from which the record was rebuilt.
+    pub(super) earlier: Option<&'s Node>,
     pub(super) appended_micros: Option<i64>,
     pub(super) has_rule_2: bool,
     pub(super) pins: &'s [Pin],
@@ -208,7 +210,13 @@ impl<'s> Fold<'s> {
         let may_be_struct =
             self.has_rule_2 && matches!(value, Json::Map(_)) && depth < DEPTH_MAX && !is_crowded;
         let below = self.step_to_pin(path).filter(|_| may_be_struct && pin.is_none());
-        let (kind, has_twin) = match (pin, first_kind(key, (depth, fields_max), value)) {
+        let was_double =
+            self.earlier.and_then(|root| path.find_in(root)).is_some_and(Node::is_inferred_double);
+        let inferred = match first_kind(key, (depth, fields_max), value) {
+            (Kind::Long | Kind::Decimal(..), _) if was_double => (Kind::Double, false),
+            inferred => inferred,
+        };
+        let (kind, has_twin) = match (pin, inferred) {
             (Some(pin), _) => (pin.kind(), false),
             (None, _) if self.has_rule_2 && is_at_top && key == TEXT => (Kind::Text, false),
             (None, _) if below.is_some() => (Kind::Struct, false),
@@ -229,13 +237,17 @@ impl<'s> Fold<'s> {
         };
         slot.places.insert(path.step.to_owned(), parent.fields.len());
         slot.fields.push(Slot { key: Quoted::new(path.step), ..Slot::default() });
-        parent.fields.push(Node {
+        let mut node = Node {
             has_twin,
             format: pin.and_then(Pin::time_format).cloned(),
             decimal_mark: pin.and_then(Pin::decimal_mark),
             is_pinned: pin.is_some(),
             ..Node::new(*self.last_id, (path.step, name), kind, self.record)
-        });
+        };
+        if self.has_rule_2 {
+            node.set_inferred_double(inferred.0 == Kind::Double);
+        }
+        parent.fields.push(node);
         // Parquet has no struct without a field. All keys of this value may be data, and a string may have no fields.
         let first_field = match pin {
             Some(_) => Some((TEXT, Json::Text("".into()))),
@@ -280,6 +292,14 @@ impl Path<'_> {
         pin.is_dropped()
             && pin.path.last().is_some_and(|last| self.step.ends_with(last.as_str()))
             && (self.is(&pin.path) || pin.spellings().iter().any(|keys| self.is(keys)))
+    }
+
+    fn find_in<'n>(&self, root: &'n Node) -> Option<&'n Node> {
+        let parent = match self.above {
+            Some(above) => above.find_in(root)?,
+            None => root,
+        };
+        parent.fields.iter().find(|field| field.key == self.step)
     }
 
     fn steps(&self) -> impl Iterator<Item = &str> {
