@@ -108,6 +108,7 @@ pub use plan::{
     Columns, Cut, Filter, Finality, Late, Layout, Numbering, Parent, Pending, Plan, Retain, Table,
 };
 pub use proposal::Proposal;
+pub use read::keys::KeyedRow;
 pub use read::live_store::{LiveStore, Snapshots};
 pub use read::live_tables::{LiveTables, Outlook};
 pub use read::newest::NewestRows;

@@ -180,3 +180,16 @@ fn a_drop_that_hits_a_corrupt_file_is_rolled_back_with_the_pins_within_it() {
     assert_eq!(server.column("s", "s.user.e_mail"), json!([SECRET, SECRET]));
     assert_eq!(server.pins("s"), json!({"user.city": "text"}));
 }
+
+#[test]
+fn a_drop_and_its_preview_name_the_columns_that_look_like_copies() {
+    let server = TestServer::start("");
+    server.append(
+        "t",
+        r#"{"before":{"id":1,"code":1},"after":{"id":1,"code":2},"old_code":1,"all":[{"Code":1}],"zip_code":1}"#,
+    );
+    let copies = "its own drop: before.code, old_code, all[].Code\n";
+    assert_contains(server.fail(2, "stream drop-column t after.code"), copies);
+    assert_contains(server.run("stream drop-column t after.code --yes").stdout, copies);
+    assert_contains(server.run("stream drop-column t after --yes").stdout, "its own drop: before\n");
+}

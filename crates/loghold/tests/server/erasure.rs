@@ -2,6 +2,7 @@
 
 use std::io::BufRead;
 
+use kafka_wire::{BatchWriter, Record};
 use serde_json::{Value, json};
 
 use crate::harness::{SEAL_AT_ONCE, SECRET, SHORT_GRACE, TestServer, assert_contains, text, wait_until};
@@ -244,4 +245,51 @@ fn a_regex_operator_that_engines_read_differently_erases_nothing_and_the_hint_wo
     server.run("stream erase a --yes --where \"NOT regexp_matches(s, 'a')\"");
     server.run("stream erase a --yes --where \"s ~ '^a$'\"");
     assert_eq!(server.column("a", "_record"), json!([2]));
+}
+
+/// Produces a record for each letter, which is its key. A capital letter is the tombstone of that key.
+fn produce_keys(server: &TestServer, letters: &str) {
+    let mut writer = BatchWriter::default();
+    for (offset, letter) in (0..).zip(letters.bytes()) {
+        let key = [letter.to_ascii_lowercase(), 0xff];
+        let value = letter.is_ascii_lowercase().then_some(&b"{}"[..]);
+        let record = Record { timestamp: 1, key: Some(&key), value, headers: Vec::new() };
+        assert!(writer.push(offset, &record, usize::MAX));
+    }
+    server.kafka().produce(&[(0, writer.finish())]);
+}
+
+#[test]
+fn an_erasure_warns_if_an_older_row_of_a_key_becomes_current_even_if_only_the_table_has_it() {
+    let mut server = TestServer::start(SEAL_AT_ONCE);
+    server.seal_each("t", [1]);
+    produce_keys(&server, "aabcCdDz");
+    server.erase("t", 9);
+    wait_until("the log is trimmed", || server.record_ids("t") == json!([]));
+    server.restart("--seal-after 1h");
+    produce_keys(&server, "bdz");
+    let preview = |ids: &str| server.pipe(ids, "stream erase t --dry-run").exit(0).stderr;
+    assert_contains(preview("3"), "for 1 key an older value becomes the latest");
+    for policy in ["delete", "compact"] {
+        server.run(&format!("stream set t cleanup-policy={policy}"));
+        for (ids, keys) in
+            [("[1,2,4]", 0), ("[2,3]", 0), ("[10,3]", 2), ("[6]", 1), ("[11,12]", 0), ("[0,99]", 0)]
+        {
+            let response =
+                server.request("POST", "/v1/streams/t/erasures?dry-run=true").body(ids).expect(200);
+            assert_eq!(response.json()["keys_reverted"], keys, "{policy} {ids}");
+        }
+    }
+}
+
+#[test]
+fn the_check_for_reverted_keys_reads_only_keyed_tables_and_its_failure_fails_no_dry_run() {
+    let server = TestServer::start(SEAL_AT_ONCE);
+    server.seal_each("t", [1]);
+    server.remove(&format!("{}/records.parquet", server.chunks("t")[0]));
+    let dry_run =
+        || server.request("POST", "/v1/streams/t/erasures?dry-run=true").body("[1]").expect(200).json();
+    assert_eq!(dry_run()["keys_reverted"], 0);
+    produce_keys(&server, "a");
+    assert_eq!(dry_run()["keys_reverted"], Value::Null);
 }

@@ -1,6 +1,7 @@
 //! Reads the sealed chunks and the log as one: record by record, or as files.
 
 pub(crate) mod head;
+pub(crate) mod keys;
 pub(crate) mod live_store;
 pub(crate) mod live_tables;
 pub(crate) mod newest;

@@ -38,8 +38,8 @@ pub struct NewestRows {
     pub rows: Vec<Vec<Option<String>>>,
 }
 
-/// The bytes of one row group, and where they begin in their file.
-struct RowGroup(u64, Bytes);
+/// The bytes of one row group or of a part of it, and where they begin in their file.
+pub(super) struct RowGroup(pub(super) u64, pub(super) Bytes);
 
 impl Dataset {
     /// Returns the last rows of its table that shapes itself, and none if it has no such table. It reads only the last
@@ -222,7 +222,7 @@ impl RowGroup {
     }
 }
 
-fn outside() -> ParquetError {
+pub(super) fn outside() -> ParquetError {
     ParquetError::General("a page lies outside of its row group".to_owned())
 }
 

@@ -5,10 +5,13 @@ use text_fields::LineFormat;
 
 use crate::shape::choice::Parser;
 use crate::shape::kind::Kind;
-use crate::shape::names::TEXT;
+use crate::shape::names::{TEXT, plain_name};
 use crate::shape::pins::{Pin, keys_of, path_text};
 use crate::shape::schema::{REST, is_system_name};
 use crate::shape::tree::{Node, Shape};
+
+/// Flattened change events put these before the name of a column.
+const VERSION_PREFIXES: [&str; 4] = ["before_", "after_", "old_", "new_"];
 
 /// What a drop removes from the existing rows of a table, and what it leaves.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -68,8 +71,38 @@ impl Shape {
         if !longer.is_empty() {
             places.push(format!("longer keys, each of which needs its own drop: {}", longer.join(", ")));
         }
+        let copies = self.likely_copies(pin);
+        if !copies.is_empty() {
+            places.push(format!("possible copies, each of which needs its own drop: {}", copies.join(", ")));
+        }
         places.extend(self.pins.iter().flat_map(|parsing| self.unreached_in_strings(pin, parsing)));
         places
+    }
+
+    /// Returns the columns that a drop leaves, and that have the name of the dropped key or mirror its struct.
+    fn likely_copies(&self, pin: &Pin) -> Vec<String> {
+        let dropped = self.columns_dropped_by(pin);
+        let name = base_name(&pin.path);
+        let mut copies = Vec::new();
+        for path in self.column_paths() {
+            if dropped.iter().any(|column| path.starts_with(column) || column.starts_with(&path)) {
+                continue;
+            }
+            if base_name(&path) == name || dropped.iter().any(|column| self.mirrors(&path, column)) {
+                copies.push(text(&path));
+            }
+        }
+        copies
+    }
+
+    /// Returns whether both columns are structs, and one has all keys of the other. A key that was always null has no
+    /// column, so the two images of a changed row need not have the same fields.
+    fn mirrors(&self, one: &[String], other: &[String]) -> bool {
+        let (Some(one), Some(other)) = (self.root.find(one), self.root.find(other)) else { return false };
+        let fields = &one.items().fields;
+        let others = &other.items().fields;
+        let common = fields.iter().filter(|field| others.iter().any(|other| other.key == field.key)).count();
+        common > 0 && common == fields.len().min(others.len())
     }
 
     /// Names what the strings that `parsing` splits keep of a dropped field.
@@ -106,6 +139,13 @@ impl Shape {
         }
         places
     }
+}
+
+/// Returns the last name in a path, without its case, its separators and any of the [`VERSION_PREFIXES`].
+fn base_name(path: &[String]) -> String {
+    let key = keys_of(path).last().unwrap_or_default();
+    let name = plain_name(key.rsplit('.').next().unwrap_or(key)).to_lowercase();
+    VERSION_PREFIXES.iter().find_map(|prefix| name.strip_prefix(prefix)).unwrap_or(&name).replace('_', "")
 }
 
 fn text(path: &[String]) -> String {

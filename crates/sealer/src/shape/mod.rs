@@ -45,6 +45,6 @@ pub use pins::Pin;
 pub(crate) use rebuild::Rebuilder;
 pub use report::ShapedColumn;
 pub(crate) use rows::Rows;
-pub(crate) use schema::{RECORD, id_of};
+pub(crate) use schema::{KEY, RECORD, TOMBSTONE, id_of};
 pub use tree::{PastDrop, Shape};
 pub use whole_record::{RecordCells, WholeRecord};

@@ -75,11 +75,13 @@ async fn validate_ids(
     let mut as_of = before;
     let mut others_leaving = 0;
     let mut keys_reverted = 0;
+    let mut are_keys_checked = true;
     for (index, batch) in records.batches(ERASED_MAX).enumerate() {
         let Some(response) = dry_run_erasure(client, name, &batch, before).await? else { break };
         as_of = response.as_of_position().or(before);
         others_leaving = response.others_leaving_log.unwrap_or(0).saturating_sub((index * ERASED_MAX) as u64);
-        keys_reverted += response.keys_reverted;
+        keys_reverted += response.keys_reverted.unwrap_or(0);
+        are_keys_checked &= response.keys_reverted.is_some();
     }
     // The server detects reassigned record ids only up to `before`, the log's end before the records to erase were
     // selected. If a failover or rollback has since started a new timeline (a branch of the log's history), higher ids
@@ -102,10 +104,13 @@ async fn validate_ids(
     }
     if keys_reverted > 0 {
         print_message(&format!(
-            "warning: {name} is a compacted topic, and for {} an older value becomes the latest. \
+            "warning: {name} has keyed records, and for {} an older value becomes the latest. \
              Erase all records of a key, or produce a tombstone for it",
             counted(keys_reverted, "key")
         ));
+    }
+    if !are_keys_checked {
+        client.notes.note("the server could not check whether an older record of a key becomes the latest");
     }
     if others_leaving > 0 {
         let others = counted(others_leaving, "other record");

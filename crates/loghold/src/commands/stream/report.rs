@@ -68,8 +68,7 @@ pub(super) struct ErasureStatus {
     #[serde(default)]
     pub(super) is_log_kept: bool,
     pub(super) others_leaving_log: Option<u64>,
-    #[serde(default)]
-    pub(super) keys_reverted: u64,
+    pub(super) keys_reverted: Option<u64>,
     /// Servers of older Loghold versions omit `as_of` and `opened_ms` from the erasure status.
     pub(super) as_of: Option<String>,
     pub(super) opened_ms: Option<u64>,

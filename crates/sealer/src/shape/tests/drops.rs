@@ -20,7 +20,13 @@ fn a_path_reaches_nested_objects_and_dotted_keys_in_any_mix() {
     assert_eq!(obstacle(&before, "a.b.c", "dropped"), "");
     let said = effect(&before.0, "a.b.c");
     assert!(said.has_column && said.old_values.matches("the column").count() == 4, "{said:?}");
-    assert_eq!(said.unreached, [r#"longer keys, each of which needs its own drop: "a.b.c.d""#]);
+    assert_eq!(
+        said.unreached,
+        [
+            r#"longer keys, each of which needs its own drop: "a.b.c.d""#,
+            r#"possible copies, each of which needs its own drop: "b.c""#
+        ]
+    );
 
     let after = repin(before, "a.b.c", "dropped");
     let records = rebuilt(&after.0, &after.1);

@@ -1,57 +1,94 @@
-//! Finds the keys for which an erasure makes an older record current.
+//! Finds the keys whose latest record an erasure would remove, so that an older value becomes current.
 
 use std::collections::HashMap;
+use std::ops::Range;
 
 use rtrans::TransId;
-use sealer::Envelope;
+use sealer::{Dataset, Envelope, KeyedRow};
 use sha2::{Digest, Sha256};
 
 use crate::error::Error;
-use crate::id_set::IdSet;
 use crate::stream::NamedStream;
+use crate::task::blocking;
+
+#[derive(Default)]
+struct KeyState {
+    is_latest_erased: bool,
+    has_other_value: bool,
+}
 
 impl NamedStream {
-    /// Counts the keys of a compacted topic that would revert to an older value if `records` were erased.
+    /// Counts the keys that would revert to an older value if `records` were erased. Reads no chunk of a stream that
+    /// has never had a Kafka record.
     ///
     /// # Errors
-    /// Those of the log.
-    pub fn keys_reverted_by(&self, records: &[u64]) -> Result<u64, Error> {
-        #[derive(Default)]
-        struct Key {
-            is_latest_erased: bool,
-            has_other_value: bool,
-        }
-
-        if !self.is_compacted() || records.is_empty() {
+    /// Those of the log and of the table's store.
+    pub async fn keys_reverted_by(&self, mut records: Vec<u64>) -> Result<u64, Error> {
+        if records.is_empty() {
             return Ok(0);
         }
-        let log = self.reader()?;
-        let already_erased = self.unreadable_records()?;
-        let chosen: IdSet = records.iter().copied().collect();
+        let table = self.snapshot().await?;
+        let stream = self.clone();
+        blocking(move || {
+            records.sort_unstable();
+            stream.count_reverted_keys(&table, &records)
+        })
+        .await
+    }
+
+    fn count_reverted_keys(&self, table: &Dataset, sorted_ids: &[u64]) -> Result<u64, Error> {
+        let (Some(first), Some(last)) = (sorted_ids.first(), sorted_ids.last()) else { return Ok(0) };
+        let is_chosen = |id: TransId| sorted_ids.binary_search(&id.get()).is_ok();
         // Only the digests of record keys are kept in memory, because keys can be long.
         let mut keys = HashMap::new();
-        for id in records.iter().filter_map(|id| TransId::new(*id)) {
-            if let Ok(Some(record)) = log.read(id)
-                && let Some(Envelope { key: Some(key), .. }) = Envelope::read(record.type_no, &record.bytes)
-            {
-                keys.insert(Sha256::digest(key), Key::default());
+        self.scan_keys(table, *first..last.saturating_add(1), &mut |row| {
+            if is_chosen(row.id) {
+                keys.insert(Sha256::digest(row.key), KeyState::default());
             }
+        })?;
+        if keys.is_empty() {
+            return Ok(0);
         }
-        // The scan for each key's latest value skips corrupt batches, because consumers cannot read them either.
-        for batch in log.batches(log.first_id()..log.next_id()).flatten() {
-            for record in batch.records().filter(|record| !already_erased.is_erased(record.id)) {
-                let Some(Envelope { key: Some(key), value, .. }) =
-                    Envelope::read(record.type_no, record.bytes)
-                else {
-                    continue;
-                };
-                let Some(key) = keys.get_mut(&Sha256::digest(key)) else { continue };
-                key.is_latest_erased = chosen.contains(record.id.get());
+        let already_erased = self.unreadable_records()?;
+        self.scan_keys(table, 0..u64::MAX, &mut |row| {
+            if !already_erased.is_erased(row.id)
+                && let Some(key) = keys.get_mut(&Sha256::digest(row.key))
+            {
+                key.is_latest_erased = is_chosen(row.id);
                 if !key.is_latest_erased {
-                    key.has_other_value = value.is_some();
+                    key.has_other_value = !row.is_tombstone;
+                }
+            }
+        })?;
+        Ok(keys.values().filter(|key| key.is_latest_erased && key.has_other_value).count() as u64)
+    }
+
+    /// Visits the keyed records among `ids` in order. A compacted topic's log takes precedence over its table, because
+    /// its consumers also get the records whose rows have expired.
+    fn scan_keys(
+        &self,
+        table: &Dataset,
+        ids: Range<u64>,
+        visit: &mut dyn FnMut(KeyedRow<'_>),
+    ) -> Result<(), Error> {
+        let store = self.state.table_store();
+        if !self.is_compacted() {
+            return Ok(table.scan_keys(&self.0.scratch, &store, ids, visit)?);
+        }
+        let log = self.reader()?;
+        let first = TransId::new(ids.start).unwrap_or(TransId::FIRST).max(log.first_id());
+        let end = TransId::new(ids.end).unwrap_or(TransId::FIRST).min(log.next_id());
+        table.scan_keys(&self.0.scratch, &store, ids.start..ids.end.min(first.get()), visit)?;
+        // Corrupt batches are skipped, because consumers cannot read them either.
+        for batch in log.batches(first..end.max(first)).flatten() {
+            for record in batch.records() {
+                if let Some(Envelope { key: Some(key), value, .. }) =
+                    Envelope::read(record.type_no, record.bytes)
+                {
+                    visit(KeyedRow::new(record.id, &Envelope::text_of(key), value));
                 }
             }
         }
-        Ok(keys.values().filter(|key| key.is_latest_erased && key.has_other_value).count() as u64)
+        Ok(())
     }
 }

@@ -38,7 +38,7 @@ pub(crate) struct ErasingReport {
     /// remain.
     #[serde(skip_serializing_if = "Option::is_none")]
     others_leaving_log: Option<u64>,
-    /// The number of keys in a compacted topic that would revert to an older value. Counted only in a dry run.
+    /// The number of keys that would revert to an older value. Counted only in a dry run, and if the table is readable.
     #[serde(skip_serializing_if = "Option::is_none")]
     keys_reverted: Option<u64>,
     /// The stream's last record, returned by a dry run. Request it before selecting the records, and pass it as
@@ -121,14 +121,16 @@ pub(crate) async fn erase(
         let stream = api.streams().get(&name)?;
         let others_leaving_log = others_leaving_log?;
         let erasing = stream.erasure_progress().await?;
-        let (position, keys) = blocking(move || {
-            Ok::<_, Problem>((stream.last_place(as_of)?, stream.keys_reverted_by(&records)?))
-        })
-        .await?;
+        // The command makes a dry run before each erasure, which an unreadable table must not prevent.
+        let keys = stream.keys_reverted_by(records).await;
+        if let Err(error) = &keys {
+            tracing::warn!(stream = name, %error, "cannot check whether an erasure reverts keys");
+        }
+        let position = blocking(move || Ok::<_, Problem>(stream.last_place(as_of)?)).await?;
         let as_of = position.map(|position| position.to_string());
         return Ok(Json(ErasingReport {
             others_leaving_log,
-            keys_reverted: Some(keys),
+            keys_reverted: keys.ok(),
             as_of,
             ..erasing.into()
         }));

@@ -1,0 +1,175 @@
+//! `KeyedRow`: the Kafka keys of a table with an inferred schema, read without its other columns.
+
+use std::io::Cursor;
+use std::ops::Range;
+use std::sync::Arc;
+
+use arrow_array::cast::AsArray;
+use arrow_array::types::Int64Type;
+use arrow_array::{Array, RecordBatch};
+use bytes::Bytes;
+use chunk_store::{Error, Manifest, Store};
+use parquet::arrow::ProjectionMask;
+use parquet::arrow::arrow_reader::{
+    ArrowReaderMetadata, ArrowReaderOptions, ParquetRecordBatchReaderBuilder,
+};
+use parquet::errors::ParquetError;
+use parquet::file::metadata::{ParquetMetaData, ParquetMetaDataReader};
+use parquet::file::reader::{ChunkReader, Length};
+use parquet::file::statistics::Statistics;
+use rtrans::TransId;
+
+use crate::files::parquet_file::{batch_rows, footer, pages_bytes, unread};
+use crate::files::scratch::Scratch;
+use crate::files::work::{Job, Work};
+use crate::iceberg::dataset::Dataset;
+use crate::read::newest::{RowGroup, outside};
+use crate::read::objects::unkept;
+use crate::shape::{KEY, RECORD, TOMBSTONE};
+
+/// A row that has a Kafka key. A server needs these to tell what an erasure does to each key's latest value.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct KeyedRow<'a> {
+    /// The id of its record.
+    pub id: TransId,
+    /// The key, as `_key` shows it.
+    pub key: &'a str,
+    /// Whether the record deletes its key.
+    pub is_tombstone: bool,
+}
+
+/// The bytes of some columns of one row group.
+struct Columns(Vec<RowGroup>);
+
+impl<'a> KeyedRow<'a> {
+    /// Returns the row of a record with this key and value.
+    pub fn new(id: TransId, key: &'a str, value: Option<&[u8]>) -> KeyedRow<'a> {
+        KeyedRow { id, key, is_tombstone: value.is_none() }
+    }
+}
+
+impl Dataset {
+    /// Visits the rows that have a key and a record id in `ids`, in order, sealed or not. Blocks the thread.
+    ///
+    /// # Errors
+    /// [`Error::Store`]; [`Error::Damaged`] for a file that is missing or cannot be read.
+    pub fn scan_keys(
+        &self,
+        scratch: &Scratch,
+        store: &Store,
+        mut ids: Range<u64>,
+        visit: &mut dyn FnMut(KeyedRow<'_>),
+    ) -> Result<(), Error> {
+        let Some(shaped) = &self.shaped else { return Ok(()) };
+        if ids.is_empty() || shaped.shape.table_fields().find(KEY).is_none() {
+            return Ok(());
+        }
+        let file = &shaped.file;
+        let Range { start, end } = ids;
+        let overlaps = |chunk: &Manifest| chunk.first_transid < end && chunk.last_transid >= start;
+        // Work that has to wait for memory starts over, and must not visit a row twice.
+        let mut visit_once = |row: KeyedRow<'_>| {
+            if ids.contains(&row.id.get()) {
+                ids.start = row.id.get() + 1;
+                visit(row);
+            }
+        };
+        for chunk in self.chunks.iter().filter(|chunk| overlaps(chunk)) {
+            let name = chunk.object_name(file);
+            let read = |range| {
+                store.place().get_part(&name, range)?.ok_or_else(|| Error::damaged(&name, "it is missing"))
+            };
+            scratch.work(Job::Peek, |work| {
+                scan_file(work, &name, footer(store, chunk, file)?, &read, &mut visit_once)
+            })?;
+        }
+        let parts = self.head.iter().filter(|part| overlaps(&part.manifest));
+        for (_, blob) in parts.flat_map(|part| &part.files).filter(|(name, _)| name == file) {
+            let read = |range| blob.read(range).map_err(|error| unkept(&error));
+            scratch.work(Job::Peek, |work| {
+                work.need(usize::try_from(blob.len()).unwrap_or(0))?;
+                let footer = ParquetMetaDataReader::new().parse_and_finish(&read(0..blob.len())?);
+                scan_file(work, file, footer.map_err(|error| unread(file, error))?, &read, &mut visit_once)
+            })?;
+        }
+        Ok(())
+    }
+}
+
+fn scan_file(
+    work: &mut Work<'_>,
+    name: &str,
+    footer: ParquetMetaData,
+    read: &dyn Fn(Range<u64>) -> Result<Bytes, Error>,
+    visit: &mut dyn FnMut(KeyedRow<'_>),
+) -> Result<(), Error> {
+    let metadata = ArrowReaderMetadata::try_new(Arc::new(footer), ArrowReaderOptions::new())
+        .map_err(|error| unread(name, error))?;
+    let footer = metadata.metadata();
+    let schema = metadata.parquet_schema();
+    let leaf = |name: &str| schema.columns().iter().position(|column| column.path().parts() == [name]);
+    let [Some(record), Some(key), Some(tombstone)] = [RECORD, KEY, TOMBSTONE].map(leaf) else {
+        return Ok(());
+    };
+    let leaves = [record, key, tombstone];
+    for (number, group) in footer.row_groups().iter().enumerate() {
+        let nulls = group.column(key).statistics().and_then(Statistics::null_count_opt);
+        if nulls.unwrap_or(0) == group.num_rows().cast_unsigned() {
+            continue;
+        }
+        let mut memory = footer.memory_size() + pages_bytes(group);
+        let mut columns = Vec::new();
+        for leaf in leaves {
+            let (start, len) = group.column(leaf).byte_range();
+            memory = memory.saturating_add(usize::try_from(len).unwrap_or(0));
+            work.need(memory)?;
+            columns.push(RowGroup(start, read(start..start.saturating_add(len))?));
+        }
+        let reader = ParquetRecordBatchReaderBuilder::new_with_metadata(Columns(columns), metadata.clone())
+            .with_projection(ProjectionMask::leaves(schema, leaves))
+            .with_row_groups(vec![number])
+            .with_batch_size(batch_rows(footer))
+            .build();
+        for rows in reader.map_err(|error| unread(name, error))? {
+            visit_rows(&rows.map_err(|error| unread(name, error))?, visit)
+                .ok_or_else(|| Error::damaged(name, "its system columns are invalid"))?;
+        }
+    }
+    Ok(())
+}
+
+fn visit_rows(rows: &RecordBatch, visit: &mut dyn FnMut(KeyedRow<'_>)) -> Option<()> {
+    let ids = rows.column_by_name(RECORD)?.as_primitive_opt::<Int64Type>()?;
+    let keys = rows.column_by_name(KEY)?.as_string_opt::<i32>()?;
+    let tombstones = rows.column_by_name(TOMBSTONE)?.as_boolean_opt()?;
+    for row in (0..rows.num_rows()).filter(|row| keys.is_valid(*row)) {
+        let id = TransId::new(ids.value(row).try_into().ok()?)?;
+        visit(KeyedRow { id, key: keys.value(row), is_tombstone: tombstones.value(row) });
+    }
+    Some(())
+}
+
+impl Columns {
+    fn at(&self, offset: u64) -> Result<&RowGroup, ParquetError> {
+        self.0.iter().find(|column| (column.0..column.len()).contains(&offset)).ok_or_else(outside)
+    }
+}
+
+impl Length for Columns {
+    fn len(&self) -> u64 {
+        self.0.iter().map(Length::len).max().unwrap_or(0)
+    }
+}
+
+impl ChunkReader for Columns {
+    type T = Cursor<Bytes>;
+
+    fn get_read(&self, start: u64) -> Result<Cursor<Bytes>, ParquetError> {
+        self.at(start)?.get_read(start)
+    }
+
+    fn get_bytes(&self, start: u64, length: usize) -> Result<Bytes, ParquetError> {
+        self.at(start)?.get_bytes(start, length)
+    }
+}
