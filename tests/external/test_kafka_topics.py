@@ -181,7 +181,7 @@ def test_a_compacted_topic_keeps_every_record(idle: Daemon) -> None:
     send("t", *numbered(range(3)))
     send("plain", *numbered(range(3)))
     erased = idle.run("stream", "erase", "t", "--yes", stdin=b"2")
-    assert "unreadable in the log, which has cleanup-policy compact" in erased.stdout
+    assert "still in the log, which has cleanup-policy compact" in erased.stdout
     with reading({0: 0}) as consumer:
         until(lambda: consumer.get_watermark_offsets(TopicPartition("plain", 0), RUN_SECONDS_MAX) == (3, 3), "the other topic is empty")
         assert consumer.get_watermark_offsets(TopicPartition("t", 0), RUN_SECONDS_MAX) == (0, 3)

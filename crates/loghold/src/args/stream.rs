@@ -291,6 +291,9 @@ pub(crate) enum StreamCommand {
         #[arg(help = "The field's path in a record, such as password or items[].price")]
         #[arg(value_name = "PATH")]
         column: String,
+        /// Also remove all present records from the log, once its consumers have read them
+        #[arg(long)]
+        purge_log: bool,
         /// Skip the confirmation prompt
         #[arg(short, long)]
         yes: bool,

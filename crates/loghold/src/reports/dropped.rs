@@ -18,6 +18,9 @@ pub(crate) struct DropReport {
     /// The stream's log retention (`keep`). The log retains the values that long, and until all consumers have read
     /// them.
     pub(crate) log_keeps: String,
+    /// Whether the present records are removed from the log as soon as all consumers have read them.
+    #[serde(default)]
+    pub(crate) purges_log: bool,
     /// The maximum time until the table's replaced files are deleted.
     pub(crate) files_stay_ms: u64,
     /// The places where the server cannot remove the values.
@@ -30,9 +33,15 @@ impl DropReport {
     /// Says how long the log keeps the values.
     pub(crate) fn log_line(&self) -> String {
         let keep = &self.log_keeps;
+        if self.purges_log {
+            return format!(
+                "its present records are removed once all consumers have read them, which `loghold stream show` \
+                 reports; future records have the values until log retention deletes them (keep={keep})"
+            );
+        }
         format!(
             "consumers still receive the values, including future ones, until log retention deletes the \
-             records (keep={keep}), and their bytes stay in the log's last file until it is full"
+             records (keep={keep}); --purge-log removes the present records and their bytes"
         )
     }
 

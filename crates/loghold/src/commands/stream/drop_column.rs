@@ -16,6 +16,7 @@ use crate::terminal::output::print_object;
 pub(super) fn run(
     name: &str,
     column: &str,
+    purge_log: bool,
     yes: bool,
     server: &ServerArguments,
     settings: &Settings,
@@ -23,7 +24,11 @@ pub(super) fn run(
     let client = ApiClient::new(server, settings)?;
     let runtime = current_thread_runtime()?;
     let request = |column: &str, flag: &str| {
-        client.stream_request(Method::DELETE, &[name, "columns"], &[("column", column), (flag, "true")])
+        let mut query = vec![("column", column), (flag, "true")];
+        if purge_log {
+            query.push(("purge-log", "true"));
+        }
+        client.stream_request(Method::DELETE, &[name, "columns"], &query)
     };
     let preview: DropReport = runtime.block_on(client.fetch_json(|| request(column, "dry-run")))?;
     // The request names the column by its keys, because its SQL name would mean nothing to a retry.

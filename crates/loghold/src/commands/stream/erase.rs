@@ -260,7 +260,7 @@ impl ErasureStatus {
         let locations = [
             describe(self.in_table, "in the table".to_owned()),
             describe(self.in_files, format!("in replaced files and their copies, {stay}")),
-            describe(self.in_log, format!("unreadable in the log{}", until.unwrap_or_default())),
+            describe(self.in_log, format!("still in the log{}", until.unwrap_or_default())),
         ];
         locations.into_iter().flatten().collect()
     }

@@ -43,8 +43,8 @@ pub(crate) fn run(command: &StreamCommand, settings: &Settings) -> CommandResult
             pin::run(&stream.name, column, kind, server, settings)
         }
         StreamCommand::Pin { stream, server, .. } => pin::cancel(&stream.name, server, settings),
-        StreamCommand::DropColumn { stream, column, yes, server } => {
-            drop_column::run(&stream.name, column, *yes, server, settings)
+        StreamCommand::DropColumn { stream, column, purge_log, yes, server } => {
+            drop_column::run(&stream.name, column, *purge_log, *yes, server, settings)
         }
         StreamCommand::Set { stream, settings: changes, yes, server } => {
             set::run(&stream.name, changes, *yes, server, settings)

@@ -4,7 +4,7 @@ use quantity::milliseconds;
 use schemars::JsonSchema;
 use sealer::{Pin, Shape};
 use serde::Deserialize;
-use streams::Target;
+use streams::{PurgeLog, Target};
 
 use crate::reports::dropped::DropReport;
 use crate::server::http::otlp_schema::schema_notes;
@@ -23,6 +23,8 @@ const BEYOND_REACH: [&str; 3] = [
 pub(crate) struct DropParams {
     /// The column's path in a record, such as password, user.email or items[].price
     column: String,
+    /// Also remove all present records from the log, once its consumers have read them
+    purge_log: Option<BoolParam>,
     /// Confirm the permanent removal of the values
     yes: Option<BoolParam>,
     /// Report what would be dropped, without changing anything
@@ -31,7 +33,7 @@ pub(crate) struct DropParams {
 
 pub(crate) async fn drop_column(
     RequestContext { api, stream, .. }: RequestContext,
-    DropParams { column, yes, dry_run }: DropParams,
+    DropParams { column, purge_log, yes, dry_run }: DropParams,
 ) -> Result<Json<DropReport>, Problem> {
     let name = stream.unwrap_or_default();
     let stream = api.streams().get(&name)?;
@@ -39,12 +41,16 @@ pub(crate) async fn drop_column(
     let pin = stream.resolve_pin(&table, Pin::dropped(&column).map_err(Problem::invalid)?)?;
     let path = pin.path();
     let effect = table.shape().unwrap_or(&Shape::empty()).effect_of_drop(&pin);
+    let purges_log = is_on(purge_log.as_ref());
     if !is_on(dry_run.as_ref()) {
         if !is_on(yes.as_ref()) {
             let detail = format!("this would permanently remove the values of {path} from {name}");
             return Err(Problem::new("unconfirmed", detail).hint("add yes=true to confirm"));
         }
         api.streams().change(Target::Name(&name), pin).await?;
+        if purges_log {
+            api.streams().change(Target::Name(&name), PurgeLog).await?;
+        }
         table = stream.snapshot().await?;
     }
     let settings = stream.info().settings;
@@ -54,6 +60,7 @@ pub(crate) async fn drop_column(
         had_column: effect.has_column,
         old_values: effect.old_values,
         log_keeps: keep.map(|view| view.value).unwrap_or_default(),
+        purges_log,
         // The grace begins with the next epoch, which is at most one grace away.
         files_stay_ms: milliseconds(settings.maintenance.grace.saturating_mul(2)),
         beyond_reach: effect.unreached.into_iter().chain(BEYOND_REACH.map(str::to_owned)).collect(),

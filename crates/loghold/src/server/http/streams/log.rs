@@ -215,7 +215,6 @@ pub(crate) async fn read(call: RequestContext, params: ReadParams) -> Result<Res
     let media_type = if options.is_sse { EVENT_STREAM } else { NDJSON };
     let running = server.shutdown_signal();
     let (sender, receiver) = mpsc::channel(QUEUED_BATCHES_MAX);
-    let is_named = call.stream.is_some();
     let opened = blocking(move || {
         let (follow, rollback) = stream.read(&read)?;
         // The response must skip erased records. If their ids cannot be loaded, fail now with an error status rather

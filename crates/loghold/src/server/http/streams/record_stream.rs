@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use budget::{MemoryPool, Reservation};
 use bytes::Bytes;
-use rtrans::{Error, Follow, Reader, Record, TransId};
+use rtrans::{Error, Follow, Record, TransId};
 use serde::Serialize;
 use streams::Stream;
 use tokio::sync::{mpsc, watch};
