@@ -218,9 +218,9 @@ pub(super) const ALLOWED_IN_STORAGE: &[Allowed] = &[
         reason: "the batches of a producer enter the log in the order in which they were checked",
     },
     Allowed {
-        file: "crates/streams/src/log/renumbering.rs",
+        file: "crates/streams/src/stream/deletion/unreadable.rs",
         kinds: &[Locks],
-        reason: "the time of the record that is being copied",
+        reason: "the offsets of erased records are found once",
     },
     Allowed {
         file: "crates/streams/src/log/sources.rs",
@@ -343,7 +343,7 @@ pub(super) const ALLOWED_IN_STORAGE: &[Allowed] = &[
         reason: "the free bytes, which every append takes from",
     },
     Allowed {
-        file: "crates/streams/src/stream/dead_files.rs",
+        file: "crates/streams/src/stream/deletion/dead_files.rs",
         kinds: &[Locks],
         reason: "the last measurement, which the status reads",
     },
@@ -363,12 +363,12 @@ pub(super) const ALLOWED_IN_STORAGE: &[Allowed] = &[
         reason: "the card, which requests change and tasks read",
     },
     Allowed {
-        file: "crates/streams/src/stream/alignment.rs",
+        file: "crates/streams/src/stream/recovery/alignment.rs",
         kinds: &[Locks],
         reason: "erasures and a new log keep each other away",
     },
     Allowed {
-        file: "crates/streams/src/stream/offsets.rs",
+        file: "crates/streams/src/stream/topics/offsets.rs",
         kinds: &[Locks],
         reason: "the commits of one group take turns",
     },
@@ -378,7 +378,7 @@ pub(super) const ALLOWED_IN_STORAGE: &[Allowed] = &[
         reason: "a request stops the pin of another thread",
     },
     Allowed {
-        file: "crates/streams/src/stream/erasure_requests.rs",
+        file: "crates/streams/src/stream/deletion/requests.rs",
         kinds: &[Locks],
         reason: "the erasures that requests add and a task carries out",
     },
@@ -388,7 +388,7 @@ pub(super) const ALLOWED_IN_STORAGE: &[Allowed] = &[
         reason: "the pace of the steps of a stream, each of which may block",
     },
     Allowed {
-        file: "crates/streams/src/stream/topic.rs",
+        file: "crates/streams/src/stream/topics/topic.rs",
         kinds: &[Locks],
         reason: "the marks and the next offsets of a topic, which its readers and producers share",
     },

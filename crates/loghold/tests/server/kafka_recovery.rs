@@ -79,19 +79,19 @@ fn a_returning_log_gets_new_offsets_for_its_unsealed_records() {
         server.restore("first");
         server.restart(&format!("--take-over --keep all {SEAL_AT_ONCE}"));
         let mut kafka = server.kafka();
-        assert_eq!(kafka.send(1, [9]), 6);
+        kafka.send(1, [9]);
         server.wait_sealed();
+        // The group goes back to read the other log's records.
+        assert_eq!(kafka.committed_with_metadata("g", 2), [1, 1].map(|offset| (offset, "note".to_owned())));
+        if policy == "compact" {
+            // All records have the same key, so the returning ones would replace a newer value.
+            assert_eq!(kafka.numbers(1, 0), [(0, 2), (1, 6), (2, 7), (3, 8), (4, 9)]);
+            assert_eq!(server.list("data/set-aside").len(), 1);
+            continue;
+        }
         assert_eq!(server.column("t", "n"), json!([1, 2, 6, 7, 8, 3, 4, 5, 9]));
         assert_eq!(server.column("t", "_offset"), json!([0, 0, 1, 2, 3, 1, 4, 5, 6]));
-
-        // Only a compacted topic has the other log's records again, and the group goes back to read them.
-        let (start, unread) = match policy {
-            "compact" => (1, vec![(1, 6), (2, 7), (3, 8), (4, 4), (5, 5), (6, 9)]),
-            _ => (5, vec![(5, 5), (6, 9)]),
-        };
-        let expected = [2, start].map(|offset| (offset, "note".to_owned()));
-        assert_eq!(kafka.committed_with_metadata("g", 2), expected, "{policy}");
-        assert_eq!(kafka.numbers(1, start), unread);
+        assert_eq!(kafka.numbers(1, 1), [(1, 6), (2, 7), (3, 8), (4, 4), (5, 5), (6, 9)]);
         assert_eq!(kafka.numbers(0, 1), [(1, 3)]);
     }
 }

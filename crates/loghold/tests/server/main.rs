@@ -15,6 +15,7 @@ mod erasure;
 mod foreign_files;
 mod harness;
 mod ingest;
+mod joining;
 mod json_paths;
 mod kafka_damage;
 mod kafka_offsets;

@@ -251,3 +251,37 @@ fn stored_source_progress_tells_which_files_may_have_lost_records() {
     assert_eq!(resume(&server, doubtful), [0, 2]);
     assert_eq!(server.column("lost", "n"), json!([2, 3, 5, 1, 4]));
 }
+
+/// In `recovery-0.1.5`, the server had appended record 2 of the diverged log of `half` again, but not yet record 3.
+#[test]
+fn a_diverged_log_that_was_half_appended_again_is_completed() {
+    let mut server = TestServer::from_fixture("recovery-0.1.5");
+    server.restart("--keep all");
+    assert_eq!(server.column("half", "n"), json!([1, 10, 2, 3]));
+    assert_eq!(server.list("data/strays"), [""; 0]);
+}
+
+/// Both fixtures have the streams `erased` and `dropped`. The first is a backup from between the erasures of 4 and 2. The
+/// second had its column `card` dropped for record 1.
+#[test]
+fn stored_erasures_and_drops_hold_for_an_older_log_and_for_resealed_chunks() {
+    for fixture in ["recovery-0.1.5", "streams-4"] {
+        let mut server = TestServer::from_fixture(fixture);
+        server.restart("--keep all --take-over");
+        assert_eq!(server.record_ids("erased"), json!([1, 3, 5]), "{fixture}");
+        server.terminate();
+        server.remove("data/store/default/dropped/chunks");
+        server.restart("--keep all");
+        server.run("stream accept-loss dropped --yes");
+        assert_eq!(server.column("dropped", "card"), json!([null, "b"]), "{fixture}");
+    }
+}
+
+/// In `streams-4`, the server had recovered the diverged log of `half`, but not yet deleted it.
+#[test]
+fn stored_recovered_runs_and_bitmaps_of_erased_ids_are_recognized() {
+    let mut server = TestServer::from_fixture("streams-4");
+    server.restart("--keep all");
+    assert_eq!(server.column("half", "n"), json!([1, 10, 2, 3]));
+    assert_eq!(server.record_ids("many"), json!([1, 1100]));
+}

@@ -3,6 +3,7 @@
 mod ends;
 mod erasing;
 mod importing;
+mod joining;
 mod keeping;
 mod one_byte;
 mod parameters;

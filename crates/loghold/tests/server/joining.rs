@@ -1,0 +1,94 @@
+//! Directories that are behind their table, or have diverged from it. The simulation in `streams` has the general cases.
+
+use serde_json::json;
+
+use crate::harness::kafka::EARLIEST;
+use crate::harness::{SEAL_AT_ONCE, SECRET, TestServer, assert_contains, wait_until};
+
+const UNSEALED: &str = "--store ./store --seal-after 1h --keep all";
+
+fn take_over(server: &mut TestServer, backup: &str) {
+    server.restore(backup);
+    server.restart(&format!("--take-over {UNSEALED}"));
+}
+
+#[test]
+fn a_log_keeps_its_records_and_skips_the_ids_whose_rows_have_expired() {
+    let mut server = TestServer::start(&format!("--store ./store {SEAL_AT_ONCE}"));
+    server.seal_each("t", [1, 2]);
+    server.commit("t", "slow", 1);
+    server.run("backup data copy --without-tables");
+    server.seal_each("t", [3, 4]);
+    server.run("stream set t expire=1s --yes");
+    wait_until("the rows have expired", || server.rows("SELECT n FROM t") == json!([]));
+    server.run("stream set t expire=never");
+    server.seal_each("t", [5]);
+    take_over(&mut server, "copy");
+    assert_contains(server.log(), "records that the consumer has not read");
+    server.append_numbers("t", [6]);
+    server.restart(UNSEALED);
+    assert_eq!(server.record_ids("t"), json!([1, 2, 5, 6]));
+    assert_eq!(server.kafka().numbers(0, 1), [(1, 2), (4, 5), (5, 6)]);
+    assert_contains(server.run("stream show t").stdout, "slow, 3 records behind");
+    server.assert_healthy();
+    server.run("backup data second");
+}
+
+#[test]
+fn a_record_that_equals_the_last_sealed_one_is_recovered() {
+    let mut server = TestServer::start(UNSEALED);
+    server.append_numbers("t", [1, 2]);
+    server.run("stream set t keep=1d");
+    server.kill();
+    server.rename("data", "first");
+    server.restart(&format!("--store ./store --take-over {SEAL_AT_ONCE}"));
+    server.seal_each("t", [1]);
+    take_over(&mut server, "first");
+    assert_eq!(server.column("t", "n"), json!([1, 1, 2]));
+}
+
+#[test]
+fn the_general_ttl_spares_a_compacted_topic_until_it_is_confirmed_to_be_none() {
+    let server = TestServer::start(&format!("--expire 1s {SEAL_AT_ONCE}"));
+    server.kafka().create_topic(1, "compact");
+    server.kafka().send(0, [1]);
+    server.seal_each("other", [1]);
+    wait_until("other rows have expired", || server.rows("SELECT n FROM other") == json!([]));
+    assert_eq!(server.column("t", "n"), json!([1]));
+    let refusal = server.request("PATCH", "/v1/streams/t?cleanup-policy=delete").send();
+    assert_contains(refusal.text(), "unconfirmed");
+}
+
+#[test]
+fn an_erased_last_record_of_a_partition_holds_back_no_trim_and_moves_no_commit() {
+    let mut server = TestServer::start(SEAL_AT_ONCE);
+    let mut kafka = server.kafka();
+    kafka.create_topic(2, "delete");
+    kafka.send(0, [1, 2]);
+    kafka.send(1, [3]);
+    kafka.commit("g", &[(0, 1), (1, 1)], "");
+    server.erase("t", 2);
+    wait_until("the log is trimmed", || kafka.list_offsets(&[(0, EARLIEST)]) == [2]);
+    kafka.commit("g", &[(0, 1)], "");
+    server.restart(SEAL_AT_ONCE);
+    let mut kafka = server.kafka();
+    kafka.send(0, [4]);
+    assert_eq!(kafka.committed("g", 2), [1, 1]);
+    assert_eq!(kafka.numbers(0, 1), [(2, 4)]);
+}
+
+#[test]
+fn a_drop_purges_the_log_after_its_consumers_and_also_that_of_an_older_backup() {
+    let mut server = TestServer::start(UNSEALED);
+    server.append("t", json!({"n": 1, "card": SECRET}).to_string());
+    server.run("backup data copy --without-tables");
+    server.commit("t", "slow", 0);
+    server.run("stream drop-column t card --purge-log --yes");
+    wait_until("the purge waits", || server.run("stream show t").stdout.contains("read past them: slow"));
+    assert_eq!(server.record_ids("t"), json!([1]));
+    server.commit("t", "slow", 1);
+    wait_until("the log is purged", || server.files_with_secret("data/streams").is_empty());
+    take_over(&mut server, "copy");
+    wait_until("the restored log is purged", || server.files_with_secret("data/streams").is_empty());
+    assert_eq!(server.column("t", "n"), json!([1]));
+}
