@@ -244,14 +244,14 @@ impl<'s> Fold<'s> {
             is_pinned: pin.is_some(),
             ..Node::new(*self.last_id, (path.step, name), kind, self.record)
         };
-        if self.has_rule_2 {
+        if self.has_rule_2 && !is_void(value) {
             node.set_inferred_double(inferred.0 == Kind::Double);
         }
         parent.fields.push(node);
         // Parquet has no struct without a field. All keys of this value may be data, and a string may have no fields.
         let first_field = match pin {
             Some(_) => Some((TEXT, Json::Text("".into()))),
-            None => below.map(|step| (step, Json::Map(Vec::new()))),
+            None => below.map(|step| (step, self.first_value(&Path { step, above: Some(path) }, value))),
         };
         if let Some((step, value)) = first_field.filter(|_| kind == Kind::Struct)
             && let Some(column) = parent.fields.last_mut().zip(slot.fields.last_mut())
@@ -259,6 +259,19 @@ impl<'s> Fold<'s> {
             self.new_column(column, &Path { step, above: Some(path) }, &value);
         }
         Some(parent.fields.len() - 1)
+    }
+
+    /// Returns the value for a column that is made together with its `parent` object, because it leads to a pin. That is
+    /// always an object, unless the column itself is pinned.
+    fn first_value<'a>(&self, path: &Path<'_>, parent: &Json<'a>) -> Json<'a> {
+        let is_pinned = self.pins.iter().any(|pin| path.is(&pin.path) && !pin.is_dropped());
+        if let Json::Map(entries) = parent
+            && let Some((_, value)) = entries.iter().find(|(key, _)| key == path.step)
+            && (is_pinned || matches!(value, Json::Map(_)))
+        {
+            return value.clone();
+        }
+        Json::Map(Vec::new())
     }
 
     /// Returns the next key on the way to a pinned column within an object, which then has to be a struct.
