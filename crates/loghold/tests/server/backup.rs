@@ -189,12 +189,12 @@ fn a_full_backup_refuses_a_store_that_is_no_copy_of_its_own_and_the_advice_works
     server.copy("copy/store", "whole");
     server.copy("copy/store", "partial");
     server.remove("partial/default/a/chunks");
-    for (store, reason) in [
-        ("./store", "another server has used it"),
-        ("./store --take-over", "another server has used it"),
-        ("./partial", "it lacks default/a/chunks/"),
+    for (store, code, reason) in [
+        ("./store", 8, "another server has used it"),
+        ("./store --take-over", 8, "another server has used it"),
+        ("./partial", 2, "it lacks default/a/chunks/"),
     ] {
-        assert_contains(server.fail_to_start(2, &format!("copy --store {store}")), reason);
+        assert_contains(server.fail_to_start(code, &format!("copy --store {store}")), reason);
     }
     for (options, has_spare_store) in
         [("", false), ("--store ./data/store", false), ("--store ./whole", true)]

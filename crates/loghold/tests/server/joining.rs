@@ -92,3 +92,83 @@ fn a_drop_purges_the_log_after_its_consumers_and_also_that_of_an_older_backup() 
     wait_until("the restored log is purged", || server.files_with_secret("data/streams").is_empty());
     assert_eq!(server.column("t", "n"), json!([1]));
 }
+
+#[test]
+fn the_newest_value_of_a_key_wins_in_whichever_order_two_directories_return() {
+    for order in [["older", "newer"], ["newer", "older"]] {
+        let mut server = TestServer::start(&format!("--store ./store {SEAL_AT_ONCE}"));
+        server.kafka().create_topic(1, "compact");
+        server.kafka().send(0, [1]);
+        server.wait_sealed();
+        for (number, name) in [(2, "older"), (3, "newer")] {
+            server.restart(&format!("--take-over {UNSEALED}"));
+            server.kafka().send(0, [number]);
+            server.kill();
+            server.rename("data", name);
+        }
+        server.write("data/notes.txt", "");
+        for name in order {
+            server.restore(name);
+            server.restart(&format!("--take-over {SEAL_AT_ONCE}"));
+            server.wait_sealed();
+        }
+        assert_eq!(server.kafka().numbers(0, 0).last().unwrap().1, 3, "{order:?}");
+    }
+}
+
+/// Returns a stopped server whose backup `copy` ends before a lost chunk, with the records 2 and 3 of partition 1.
+fn backup_before_lost_chunk(policy: &str) -> TestServer {
+    let mut server = TestServer::start(&format!("--store ./store {SEAL_AT_ONCE}"));
+    let mut kafka = server.kafka();
+    kafka.create_topic(3, policy);
+    kafka.send(1, [1]);
+    server.wait_sealed();
+    server.run("backup data copy --without-tables");
+    kafka.send(1, [2, 3]);
+    server.wait_sealed();
+    server.seal_each("t", [4]);
+    server.kill();
+    server.remove(&server.list("store/default/t/chunks")[1]);
+    server
+}
+
+#[test]
+fn a_log_skips_only_a_lost_chunk_and_keeps_the_offsets_after_it() {
+    let mut server = backup_before_lost_chunk("delete");
+    take_over(&mut server, "copy");
+    server.restart(UNSEALED);
+    let mut kafka = server.kafka();
+    assert_eq!(kafka.numbers(0, 0), [(0, 4)]);
+    assert_eq!([0, 1, 2].map(|partition| kafka.send(partition, [5])), [1, 3, 0]);
+}
+
+#[test]
+fn a_compacted_topic_that_cannot_be_refilled_rejects_clients_until_the_loss_is_accepted() {
+    let mut server = backup_before_lost_chunk("compact");
+    take_over(&mut server, "copy");
+    assert_contains(server.post("t", "{}").expect(503).detail(), "cannot be joined with its table");
+    server.run("stream accept-loss t --yes");
+    assert_eq!(server.record_ids("t"), json!([1, 4]));
+    assert_eq!(server.kafka().send(1, [5]), 3);
+}
+
+#[test]
+fn an_erased_record_does_not_return_from_a_backup_after_the_table_has_lost_it() {
+    let mut server = TestServer::start(&format!("--store ./store {SEAL_AT_ONCE}"));
+    server.seal_each("t", [1]);
+    server.restart(UNSEALED);
+    server.while_paused(|| server.copy("store/default/t", "table"));
+    server.append_numbers("t", [2, 3]);
+    server.run("backup data copy --without-tables");
+    server.erase("t", 2);
+    server.kill();
+    for dir in ["data", "store/default/t"] {
+        server.remove(dir);
+    }
+    server.rename("table", "store/default/t");
+    server.restart(&format!("--store ./store --take-over {SEAL_AT_ONCE}"));
+    server.run("stream accept-loss t --yes");
+    server.seal_each("t", [4]);
+    take_over(&mut server, "copy");
+    assert_eq!(server.column("t", "n"), json!([1, 4, 3]));
+}

@@ -84,7 +84,7 @@ fn a_returning_log_gets_new_offsets_for_its_unsealed_records() {
         // The group goes back to read the other log's records.
         assert_eq!(kafka.committed_with_metadata("g", 2), [1, 1].map(|offset| (offset, "note".to_owned())));
         if policy == "compact" {
-            // All records have the same key, so the returning ones would replace a newer value.
+            // All records have the same key, so those of partition 1 would replace a newer value.
             assert_eq!(kafka.numbers(1, 0), [(0, 2), (1, 6), (2, 7), (3, 8), (4, 9)]);
             assert_eq!(server.list("data/set-aside").len(), 1);
             continue;

@@ -370,6 +370,8 @@ impl Writer {
         } else {
             self.state.apply(&Control::Lost { first, last: next.saturating_sub(1) });
         }
+        // Files grow anew, so that a series of gaps does not allocate a full-length file each.
+        self.file_bytes = FIRST_BYTES;
         if let Err(error) = self.rotate(next, 0) {
             self.state = before;
             return Err(error);

@@ -535,8 +535,15 @@ impl Sealer {
     fn publish(&mut self, made: Made, resume: ResumePoint) -> Result<Step, Error> {
         let Made { manifest, last, files, front, trial, untaken, .. } = made;
         let time = |id| self.reader.peek(id).and_then(|record| record.appended_at);
-        let appended_ms =
-            [resume.in_log, last.id].map(|id| unix_ms(time(id).unwrap_or_else(|| self.clock.wall())));
+        let time_ms = |id| unix_ms(time(id).unwrap_or_else(|| self.clock.wall()));
+        // Recovered records keep their time, so times can go back where a timeline begins. Retention needs the latest.
+        let starts = self.reader.timelines();
+        let within = starts.iter().filter(|start| resume.in_log < start.id && start.id <= last.id);
+        let latest = within
+            .filter_map(|start| time(start.id.previous()?))
+            .map(unix_ms)
+            .fold(time_ms(last.id), u64::max);
+        let appended_ms = [time_ms(resume.in_log), latest];
         let mut draft = Draft::new(manifest, files, Some(Summary { appended_ms, ..Summary::default() }))
             .with_front(front);
         let origin = self.commit(&mut draft, last, resume)?;

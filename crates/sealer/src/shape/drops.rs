@@ -47,6 +47,11 @@ impl Shape {
 }
 
 impl PastDrop {
+    /// Returns the path of the column.
+    pub fn path(&self) -> String {
+        self.pins.first().map(Pin::path).unwrap_or_default()
+    }
+
     /// Returns whether this drop removes all that `other` does.
     pub fn covers(&self, other: &PastDrop) -> bool {
         self.last_record >= other.last_record && self.pins.first() == other.pins.first()

@@ -167,6 +167,9 @@ pub enum NotOwner {
         /// The namespace of the server from which the backup was taken.
         namespace: String,
     },
+    /// The store of a full backup's first start belongs to another server.
+    #[error("{0}")]
+    UsedStore(String),
     /// The namespace has a later claim, which fences this server.
     #[error("the namespace {namespace} of {store} belongs to {owner}")]
     Fenced {

@@ -147,10 +147,9 @@ impl OffsetIndex {
         &mut self,
         log: &Reader,
         ids: Range<TransId>,
-        partitions: u32,
+        limit: ScanLimit<'_>,
     ) -> Result<(), Error> {
         let mut end = IndexEntry::clone(&self.end);
-        let limit = ScanLimit::LogEnd { id: ids.end, partitions };
         let damaged = advance(log, &mut end, ids.end, limit, |entry, bytes| {
             self.unindexed_bytes += bytes;
             if self.unindexed_bytes >= SPACING_BYTES {

@@ -1,16 +1,24 @@
-//! `Deletions`: what was removed from a stream for good. Each field only grows, so two copies merge by union. Pure.
+//! `Deletions`: what was removed from a stream for good. Each field only grows, so two copies merge by union.
 //!
 //! The ids are those of sealed records. An unsealed id can belong to different records in two copies of a log.
 
+use std::cmp::Ordering;
+use std::collections::BTreeMap;
+use std::time::{Duration, UNIX_EPOCH};
+
+use rtrans::{Reader, TransId};
 use sealer::PastDrop;
 use serde::{Deserialize, Serialize};
 
 use crate::id_set::IdSet;
+use crate::log::damage::append_time;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Deletions {
     pub(crate) erased: IdSet,
+    /// The last erased record of each timeline. It identifies the records if the table has lost its notes on them.
+    pub(crate) erased_on: BTreeMap<u64, u64>,
     /// The size of `erased` when the table last had none of those rows. If it is lower, an erasure is unfinished.
     pub(crate) applied: u64,
     /// The value of `StreamMetadata::erased_upto` for which `erased` has been migrated.
@@ -24,8 +32,10 @@ pub(crate) struct Deletions {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct EndedDrop {
-    /// When it ended, which tells it from another drop of the same records. 0 if it was taken from the table's schema.
+    /// When it ended, which tells it from another drop of the same records.
     pub(crate) at_ms: u64,
+    /// Whether it was taken from the table's schema, so that a directory can have known it without listing it.
+    pub(crate) is_from_schema: bool,
     pub(crate) range: PastDrop,
 }
 
@@ -36,7 +46,12 @@ impl Deletions {
 
     pub(crate) fn union(&self, other: &Deletions) -> Deletions {
         let new_drops = other.drops.iter().filter(|drop| !self.drops.contains(drop));
+        let mut erased_on = self.erased_on.clone();
+        for (timeline, last) in &other.erased_on {
+            erased_on.insert(*timeline, *last.max(self.erased_on.get(timeline).unwrap_or(last)));
+        }
         Deletions {
+            erased_on,
             erased: self.erased.union(&other.erased),
             applied: self.applied.max(other.applied),
             listed_upto: self.listed_upto.max(other.listed_upto),
@@ -54,15 +69,25 @@ impl Deletions {
         self.drops.iter().map(|drop| drop.range.last_record).chain(self.erased.last()).max().unwrap_or(0)
     }
 
-    /// Returns the drops that ended without the knowledge of a directory with the deletions `known`, whose history has
+    /// Returns the drops that ended without the knowledge of a directory with the deletions `known`, whose `log` has
     /// diverged at the record `first_own`. All of its records were sent before their end.
-    pub(crate) fn drops_missed_by(&self, known: &Deletions, first_own: u64) -> Vec<PastDrop> {
+    pub(crate) fn drops_missed_by(
+        &self,
+        known: &Deletions,
+        log: &Reader,
+        first_own: TransId,
+    ) -> Vec<PastDrop> {
         let mut missed = Vec::new();
         for drop in &self.drops {
-            let is_known =
+            let is_listed =
                 known.drops.iter().any(|own| own.at_ms == drop.at_ms && own.range.covers(&drop.range));
-            // Earlier versions did not list drops, so a directory may know one that ended just before the divergence.
-            if !is_known && drop.range.last_record + u64::from(drop.at_ms > 0) >= first_own {
+            let is_missed = match (drop.range.last_record + 1).cmp(&first_own.get()) {
+                Ordering::Less => false,
+                Ordering::Equal if drop.is_from_schema => append_time(log, first_own)
+                    .is_some_and(|at| at < UNIX_EPOCH + Duration::from_millis(drop.at_ms)),
+                _ => true,
+            };
+            if is_missed && !is_listed {
                 let mut range = drop.range.clone();
                 range.last_record = u64::MAX;
                 missed.push(range);
@@ -75,6 +100,7 @@ impl Deletions {
     pub(crate) fn without_ids(&self, first: u64, last: u64) -> Deletions {
         let limit = |id: u64| if (first..=last).contains(&id) { first - 1 } else { id };
         let erased = self.erased.without(&self.erased.within(first..last + 1));
+        let erased_on = self.erased_on.iter().map(|(timeline, last)| (*timeline, limit(*last))).collect();
         let mut drops = self.drops.clone();
         for drop in &mut drops {
             drop.range.last_record = limit(drop.range.last_record);
@@ -82,6 +108,7 @@ impl Deletions {
         Deletions {
             applied: self.applied.min(erased.len()),
             erased,
+            erased_on,
             listed_upto: self.listed_upto,
             purged_upto: limit(self.purged_upto),
             drops,

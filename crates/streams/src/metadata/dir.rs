@@ -445,6 +445,9 @@ impl StreamsDir {
     /// Deletes the log of a removed stream, and returns the stream's metadata. On a full disk, this frees the space
     /// that the rest of the removal needs.
     pub(crate) fn delete_removed_log(&self, table: &str) -> Result<Option<StreamMetadata>, Error> {
+        for name in self.diverged_logs(table)? {
+            self.remove_diverged(&name)?;
+        }
         let folder = Path::new(REMOVED).join(table);
         self.disk.remove_own(&folder.join(LOG), LOG_FILES)?;
         match self.metadata_at(&folder.join(METADATA_FILE)) {

@@ -65,6 +65,16 @@ impl StreamsDir {
 
     /// Copies a stream to a diverged log, with the data files from the record `first` on. The rename is the commit point.
     pub(crate) fn copy_to_diverged(&self, table: &str, log: &Log, first: TransId) -> Result<(), Error> {
+        let end = |log: &Reader| log.place(log.next_id());
+        if let Some(newest) = self.diverged_logs(table)?.last()
+            && let Ok(copy) =
+                self.log_location_at(&Path::new(DIVERGED).join(newest).join(LOG), table).open_reader()
+            && end(&copy) == end(log.reader())
+            && !copy.is_absent(first)
+        {
+            // An earlier attempt has failed after this step.
+            return Ok(());
+        }
         let folder = Path::new(DIVERGED).join(marker_of(table));
         self.delete_stream_folder(&folder)?;
         self.begin_join(table)?;
@@ -93,6 +103,10 @@ impl StreamsDir {
     pub(crate) fn begin_join(&self, table: &str) -> Result<(), Error> {
         self.create_private_folder(DIVERGED)?;
         Ok(self.disk().create_dir_all(&Path::new(DIVERGED).join(marker_of(table)))?)
+    }
+
+    pub(crate) fn is_joining(&self, table: &str) -> bool {
+        self.disk().stat(&Path::new(DIVERGED).join(marker_of(table))).is_ok()
     }
 
     pub(crate) fn end_join(&self, table: &str) -> Result<(), Error> {

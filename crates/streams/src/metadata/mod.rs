@@ -298,6 +298,11 @@ impl StreamMetadata {
         pins.into_iter().filter_map(|entry| entry.value.clone()).collect()
     }
 
+    /// Returns when the column at `path` was pinned as `auto`, if that is its pin.
+    pub(crate) fn auto_since_ms(&self, path: &str) -> Option<u64> {
+        self.pins.get(path).filter(|pin| pin.value.as_ref().is_some_and(Pin::is_auto)).map(|pin| pin.at_ms)
+    }
+
     pub(crate) fn has_only_plain_pins(&self) -> bool {
         self.pins.values().filter_map(|entry| entry.value.as_ref()).all(Pin::is_plain)
     }

@@ -50,11 +50,7 @@ pub(crate) fn object_number(name: &str) -> Option<u64> {
 
 /// Returns 64 random bits in hexadecimal.
 pub(crate) fn random_id() -> String {
-    format!("{:016x}", random_number())
-}
-
-pub(crate) fn random_number() -> u64 {
-    getrandom::u64().expect("Linux provides random bytes")
+    format!("{:016x}", getrandom::u64().expect("Linux provides random bytes"))
 }
 
 /// Validates a stream name. The rules are those for Kafka topics.

@@ -293,7 +293,7 @@ impl BackupJob {
 
         self.to.clear(table)?;
         if self.from.has_unfinished_replacement(table) || !self.from.diverged_logs(table)?.is_empty() {
-            return Err(Error::unavailable(format!(
+            return Err(Error::data_dir(format!(
                 "the log of {table} has not been reconciled with its table yet"
             )));
         }

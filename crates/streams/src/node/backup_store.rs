@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use chunk_store::Store;
 use host::{Disk, if_there};
 
-use crate::error::Error;
+use crate::error::{Error, NotOwner};
 use crate::metadata::claim::Claims;
 use crate::metadata::dir::StreamsDir;
 use crate::metadata::identity::{Identity, STORE};
@@ -18,14 +18,14 @@ impl NodeConfig {
         let own_path = self.dir.join(STORE);
         let path = own_path.display();
         let refusal = |reason: &str| {
-            Error::Invalid(format!(
+            format!(
                 "{} is not a copy of this backup's store, because {reason}: start without --store, or copy all of \
                  {path} to an empty directory or prefix and pass that as --store",
                 self.store.url()
-            ))
+            )
         };
         if !dir.streams()?.is_empty() && self.metadata_store(&self.namespace).tables()?.is_empty() {
-            return Err(refusal("it has no table"));
+            return Err(Error::Invalid(refusal("it has no table")));
         }
         let Some(own_disk) = if_there(Disk::open_existing(&own_path))? else { return Ok(()) };
         if let Some(store_path) = self.store_path()
@@ -37,12 +37,12 @@ impl NodeConfig {
         if let Some(latest) = Claims::new(&self.store, &self.namespace).latest_ever()?
             && !identity.has_written(&latest, &self.place(dir))
         {
-            return Err(refusal("another server has used it"));
+            return Err(NotOwner::UsedStore(refusal("another server has used it")).into());
         }
         let own = Store::on_disk("", &own_disk)?;
         for folder in own.place().folders("")? {
             if let Some(name) = first_missing(&own, &self.store, &folder)? {
-                return Err(refusal(&format!("it lacks {name}")));
+                return Err(Error::Invalid(refusal(&format!("it lacks {name}"))));
             }
         }
         tracing::warn!(

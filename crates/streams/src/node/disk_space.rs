@@ -63,6 +63,11 @@ impl DiskSpace {
         self.try_reserve_leaving(bytes, 0)
     }
 
+    /// Returns how many bytes can still be reserved.
+    pub(crate) fn available(&self) -> i64 {
+        self.available.load(Ordering::Relaxed)
+    }
+
     /// Reserves space for a query's spill file. It leaves twice what `is_low` requires, so that a query causes neither
     /// backpressure nor early trimming.
     pub(crate) fn try_reserve_spill(&self, bytes: usize) -> bool {

@@ -14,7 +14,7 @@ use sealer::{
 
 use crate::error::{Error, Superseded};
 use crate::metadata::StreamMetadata;
-use crate::metadata::deletions::Deletions;
+use crate::metadata::deletions::{Deletions, EndedDrop};
 use crate::metadata::name::{RECORDS, SEALER, table_of};
 use crate::metadata::settings::{EffectiveSettings, record_expire_option, record_previous_retention};
 use crate::metadata::store::StoredMetadata;
@@ -182,6 +182,15 @@ impl NamedState {
 
     pub(super) fn unmerged_deletions(&self) -> Option<Deletions> {
         locked(&self.current).unmerged.clone()
+    }
+
+    /// Adds a drop that the store knows, although its metadata does not.
+    pub(super) fn add_stored_drop(&self, drop: EndedDrop) -> Result<(), Error> {
+        if let Some(unmerged) = &mut locked(&self.current).unmerged {
+            unmerged.drops.push(drop);
+            return Ok(());
+        }
+        self.update_metadata(|metadata, _| metadata.deletions.drops.push(drop))
     }
 
     /// Adds the store's deletions to the local ones, now and at each later merge.

@@ -151,7 +151,11 @@ impl NamedStream {
                 metadata.pin(within.removal(), now_ms);
             }
             if let Some(range) = ended {
-                metadata.deletions.drops.push(EndedDrop { at_ms: metadata.next_timestamp(now_ms), range });
+                metadata.deletions.drops.push(EndedDrop {
+                    at_ms: metadata.next_timestamp(now_ms),
+                    is_from_schema: false,
+                    range,
+                });
             }
             metadata.pin(pin.clone(), now_ms);
         })?;
@@ -174,7 +178,7 @@ impl NamedStream {
             error => error,
         })?;
         output.refresh()?;
-        self.adopt_drops_of_table()?;
+        self.adopt_drops_of(output.outlook().as_ref().and_then(|outlook| outlook.dataset.shape()))?;
         output.wake_keeper();
         Ok(())
     }

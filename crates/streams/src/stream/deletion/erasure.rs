@@ -13,6 +13,7 @@ use rtrans::{Likeness, Log, Place, TransId};
 use crate::error::{Error, Limit, WrongLog};
 use crate::id_set::IdSet;
 use crate::log::trim::{Trim, trim};
+use crate::metadata::deletions::Deletions;
 use crate::output::NextStep;
 use crate::panic_guard::catch_panic;
 use crate::stream::NamedStream;
@@ -297,12 +298,15 @@ impl NamedStream {
                 "record {last} cannot be sealed yet: is a relay of the log stalled?"
             )));
         }
-        state.update_metadata(|metadata, _| {
-            metadata.deletions.erased = metadata.deletions.erased.union(&records);
-        })?;
+        let log = self.reader()?;
+        let ids: Vec<u64> = records.iter().collect();
+        let places = ids.iter().filter_map(|id| Some(log.place(TransId::new(*id)?)));
+        let mut erased = Deletions { erased: records, ..Deletions::default() };
+        erased.erased_on.extend(places.map(|place| (place.timeline(), place.id.get())));
+        state.update_metadata(|metadata, _| metadata.deletions = metadata.deletions.union(&erased))?;
         // The commit point of the erasure: from here on, every server that takes over finishes it.
         state.publish_metadata()?;
-        let epoch = output.erase(&records.iter().collect::<Vec<_>>())?.ok_or(Error::Interrupted)?.epoch;
+        let epoch = output.erase(&ids)?.ok_or(Error::Interrupted)?.epoch;
         // Wakes table maintenance, which determines when the grace period of the replaced chunk files ends.
         output.wake_keeper();
         state.update_metadata(|metadata, _| metadata.deletions.applied = metadata.deletions.erased.len())?;

@@ -69,16 +69,15 @@ impl NamedStream {
 
     /// Adds the past drops that only the table's schema has: those of earlier versions, and those that the sealer has
     /// ended a few records later than it was asked to.
-    pub(crate) fn adopt_drops_of_table(&self) -> Result<(), Error> {
-        let Some(outlook) = self.output.outlook() else { return Ok(()) };
-        self.state.update_metadata(|metadata, _| {
-            let drops = &mut metadata.deletions.drops;
-            for past in outlook.dataset.shape().map(Shape::past_drops).unwrap_or_default() {
-                if !drops.iter().any(|known| known.range.covers(past)) {
-                    drops.push(EndedDrop { at_ms: 0, range: past.clone() });
-                }
+    pub(crate) fn adopt_drops_of(&self, schema: Option<&Shape>) -> Result<(), Error> {
+        let state = &self.state;
+        for range in schema.map(Shape::past_drops).unwrap_or_default() {
+            if !state.deletions().drops.iter().any(|known| known.range.covers(range)) {
+                let at_ms = state.metadata().auto_since_ms(&range.path()).unwrap_or(0);
+                state.add_stored_drop(EndedDrop { at_ms, is_from_schema: true, range: range.clone() })?;
             }
-        })
+        }
+        Ok(())
     }
 
     /// Returns the record up to which the log may have erased records that are not listed yet, or 0. That needs a directory
@@ -103,18 +102,21 @@ impl NamedStream {
         }
         let mut chain = ManifestChain::of(&state.table_store());
         chain.refresh()?;
-        let mut chunks = chain.live();
-        // Retention empties the oldest chunks too. Their records count only if the log is being purged of them anyway.
-        if self.unlisted_upto()? == 0 || self.is_compacted() {
-            let emptied = chunks.iter().take_while(|chunk| rows::count(chunk) == 0).count();
-            chunks.drain(..emptied);
-        }
+        let chunks = chain.live();
         let mut erased = IdSet::default();
-        for chunk in chunks.into_iter().filter(|chunk| chunk.first_transid <= upto) {
+        for chunk in chunks.iter().filter(|chunk| chunk.first_transid <= upto) {
             self.add_ids_without_rows(chunk, &mut erased)?;
         }
-        let erased = erased.within(0..upto + 1);
-        self.purge_log_upto(erased.within(log.first_id().get()..log.next_id().get()).last())?;
+        let mut erased = erased.within(0..upto + 1);
+        let in_log = log.first_id().get()..log.next_id().get();
+        // Retention empties the oldest chunks too. A directory that has seen the last erasure has requests for those of
+        // their records that it must hide.
+        if self.unlisted_upto()? == 0
+            && let Some(emptied) = chunks.iter().take_while(|chunk| rows::count(chunk) == 0).last()
+        {
+            erased = erased.without(&erased.within(in_log.start..in_log.end.min(emptied.last_transid + 1)));
+        }
+        self.purge_log_upto(erased.within(in_log).last())?;
         state.update_metadata(|metadata, _| {
             let deletions = &mut metadata.deletions;
             deletions.applied += erased.without(&deletions.erased).len();

@@ -62,15 +62,16 @@ impl IdAlignment {
 
 impl NamedStream {
     pub(crate) fn ensure_not_joining(&self) -> Result<(), Error> {
-        if self.state.alignment.is_joining.load(Ordering::Relaxed) {
-            let reason =
-                "after an upgrade or a restore, its record numbers must be checked against the store once";
-            return Err(Error::unavailable(format!(
-                "the stream {} is waiting for its store: {reason}",
-                self.name()
-            )));
+        let alignment = &self.state.alignment;
+        if !alignment.is_joining.load(Ordering::Relaxed) {
+            return Ok(());
         }
-        Ok(())
+        let usual =
+            "after an upgrade or a restore, its record numbers must be checked against the store once";
+        Err(Error::unavailable(match alignment.failure() {
+            Some(reason) => format!("the log of {} cannot be joined with its table: {reason}", self.name()),
+            None => format!("the stream {} is waiting for its store: {usual}", self.name()),
+        }))
     }
 
     /// Aligns the log's ids with the table's if necessary. They stay aligned while the returned guard is held.
@@ -103,8 +104,8 @@ impl NamedStream {
         let is_joining = || self.ensure_not_joining().is_err();
         let is_recent =
             locked(&state.alignment.tried_at).is_some_and(|at| now.saturating_sub(at) < RETRY_INTERVAL);
-        if is_recent && !is_joining() {
-            return Ok(());
+        if is_recent && (!is_joining() || state.alignment.failure().is_some()) {
+            return self.ensure_not_joining();
         }
         *locked(&state.alignment.tried_at) = Some(now);
         output.mark_pending();
@@ -128,10 +129,11 @@ impl NamedStream {
     fn align(&self) -> Result<u64, Error> {
         let alignment = &self.state.alignment;
         let aligned = self.try_align();
-        // After a permanent error, such as a damaged table, waiting does not help clients.
+        // After a permanent error, such as a damaged table, waiting does not help clients. But they must not see a log that is
+        // half joined.
         let is_settled = match &aligned {
             Ok(()) => true,
-            Err(Error::Log(rtrans::Error::DiskFull(_))) => false,
+            Err(_) if alignment.failure().is_some() => false,
             Err(error) => self.state.is_current() && !error.clone().into_sealer_error().is_transient(),
         };
         alignment.is_joining.fetch_and(!is_settled, Ordering::Relaxed);
@@ -151,7 +153,7 @@ impl NamedStream {
         state.alignment.may_join.store(false, Ordering::Relaxed);
         state.alignment.is_joining.store(false, Ordering::Relaxed);
         self.merge_deletions(&self.reader()?)?;
-        self.adopt_drops_of_table()?;
+        self.adopt_drops_of(output.outlook().as_ref().and_then(|outlook| outlook.dataset.shape()))?;
         self.bind_erasures()?;
         self.find_erased_rows()?;
         if !state.erasures.all()?.is_empty() {

@@ -2,18 +2,19 @@
 //! ids.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::ops::Range;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::SystemTime;
 
 use chunk_store::{Role, is_sealer, open_consumer};
-use rtrans::{Batch, ConsumerStatus, Log, Record, TransId, TypeNo};
+use rtrans::{Batch, ConsumerStatus, Log, Reader, Record, TransId, TypeNo};
 use sealer::{Envelope, Stamp};
 
 use crate::error::Error;
 use crate::id_set::IdSet;
-use crate::metadata::name::{SEALER, random_number};
+use crate::metadata::name::SEALER;
 use crate::metadata::settings::CleanupPolicy;
-use crate::stream::recovery::history::{Prefix, TableHistory, timeline_after};
+use crate::stream::recovery::history::{Prefix, TableHistory};
 use crate::stream::{NamedStream, rows};
 
 /// The target size of an append during a recovery.
@@ -33,6 +34,9 @@ struct Refill<'a> {
     /// The next append, whose records have the same time.
     pending: Vec<Record>,
     pending_bytes: usize,
+    /// The disk space that is left to other streams, unless this is a compacted topic. It is generous, because
+    /// data files are allocated ahead of their records.
+    available_min: i64,
 }
 
 impl NamedStream {
@@ -43,29 +47,24 @@ impl NamedStream {
         if next >= table.end {
             return Ok(origin.continue_with(store, head, log.reader(), table.end)?);
         }
-        // The lowest possible timeline, and so leader epoch: a client that has read these records need not rewind.
-        let earlier = next.previous().map(|last| log.reader().place(last).timeline());
-        let timeline = timeline_after(earlier.unwrap_or_else(|| random_number() >> 16));
+        let timeline = refill_timeline(log.reader(), &head.chunk);
         origin.continue_after_catch_up(store, head, log.reader(), timeline)?;
         // The table does not know which files its rows came from.
         log.adopt_sources(Vec::new(), true)?;
 
         let first = self.first_to_refill(log, table, prefix)?.clamp(next.get(), table.end.get());
-        let erased = self.state.deletions().erased;
-        let stamps = BTreeMap::new();
-        let mut refill =
-            Refill { stream: self, log, timeline, erased, stamps, pending: Vec::new(), pending_bytes: 0 };
+        let mut refill = Refill {
+            stream: self,
+            log,
+            timeline,
+            erased: self.state.deletions().erased,
+            stamps: BTreeMap::new(),
+            pending: Vec::new(),
+            pending_bytes: 0,
+            available_min: self.state.node.disk_space.available() / 4 * 3,
+        };
         refill.skip_to(first)?;
-        match refill.copy(first..table.end.get()) {
-            // Applications would restore only a part of their state from a compacted topic.
-            Err(error @ (Error::Unavailable(_) | Error::Tables(sealer::Error::Damaged { .. })))
-                if !self.is_compacted() =>
-            {
-                tracing::warn!(stream = self.name(), %error, "its log cannot be refilled from its table");
-                refill.skip_to(table.end.get())?;
-            }
-            copied => copied?,
-        }
+        refill.copy(table, first..table.end.get())?;
         log.sync()?;
         Ok(open_consumer(log.reader(), SEALER, Role::Sealer)?.reset(table.end.previous())?)
     }
@@ -88,26 +87,45 @@ impl NamedStream {
         let first = if has_consumers || is_near { log.next_id() } else { table.end };
         Ok(table.shifted(prefix, prefix.end.get()).unwrap_or(first.get()))
     }
+}
 
-    /// Returns a timeline after all that the log has.
-    pub(super) fn new_timeline(&self, log: &Log) -> u64 {
-        let now = self.log().clock.wall().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let now = u64::try_from(now.as_micros()).unwrap_or(0);
-        timeline_after(log.reader().timelines().iter().map(|start| start.timeline()).fold(now, u64::max))
+/// Returns the timeline on which a log catches up with the chunk `head`. A repeated attempt gets the same one, and so the
+/// same note. It is as low as possible, and so is its leader epoch: a client that has read these records need not rewind.
+fn refill_timeline(log: &Reader, head: &str) -> u64 {
+    let next = log.place(log.next_id());
+    let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one((next.to_string(), head));
+    match next.id.previous() {
+        Some(last) => log.place(last).timeline() + 1 + (hash >> 44),
+        None => 1 + (hash >> 16),
     }
 }
 
 impl Refill<'_> {
-    fn copy(&mut self, ids: Range<u64>) -> Result<(), Error> {
+    fn copy(&mut self, table: &TableHistory, ids: Range<u64>) -> Result<(), Error> {
         if self.stream.partitions() > 1 && self.erased.count_in(ids.clone()) > 0 {
             self.find_stamps(ids.clone())?;
         }
+        // Applications would restore only a part of their state from a compacted topic.
+        let may_skip = !self.stream.is_compacted();
+        let mut rows = self.rows(ids.clone());
+        let mut unread = ids.start;
         let mut time = None;
-        for row in self.rows(ids.clone()) {
-            let row = row?;
-            time = row.appended_at;
-            self.fill_up_to(row.id.get(), time)?;
-            self.push(row)?;
+        while let Some(row) = rows.next() {
+            if may_skip && self.stream.state.node.disk_space.available() < self.available_min {
+                break;
+            }
+            match row {
+                Err(Error::Tables(sealer::Error::Damaged { .. })) if may_skip => {
+                    unread = table.chain.live_from(unread, 0).map_or(ids.end, |lost| lost.last_transid + 1);
+                    rows = self.rows(unread..ids.end);
+                }
+                row => {
+                    let row = row?;
+                    (unread, time) = (row.id.get() + 1, row.appended_at);
+                    self.fill_up_to(row.id.get(), time)?;
+                    self.push(row)?;
+                }
+            }
         }
         self.fill_up_to(ids.end, time)?;
         self.flush()
@@ -159,7 +177,10 @@ impl Refill<'_> {
             (*from, *next) = (id + 1, offset + 1);
         };
         for row in rows {
-            let row = row?;
+            let row = match row {
+                Err(Error::Tables(sealer::Error::Damaged { .. })) => return Ok(()),
+                row => row?,
+            };
             let stamp = Stamp::of(row.type_no, &row.bytes);
             reach(
                 stamp.unwrap_or_default().partition,
@@ -187,7 +208,10 @@ impl Refill<'_> {
         let node = &self.stream.state.node;
         let records = std::mem::take(&mut self.pending);
         let Some(first) = records.first() else { return Ok(()) };
-        node.reserve_disk_space(std::mem::take(&mut self.pending_bytes))?;
+        let reserved = node.reserve_disk_space(std::mem::take(&mut self.pending_bytes));
+        if self.stream.is_compacted() {
+            reserved?;
+        }
         let batch =
             records.iter().fold(Batch::new(), |batch, record| batch.push(record.type_no, &record.bytes));
         let time = first.appended_at.unwrap_or_else(|| node.clock.wall());
@@ -200,9 +224,15 @@ impl Refill<'_> {
         let Some(end) = TransId::new(end).filter(|_| records > 0) else { return Ok(()) };
         self.log.skip_to(end, self.timeline)?;
         for ConsumerStatus { name: consumer, .. } in self.log.consumers()? {
-            if !is_sealer(self.log.reader(), &consumer) {
-                let message = "records that the consumer has not read are now only in the table, or are gone";
-                tracing::warn!(stream = self.stream.name(), consumer, records, "{message}");
+            if is_sealer(self.log.reader(), &consumer) {
+                continue;
+            }
+            let message = "records that the consumer has not read are now only in the table, or are gone";
+            tracing::warn!(stream = self.stream.name(), consumer, records, "{message}");
+            // A Kafka client whose offset is before the start of the log would skip to its end.
+            if self.log.first_id() == end {
+                self.log.reader().consumer(&consumer)?.reset(end.previous())?;
+                self.stream.delete_offsets_file(&consumer)?;
             }
         }
         Ok(())

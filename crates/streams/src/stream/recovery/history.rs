@@ -1,19 +1,13 @@
 //! `TableHistory`: which records a table has, and how much of a log agrees with it.
 
 use std::collections::BTreeMap;
-use std::ops::Range;
 
 use chunk_store::{ManifestChain, Origin, Store};
 use rtrans::{Reader, TransId};
 use sealer::first_in_step;
 
 use crate::error::Error;
-use crate::log::damage::append_time;
-use crate::metadata::name::{SEALER, random_number};
-use crate::stream::rows;
-
-/// How many of a log's last sealed records must match their rows to show that both have the same ids.
-const COMPARED: u64 = 4096;
+use crate::metadata::name::SEALER;
 
 #[derive(Debug)]
 pub(super) struct TableHistory {
@@ -63,37 +57,6 @@ impl TableHistory {
         };
         Ok(Some(Prefix { end, unsealed, is_source: next.is_some() }))
     }
-
-    /// Returns the table's id for a record that an earlier version has sealed, or was about to, under another id.
-    pub(super) fn shifted(&self, prefix: Prefix, id: u64) -> Option<u64> {
-        let is_shifted = prefix.is_source && prefix.unsealed != self.end && id >= prefix.end.get();
-        is_shifted.then(|| (id + self.end.get()).saturating_sub(prefix.unsealed.get()))
-    }
-
-    /// Returns the first record before `end` that is sealed under another id, or else `end`.
-    fn first_with_other_id(&self, log: &Reader, end: TransId) -> Result<TransId, Error> {
-        let first = log.first_id().get();
-        if self.first_mismatch(log, end.get().saturating_sub(COMPARED).max(first)..end.get())?.is_none() {
-            return Ok(end);
-        }
-        Ok(self.first_mismatch(log, first..end.get())?.unwrap_or(end))
-    }
-
-    /// Compares records with their rows by the microsecond of their append.
-    fn first_mismatch(&self, log: &Reader, ids: Range<u64>) -> Result<Option<TransId>, Error> {
-        for row in rows::records(self.chain.store(), ids) {
-            let row = match row {
-                Err(Error::Tables(sealer::Error::Damaged { .. })) => break,
-                row => row?,
-            };
-            if !log.is_absent(row.id)
-                && append_time(log, row.id).is_some_and(|at| Some(at) != row.appended_at)
-            {
-                return Ok(Some(row.id));
-            }
-        }
-        Ok(None)
-    }
 }
 
 /// Returns the last record of each timeline of a log.
@@ -108,7 +71,10 @@ pub(super) fn sealer_position(log: &Reader) -> Result<TransId, Error> {
     Ok(TransId::after(log.consumer_status(SEALER)?.and_then(|sealer| sealer.position)))
 }
 
-/// Returns the number for a new timeline after `earlier`. Its random part keeps two copies of a log apart.
-pub(super) fn timeline_after(earlier: u64) -> u64 {
-    earlier + 1 + random_number() % (1 << 20)
+/// Returns the first record of a log that another history lacks, given the last record of each of its `timelines`.
+pub(super) fn first_not_in(log: &Reader, timelines: &BTreeMap<u64, u64>) -> TransId {
+    let shared = timelines_of(log)
+        .into_iter()
+        .filter_map(|(timeline, last)| Some(last.min(*timelines.get(&timeline)?)));
+    TransId::after(shared.max().and_then(TransId::new))
 }

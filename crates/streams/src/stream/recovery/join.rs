@@ -32,12 +32,18 @@ impl NamedStream {
         if matches!(output.refresh(), Err(sealer::Error::Halted(Halt::LogDiffers { .. }))) {
             self.rejoin_table()?;
         }
+        if !state.metadata().has_only_plain_pins()
+            && let Ok(schema) = self.sealed_schema()
+        {
+            self.adopt_drops_of(schema.as_ref())?;
+        }
         output.without_sealer(|| {
             let table = TableHistory::read(&state.table_store())?;
             let log = self.reader()?;
             let divergence = self.find_divergence(&log, &table)?;
             let would_reuse_ids = state.deletions().last_id() >= log.next_id().get();
-            if divergence.is_none() && !would_reuse_ids && dir.diverged_logs(&state.table)?.is_empty() {
+            let is_unfinished = dir.is_joining(&state.table) || !dir.diverged_logs(&state.table)?.is_empty();
+            if divergence.is_none() && !would_reuse_ids && !is_unfinished {
                 return Ok(());
             }
             state.alignment.may_join.store(true, Ordering::Relaxed);
@@ -63,7 +69,7 @@ impl NamedStream {
         }
         // Unsealed records must not get the values of a column that another server has accepted again.
         let end = prefix.end.max(log.first_id());
-        let missed = self.state.deletions().drops_missed_by(&self.state.metadata().deletions, end.get());
+        let missed = self.state.deletions().drops_missed_by(&self.state.metadata().deletions, log, end);
         Ok((end < log.next_id() && !missed.is_empty()).then_some(Prefix { end, ..prefix }))
     }
 
@@ -71,6 +77,8 @@ impl NamedStream {
         let state = &self.state;
         let dir = &state.node.dir;
         if let Some(prefix) = divergence.filter(|prefix| prefix.end < log.next_id()) {
+            // A corrupt file must be repaired before it is copied.
+            state.erasures.all()?;
             dir.copy_to_diverged(&state.table, log, prefix.end)?;
             self.rewind(log, table, prefix)?;
         }
@@ -79,7 +87,10 @@ impl NamedStream {
         if let Some(prefix) = divergence {
             self.catch_up(log, table, prefix)?;
         }
-        log.skip_to(TransId::after(TransId::new(state.deletions().last_id())), self.new_timeline(log))?;
+        if log.next_id() == table.end {
+            self.index_gaps_by_table(log.reader())?;
+        }
+        log.skip_to(TransId::after(TransId::new(state.deletions().last_id())), log.new_timeline()?)?;
         for name in dir.diverged_logs(&state.table)? {
             match self.append_remainder(log, table, &name)? {
                 Some(reason) => dir.set_diverged_aside(&name, &reason)?,

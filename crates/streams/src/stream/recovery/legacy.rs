@@ -2,6 +2,8 @@
 //!
 //! Those versions let a log continue its table under other ids, and then replaced it with a renumbered copy.
 
+use std::ops::Range;
+
 use chunk_store::{ManifestChain, Origin, is_sealer};
 use rtrans::{Log, Reader, TransId};
 use sealer::{Continuation, continue_store};
@@ -9,9 +11,13 @@ use sha2::{Digest, Sha256};
 
 use crate::error::Error;
 use crate::id_set::IdSet;
-use crate::stream::NamedStream;
+use crate::log::damage::append_time;
 use crate::stream::deletion::requests::ErasureRequest;
 use crate::stream::recovery::history::{Prefix, TableHistory, sealer_position};
+use crate::stream::{NamedStream, rows};
+
+/// How many of a log's last sealed records must match their rows to show that both have the same ids.
+const COMPARED: u64 = 4096;
 
 impl NamedStream {
     /// If a renumbered copy has just replaced the log, adopts its erasures and offsets, and registers it in the store.
@@ -43,6 +49,39 @@ impl NamedStream {
             Ok::<_, Error>(continue_store(&plan, &log, &store, continuation)?)
         })?;
         dir.finish_log_replacement(table)
+    }
+}
+
+impl TableHistory {
+    /// Returns the table's id for a record that an earlier version has sealed, or was about to, under another id.
+    pub(super) fn shifted(&self, prefix: Prefix, id: u64) -> Option<u64> {
+        let is_shifted = prefix.is_source && prefix.unsealed != self.end && id >= prefix.end.get();
+        is_shifted.then(|| (id + self.end.get()).saturating_sub(prefix.unsealed.get()))
+    }
+
+    /// Returns the first record before `end` that is sealed under another id, or else `end`.
+    pub(super) fn first_with_other_id(&self, log: &Reader, end: TransId) -> Result<TransId, Error> {
+        let first = log.first_id().get();
+        if self.first_mismatch(log, end.get().saturating_sub(COMPARED).max(first)..end.get())?.is_none() {
+            return Ok(end);
+        }
+        Ok(self.first_mismatch(log, first..end.get())?.unwrap_or(end))
+    }
+
+    /// Compares records with their rows by the microsecond of their append.
+    fn first_mismatch(&self, log: &Reader, ids: Range<u64>) -> Result<Option<TransId>, Error> {
+        for row in rows::records(self.chain.store(), ids) {
+            let row = match row {
+                Err(Error::Tables(sealer::Error::Damaged { .. })) => break,
+                row => row?,
+            };
+            if !log.is_absent(row.id)
+                && append_time(log, row.id).is_some_and(|at| Some(at) != row.appended_at)
+            {
+                return Ok(Some(row.id));
+            }
+        }
+        Ok(None)
     }
 }
 

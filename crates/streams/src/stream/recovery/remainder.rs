@@ -1,32 +1,30 @@
 //! Appends the records that only a diverged log has. They get new ids and offsets, and keep their idempotency keys,
 //! producer sequences and sources, by which a request that was retried elsewhere is left out.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
-use std::ops::Range;
-use std::time::SystemTime;
+use std::collections::BTreeMap;
 
 use quantity::counted;
-use rtrans::{AppendKey, Batch, KeyedAppend, Log, Place, Reader, Record, RecordRef, TransId};
-use sealer::{Drops, Envelope, Stamp};
-use sha2::{Digest, Sha256};
+use rtrans::{Batch, Log, Place, Reader, RecordRef, TransId};
+use sealer::{Drops, Stamp};
 
 use crate::error::{Error, Superseded};
 use crate::id_set::IdSet;
-use crate::log::damage::{DamageCheck, append_time};
+use crate::log::damage::DamageCheck;
 use crate::log::journal_link::first_present;
-use crate::log::producers::BatchSequence;
+use crate::metadata::deletions::Deletions;
 use crate::metadata::diverged::DivergedLog;
 use crate::metadata::recovered::{Presence, RecoveredRun};
 use crate::stream::deletion::requests::ErasureRequest;
-use crate::stream::recovery::catch_up::APPEND_BYTES;
-use crate::stream::recovery::history::{Prefix, TableHistory, sealer_position, timelines_of};
+use crate::stream::recovery::conflicts::{Conflicts, Retry};
+use crate::stream::recovery::history::{Prefix, TableHistory, first_not_in, sealer_position, timelines_of};
 use crate::stream::recovery::legacy;
 use crate::stream::recovery::loss::corrupt_ranges;
-use crate::stream::recovery::sources::{DivergedSources, SourceRuns};
+use crate::stream::recovery::planned::{PlannedRun, extend_plan};
+use crate::stream::recovery::sources::DivergedSources;
 use crate::stream::{NamedStream, rows};
 
-/// Retries are searched in this many records after the divergence, which may have to be fetched from the bucket.
-const RETRY_WINDOW: u64 = 10_000_000;
+/// A remainder up to this size is appended even to a disk that rejects appends, so that the stream can be read.
+const UNRESERVED_BYTES_MAX: usize = 16 << 20;
 
 struct Remainder<'a> {
     stream: &'a NamedStream,
@@ -43,21 +41,10 @@ struct Remainder<'a> {
     to_erase: IdSet,
     /// How many records of a compacted topic are left out, because their keys were written since.
     stale: u64,
+    /// How many records may have been retried, and how many of those are left out because the retry may be erased.
+    uncertain: u64,
+    withheld: u64,
 }
-
-/// Consecutive records of the old log that become one append.
-#[derive(Debug)]
-struct PlannedAppend {
-    ids: Range<TransId>,
-    keyed: Option<KeyedAppend>,
-    time: Option<SystemTime>,
-    bytes: usize,
-    /// How many of them are copied.
-    count: usize,
-    sources: SourceRuns,
-}
-
-type PlannedRun = (RecoveredRun, Vec<PlannedAppend>);
 
 impl NamedStream {
     /// Recovers the records, metadata and deletions of the diverged log `name`. Returns why that log has to be kept, if it
@@ -83,10 +70,9 @@ impl NamedStream {
         let sealer = sealer_position(old)?;
         let (prefix, mut incomplete) = common_prefix(&diverged, log, table)?;
         // Its erased ids become requests, because the table may still have their rows.
-        let mut shared = own.without_ids(prefix.end.get(), u64::MAX - 1);
-        (shared.erased, shared.applied, shared.listed_upto) = Default::default();
-        merged.deletions = current.deletions.union(&shared);
-        let mut drops = current.deletions.drops_missed_by(own, prefix.end.get());
+        let Deletions { purged_upto, drops, .. } = own.without_ids(prefix.end.get(), u64::MAX - 1);
+        merged.deletions = current.deletions.union(&Deletions { purged_upto, drops, ..Deletions::default() });
+        let mut drops = current.deletions.drops_missed_by(own, old, prefix.end);
         drops.extend(own.past_drops().iter().map(|drop| drop.until(sealer.get() - 1)));
         state.update_metadata(|metadata, _| *metadata = merged)?;
 
@@ -124,10 +110,7 @@ impl NamedStream {
         if current.deletions.purged_upto != own.purged_upto {
             self.purge_log_upto(log.last().map(TransId::get))?;
         }
-        let stale = counted(remainder.stale, "record");
-        let stale =
-            format!("{stale} of this directory would have replaced newer values of a compacted topic");
-        Ok(incomplete.or((remainder.stale > 0).then(|| Error::data_dir(stale))))
+        Ok(incomplete.or(remainder.report()))
     }
 }
 
@@ -138,10 +121,7 @@ fn common_prefix(
     table: &TableHistory,
 ) -> Result<(Prefix, Option<Error>), Error> {
     let old = &diverged.log;
-    let current = timelines_of(log.reader());
-    let shared =
-        timelines_of(old).into_iter().filter_map(|(timeline, last)| Some(last.min(*current.get(&timeline)?)));
-    let shared = TransId::after(shared.max().and_then(TransId::new));
+    let shared = first_not_in(old, &timelines_of(log.reader()));
     let sealer = sealer_position(old)?.max(shared);
     Ok(match table.prefix_of(old)? {
         Some(prefix) if diverged.is_unregistered && prefix.unsealed < sealer => {
@@ -178,9 +158,29 @@ impl<'a> Remainder<'a> {
             let check = DamageCheck { log: old, found_damage: false };
             erased = erased.union(&request.clone().migrated().records_in(check)?);
         }
-        let recovered = stream.state.metadata().recovered.clone();
+        let metadata = stream.state.metadata();
+        let deletions = &metadata.deletions;
+        let erased = erased.union(&deletions.erased.within(0..first_not_in(old, &deletions.erased_on).get()));
+        let recovered = metadata.recovered.clone();
         let to_erase = erased.within(0..prefix.end.get());
-        Ok(Remainder { stream, log, table, old, prefix, timelines, recovered, erased, to_erase, stale: 0 })
+        Ok(Remainder {
+            stream,
+            log,
+            table,
+            old,
+            prefix,
+            timelines,
+            recovered,
+            erased,
+            to_erase,
+            stale: 0,
+            uncertain: 0,
+            withheld: 0,
+        })
+    }
+
+    fn last_of(&self, timeline: u64) -> u64 {
+        self.timelines.get(&timeline).copied().unwrap_or(0)
     }
 
     /// Returns the place of the first append of a record of the old log.
@@ -194,7 +194,7 @@ impl<'a> Remainder<'a> {
         if id < self.prefix.unsealed {
             return self.table.shifted(self.prefix, id.get()).map_or(Presence::LeftOut, Presence::At);
         }
-        let last_of = |timeline| self.timelines.get(&timeline).copied().unwrap_or(0);
+        let last_of = |timeline| self.last_of(timeline);
         let original = self.original_of(id);
         if original.id.get() <= last_of(original.timeline()) {
             return Presence::At(original.id.get());
@@ -217,82 +217,95 @@ impl<'a> Remainder<'a> {
         if first >= self.old.next_id() {
             return Ok(runs);
         }
-        let written_keys = self.keys_written_since(&own)?;
-        let mut keyed = self.old.keyed_appends_with(first..self.old.next_id())?;
-        keyed.retain(|append| append.count > 0 && append.first.get() + u64::from(append.count) > first.get());
-        let retries = self.find_retries(&keyed)?;
+        let conflicts = self.find_conflicts(first, &own)?;
         for batch in self.old.batches(first..self.old.next_id()).in_passing() {
             let batch = match batch {
                 Err(rtrans::Error::Corrupt(_)) => continue,
                 batch => batch?,
             };
             for record in batch.records() {
-                if self.find(record.id) != Presence::Missing {
-                    continue;
-                }
-                let keyed = append_of(&keyed, record.id);
-                let retry = keyed
-                    .and_then(|keyed| Some(retries.get(&keyed.first)? + record.id.get() - keyed.first.get()));
-                let is_erased = self.erased.contains(record.id.get());
-                let is_stale =
-                    !written_keys.is_empty() && key_of(record).is_some_and(|key| written_keys.contains(&key));
-                let is_kept = !is_erased && !is_stale;
-                let original = self.original_of(record.id);
-                let (run, append) =
-                    extend_plan(&mut runs, record, original, keyed.filter(|_| retry.is_none()));
-                let indexes = append.count..append.count + usize::from(is_kept);
-                let is_new = retry.is_none() && sources.take(record.id, indexes, &mut append.sources);
-                if is_erased {
-                    run.erased.insert(original.id.get());
-                    if let Some(retry) = retry {
-                        self.to_erase.insert(retry);
-                    }
-                } else if is_new && is_stale {
-                    self.stale += 1;
-                } else if is_new {
-                    run.copied.insert(original.id.get());
-                    append.count += 1;
+                if self.find(record.id) == Presence::Missing {
+                    self.plan_record(record, &mut runs, &conflicts, sources);
                 }
             }
         }
         Ok(runs)
     }
 
-    /// Finds the `keyed` appends that the stream has too. Maps their first id in the old log to that in the stream.
-    fn find_retries(&self, keyed: &[KeyedAppend]) -> Result<HashMap<TransId, u64>, Error> {
-        if keyed.is_empty() {
-            return Ok(HashMap::new());
+    fn plan_record(
+        &mut self,
+        record: RecordRef<'_>,
+        runs: &mut Vec<PlannedRun>,
+        conflicts: &Conflicts,
+        sources: &mut DivergedSources,
+    ) {
+        let (keyed, retry) = conflicts.retry_of(record.id).unzip();
+        let resent = if let Some(Retry::At(id)) = retry { Some(id) } else { None };
+        let original = self.original_of(record.id);
+        let is_erased = self.erased.contains(record.id.get());
+        let is_stale = conflicts.is_stale(record, self.last_of(original.timeline()) > 0);
+        let is_withheld = retry == Some(Retry::MaybeErased);
+        let is_kept = !is_erased && !is_stale && !is_withheld;
+        let (run, append) =
+            extend_plan(runs, record, original, keyed.filter(|_| resent.is_none() && !is_withheld));
+        let indexes = append.count..append.count + usize::from(is_kept);
+        let is_new = resent.is_none() && sources.take(record.id, indexes, &mut append.sources);
+        if is_erased {
+            run.erased.insert(original.id.get());
+            if let Some(id) = resent.or_else(|| sources.resent_as(record.id)) {
+                self.to_erase.insert(id);
+            }
+        } else if is_new && is_kept {
+            run.copied.insert(original.id.get());
+            append.count += 1;
+            self.uncertain += u64::from(retry == Some(Retry::Unknown));
+        } else if is_new && is_stale {
+            self.stale += 1;
+        } else if is_new {
+            self.withheld += 1;
         }
-        let identity = |append: &KeyedAppend| (append.key.key, append.key.digest, append.count);
-        let old: HashMap<_, _> = keyed.iter().map(|append| (identity(append), append.first)).collect();
-        let start = self.prefix.end.max(self.log.first_id());
-        let window = start..TransId::after(TransId::new(start.get() + RETRY_WINDOW));
-        let mut current = self.log.reader().keyed_appends_with(window)?;
-        // The old log had the earlier ones when it accepted their keys again.
-        current.retain(|append| append.first >= self.prefix.end);
-        Ok(current
-            .iter()
-            .filter_map(|append| Some((*old.get(&identity(append))?, append.first.get())))
-            .collect())
     }
 
-    /// Returns the keys that a compacted topic has got since the divergence, except by the `own` records of the old log.
-    fn keys_written_since(&self, own: &IdSet) -> Result<HashSet<[u8; 32]>, Error> {
-        let mut keys = HashSet::new();
-        if !self.stream.is_compacted() {
-            return Ok(keys);
+    /// `own` has the stream's ids for the records that it shares with the old log.
+    fn find_conflicts(&self, first: TransId, own: &IdSet) -> Result<Conflicts, Error> {
+        let Remainder { stream, log, old, .. } = *self;
+        let since = self.prefix.end;
+        let mut conflicts =
+            Conflicts::new(old, first..old.next_id(), log, since, &stream.state.deletions().erased)?;
+        if !stream.is_compacted() {
+            return Ok(conflicts);
         }
-        let in_log = self.prefix.end.max(self.log.first_id());
-        let trimmed = rows::records(self.table.chain.store(), self.prefix.end.get()..in_log.get());
-        let present =
-            self.log.scan(in_log..).filter(|record| !matches!(record, Err(rtrans::Error::Corrupt(_))));
+        let in_log = since.max(log.first_id());
+        let trimmed = rows::records(self.table.chain.store(), since.get()..in_log.get());
+        let present = log.scan(in_log..).filter(|record| !matches!(record, Err(rtrans::Error::Corrupt(_))));
         for record in trimmed.chain(present.map(|record| Ok(record?))) {
-            let Record { id, type_no, appended_at, bytes } = record?;
-            if !own.contains(id.get()) {
-                keys.extend(key_of(RecordRef { id, type_no, appended_at, bytes: &bytes }));
+            let record = record?;
+            let id = record.id.get();
+            if !own.contains(id) {
+                let is_copy =
+                    self.recovered.iter().any(|run| (run.after + 1..=self.last_of(run.onto)).contains(&id));
+                conflicts.add_write(&record, is_copy);
             }
         }
-        Ok(keys)
+        Ok(conflicts)
+    }
+
+    /// Warns of possible duplicates, and returns why records were left out that only the old log has.
+    fn report(&self) -> Option<Error> {
+        let trimmed = "may have been retried on another server, whose keys of that time are trimmed";
+        if self.uncertain > 0 {
+            let records = counted(self.uncertain, "recovered record");
+            tracing::warn!(
+                stream = self.stream.name(),
+                "{records} {trimmed}: check the table for duplicates"
+            );
+        }
+        let (count, reason) = match (self.withheld, self.stale) {
+            (0, 0) => return None,
+            (0, stale) => (stale, "would have replaced newer values of a compacted topic".to_owned()),
+            (withheld, _) => (withheld, format!("{trimmed}, and erased there")),
+        };
+        Some(Error::data_dir(format!("the recovery left out {} that {reason}", counted(count, "record"))))
     }
 
     fn append(&self, runs: Vec<PlannedRun>, drops: &Drops) -> Result<(), Error> {
@@ -303,16 +316,15 @@ impl<'a> Remainder<'a> {
         let count: u64 = runs.iter().map(|(run, _)| run.copied.len()).sum();
         let mut offsets = stream.end_offsets(log.reader())?;
         let known_keys = log.keyed_appends()?;
-        // Retention goes by the last record of a chunk, so times must not go back among unsealed records.
-        let mut time = log
-            .last()
-            .filter(|last| *last >= self.table.end)
-            .and_then(|last| append_time(log.reader(), last));
+        let bytes = runs.iter().flat_map(|(_, appends)| appends).map(|append| append.bytes).sum();
+        if bytes > UNRESERVED_BYTES_MAX {
+            stream.state.node.reserve_disk_space(bytes)?;
+        }
         for (mut run, appends) in runs {
             run.after = log.next_id().get() - 1;
             run.after_timeline =
                 log.next_id().previous().map_or(0, |last| log.reader().place(last).timeline());
-            run.onto = stream.new_timeline(log);
+            run.onto = log.new_timeline()?;
             stream.state.update_metadata(|metadata, _| metadata.recovered.push(run.clone()))?;
             for append in appends {
                 let mut records = Vec::new();
@@ -337,83 +349,18 @@ impl<'a> Remainder<'a> {
                 for (source, numbers, indexes) in append.sources {
                     batch = batch.source(source, numbers, indexes);
                 }
-                time = time.max(append.time);
-                log.append_copy(&batch, time.unwrap_or_else(|| stream.log().clock.wall()))?;
+                log.append_copy(&batch, append.time.unwrap_or_else(|| stream.log().clock.wall()))?;
             }
             log.sync()?;
         }
         if count > 0 {
             tracing::warn!(
                 stream = stream.name(),
-                "the store lacked {} of this directory, which were appended again with new record numbers, after any \
+                "recovered {} that only this directory had: such records get new record numbers, and follow any \
                  newer records with the same keys",
                 counted(count, "record")
             );
         }
         Ok(())
     }
-}
-
-impl PlannedAppend {
-    /// Returns the key for the copy, unless that would displace one of the `known` keys of the stream.
-    fn key(&self, known: &[KeyedAppend]) -> Option<AppendKey> {
-        let keyed = self.keyed?;
-        let Some(sequence) = BatchSequence::from_key(keyed.key) else {
-            return known.iter().all(|append| append.key.key != keyed.key.key).then_some(keyed.key);
-        };
-        let mut batches = known.iter().filter_map(|append| BatchSequence::from_key(append.key));
-        let last = batches.rfind(|batch| batch.producer == sequence.producer);
-        // The copy ends with the same sequence number, so that the producer's next batch follows it.
-        let copy = sequence.after(u64::from(keyed.count) - self.count as u64);
-        last.is_none_or(|last| last.is_before(copy) || last == copy).then(|| copy.to_key())
-    }
-}
-
-/// Adds a record to the last run and its last append, or to new ones, and returns both.
-fn extend_plan<'p>(
-    runs: &'p mut Vec<PlannedRun>,
-    record: RecordRef<'_>,
-    original: Place,
-    keyed: Option<KeyedAppend>,
-) -> (&'p mut RecoveredRun, &'p mut PlannedAppend) {
-    let (timeline, id) = (original.timeline(), original.id.get());
-    let continues_run = runs.last().is_some_and(|(run, appends)| {
-        run.timeline == timeline
-            && run.last < id
-            && appends.last().is_some_and(|last| last.ids.end == record.id)
-    });
-    if !continues_run {
-        runs.push((RecoveredRun { timeline, first: id, ..RecoveredRun::default() }, Vec::new()));
-    }
-    let (run, appends) = runs.last_mut().expect("there is a run now");
-    let time = record.appended_at;
-    let continues_append = appends.last().is_some_and(|last| {
-        last.keyed == keyed && (keyed.is_some() || (last.time == time && last.bytes < APPEND_BYTES))
-    });
-    if !continues_append {
-        appends.push(PlannedAppend {
-            ids: record.id..record.id,
-            keyed,
-            time,
-            count: 0,
-            bytes: 0,
-            sources: Vec::new(),
-        });
-    }
-    let append = appends.last_mut().expect("there is an append now");
-    run.last = id;
-    append.ids.end = record.id.next();
-    append.bytes += record.bytes.len() + size_of::<Record>();
-    (run, append)
-}
-
-/// Returns the one of the sorted `appends` that has a record.
-fn append_of(appends: &[KeyedAppend], id: TransId) -> Option<KeyedAppend> {
-    let append = appends.get(appends.partition_point(|append| append.first <= id).checked_sub(1)?)?;
-    (id.get() - append.first.get() < u64::from(append.count)).then_some(*append)
-}
-
-/// Returns the digest of a record's Kafka key, which may be long.
-fn key_of(record: RecordRef<'_>) -> Option<[u8; 32]> {
-    Some(Sha256::digest(Envelope::read(record.type_no, record.bytes)?.key?).into())
 }

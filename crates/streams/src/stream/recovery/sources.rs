@@ -12,6 +12,8 @@ use crate::error::Error;
 #[derive(Debug)]
 pub(super) struct DivergedSources {
     old: Sources,
+    /// The spans of the current log.
+    current: Vec<SourceSpan>,
     /// The spans of the diverged log that reach beyond the divergence, sorted by id.
     spans: Vec<SourceSpan>,
     /// How many records of each of their sources the current log has, including those recovered so far.
@@ -30,16 +32,32 @@ impl DivergedSources {
             let progress = current.progress(&span.key);
             (span.key, if progress.is_doubtful { 0 } else { progress.records })
         };
-        DivergedSources { known: spans.iter().map(known_of).collect(), old, spans }
+        DivergedSources {
+            known: spans.iter().map(known_of).collect(),
+            current: current.spans().collect(),
+            old,
+            spans,
+        }
+    }
+
+    fn source_of(&self, id: TransId) -> Option<(SourceKey, u64)> {
+        let span = self.spans.get(self.spans.partition_point(|span| span.last < id))?;
+        Some((span.key, span.number_of(id)?))
+    }
+
+    /// Returns the id under which a resumed load has stored the diverged record `id` in the current log.
+    pub(super) fn resent_as(&self, id: TransId) -> Option<u64> {
+        let (key, number) = self.source_of(id)?;
+        self.current.iter().filter(|span| span.key == key).find_map(|span| {
+            let id = span.first.get() + number.checked_sub(span.start)?;
+            span.number_of(TransId::new(id)?).map(|_| id)
+        })
     }
 
     /// Returns whether the current log lacks the diverged record `id`. If so, counts it as the next record of its source,
     /// which will fill the `indexes` of the batch. They are empty for an erased record, which counts without being copied.
     pub(super) fn take(&mut self, id: TransId, indexes: Range<usize>, runs: &mut SourceRuns) -> bool {
-        let span = self.spans.get(self.spans.partition_point(|span| span.last < id));
-        let Some((key, number)) = span.and_then(|span| Some((span.key, span.number_of(id)?))) else {
-            return true;
-        };
+        let Some((key, number)) = self.source_of(id) else { return true };
         let known = self.known.entry(key).or_default();
         if number != *known {
             return number > *known;

@@ -14,7 +14,7 @@ use crate::log::index_entry::IndexEntry;
 use crate::log::leader_epochs::LeaderEpochs;
 use crate::log::offset_assigner::OffsetAssigner;
 use crate::log::offset_index::OffsetIndex;
-use crate::log::offset_scan::log_start;
+use crate::log::offset_scan::{ScanLimit, log_start};
 use crate::log::stream_log::OpenLog;
 use crate::metadata::settings::EffectiveSettings;
 use crate::task::blocking;
@@ -172,7 +172,7 @@ impl NamedStream {
             .as_ref()
             .filter(|(epoch, _)| *epoch == first_epoch)
             .map(|(_, index)| OffsetIndex::clone(index));
-        let index = self.build_index(&log, cached, table_end)?;
+        let index = self.build_index(&log, cached, None, table_end)?;
         let index = Arc::new(index);
         *locked(&partitions.index) = Some((first_epoch, Arc::clone(&index)));
         Ok(Topic { log, partitions: self.partitions(), first_epoch, index })
@@ -183,13 +183,25 @@ impl NamedStream {
         if self.partitions() == 1 {
             return Ok(IndexEntry::new(log.next_id(), Vec::new()));
         }
-        Ok(IndexEntry::clone(&self.build_index(log, None, || self.table_end())?.end))
+        Ok(IndexEntry::clone(&self.build_index(log, None, None, || self.table_end())?.end))
+    }
+
+    /// Saves the offset index of a log that ends where the table does. The table has the exact offsets after skipped ids,
+    /// which the log alone could only estimate.
+    pub(crate) fn index_gaps_by_table(&self, log: &Reader) -> Result<(), Error> {
+        if self.partitions() == 1 || log.gaps()?.is_empty() {
+            return Ok(());
+        }
+        let end = self.table_end()?;
+        let index = self.build_index(log, None, Some(&end), || Ok(end.clone()))?;
+        self.state.node.dir.save_offset_index(&self.state.table, &index.to_stored(log))
     }
 
     fn build_index(
         &self,
         log: &Reader,
         cached: Option<OffsetIndex>,
+        known_end: Option<&IndexEntry>,
         table_end: impl FnOnce() -> Result<IndexEntry, Error>,
     ) -> Result<OffsetIndex, Error> {
         let ids = log.first_id()..log.next_id();
@@ -209,7 +221,9 @@ impl NamedStream {
                 OffsetIndex::starting_at(start.map_err(into_retryable)?)
             }
         };
-        index.catch_up(log, ids, self.partitions()).map_err(into_retryable)?;
+        let limit = known_end
+            .map_or(ScanLimit::LogEnd { id: ids.end, partitions: self.partitions() }, ScanLimit::Known);
+        index.catch_up(log, ids, limit).map_err(into_retryable)?;
         Ok(index)
     }
 

@@ -98,8 +98,11 @@ impl Model {
             return;
         };
         for rival in rivals.filter(|rival| table.contains_key(rival) && !self.erasable.contains(rival)) {
-            let is_harmless =
-                own.get(rival).is_some_and(|old| old.id < own[&uid].id || table[rival].id > row.id);
+            let is_harmless = match own.get(rival) {
+                Some(old) => old.id < own[&uid].id || table[rival].id > row.id,
+                // Uids are sent in order.
+                None => (*rival < uid && !self.resent.contains(rival)) || self.resent.contains(&uid),
+            };
             assert!(is_harmless, "the stale uid {uid} was recovered, although uid {rival} has its key");
         }
     }
