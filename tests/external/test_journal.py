@@ -148,7 +148,7 @@ def test_without_the_promise_a_death_needs_a_person_and_the_loser_keeps_its_reco
     second.stop()
     assert "--take-over" in first.run("serve", first.place / "data", *first.options(), code=8).stderr
     first.join("--take-over")
-    assert column(first, "default.a", "n") == [1, 3, 2] and "the journal lacked 1 record" in first.said()
+    assert column(first, "default.a", "n") == [1, 3, 2] and "recovered 1 record" in first.said()
 
 
 @pytest.mark.parametrize("ack", ["disk", "bucket"])

@@ -157,15 +157,14 @@ pub enum Columns {
 impl Columns {
     /// Returns the columns of a table that shapes itself: `columns = "auto"`. It must be the only table of its plan,
     /// and take every record as a block of its own.
-    #[expect(clippy::missing_panics_doc, reason = "the path is not empty")]
     pub fn auto(pins: &[Pin]) -> Columns {
         Columns::auto_after(pins, &[])
     }
 
     /// Like [`Columns::auto`], for a table that has had these drops. They hold even if the chunks that knew them are lost.
+    #[expect(clippy::missing_panics_doc, reason = "the path is not empty")]
     pub fn auto_after(pins: &[Pin], past_drops: &[PastDrop]) -> Columns {
-        let to_json = |past| serde_json::to_string(past).expect("numbers and texts become JSON");
-        let past_drops = past_drops.iter().map(to_json).collect();
+        let past_drops = past_drops.iter().map(PastDrop::to_json).collect();
         let all = Column::new("*", ColumnKind::Json, JsonPath::new("*").expect("the path is not empty"));
         let pins = Some(pins.iter().map(|pin| (pin.path(), pin.type_text())).collect());
         Columns::Typed(vec![Column { pins, past_drops, ..all }])

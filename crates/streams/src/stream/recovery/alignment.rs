@@ -168,7 +168,7 @@ impl NamedStream {
         let NamedStream { state, output, .. } = self;
         match output.refresh() {
             Err(sealer::Error::Halted(Halt::LogDiffers { .. })) if self.rejoin_table()? => {
-                output.refresh()?
+                output.refresh()?;
             }
             refreshed => refreshed?,
         }

@@ -118,7 +118,7 @@ impl NamedStream {
         })?;
         let sealed = sealer_position(log.reader())?.get() - 1;
         state.update_metadata(|metadata, _| {
-            metadata.deletions = metadata.deletions.without_ids(first, sealed)
+            metadata.deletions = metadata.deletions.without_ids(first, sealed);
         })?;
         log.rewind_to(prefix.end)?;
         Ok(log.remove_freed_files()?)
