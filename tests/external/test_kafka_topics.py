@@ -213,8 +213,8 @@ def test_a_compacted_topic_gets_its_records_back_from_the_table(idle: Daemon, mi
     if "erasure" in mishap:
         idle.run("stream", "erase", "t", "--yes", stdin=b"2")
         until(lambda: len(rows("SELECT _record FROM t")) == 11, "the row is gone")
-        later = {row["_key"].encode() for row in rows("SELECT _key FROM t WHERE _record > 2")}
-        expected = [record for record in expected if record[2] in later]
+        kept = {row["_key"].encode() for row in rows("SELECT _key FROM t")}
+        expected = [record for record in expected if record[2] in kept]
     idle.kill()
     shutil.rmtree(data if mishap == "an old copy" else data / "streams/t/log")
     if mishap == "an old copy":
@@ -224,7 +224,6 @@ def test_a_compacted_topic_gets_its_records_back_from_the_table(idle: Daemon, mi
     add(range(12, 15))
     assert [record[:3] for record in everything(len(expected) + 3) if record not in expected] == [(n % 3, 4, b"k%d" % n) for n in range(12, 15)]
     assert "whose commits were lost" in (idle.place / "serve.log").read_text()
-    assert ("would restore less than their state" in (idle.place / "serve.log").read_text()) == ("erasure" in mishap)
 
 
 def test_the_settings_of_a_topic_are_those_of_its_stream(idle: Daemon) -> None:

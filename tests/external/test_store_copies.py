@@ -199,5 +199,6 @@ def test_a_directory_and_a_store_without_lineage_upgrade_by_themselves(members: 
     if role == "standby":
         second.join(*HELD)
     first.join(*HELD)
-    assert first.role() == role and send(first, "a", 3)["first"] == 3 and values(first) == [1, 2, 3]
+    first.until_role(role)
+    assert send(first, "a", 3)["first"] == 3 and values(first) == [1, 2, 3]
     assert not (first.place / "data/set-aside").exists()

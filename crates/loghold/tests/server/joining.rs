@@ -172,3 +172,59 @@ fn an_erased_record_does_not_return_from_a_backup_after_the_table_has_lost_it() 
     take_over(&mut server, "copy");
     assert_eq!(server.column("t", "n"), json!([1, 4, 3]));
 }
+
+#[test]
+fn a_key_that_more_partitions_have_moved_keeps_its_newer_value() {
+    for (partitions, expected) in [(2, json!([1, 3, 2])), (3, json!([1, 3]))] {
+        let mut server = TestServer::start(&format!("--store ./store {SEAL_AT_ONCE}"));
+        server.kafka().create_topic(2, "compact");
+        server.kafka().send(0, [1]);
+        server.wait_sealed();
+        server.restart(UNSEALED);
+        server.kafka().send(0, [2]);
+        server.kill();
+        server.rename("data", "first");
+        server.restart(&format!("--store ./store --take-over {SEAL_AT_ONCE}"));
+        if partitions == 3 {
+            server.run("stream set t partitions=3");
+        }
+        server.kafka().send(partitions - 1, [3]);
+        server.wait_sealed();
+        take_over(&mut server, "first");
+        assert_eq!(server.column("t", "n"), expected);
+    }
+}
+
+/// Moves the folders as a restore from the journal does.
+#[test]
+fn a_file_that_has_grown_between_its_loads_on_two_servers_is_stored_once() {
+    for (first, second, expected) in [
+        ("1234", "12345", json!([1, 2, 4, 5])),
+        ("123456", "1234", json!([1, 2, 4, 5, 6])),
+        ("1278", "1234", json!([1, 2, 4, 7, 8])),
+    ] {
+        let mut server = TestServer::start(UNSEALED);
+        let load = |server: &TestServer, digits: &str| {
+            let lines: Vec<_> = digits.chars().map(|digit| format!("{{\"n\": {digit}}}\n")).collect();
+            server.write("file.jsonl", lines.concat());
+            server.run("append t file.jsonl --resume");
+        };
+        load(&server, "12");
+        server.terminate();
+        server.copy("data/streams/t", "replicated");
+        server.restart(UNSEALED);
+        load(&server, first);
+        server.kill();
+        server.rename("data/streams/t", "diverged");
+        server.rename("replicated", "data/streams/t");
+        server.restart(UNSEALED);
+        load(&server, second);
+        server.erase("t", 3);
+        server.kill();
+        std::fs::create_dir(server.path("data/strays")).unwrap();
+        server.rename("diverged", "data/strays/t.1");
+        server.restart(UNSEALED);
+        load(&server, first);
+        assert_eq!(server.column("t", "n"), expected, "{first} and {second}");
+    }
+}

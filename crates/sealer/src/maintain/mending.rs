@@ -15,6 +15,8 @@ use crate::maintain::rewrite::rows_in;
 use crate::plan::Plan;
 use crate::seal::publishing::{Draft, put_files};
 use crate::seal::sealing::{set_id_and_path, with_shape};
+use crate::shape::Shape;
+use crate::values::envelope::Stamp;
 
 /// Mends a table that shapes itself from a log with the same numbers. No sealer of the log may run meanwhile.
 #[derive(Debug)]
@@ -161,8 +163,15 @@ impl<'a> Mender<'a> {
             );
         }
         let job = (&self.scratch, Job::Mend(first.first_transid));
-        let ((front, rows), after, ()) =
+        let ((front, rows), mut after, ()) =
             shaped.encode(job, |filling| pieces.iter().try_for_each(|piece| self.add(piece, filling)))?;
+        if !is_final && !self.erased.is_empty() {
+            Arc::make_mut(&mut after.shape).take_offsets_of(&self.count_offsets(
+                &shaped.shape,
+                first,
+                last,
+            )?);
+        }
         // A new column would get a field id that a later chunk has given to another.
         if is_final && after.shape.file_schema() != shaped.shape.file_schema() {
             return Ok(false);
@@ -182,6 +191,29 @@ impl<'a> Mender<'a> {
             .with_front(front)
             .replace(self.plan, &mut self.chain, run)?
             .is_some())
+    }
+
+    /// Advances the partition offsets of an earlier shape past the chunks from `first` to `last`. Erased records get no
+    /// row, but their offsets must not be used again. Chunks without any row are not mended, so they count here too.
+    fn count_offsets(&self, earlier: &Shape, first: &Manifest, last: &Manifest) -> Result<Shape, Error> {
+        let mut shape = earlier.clone();
+        let before = self
+            .chain
+            .live()
+            .into_iter()
+            .rfind(|chunk| chunk.last_transid < first.first_transid && rows_in([*chunk]) > 0);
+        let start = TransId::after(before.and_then(|chunk| TransId::new(chunk.last_transid)))
+            .max(self.log.first_id());
+        for batch in self.log.batches(start..TransId::after(TransId::new(last.last_transid))).in_passing() {
+            let batch = match batch {
+                Err(rtrans::Error::Corrupt(_)) => continue,
+                batch => batch?,
+            };
+            for stamp in batch.records().filter_map(|record| Stamp::of(record.type_no, record.bytes)) {
+                shape.note_stamp(stamp);
+            }
+        }
+        Ok(shape)
     }
 
     fn add(&self, piece: &Piece<'_>, filling: &mut Filling<'_, '_>) -> Result<(), Error> {

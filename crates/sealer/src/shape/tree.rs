@@ -258,7 +258,7 @@ impl Shape {
     }
 
     /// Advances the offsets past a record. A stamp that was seen before changes nothing, because a pin makes rows again.
-    pub(super) fn note_stamp(&mut self, stamp: Stamp) {
+    pub(crate) fn note_stamp(&mut self, stamp: Stamp) {
         self.changes += u32::from(self.partitions.is_none());
         let mut other_records = self.other_records();
         let offsets = self.partitions.get_or_insert_default();
@@ -274,6 +274,14 @@ impl Shape {
             Some(_) => {}
         }
         self.other_records = (other_records != self.next_offsets_sum()).then_some(other_records);
+    }
+
+    /// Takes the partition offsets of another shape, unless that would add their columns.
+    pub(crate) fn take_offsets_of(&mut self, other: &Shape) {
+        if self.partitions.is_some() && other.partitions.is_some() {
+            self.partitions.clone_from(&other.partitions);
+            self.other_records = other.other_records;
+        }
     }
 
     /// Sets all counts to zero, before the same records are added again.

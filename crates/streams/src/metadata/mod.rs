@@ -285,6 +285,11 @@ impl StreamMetadata {
         self.settings.get(name)?.value.as_deref()
     }
 
+    /// Returns when a setting was last changed, or 0.
+    pub(crate) fn set_at_ms(&self, name: &str) -> u64 {
+        self.settings.get(name).map_or(0, |setting| setting.at_ms)
+    }
+
     pub(crate) fn set(&mut self, name: &str, value: Option<String>, now_ms: u64) {
         let at_ms = self.next_timestamp(now_ms);
         self.settings.insert(name.to_owned(), Timestamped { at_ms, value });

@@ -167,8 +167,12 @@ impl NamedStream {
         if let Some(reason) = state.erasures.failure() {
             all.push(failing(format!("records of {name} cannot be erased: {reason}")));
         }
-        if let Some(reason) = state.alignment.failure() {
-            all.push(failing(format!("the log of {name} cannot be joined with its table: {reason}")));
+        if let Err(error) = state.alignment.ensure_no_failure(name) {
+            // These only follow from it, and their advice would mislead.
+            conditions.retain(|condition| {
+                !matches!(condition.kind, ConditionKind::SealerFailing | ConditionKind::TableFailing)
+            });
+            all.push(failing(error.to_string()));
         }
         all.extend(conditions);
         if let Some(limit) = &state.settings().missing_limit {

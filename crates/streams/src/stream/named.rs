@@ -365,6 +365,7 @@ impl PlanSource for NamedState {
     }
 
     fn ensure_readable(&self) -> Result<(), sealer::Error> {
+        self.alignment.ensure_no_failure(&self.name).map_err(Error::into_sealer_error)?;
         self.erasures.ensure_no_row_reappeared().map_err(Error::into_sealer_error)
     }
 

@@ -4,8 +4,9 @@ use std::ops::Range;
 use std::time::Duration;
 
 use chunk_store::{Manifest, Store};
-use rtrans::Record;
-use sealer::{Line, Reading};
+use rtrans::{Reader, Record, TransId};
+use sealer::{Envelope, Line, Reading};
+use serde_json::Value;
 
 use crate::error::Error;
 
@@ -28,4 +29,45 @@ pub(super) fn records(store: &Store, ids: Range<u64>) -> impl Iterator<Item = Re
             Err(error) => Some(Err(error.into())),
         }
     })
+}
+
+/// Reads the intact records with the given ids from the log, and the trimmed ones from the table.
+pub(super) fn from_log_or_table(
+    log: &Reader,
+    store: &Store,
+    ids: Range<TransId>,
+) -> impl Iterator<Item = Result<Record, Error>> + use<> {
+    let in_log = ids.start.max(log.first_id()).min(ids.end);
+    let present = (in_log < ids.end).then(|| log.scan(in_log..ids.end)).into_iter().flatten();
+    let intact = present.filter(|record| !matches!(record, Err(rtrans::Error::Corrupt(_))));
+    records(store, ids.start.get()..in_log.get()).chain(intact.map(|record| Ok(record?)))
+}
+
+/// Returns whether two records differ at most in what a row does not keep.
+pub(super) fn has_same_content(record: &Record, row: &Record) -> bool {
+    let [envelope, row_envelope] = [record, row].map(|record| {
+        let mut envelope = Envelope::read(record.type_no, &record.bytes)?;
+        envelope.value = None;
+        Some(envelope)
+    });
+    let [value, row_value] = [record, row].map(|record| Envelope::value_of(record.type_no, &record.bytes));
+    let has_same_json = || parse_json(value).is_some_and(|json| Some(json) == parse_json(row_value));
+    envelope == row_envelope && (value == row_value || has_same_json())
+}
+
+/// Parses a value, which may be in the frame of a Schema Registry, so that the spelling of its numbers does not matter.
+fn parse_json(value: &[u8]) -> Option<Value> {
+    let json = if let [0, _, _, _, _, json @ ..] = value { json } else { value };
+    let mut json = serde_json::from_slice(json).ok()?;
+    normalize_numbers(&mut json);
+    Some(json)
+}
+
+fn normalize_numbers(json: &mut Value) {
+    match json {
+        Value::Number(number) => *json = number.as_f64().into(),
+        Value::Array(items) => items.iter_mut().for_each(normalize_numbers),
+        Value::Object(fields) => fields.values_mut().for_each(normalize_numbers),
+        Value::Null | Value::Bool(_) | Value::String(_) => {}
+    }
 }

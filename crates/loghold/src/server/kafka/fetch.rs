@@ -211,7 +211,12 @@ impl TopicFetch {
                 }
                 _ => return Err(ErrorCode::OffsetOutOfRange.with_message("the partition has no such offset")),
             };
-            let cursor = PartitionCursor::new(topic, partition, offset, to_usize(request.max_bytes));
+            let mut cursor = PartitionCursor::new(topic, partition, offset, to_usize(request.max_bytes));
+            // A batch without records takes the client past the erased ones, so that it sees the partition's end.
+            if offsets.is_empty() && request.fetch_offset < offset.cast_signed() {
+                cursor.writer.skip(offset.cast_signed() - 1);
+                cursor.writer.leader_epoch = topic.epochs().epoch_of(topic.ids().start);
+            }
             stream.record_fetch_position(&caller.alive, client, partition, offset, cursor.position.id());
             Ok(cursor)
         };

@@ -58,6 +58,12 @@ impl IdAlignment {
     pub(crate) fn failure(&self) -> Option<String> {
         locked(&self.failure).clone()
     }
+
+    /// Fails while a join is stuck, because the stream may lack records until then. Does not block.
+    pub(crate) fn ensure_no_failure(&self, stream: &str) -> Result<(), Error> {
+        let Some(reason) = self.failure() else { return Ok(()) };
+        Err(Error::unavailable(format!("the log of {stream} cannot be joined with its table: {reason}")))
+    }
 }
 
 impl NamedStream {
@@ -66,12 +72,10 @@ impl NamedStream {
         if !alignment.is_joining.load(Ordering::Relaxed) {
             return Ok(());
         }
-        let usual =
+        alignment.ensure_no_failure(self.name())?;
+        let reason =
             "after an upgrade or a restore, its record numbers must be checked against the store once";
-        Err(Error::unavailable(match alignment.failure() {
-            Some(reason) => format!("the log of {} cannot be joined with its table: {reason}", self.name()),
-            None => format!("the stream {} is waiting for its store: {usual}", self.name()),
-        }))
+        Err(Error::unavailable(format!("the stream {} is waiting for its store: {reason}", self.name())))
     }
 
     /// Aligns the log's ids with the table's if necessary. They stay aligned while the returned guard is held.

@@ -25,6 +25,8 @@ pub(super) struct Conflicts {
     /// By the digest of a compacted topic's partition and key: the latest append time, and whether a client has written
     /// it, and not only a recovery.
     written: HashMap<[u8; 32], (Option<SystemTime>, bool)>,
+    /// Whether a key is the same one in every partition.
+    pub(super) has_moved_keys: bool,
 }
 
 /// Whether a client has sent a keyed append to the stream too.
@@ -84,7 +86,7 @@ impl Conflicts {
         };
         Ok(Conflicts {
             keyed: keyed.iter().map(|append| (*append, find(append))).collect(),
-            written: HashMap::new(),
+            ..Conflicts::default()
         })
     }
 
@@ -98,7 +100,7 @@ impl Conflicts {
     }
 
     pub(super) fn add_write(&mut self, record: &Record, is_recovered: bool) {
-        if let Some(key) = key_of(record.type_no, &record.bytes) {
+        if let Some(key) = self.key_of(record.type_no, &record.bytes) {
             let (time, is_from_client) = self.written.entry(key).or_default();
             *time = record.appended_at.max(*time);
             *is_from_client |= !is_recovered;
@@ -108,16 +110,18 @@ impl Conflicts {
     /// Returns whether the key of a diverged record has a newer value. `was_succeeded` says that the stream has earlier
     /// records of the same writer. Its clients then wrote to a successor, whatever the clocks say.
     pub(super) fn is_stale(&self, record: RecordRef<'_>, was_succeeded: bool) -> bool {
-        let key = if self.written.is_empty() { None } else { key_of(record.type_no, record.bytes) };
+        let key = if self.written.is_empty() { None } else { self.key_of(record.type_no, record.bytes) };
         let written = key.and_then(|key| self.written.get(&key));
         written.is_some_and(|(time, is_from_client)| {
             *time >= record.appended_at || (was_succeeded && *is_from_client)
         })
     }
-}
 
-fn key_of(type_no: TypeNo, bytes: &[u8]) -> Option<[u8; 32]> {
-    let envelope = Envelope::read(type_no, bytes)?;
-    let partition = envelope.stamp.unwrap_or_default().partition;
-    Some(Sha256::new().chain_update(partition.to_le_bytes()).chain_update(envelope.key?).finalize().into())
+    fn key_of(&self, type_no: TypeNo, bytes: &[u8]) -> Option<[u8; 32]> {
+        let envelope = Envelope::read(type_no, bytes)?;
+        let partition = envelope.stamp.filter(|_| !self.has_moved_keys).unwrap_or_default().partition;
+        Some(
+            Sha256::new().chain_update(partition.to_le_bytes()).chain_update(envelope.key?).finalize().into(),
+        )
+    }
 }

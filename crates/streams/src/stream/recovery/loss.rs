@@ -92,6 +92,7 @@ impl NamedStream {
                 None
             }
             Err(Halted(Halt::LogDiffers { .. })) if loss.is_empty() => {
+                state.alignment.ensure_no_failure(&state.name)?;
                 let advice = "start the server once with --take-over, which keeps the records of both";
                 return Err(Error::Invalid(format!(
                     "the log of {} does not continue its table: {advice}",

@@ -8,8 +8,7 @@ use std::collections::BTreeMap;
 
 use chunk_store::{Halt, Manifest, ManifestChain, Origin, is_given_up, record_digest};
 use rtrans::{Reader, Record, TransId};
-use sealer::{Continuation, Envelope, continue_store};
-use serde_json::Value;
+use sealer::{Continuation, continue_store};
 
 use crate::error::Error;
 use crate::id_set::IdSet;
@@ -136,33 +135,6 @@ fn newest_intact(log: &Reader, last: TransId, erased: &IdSet) -> Result<BTreeMap
 /// of its append. Only the records of a batch with a damaged head have lost theirs, and are compared by value.
 fn is_same_record(record: &Record, row: &Record, is_log_damaged: bool) -> bool {
     let has_same_time = record.appended_at.is_some() && record.appended_at == row.appended_at;
-    record.type_no == row.type_no && (has_same_time || (is_log_damaged && has_same_content(record, row)))
-}
-
-fn has_same_content(record: &Record, row: &Record) -> bool {
-    let [envelope, row_envelope] = [record, row].map(|record| {
-        let mut envelope = Envelope::read(record.type_no, &record.bytes)?;
-        envelope.value = None;
-        Some(envelope)
-    });
-    let [value, row_value] = [record, row].map(|record| Envelope::value_of(record.type_no, &record.bytes));
-    let has_same_json = || parse_json(value).is_some_and(|json| Some(json) == parse_json(row_value));
-    envelope == row_envelope && (value == row_value || has_same_json())
-}
-
-/// Parses a value, which may be in the frame of a Schema Registry, so that the spelling of its numbers does not matter.
-fn parse_json(value: &[u8]) -> Option<Value> {
-    let json = if let [0, _, _, _, _, json @ ..] = value { json } else { value };
-    let mut json = serde_json::from_slice(json).ok()?;
-    normalize_numbers(&mut json);
-    Some(json)
-}
-
-fn normalize_numbers(json: &mut Value) {
-    match json {
-        Value::Number(number) => *json = number.as_f64().into(),
-        Value::Array(items) => items.iter_mut().for_each(normalize_numbers),
-        Value::Object(fields) => fields.values_mut().for_each(normalize_numbers),
-        Value::Null | Value::Bool(_) | Value::String(_) => {}
-    }
+    record.type_no == row.type_no
+        && (has_same_time || (is_log_damaged && rows::has_same_content(record, row)))
 }

@@ -2,6 +2,7 @@
 //! producer sequences and sources, by which a request that was retried elsewhere is left out.
 
 use std::collections::BTreeMap;
+use std::time::{Duration, UNIX_EPOCH};
 
 use quantity::counted;
 use rtrans::{Batch, Log, Place, Reader, RecordRef, TransId};
@@ -9,11 +10,12 @@ use sealer::{Drops, Stamp};
 
 use crate::error::{Error, Superseded};
 use crate::id_set::IdSet;
-use crate::log::damage::DamageCheck;
+use crate::log::damage::{DamageCheck, append_time};
 use crate::log::journal_link::first_present;
 use crate::metadata::deletions::Deletions;
 use crate::metadata::diverged::DivergedLog;
 use crate::metadata::recovered::{Presence, RecoveredRun};
+use crate::metadata::settings::PARTITIONS;
 use crate::stream::deletion::requests::ErasureRequest;
 use crate::stream::recovery::conflicts::{Conflicts, Retry};
 use crate::stream::recovery::history::{Prefix, TableHistory, first_not_in, sealer_position, timelines_of};
@@ -32,6 +34,7 @@ struct Remainder<'a> {
     table: &'a TableHistory,
     old: &'a Reader,
     prefix: Prefix,
+    has_missed_partitions: bool,
     /// The last record of each timeline in the stream's log or table.
     timelines: BTreeMap<u64, u64>,
     recovered: Vec<RecoveredRun>,
@@ -173,6 +176,7 @@ impl<'a> Remainder<'a> {
             recovered,
             erased,
             to_erase,
+            has_missed_partitions: metadata.setting(PARTITIONS) != diverged.metadata.setting(PARTITIONS),
             stale: 0,
             uncertain: 0,
             withheld: 0,
@@ -217,6 +221,7 @@ impl<'a> Remainder<'a> {
         if first >= self.old.next_id() {
             return Ok(runs);
         }
+        sources.find_resent(self.stream, self.old, self.log.reader(), self.prefix.end)?;
         let conflicts = self.find_conflicts(first, &own)?;
         for batch in self.old.batches(first..self.old.next_id()).in_passing() {
             let batch = match batch {
@@ -249,10 +254,12 @@ impl<'a> Remainder<'a> {
         let (run, append) =
             extend_plan(runs, record, original, keyed.filter(|_| resent.is_none() && !is_withheld));
         let indexes = append.count..append.count + usize::from(is_kept);
-        let is_new = resent.is_none() && sources.take(record.id, indexes, &mut append.sources);
+        let is_taken = resent.is_none() && sources.take(record.id, indexes, &mut append.sources);
+        let resent = resent.or_else(|| sources.resent_as(record.id));
+        let is_new = is_taken && resent.is_none();
         if is_erased {
             run.erased.insert(original.id.get());
-            if let Some(id) = resent.or_else(|| sources.resent_as(record.id)) {
+            if let Some(id) = resent {
                 self.to_erase.insert(id);
             }
         } else if is_new && is_kept {
@@ -275,10 +282,10 @@ impl<'a> Remainder<'a> {
         if !stream.is_compacted() {
             return Ok(conflicts);
         }
-        let in_log = since.max(log.first_id());
-        let trimmed = rows::records(self.table.chain.store(), since.get()..in_log.get());
-        let present = log.scan(in_log..).filter(|record| !matches!(record, Err(rtrans::Error::Corrupt(_))));
-        for record in trimmed.chain(present.map(|record| Ok(record?))) {
+        // More partitions move keys to other ones. Otherwise each partition has keys of its own.
+        let set_at = UNIX_EPOCH + Duration::from_millis(stream.state.metadata().set_at_ms(PARTITIONS));
+        conflicts.has_moved_keys = self.has_missed_partitions || append_time(old, first) <= Some(set_at);
+        for record in rows::from_log_or_table(log.reader(), self.table.chain.store(), since..log.next_id()) {
             let record = record?;
             let id = record.id.get();
             if !own.contains(id) {
@@ -356,8 +363,8 @@ impl<'a> Remainder<'a> {
         if count > 0 {
             tracing::warn!(
                 stream = stream.name(),
-                "recovered {} that only this directory had: such records get new record numbers, and follow any \
-                 newer records with the same keys",
+                "recovered {} that only this directory had: such records get new record numbers, follow newer ones even \
+                 of the same key, and were not reached by the erasures of other servers",
                 counted(count, "record")
             );
         }

@@ -16,7 +16,8 @@ use crate::server::http::routing::parameters::{BoolParam, NoParams, PositionPara
 const BODY_BYTES_MAX: usize = 32 * ERASED_MAX;
 
 const BEYOND_REACH: [&str; 3] = [
-    "backups, old versions in the bucket, replicas of the log and their servers, and what readers have stored",
+    "backups, old versions in the bucket, logs in set-aside/, replicas of the log and their servers, and what readers \
+     have stored",
     "local chunk stores and other servers, which delete their copies automatically, but only while running",
     "the names of columns that these records created",
 ];
