@@ -143,6 +143,25 @@ fn a_log_skips_only_a_lost_chunk_and_keeps_the_offsets_after_it() {
 }
 
 #[test]
+fn a_trimmed_log_from_before_the_second_partition_keeps_its_offsets_beside_erased_records() {
+    let mut server = TestServer::start(&format!("--store ./store {SEAL_AT_ONCE}"));
+    server.seal_each("t", [1]);
+    let mut kafka = server.kafka();
+    kafka.commit("g", &[(0, 1)], "");
+    server.erase("t", 1);
+    wait_until("the log drops the erased record", || kafka.list_offsets(&[(0, EARLIEST)]) == [1]);
+    server.run("backup data copy --without-tables");
+    server.run("stream set t partitions=2 --yes");
+    server.seal_each("t", [2]);
+    kafka.send(1, [3, 4]);
+    server.wait_sealed();
+    server.erase("t", 3);
+    take_over(&mut server, "copy");
+    let mut kafka = server.kafka();
+    assert_eq!([kafka.numbers(0, 1), kafka.numbers(1, 0)], [[(1, 2)], [(1, 4)]]);
+}
+
+#[test]
 fn a_compacted_topic_that_cannot_be_refilled_rejects_clients_until_the_loss_is_accepted() {
     let mut server = backup_before_lost_chunk("compact");
     take_over(&mut server, "copy");

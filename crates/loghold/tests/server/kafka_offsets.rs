@@ -61,6 +61,17 @@ fn a_partition_without_a_commit_is_kept_from_where_a_member_fetches() {
 }
 
 #[test]
+fn a_consumer_before_an_erased_last_record_reaches_the_end() {
+    let server = start_with_topic(SEAL_AT_ONCE, 1);
+    let mut kafka = server.kafka();
+    kafka.send(0, [1, 2]);
+    kafka.commit("g", &[(0, 1)], "");
+    server.erase("t", 2);
+    wait_until("the log drops the erased record", || kafka.list_offsets(&[(0, EARLIEST)]) == [2]);
+    assert_eq!(kafka.numbers(0, 1), []);
+}
+
+#[test]
 fn a_commit_beyond_the_end_is_accepted_and_releases_no_record() {
     for partitions in [1, 2] {
         let mut server = start_with_topic("", partitions);

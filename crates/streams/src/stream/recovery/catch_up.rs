@@ -161,7 +161,7 @@ impl Refill<'_> {
     /// records keep their offsets, and none is used again.
     fn find_stamps(&mut self, ids: Range<u64>) -> Result<(), Error> {
         let mut free: BTreeSet<u64> = self.erased.within(ids.clone()).iter().collect();
-        let start = self.stream.end_offsets(self.log.reader())?;
+        let start = self.stream.end_offsets_behind_table(self.log.reader())?;
         let end = self.stream.table_end()?;
         let rows = self.rows(ids.clone());
         // For each partition, the id after its last known offset, and its next offset.
@@ -169,7 +169,11 @@ impl Refill<'_> {
         let mut reach = |partition: u32, id: u64, offset: Option<u64>| {
             let (from, next) = known.entry(partition).or_insert((ids.start, start.offset(partition)));
             let Some(offset) = offset else { return *next += 1 };
-            let taken: Vec<u64> = free.range(*from..id).zip(*next..offset).map(|(id, _)| *id).collect();
+            let mut taken: Vec<u64> = free.range(*from..id).zip(*next..offset).map(|(id, _)| *id).collect();
+            // Erasures do not explain this start of a partition: its earlier records have expired or were trimmed.
+            if *next == 0 && (taken.len() as u64) < offset {
+                taken.clear();
+            }
             for (count, id) in (offset - taken.len() as u64..).zip(taken) {
                 free.remove(&id);
                 self.stamps.extend((partition > 0).then_some((id, Stamp { partition, count })));

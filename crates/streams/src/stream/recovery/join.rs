@@ -88,7 +88,7 @@ impl NamedStream {
             self.catch_up(log, table, prefix)?;
         }
         if log.next_id() == table.end {
-            self.index_gaps_by_table(log.reader())?;
+            self.index_by_table(log.reader())?;
         }
         log.skip_to(TransId::after(TransId::new(state.deletions().last_id())), log.new_timeline()?)?;
         for name in dir.diverged_logs(&state.table)? {

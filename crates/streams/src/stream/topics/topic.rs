@@ -186,10 +186,17 @@ impl NamedStream {
         Ok(IndexEntry::clone(&self.build_index(log, None, None, || self.table_end())?.end))
     }
 
+    /// Like `end_offsets`, for a log that is behind its table, whose offsets do not apply to it. Such a log has an index
+    /// unless it is older than the second partition.
+    pub(crate) fn end_offsets_behind_table(&self, log: &Reader) -> Result<IndexEntry, Error> {
+        let index = self.build_index(log, None, None, || Ok(IndexEntry::new(log.first_id(), Vec::new())))?;
+        Ok(IndexEntry::clone(&index.end))
+    }
+
     /// Saves the offset index of a log that ends where the table does. The table has the exact offsets after skipped ids,
     /// which the log alone could only estimate.
-    pub(crate) fn index_gaps_by_table(&self, log: &Reader) -> Result<(), Error> {
-        if self.partitions() == 1 || log.gaps()?.is_empty() {
+    pub(crate) fn index_by_table(&self, log: &Reader) -> Result<(), Error> {
+        if self.partitions() == 1 {
             return Ok(());
         }
         let end = self.table_end()?;
