@@ -20,7 +20,7 @@ use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::merge_schema;
 use datafusion::logical_expr::{
     BinaryExpr, Case, Expr, ExprSchemable, LogicalPlan, LogicalPlanBuilder, Operator, Subquery, binary_expr,
-    cast, lit, when,
+    cast, lit, try_cast, when,
 };
 use datafusion::optimizer::AnalyzerRule;
 use engine_rows::{arg_extreme_functions, is_string, query_error, sql_type_name};
@@ -29,7 +29,7 @@ use crate::dialect::comparisons::{Operand, common_nested_type, nested_order};
 use crate::dialect::frames::{rewrite_frame, with_wide_range_keys};
 use crate::dialect::json_path::as_json;
 use crate::dialect::keys::{merge_equal_keys, normalize, normalize_zeros, replace_by_key};
-use crate::dialect::rounding::{round_to_places, round_to_precision};
+use crate::dialect::rounding::{round_to_places, round_to_precision, with_rounded_members};
 use crate::dialect::strings::parse_list;
 use crate::dialect::temporal::{INTERVAL, parse_interval, try_parse_interval};
 use crate::dialect::udf::from_kernel;
@@ -174,8 +174,11 @@ impl Rewriter {
                 "quote a date, as in '2026-01-01', or count days from DATE '1970-01-01' with + and -",
             );
         }
+        let whole = with_rounded_members(&from, to);
         if to.is_integer() && from.is_numeric() && !from.is_integer() {
             *input = round(vec![expr]);
+        } else if whole != from {
+            *input = if is_try_cast { try_cast(expr, whole) } else { cast(expr, whole) };
         } else if let Some(rounded) = round_to_precision(&expr, &from, to, is_try_cast) {
             *input = rounded;
         } else if *to == DataType::Boolean && (from.is_integer() || from.is_floating()) {

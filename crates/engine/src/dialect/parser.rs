@@ -5,7 +5,7 @@ use std::any::TypeId;
 use datafusion::error::Result;
 use datafusion::sql::sqlparser::ast::{Expr, Select, Statement, UnaryOperator, Value};
 use datafusion::sql::sqlparser::dialect::{Dialect, DuckDbDialect, Precedence};
-use datafusion::sql::sqlparser::keywords::Keyword;
+use datafusion::sql::sqlparser::keywords::{Keyword, RESERVED_FOR_TABLE_ALIAS};
 use datafusion::sql::sqlparser::parser::{Parser, ParserError};
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer};
 
@@ -79,6 +79,9 @@ impl Dialect for LogholdDialect {
 
     /// Unary minus binds tighter than `^`, so `-2 ^ 2` is 4, as in `DuckDB` and `PostgreSQL`.
     fn parse_prefix(&self, parser: &mut Parser<'_>) -> Option<Result<Expr, ParserError>> {
+        if is_interval_column(parser) {
+            return Some(parser.parse_identifier().map(Expr::Identifier));
+        }
         if !parser.consume_token(&Token::Minus) {
             return None;
         }
@@ -108,6 +111,50 @@ impl Dialect for LogholdDialect {
     }
 
     loghold_syntax!();
+}
+
+/// Returns whether the next token is the word `interval`, and no value of an interval follows it.
+fn is_interval_column(parser: &Parser<'_>) -> bool {
+    use Keyword as K;
+    let ends_operand = |token: &Token| match keyword(token) {
+        K::AND
+        | K::AS
+        | K::ASC
+        | K::BETWEEN
+        | K::DESC
+        | K::ELSE
+        | K::FROM
+        | K::ILIKE
+        | K::IN
+        | K::IS
+        | K::LIKE
+        | K::NOT
+        | K::NULLS
+        | K::OR
+        | K::RANGE
+        | K::ROWS
+        | K::THEN
+        | K::WHEN => true,
+        other => RESERVED_FOR_TABLE_ALIAS.contains(&other),
+    };
+    let is_value = |token: &Token| match token {
+        Token::Word(_) => !ends_operand(token),
+        Token::DollarQuotedString(_)
+        | Token::EscapedStringLiteral(_)
+        | Token::LParen
+        | Token::Number(..)
+        | Token::Placeholder(_)
+        | Token::SingleQuotedString(_) => true,
+        _ => false,
+    };
+    match [0, 1, 2, 3].map(|ahead| &parser.peek_nth_token_ref(ahead).token) {
+        [word, ..] if keyword(word) != K::INTERVAL => false,
+        // A unit tells `INTERVAL -1 DAY` from `interval - 1`.
+        [_, Token::Minus | Token::Plus, operand, unit] => {
+            matches!(operand, Token::Number(..) | Token::Word(_)) && !is_value(unit)
+        }
+        [_, next, ..] => !is_value(next),
+    }
 }
 
 /// Builds `value IN list`. Unlike `IN (…)`, it ignores the NULLs of the list. A list of constants has none, and becomes

@@ -1,6 +1,8 @@
-//! Rounding that `DataFusion` gets wrong: of doubles to decimal places, and of timestamps to a precision.
+//! Rounding that `DataFusion` gets wrong: of doubles to decimal places, of nested numbers to integers, and of timestamps to a precision.
 
-use datafusion::arrow::datatypes::{DataType, TimeUnit};
+use std::sync::Arc;
+
+use datafusion::arrow::datatypes::{DataType, Field, TimeUnit};
 use datafusion::common::DFSchema;
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::{Expr, cast, lit, try_cast};
@@ -55,4 +57,27 @@ pub(super) fn round_to_precision(
             round_timestamps(times, steps)
         });
     Some(function.call(vec![time, lit(step)]))
+}
+
+/// Returns `from` with a decimal without places for each fractional number that a cast to `to` makes an integer. Arrow
+/// rounds to such a decimal, but truncates to an integer.
+pub(super) fn with_rounded_members(from: &DataType, to: &DataType) -> DataType {
+    let rounded = |from: &Field, to: &Field| {
+        Arc::new(from.clone().with_data_type(with_rounded_members(from.data_type(), to.data_type())))
+    };
+    match (from, to) {
+        (DataType::List(from), DataType::List(to) | DataType::FixedSizeList(to, _)) => {
+            DataType::List(rounded(from, to))
+        }
+        (DataType::FixedSizeList(from, size), DataType::List(to) | DataType::FixedSizeList(to, _)) => {
+            DataType::FixedSizeList(rounded(from, to), *size)
+        }
+        (DataType::Struct(from), DataType::Struct(to)) => {
+            let fields =
+                from.iter().map(|field| rounded(field, to.find(field.name()).map_or(field, |(_, to)| to)));
+            DataType::Struct(fields.collect())
+        }
+        _ if to.is_integer() && from.is_numeric() && !from.is_integer() => DataType::Decimal128(38, 0),
+        _ => from.clone(),
+    }
 }

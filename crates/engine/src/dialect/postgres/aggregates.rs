@@ -7,7 +7,7 @@
 use datafusion::arrow::datatypes::DataType;
 use datafusion::error::Result;
 
-use datafusion::logical_expr::lit;
+use datafusion::logical_expr::{cast, lit};
 use datafusion::sql::sqlparser::ast::{Expr, FunctionArguments, Ident, Value};
 use engine_rows::postgres::{SQUARE, VARIABLE_NUMERIC, VARIANCE};
 
@@ -59,7 +59,10 @@ fn is_exact(number: &Operand) -> bool {
 /// widens a `bigint`.
 pub(super) fn summand(value: Operand) -> Result<Option<Operand>> {
     let to = match value.data_type {
-        DataType::Int8 | DataType::Int16 | DataType::Int32 => DataType::Int64,
+        // A plain cast gives the call a name that differs from that of `sum(x::bigint)`.
+        DataType::Int8 | DataType::Int16 | DataType::Int32 => {
+            return Ok(Some(Operand { expr: cast(value.expr, DataType::Int64), data_type: DataType::Int64 }));
+        }
         DataType::Decimal128(precision, scale @ ..=18) if precision + SUM_DIGITS > 38 => {
             DataType::Decimal128(38 - SUM_DIGITS, scale)
         }

@@ -153,7 +153,7 @@ impl Dialect for Grammar {
             {
                 return Some(parser.parse_identifier().map(Expr::Identifier));
             }
-            _ => return None,
+            _ => return LogholdDialect.parse_prefix(parser),
         };
         parser.advance_token();
         let operand = parser.parse_subexpr(self.prec_value(precedence));

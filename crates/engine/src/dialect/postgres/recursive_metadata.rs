@@ -6,7 +6,7 @@ use std::sync::Arc;
 use datafusion::common::tree_node::Transformed;
 use datafusion::config::ConfigOptions;
 use datafusion::error::Result;
-use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder};
+use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, RecursiveQuery};
 use datafusion::optimizer::AnalyzerRule;
 
 use crate::dialect::udf::from_kernel;
@@ -33,7 +33,9 @@ fn rewrite_node(mut plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     for term in terms {
         *term = Arc::new(without_metadata(term)?);
     }
-    Ok(Transformed::yes(plan))
+    let RecursiveQuery { name, static_term, recursive_term, is_distinct, .. } = query.clone();
+    let query = RecursiveQuery::try_new(name, static_term, recursive_term, is_distinct)?;
+    Ok(Transformed::yes(LogicalPlan::RecursiveQuery(query)))
 }
 
 /// Passes each column through a function, because an alias can only add metadata.
