@@ -35,7 +35,7 @@ pub use operator::BatchOperator;
 pub use percentiles::{PercentileKind, percentile_function};
 pub use positions::{PositionWindow, RankKind, have_same_stable_keys};
 pub use rounding::{round_doubles, round_timestamps};
-pub use sliding::sliding_function;
+pub use sliding::window_aggregate;
 pub use sorted_lists::sorted_values_function;
 pub use strings::{
     backslash_patterns, json_array_lengths, json_keys, parse_lists, regexp_extract, regexp_split,

@@ -1,4 +1,4 @@
-//! Aggregates over window frames whose start moves.
+//! Aggregates over windows, above all over frames whose start moves.
 //!
 //! `DataFusion` subtracts each row that leaves the frame. With floats, a NaN, an infinity or the rounding error of a large
 //! value then stays in the result for the rest of the partition. This module never subtracts: it keeps the frame in a
@@ -15,7 +15,7 @@ use datafusion::logical_expr::function::AccumulatorArgs;
 use datafusion::logical_expr::{Accumulator, AggregateUDF, AggregateUDFImpl, Signature};
 use datafusion::physical_expr::PhysicalExpr;
 
-/// The aggregates, besides those of [`Statistic`] and `regr_*`, that are wrapped. Each has a state of constant size.
+/// The aggregates, besides those of [`Statistic`] and `regr_*`, that use the queue. Each has a state of constant size.
 const MERGEABLE: [&str; 10] = [
     "any_value",
     "arg_max",
@@ -29,9 +29,11 @@ const MERGEABLE: [&str; 10] = [
     "covar_samp",
 ];
 
-/// Wraps an aggregate without `DISTINCT` for a sliding frame. `None` if it needs no wrapper, or cannot have one.
-/// `argument` is the type of its first argument, before coercion.
-pub fn sliding_function(inner: &Arc<AggregateUDF>, argument: &DataType) -> Option<AggregateUDF> {
+/// Wraps an aggregate for a window. `argument` is the type of its first argument, before coercion.
+///
+/// The wrapper is neither reversible nor monotonic. To save a sort, `DataFusion` would feed `string_agg` its rows
+/// backwards, or take a running `max` for sorted although it begins with NULLs.
+pub fn window_aggregate(inner: &Arc<AggregateUDF>, argument: &DataType) -> AggregateUDF {
     let statistic = match inner.name() {
         "sum" if argument.is_floating() => Some(Statistic::Sum),
         "avg" if argument.is_floating() || argument.is_integer() => Some(Statistic::Mean),
@@ -39,20 +41,19 @@ pub fn sliding_function(inner: &Arc<AggregateUDF>, argument: &DataType) -> Optio
         "var_pop" => Some(Statistic::Variance { is_sample: false }),
         "stddev" => Some(Statistic::Deviation { is_sample: true }),
         "stddev_pop" => Some(Statistic::Deviation { is_sample: false }),
-        name if MERGEABLE.contains(&name) || name.starts_with("regr_") => None,
-        _ => return None,
+        _ => None,
     };
-    Some(AggregateUDF::new_from_impl(Sliding { inner: Arc::clone(inner), statistic }))
+    AggregateUDF::new_from_impl(WindowAggregate { inner: Arc::clone(inner), statistic })
 }
 
 #[derive(Debug, PartialEq, Eq, Hash)]
-struct Sliding {
+struct WindowAggregate {
     inner: Arc<AggregateUDF>,
     /// Set for the frequent aggregates, which have a faster summary than the state of `inner`.
     statistic: Option<Statistic>,
 }
 
-impl AggregateUDFImpl for Sliding {
+impl AggregateUDFImpl for WindowAggregate {
     fn name(&self) -> &str {
         self.inner.name()
     }
@@ -73,6 +74,10 @@ impl AggregateUDFImpl for Sliding {
         self.inner.return_field(fields)
     }
 
+    fn supports_null_handling_clause(&self) -> bool {
+        self.inner.supports_null_handling_clause()
+    }
+
     fn default_value(&self, data_type: &DataType) -> Result<ScalarValue> {
         self.inner.default_value(data_type)
     }
@@ -82,6 +87,11 @@ impl AggregateUDFImpl for Sliding {
     }
 
     fn create_sliding_accumulator(&self, args: AccumulatorArgs<'_>) -> Result<Box<dyn Accumulator>> {
+        let is_mergeable =
+            self.statistic.is_some() || MERGEABLE.contains(&self.name()) || self.name().starts_with("regr_");
+        if args.is_distinct || !is_mergeable {
+            return self.inner.create_sliding_accumulator(args);
+        }
         if let Some(statistic) = self.statistic {
             return Ok(Box::new(Frame::new(statistic)));
         }

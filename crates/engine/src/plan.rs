@@ -7,7 +7,7 @@ use datafusion::arrow::datatypes::{Field, Fields};
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::error::Result;
 use datafusion::execution::SendableRecordBatchStream;
-use datafusion::logical_expr::{FetchType, LogicalPlan, SkipType};
+use datafusion::logical_expr::LogicalPlan;
 use datafusion::physical_plan::execute_stream;
 use datafusion::physical_plan::memory::MemoryStream;
 use datafusion::prelude::{SQLOptions, SessionContext};
@@ -22,10 +22,6 @@ use crate::ipc::ServerLink;
 use crate::lookup::register_tables;
 use crate::optimizer::physical_plan;
 use crate::session::Session;
-
-/// The largest limit for which top-k aggregation is used. `DataFusion` allocates a kilobyte for each row of the limit
-/// up front, however few groups there are.
-const TOP_K_LIMIT_MAX: usize = 10_000;
 
 /// A statement that has been planned. No table has been read yet.
 pub(crate) enum Plan {
@@ -93,9 +89,6 @@ impl Plan {
         if dialect::has_sorted_subquery(&plan)? || needs_record_order(&plan)? {
             state.config_mut().options_mut().execution.target_partitions = 1;
         }
-        if has_large_limit(&plan)? {
-            state.config_mut().options_mut().optimizer.enable_topk_aggregation = false;
-        }
         let plan = physical_plan(&mut state, &session.with_string_views(plan)?).await?;
         execute_stream(plan, state.task_ctx())
     }
@@ -138,23 +131,6 @@ fn needs_record_order(plan: &LogicalPlan) -> Result<bool> {
         Ok(if reorders { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
     })?;
     Ok(recursion != TreeNodeRecursion::Stop)
-}
-
-/// Returns whether any `LIMIT` is too large for `DataFusion`'s top-k aggregation, which allocates memory for all its
-/// rows up front. A limit that is not a literal counts as large.
-fn has_large_limit(plan: &LogicalPlan) -> Result<bool> {
-    let recursion = plan.apply_with_subqueries(|node| {
-        let LogicalPlan::Limit(limit) = node else { return Ok(TreeNodeRecursion::Continue) };
-        Ok(match (limit.get_skip_type(), limit.get_fetch_type()) {
-            (Ok(SkipType::Literal(skip)), Ok(FetchType::Literal(fetch)))
-                if skip.saturating_add(fetch.unwrap_or(0)) <= TOP_K_LIMIT_MAX =>
-            {
-                TreeNodeRecursion::Continue
-            }
-            _ => TreeNodeRecursion::Stop,
-        })
-    })?;
-    Ok(recursion == TreeNodeRecursion::Stop)
 }
 
 /// Only the analyzer settles the type of a result that mixes types.

@@ -16,7 +16,7 @@ use query_wire::{MemoryMode, Protocol};
 use crate::dialect;
 use crate::ipc::ServerLink;
 use crate::memory::{MemoryBudget, OperatorPool};
-use crate::optimizer::{self, InputOrder};
+use crate::optimizer::{self, BaseRules, InputOrder};
 use crate::semantics::Semantics;
 use crate::spill::SpillFiles;
 use crate::table::{RangeCache, RecordLimitPushdown, RecordOrder, STORE_URL, ServerStore, with_string_views};
@@ -37,6 +37,7 @@ const SETTINGS: [(&str, &str); 8] = [
 pub(crate) struct Session {
     config: SessionConfig,
     runtime: Arc<RuntimeEnv>,
+    base_rules: BaseRules,
     /// Each of these states is built by the first query that has its semantics.
     duckdb_state: OnceLock<SessionState>,
     postgres_state: OnceLock<SessionState>,
@@ -60,6 +61,7 @@ impl Session {
         Ok(Session {
             config,
             runtime,
+            base_rules: BaseRules::new()?,
             duckdb_state: OnceLock::new(),
             postgres_state: OnceLock::new(),
             cache: Arc::new(RangeCache::new(budget.cache_bytes)),
@@ -83,7 +85,7 @@ impl Session {
             .with_default_features();
         let mut rules = Analyzer::new().rules;
         rules.insert(0, Arc::new(InputOrder));
-        let builder = optimizer::with_rules(builder, self.budget.mode)
+        let builder = optimizer::with_rules(builder, self.base_rules.clone(), self.budget.mode)
             .with_analyzer_rules(rules)
             .with_optimizer_rule(Arc::new(RecordLimitPushdown))
             .with_optimizer_rule(Arc::new(RecordOrder));

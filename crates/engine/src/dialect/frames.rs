@@ -11,7 +11,7 @@ use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::{
     Expr, ExprSchemable, LogicalPlan, WindowFrameBound, WindowFrameUnits, WindowFunctionDefinition, cast,
 };
-use engine_rows::{parse_interval, query_error, sliding_function, sql_type_name};
+use engine_rows::{parse_interval, query_error, sql_type_name, window_aggregate};
 
 const DAY_NS: i64 = 86_400_000_000_000;
 /// It holds every integer, and its sums do not overflow.
@@ -48,13 +48,9 @@ pub(super) fn rewrite_frame(call: &mut WindowFunction, schema: &DFSchema) -> Res
             format!("write list_{name}(list_distinct(list(x) OVER (…)))"),
         ));
     }
-    if !frame.is_ever_expanding()
-        && !params.distinct
-        && let WindowFunctionDefinition::AggregateUDF(function) = &mut call.fun
-        && let Some(Ok(argument)) = params.args.first().map(|argument| argument.get_type(schema))
-        && let Some(sliding) = sliding_function(function, &argument)
-    {
-        *function = Arc::new(sliding);
+    if let WindowFunctionDefinition::AggregateUDF(function) = &mut call.fun {
+        let argument = params.args.first().and_then(|argument| argument.get_type(schema).ok());
+        *function = Arc::new(window_aggregate(function, &argument.unwrap_or(DataType::Null)));
     }
     Ok(())
 }

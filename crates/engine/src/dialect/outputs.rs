@@ -8,9 +8,11 @@ use std::collections::{HashMap, HashSet};
 use datafusion::common::{Column, DFSchema};
 use datafusion::error::Result;
 use datafusion::logical_expr::{self, LogicalPlan, LogicalPlanBuilder};
-use datafusion::sql::sqlparser::ast::{AccessExpr, Expr, Select, SelectItem, Statement};
+use datafusion::sql::sqlparser::ast::{
+    AccessExpr, Expr, OrderBy, OrderByKind, Select, SelectItem, Statement,
+};
 
-use crate::dialect::syntax::{as_path, function_name, quoted};
+use crate::dialect::syntax::{as_path, contains, function_name, quoted};
 use crate::dialect::walk::{Visitor, walk};
 use crate::semantics::Semantics;
 
@@ -126,6 +128,46 @@ pub(super) fn assign_names(outputs: &mut [Output], input: &DFSchema, semantics: 
         }
         namesakes.push(output);
     }
+}
+
+/// Adds the sort keys to the outputs of a bound `SELECT` that calls `unnest`, and returns their labels. `DataFusion` would
+/// not carry their columns through that call.
+pub(super) fn select_keys_beside_unnest(
+    select: &mut Select,
+    order_by: &mut Option<OrderBy>,
+) -> Result<Vec<String>> {
+    let mut labels = Vec::new();
+    let Some(OrderBy { kind: OrderByKind::Expressions(keys), .. }) = order_by else { return Ok(labels) };
+    let is_unnest = |expr: &Expr| matches!(expr, Expr::Function(call) if function_name(call) == "unnest");
+    let mut has_unnest = false;
+    for item in &select.projection {
+        if let SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. } = item {
+            has_unnest |= contains(expr, is_unnest)?;
+        }
+    }
+    if !has_unnest || select.distinct.is_some() {
+        return Ok(labels);
+    }
+    for key in keys {
+        // A column of a table has a qualifier, and an output has none.
+        if contains(&key.expr, |part| matches!(part, Expr::CompoundIdentifier(_) | Expr::Function(_)))?
+            && !contains(&key.expr, |part| matches!(part, Expr::Identifier(_)) || is_unnest(part))?
+        {
+            let label = format!("#unnest_key{}", labels.len());
+            let expr = std::mem::replace(&mut key.expr, Expr::Identifier(quoted(&label)));
+            select.projection.push(SelectItem::ExprWithAlias { expr, alias: quoted(&label) });
+            labels.push(label);
+        }
+    }
+    Ok(labels)
+}
+
+pub(super) fn without_columns(plan: LogicalPlan, labels: &[String]) -> Result<LogicalPlan> {
+    if labels.is_empty() {
+        return Ok(plan);
+    }
+    let kept = plan.schema().columns().into_iter().filter(|column| !labels.contains(&column.name));
+    LogicalPlanBuilder::from(plan).project(kept.map(logical_expr::Expr::Column))?.build()
 }
 
 /// Replaces the labels in the plan of a `SELECT` with the final names, and gives the fields of an unnested struct their

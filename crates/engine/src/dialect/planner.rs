@@ -16,11 +16,12 @@ use datafusion::logical_expr::planner::{
 };
 use datafusion::logical_expr::{self, LogicalPlan};
 use datafusion::sql::sqlparser::ast::{
-    AccessExpr, Expr, Ident, Query, Select, SetExpr, SetQuantifier, Statement, TableFactor, TableWithJoins,
+    AccessExpr, Expr, GroupByExpr, Ident, Query, Select, SetExpr, SetQuantifier, Statement, TableFactor,
+    TableWithJoins,
 };
 
 use crate::dialect::binder::Binder;
-use crate::dialect::outputs::{rename_columns, with_final_names};
+use crate::dialect::outputs::{rename_columns, select_keys_beside_unnest, with_final_names, without_columns};
 use crate::dialect::parser::parse_select;
 use crate::dialect::postgres::plan_set_operation;
 use crate::dialect::relations::table_names;
@@ -30,6 +31,7 @@ use crate::dialect::syntax::{
 };
 use crate::dialect::walk::{Visitor, walk};
 use crate::ipc::locked;
+use crate::optimizer::hide_dependencies;
 use crate::semantics::Semantics;
 
 /// The hook for one statement.
@@ -84,13 +86,26 @@ impl SelectPlanner {
             return context.plan(derived_table(query, None));
         };
         let input = self.plan_from(mem::take(&mut select.from), context)?;
-        let schema = Arc::clone(input.plan.schema());
-        select.from = vec![single_table(self.as_table(input.plan))];
+        let has_dependencies = !input.plan.schema().functional_dependencies().is_empty();
+        let table = hide_dependencies(input.plan.clone())?.data;
+        let schema = Arc::clone(table.schema());
+        select.from = vec![single_table(self.as_table(table))];
         let scope = Arc::new(input.scope);
         let binder = self.binder(Arc::clone(&scope));
         let outputs = self.within(&scope, || binder.bind_select(select, order_by, &schema, context))?;
-        let plan = self.within(&scope, || context.plan(derived_table(query, None)))?;
-        with_final_names(plan, &outputs, semantics)
+        let sort_keys = select_keys_beside_unnest(select, order_by)?;
+        let is_grouped = !matches!(&select.group_by, GroupByExpr::Expressions(keys, _) if keys.is_empty());
+        let second_attempt = (has_dependencies && is_grouped).then(|| query.clone());
+        let mut plan = self.within(&scope, || context.plan(derived_table(query, None)));
+        // Only a query that groups by a key and selects other columns of its table needs the dependencies.
+        if plan.is_err()
+            && let Some(mut query) = second_attempt
+            && let SetExpr::Select(select) = &mut *query.body
+        {
+            select.from = vec![single_table(self.as_table(input.plan))];
+            plan = self.within(&scope, || context.plan(derived_table(query, None)));
+        }
+        with_final_names(without_columns(plan?, &sort_keys)?, &outputs, semantics)
     }
 
     /// Plans each operand of a set operation, and spells its columns as the `earlier` ones do. `DataFusion` would not

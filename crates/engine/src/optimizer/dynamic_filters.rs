@@ -20,24 +20,15 @@ use datafusion::physical_plan::joins::HashJoinExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::{ExecutionPlan, StatisticsArgs, StatisticsContext};
 
-/// The name of `DataFusion`'s rule that pushes dynamic filters into scans.
-const PUSHDOWN_RULE: &str = "FilterPushdown(Post)";
-
 type Rule = Arc<dyn PhysicalOptimizerRule + Send + Sync>;
 
 /// Wraps `DataFusion`'s rule, whose setting applies to all joins or sorts of a plan.
 #[derive(Debug)]
-struct SelectDynamicFilters(Rule);
-
-pub(super) fn wrap_pushdown(rules: &mut [Rule]) {
-    for rule in rules.iter_mut().filter(|rule| rule.name() == PUSHDOWN_RULE) {
-        *rule = Arc::new(SelectDynamicFilters(Arc::clone(rule)));
-    }
-}
+pub(super) struct SelectDynamicFilters(pub(super) Rule);
 
 impl PhysicalOptimizerRule for SelectDynamicFilters {
-    fn name(&self) -> &'static str {
-        PUSHDOWN_RULE
+    fn name(&self) -> &str {
+        self.0.name()
     }
 
     fn schema_check(&self) -> bool {

@@ -89,13 +89,13 @@ struct Rewriter {
 impl Rewriter {
     fn order_calls(&mut self, aggregate: &Aggregate) -> Result<Option<Aggregate>> {
         let Some(input) = self.ordered(&aggregate.input)? else { return Ok(None) };
-        // `DataFusion` rejects an aggregate whose calls require different orders. `first` and `last` require none.
+        // Without groups the rows arrive in order, unless they are sorted for another call. `first` and `last` need no sort.
         let requires_order = |call: &AggregateFunction| {
             !call.params.order_by.is_empty() && !PICKING.contains(&call.func.name())
         };
         let orders_lists = input.is_explicit
-            && !aggregate.group_expr.is_empty()
-            && !aggregate.aggr_expr.iter().any(|call| has_call(call, requires_order));
+            && (!aggregate.group_expr.is_empty()
+                || aggregate.aggr_expr.iter().any(|call| has_call(call, requires_order)));
         let needs_order = |call: &AggregateFunction| {
             is_unordered(call, PICKING) || (orders_lists && is_unordered(call, COLLECTING))
         };

@@ -1,19 +1,23 @@
 //! Rewrites of query plans, so that they run in bounded memory, and give the same result if they spill.
 
 mod cached_exprs;
+mod dependencies;
 mod distinct_counts;
 mod dynamic_filters;
 mod few_groups;
 mod field_pushdown;
+mod filter_pushdown;
 mod first_last;
 mod group_estimate;
 mod input_order;
 mod merge_joins;
 mod null_safe_joins;
 mod operator;
+mod rules;
 mod shared_percentiles;
 mod sort_limits;
 mod sorted_lists;
+mod subqueries;
 mod top_k;
 mod top_rows;
 mod utc_times;
@@ -22,22 +26,23 @@ mod windows;
 use std::sync::Arc;
 
 use datafusion::execution::SessionStateBuilder;
-use datafusion::optimizer::Optimizer;
-use datafusion::physical_optimizer::optimizer::PhysicalOptimizer;
 use datafusion::physical_plan::operator_statistics::StatisticsRegistry;
 use query_wire::MemoryMode;
 
+pub(crate) use crate::optimizer::dependencies::hide_dependencies;
 pub(crate) use crate::optimizer::field_pushdown::physical_plan;
 pub(crate) use crate::optimizer::input_order::InputOrder;
+pub(crate) use crate::optimizer::rules::BaseRules;
 
 /// Registers the optimizer rules for an engine in this mode.
-pub(crate) fn with_rules(builder: SessionStateBuilder, mode: MemoryMode) -> SessionStateBuilder {
+pub(crate) fn with_rules(
+    builder: SessionStateBuilder,
+    base: BaseRules,
+    mode: MemoryMode,
+) -> SessionStateBuilder {
     let estimates = StatisticsRegistry::with_providers(vec![Arc::new(group_estimate::GroupEstimate)]);
-    let mut logical_rules = Optimizer::new().rules;
-    null_safe_joins::wrap_key_extraction(&mut logical_rules);
-    let mut builder = builder.with_statistics_registry(estimates).with_optimizer_rules(logical_rules);
-    let mut physical_rules = PhysicalOptimizer::new().rules;
-    dynamic_filters::wrap_pushdown(&mut physical_rules);
+    let mut builder = builder.with_statistics_registry(estimates).with_optimizer_rules(base.logical);
+    let mut physical_rules = base.physical;
     physical_rules.insert(0, Arc::new(sort_limits::SeparateSortLimits));
     if mode == MemoryMode::LowMemory {
         builder = builder.with_optimizer_rule(Arc::new(distinct_counts::DistinctCountsBySorting));

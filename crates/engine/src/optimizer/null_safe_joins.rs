@@ -7,21 +7,13 @@ use datafusion::common::NullEquality;
 use datafusion::common::tree_node::Transformed;
 use datafusion::error::Result;
 use datafusion::logical_expr::LogicalPlan;
-use datafusion::optimizer::extract_equijoin_predicate::ExtractEquijoinPredicate;
 use datafusion::optimizer::{ApplyOrder, OptimizerConfig, OptimizerRule};
 
 type Rule = Arc<dyn OptimizerRule + Send + Sync>;
 
 /// Wraps `DataFusion`'s rule that moves equalities from a join's filter to its keys.
 #[derive(Debug)]
-struct SkipNullSafeJoins(ExtractEquijoinPredicate);
-
-pub(super) fn wrap_key_extraction(rules: &mut [Rule]) {
-    let wrapper: Rule = Arc::new(SkipNullSafeJoins(ExtractEquijoinPredicate::new()));
-    for rule in rules.iter_mut().filter(|rule| rule.name() == wrapper.name()) {
-        *rule = Arc::clone(&wrapper);
-    }
-}
+pub(super) struct SkipNullSafeJoins(pub(super) Rule);
 
 impl OptimizerRule for SkipNullSafeJoins {
     fn name(&self) -> &str {

@@ -1,6 +1,6 @@
 //! Computes a grouped `list` or `string_agg` with an `ORDER BY` in two steps: each group collects its values and their
 //! sort keys in any order, and a function then sorts them. `DataFusion` has no vectorised accumulator for the ordered
-//! call, which is slow with many groups.
+//! call, which is slow with many groups, and it rejects calls of `string_agg` with different orders.
 
 use std::sync::Arc;
 
@@ -29,7 +29,10 @@ impl OptimizerRule for SortListsAfterGrouping {
 
     fn rewrite(&self, plan: LogicalPlan, config: &dyn OptimizerConfig) -> Result<Transformed<LogicalPlan>> {
         let LogicalPlan::Aggregate(aggregate) = &plan else { return Ok(Transformed::no(plan)) };
-        if matches!(aggregate.group_expr.as_slice(), [] | [Expr::GroupingSet(_), ..]) {
+        // Without groups, sorting the input is as fast, but serves only one order.
+        if matches!(aggregate.group_expr.as_slice(), [Expr::GroupingSet(_), ..])
+            || (aggregate.group_expr.is_empty() && !has_several_orders(&aggregate.aggr_expr))
+        {
             return Ok(Transformed::no(plan));
         }
         let mut calls = aggregate.aggr_expr.clone();
@@ -52,6 +55,14 @@ impl OptimizerRule for SortListsAfterGrouping {
         let projection = Projection::try_new(outputs, Arc::new(LogicalPlan::Aggregate(groups)))?;
         Ok(Transformed::yes(LogicalPlan::Projection(projection)))
     }
+}
+
+fn has_several_orders(calls: &[Expr]) -> bool {
+    let mut orders = calls.iter().filter_map(|call| match call.clone().unalias_nested().data {
+        Expr::AggregateFunction(call) if !call.params.order_by.is_empty() => Some(call.params.order_by),
+        _ => None,
+    });
+    orders.next().is_some_and(|first| orders.any(|order| order != first))
 }
 
 /// Splits an ordered call into an aggregate that collects, and a function that sorts.
