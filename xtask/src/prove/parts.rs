@@ -86,6 +86,13 @@ pub(super) const LONG: &[Part] = &[
         variables: &[],
     },
     Part {
+        name: "query shapes",
+        minutes: 60,
+        needs: &[],
+        tests: Tests::External("test_query_shapes.py"),
+        variables: &[("LOGHOLD_SHAPES", "100000")],
+    },
+    Part {
         name: "crashes",
         minutes: 60,
         needs: &[],
