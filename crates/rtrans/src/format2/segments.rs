@@ -195,7 +195,15 @@ impl SegmentSet {
         let mut appends = Vec::new();
         while !ids.is_empty() {
             let line = self.line.load();
-            let (segment, end) = self.segment_of(&line, ids.start)?;
+            let (segment, end) = match self.segment_of(&line, ids.start) {
+                // The keys of a missing or damaged file are lost with its records.
+                Err(Error::Corrupt(_)) => {
+                    let mut firsts = line.iter().map(|slot| slot.head.first);
+                    ids.start = firsts.find(|first| *first > ids.start).unwrap_or(ids.end);
+                    continue;
+                }
+                found => found?,
+            };
             let mut walk = segment.walk();
             while let Some(batch) = walk.next_batch()? {
                 for control in batch.controls {
