@@ -1,12 +1,12 @@
 """Each query shape gives the rows of a reference engine, in the same order, on both ports. No listed difference applies."""
 
-import os
 import random
 from collections.abc import Iterator
 
 import pytest
 
 import sql_shapes
+from hold import number_of
 from postgres_server import Endpoint, postgresql
 from sql_comparison import Outcome, Reference, Verdict, mismatch
 from sql_duckdb import DuckDb
@@ -16,7 +16,7 @@ from stream_engines import Streams, connected_streams  # noqa: F401 - a fixture
 from test_generated_sql import POSTGRES_PORT, load_tables
 
 # For each family of shapes. `prove` runs all of them.
-SAMPLE_SIZE = int(os.environ.get("LOGHOLD_SHAPES", "40"))
+SAMPLE_SIZE = number_of("LOGHOLD_SHAPES", 40)
 
 
 @pytest.fixture(params=["http", "postgres"])
