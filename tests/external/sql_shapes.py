@@ -17,7 +17,8 @@ ROWS = {"p": 14, "q": 10, "r": 7}
 STEPS = {
     "filter": "SELECT a, b, c FROM @ WHERE b < 3 OR c IS NULL",
     "constant": "SELECT c AS a, a AS b, b AS c FROM @ WHERE a = 1",
-    "project": "SELECT coalesce(b, 0) AS a, - a AS b, a + c AS c FROM @",
+    # A row number is unsigned over HTTP, and cannot be negated without the cast.
+    "project": "SELECT coalesce(b, 0) AS a, - a::BIGINT AS b, a + c AS c FROM @",
     "distinct": "SELECT a, a % 2 AS b, 1 AS c FROM (SELECT DISTINCT a FROM @) d",
     "distinct on": "SELECT DISTINCT ON (a) a, b, c FROM @ ORDER BY a, b DESC, c",
     "group": "SELECT a, max(b) AS b, count(DISTINCT c) AS c FROM @ GROUP BY a",
