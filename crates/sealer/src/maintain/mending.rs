@@ -194,7 +194,7 @@ impl<'a> Mender<'a> {
     }
 
     /// Advances the partition offsets of an earlier shape past the chunks from `first` to `last`. Erased records get no
-    /// row, but their offsets must not be used again. Chunks without any row are not mended, so they count here too.
+    /// row, but their offsets must not be used again. Chunks without any row are not repaired, so they count here too.
     fn count_offsets(&self, earlier: &Shape, first: &Manifest, last: &Manifest) -> Result<Shape, Error> {
         let mut shape = earlier.clone();
         let before = self
