@@ -21,7 +21,7 @@ use crate::semantics::Semantics;
 use crate::spill::SpillFiles;
 use crate::table::{RangeCache, RecordLimitPushdown, RecordOrder, STORE_URL, ServerStore, with_string_views};
 
-const SETTINGS: [(&str, &str); 8] = [
+const SETTINGS: [(&str, &str); 9] = [
     ("sql_parser.collect_spans", "true"),
     ("execution.time_zone", "UTC"),
     ("execution.parquet.pushdown_filters", "true"),
@@ -32,6 +32,8 @@ const SETTINGS: [(&str, &str); 8] = [
     // Up to this size, all threads share one hash table, so that the larger side of a join need not be repartitioned.
     ("optimizer.hash_join_single_partition_threshold", "67108864"),
     ("optimizer.hash_join_single_partition_threshold_rows", "1048576"),
+    // It reorders the keys of an aggregate below a join by their names, which need not be unique.
+    ("optimizer.top_down_join_key_reordering", "false"),
 ];
 
 pub(crate) struct Session {

@@ -30,6 +30,7 @@ use crate::dialect::frames::{rewrite_frame, with_wide_range_keys};
 use crate::dialect::json_path::as_json;
 use crate::dialect::keys::{merge_equal_keys, normalize, normalize_zeros, replace_by_key};
 use crate::dialect::rounding::{round_to_places, round_to_precision, with_rounded_members};
+use crate::dialect::simplifier_guards::guard;
 use crate::dialect::strings::parse_list;
 use crate::dialect::temporal::{INTERVAL, parse_interval, try_parse_interval};
 use crate::dialect::udf::from_kernel;
@@ -151,7 +152,7 @@ impl Rewriter {
             }
             _ => {}
         }
-        Ok(self.with_canonical_nans(expr))
+        guard(self.with_canonical_nans(expr), &self.schema)
     }
 
     fn operand(&self, expr: &Expr) -> Operand {

@@ -56,7 +56,7 @@ fn has_key(value: &Expr, schema: &DFSchema) -> bool {
 pub(super) fn merge_equal_keys(plan: LogicalPlan, schema: &DFSchema) -> Result<LogicalPlan> {
     let columns = || schema.columns().into_iter().map(Expr::Column);
     match plan {
-        LogicalPlan::Aggregate(aggregate) => group_by_keys(aggregate),
+        LogicalPlan::Aggregate(aggregate) => group_by_keys(with_keys_in_grouping_calls(aggregate)?),
         LogicalPlan::Distinct(Distinct::All(input)) if columns().any(|column| has_key(&column, schema)) => {
             let mut keys: Vec<_> = columns().collect();
             for key in &mut keys {
@@ -68,6 +68,12 @@ pub(super) fn merge_equal_keys(plan: LogicalPlan, schema: &DFSchema) -> Result<L
         LogicalPlan::Distinct(Distinct::On(mut distinct)) => {
             let sort_keys = distinct.sort_expr.iter_mut().flatten().map(|key| &mut key.expr);
             distinct.on_expr.iter_mut().chain(sort_keys).for_each(|key| normalize(key, schema));
+            // `DataFusion` miscounts the columns if a key is repeated.
+            for key in std::mem::take(&mut distinct.on_expr) {
+                if !distinct.on_expr.contains(&key) {
+                    distinct.on_expr.push(key);
+                }
+            }
             Ok(LogicalPlan::Distinct(Distinct::On(distinct)))
         }
         LogicalPlan::Join(mut join) => {
@@ -79,6 +85,26 @@ pub(super) fn merge_equal_keys(plan: LogicalPlan, schema: &DFSchema) -> Result<L
         }
         plan => Ok(plan),
     }
+}
+
+/// Spells each argument of `grouping` like its key. `DataFusion` compares them with the aliases that rewrites have added.
+fn with_keys_in_grouping_calls(mut aggregate: Aggregate) -> Result<Aggregate> {
+    let keys = grouping_set_to_exprlist(&aggregate.group_expr)?;
+    let bare = |expr: &Expr| expr.clone().unalias_nested().data;
+    for output in &mut aggregate.aggr_expr {
+        if let Expr::AggregateFunction(mut call) = bare(output)
+            && call.func.name() == "grouping"
+        {
+            for argument in &mut call.params.args {
+                if let Some(key) = keys.iter().find(|key| bare(key) == *argument) {
+                    argument.clone_from(key);
+                }
+            }
+            let name = output.schema_name().to_string();
+            *output = Expr::AggregateFunction(call).alias(name);
+        }
+    }
+    Ok(aggregate)
 }
 
 /// Groups intervals and JSON values by their keys. Each group shows one of its values, because a key would turn a month

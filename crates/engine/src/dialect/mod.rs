@@ -37,6 +37,7 @@ mod scope;
 mod semantics;
 mod series;
 mod shorthands;
+mod simplifier_guards;
 mod strings;
 mod struct_fields;
 mod subquery_order;

@@ -50,8 +50,12 @@ impl ScalarUDFImpl for RegexpLike {
 
     fn simplify(&self, arguments: Vec<Expr>, context: &SimplifyContext) -> Result<ExprSimplifyResult> {
         let pattern = arguments.get(1).and_then(|pattern| pattern.as_literal()?.try_as_str()?);
+        // Each alternative of the pattern would evaluate the text again.
+        let is_volatile = arguments.iter().any(Expr::is_volatile);
         match pattern {
-            Some(pattern) if !may_match_like_metacharacter(pattern) => self.0.simplify(arguments, context),
+            Some(pattern) if !is_volatile && !may_match_like_metacharacter(pattern) => {
+                self.0.simplify(arguments, context)
+            }
             _ => Ok(ExprSimplifyResult::Original(arguments)),
         }
     }

@@ -16,7 +16,7 @@ pub(crate) async fn physical_plan(
     state: &mut SessionState,
     plan: &LogicalPlan,
 ) -> Result<Arc<dyn ExecutionPlan>> {
-    if !has_ambiguous_subquery(plan)? {
+    if !may_mix_up_columns(plan)? {
         match state.create_physical_plan(plan).await {
             Err(error) if matches!(error.find_root(), DataFusionError::SchemaError(..)) => {}
             result => return result,
@@ -26,20 +26,19 @@ pub(crate) async fn physical_plan(
     state.create_physical_plan(plan).await
 }
 
-/// Returns whether a subquery selects from a join whose sides share a column name. The pushdown drops a projection
-/// whose input has the same set of unqualified names, so `(SELECT b.* FROM t a JOIN t b …)` would get the columns of `a`.
-fn has_ambiguous_subquery(plan: &LogicalPlan) -> Result<bool> {
+/// The pushdown drops a projection whose input has the same set of unqualified names. That is wrong below a node that
+/// takes columns by position. Also, `(SELECT b.* FROM t a JOIN t b …)` would get the columns of `a`.
+fn may_mix_up_columns(plan: &LogicalPlan) -> Result<bool> {
     contains(plan, &|node| match node {
-        LogicalPlan::SubqueryAlias(_) | LogicalPlan::Union(_) => {
-            contains(node, &|inner| Ok(is_ambiguous_join(inner)))
-        }
+        LogicalPlan::MaterializedCte(_) | LogicalPlan::RecursiveQuery(_) | LogicalPlan::Union(_) => Ok(true),
+        LogicalPlan::SubqueryAlias(_) => contains(node, &|inner| Ok(is_ambiguous_join(inner))),
         _ => Ok(false),
     })
 }
 
 fn is_ambiguous_join(plan: &LogicalPlan) -> bool {
     let mut names = HashSet::new();
-    matches!(plan, LogicalPlan::Join(join) if !join.schema.fields().iter().all(|field| names.insert(field.name())))
+    plan.inputs().len() > 1 && !plan.schema().fields().iter().all(|field| names.insert(field.name()))
 }
 
 fn contains(plan: &LogicalPlan, is_wanted: &dyn Fn(&LogicalPlan) -> Result<bool>) -> Result<bool> {

@@ -1,9 +1,12 @@
 //! Rewrites of query plans, so that they run in bounded memory, and give the same result if they spill.
 
+mod aggregate_statistics;
+mod barrier;
 mod cached_exprs;
 mod dependencies;
 mod distinct_counts;
 mod dynamic_filters;
+mod false_properties;
 mod few_groups;
 mod field_pushdown;
 mod filter_pushdown;
@@ -13,6 +16,7 @@ mod input_order;
 mod merge_joins;
 mod null_safe_joins;
 mod operator;
+mod projection_pushdown;
 mod rules;
 mod shared_percentiles;
 mod sort_limits;

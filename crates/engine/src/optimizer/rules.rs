@@ -9,10 +9,13 @@ use datafusion::optimizer::{Optimizer, OptimizerRule};
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_optimizer::optimizer::PhysicalOptimizer;
 
+use crate::optimizer::aggregate_statistics::CheckAggregateStatistics;
 use crate::optimizer::dependencies::{GroupDistinctRows, HideDependencies};
 use crate::optimizer::dynamic_filters::SelectDynamicFilters;
+use crate::optimizer::false_properties::HideFalseProperties;
 use crate::optimizer::filter_pushdown::CheckFilterPushdown;
 use crate::optimizer::null_safe_joins::SkipNullSafeJoins;
+use crate::optimizer::projection_pushdown::CheckProjectionPushdown;
 use crate::optimizer::subqueries::{CompareWithSingleRow, Decorrelate, SubqueryKind};
 
 type LogicalRule = Arc<dyn OptimizerRule + Send + Sync>;
@@ -52,24 +55,24 @@ const LOGICAL: [Entry<LogicalRule>; 26] = [
 
 const PHYSICAL: [Entry<PhysicalRule>; 21] = [
     ("OutputRequirements", on),
-    ("aggregate_statistics", on),
+    ("aggregate_statistics", |rule| vec![Arc::new(CheckAggregateStatistics(rule))]),
     ("EliminateConstantJoin", on),
     ("join_selection", on),
     ("LimitedDistinctAggregation", on),
     ("FilterPushdown", on),
     ("WindowTopN", off),
-    ("EnsureRequirements", on),
+    ("EnsureRequirements", |rule| vec![Arc::new(HideFalseProperties), rule]),
     ("CombinePartialFinalAggregate", on),
     ("OptimizeAggregateOrder", on),
-    ("ProjectionPushdown", on),
+    ("ProjectionPushdown", |rule| vec![Arc::new(CheckProjectionPushdown(rule))]),
     ("OutputRequirements", on),
     // Top-k aggregation moves a limit below a window, which needs all rows.
     ("LimitAggregation", off),
     ("LimitPushPastWindows", on),
-    ("HashJoinBuffering", on),
+    ("HashJoinBuffering", off),
     ("LimitPushdown", on),
     ("TopKRepartition", on),
-    ("ProjectionPushdown", on),
+    ("ProjectionPushdown", |rule| vec![Arc::new(CheckProjectionPushdown(rule))]),
     ("PushdownSort", on),
     ("EnsureCooperative", on),
     ("FilterPushdown(Post)", |rule| vec![Arc::new(SelectDynamicFilters(rule))]),

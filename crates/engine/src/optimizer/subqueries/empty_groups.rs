@@ -6,15 +6,11 @@ use std::sync::Arc;
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::common::{ScalarValue, internal_datafusion_err};
 use datafusion::error::Result;
-use datafusion::logical_expr::expr::{InSubquery, SetComparison};
-use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::simplify::SimplifyContext;
 use datafusion::logical_expr::utils::split_conjunction;
-use datafusion::logical_expr::{
-    Aggregate, Expr, ExprSchemable, LogicalPlan, Operator, Projection, Subquery, binary_expr, lit, when,
-};
+use datafusion::logical_expr::{Aggregate, Expr, ExprSchemable, LogicalPlan, Projection, lit, when};
+use datafusion::optimizer::OptimizerConfig;
 use datafusion::optimizer::simplify_expressions::ExprSimplifier;
-use datafusion::optimizer::{ApplyOrder, OptimizerConfig, OptimizerRule};
 
 use crate::optimizer::subqueries::correlation::{definition, is_correlated};
 
@@ -107,46 +103,4 @@ pub(super) fn having_as_case(plan: LogicalPlan, config: &dyn OptimizerConfig) ->
             .recompute_schema(),
         _ => Ok(plan),
     }
-}
-
-/// Turns `IN`, `ANY` and `ALL` over such an aggregate into a comparison with a scalar subquery.
-#[derive(Debug)]
-pub(in crate::optimizer) struct CompareWithSingleRow;
-
-impl OptimizerRule for CompareWithSingleRow {
-    fn name(&self) -> &'static str {
-        "compare_with_single_row"
-    }
-
-    fn apply_order(&self) -> Option<ApplyOrder> {
-        Some(ApplyOrder::BottomUp)
-    }
-
-    fn rewrite(&self, plan: LogicalPlan, _: &dyn OptimizerConfig) -> Result<Transformed<LogicalPlan>> {
-        if !matches!(plan, LogicalPlan::Filter(_) | LogicalPlan::Projection(_)) {
-            return Ok(Transformed::no(plan));
-        }
-        let names = NamePreserver::new(&plan);
-        plan.map_expressions(|expr| {
-            let name = names.save(&expr);
-            let rewritten = expr.transform_up(|expr| Ok(as_scalar_comparison(expr)))?;
-            Ok(rewritten.update_data(|expr| name.restore(expr)))
-        })
-    }
-}
-
-fn as_scalar_comparison(expr: Expr) -> Transformed<Expr> {
-    let is_scalar = |Subquery { subquery, .. }: &Subquery| {
-        subquery.schema().fields().len() == 1 && is_ungrouped_aggregate(subquery)
-    };
-    let (value, op, subquery) = match expr {
-        Expr::SetComparison(SetComparison { expr, op, subquery, .. }) if is_scalar(&subquery) => {
-            (expr, op, subquery)
-        }
-        Expr::InSubquery(InSubquery { expr, negated, subquery }) if is_scalar(&subquery) => {
-            (expr, if negated { Operator::NotEq } else { Operator::Eq }, subquery)
-        }
-        other => return Transformed::no(other),
-    };
-    Transformed::yes(binary_expr(*value, op, Expr::ScalarSubquery(subquery)))
 }

@@ -7,6 +7,7 @@ mod allowed;
 mod correlation;
 mod empty_groups;
 mod keys;
+mod single_row;
 
 use std::sync::Arc;
 
@@ -20,7 +21,7 @@ use crate::optimizer::subqueries::allowed::unsupported;
 use crate::optimizer::subqueries::correlation::{is_correlated, rewrite_correlated};
 
 pub(super) use crate::optimizer::subqueries::allowed::SubqueryKind;
-pub(super) use crate::optimizer::subqueries::empty_groups::CompareWithSingleRow;
+pub(super) use crate::optimizer::subqueries::single_row::CompareWithSingleRow;
 
 /// Wraps `DataFusion`'s rule for one kind of subquery. It is no analyzer rule, because other optimizer rules create and
 /// move correlated conditions.
