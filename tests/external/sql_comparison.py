@@ -1,6 +1,7 @@
 """Runs a generated query on Loghold and on a reference engine, and compares the results."""
 
 import collections
+import contextlib
 import dataclasses
 import decimal
 import enum
@@ -54,6 +55,9 @@ class Reference(Protocol):
     def run(self, sql: str) -> list[Row]:
         """Raises `InvalidQuery` or `EvaluationError`."""
 
+    def unoptimized(self) -> contextlib.AbstractContextManager[None]:
+        """Turns off the engine's optimizer, if that has wrong results of its own."""
+
     def run_own(self, sql: str) -> "list[Row] | Outcome":
         """Runs a query on Loghold."""
 
@@ -80,6 +84,16 @@ class Outcome:
 def compare(query: Phrase, reference: Reference, expects_errors: bool = False) -> Outcome:
     """Engines may skip different parts of a query, and so an error. Set `expects_errors` if nothing can be skipped."""
     own = reference.run_own(query.sql())
+    outcome = judge(own, query, reference, expects_errors)
+    if outcome.verdict == Verdict.DIFFERENT:
+        with reference.unoptimized():
+            again = judge(own, query, reference, expects_errors)
+        if again.verdict in (Verdict.EQUAL, Verdict.LISTED):
+            return again
+    return outcome
+
+
+def judge(own: list[Row] | Outcome, query: Phrase, reference: Reference, expects_errors: bool) -> Outcome:
     expected = run_reference(query.sql(), reference)
     if isinstance(own, Outcome):
         return Outcome(Verdict.NO_REFERENCE, str(expected)) if own.verdict == Verdict.REFUSED and isinstance(expected, Exception) else own

@@ -6,6 +6,7 @@ import decimal
 import json
 import math
 import re
+from collections.abc import Iterator
 from typing import Any
 
 import duckdb
@@ -235,6 +236,12 @@ class DuckDb:
             raise EvaluationError(str(error).splitlines()[0]) from error
         except duckdb.Error as error:
             raise InvalidQuery(str(error).splitlines()[0]) from error
+
+    @contextlib.contextmanager
+    def unoptimized(self) -> Iterator[None]:
+        self.connection.execute("PRAGMA disable_optimizer")
+        yield
+        self.connection.execute("PRAGMA enable_optimizer")
 
     def run_own(self, sql: str) -> list[Row] | Outcome:
         with contextlib.closing(send(sql, Accept=ARROW)) as connection:

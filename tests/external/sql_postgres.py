@@ -1,5 +1,6 @@
 """PostgreSQL as the reference for Loghold's PostgreSQL port, and where `docs/reference/postgres.md` says that the two differ."""
 
+import contextlib
 import decimal
 import json
 import math
@@ -123,6 +124,9 @@ class Postgres:
             raise EvaluationError(error.diag.message_primary) from error
         except (psycopg.ProgrammingError, psycopg.NotSupportedError) as error:
             raise InvalidQuery(error.diag.message_primary) from error
+
+    def unoptimized(self) -> contextlib.AbstractContextManager[None]:
+        return contextlib.nullcontext()
 
     def run_own(self, sql: str) -> list[Row] | Outcome:
         try:

@@ -21,7 +21,7 @@ use crate::semantics::Semantics;
 use crate::spill::SpillFiles;
 use crate::table::{RangeCache, RecordLimitPushdown, RecordOrder, STORE_URL, ServerStore, with_string_views};
 
-const SETTINGS: [(&str, &str); 9] = [
+const SETTINGS: [(&str, &str); 10] = [
     ("sql_parser.collect_spans", "true"),
     ("execution.time_zone", "UTC"),
     ("execution.parquet.pushdown_filters", "true"),
@@ -34,6 +34,8 @@ const SETTINGS: [(&str, &str); 9] = [
     ("optimizer.hash_join_single_partition_threshold_rows", "1048576"),
     // It reorders the keys of an aggregate below a join by their names, which need not be unique.
     ("optimizer.top_down_join_key_reordering", "false"),
+    // It gains nothing in the benchmarks.
+    ("optimizer.enable_aggregate_dynamic_filter_pushdown", "false"),
 ];
 
 pub(crate) struct Session {

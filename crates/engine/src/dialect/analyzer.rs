@@ -130,11 +130,11 @@ impl Rewriter {
             }
             Expr::ScalarFunction(call) if call.name().starts_with("array_has") => {
                 self.rewrite_list_search(call)?;
-                // `DataFusion` does not look at the list if the other one is empty, and would miss that it is NULL.
+                // `DataFusion` does not look at a list if the other one is empty, and would miss that it is NULL.
                 if call.name() != "array_has"
-                    && let Some(list) = call.args.first()
+                    && let [list, other] = call.args.as_slice()
                 {
-                    return when(list.clone().is_not_null(), expr).end();
+                    return when(list.clone().is_not_null().and(other.clone().is_not_null()), expr).end();
                 }
                 // It also simplifies a search in an empty constant to false, even if the value is NULL.
                 if let [list, wanted] = call.args.as_slice()

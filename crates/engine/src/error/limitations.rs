@@ -3,17 +3,28 @@
 use query_wire::{QueryError, QueryErrorKind};
 
 /// A part of `DataFusion`'s message, the message that replaces it, and a hint. The first match counts.
-const LIMITATIONS: [(&str, &str, &str); 9] = [
+const LIMITATIONS: [(&str, &str, &str); 11] = [
     (
         "Correlated scalar subquery must be aggregated",
         "a subquery that uses the outer row gives a value only with an aggregate, and without GROUP BY",
         "put its output in any_value(…), or write a LEFT JOIN",
     ),
     (
+        "Accessing outer reference columns is not allowed",
+        "a subquery cannot use the outer row in the optional side of an outer join",
+        "join the outer table again inside the subquery, and compare its key with the outer row in WHERE",
+    ),
+    (
+        "Unary operator '-' only supports",
+        "only signed numbers and intervals can be negated",
+        "cast the value, as in -(rank() OVER (…))::BIGINT",
+    ),
+    (
         "does not support logical expression OuterReferenceColumn",
-        "a LATERAL subquery can use the outer row only in WHERE, without LIMIT, and beside an aggregate only with =",
-        "compute values in the outer select list; for the first rows of each key, join a subquery that has \
-         row_number() OVER (PARTITION BY key ORDER BY …)",
+        "a LATERAL subquery can use the outer row only in WHERE, without LIMIT, and beside an aggregate only as \
+         inner = outer",
+        "compute values in the outer select list, and aggregates with LEFT JOIN and GROUP BY; for the first rows of each \
+         key, join a subquery that has row_number() OVER (PARTITION BY key ORDER BY …)",
     ),
     (
         "does not support logical expression",

@@ -177,7 +177,7 @@ fn convert(error: &DataFusionError, sql: &str, functions: &[&str]) -> QueryError
             if message.contains("ubquery") || message.contains("Exists") =>
         {
             QueryError::new(QueryErrorKind::Query, "this form of subquery is not supported")
-                .hint("write it as a join")
+                .hint("write it as a join, or as the condition _record IN (SELECT t._record FROM t JOIN …)")
         }
         other if let Some(converted) = limitation_error(&other.message()) => converted,
         DataFusionError::NotImplemented(message) => {

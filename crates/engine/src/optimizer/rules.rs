@@ -71,7 +71,8 @@ const PHYSICAL: [Entry<PhysicalRule>; 21] = [
     ("LimitPushPastWindows", on),
     ("HashJoinBuffering", off),
     ("LimitPushdown", on),
-    ("TopKRepartition", on),
+    // It changes no plan of the benchmarks.
+    ("TopKRepartition", off),
     ("ProjectionPushdown", |rule| vec![Arc::new(CheckProjectionPushdown(rule))]),
     ("PushdownSort", on),
     ("EnsureCooperative", on),

@@ -42,6 +42,24 @@ pub(super) fn check(subquery: &LogicalPlan, kind: SubqueryKind) -> Result<()> {
     Ok(())
 }
 
+/// The join that replaces a subquery sees only the columns of the query directly around it, which are `outer`.
+pub(super) fn check_level(plan: &LogicalPlan, outer: &DFSchema) -> Result<()> {
+    let is_too_far =
+        |part: &Expr| Ok(matches!(part, Expr::OuterReferenceColumn(_, column) if !outer.has_column(column)));
+    if let LogicalPlan::Filter(filter) = plan
+        && filter.predicate.exists(is_too_far)?
+    {
+        return Err(unsupported(
+            "a column from two levels up",
+            "join that column's table again in the middle query, on its key, and use the column from there",
+        ));
+    }
+    plan.inputs()
+        .into_iter()
+        .filter(|input| is_correlated(input))
+        .try_for_each(|input| check_level(input, outer))
+}
+
 fn check_node(plan: &LogicalPlan, kind: SubqueryKind) -> Result<Correlation> {
     let mut below = Correlation::default();
     for input in plan.inputs().into_iter().filter(|input| is_correlated(input)) {

@@ -14,6 +14,7 @@ use std::sync::Arc;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::error::Result;
 use datafusion::logical_expr::expr::{Exists, InSubquery};
+use datafusion::logical_expr::utils::merge_schema;
 use datafusion::logical_expr::{Expr, Join, LogicalPlan, LogicalPlanBuilder, Subquery};
 use datafusion::optimizer::{ApplyOrder, OptimizerConfig, OptimizerRule};
 
@@ -59,6 +60,7 @@ impl OptimizerRule for Decorrelate {
 
 impl Decorrelate {
     fn prepare_expressions(&self, plan: LogicalPlan, config: &dyn OptimizerConfig) -> Result<LogicalPlan> {
+        let outer = merge_schema(&plan.inputs());
         let prepare = |mut expr| {
             if let (SubqueryKind::Scalar, Expr::ScalarSubquery(subquery))
             | (
@@ -66,6 +68,7 @@ impl Decorrelate {
                 Expr::Exists(Exists { subquery, .. }) | Expr::InSubquery(InSubquery { subquery, .. }),
             ) = (self.kind, &mut expr)
             {
+                allowed::check_level(&subquery.subquery, &outer)?;
                 self.prepare(subquery, config)?;
             }
             Ok(Transformed::yes(expr))
