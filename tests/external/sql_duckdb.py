@@ -125,6 +125,8 @@ DIFFERENCES = [
         "SELECT TIMESTAMP '2026-03-02 09:30:00'::VARCHAR",
         {
             "CAST(<local> AS VARCHAR)": f"({RFC_3339} || if(typeof($1) = 'TIMESTAMP WITH TIME ZONE', 'Z', ''))",
+            # The `time_bucket` of a date is a timestamp.
+            "CAST(<date> AS VARCHAR)": "replace(CAST($1 AS VARCHAR), ' 00:', 'T00:')",
             "CAST(<instant> AS VARCHAR)": f"({RFC_3339} || 'Z')",
             "CAST(<double> AS VARCHAR)": f"regexp_replace({ARROW_EXPONENT}, '-?nan', 'NaN')",
         },

@@ -292,3 +292,16 @@ async fn a_top_k_filter_misreads_nested_keys() -> Result<()> {
     );
     assert_still_fails(&sql, [", b", ""], "references column 'a'").await
 }
+
+/// `dynamic_filters`
+#[tokio::test]
+async fn the_filter_of_a_join_rejects_lists_if_one_has_a_null() -> Result<()> {
+    let file = concat!(env!("CARGO_TARGET_TMPDIR"), "/list-keys.parquet");
+    let sql = format!(
+        "SET datafusion.execution.parquet.pushdown_filters = true;
+         COPY e TO '{file}';
+         CREATE EXTERNAL TABLE f STORED AS PARQUET LOCATION '{file}';
+         SELECT count(*) FROM f a JOIN f b ON @"
+    );
+    assert_still_wrong(&sql, ["[a.n] = [b.n]", "a.n IS NOT DISTINCT FROM b.n"], &["6"]).await
+}

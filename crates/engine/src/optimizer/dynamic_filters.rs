@@ -6,6 +6,8 @@
 //! The filter of a top-k sort is omitted if one key contains another, as in `ORDER BY a + b, b`. `DataFusion` translates
 //! the keys to the scan's columns from the leaves up. After it has replaced `b`, it no longer recognizes `a + b`, and `a`
 //! would refer to another column. The keys of a join are always plain columns.
+//!
+//! Both are omitted for a key that is a list or a struct. Its bounds and its comparisons put NULL members at opposite ends.
 
 use std::sync::Arc;
 
@@ -45,8 +47,28 @@ impl PhysicalOptimizerRule for SelectDynamicFilters {
             plan.exists(|node| Ok(node.downcast_ref::<HashJoinExec>().is_some_and(may_be_selective)))?;
         config.optimizer.enable_topk_dynamic_filter_pushdown &= !plan
             .exists(|node| node.downcast_ref::<SortExec>().map_or(Ok(false), is_top_k_with_nested_keys))?;
+        if plan.exists(has_list_or_struct_key)? {
+            config.optimizer.enable_join_dynamic_filter_pushdown = false;
+            config.optimizer.enable_topk_dynamic_filter_pushdown = false;
+        }
         self.0.optimize(plan, &config)
     }
+}
+
+fn has_list_or_struct_key(node: &Arc<dyn ExecutionPlan>) -> Result<bool> {
+    let (keys, input): (Vec<_>, _) = if let Some(join) = node.downcast_ref::<HashJoinExec>() {
+        (join.on().iter().map(|(key, _)| key).collect(), join.left())
+    } else if let Some(sort) = node.downcast_ref::<SortExec>() {
+        (sort.expr().iter().map(|key| &key.expr).collect(), sort.input())
+    } else {
+        return Ok(false);
+    };
+    for key in keys {
+        if key.data_type(&input.schema())?.is_nested() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 fn is_top_k_with_nested_keys(sort: &SortExec) -> Result<bool> {
