@@ -17,7 +17,7 @@ use datafusion::logical_expr::expr::{
     AggregateFunction, InSubquery, ScalarFunction, SetComparison, Sort, WindowFunction,
 };
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
-use datafusion::logical_expr::utils::merge_schema;
+use datafusion::logical_expr::utils::{conjunction, merge_schema};
 use datafusion::logical_expr::{
     BinaryExpr, Case, Expr, ExprSchemable, LogicalPlan, LogicalPlanBuilder, Operator, Subquery, binary_expr,
     cast, lit, try_cast, when,
@@ -131,10 +131,12 @@ impl Rewriter {
             Expr::ScalarFunction(call) if call.name().starts_with("array_has") => {
                 self.rewrite_list_search(call)?;
                 // `DataFusion` does not look at a list if the other one is empty, and would miss that it is NULL.
+                // A volatile list must not be evaluated twice.
+                let stable_lists = call.args.iter().filter(|list| !list.is_volatile());
                 if call.name() != "array_has"
-                    && let [list, other] = call.args.as_slice()
+                    && let Some(are_known) = conjunction(stable_lists.cloned().map(Expr::is_not_null))
                 {
-                    return when(list.clone().is_not_null().and(other.clone().is_not_null()), expr).end();
+                    return when(are_known, expr).end();
                 }
                 // It also simplifies a search in an empty constant to false, even if the value is NULL.
                 if let [list, wanted] = call.args.as_slice()
