@@ -65,6 +65,7 @@ CONDITIONS = [
     "o.b IN (SELECT count(*) @ GROUP BY i.b)",
     "o.b > ANY (SELECT count(*) @)",
     "o.b > ALL (SELECT min(i.b) @)",
+    "o.b IN (SELECT count(*) @ HAVING count(*) < 2)",
     "o.b NOT IN (SELECT count(*) @ HAVING count(*) < 2)",
     "o.b >= ANY (SELECT max(i.b) @ HAVING count(*) < 3)",
     "o.b = (SELECT max(i.b) @)",

@@ -71,7 +71,7 @@ const PHYSICAL: [Entry<PhysicalRule>; 21] = [
     ("LimitPushPastWindows", on),
     ("HashJoinBuffering", off),
     ("LimitPushdown", on),
-    // It changes no plan of the benchmarks.
+    // It changes no plan of `bench query --only analysts`.
     ("TopKRepartition", off),
     ("ProjectionPushdown", |rule| vec![Arc::new(CheckProjectionPushdown(rule))]),
     ("PushdownSort", on),
