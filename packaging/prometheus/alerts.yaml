@@ -168,6 +168,21 @@ groups:
         for: 5m
         labels: {severity: page}
         annotations: {code: follower_stuck, summary: "A follower on {{ $labels.instance }} is not receiving new chunks"}
+      - alert: LogholdEngineUnavailable
+        expr: loghold_condition{code="engine_unavailable"} > 0
+        for: 5m
+        labels: {severity: page}
+        annotations: {code: engine_unavailable, summary: "{{ $labels.instance }} cannot start its query engine"}
+      - alert: LogholdAlertRuleFailing
+        expr: loghold_condition{code="alert_rule_failing"} > 0
+        for: 5m
+        labels: {severity: page}
+        annotations: {code: alert_rule_failing, summary: "An alert rule of {{ $labels.instance }} fails"}
+      - alert: LogholdAlertDeliveryFailing
+        expr: loghold_condition{code="alert_delivery_failing"} > 0
+        for: 5m
+        labels: {severity: page}
+        annotations: {code: alert_delivery_failing, summary: "{{ $labels.instance }} cannot deliver its alerts"}
       - alert: LogholdSettingsRefused
         expr: loghold_condition{code="settings_refused"} > 0
         for: 5m

@@ -29,7 +29,7 @@ pytest.register_assert_rewrite("postgres_events")
 socketserver.TCPServer.request_queue_size = 1024
 
 # The slowest files come first, so that no worker starts one of them at the end.
-LONGEST_FIRST = ["test_packages", "test_heal_beside", "test_machines", "test_fleet", "test_engine_versions", "test_guide", "test_upkeep", "test_page_of_streams", "test_seal_real", "test_relay"]
+LONGEST_FIRST = ["test_packages", "test_guide", "test_erasure", "test_journal", "test_generated_sql", "test_engine_versions", "test_page_of_streams", "test_stream_tables", "test_containers", "test_file_systems"]
 
 
 def pytest_collection_modifyitems(items):

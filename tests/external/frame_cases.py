@@ -36,6 +36,9 @@ NOON = datetime.datetime(2026, 1, 2, 12)
 LAST = datetime.datetime(9999, 12, 31, 23, 59, 59, 999999)
 POINT = pyarrow.struct([("x", pyarrow.int64()), ("tags", pyarrow.list_(pyarrow.string()))])
 
+# It would have 100 GB as plain strings.
+REPEATED = pyarrow.DictionaryArray.from_arrays([0] * 10**5, ["x" * 10**6])
+
 # A table returns these values unchanged.
 EXACT = {
     "ts": pyarrow.array([1_700_000_000, None, -(2**63), 2**63 - 1]),
@@ -43,7 +46,7 @@ EXACT = {
     "unsigned": pyarrow.array([1, 2**64 - 1, None, 0], pyarrow.uint64()),
     "whole": pyarrow.array([1.0, -0.0, None, 2.0**60]),
     "double": pyarrow.array([0.1 + 0.2, 5e-324, 1.7976931348623157e308, None]),
-    "single": pyarrow.array([0.1, None, 3.4e38, 1.0], pyarrow.float32()),
+    "single": pyarrow.array([0.5, None, -1024.25, 1.0], pyarrow.float32()),
     "flag": pyarrow.array([None, True, False, True]),
     "money": pyarrow.array([Decimal("19.90"), Decimal("-0.01"), None, Decimal("0")], pyarrow.decimal128(9, 2)),
     "tiny": pyarrow.array([Decimal("1E-20"), Decimal(0), Decimal("9" * 18 + "." + "9" * 20), None], pyarrow.decimal128(38, 20)),
@@ -66,6 +69,7 @@ EXACT = {
 
 # These get another type or name, or need `strict=False`.
 CONVERTED = {
+    "short": pyarrow.array([19.99, None, 3.4e38, 1e-45], pyarrow.float32()),
     "bytes": pyarrow.array([b"plain", b"\xff\0", b"\\x41", None]),
     "clock": pyarrow.array([0, 1, 86_399, None], pyarrow.time32("s")),
     "fine_clock": pyarrow.array([0, 1, 86_399_999_999_999, None], pyarrow.time64("ns")),
@@ -135,6 +139,18 @@ def test_a_frame_gives_the_same_table_as_a_parquet_file(tmp_path: pathlib.Path) 
     assert from_frame.to_pylist() == from_file.to_pylist()
 
 
+def test_the_parquet_files_of_pandas_keep_their_meaning_or_are_refused(tmp_path: pathlib.Path) -> None:
+    stream = new_stream()
+    command = [os.environ["LOGHOLD_BINARY"], "append", stream.name, str(tmp_path / "input")]
+    for unit, ids in ("us", range(1001, 1003)), ("ns", range(7, 3, -2)):
+        frame = pandas.DataFrame({"took": pandas.to_timedelta([2, 3], "s").as_unit(unit), "price": 19.99}, pandas.RangeIndex.from_range(ids, "order_id"))
+        frame.astype({"price": "float32"}).to_parquet(tmp_path / "input")
+        subprocess.run(command, check=True)
+    pandas.DataFrame({"billed": pandas.period_range("2026-01", periods=1, freq="M")}).to_parquet(tmp_path / "input")
+    assert b"billed has a type that tables do not support: pandas.period" in subprocess.run(command, capture_output=True, check=False).stderr
+    assert CLIENT.query_arrow(select(stream)).to_pydict() == {"order_id": [1001, 1002, 7, 5], "took": [2_000_000, 3_000_000] * 2, "price": [19.99] * 4}
+
+
 def test_pandas_columns_keep_their_values_and_missing_ones_are_null() -> None:
     objects = {
         "big": [2**64, None, numpy.int8(1)],
@@ -166,6 +182,7 @@ def test_pandas_columns_keep_their_values_and_missing_ones_are_null() -> None:
         "float": [None, 1.0, -0.5],
         "text": ["007", None, "NaN"],
         "category": [10, None, 10],
+        "nothing": [None] * 3,
     }
 
 
@@ -204,7 +221,7 @@ def objects(*values: object) -> pandas.DataFrame:
 @pytest.mark.parametrize(
     ("frame", "message"),
     [
-        (pyarrow.table({"x": [[], [1]]}), "x has an empty list or map before its first value"),
+        (pyarrow.table({"x": [[], []]}), "x has an empty list or map before its first value"),
         (pyarrow.table({"x": [[1], [None]]}), "x has a list or struct without any value"),
         (pyarrow.table({"x": [{"a": 1}, {"a": None}]}), "x has a list or struct without any value"),
         (pyarrow.table({"x": pyarrow.array([[(1, 1.0), (1, 2.0)]], CONVERTED["map"].type)}), "x has a map with the same key twice"),
@@ -212,6 +229,8 @@ def objects(*values: object) -> pandas.DataFrame:
         (pyarrow.table({"x": pyarrow.array([2**40], pyarrow.timestamp("s"))}), "x .* year outside"),
         (pyarrow.table({"x": pyarrow.array([b"\xff"]).view(pyarrow.string())}), "x .* UTF8"),
         (pyarrow.table({"x": ["a", "x" * (16 << 20)]}), "row 1 has .* bytes"),
+        (pyarrow.table({"x": pyarrow.ListArray.from_arrays([0, 1, 10**5], REPEATED)}), "row 1 has more than .* bytes"),
+        (pyarrow.table({"x": [1], "_record": [1], "_rest": ['{"y":1}']}), "export of a table, and its column _rest"),
         (pyarrow.table({f"x{n}": [n] for n in range(1001)}), "1001 columns"),
         (polars.DataFrame({"x": [object()]}), "x has the type Object"),
         (pandas.DataFrame({"x": pandas.period_range("2026-01", periods=1, freq="M")}), "x has the type .*period"),
@@ -235,8 +254,9 @@ def test_what_a_table_cannot_have_is_rejected_before_its_stream_exists(frame: ty
     assert_missing(stream)
 
 
-def test_existing_columns_take_only_the_values_that_they_show_unchanged() -> None:
+def test_pinned_columns_take_only_the_values_that_they_show_unchanged() -> None:
     stream = new_stream()
+    stream._request_columns("pin", [{"path": "n", "type": "long"}, {"path": "money", "type": "decimal(9,2)"}])
     stream.extend(pyarrow.table({"n": [1], "x": [0.5], "text": ["a"], "money": EXACT["money"][:1], "list": [[1]], "map": CONVERTED["map"][1:2]}))
     stream.append({"at": "2026-01-02T12:00:00Z", "labels": {"app": "a"}})
     for name, value in [("n", 0.5), ("n", "1"), ("n", 2.0**60), ("x", 2**53 + 1), ("text", 1), ("money", 0.001), ("money", 10**7), ("at", NOON)]:
@@ -266,6 +286,8 @@ def test_existing_columns_take_only_the_values_that_they_show_unchanged() -> Non
 def test_an_error_names_only_a_pin_that_keeps_the_earlier_values(old: typing.Any, new: list[object], expected: list[object] | None) -> None:
     stream = new_stream()
     stream.extend(pyarrow.table({"-x": old}))
+    [column] = stream._request_columns("pin", [{"path": "-x"}])
+    subprocess.run([os.environ["LOGHOLD_BINARY"], "stream", "pin", "--", stream.name, "-x", column["type"]], check=True)
     with pytest.raises(ValueError, match="would change") as raised:
         stream.extend(pyarrow.table({"-x": new}))
     commands = re.findall("`loghold (.*?)`", str(raised.value))
@@ -274,6 +296,34 @@ def test_an_error_names_only_a_pin_that_keeps_the_earlier_values(old: typing.Any
         subprocess.run([os.environ["LOGHOLD_BINARY"], *shlex.split(command)], check=True)
         stream.extend(pyarrow.table({"-x": new}))
         assert CLIENT.query_arrow(select(stream))[0].to_pylist() == expected
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "expected"),
+    [
+        ([1], [2.5], [1.0, 2.5]),
+        ([Decimal("1.25")], [Decimal("123.456")], [Decimal("1.25"), Decimal("123.456")]),
+        ([2**63 - 1], [0.5], [2**63 - 1, Decimal("0.5")]),
+        ([NOON.date()], [NOON], [NOON.replace(hour=0), NOON]),
+        ([[]], [["a"]], [None, ["a"]]),
+        (pyarrow.array([2], pyarrow.duration("ms")), pyarrow.array([3], pyarrow.duration("s")), [2, 3000]),
+    ],
+)
+def test_a_later_frame_finds_its_column_in_another_case_and_widens_it(old: typing.Any, new: typing.Any, expected: list[object]) -> None:
+    stream = new_stream()
+    stream.extend(pyarrow.table({"Amount": old}), strict=False)
+    stream.extend(pyarrow.table({"AMOUNT": new}), strict=isinstance(new, list))
+    assert [list(row.values()) for row in CLIENT.query_arrow(select(stream)).to_pylist()] == [[value] for value in expected]
+
+
+def test_empty_lists_data_keys_and_exports_keep_their_meaning() -> None:
+    rows = [{"first": None, "tags": [], "price": 19.99}, {"first": 1, "tags": ["a"], "price": None}]
+    stream = new_stream()
+    stream.extend(pyarrow.Table.from_pylist(rows, pyarrow.schema({"first": "int64", "tags": pyarrow.list_(pyarrow.string()), "price": "float32"})))
+    copy = stored(CLIENT.query_pandas(f"SELECT * FROM {stream.name} ORDER BY _record"))
+    assert (copy.column_names, copy.to_pylist()) == (list(rows[0]), rows)
+    for count in 2, 5000:
+        assert stored(objects(*({f"sku-{n:06}": n} for n in range(count))))["x"][1].as_py() == '{"sku-000001":1}'
 
 
 def test_an_iterable_may_have_frames_and_the_first_fixes_no_type_by_accident() -> None:
@@ -302,8 +352,8 @@ def test_batches_are_checked_first_and_appended_once_with_a_token_that_only_appe
     with pytest.raises(ValueError, match="NaN"):
         stream.extend(pyarrow.concat_tables([table, pyarrow.table({"n": [math.nan]})]).to_reader())
     assert_missing(stream)
-    # The responses to the lookup, the declaration and the first batch are lost once.
-    faults: list[typing.Any] = [502, None, 502, None, 502, *[None] * 100]
+    # The responses to both lookups, the declaration and the first batch are lost once.
+    faults: list[typing.Any] = [502, None, 502, None, 502, None, 502, *[None] * 100]
     with proxy("127.0.0.1:9700", faults) as address:
         assert loghold.Client(address, APPEND_TOKEN).stream(stream.name).extend(table.to_reader(max_chunksize=30)) == 1000
     assert 100 - len(faults) == 8

@@ -50,7 +50,10 @@ class Telemetry:
             times = {"startTimeUnixNano": str(start), "endTimeUnixNano": str(start + duration_ms * 10**6)}
             ids = {"traceId": trace, "spanId": own_id, "parentSpanId": parent or ""}
             more = {"name": name, "status": {"code": 2 if is_error else 0}, "attributes": attributes({"order.id": order})}
-            self.spans.setdefault(service, []).append(ids | times | more)
+            exception = attributes({"exception.type": "Timeout", "exception.message": "no response"})
+            has_thrown = is_error and name == SLOWEST_SPAN
+            events = [{"timeUnixNano": times["endTimeUnixNano"], "name": "exception", "attributes": exception}] if has_thrown else []
+            self.spans.setdefault(service, []).append(ids | times | more | {"events": events})
             return own_id
 
         def log(service: str, span_id: str, offset_ms: int, severity: str, body: str, values: dict[str, str | int]) -> None:

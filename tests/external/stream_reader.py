@@ -14,11 +14,11 @@ CATALOG = "http://127.0.0.1:9000"
 COMPARISONS = {"<": operator.lt, "=": operator.eq, ">": operator.gt}
 
 # A column, a comparison and a number. The column may be `a.b` in a struct, or `a[1]` in a list.
-Filter = tuple[str, str, float]
+Filter = tuple[str, str, float | str]
 
 
 def where(condition: Filter | None) -> str:
-    return "WHERE {} {} {}".format(*condition) if condition else ""
+    return "WHERE {} {} {!r}".format(*condition) if condition else ""
 
 
 class DuckDB:

@@ -5,7 +5,7 @@ import typing
 from collections.abc import Iterator
 
 import pytest
-from playwright.sync_api import Browser, Locator, Page, expect, sync_playwright
+from playwright.sync_api import Browser, Locator, Page, Playwright, expect, sync_playwright
 
 from chunks_page import ALONE
 from hold import until
@@ -14,13 +14,21 @@ from stream_daemon import Daemon
 PAGE = "http://127.0.0.1:9700/"
 MARKUP = "<img src=x onerror=document.title='taken'>`x`"
 
+# The live tail rests three times as long as its last search took, and a new column can need three searches. On a busy
+# machine, an unoptimized engine takes seconds for each.
+WAIT_SECONDS_MAX = 120
+
+
+def launch(playwright: Playwright) -> Browser:
+    expect.set_options(timeout=WAIT_SECONDS_MAX * 1000)
+    return playwright.chromium.launch(executable_path=shutil.which("chromium"), args=ALONE)
+
 
 @pytest.fixture(name="browser")
 def isolated_browser(idle: Daemon) -> Iterator[Browser]:
     """Gives a browser in the daemon's network."""
-    expect.set_options(timeout=30_000)
     with sync_playwright() as playwright:
-        started = playwright.chromium.launch(executable_path=shutil.which("chromium"), args=ALONE)
+        started = launch(playwright)
         yield started
         pages = [page for context in started.contexts for page in context.pages]
         faults = [str(error) for page in pages for error in page.page_errors()]
@@ -44,7 +52,7 @@ def row_of(page: Page, section: str, number: int = 0) -> dict[str, str]:
 def row_with(page: Page, section: str, cells: dict[str, str]) -> dict[str, str]:
     """Waits until the first row has these cells, and returns it. Each part of the page has a request of its own, so
     one part may show a change seconds before another."""
-    until(lambda: cells.items() <= row_of(page, section).items(), f"{section} shows {cells}")
+    until(lambda: cells.items() <= row_of(page, section).items(), f"{section} shows {cells}", WAIT_SECONDS_MAX)
     return row_of(page, section)
 
 
@@ -57,8 +65,16 @@ def search(page: Page, terms: str) -> None:
     page.keyboard.press("Enter")
 
 
+def sql_box(page: Page) -> Locator:
+    """Unfolds the box if necessary."""
+    box = page.get_by_label("SQL", exact=True)
+    if box.is_hidden():
+        page.get_by_role("button", name="SQL", exact=True).click()
+    return box
+
+
 def run_sql(page: Page, sql: str) -> None:
-    page.get_by_label("SQL", exact=True).fill(sql)
+    sql_box(page).fill(sql)
     page.keyboard.press("Control+Enter")
 
 

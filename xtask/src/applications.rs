@@ -1,4 +1,4 @@
-//! Installs Python applications that `prove` runs against Loghold. They need other releases of several packages than
+//! Installs Python applications for `prove` and `package`. They may need other releases of several packages than
 //! the tests do, so each has a virtual environment of its own.
 
 use std::path::{Path, PathBuf};
@@ -31,14 +31,21 @@ impl Application {
         wanted.is_some() && wanted == files::text(&self.stamp)
     }
 
-    /// `python` is the interpreter of the tests. The stamp is written last, so that an interrupted installation
-    /// starts again from nothing.
+    /// `python` is the interpreter of the tests, which may not be installed. The stamp is written last, so that an
+    /// interrupted installation starts again from nothing.
     pub(crate) fn install(&self, python: &Path) -> Result<(), String> {
         let text = files::text(&self.requirements)
             .ok_or_else(|| format!("cannot read {}", self.requirements.display()))?;
         files::remove(&self.venv)?;
-        tools::run(Command::new(python).args(["-m", "venv", "--without-pip"]).arg(&self.venv))?;
-        let mut command = Installer::of(python)?.install_for(&self.venv.join("bin/python"));
+        let mut command;
+        if python.exists() {
+            tools::run(Command::new(python).args(["-m", "venv", "--without-pip"]).arg(&self.venv))?;
+            command = Installer::of(python)?.install_for(&self.venv.join("bin/python"));
+        } else {
+            tools::run(Command::new("python3").args(["-m", "venv"]).arg(&self.venv))?;
+            command = Command::new(self.venv.join("bin/pip"));
+            command.args(["install", "--quiet"]);
+        }
         tools::run(command.arg("--requirement").arg(&self.requirements))?;
         files::write(&self.stamp, &text)
     }

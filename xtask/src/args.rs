@@ -12,8 +12,8 @@ usage: cargo xtask COMMAND
         --skip-cargo-test  skip `cargo test`, for example if it has just passed
         --skip-external    skip the external tests if a program that they need is missing
         --no-install       install nothing; list what is missing
-  package
-        build the program, a Debian package and a Python wheel into target/packages
+  package [--debug]
+        build an archive, a Debian package and Python wheels into target/packages; --debug does not optimize
   tidy  check the rules of STYLE.md that can be automated
   prove [--short | --list | PART...]
         run the long tests: more seeds, steps, crashes, power cuts and bit flips; takes hours
@@ -31,7 +31,7 @@ pub(crate) enum Command {
     /// Run all checks and tests.
     Test(TestOptions),
     /// Build the packages that people install.
-    Package,
+    Package { is_debug: bool },
     /// Check the project's own rules.
     Tidy,
     /// Run these long proofs, or all of them.
@@ -65,11 +65,10 @@ pub(crate) fn parse(arguments: &[String]) -> Result<Command, String> {
             Ok(Command::Help)
         }
         "test" => parse_test(rest).map(Command::Test),
-        "tidy" | "package" if !rest.is_empty() => {
-            Err(format!("{name} takes no arguments, but got `{}`", rest.join(" ")))
-        }
+        "package" if rest == ["--debug"] => Ok(Command::Package { is_debug: true }),
+        "tidy" | "package" if !rest.is_empty() => Err(format!("{name} does not take `{}`", rest.join(" "))),
         "tidy" => Ok(Command::Tidy),
-        "package" => Ok(Command::Package),
+        "package" => Ok(Command::Package { is_debug: false }),
         "prove" => parse_prove(rest),
         "bench" if rest.is_empty() => {
             Err("bench needs the name of a benchmark, such as `streams` or `query`; see docs/benchmarks.md"

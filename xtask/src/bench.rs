@@ -9,13 +9,14 @@ use crate::prerequisites::{Gate, Toolbox};
 use crate::tools;
 
 /// Benchmarks that are Python programs.
-const PROGRAMS: [&str; 11] = [
+const PROGRAMS: [&str; 12] = [
     "streams",
     "query",
     "serve",
     "operators",
     "growth",
     "relay",
+    "month",
     "year",
     "kafka",
     "memory",

@@ -30,11 +30,11 @@ pub(crate) const WORKING: [&str; 5] = ["-n", "3", "--dist", "loadfile", "--no-lo
 const WAITING: [&str; 6] = ["-n", "3", "--dist", "load", "--maxschedchunk", "1"];
 
 /// Returns the files with tests that the suite shortens.
-pub(crate) fn repeating_files(root: &Path) -> Vec<PathBuf> {
-    let directory = root.join(EXTERNAL_DIRECTORY);
-    let tests = files::names(&directory).into_iter().filter(|name| name.starts_with("test_"));
-    let is_repeating = |path: &PathBuf| files::text(path).is_some_and(|code| code.contains("repetitions("));
-    tests.map(|name| directory.join(name)).filter(is_repeating).collect()
+pub(crate) fn repeating_files(root: &Path) -> Result<Vec<String>, String> {
+    let tree = files::Tree::load(root)?;
+    let tests =
+        tree.texts().filter(|(path, _)| path.starts_with(EXTERNAL_DIRECTORY) && path.contains("/test_"));
+    Ok(tests.filter(|(_, code)| code.contains("repetitions(")).map(|(path, _)| path.to_owned()).collect())
 }
 
 /// The options of `unshare` that let a user without root create network namespaces and mount a tmpfs.

@@ -15,6 +15,7 @@ mod external;
 )]
 mod files;
 mod package;
+mod platforms;
 mod prerequisites;
 mod prove;
 mod python_packages;
@@ -47,7 +48,7 @@ fn main() -> ExitCode {
             Ok(())
         }
         Command::Test(options) => test::run(&options, &root),
-        Command::Package => package::run(&root),
+        Command::Package { is_debug } => package::run(&root, is_debug),
         Command::Tidy => tidy::run(&root),
         Command::Prove(parts) => prove::run(&parts, &root),
         Command::ListParts => {

@@ -154,6 +154,7 @@ fn python(root: &Path, toolbox: &Toolbox) -> Result<(), String> {
         "bench/memory.py",
         "bench/journal.py",
         "bench/postgres.py",
+        "bench/month.py",
         "packaging/build.py",
         "packaging/python/loghold",
         "xtask/fetch_source.py",

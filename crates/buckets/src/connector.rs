@@ -38,7 +38,7 @@ impl BucketConnector {
         Ok(BucketConnector::from(authorities))
     }
 
-    /// Makes connections fail after a second if the host is powered off or partitioned. A slow host is not affected.
+    /// On Linux, makes connections fail after a second if the host is powered off or partitioned. A slow host is not affected.
     #[must_use]
     pub fn fail_fast(self) -> BucketConnector {
         BucketConnector { is_fail_fast: true, ..self }
@@ -71,10 +71,12 @@ impl HttpConnector for BucketConnector {
             return self.connect_with_default_client(options);
         }
         let tls = self.authorities.client_config(settings.alpn_protocols()).map_err(config_error)?;
-        let mut builder = settings.builder()?.tls_backend_preconfigured(tls);
-        if self.is_fail_fast {
-            builder = builder.tcp_user_timeout(TCP_USER_TIMEOUT);
-        }
+        let builder = settings.builder()?.tls_backend_preconfigured(tls);
+        let builder = match self.is_fail_fast.then_some(TCP_USER_TIMEOUT) {
+            #[cfg(target_os = "linux")]
+            Some(timeout) => builder.tcp_user_timeout(timeout),
+            _ => builder,
+        };
         let client = ProgressClient(builder.build().map_err(config_error)?);
         Ok(HttpClient::new(VerbatimClient::new(HttpClient::new(client))))
     }

@@ -35,6 +35,8 @@ pub struct Budget {
     pub statements: MemoryPool,
     /// Memory limit for the finished Parquet parts of unsealed records. Parts beyond the limit spill to disk.
     pub unsealed_bytes: u64,
+    /// Memory limit for the cache of partial aggregates.
+    pub aggregates_bytes: u64,
     /// Connection limit of each port.
     pub connections: usize,
 }
@@ -56,6 +58,7 @@ impl Budget {
             clients: MemoryPool::undivided(fraction(1, 256 * MIB)),
             statements: MemoryPool::undivided(fraction(2, 128 * MIB)),
             unsealed_bytes: fraction(1, 64 * MIB),
+            aggregates_bytes: fraction(1, 512 * MIB),
             connections: usize::try_from(fraction(4, 4096 * CONNECTION_BYTES) / CONNECTION_BYTES)
                 .unwrap_or(1),
         }

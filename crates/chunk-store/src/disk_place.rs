@@ -80,6 +80,8 @@ impl DiskPlace {
 impl Place for DiskPlace {
     fn put(&self, name: &str, bytes: Bytes) -> Result<(), Error> {
         let path = Path::new(name);
+        // The workers of a fleet overwrite files with their names.
+        self.disk.ensure_exact_name(path).map_err(|error| failed(&error))?;
         self.prepare(path).and_then(|disk| disk.publish_file(path, &bytes)).map_err(|error| failed(&error))
     }
 
@@ -170,8 +172,8 @@ impl Place for DiskPlace {
     fn remove_own(&self, directory: &str, names: OwnNames) -> Result<(), Error> {
         let directory = Path::new(directory);
         let removed = self.own().and_then(|disk| {
-            if !disk.remove_own(directory, names)? {
-                disk.sync_all()?;
+            if !disk.remove_own(directory, names)? && !disk.try_sync_all()? {
+                disk.sync_tree(directory)?;
             }
             // A power cut must not bring it back after its name was given to another.
             if_there(disk.sync_dir(directory.parent().unwrap_or(Path::new(""))))

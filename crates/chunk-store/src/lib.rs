@@ -66,7 +66,7 @@ pub use manifest::{ChunkId, FileEntry, FileKind, Manifest, chunk_folder};
 /// The library whose clients [`Store::of_client`] takes.
 pub use object_store;
 pub use origin::{Join, Origin};
-pub use place::{Copies, Created, Dated, Place};
+pub use place::{Copies, Created, Dated, Place, ReadBack};
 pub use reach::Reach;
 pub use roles::{Role, is_relay, is_sealer, open_consumer, register, slowest_relay};
 pub use salvage::Salvage;

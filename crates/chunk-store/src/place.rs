@@ -46,6 +46,13 @@ pub trait Copies: fmt::Debug + Send + Sync {
     fn find(&self, chunk: &Manifest, file: &str, bytes_max: u64) -> Option<Bytes>;
 }
 
+/// Reads new files back in the store's place, so that a cache can keep the bytes.
+pub trait ReadBack: fmt::Debug + Send + Sync {
+    /// Reads an object of this length from the store, and returns its BLAKE3 digest in hexadecimal. After `None` or an
+    /// unexpected digest, the caller reads the object itself.
+    fn digest(&self, name: &str, bytes: u64) -> Option<String>;
+}
+
 /// The result of writing an object that must not exist yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Created {

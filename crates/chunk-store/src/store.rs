@@ -20,7 +20,7 @@ use crate::insistence::{Insistence, Insisting};
 use crate::manifest::{
     FileEntry, MANIFEST_BYTES_MAX, MANIFESTS, Manifest, digest_of, manifest_name, sequence_of,
 };
-use crate::place::{Copies, Created, Nowhere, Place};
+use crate::place::{Copies, Created, Nowhere, Place, ReadBack};
 use crate::reach::Reach;
 use crate::remote_place::RemotePlace;
 
@@ -43,6 +43,7 @@ pub struct Store {
     reach: Option<Reach>,
     place: Arc<dyn Place>,
     copies: Option<Arc<dyn Copies>>,
+    read_back: Option<Arc<dyn ReadBack>>,
     insistence: Insistence,
 }
 
@@ -132,6 +133,7 @@ impl Store {
             reach: None,
             place,
             copies: None,
+            read_back: None,
             insistence: Insistence::default(),
         }
     }
@@ -261,22 +263,65 @@ impl Store {
         Ok(bytes.unwrap_or_default())
     }
 
+    /// Like [`Store::read_file`], for the same file of a few chunks. A bucket gets all requests at once.
+    ///
+    /// # Errors
+    /// The first of those of [`Store::read_file`].
+    pub fn read_files(&self, chunks: &[Manifest], file: &str) -> Result<Vec<Bytes>, Error> {
+        let is_bucket = ["s3:", "gs:", "az:"].iter().any(|scheme| self.url.starts_with(scheme));
+        if !is_bucket || chunks.len() == 1 {
+            return chunks.iter().map(|chunk| self.read_file(chunk, file)).collect();
+        }
+        thread::scope(|scope| {
+            let start =
+                |chunk| thread::Builder::new().spawn_scoped(scope, move || self.read_file(chunk, file));
+            let threads: Vec<_> = chunks.iter().map(start).collect();
+            let results = threads.into_iter().zip(chunks).map(|(thread, chunk)| match thread {
+                Ok(thread) => thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)),
+                Err(_) => self.read_file(chunk, file),
+            });
+            results.collect()
+        })
+    }
+
     /// Reads all files of a chunk, and checks them.
     ///
     /// # Errors
     /// Those of [`Store::read_file`].
     pub fn verify(&self, chunk: &Manifest) -> Result<(), Error> {
+        chunk.files.iter().try_for_each(|(file, entry)| self.verify_file(chunk, file, entry))
+    }
+
+    /// Lets [`Store::verify_written`] read through a cache.
+    #[must_use]
+    pub fn with_read_back(self, read_back: Arc<dyn ReadBack>) -> Store {
+        Store { read_back: Some(read_back), ..self }
+    }
+
+    /// Like [`Store::verify`], for a chunk whose files have just been written.
+    ///
+    /// # Errors
+    /// Those of [`Store::read_file`].
+    pub fn verify_written(&self, chunk: &Manifest) -> Result<(), Error> {
         for (file, entry) in &chunk.files {
-            if self.copy_of(chunk, file, entry).is_none() {
-                let (name, mut hasher) = (chunk.object_name(file), blake3::Hasher::new());
-                let is_there = self.place().get_pieces(&name, entry.bytes, &mut |piece| {
-                    hasher.update(piece);
-                })?;
-                let found = is_there.then(|| (hasher.count(), hasher.finalize().to_string()));
-                expect_as_sealed(&name, entry, found)?;
+            let read_back = self.read_back.as_ref().filter(|_| file.ends_with(".parquet"));
+            let digest = read_back.and_then(|cache| cache.digest(&chunk.object_name(file), entry.bytes));
+            if digest.as_ref() != Some(&entry.blake3) {
+                self.verify_file(chunk, file, entry)?;
             }
         }
         Ok(())
+    }
+
+    fn verify_file(&self, chunk: &Manifest, file: &str, entry: &FileEntry) -> Result<(), Error> {
+        if self.copy_of(chunk, file, entry).is_some() {
+            return Ok(());
+        }
+        let (name, mut hasher) = (chunk.object_name(file), blake3::Hasher::new());
+        let is_there = self.place().get_pieces(&name, entry.bytes, &mut |piece| {
+            hasher.update(piece);
+        })?;
+        expect_as_sealed(&name, entry, is_there.then(|| (hasher.count(), hasher.finalize().to_string())))
     }
 
     /// Returns a copy of a file, if there is one that is as it was sealed.

@@ -256,8 +256,8 @@ impl OpenDir {
     fn make_durable(&self, mut kept: Vec<Record>) -> io::Result<Vec<Record>> {
         let places: Vec<PathBuf> = kept.iter().map(Record::path).collect();
         let parents: BTreeSet<&Path> = places.iter().filter_map(|path| path.parent()).collect();
-        if parents.len() > SINGLE_SYNCS_MAX && host::sync_all_tells_failures() {
-            return self.disk.sync_all().map(|()| kept);
+        if parents.len() > SINGLE_SYNCS_MAX && self.disk.try_sync_all()? {
+            return Ok(kept);
         }
         for parent in parents {
             match self.disk.sync_dir(parent) {

@@ -1,11 +1,6 @@
 //! Decides from a disk error whether a chunk is damaged, away, or not affected.
 
-use std::error::Error;
 use std::io;
-
-/// Linux error codes for a device or a mount that cannot be reached: EIO, ENXIO, ENODEV, ENOTCONN, ETIMEDOUT,
-/// EHOSTDOWN, ESTALE and EREMOTEIO.
-const OUT_OF_REACH: [i32; 8] = [5, 6, 19, 107, 110, 112, 116, 121];
 
 /// Returns whether an error proves that a chunk is damaged: its bytes were read or counted, and differ from
 /// what was published.
@@ -17,13 +12,11 @@ pub(crate) fn is_proof(error: &io::Error) -> bool {
 /// Other errors come from the process or the machine, and say nothing about the chunk.
 pub(crate) fn is_damage(error: &io::Error) -> bool {
     use io::ErrorKind::{InvalidData, InvalidInput, IsADirectory, NotADirectory, NotFound, UnexpectedEof};
-    // The disk's errors contain the path, and have the operating system's error as their source.
-    let cause = error.source().and_then(|cause| cause.downcast_ref::<io::Error>()).unwrap_or(error);
     // `InvalidInput` means that there is a symbolic link on the path. Chunks are never behind symbolic links.
     matches!(
         error.kind(),
         InvalidData | InvalidInput | IsADirectory | NotADirectory | NotFound | UnexpectedEof
-    ) || cause.raw_os_error().is_some_and(|errno| OUT_OF_REACH.contains(&errno))
+    ) || host::is_unreachable(error)
 }
 
 /// Returns whether a disk has no space left for a write.

@@ -5,7 +5,7 @@ use std::{io, mem};
 
 use datafusion::arrow::array::{RecordBatch, RecordBatchOptions};
 use datafusion::arrow::compute::cast;
-use datafusion::arrow::datatypes::{Field, Schema, SchemaRef};
+use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use datafusion::arrow::ipc::writer::StreamWriter;
 use datafusion::error::Result;
 use datafusion::parquet::arrow::ArrowWriter;
@@ -14,6 +14,7 @@ use datafusion::parquet::file::properties::WriterProperties;
 use query_wire::{Format, PAYLOAD_BYTES_MAX, ResultColumn};
 
 use crate::json::{self, ColumnEncoder};
+use crate::sheet;
 use crate::types::{sql_type_name, without_views};
 
 /// The size at which a Parquet row group is flushed. Until then it is buffered in memory.
@@ -132,7 +133,9 @@ fn header(format: Format, schema: &Schema) -> Vec<u8> {
             }
             for (index, field) in fields.enumerate() {
                 write_separator(index, &mut out);
-                write_csv_field(field.name(), format == Format::Sheet, &mut out);
+                let name =
+                    if format == Format::Sheet { sheet::as_text(field.name()) } else { field.name().into() };
+                write_csv_field(&name, &mut out);
             }
             out.push(b'\n');
         }
@@ -148,7 +151,14 @@ fn write_row(format: Format, columns: &mut [(&Field, ColumnEncoder<'_>)], row: u
                 write_separator(index, out);
                 // NULL is an empty field.
                 if let Some(text) = values.display(row) {
-                    write_csv_field(&text, format == Format::Sheet && !field.data_type().is_numeric(), out);
+                    match field.data_type() {
+                        _ if format == Format::Csv => write_csv_field(&text, out),
+                        kind if kind.is_numeric() => write_csv_field(&text, out),
+                        kind if kind.is_temporal() || *kind == DataType::Boolean => {
+                            write_csv_field(&sheet::without_formula(&text), out);
+                        }
+                        _ => write_csv_field(&sheet::as_text(&text), out),
+                    }
                 }
             }
             out.push(b'\n');
@@ -183,18 +193,14 @@ fn write_separator(column: usize, out: &mut Vec<u8>) {
     }
 }
 
-/// Writes a CSV field. An empty string is quoted, to tell it from NULL. `escapes_formulas` prevents CSV injection: a
-/// string that a spreadsheet would evaluate gets an apostrophe before it.
-fn write_csv_field(text: &str, escapes_formulas: bool, out: &mut Vec<u8>) {
-    let prefix: &[u8] = if escapes_formulas && is_formula(text) { b"'" } else { b"" };
+/// Writes a CSV field. An empty string is quoted, to tell it from NULL.
+fn write_csv_field(text: &str, out: &mut Vec<u8>) {
     let is_special = |byte| matches!(byte, b',' | b'"' | b'\n' | b'\r' | b';' | b'\t');
     if !text.is_empty() && !text.bytes().any(is_special) {
-        out.extend_from_slice(prefix);
         out.extend_from_slice(text.as_bytes());
         return;
     }
     out.push(b'"');
-    out.extend_from_slice(prefix);
     for part in text.as_bytes().split_inclusive(|byte| *byte == b'"') {
         out.extend_from_slice(part);
         if part.ends_with(b"\"") {
@@ -202,8 +208,4 @@ fn write_csv_field(text: &str, escapes_formulas: bool, out: &mut Vec<u8>) {
         }
     }
     out.push(b'"');
-}
-
-fn is_formula(text: &str) -> bool {
-    text.starts_with(['\t', '\r']) || text.trim_start().starts_with(['=', '+', '-', '@'])
 }

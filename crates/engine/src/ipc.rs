@@ -8,8 +8,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use query_wire::{
-    EngineRequest, FrameHeader, FromEngine, PAYLOAD_BYTES_MAX, Query, QueryError, QueryErrorKind, ToEngine,
-    encode_frame,
+    AggregatesKey, EngineRequest, FrameHeader, FromEngine, PAYLOAD_BYTES_MAX, Query, QueryError,
+    QueryErrorKind, ScanCounts, ToEngine, encode_frame,
 };
 use serde::de::DeserializeOwned;
 use tokio::sync::oneshot;
@@ -20,7 +20,14 @@ use crate::affinity::ThreadAffinity;
 #[derive(Debug, Default)]
 struct PendingRequests {
     last_id: u64,
-    waiters: HashMap<u64, oneshot::Sender<Result<Bytes, QueryError>>>,
+    waiters: HashMap<u64, oneshot::Sender<Result<Reply, QueryError>>>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Reply {
+    pub(crate) bytes: Bytes,
+    /// What the server has downloaded from a bucket for it.
+    pub(crate) downloaded_bytes: u64,
 }
 
 pub(crate) struct Pipes {
@@ -36,6 +43,7 @@ pub(crate) struct ServerLink {
     /// never interleave.
     has_ended: Arc<Mutex<bool>>,
     server_error: Arc<Mutex<Option<QueryError>>>,
+    scan_counts: Arc<Mutex<ScanCounts>>,
 }
 
 pub(crate) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -60,6 +68,7 @@ impl Pipes {
             pending: Arc::clone(&self.pending),
             has_ended: Arc::default(),
             server_error: Arc::default(),
+            scan_counts: Arc::default(),
         }
     }
 }
@@ -86,13 +95,11 @@ fn receive_frame(
             threads.restrict_to(cores.as_ref());
             Ok(())
         }
-        ToEngine::Reply(id, error) => {
+        ToEngine::Reply(id, result) => {
             let waiter = locked(pending).waiters.remove(&id);
             if let Some(waiter) = waiter {
-                let response = match error {
-                    Some(error) => Err(error),
-                    None => Ok(payload.into()),
-                };
+                let response =
+                    result.map(|downloaded_bytes| Reply { bytes: payload.into(), downloaded_bytes });
                 let _may_be_cancelled = waiter.send(response);
             }
             Ok(())
@@ -102,6 +109,10 @@ fn receive_frame(
 
 impl ServerLink {
     pub(crate) async fn request(&self, request: EngineRequest) -> Result<Bytes, QueryError> {
+        Ok(self.reply_to(request).await?.bytes)
+    }
+
+    pub(crate) async fn reply_to(&self, request: EngineRequest) -> Result<Reply, QueryError> {
         let (waiter, receiver) = oneshot::channel();
         let id = {
             let mut pending = locked(&self.pending);
@@ -143,8 +154,23 @@ impl ServerLink {
         bytes.chunks(PAYLOAD_BYTES_MAX).try_for_each(|payload| self.write_frame(&FromEngine::Piece, payload))
     }
 
+    /// Offers partial aggregates to the server's cache.
+    pub(crate) fn send_aggregates(&self, key: AggregatesKey, bytes: &[u8]) -> io::Result<()> {
+        self.write_frame(&FromEngine::Aggregates(key), bytes)
+    }
+
+    /// Returns the counts of all scans of the query, which the server gets at its end.
+    pub(crate) fn scan_counts(&self) -> MutexGuard<'_, ScanCounts> {
+        locked(&self.scan_counts)
+    }
+
+    pub(crate) fn report_start(&self) -> io::Result<()> {
+        self.write_frame(&FromEngine::Started, &[])
+    }
+
     pub(crate) fn finish(&self, error: Option<QueryError>) -> io::Result<()> {
-        self.write_frame(&FromEngine::End(error), &[])
+        let counts = *self.scan_counts();
+        self.write_frame(&FromEngine::End(error, counts), &[])
     }
 
     fn write_frame(&self, message: &FromEngine, bytes: &[u8]) -> io::Result<()> {
@@ -152,7 +178,7 @@ impl ServerLink {
         if *has_ended {
             return Err(io::ErrorKind::BrokenPipe.into());
         }
-        *has_ended = matches!(message, FromEngine::End(_));
+        *has_ended = matches!(message, FromEngine::End(..));
         let mut output = io::stdout().lock();
         output.write_all(&encode_frame(message, bytes.len()))?;
         output.write_all(bytes)?;

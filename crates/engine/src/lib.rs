@@ -8,6 +8,7 @@
 //! | `affinity` | restricts the query threads to the cores that the server allows |
 //! | `ipc` | the pipes to the server, which supplies all tables and file contents |
 //! | `table/` | exposes those tables to `DataFusion` |
+//! | `scan/` | reads their files: skips rows, and works ahead |
 //! | `catalog/` | `pg_catalog` and `information_schema`, which describe those tables |
 //! | `dialect/` | resolves names, and adds to `DataFusion`'s SQL dialect |
 //! | `optimizer/` | rewrites plans to run in bounded memory |
@@ -31,6 +32,7 @@ mod panics;
 mod plan;
 mod postgres;
 mod sandbox;
+mod scan;
 mod semantics;
 mod session;
 mod spill;
@@ -50,6 +52,8 @@ use crate::ipc::{Pipes, ServerLink};
 use crate::memory::MemoryBudget;
 use crate::plan::Plan;
 use crate::session::Session;
+
+pub use crate::sandbox::probe;
 
 const STACK_BYTES: usize = 4 << 20;
 
@@ -82,6 +86,7 @@ fn serve_queries(budget: MemoryBudget) -> io::Result<()> {
         builder.worker_threads(budget.threads).thread_stack_size(STACK_BYTES).enable_time().build()?;
     let (pipes, queries) = Pipes::open(affinity)?;
     let session = Session::new(budget).map_err(io::Error::other)?;
+    pipes.link().report_start()?;
     for query in queries {
         let link = pipes.link();
         let outcome = runtime.block_on(AssertUnwindSafe(run_query(&session, &query, &link)).catch_unwind());

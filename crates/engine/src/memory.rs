@@ -6,11 +6,13 @@
 
 use std::collections::HashMap;
 use std::fmt;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 
 use datafusion::common::resources_err;
 use datafusion::error::Result;
-use datafusion::execution::memory_pool::{MemoryConsumer, MemoryLimit, MemoryPool, MemoryReservation};
+use datafusion::execution::memory_pool::{
+    GreedyMemoryPool, MemoryConsumer, MemoryLimit, MemoryPool, MemoryReservation,
+};
 use query_wire::MemoryMode;
 
 use crate::ipc::locked;
@@ -23,6 +25,9 @@ const MEMORY_PER_THREAD: usize = 128 << 20;
 const UNTRACKED_BYTES: usize = 32 << 20;
 const UNTRACKED_BYTES_PER_THREAD: usize = 16 << 20;
 
+/// An engine with less memory has none to spare for reading ahead.
+const READ_AHEAD_FROM_BYTES: usize = 128 << 20;
+
 /// The sizes that follow from the memory limit.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct MemoryBudget {
@@ -30,6 +35,8 @@ pub(crate) struct MemoryBudget {
     pub(crate) threads: usize,
     /// The size of the cache of Parquet metadata, and also of the cache of byte ranges.
     pub(crate) cache_bytes: usize,
+    /// What all scans together may take for row groups that they read ahead. Footers may take half as much again.
+    read_ahead_bytes: usize,
     pub(crate) batch_rows: usize,
     /// How many spill files one merge reads at a time. A merge reserves several batches for each, and without a limit
     /// it would leave no memory to the other threads.
@@ -46,6 +53,7 @@ impl MemoryBudget {
         let is_low = mode == MemoryMode::LowMemory;
         let threads = (memory / MEMORY_PER_THREAD).clamp(1, if is_low { cores.min(2) } else { cores });
         let cache_bytes = memory / if is_low { 64 } else { 16 };
+        let read_ahead_bytes = if is_low { 0 } else { memory.saturating_sub(READ_AHEAD_FROM_BYTES) / 7 };
         let untracked = 2 * cache_bytes + UNTRACKED_BYTES + threads * UNTRACKED_BYTES_PER_THREAD;
         let pool_bytes = memory / 4 * 3;
         let (spill_threshold, batch_rows) = match mode {
@@ -54,7 +62,44 @@ impl MemoryBudget {
             MemoryMode::LowMemory => (memory.saturating_sub(untracked) / 4, (memory >> 19).clamp(256, 1024)),
         };
         let merge_fan_in = if threads > 2 { 8 } else { 16 };
-        MemoryBudget { mode, threads, cache_bytes, batch_rows, merge_fan_in, pool_bytes, spill_threshold }
+        MemoryBudget {
+            mode,
+            threads,
+            cache_bytes,
+            read_ahead_bytes,
+            batch_rows,
+            merge_fan_in,
+            pool_bytes,
+            spill_threshold,
+        }
+    }
+}
+
+/// The memory for reading ahead. It is no part of the operators' pool, so that reading ahead never makes one spill.
+#[derive(Debug)]
+pub(crate) struct ReadAheadMemory {
+    pub(crate) threads: usize,
+    pub(crate) units: Arc<dyn MemoryPool>,
+    pub(crate) footers: Arc<dyn MemoryPool>,
+    operators: Arc<dyn MemoryPool>,
+    bytes: usize,
+}
+
+impl ReadAheadMemory {
+    pub(crate) fn new(budget: MemoryBudget, operators: Arc<dyn MemoryPool>) -> ReadAheadMemory {
+        let bytes = budget.read_ahead_bytes;
+        ReadAheadMemory {
+            threads: budget.threads,
+            units: Arc::new(GreedyMemoryPool::new(bytes)),
+            footers: Arc::new(GreedyMemoryPool::new(bytes / 2)),
+            operators,
+            bytes,
+        }
+    }
+
+    /// Returns whether the operators leave room for it. Their limits assume that nothing is read ahead.
+    pub(crate) fn is_spare(&self) -> bool {
+        self.operators.reserved() < self.bytes
     }
 }
 

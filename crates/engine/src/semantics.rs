@@ -3,7 +3,7 @@
 use datafusion::execution::SessionState;
 use query_wire::Protocol;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Semantics {
     /// `7 / 2` is 3.5, `~` and `SIMILAR TO` match a whole string with a regular expression, a backslash in `LIKE` is
     /// literal, a negative start of `substring` counts from the end, and NULL sorts last in both directions.

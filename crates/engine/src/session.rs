@@ -1,10 +1,11 @@
-//! The settings, functions and caches that all queries share. Tables, the object store and spill files are per query.
+//! The settings, functions and caches that all queries share. Tables and spill files are per query.
 
 use std::sync::{Arc, OnceLock};
 
 use datafusion::catalog::MemoryCatalogProviderList;
 use datafusion::error::Result;
 use datafusion::execution::disk_manager::{DiskManagerBuilder, DiskManagerMode};
+use datafusion::execution::memory_pool::MemoryPool;
 use datafusion::execution::object_store::ObjectStoreUrl;
 use datafusion::execution::runtime_env::{RuntimeEnv, RuntimeEnvBuilder};
 use datafusion::execution::{SessionState, SessionStateBuilder};
@@ -15,11 +16,11 @@ use query_wire::{MemoryMode, Protocol};
 
 use crate::dialect;
 use crate::ipc::ServerLink;
-use crate::memory::{MemoryBudget, OperatorPool};
+use crate::memory::{MemoryBudget, OperatorPool, ReadAheadMemory};
 use crate::optimizer::{self, BaseRules, InputOrder};
 use crate::semantics::Semantics;
 use crate::spill::SpillFiles;
-use crate::table::{RangeCache, RecordLimitPushdown, RecordOrder, STORE_URL, ServerStore, with_string_views};
+use crate::table::{RangeCache, RecordLimitPushdown, RecordOrder, with_string_views};
 
 const SETTINGS: [(&str, &str); 10] = [
     ("sql_parser.collect_spans", "true"),
@@ -45,7 +46,6 @@ pub(crate) struct Session {
     /// Each of these states is built by the first query that has its semantics.
     duckdb_state: OnceLock<SessionState>,
     postgres_state: OnceLock<SessionState>,
-    cache: Arc<RangeCache>,
     budget: MemoryBudget,
 }
 
@@ -56,8 +56,11 @@ impl Session {
         for (name, value) in SETTINGS {
             config.options_mut().set(&format!("datafusion.{name}"), value)?;
         }
+        let pool: Arc<dyn MemoryPool> = Arc::new(OperatorPool::new(budget));
+        config.set_extension(Arc::new(RangeCache::new(budget.cache_bytes)));
+        config.set_extension(Arc::new(ReadAheadMemory::new(budget, Arc::clone(&pool))));
         let runtime = RuntimeEnvBuilder::new()
-            .with_memory_pool(Arc::new(OperatorPool::new(budget)))
+            .with_memory_pool(pool)
             .with_metadata_cache_limit(budget.cache_bytes)
             .with_disk_manager_builder(DiskManagerBuilder::default().with_mode(DiskManagerMode::Disabled))
             .build_arc()?;
@@ -68,7 +71,6 @@ impl Session {
             base_rules: BaseRules::new()?,
             duckdb_state: OnceLock::new(),
             postgres_state: OnceLock::new(),
-            cache: Arc::new(RangeCache::new(budget.cache_bytes)),
             budget,
         })
     }
@@ -129,11 +131,6 @@ impl Session {
             builder = builder.with_runtime_env(Arc::new(runtime));
         }
         let state = builder.with_catalog_list(Arc::new(MemoryCatalogProviderList::new())).build();
-        let url = ObjectStoreUrl::parse(STORE_URL)?;
-        state.runtime_env().register_object_store(
-            url.as_ref(),
-            Arc::new(ServerStore { link: link.clone(), cache: Arc::clone(&self.cache) }),
-        );
         Ok(SessionContext::new_with_state(state))
     }
 }

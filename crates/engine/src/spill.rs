@@ -17,7 +17,6 @@ use datafusion::execution::{SpillFile, SpillWriter, TempFileFactory};
 use futures_util::StreamExt;
 use futures_util::stream::{self, BoxStream};
 use query_wire::{EngineRequest, QueryError, QueryErrorKind, SPILL_GRANT_BYTES};
-use rustix::fs::{Mode, OFlags};
 
 use crate::ipc::{ServerLink, locked};
 
@@ -60,17 +59,9 @@ impl TempFileFactory for SpillFiles {
 
 fn create_unnamed_file() -> io::Result<File> {
     static FILES: AtomicU64 = AtomicU64::new(0);
-    let flags = OFlags::RDWR | OFlags::CLOEXEC;
-    let mode = Mode::RUSR | Mode::WUSR;
-    if let Ok(file) = rustix::fs::open(".", flags | OFlags::TMPFILE, mode) {
-        return Ok(file.into());
-    }
-    // Some file systems, such as NFS, lack `O_TMPFILE`. A crash between these two calls leaves an empty file, which
-    // the server's next start removes.
+    // If a crash leaves a file with this name, the server's next start removes it.
     let name = format!("query-{}-{}", std::process::id(), FILES.fetch_add(1, Ordering::Relaxed));
-    let file = rustix::fs::open(&name, flags | OFlags::CREATE | OFlags::EXCL, mode)?;
-    rustix::fs::unlink(&name)?;
-    Ok(file.into())
+    host::create_unnamed_file(".".as_ref(), &name)
 }
 
 impl Quota {

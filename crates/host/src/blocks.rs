@@ -5,7 +5,7 @@ use std::io;
 use std::ops::DerefMut;
 use std::panic::{RefUnwindSafe, UnwindSafe};
 
-use memmap2::{Advice, MmapMut};
+use memmap2::MmapMut;
 
 use crate::file::File;
 
@@ -156,7 +156,8 @@ impl Memory {
 fn large_pages(room: usize) -> Option<Box<dyn Pages>> {
     let pages = MmapMut::map_anon(room.checked_add(LARGE_PAGE_BYTES)?).ok()?;
     // A system without large pages gives small ones.
-    pages.advise(Advice::HugePage).unwrap_or_default();
+    #[cfg(target_os = "linux")]
+    pages.advise(memmap2::Advice::HugePage).unwrap_or_default();
     Some(Box::new(pages))
 }
 

@@ -7,6 +7,11 @@ use std::time::{Duration, SystemTime};
 
 use rustix::time::{ClockId, clock_gettime};
 
+#[cfg(target_os = "linux")]
+const COARSE: ClockId = ClockId::MonotonicCoarse;
+#[cfg(not(target_os = "linux"))]
+const COARSE: ClockId = ClockId::Monotonic;
+
 /// The time of the machine, or of another source. Cloning is cheap.
 #[derive(Clone, Debug)]
 pub struct Clock {
@@ -48,7 +53,7 @@ impl Clock {
     /// It has the same start as [`Clock::monotonic`], and is never ahead of it.
     pub fn monotonic_coarse_ms(&self) -> u64 {
         let time = match &self.source {
-            None => read(ClockId::MonotonicCoarse),
+            None => read(COARSE),
             Some(source) => source.monotonic(),
         };
         // `as_millis` would cost more than reading the clock, because it divides 128 bits.

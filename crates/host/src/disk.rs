@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use crate::errors::{failed, failed_at};
+use crate::errors::{NameCollision, failed, failed_at};
 use crate::file::{File, Identity};
 use crate::lock::{DirLock, LockError};
 use crate::media::{Media, Onto};
@@ -147,7 +147,8 @@ impl Disk {
     }
 
     /// Moves a file like [`Disk::rename`], even if other programs that hold no lock move files to the same
-    /// name at the same moment. Only one of them succeeds.
+    /// name at the same moment. Only one of them succeeds. On a file system without hard links, that is certain only
+    /// for the programs of one machine.
     pub fn claim(&self, from: &Path, to: &Path) -> io::Result<()> {
         self.rename_onto("rename", from, to, Onto::NothingAtomic)
     }
@@ -162,7 +163,7 @@ impl Disk {
     /// names belongs to one of them.
     ///
     /// It is durable after [`Disk::sync_dir`] on both parents. It fails without any change if the file system
-    /// does not support it (NFS, SMB, some of FUSE), and for a directory from a container's image.
+    /// is not known to support it (NFS, SMB, FUSE), and for a directory from a container's image.
     pub fn exchange(&self, one: &Path, other: &Path) -> io::Result<()> {
         self.rename_onto("exchange", one, other, Onto::Exchange)
     }
@@ -194,10 +195,27 @@ impl Disk {
         self.at("sync the directory", Path::new(""), |_| self.media.keeps_names())
     }
 
-    /// Makes the whole file system of the root durable. This is slow, and includes the files of other
-    /// programs.
+    /// Makes everything below the root durable. This is slow, and may include the files of other programs.
     pub fn sync_all(&self) -> io::Result<()> {
-        self.at("sync the file system of", Path::new(""), |_| self.media.sync_all())
+        if self.try_sync_all()? { Ok(()) } else { self.sync_tree(Path::new("")) }
+    }
+
+    /// Does the same with one system call. Returns false, and syncs nothing, unless that call is known to be reliable on
+    /// this kernel and file system. The caller then syncs its files one by one.
+    pub fn try_sync_all(&self) -> io::Result<bool> {
+        self.at("sync the file system of", Path::new(""), |_| self.media.sync_file_system())
+    }
+
+    /// Fails with `InvalidInput` if the file system takes this name for that of another file: see
+    /// [`may_collide`](crate::may_collide). Call it before using a file that a user has named.
+    pub fn ensure_exact_name(&self, path: &Path) -> io::Result<()> {
+        self.at("use", path, |path| {
+            let Some(other) = self.media.other_spelling(path)? else { return Ok(()) };
+            Err(io::Error::new(
+                io::ErrorKind::InvalidInput,
+                NameCollision { existing: other.display().to_string() },
+            ))
+        })
     }
 
     /// Returns how much space is left.
@@ -214,6 +232,11 @@ impl Disk {
     /// replaced. Open handles continue to use the original directory.
     pub fn is_in_place(&self) -> io::Result<bool> {
         self.at("look for", Path::new(""), |_| self.media.is_in_place())
+    }
+
+    /// Returns whether a file keeps its [`Identity`] while nobody has it open.
+    pub fn has_stable_inodes(&self) -> bool {
+        self.media.has_stable_inodes()
     }
 
     /// Gives up the file handle of the root, for all clones. The log needs this, so that a program can have more logs

@@ -17,10 +17,10 @@ pub(crate) fn failed(what: &'static str, path: &Path, cause: io::Error) -> io::E
     failed_at(what, path.display().to_string(), cause)
 }
 
-/// Returns true if a file system can take no more files, however small they are.
+/// Returns true if a file system has space, but can take no more files. exFAT reports its free blocks as inodes.
 fn lacks_inodes(path: &Path) -> bool {
     let there = path.ancestors().find_map(|path| rustix::fs::statvfs(path).ok());
-    there.is_some_and(|stat| stat.f_files > 0 && stat.f_favail == 0)
+    there.is_some_and(|stat| stat.f_files > 0 && stat.f_favail == 0 && stat.f_bavail > 0)
 }
 
 /// Returns true if a call failed because the process or the system has no file handles left. Nothing was done
@@ -30,6 +30,36 @@ fn lacks_inodes(path: &Path) -> bool {
 pub fn lacks_handles(error: &io::Error) -> bool {
     let codes = [Errno::MFILE, Errno::NFILE].map(Errno::raw_os_error);
     system_errors(error).filter_map(io::Error::raw_os_error).any(|code| codes.contains(&code))
+}
+
+/// Returns true if a call failed because a device or a mount cannot be reached.
+pub fn is_unreachable(error: &io::Error) -> bool {
+    let codes = [
+        Errno::IO,
+        Errno::NXIO,
+        Errno::NODEV,
+        Errno::NOTCONN,
+        Errno::TIMEDOUT,
+        Errno::HOSTDOWN,
+        Errno::STALE,
+        #[cfg(target_os = "linux")]
+        Errno::REMOTEIO,
+    ];
+    system_errors(error).filter_map(Errno::from_io_error).any(|code| codes.contains(&code))
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "{existing} exists, and this file system takes both names for one: choose a name that differs in more than case \
+     and trailing dots, or use a case-sensitive file system"
+)]
+pub(crate) struct NameCollision {
+    pub(crate) existing: String,
+}
+
+/// Returns true for the error of [`Disk::ensure_exact_name`](crate::Disk::ensure_exact_name).
+pub fn is_name_collision(error: &io::Error) -> bool {
+    system_errors(error).filter_map(io::Error::get_ref).any(<dyn Error + Send + Sync>::is::<NameCollision>)
 }
 
 /// Returns `None` instead of the error that a file or a directory is missing.

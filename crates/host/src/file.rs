@@ -164,7 +164,10 @@ impl File {
         let seconds = std::time::Duration::from_secs(stat.st_mtime.unsigned_abs());
         let epoch = std::time::UNIX_EPOCH;
         let time = if stat.st_mtime < 0 { epoch.checked_sub(seconds) } else { epoch.checked_add(seconds) };
-        Some((u64::try_from(stat.st_size).ok()?, time? + std::time::Duration::from_nanos(stat.st_mtime_nsec)))
+        Some((
+            u64::try_from(stat.st_size).ok()?,
+            time? + std::time::Duration::new(0, stat.st_mtime_nsec.try_into().ok()?),
+        ))
     }
 
     /// Cuts the file, or extends it with zeros that take no disk space.
@@ -209,8 +212,13 @@ impl File {
 
     /// Drops the file from the page cache, so that the next read comes from the device. Unsynced bytes stay.
     ///
-    /// The simulation has no cache, so that nothing happens there.
+    /// Nothing happens in the simulation, which has no cache, or where the system lacks the call.
     pub fn evict(&self) -> io::Result<()> {
+        self.try_evict().map(drop)
+    }
+
+    /// Like [`File::evict`], but returns false if the kernel or a sandbox rejects the call.
+    pub fn try_evict(&self) -> io::Result<bool> {
         self.content.evict().map_err(|cause| self.failed("evict", cause))
     }
 
@@ -266,7 +274,8 @@ impl File {
     ///
     /// If the file is shorter, the error is `UnexpectedEof`. In the simulation the map reads the file
     /// instead. It also does so on a mount that may go away, because the system would end a process that
-    /// reads mapped bytes then. If too many files are open, it maps the file even there.
+    /// reads mapped bytes then. If too many files are open, it maps the file even there. It never does on
+    /// overlayfs or an unknown file system, where a map may miss later writes.
     pub fn map(&self, len: u64) -> io::Result<Map> {
         if self.len()? < len {
             let message = format!("the file is shorter than the {len} bytes to map");
@@ -318,6 +327,11 @@ enum Bytes {
 }
 
 impl Map {
+    /// Returns whether it reads the file instead of memory, and so keeps it open.
+    pub fn keeps_handle(&self) -> bool {
+        matches!(self.bytes, Bytes::Read(_))
+    }
+
     /// Returns how many bytes are mapped.
     #[expect(
         clippy::len_without_is_empty,

@@ -15,6 +15,7 @@
 //! | [`OwnNames`] | tells a program's files from foreign ones |
 //! | [`make_private`] | keeps other users out of a directory |
 //! | [`mount_point`] | where the file system of a path is mounted |
+//! | [`process_calls`] | what differs between Linux and macOS, apart from files |
 //! | [`Clock`] | monotonic time, a cheap coarse time for statistics, and wall time |
 //! | [`sim::SimDisk`], [`sim::ManualClock`] | the twins: power cuts, torn writes, failing calls, a clock moved by hand |
 //!
@@ -37,26 +38,29 @@ pub use allocator::tune_allocator;
 pub use blocks::Blocks;
 pub use clock::{Clock, TimeSource};
 pub use disk::{Disk, Entry, Kind, Space, Stat};
-pub use errors::{if_there, lacks_handles};
+pub use errors::{if_there, is_name_collision, is_unreachable, lacks_handles};
 pub use file::{File, Identity, Map};
 pub use limits::{
     RUNTIME_HANDLES, RUNTIME_THREADS, allow_handles, expect_handles, expect_threads, mount_point,
-    spare_handles, sync_all_tells_failures,
+    spare_handles,
 };
 pub use lock::{DirLock, LockError, Lost, name_of_owner};
 pub use memory::{MemoryLimits, memory_limits};
 pub use mutex::locked;
 pub use own_names::OwnNames;
+pub use paths::may_collide;
+pub use platform::{PORTABLE_VARIABLE, ProcessCalls, is_portable, process_calls};
 pub use private::{make_private, restrict_like};
 pub use publish::is_unpublished;
 pub use real::is_of_stranger;
 pub use scheduling::{Scheduling, request_long_slice};
 pub use sendfile::{Sendable, is_sendable, send_file, send_parts};
 pub use size_limit::{file_bytes_max, survive_size_limit};
+pub use unnamed::create_unnamed_file;
 pub use watch::Watch;
 
-#[cfg(not(target_os = "linux"))]
-compile_error!("host uses Linux system calls (openat2, renameat2, syncfs); no other system is supported yet");
+#[cfg(not(any(target_os = "linux", target_os = "macos")))]
+compile_error!("Loghold supports only Linux and macOS");
 
 mod allocator;
 mod blocks;
@@ -72,6 +76,7 @@ mod memory;
 mod mutex;
 mod own_names;
 mod paths;
+mod platform;
 mod private;
 mod publish;
 mod real;
@@ -81,4 +86,5 @@ mod sendfile;
 pub mod sim;
 mod size_limit;
 mod tree;
+mod unnamed;
 mod watch;

@@ -1,5 +1,4 @@
-//! What the machine lets the process do: how many files and threads it may have, whether a sync reports all failures, and
-//! where a file system is mounted.
+//! What the machine lets the process do: how many files and threads it may have, and where a file system is mounted.
 
 use std::io;
 use std::os::unix::fs::MetadataExt;
@@ -9,12 +8,14 @@ use std::sync::Mutex;
 use std::thread::Builder;
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use rustix::system::uname;
 
 use crate::mutex::locked;
 
 /// How many handles a runtime of tokio needs when it starts, and some more.
 pub const RUNTIME_HANDLES: usize = 16;
+
+/// macOS reports no hard limit on open files, but may reject a soft limit above this one (setrlimit(2)).
+const OPEN_MAX: u64 = 10_240;
 
 /// Lets the process open as many files as the system allows. Programs usually begin with 1,024, because of
 /// those that use `select`.
@@ -22,8 +23,9 @@ pub const RUNTIME_HANDLES: usize = 16;
 /// Call this when a program starts. The programs that it starts inherit the limit.
 pub fn allow_handles() {
     let limit = getrlimit(Resource::Nofile);
+    let raised = limit.maximum.or(limit.current.map(|current| current.max(OPEN_MAX)));
     // If the system refuses, the limit stays as it was.
-    setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit }).unwrap_or_default();
+    setrlimit(Resource::Nofile, Rlimit { current: raised, ..limit }).unwrap_or_default();
 }
 
 /// Returns how many files each part of the process may keep open because they may be needed again. This is an
@@ -81,26 +83,6 @@ pub fn expect_threads(count: usize) -> io::Result<()> {
     })
 }
 
-/// The first release in which `syncfs` reports writes that have failed (syncfs(2)).
-const FIRST_REPORTING: (u32, u32) = (5, 8);
-
-/// Returns true if [`Disk::sync_all`](crate::Disk::sync_all) reports writes that have failed. If it does not,
-/// files have to be synced one by one.
-///
-/// The hold needs this, because it publishes many chunks with one sync.
-pub fn sync_all_tells_failures() -> bool {
-    uname()
-        .release()
-        .to_str()
-        .is_ok_and(|release| version(release).is_some_and(|found| found >= FIRST_REPORTING))
-}
-
-/// Returns the first two numbers of a release such as `5.4.0-150-generic`.
-fn version(release: &str) -> Option<(u32, u32)> {
-    let mut numbers = release.split(|c: char| !c.is_ascii_digit()).map(str::parse);
-    Some((numbers.next()?.ok()?, numbers.next()?.ok()?))
-}
-
 /// Returns the directory at which the file system of a path is mounted. Symbolic links in the path are
 /// followed.
 ///
@@ -116,27 +98,4 @@ pub fn mount_point(path: &Path) -> io::Result<PathBuf> {
         point = above.to_owned();
     }
     Ok(point)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn releases_are_compared_as_numbers() {
-        for (release, is_reporting) in [
-            ("5.10.0-28-amd64", true),
-            ("5.8.0", true),
-            ("6.1", true),
-            ("5.4.0-150-generic", false),
-            ("4.19", false),
-        ] {
-            assert_eq!(
-                version(release).is_some_and(|found| found >= FIRST_REPORTING),
-                is_reporting,
-                "{release}"
-            );
-        }
-        assert_eq!(version("unknown"), None);
-    }
 }

@@ -69,12 +69,13 @@ impl DirLock {
     }
 
     /// Gives up the file handles of the lock. The log needs this, so that a program can have more logs and consumers
-    /// than handles. The file stays locked, because a map of it keeps it open.
+    /// than handles. The file stays locked, because a map of it keeps it open. On a file system where that is not
+    /// known to hold, such as overlayfs, one handle stays open instead.
     ///
-    /// The directory of a tree does not, so another owner gets in if the file is deleted, or cannot be mapped. Until
+    /// The directory of a tree does not, so another owner gets in if the file is deleted. Until
     /// [`DirLock::wake`], nothing may be written to the tree, and every look fails.
     ///
-    /// The lock of a single file needs no waking, and keeps its handle if the file cannot be mapped. Dropping it waits,
+    /// The lock of a single file needs no waking. Dropping it waits,
     /// for a second at most, until programs that other threads are just starting have let go of the file.
     pub fn rest(&mut self) {
         self.held.rest();

@@ -31,7 +31,15 @@ pub(crate) trait Media: fmt::Debug + Send + Sync {
     fn sync_dir(&self, path: &Path) -> io::Result<()>;
     /// Returns true if [`Media::sync_dir`] has any effect.
     fn keeps_names(&self) -> io::Result<bool>;
-    fn sync_all(&self) -> io::Result<()>;
+    /// Returns false, and does nothing, if no single call is known to make the whole file system durable.
+    fn sync_file_system(&self) -> io::Result<bool>;
+    /// Returns the name of the entry that a path leads to, if it is spelled differently from the last component.
+    fn other_spelling(&self, _path: &Path) -> io::Result<Option<OsString>> {
+        Ok(None)
+    }
+    fn has_stable_inodes(&self) -> bool {
+        true
+    }
     fn space(&self) -> io::Result<Space>;
     fn file_system(&self) -> io::Result<&'static str>;
     /// Returns true if the root's path still leads to it.
@@ -69,7 +77,7 @@ pub(crate) trait Content: fmt::Debug + Send + Sync {
     fn sync(&self) -> io::Result<()>;
     /// Makes the device begin with what [`Content::sync`] will wait for.
     fn begin_sync(&self) -> io::Result<()>;
-    fn evict(&self) -> io::Result<()>;
+    fn evict(&self) -> io::Result<bool>;
     /// Returns how many names the file has.
     fn names(&self) -> io::Result<u64>;
     fn identify(&self) -> io::Result<Identity>;

@@ -14,8 +14,10 @@ pub struct MemoryLimits {
 /// Returns the limits of this process.
 #[expect(clippy::disallowed_methods, reason = "these files are no part of a data directory")]
 pub fn memory_limits() -> MemoryLimits {
-    let system = rustix::system::sysinfo();
-    let machine = system.totalram.saturating_mul(system.mem_unit.into());
+    // SAFETY: the call takes a number, and returns one.
+    #[expect(unsafe_code, reason = "neither std nor rustix has this call")]
+    let setting = |name| u64::try_from(unsafe { libc::sysconf(name) }).unwrap_or(0);
+    let machine = setting(libc::_SC_PHYS_PAGES).saturating_mul(setting(libc::_SC_PAGESIZE));
     let group = limit_of_groups(&|path| std::fs::read_to_string(path).ok());
     MemoryLimits { machine, group: group.filter(|limit| *limit < machine) }
 }

@@ -38,9 +38,28 @@ pub(crate) fn split(path: &Path) -> io::Result<(&Path, &OsStr)> {
     }
 }
 
+/// Returns whether some file system takes these names for one: they differ at most in the case of ASCII letters, and in
+/// trailing dots, which FAT and exFAT drop.
+pub fn may_collide(one: impl AsRef<OsStr>, other: impl AsRef<OsStr>) -> bool {
+    let [one, other] = [one.as_ref(), other.as_ref()].map(OsStr::to_string_lossy);
+    one.trim_end_matches('.').eq_ignore_ascii_case(other.trim_end_matches('.'))
+}
+
+/// Returns whether NFS or libfuse has given this name to a file that was deleted while it is open.
+pub(crate) fn is_deleted_open_file(name: &[u8]) -> bool {
+    let number = name.strip_prefix(b".nfs").or_else(|| name.strip_prefix(b".fuse_hidden"));
+    number.is_some_and(|digits| digits.len() >= 16 && digits.iter().all(u8::is_ascii_hexdigit))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn names_may_collide_by_case_and_trailing_dots() {
+        assert!(may_collide("billing", "Billing..") && may_collide("a.", "a"));
+        assert!(!may_collide(".a", "a") && !may_collide("a.b", "ab"));
+    }
 
     #[test]
     fn a_path_inside_keeps_its_plain_components_only() {

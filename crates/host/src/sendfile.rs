@@ -9,11 +9,17 @@ use std::os::fd::AsFd;
 use std::sync::{Arc, PoisonError, RwLock};
 
 use memmap2::{Mmap, MmapOptions};
-use rustix::io::Errno;
 use rustix::net::{SendAncillaryBuffer, SendFlags, send, sendmsg};
 
 use crate::file::File;
 use crate::media::Content;
+use crate::platform::{file_calls, if_supported};
+
+#[cfg(target_os = "linux")]
+const NO_SIGNAL: SendFlags = SendFlags::NOSIGNAL;
+/// On macOS, this is an option of the socket, which `std` and tokio set.
+#[cfg(not(target_os = "linux"))]
+const NO_SIGNAL: SendFlags = SendFlags::empty();
 
 /// The system allows 65,530 maps, and the allocator needs them too.
 const MAPS_MAX: usize = 4096;
@@ -69,12 +75,11 @@ pub fn is_sendable(bytes: &[u8]) -> bool {
 
 /// Sends the first of these bytes, which are a part of a [`Sendable`]. Returns how many were sent.
 pub fn send_file(socket: impl AsFd, bytes: &[u8]) -> io::Result<usize> {
-    let (content, mut offset) = place_of(bytes).ok_or(io::ErrorKind::InvalidInput)?;
+    let (content, offset) = place_of(bytes).ok_or(io::ErrorKind::InvalidInput)?;
     let file = content.fd().ok_or(io::ErrorKind::InvalidInput)?;
-    match rustix::fs::sendfile(&socket, file, Some(&mut offset), bytes.len()) {
-        // The file system cannot do it.
-        Err(Errno::INVAL | Errno::NOSYS) => Ok(rustix::io::write(socket, bytes)?),
-        sent => Ok(sent?),
+    match if_supported(file_calls().send_file(socket.as_fd(), file, offset, bytes.len()))? {
+        Some(sent) => Ok(sent),
+        None => Ok(rustix::io::write(socket, bytes)?),
     }
 }
 
@@ -84,11 +89,11 @@ pub fn send_file(socket: impl AsFd, bytes: &[u8]) -> io::Result<usize> {
 /// Bytes before a file do not wait for it with `MSG_MORE`, because the file then takes a fifth longer.
 pub fn send_parts(socket: impl AsFd, parts: &[IoSlice<'_>]) -> io::Result<usize> {
     if parts.iter().map(|part| part.len()).sum::<usize>() > JOINED_BYTES_MAX {
-        return Ok(sendmsg(socket, parts, &mut SendAncillaryBuffer::default(), SendFlags::NOSIGNAL)?);
+        return Ok(sendmsg(socket, parts, &mut SendAncillaryBuffer::default(), NO_SIGNAL)?);
     }
     let mut joined = [0; JOINED_BYTES_MAX];
     let len = joined.as_mut_slice().write_vectored(parts)?;
-    Ok(send(socket, joined.get(..len).unwrap_or_default(), SendFlags::NOSIGNAL)?)
+    Ok(send(socket, joined.get(..len).unwrap_or_default(), NO_SIGNAL)?)
 }
 
 /// Returns the file in which these bytes are, and their offset.

@@ -1,10 +1,10 @@
-//! Whole trees of directories: creating, moving and removing them. These are made of the basic operations of [`Disk`].
+//! Whole trees of directories: creating, syncing, moving and removing them. These are made of the basic operations of [`Disk`].
 
 use std::io;
 use std::path::{Path, PathBuf};
 
 use crate::disk::{Disk, Kind};
-use crate::errors::{failed, invalid};
+use crate::errors::{failed, if_there, invalid};
 use crate::paths::{inside, split};
 
 /// The largest depth of a tree that can be removed. The program's own trees are five deep, and a hostile one
@@ -26,6 +26,31 @@ impl Disk {
                 Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
                 Err(error) if self.stat(&made)?.kind != Kind::Dir => return Err(error),
                 _ => self.sync_dir(&parent)?,
+            }
+        }
+        Ok(())
+    }
+
+    /// Syncs a directory and everything below it, one by one. It skips what is missing, and what this process may not open.
+    pub fn sync_tree(&self, dir: &Path) -> io::Result<()> {
+        let mut pending = vec![(dir.to_owned(), Kind::Dir)];
+        while let Some((path, kind)) = pending.pop() {
+            let synced = match kind {
+                Kind::File => self.open_file(&path).map(|file| file.sync()),
+                Kind::Dir => self.list(&path).map(|entries| {
+                    pending.extend(entries.into_iter().map(|entry| (path.join(entry.name), entry.kind)));
+                    if_there(self.sync_dir(&path)).map(drop)
+                }),
+                Kind::Other => continue,
+            };
+            match synced {
+                Ok(synced) => synced?,
+                Err(unopened)
+                    if matches!(
+                        unopened.kind(),
+                        io::ErrorKind::NotFound | io::ErrorKind::PermissionDenied
+                    ) => {}
+                Err(unopened) => return Err(unopened),
             }
         }
         Ok(())
@@ -82,6 +107,50 @@ impl Disk {
         self.create_dir(to)?;
         for entry in self.list(from)? {
             self.move_below(&from.join(&entry.name), &to.join(&entry.name), depth.saturating_add(1))?;
+        }
+        self.remove_dir(from)
+    }
+
+    /// Moves a directory that [`Disk::rename`] cannot move, so that it appears at `to` in one step, durably. Its files
+    /// gather below `transit` first, which only one call at a time may use.
+    ///
+    /// After a crash, call [`Disk::undo_transit`]. The directory is then whole, at one of the two places.
+    pub fn move_through(&self, from: &Path, to: &Path, transit: &Path) -> io::Result<()> {
+        let gathered = transit.join(from);
+        let moved = (|| {
+            self.create_dir_all(split(&gathered)?.0)?;
+            self.merge(from, &gathered, 0)?;
+            // The old directory must not return after the next step.
+            self.sync_dir(split(from)?.0)?;
+            self.rename(&gathered, to)?;
+            self.sync_dir(split(to)?.0)
+        })();
+        let undone = self.undo_transit(transit);
+        moved.and(undone)
+    }
+
+    /// Moves the files of an unfinished [`Disk::move_through`] back, and removes `transit`.
+    pub fn undo_transit(&self, transit: &Path) -> io::Result<()> {
+        let Some(entries) = if_there(self.list(transit))? else { return Ok(()) };
+        for entry in entries {
+            self.merge(&transit.join(&entry.name), Path::new(&entry.name), 0)?;
+        }
+        self.remove_dir(transit)
+    }
+
+    /// Moves a path, or the entries of a directory if it cannot be renamed or its target exists. Never replaces a file.
+    fn merge(&self, from: &Path, to: &Path, depth: usize) -> io::Result<()> {
+        use io::ErrorKind::{AlreadyExists, CrossesDevices};
+        match self.rename(from, to) {
+            Err(error)
+                if matches!(error.kind(), AlreadyExists | CrossesDevices)
+                    && depth < TREE_DEPTH_MAX
+                    && self.stat(from)?.kind == Kind::Dir => {}
+            moved => return moved.and_then(|()| self.sync_dir(split(to)?.0)),
+        }
+        self.create_dir_all(to)?;
+        for entry in self.list(from)? {
+            self.merge(&from.join(&entry.name), &to.join(&entry.name), depth.saturating_add(1))?;
         }
         self.remove_dir(from)
     }

@@ -9,10 +9,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
-use rustix::fs::inotify::{self, CreateFlags, WatchFlags};
 use rustix::io::Errno;
 
 use crate::errors::failed;
+use crate::platform::{Watched, file_calls};
 
 /// Room for one read of events. They contain no names, because files are watched and not directories.
 const EVENT_BYTES: usize = 1024;
@@ -40,9 +40,10 @@ pub(crate) enum Events {
 impl Events {
     /// Begins to watch a file of the machine.
     pub(crate) fn of(path: &Path) -> io::Result<Events> {
-        let watched = inotify::init(CreateFlags::CLOEXEC | CreateFlags::NONBLOCK).and_then(|queue| {
-            inotify::add_watch(&queue, path, WatchFlags::MODIFY | WatchFlags::DONT_FOLLOW).map(|_| queue)
-        });
+        let Ok(queue) = file_calls().watch_queue() else {
+            return path.symlink_metadata().map(|_| Events::Missing);
+        };
+        let watched = file_calls().add_watch(&queue, path, Watched::Writes).map(|_| queue);
         match watched {
             Err(errno @ (Errno::NOENT | Errno::NOTDIR)) => Err(errno.into()),
             watched => Ok(watched.map_or(Events::Missing, Events::Queue)),

@@ -39,7 +39,7 @@ pub fn survey_csv(
 ) -> Result<(ColumnTypes, Vec<String>), Error> {
     let body = decompressed(body, bytes_max)?;
     let mut records = open(&body, declared, bytes_max)?;
-    while records.next_record()?.is_some() {}
+    while records.check_record()?.is_some() {}
     Ok((records.column_types(), records.warnings()))
 }
 
@@ -98,7 +98,7 @@ fn split_records(body: &[u8], declared: DeclaredFormat, bytes_max: usize) -> Res
     if records.format() == Format::Csv {
         // Read CSV twice: the first pass only infers the column types from all rows, and the second converts the rows
         // with those types.
-        collect_lines(&mut records, 0, bytes_max)?;
+        while records.check_record()?.is_some() {}
         records = RecordReader::open(body, declared, bytes_max)?.with_column_types(records.column_types());
     }
     collect_lines(&mut records, body.len() + 1, bytes_max)

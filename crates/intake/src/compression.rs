@@ -24,6 +24,9 @@ struct NamedDecoder<R> {
 }
 
 impl Compression {
+    /// The extensions of compressed files.
+    pub const EXTENSIONS: [&str; 4] = ["gz", "gzip", "zst", "zstd"];
+
     /// Parses the lowercase items of `Content-Encoding`. `None` means that the body is not compressed.
     ///
     /// # Errors

@@ -7,10 +7,12 @@ use crate::json::JsonReader;
 use crate::window::{TARGET_BUFFER_BYTES, Window};
 
 /// The magic bytes of unsupported formats that people commonly send, each with advice for the error message.
-const UNSUPPORTED_FORMATS: [(&[u8], &str); 9] = [
+const UNSUPPORTED_FORMATS: [(&[u8], &str); 11] = [
     (b"PK\x03\x04", "a ZIP archive or an Excel workbook: extract it, or save the sheet as CSV"),
     (b"\xd0\xcf\x11\xe0", "an Excel workbook: save the sheet as CSV"),
     (b"PAR1\x15", "a Parquet file: load it with `loghold append NAME FILE`, not piped or compressed"),
+    (b"ARROW1\0", "a Feather or Arrow file: convert it to Parquet"),
+    (b"Obj\x01", "an Avro file: convert it to Parquet or JSON"),
     (b"\xfd7zXZ", "compressed with xz: decompress it, or use gzip or zstd"),
     (b"BZh91AY", "compressed with bzip2: decompress it, or use gzip or zstd"),
     (b"\x04\x22\x4d\x18", "compressed with LZ4: decompress it, or use gzip or zstd"),
@@ -22,6 +24,8 @@ const UNSUPPORTED_FORMATS: [(&[u8], &str); 9] = [
 /// How many leading bytes of the input are checked for binary content. Input counts as binary if its first line has a
 /// NUL, or if these bytes have more than two. Text may have a stray NUL.
 const BINARY_CHECK_BYTES: usize = 512;
+
+const TAR_MAGIC_AT: usize = 257;
 
 /// Returns the encoding that a byte order mark names, or UTF-16 if every second byte is zero.
 pub(crate) fn encoding(head: &[u8]) -> Option<&'static Encoding> {
@@ -41,7 +45,12 @@ pub(crate) fn ensure_text(head: &[u8]) -> Result<(), Error> {
         .iter()
         .find(|(magic, _)| head.starts_with(magic))
         .map(|(_, description)| *description);
-    match recognized.or(is_binary.then_some("binary, or text in UTF-32: send JSON, CSV or text in UTF-8")) {
+    let binary = match head.get(TAR_MAGIC_AT..) {
+        Some([b'u', b's', b't', b'a', b'r', ..]) => "a tar archive: extract it",
+        _ if head.starts_with(b"ORC") => "an ORC file: convert it to Parquet",
+        _ => "binary, or text in UTF-32: send JSON, CSV or text in UTF-8",
+    };
+    match recognized.or(is_binary.then_some(binary)) {
         Some(description) => Err(Error::Unsupported(format!("the input is {description}"))),
         None => Ok(()),
     }

@@ -29,7 +29,7 @@ impl std::error::Error for Error {}
 
 /// Formats a size limit for an error message.
 pub(crate) fn format_limit(bytes: usize) -> String {
-    if bytes >= 1 << 20 { format!("{} MiB", bytes >> 20) } else { format!("{bytes} bytes") }
+    if bytes >= 1 << 20 { format!("{} MiB", (bytes + (1 << 19)) >> 20) } else { format!("{bytes} bytes") }
 }
 
 /// Returns the warning for the sender that `line` is the first line of the input with invalid UTF-8.

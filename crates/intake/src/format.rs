@@ -1,6 +1,11 @@
-//! Input formats, and the format and charset that a sender declares.
+//! Input formats, and what a sender declares about its input.
+
+use std::str::FromStr;
 
 use encoding_rs::Encoding;
+
+use crate::compression::Compression;
+use crate::lines::FirstLine;
 
 /// How input is split into records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,12 +31,71 @@ pub struct DeclaredFormat {
     pub(crate) charset: Option<&'static Encoding>,
 }
 
+/// What the user knows about a file or a pipe. Each option replaces a guess.
+#[derive(Clone, Debug, Default)]
+pub struct ReadOptions {
+    /// The encoding. A byte order mark overrides it.
+    pub charset: Option<Charset>,
+    /// How many lines at the start are ignored.
+    pub skipped_lines: u64,
+    /// The options that only CSV has.
+    pub csv: CsvOptions,
+    /// With [`Format::Lines`], the lines that begin a record. The others continue one.
+    pub multiline: Option<FirstLine>,
+    /// Whether the input may still grow, so that a last record without its end is left out.
+    pub may_grow: bool,
+    /// Whether the writer of such an input has paused, so that a log event with complete lines has ended.
+    pub is_paused: bool,
+}
+
+/// The dialect and the header of CSV.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct CsvOptions {
+    /// The byte between cells.
+    pub delimiter: Option<u8>,
+    /// The byte before a quote within a quoted cell.
+    pub escape: Option<u8>,
+    /// Whether the first row is the header, whatever it looks like.
+    pub has_header: bool,
+    /// The names of the columns. Without `has_header`, the first row is data.
+    pub columns: Vec<String>,
+}
+
+/// A text encoding, parsed from a label of the WHATWG standard such as `shift_jis`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Charset(pub(crate) &'static Encoding);
+
+impl FromStr for Charset {
+    type Err = String;
+
+    fn from_str(label: &str) -> Result<Charset, String> {
+        let find = |label: &str| Encoding::for_label_no_replacement(label.as_bytes());
+        // Python spells `latin-1` and `euc_jp`, and Windows `cp932`.
+        let encoding = match label.to_ascii_lowercase().as_str() {
+            "cp932" => find("shift_jis"),
+            "utf-8-sig" => find("utf-8"),
+            other => find(other)
+                .or_else(|| find(&other.replace('_', "-")))
+                .or_else(|| find(&other.replace('-', ""))),
+        };
+        encoding
+            .map(Charset)
+            .ok_or_else(|| "expected a name such as utf-8, windows-1251, shift_jis or gbk".to_owned())
+    }
+}
+
 impl Format {
-    /// Infers the format from a file's extension, ignoring compression extensions such as `.gz`.
+    /// Infers the format from a file's extension, ignoring what compression and rotation add, as in `.csv.1.gz` or
+    /// `.log-20260301`.
     pub fn from_file_name(name: &str) -> Format {
         let name = name.to_ascii_lowercase();
-        let mut extensions =
-            name.split('.').skip(1).filter(|extension| !["gz", "gzip", "zst", "zstd"].contains(extension));
+        let mut extensions = name
+            .split('.')
+            .skip(1)
+            .map(|extension| {
+                extension.trim_end_matches(|last: char| last.is_ascii_digit() || "-_".contains(last))
+            })
+            .filter(|extension| !extension.is_empty() && !Compression::EXTENSIONS.contains(extension));
         match extensions.by_ref().last() {
             Some("json" | "jsonl" | "ndjson" | "geojson") => Format::Json,
             Some("csv" | "tsv" | "tab") => Format::Csv,

@@ -45,18 +45,24 @@ enum ParserState {
 
 impl JsonReader {
     pub(crate) fn next<'a>(&'a mut self, window: &'a mut Window<'_>) -> Result<Option<&'a [u8]>, Error> {
-        if !self.find_record(window)? {
-            window.check(0)?;
-            return Ok(None);
+        match self.find_record(window) {
+            Ok(true) => {}
+            Err(Error::Malformed(_)) if window.leaves_record_open() => return Ok(None),
+            Ok(false) => return window.check(0).map(|()| None),
+            Err(error) => return Err(error),
         }
         window.begin_record();
         let line = window.line();
         let fast_path_len = object_len(window.buffered());
-        match fast_path_len {
-            Some(len) => window.advance(len),
-            None => {
-                skip_value(window, &mut self.closers).map_err(|expected| syntax_error(window, expected))?;
+        if let Some(len) = fast_path_len {
+            window.advance(len);
+        } else {
+            let skipped = skip_value(window, &mut self.closers);
+            let may_continue = skipped.is_err() || window.record().last().is_some_and(u8::is_ascii_digit);
+            if may_continue && window.leaves_record_open() {
+                return Ok(None);
             }
+            skipped.map_err(|expected| syntax_error(window, expected))?;
         }
         let record = window.record();
         window.check(record.len())?;
@@ -156,6 +162,11 @@ pub(crate) fn parse_single_object(bytes: &[u8]) -> Result<Cow<'_, [u8]>, Error> 
         Some(record) if json.next(&mut window)?.is_none() => Ok(record.into()),
         _ => Err(Error::Malformed("expected exactly one JSON object".to_owned())),
     }
+}
+
+/// Returns whether a line is exactly one JSON object.
+pub fn is_json_object(line: &[u8]) -> bool {
+    line.trim_ascii_start().starts_with(b"{") && parse_single_object(line).is_ok()
 }
 
 /// Skips whitespace without keeping it in the buffer, and peeks at the next byte.

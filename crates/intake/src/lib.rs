@@ -1,7 +1,7 @@
 //! Parses JSON, CSV and plain text into records. This crate does no I/O except on the readers that it is given.
 //!
 //! [`RecordReader`] streams a file or a pipe in bounded memory, and [`lines`] converts a request body. No record contains a
-//! line feed.
+//! line feed, unless the lines of log events are joined.
 //!
 //! ```
 //! let lines = intake::lines(b"[{\"a\": 1},\n {\"a\":\n 2.50}]", intake::Format::Json.into(), 1024)?;
@@ -17,10 +17,12 @@ mod csv;
 mod date_math;
 mod detect;
 mod error;
+pub mod export;
 mod fast_path;
 mod format;
 mod json;
 mod json_string;
+mod lines;
 mod media_type;
 pub mod raw_json;
 mod records;
@@ -33,7 +35,9 @@ pub use crate::bulk::{BulkAction, BulkBatch, BulkItem, BulkRequest};
 pub use crate::compression::Compression;
 pub use crate::csv::{ColumnTypes, Declaration, StoredType};
 pub use crate::error::Error;
-pub use crate::format::{DeclaredFormat, Format};
+pub use crate::format::{Charset, CsvOptions, DeclaredFormat, Format, ReadOptions};
+pub use crate::json::is_json_object;
 pub use crate::json_string::push_json_string;
+pub use crate::lines::FirstLine;
 pub use crate::media_type::MediaType;
 pub use crate::records::RecordReader;

@@ -11,8 +11,10 @@ use crate::compression::Compression;
 use crate::csv::{ColumnTypes, CsvReader, looks_like_csv};
 use crate::detect;
 use crate::error::{Error, invalid_utf8_warning};
-use crate::format::{DeclaredFormat, Format};
+use crate::export::Export;
+use crate::format::{DeclaredFormat, Format, ReadOptions};
 use crate::json::{BYTE_ORDER_MARK, JsonReader};
+use crate::lines::{MultilineReader, advance_line, next_line};
 use crate::window::Window;
 
 /// The number of bytes needed to detect the compression and the encoding.
@@ -26,14 +28,18 @@ const HEAD_BYTES: usize = 1 << 10;
 /// A record is returned as soon as its last byte arrives, so reading from a slow pipe adds no latency.
 pub struct RecordReader<'a> {
     window: Window<'a>,
-    reader: FormatReader,
+    reader: FormatReader<'a>,
     unwrapper: Option<Unwrapper>,
+    /// Set by the header or the first record, if the input is an export of a table.
+    export: Option<Export>,
+    may_be_export: bool,
 }
 
-enum FormatReader {
+enum FormatReader<'a> {
     Json(JsonReader),
     Csv(Box<CsvReader>),
     Lines,
+    Multiline(MultilineReader<'a>),
 }
 
 impl<'a> RecordReader<'a> {
@@ -46,12 +52,28 @@ impl<'a> RecordReader<'a> {
         declared: DeclaredFormat,
         record_bytes_max: usize,
     ) -> Result<RecordReader<'a>, Error> {
+        let records = RecordReader::open_with(input, declared, &ReadOptions::default(), record_bytes_max)?;
+        // The log keeps the bytes of a JSON body.
+        Ok(RecordReader { may_be_export: false, ..records })
+    }
+
+    /// Like [`RecordReader::open`], with the user's options. It also recognizes JSON that is an export of a table.
+    ///
+    /// # Errors
+    /// Those of [`RecordReader::open`].
+    pub fn open_with(
+        input: impl Read + 'a,
+        declared: DeclaredFormat,
+        options: &ReadOptions,
+        record_bytes_max: usize,
+    ) -> Result<RecordReader<'a>, Error> {
         let (head, input) = peek(Box::new(input))?;
         let (head, input) = match Compression::detect(&head) {
             Some(compression) => peek(compression.reader(input)?)?,
             None => (head, input),
         };
-        let input = match detect::encoding(&head).or(declared.charset).filter(|encoding| *encoding != UTF_8) {
+        let charset = options.charset.map(|charset| charset.0).or(declared.charset);
+        let input = match detect::encoding(&head).or(charset).filter(|encoding| *encoding != UTF_8) {
             Some(encoding) => Box::new(
                 DecodeReaderBytesBuilder::new().encoding(Some(encoding)).bom_override(true).build(input),
             ),
@@ -64,8 +86,19 @@ impl<'a> RecordReader<'a> {
         {
             window.advance(BYTE_ORDER_MARK.len());
         }
-        let reader = FormatReader::choose(&mut window, declared.format)?;
-        Ok(RecordReader { window, reader, unwrapper: None })
+        window.may_grow = options.may_grow;
+        for _ in 0..options.skipped_lines {
+            if !advance_line(&mut window)? {
+                break;
+            }
+        }
+        let reader = FormatReader::choose(&mut window, declared.format, options)?;
+        let export = match &reader {
+            FormatReader::Csv(csv) => csv.export(),
+            _ => None,
+        };
+        let may_be_export = matches!(reader, FormatReader::Json(_));
+        Ok(RecordReader { window, reader, unwrapper: None, export, may_be_export })
     }
 
     /// Applies the column types from an earlier pass over the same input.
@@ -73,6 +106,15 @@ impl<'a> RecordReader<'a> {
     pub fn with_column_types(mut self, types: ColumnTypes) -> RecordReader<'a> {
         if let FormatReader::Csv(csv) = &mut self.reader {
             csv.adopt_column_types(types);
+        }
+        self
+    }
+
+    /// Ends a multi-line record when `is_idle`, which may wait a moment, says that no more input has arrived.
+    #[must_use]
+    pub fn with_idle_check(mut self, is_idle: impl FnMut() -> bool + 'a) -> RecordReader<'a> {
+        if let FormatReader::Multiline(lines) = &mut self.reader {
+            lines.is_idle = Some(Box::new(is_idle));
         }
         self
     }
@@ -96,19 +138,56 @@ impl<'a> RecordReader<'a> {
         Ok(RecordReader { unwrapper: Some(Unwrapper::new(path, record_bytes_max)), ..self })
     }
 
-    /// Returns the next record, which contains no line feed, or `None` at the end of the input.
+    /// Returns the next record, or `None` at the end of the input. It has a line feed only with [`ReadOptions::multiline`].
     ///
     /// # Errors
     /// [`Error::Malformed`] with the position of the error, [`Error::TooLarge`], or [`Error::Unreadable`].
     pub fn next_record(&mut self) -> Result<Option<&[u8]>, Error> {
-        let Some(unwrapper) = &mut self.unwrapper else { return self.reader.next(&mut self.window) };
-        while !unwrapper.advance()? {
-            let Some(wrapper) = self.reader.next(&mut self.window)? else { return Ok(None) };
-            unwrapper
-                .begin(wrapper)
-                .map_err(|error| Error::Malformed(format!("line {}: {error}", self.window.line())))?;
+        if let Some(unwrapper) = &mut self.unwrapper {
+            while !unwrapper.advance()? {
+                let Some(wrapper) = self.reader.next(&mut self.window)? else { return Ok(None) };
+                unwrapper
+                    .begin(wrapper)
+                    .map_err(|error| Error::Malformed(format!("line {}: {error}", self.window.line())))?;
+            }
+            return Ok(Some(unwrapper.record()));
         }
-        Ok(Some(unwrapper.record()))
+        let Some(record) = self.reader.next(&mut self.window)? else { return Ok(None) };
+        if std::mem::take(&mut self.may_be_export) {
+            self.export = Export::of_record(record);
+        }
+        match &mut self.export {
+            Some(export) => export.restore(record).map(Some),
+            None => Ok(Some(record)),
+        }
+    }
+
+    /// Checks the next record without converting it. Returns its bytes as the input has them, without the whitespace around
+    /// them, so they are the same for any column types.
+    ///
+    /// # Errors
+    /// Those of [`RecordReader::next_record`].
+    pub fn check_record(&mut self) -> Result<Option<&[u8]>, Error> {
+        let is_found = match &mut self.reader {
+            FormatReader::Csv(csv) if self.export.is_none() => csv.check(&mut self.window)?,
+            _ => self.next_record()?.is_some(),
+        };
+        let bytes = match (&self.unwrapper, &self.reader) {
+            (Some(unwrapper), _) => unwrapper.record(),
+            (None, FormatReader::Multiline(lines)) => lines.record(),
+            (None, _) => self.window.record(),
+        };
+        Ok(is_found.then(|| bytes.trim_ascii()))
+    }
+
+    /// Returns whether the last record was left out, because the input [may grow](ReadOptions::may_grow).
+    pub fn has_open_record(&self) -> bool {
+        self.window.has_open_record
+    }
+
+    /// Returns how many bytes of decompressed UTF-8 were consumed. Before the first record, these are those of the header.
+    pub fn offset(&self) -> u64 {
+        self.window.offset()
     }
 
     /// Returns the detected format: [`Format::Json`], [`Format::Csv`] or [`Format::Lines`].
@@ -116,7 +195,7 @@ impl<'a> RecordReader<'a> {
         match self.reader {
             FormatReader::Json(_) => Format::Json,
             FormatReader::Csv(_) => Format::Csv,
-            FormatReader::Lines => Format::Lines,
+            FormatReader::Lines | FormatReader::Multiline(_) => Format::Lines,
         }
     }
 
@@ -131,13 +210,16 @@ impl<'a> RecordReader<'a> {
     /// Returns a warning for each parsing decision so far that may surprise the sender. [`ColumnTypes::notes`] has those
     /// about the columns of CSV.
     pub fn warnings(&self) -> Vec<String> {
-        match &self.reader {
+        let mut warnings = match &self.reader {
             FormatReader::Csv(csv) => csv.warnings(),
             FormatReader::Json(json) => {
                 json.first_invalid_utf8_line.map(invalid_utf8_warning).into_iter().collect()
             }
             FormatReader::Lines => Vec::new(),
-        }
+            FormatReader::Multiline(lines) => lines.warning().into_iter().collect(),
+        };
+        warnings.extend(self.export.iter().flat_map(Export::warnings));
+        warnings
     }
 }
 
@@ -147,16 +229,21 @@ impl Debug for RecordReader<'_> {
     }
 }
 
-impl FormatReader {
-    fn next<'a>(&'a mut self, window: &'a mut Window<'_>) -> Result<Option<&'a [u8]>, Error> {
+impl<'a> FormatReader<'a> {
+    fn next<'r>(&'r mut self, window: &'r mut Window<'_>) -> Result<Option<&'r [u8]>, Error> {
         match self {
             FormatReader::Json(json) => json.next(window),
             FormatReader::Csv(csv) => csv.next(window),
             FormatReader::Lines => next_line(window),
+            FormatReader::Multiline(lines) => lines.next(window),
         }
     }
 
-    fn choose(window: &mut Window<'_>, format: Format) -> Result<FormatReader, Error> {
+    fn choose(
+        window: &mut Window<'_>,
+        format: Format,
+        options: &ReadOptions,
+    ) -> Result<FormatReader<'a>, Error> {
         if format == Format::Json {
             detect::ensure_text(window.buffered())?;
             return Ok(FormatReader::Json(JsonReader::default()));
@@ -175,13 +262,16 @@ impl FormatReader {
             Format::Unknown if head.trim_ascii_start().starts_with(b"{") => {
                 FormatReader::Json(JsonReader::default())
             }
-            Format::Csv => FormatReader::Csv(Box::new(CsvReader::open(window)?)),
+            Format::Csv => FormatReader::Csv(Box::new(CsvReader::open(window, options)?)),
             Format::Unknown => {
                 if looks_like_csv(window) {
-                    FormatReader::Csv(Box::new(CsvReader::open(window)?))
+                    FormatReader::Csv(Box::new(CsvReader::open(window, options)?))
                 } else {
                     FormatReader::Lines
                 }
+            }
+            Format::Lines if let Some(first_line) = &options.multiline => {
+                FormatReader::Multiline(MultilineReader::new(first_line.clone(), options.is_paused))
             }
             _ => FormatReader::Lines,
         })
@@ -201,30 +291,4 @@ fn peek<'a>(mut input: Box<dyn Read + 'a>) -> Result<(Vec<u8>, Box<dyn Read + 'a
         }
     }
     Ok((head.clone(), Box::new(Cursor::new(head).chain(input))))
-}
-
-fn next_line<'a>(window: &'a mut Window<'_>) -> Result<Option<&'a [u8]>, Error> {
-    loop {
-        window.begin_record();
-        while window.peek().is_some() {
-            let end = memchr::memchr(b'\n', window.buffered());
-            window.advance(end.map_or(window.buffered().len(), |end| end + 1));
-            if end.is_some() {
-                break;
-            }
-        }
-        window.check(strip_line_ending(window.record()).len())?;
-        if window.record().is_empty() {
-            return Ok(None);
-        }
-        window.count_lines(1);
-        if !window.record().trim_ascii().is_empty() {
-            return Ok(Some(strip_line_ending(window.record())));
-        }
-    }
-}
-
-fn strip_line_ending(line: &[u8]) -> &[u8] {
-    let line = line.strip_suffix(b"\n").unwrap_or(line);
-    line.strip_suffix(b"\r").unwrap_or(line)
 }

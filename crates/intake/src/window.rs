@@ -25,6 +25,10 @@ pub(crate) struct Window<'a> {
     line_start: u64,
     record_bytes_max: usize,
     has_ended: bool,
+    /// Whether the end of the input may lie within a record that is still being written.
+    pub(crate) may_grow: bool,
+    /// Whether such a record was left out.
+    pub(crate) has_open_record: bool,
     /// An error from refilling the buffer. The parser sees it as the end of the input until it calls `check`, so that
     /// `peek` need not return a `Result`.
     deferred_error: Option<Error>,
@@ -43,6 +47,8 @@ impl<'a> Window<'a> {
             line_start: 0,
             record_bytes_max,
             has_ended: false,
+            may_grow: false,
+            has_open_record: false,
             deferred_error: None,
         }
     }
@@ -88,6 +94,23 @@ impl<'a> Window<'a> {
 
     pub(crate) fn record(&self) -> &[u8] {
         self.bytes.get(self.start..self.cursor).unwrap_or_default()
+    }
+
+    /// Returns whether the cursor is at the end of an input that may grow, and if so notes that the current record is left
+    /// out. A parser calls this for a record that lacks its end.
+    pub(crate) fn leaves_record_open(&mut self) -> bool {
+        let is_open = self.may_grow && self.peek().is_none() && self.deferred_error.is_none();
+        self.has_open_record |= is_open;
+        is_open
+    }
+
+    /// Returns how many bytes precede the cursor.
+    pub(crate) fn offset(&self) -> u64 {
+        self.discarded_bytes + self.cursor as u64
+    }
+
+    pub(crate) fn record_bytes_max(&self) -> usize {
+        self.record_bytes_max
     }
 
     pub(crate) fn line(&self) -> u64 {

@@ -70,7 +70,7 @@ fn ambiguous_dates_and_versions_get_no_pin() {
     for cell in ["2026-03-01", "2026-03-01 09:30:00.5+01:00", "6.1.7601", "2024.1.5", "1.2.10", "May", "1.5"]
     {
         let types = survey(&format!("v,w\n{cell},1\n"));
-        assert_eq!((types.declarations(|_, _| false), notes(&types)), (vec![], String::new()), "{cell}");
+        assert_eq!((pins(&types), notes(&types)), (vec![], String::new()), "{cell}");
     }
 }
 
@@ -109,13 +109,10 @@ fn values_keep_the_form_that_the_table_has() {
         ("v,w\n.097,\n", StoredType::Unknown, r#"{"v":".097"}"#),
         ("v,w\n31.03.2019,\nNA,\n", StoredType::Pinned("date(%d.%m.%Y)"), r#"{"v":"31.03.2019"} {}"#),
         ("v,w\n31.03.2019,\nNA,\n", StoredType::Inferred("text"), r#"{"v":"31.03.2019"} {"v":"NA"}"#),
-        (
-            "v;w\n1.234,50;\n(7,25);\nNA;1\n",
-            StoredType::Inferred("text"),
-            r#"{"v":1234.50} {"v":-7.25} {"w":1}"#,
-        ),
-        ("v,w\n\"1,200\",2.5\n", StoredType::Inferred("text"), r#"{"v":1200,"w":2.5}"#),
-        ("v;w\n1.200;\nNA;\n", StoredType::Inferred("text"), r#"{"v":"1.200"} {}"#),
+        ("v;w\n1.234,50;\n(7,25);\n", StoredType::Inferred("text"), r#"{"v":"1.234,50"} {"v":"(7,25)"}"#),
+        ("v;w\n1.234,50;\nsoon;\n", StoredType::Inferred("double"), r#"{"v":1234.50} {"v":"soon"}"#),
+        ("v,w\n\"1,200\",2.5\n", StoredType::Inferred("text"), r#"{"v":"1,200","w":2.5}"#),
+        ("v;w\n1.200;\nNA;\n", StoredType::Inferred("text"), r#"{"v":"1.200"} {"v":"NA"}"#),
         ("v,w\n12E4,\n", StoredType::Inferred("double"), r#"{"v":12E4}"#),
         ("v,w\n 2026-03-01,\n", StoredType::Absent, r#"{"v":"2026-03-01"}"#),
         ("v,w\n 2026-03-01,\n", StoredType::Inferred("text"), r#"{"v":" 2026-03-01"}"#),
@@ -123,8 +120,7 @@ fn values_keep_the_form_that_the_table_has() {
         ("v;w\n1.200;\n", StoredType::Inferred("double"), r#"{"v":1.200}"#),
     ] {
         let mut types = survey(body);
-        assert_eq!(types.declarations(|_, _| false).len(), 1, "{body}");
-        types.adapt([("v", stored)]);
+        types.adapt(|name| if name == "v" { stored } else { StoredType::Absent });
         assert_eq!(convert(body, &types), expected, "{stored:?}");
     }
 }
@@ -255,7 +251,7 @@ proptest! {
     ) {
         let body = column(&cells.iter().map(String::as_str).collect::<Vec<_>>());
         let mut types = survey(&body);
-        types.adapt([("v", StoredType::Pinned(pin))]);
+        types.adapt(|_| StoredType::Pinned(pin));
         for record in convert(&body, &types).split_whitespace() {
             prop_assert!(serde_json::from_str::<serde_json::Value>(record).is_ok(), "{}", record);
         }

@@ -28,11 +28,11 @@ pub(crate) fn run(arguments: Arguments) -> CommandResult<ExitCode> {
              `loghold read`",
         ));
     }
-    if matches!(arguments.global.output, Output::Csv | Output::Parquet | Output::Vertical)
+    if matches!(arguments.global.output, Output::Csv | Output::Sheet | Output::Parquet | Output::Vertical)
         && !matches!(arguments.command, Command::Query(_))
     {
         return Err(CommandError::usage(
-            "-o vertical, -o csv and -o parquet apply only to the rows of `loghold query`",
+            "-o vertical, -o sheet, -o csv and -o parquet apply only to the rows of `loghold query`",
         ));
     }
     // Raise the limit on open files, except for `with` and `sql`: the program that they start would inherit the higher

@@ -32,6 +32,11 @@ fn main() -> ExitCode {
             Err(_) => ExitCode::FAILURE,
         };
     }
+    #[cfg(feature = "engine")]
+    if std::env::args_os().nth(1).is_some_and(|flag| flag == query_wire::PROBE_FLAG) {
+        let printed = engine::probe().and_then(|found| Ok(serde_json::to_writer(std::io::stdout(), &found)?));
+        return if printed.is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE };
+    }
     match run().map_err(size_limit::with_size_limit_hint) {
         Ok(code) => code,
         Err(failure) => {

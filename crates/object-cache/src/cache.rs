@@ -3,18 +3,21 @@
 use std::collections::HashMap;
 use std::io;
 use std::io::ErrorKind::{InvalidData, InvalidInput, NotFound, UnexpectedEof};
+use std::ops::Range;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::thread::JoinHandle;
 use std::time::UNIX_EPOCH;
 
-use host::{Clock, DirLock, Disk, LockError, locked};
+use host::{Clock, DirLock, Disk, File, LockError, locked};
 
 use crate::buffers::Buffers;
-use crate::entry::{Entry, Identity, NAME_LEN};
+use crate::entry::{Entry, Identity, NAME_LEN, Use, used};
+use crate::hot_blocks::HotBlocks;
 use crate::journal::{Journal, Noted};
-use crate::room::{Held, PAGE_BYTES, room_of, used, victims};
+use crate::room::{Eviction, Held, PAGE_BYTES, room_of, victims};
+use crate::sizes::BLOCK_BYTES;
 
 /// The default for `free_bytes_min`. On a small disk it is a tenth of the disk instead. The byte above 1 GiB
 /// distinguishes the default from 1 GiB as a caller's choice, which counts on every disk.
@@ -125,7 +128,7 @@ struct Entries {
 fn held(entry: &Entry) -> io::Result<Held> {
     let (object, size) = (entry.identity.object(), entry.identity.size);
     let (bytes, usage, verified) = (entry.held_bytes()?, entry.last_use()?, entry.verified.clone());
-    Ok(Held { object, size, bytes, usage, entry: Weak::new(), verified })
+    Ok(Held { object, size, bytes, usage, entry: Weak::new(), verified, blocks: HotBlocks::default() })
 }
 
 impl Cache {
@@ -254,22 +257,29 @@ impl Cache {
         found.verified = entries.by_name.get(&name).map(|held| held.verified.clone()).unwrap_or_default();
         let held = held(&found).ok()?;
         let entry = Arc::new(found);
-        entries.put(name, Held { entry: Arc::downgrade(&entry), ..held });
+        let blocks = entries.take(&name).map(|known| known.blocks).unwrap_or_default();
+        entries.put(name, Held { entry: Arc::downgrade(&entry), blocks, ..held });
         Some(entry)
     }
 
-    /// Notes that an entry is read. Opening it does not count as a use.
-    pub(crate) fn note_use(&self, entry: &Entry) {
-        let now_s = unix_s(&self.shared.clock);
-        if !entry.is_to_note(now_s) {
-            return;
-        }
-        if let Some(held) = self.shared.entries().by_name.get_mut(&entry.name)
-            && let Some(usage) = used(held.usage, now_s)
-        {
+    /// Notes that a range of an entry is read. Opening it does not count as a use.
+    pub(crate) fn note_use(&self, entry: &Entry, range: &Range<u64>) {
+        let now_s = self.unix_s();
+        let mut entries = self.shared.entries();
+        let Some(held) = entries.by_name.get_mut(&entry.name) else { return };
+        held.blocks.note_read(range, now_s);
+        if let Some(usage) = used(held.usage, now_s) {
             held.usage = usage;
             // A failure only affects the order in which entries are removed.
             let _unnoted = entry.note_use(usage);
+        }
+    }
+
+    /// Notes that an entry has a new object. It is recent, but no query has read it.
+    pub(crate) fn note_written(&self, entry: &Entry) {
+        if let Some(held) = self.shared.entries().by_name.get_mut(&entry.name) {
+            held.usage = Use { last_s: self.unix_s(), ..held.usage };
+            let _unnoted = entry.note_use(held.usage);
         }
     }
 
@@ -342,11 +352,37 @@ impl Shared {
         }
         // Some more is freed at once, because it takes a look at all entries to find out which ones to remove.
         let others = entries.by_name.iter().filter(|(other, _)| *other != name);
-        for name in victims(others, missing + entries.room / 20) {
-            // If the file cannot be removed, the next start finds it again.
-            let _stays = self.remove(entries, &name);
+        for (name, eviction) in
+            victims(others, missing + entries.room / 20, entries.room, unix_s(&self.clock))
+        {
+            if eviction == Eviction::Whole || self.evict_cold_blocks(entries, &name).is_err() {
+                // If the file cannot be removed, the next start finds it again.
+                let _stays = self.remove(entries, &name);
+            }
         }
         lacking(entries) == 0
+    }
+
+    /// Replaces an entry's file with one that has only its hot blocks. Punching holes instead could change bytes that
+    /// a socket is still sending.
+    fn evict_cold_blocks(&self, entries: &mut Entries, name: &str) -> io::Result<()> {
+        let old = Entry::open(&self.disk, name)?;
+        let known = entries.by_name.get_mut(name).ok_or(NotFound)?;
+        let usage = known.usage;
+        let blocks = std::mem::take(&mut known.blocks);
+        self.remove(entries, name)?;
+        let new = Entry::create(&self.disk, &old.identity)?;
+        let mut hot: Vec<u64> = blocks.hot(unix_s(&self.clock)).collect();
+        hot.sort_unstable();
+        for at in hot.into_iter().map(|block| block * BLOCK_BYTES) {
+            let end = old.identity.size.min(at + BLOCK_BYTES);
+            if let Some(bytes) = old.read(File::read_exact_at, &self.buffers, at, end)? {
+                new.write(at, &bytes)?;
+            }
+        }
+        new.note_use(usage)?;
+        entries.put(name.to_owned(), Held { blocks, ..held(&new)? });
+        Ok(())
     }
 
     /// Counts entries of earlier processes. After the last of them, those beyond the limit are removed.
@@ -438,7 +474,6 @@ mod tests {
     use host::sim::{ManualClock, SimDisk};
 
     use super::*;
-    use crate::sizes::BLOCK_BYTES;
 
     fn identity(key: &str, blocks: u64) -> Identity {
         Identity { store: "s".into(), key: key.into(), etag: "1".into(), size: blocks * BLOCK_BYTES }
@@ -448,7 +483,7 @@ mod tests {
     fn read(cache: &Cache, clock: &ManualClock, key: &str) -> Arc<Entry> {
         let identity = identity(key, 3);
         let entry = cache.entry(&identity).unwrap();
-        cache.note_use(&entry);
+        cache.note_use(&entry, &(0..identity.size));
         cache.keep(&entry, 0, &vec![7; usize::try_from(3 * BLOCK_BYTES).unwrap()]);
         clock.advance(Duration::from_mins(1));
         entry
@@ -462,7 +497,7 @@ mod tests {
         let read = |key: &str| read(&cache, &clock, key);
         let open = read("open");
         for number in 0..9 {
-            cache.note_use(&open);
+            cache.note_use(&open, &(0..1));
             read(&format!("scan {number}"));
         }
         assert!(!open.is_gone());
@@ -482,8 +517,7 @@ mod tests {
         read("scan 2");
         assert!(
             old.is_gone()
-                && old.read(host::File::read_exact_at, &Buffers::default(), 0, 9).unwrap().unwrap()
-                    == vec![7; 9]
+                && old.read(File::read_exact_at, &Buffers::default(), 0, 9).unwrap().unwrap() == vec![7; 9]
         );
         assert_eq!(cache.counters().held_bytes, 3 * BLOCK_BYTES, "the first scan still takes its room");
         drop(old);
@@ -501,6 +535,32 @@ mod tests {
         drop(cache);
         let again = Cache::open_on(sim.disk(), clock.clock(), options).unwrap();
         assert_eq!(again.entry(&identity("dear", 3)).unwrap().held_bytes().unwrap(), 3 * BLOCK_BYTES);
+    }
+
+    #[test]
+    fn a_scan_evicts_its_own_blocks_of_an_object_and_not_those_that_were_read_again() {
+        let clock = ManualClock::new(SystemTime::UNIX_EPOCH + Duration::from_secs(1_000));
+        let options = CacheOptions { bytes_max: 40 * BLOCK_BYTES, free_bytes_min: 0 };
+        let cache = Cache::open_on(SimDisk::new(3).disk(), clock.clock(), options).unwrap();
+        let content = |block: u64| vec![block.to_le_bytes()[0]; usize::try_from(BLOCK_BYTES).unwrap()];
+        let entries = || (0..8).map(|number| cache.entry(&identity(&format!("file {number}"), 10)).unwrap());
+        let read_blocks = |blocks: Range<u64>| {
+            for entry in entries() {
+                cache.note_use(&entry, &(blocks.start * BLOCK_BYTES..blocks.end * BLOCK_BYTES));
+                for block in blocks.clone() {
+                    assert!(cache.keep(&entry, block * BLOCK_BYTES, &content(block)));
+                }
+            }
+            clock.advance(Duration::from_mins(1));
+        };
+        read_blocks(3..4);
+        read_blocks(3..4);
+        read_blocks(4..10);
+        assert!(cache.counters().disk_bytes <= 40 * BLOCK_BYTES);
+        for entry in entries() {
+            let hot = entry.read(File::read_exact_at, &Buffers::default(), 3 * BLOCK_BYTES, 4 * BLOCK_BYTES);
+            assert_eq!(hot.unwrap().unwrap(), content(3));
+        }
     }
 
     #[test]

@@ -71,6 +71,12 @@ pub(crate) struct Use {
     pub(crate) times: u64,
 }
 
+/// Returns the usage after another read. `None` if nothing has to be noted.
+pub(crate) fn used(before: Use, now_s: u64) -> Option<Use> {
+    let is_another = before.times == 0 || now_s.abs_diff(before.last_s) >= QUERY_S;
+    is_another.then(|| Use { last_s: now_s, times: before.times.saturating_add(1) })
+}
+
 /// Fills a buffer from an offset in a file: [`File::read_exact_at`], or [`File::read_cached_at`] where
 /// waiting is not allowed.
 pub(crate) type ReadAt = fn(&File, &mut [u8], u64) -> io::Result<()>;
@@ -88,8 +94,6 @@ pub(crate) struct Entry {
     pub(crate) fetches: Arc<Fetches>,
     /// Those who keep it open between requests.
     holders: Mutex<Vec<Weak<dyn Holder>>>,
-    /// When a read was last noted, in seconds since 1970.
-    noted_s: AtomicU64,
     /// Allows one write at a time. Otherwise the system lets the other writers spin until the file is free.
     turn: Mutex<()>,
     pub(crate) verified: Verified,
@@ -120,9 +124,9 @@ impl Map {
 
 impl Entry {
     fn new(file: File, identity: Identity) -> Entry {
-        let (is_gone, held, fetches, holders, noted_s, turn, verified, map) = Default::default();
+        let (is_gone, held, fetches, holders, turn, verified, map) = Default::default();
         let name = identity.name();
-        Entry { identity, name, file, is_gone, held, fetches, holders, noted_s, turn, verified, map }
+        Entry { identity, name, file, is_gone, held, fetches, holders, turn, verified, map }
     }
 
     /// Creates the file. Returns `InvalidInput` if the identity is too long for the header.
@@ -151,15 +155,6 @@ impl Entry {
         let entry = Entry::new(file, serde_json::from_slice(text_of(&header).ok_or_else(no_entry)?)?);
         let len = entry.data_at().saturating_add(entry.identity.size);
         if entry.name == name && entry.file.len()? == len { Ok(entry) } else { Err(no_entry()) }
-    }
-
-    /// Returns true if a read at this time has to be noted.
-    pub(crate) fn is_to_note(&self, now_s: u64) -> bool {
-        let is_to_note = now_s.abs_diff(self.noted_s.load(Ordering::Relaxed)) >= QUERY_S;
-        if is_to_note {
-            self.noted_s.store(now_s, Ordering::Relaxed);
-        }
-        is_to_note
     }
 
     /// Returns the bytes from `at` on that are present without a gap, up to `end` and [`PIECE_BYTES`]. `None`

@@ -164,6 +164,11 @@ impl History {
         self.all().map(|kept| kept.version.content.used()).max().unwrap_or_default()
     }
 
+    /// Returns true if the store has permitted a request for the newest version, and nothing has cast doubt on it since.
+    pub(crate) fn is_confirmed(&self) -> bool {
+        self.shown.is_some() && self.next.is_none() && self.is_fresh(&Want::Part(0..0), Duration::ZERO)
+    }
+
     /// Returns true if the store need not be asked for a request that has arrived at this time.
     pub(crate) fn is_fresh(&self, want: &Want<'_>, arrived: Duration) -> bool {
         let is_valid = |asked: &Duration| *asked >= self.valid_from && self.refused.is_none();

@@ -37,7 +37,8 @@
 //! it is a range of an object that is gone, or the range fits only the earlier Parquet footer. If the ranges of
 //! a version that is being read also fit the new one, new queries wait for up to three seconds. Bytes of an
 //! earlier version that are not cached are lost, and their reader gets `Error::Precondition`. A program that
-//! writes through the same [`CachedStore`] reads what it wrote.
+//! writes through the same [`CachedStore`] reads what it wrote. A request that is marked as [`Immutable`] gets
+//! the known version without a question to the store.
 //!
 //! **Bytes.** They are kept in blocks of 32 KiB, each with a checksum that is compared at every read, unless
 //! the reader passes them to a socket unread. A damaged block is fetched again.
@@ -50,6 +51,8 @@ mod copy;
 mod entry;
 mod fetches;
 mod history;
+mod hot_blocks;
+mod immutable;
 mod journal;
 mod known;
 mod part_bounds;
@@ -72,5 +75,6 @@ pub use {
 pub use cache::{Cache, CacheOptions, Counters};
 pub use copy::{Copies, LocalCopy};
 pub use history::{FRESH, QUIET};
+pub use immutable::Immutable;
 pub use journal::VERSION_TIME_MAX;
 pub use store::CachedStore;

@@ -17,6 +17,7 @@ use crate::cache::Cache;
 use crate::copy::VersionCopy;
 use crate::entry::Entry;
 use crate::fetches::{Fetch, Waited};
+use crate::immutable::Immutable;
 use crate::sizes::{BLOCK_BYTES, PIECE_BYTES, WHOLE_BYTES};
 use crate::source::Source;
 use crate::version::{Version, is_same};
@@ -41,8 +42,18 @@ struct Reading {
     fruitless: u32,
     /// Whether it no longer waits for bytes that another reader fetches.
     is_impatient: bool,
+    purpose: Purpose,
+}
+
+/// What a range is read for.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Purpose {
     /// Whether its bytes go to a socket unread.
-    sends_files: bool,
+    pub(crate) sends_files: bool,
+    /// Whether the object's writer reads it back, which does not count as a use.
+    pub(crate) is_read_back: bool,
+    /// It counts the downloaded bytes.
+    pub(crate) immutable: Option<Immutable>,
 }
 
 /// Returns true if a version's bytes are lost, because the store has another version now, or none.
@@ -62,7 +73,7 @@ pub(crate) async fn read(
     (version, copy): (&Arc<Version>, VersionCopy),
     range: Range<u64>,
     answer: Option<GetResult>,
-    sends_files: bool,
+    purpose: Purpose,
 ) -> BoxStream<'static, Result<Bytes>> {
     let mut reading = Reading {
         cache: cache.clone(),
@@ -74,10 +85,12 @@ pub(crate) async fn read(
         incoming: None,
         fruitless: 0,
         is_impatient: false,
-        sends_files,
+        purpose,
     };
-    if let Some(entry) = reading.copy.entry() {
-        cache.note_use(entry);
+    match reading.copy.entry() {
+        Some(entry) if reading.purpose.is_read_back => cache.note_written(entry),
+        Some(entry) => cache.note_use(entry, &range),
+        None => {}
     }
     let has_all = |answer: &GetResult| answer.range.start <= range.start && range.end <= answer.range.end;
     // Any missing byte of a small object would be fetched with all others, as this answer has them.
@@ -149,7 +162,7 @@ impl Reading {
     /// Returns the next bytes without reading them, if a socket can take them from their file.
     fn sendable(&self) -> Option<Bytes> {
         let range = self.at..self.end.min(self.at + SENT_BYTES_MAX);
-        let is_worth_it = self.sends_files && self.end - self.at >= SENT_BYTES_MIN;
+        let is_worth_it = self.purpose.sends_files && self.end - self.at >= SENT_BYTES_MIN;
         is_worth_it.then(|| self.copy.sendable(self.version.meta.size, range))?
     }
 
@@ -251,7 +264,8 @@ impl Reading {
             fetch: Arc::new(fetch),
         });
         let (body, cache) = (answer.into_stream(), self.cache.clone());
-        self.incoming = Some(Incoming { body, at: from, to, keeping, cache });
+        let immutable = self.purpose.immutable.clone();
+        self.incoming = Some(Incoming { body, at: from, to, keeping, cache, immutable });
     }
 
     /// Keeps what has arrived, so that the next reader finds it. If the response has not ended, its rest is
@@ -278,6 +292,7 @@ struct Incoming {
     at: u64,
     to: u64,
     keeping: Option<Keeping>,
+    immutable: Option<Immutable>,
 }
 
 impl Incoming {
@@ -292,6 +307,9 @@ impl Incoming {
             Err(error) => return Some(Err(error)),
         };
         self.cache.count_source(piece.len());
+        if let Some(immutable) = &self.immutable {
+            immutable.count_download(piece.len());
+        }
         self.at += piece.len() as u64;
         if let Some(keeping) = &mut self.keeping {
             keeping.fetch.set_reached(self.at);

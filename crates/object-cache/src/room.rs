@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::Weak;
 
 use crate::entry::{Entry, HEADER_BYTES, QUERY_S, Use, table_bytes};
+use crate::hot_blocks::HotBlocks;
 use crate::sizes::BLOCK_BYTES;
 use crate::verified::Verified;
 
@@ -19,12 +20,6 @@ pub(crate) fn room_of(size: u64, held: u64) -> u64 {
     NAME_BYTES + HEADER_BYTES + table + held.next_multiple_of(PAGE_BYTES)
 }
 
-/// Returns the usage of an object after another read. `None` if nothing has to be noted.
-pub(crate) fn used(before: Use, now_s: u64) -> Option<Use> {
-    let is_another = before.times == 0 || now_s.abs_diff(before.last_s) >= QUERY_S;
-    is_another.then(|| Use { last_s: now_s, times: before.times.saturating_add(1) })
-}
-
 /// A version of an object that takes room.
 #[derive(Debug)]
 pub(crate) struct Held {
@@ -36,6 +31,7 @@ pub(crate) struct Held {
     pub(crate) bytes: u64,
     pub(crate) entry: Weak<Entry>,
     pub(crate) verified: Verified,
+    pub(crate) blocks: HotBlocks,
 }
 
 impl Held {
@@ -49,11 +45,24 @@ impl Held {
     }
 }
 
-/// Returns the names to remove until `bytes` are free. A version goes first if a newer one was read after it.
+/// How an entry makes room.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Eviction {
+    Whole,
+    /// Its hot blocks stay.
+    ColdBlocks,
+}
+
+/// Returns the entries to evict until `bytes` are free. A version goes first if a newer one was read after it.
 /// Then follow versions that only one query has read, and then all others, each time the least recently used
-/// first. So a large scan only displaces itself and other scans. An entry stays while it is being sent,
-/// because its removal would free nothing.
-pub(crate) fn victims<'a>(entries: impl Iterator<Item = (&'a String, &'a Held)>, bytes: u64) -> Vec<String> {
+/// first. The most recently used hot blocks stay in any case, up to three quarters of the cache. So a large scan only
+/// displaces itself and other scans. An entry stays while it is being sent, because its removal would free nothing.
+pub(crate) fn victims<'a>(
+    entries: impl Iterator<Item = (&'a String, &'a Held)>,
+    bytes: u64,
+    room: u64,
+    now_s: u64,
+) -> Vec<(String, Eviction)> {
     let mut entries: Vec<_> = entries.filter(|(_, held)| !held.is_being_sent()).collect();
     let mut newest: HashMap<u64, u64> = HashMap::new();
     for (_, held) in &entries {
@@ -65,18 +74,38 @@ pub(crate) fn victims<'a>(entries: impl Iterator<Item = (&'a String, &'a Held)>,
     entries.sort_by_cached_key(|(name, held)| {
         (is_current(held), held.usage.times > 1, held.usage.last_s, *name)
     });
+
+    let mut protectable = room.saturating_sub(bytes) / 4 * 3;
+    let mut candidates = Vec::new();
+    for (name, held) in entries.into_iter().rev() {
+        let hot_bytes = (held.blocks.hot(now_s).count() as u64 * BLOCK_BYTES).min(held.bytes);
+        let hot_room = room_of(held.size, hot_bytes);
+        if hot_bytes == 0 || hot_room > protectable || !is_current(held) {
+            candidates.push((name, Eviction::Whole, held.room()));
+            continue;
+        }
+        protectable -= hot_room;
+        // The hot blocks are copied, which must be worth the room.
+        if 4 * (held.bytes - hot_bytes) >= held.bytes {
+            candidates.push((name, Eviction::ColdBlocks, held.room() - hot_room));
+        }
+    }
+
     let mut freed = 0;
-    let gone = entries.into_iter().take_while(|(_, held)| {
-        let is_needed = freed < bytes;
-        freed += held.room();
-        is_needed
-    });
-    gone.map(|(name, _)| name.clone()).collect()
+    let mut victims = Vec::new();
+    while freed < bytes
+        && let Some((name, eviction, room)) = candidates.pop()
+    {
+        freed += room;
+        victims.push((name.clone(), eviction));
+    }
+    victims
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::entry::used;
 
     fn entry(object: u64, name: &str, last_s: u64, times: u64) -> (String, Held) {
         let held = Held {
@@ -86,13 +115,18 @@ mod tests {
             bytes: 10,
             entry: Weak::new(),
             verified: Verified::default(),
+            blocks: HotBlocks::default(),
         };
         (name.to_owned(), held)
     }
 
     /// Returns the entries that go for the room of this many tenths of an entry.
     fn gone(entries: &[(String, Held)], tenths: u64) -> Vec<String> {
-        victims(entries.iter().map(|(name, held)| (name, held)), tenths * room_of(10, 10) / 10)
+        let entries = entries.iter().map(|(name, held)| (name, held));
+        victims(entries, tenths * room_of(10, 10) / 10, 1 << 20, 100)
+            .into_iter()
+            .map(|(name, _)| name)
+            .collect()
     }
 
     #[test]

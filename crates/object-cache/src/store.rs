@@ -26,7 +26,7 @@ use crate::copy::{Copies, VersionCopy};
 use crate::entry::Identity;
 use crate::history::{QUIET, Want};
 use crate::known::Known;
-use crate::reading::{is_lost, read};
+use crate::reading::{Purpose, is_lost, read};
 use crate::source::Source;
 use crate::store::asking::Told;
 use crate::store::upload::Upload;
@@ -104,6 +104,25 @@ impl CachedStore {
         stream::iter(objects).map(|meta| self.listed(meta, asked)).buffered(LISTED_AT_ONCE).collect().await
     }
 
+    /// Reads an object that another client has just written to the store, and so fills the cache. That does not count as
+    /// a use, so it displaces only what is rarely read.
+    ///
+    /// # Errors
+    /// Those of the store.
+    pub async fn read_back(&self, location: &Path) -> Result<GetResult> {
+        self.note_write(location);
+        let mut options = GetOptions::default();
+        options.extensions.insert(ReadBack);
+        self.get_opts(location, options).await
+    }
+
+    /// Makes the next request for an object ask the store, even if it is marked as [`Immutable`](crate::Immutable).
+    pub fn revalidate(&self, location: &Path) {
+        if let Some(object) = self.known().get(location) {
+            object.history.expire(self.now());
+        }
+    }
+
     /// Closes the files that stay open between reads, so that deleted ones free their disk space.
     pub fn close_files(&self) {
         self.known().close_all();
@@ -177,9 +196,13 @@ impl CachedStore {
             if self.is_copies_only && !matches!(copy, VersionCopy::File(_)) {
                 return Err(Failed::Request(not_here(&meta.location)));
             }
-            let sends_files = reader.is_some_and(|reader| reader.allows_mmap);
+            let purpose = Purpose {
+                sends_files: reader.is_some_and(|reader| reader.allows_mmap),
+                is_read_back: options.extensions.get::<ReadBack>().is_some(),
+                immutable: options.extensions.get().cloned(),
+            };
             let pieces =
-                read(&self.cache, &self.source, (version, copy), range.clone(), answer, sends_files).await;
+                read(&self.cache, &self.source, (version, copy), range.clone(), answer, purpose).await;
             drop(turn);
             let (store, read) = (self.clone(), Arc::clone(version));
             let note = move |piece: &Result<Bytes>| {
@@ -258,6 +281,10 @@ impl CachedStore {
         }
     }
 }
+
+/// Marks the request of [`CachedStore::read_back`].
+#[derive(Clone, Copy)]
+struct ReadBack;
 
 /// Why a request has no answer.
 enum Failed {

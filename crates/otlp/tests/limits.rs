@@ -1,4 +1,4 @@
-//! Tests for malformed, misdirected and oversized requests. `tests/external/test_otlp.py` checks the rows of valid
+//! Tests for malformed, misdirected and oversized requests. `tests/external/ingest/test_otlp.py` checks the rows of valid
 //! ones.
 
 #![expect(clippy::unwrap_used, reason = "a test fails by a panic")]

@@ -14,7 +14,8 @@ use std::ops::Range;
 pub use frame::{FrameHeader, encode_frame};
 pub use memory_mode::MemoryMode;
 pub use postgres::{
-    PostgresAction, PostgresParameter, PostgresRequest, PostgresSession, STALE_STATEMENT, ValueFormat,
+    CACHE_SETTING, PostgresAction, PostgresParameter, PostgresRequest, PostgresSession, STALE_STATEMENT,
+    ValueFormat,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -24,8 +25,26 @@ use serde_json::value::RawValue;
 /// and the third is its [`MemoryMode`].
 pub const ENGINE_FLAG: &str = "--be-query-engine";
 
+/// The command-line argument that makes the binary print the [`Protections`] of an engine as JSON, and exit.
+pub const PROBE_FLAG: &str = "--probe-query-engine";
+
+/// What the operating system enforces on an engine.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct Protections {
+    /// An allocation above the memory limit fails.
+    pub has_memory_limit: bool,
+    /// It cannot open files outside its spill directory.
+    pub has_sandbox: bool,
+}
+
 /// The maximum payload size of a result frame or of one file read.
 pub const PAYLOAD_BYTES_MAX: usize = 512 << 10;
+
+/// The maximum number of ranges in one [`EngineRequest::Read`].
+pub const READ_RANGES_MAX: usize = 32;
+
+/// The maximum size of the partial aggregates of one [`FromEngine::Aggregates`].
+pub const AGGREGATES_BYTES_MAX: usize = 256 << 10;
 
 /// How many more bytes an engine may write to spill files after each successful [`EngineRequest::SpillSpace`].
 pub const SPILL_GRANT_BYTES: usize = 4 << 20;
@@ -36,8 +55,8 @@ pub enum ToEngine {
     /// Starts a query.
     Query(Query),
     /// The response to the [`FromEngine::Ask`] with this request id. Unless there is an error, the data is in the
-    /// frame's payload.
-    Reply(u64, Option<QueryError>),
+    /// frame's payload, and the number says how many bytes were downloaded for it.
+    Reply(u64, Result<u64, QueryError>),
     /// Restricts the running query to this range of CPU cores. `None` lifts the restriction.
     Cores(Option<Range<usize>>),
 }
@@ -45,12 +64,38 @@ pub enum ToEngine {
 /// A message from the engine to the server.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum FromEngine {
+    /// The first message of an engine: it has its threads, and can run queries.
+    Started,
     /// A request, with an id that the response repeats.
     Ask(u64, EngineRequest),
     /// The frame's payload is the next part of the query result.
     Piece,
+    /// The frame's payload is partial aggregates, which the server may cache under this key.
+    Aggregates(AggregatesKey),
     /// The query has finished, or has failed with this error.
-    End(Option<QueryError>),
+    End(Option<QueryError>, ScanCounts),
+}
+
+/// Identifies the partial aggregates of some rows of a file.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct AggregatesKey {
+    /// A file that [`EngineRequest::Files`] has listed.
+    pub file: String,
+    /// A digest of the rows' positions, and of everything else on which the aggregates depend.
+    pub digest: String,
+}
+
+/// What became of the rows in the tables that a query has scanned.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+pub struct ScanCounts {
+    /// The rows that the min/max bounds of files and row groups have ruled out.
+    pub skipped_by_bounds: u64,
+    /// The rows that n-gram filters have ruled out.
+    pub skipped_by_ngrams: u64,
+    /// The rows whose partial aggregates were cached.
+    pub cached: u64,
+    /// The rows that were left to the Parquet reader, which may skip more of them.
+    pub scanned: u64,
 }
 
 /// A client's SQL query.
@@ -132,8 +177,10 @@ pub enum EngineRequest {
     /// Requests the [`DataFile`]s of a table, oldest first. Holds the table's handle from its `TableSnapshot`, and the
     /// field ids of the columns whose min/max bounds are wanted.
     Files(usize, Vec<u32>),
-    /// A byte range of a file that [`EngineRequest::Files`] has listed.
-    Read(String, Range<u64>),
+    /// Byte ranges of a file that [`EngineRequest::Files`] has listed. The response has one after the other.
+    Read(String, Vec<Range<u64>>),
+    /// The payload of an earlier [`FromEngine::Aggregates`]. The response is empty if it is not cached.
+    Aggregates(AggregatesKey),
     /// Disk space for spill files. Holds the size of those that the query has now.
     SpillSpace(u64),
 }
@@ -156,6 +203,8 @@ pub struct TableSnapshot {
     pub number: usize,
     /// The table's Iceberg schema.
     pub schema: Value,
+    /// Whether the query may use the cache of partial aggregates.
+    pub uses_cache: bool,
 }
 
 /// A Parquet file of a table.

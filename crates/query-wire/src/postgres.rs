@@ -14,6 +14,9 @@ use serde::{Deserialize, Serialize};
 /// The message of the error after which drivers prepare a statement again.
 pub const STALE_STATEMENT: &str = "cached plan must not change result type";
 
+/// The setting that is `off` if a connection's queries bypass the cache of partial aggregates.
+pub const CACHE_SETTING: &str = "loghold.cache";
+
 /// A statement's context on the `PostgreSQL` port, and what to do with the statement.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct PostgresRequest {

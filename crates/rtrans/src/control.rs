@@ -18,6 +18,9 @@ const TRAILER_BYTES: usize = 8;
 /// The name in the control of a timeline that began because a writer opened the log.
 const OPENED: &[u8] = b"open";
 
+/// The bytes of a label in one control, whose name has at most 255 bytes and begins with the source's key.
+const LABEL_PIECE_BYTES: usize = 215;
+
 /// One thing to remember. It replaces an earlier control of the same kind and name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Control {
@@ -45,6 +48,21 @@ pub(crate) enum Control {
     SourcesIncomplete,
     /// The trimmed records from the first to the last may be lost.
     SourcesInDoubt { first: u64, last: u64 },
+    /// The bytes of a source's label from `offset` on. All pieces of a label are in one batch.
+    SourceLabel { key: SourceKey, offset: u64, piece: Vec<u8>, stored_at: u64 },
+}
+
+impl Control {
+    /// Returns the controls that store a label.
+    pub(crate) fn of_label(key: SourceKey, bytes: &[u8], stored_at: u64) -> impl Iterator<Item = Control> {
+        let pieces = (0..).step_by(LABEL_PIECE_BYTES).zip(bytes.chunks(LABEL_PIECE_BYTES));
+        pieces.map(move |(offset, piece)| Control::SourceLabel {
+            key,
+            offset,
+            piece: piece.to_vec(),
+            stored_at,
+        })
+    }
 }
 
 on_disk! {
@@ -110,6 +128,9 @@ impl LogState {
             Control::Source(span) => self.sources.add(*span),
             Control::SourcesIncomplete => self.sources.mark_incomplete(),
             Control::SourcesInDoubt { first, last } => self.sources.doubt(*first, *last),
+            Control::SourceLabel { key, offset, piece, stored_at } => {
+                self.sources.add_to_label(*key, *offset, piece, *stored_at);
+            }
             Control::Fork(fork) => {
                 if fork.is_rollback && !self.timelines.has(fork.timeline) {
                     self.roll_back(fork.after);
@@ -172,7 +193,9 @@ impl LogState {
         let forks = self.timelines.forks.iter().map(|fork| Control::Fork(*fork));
         let keys = self.keys.all().into_iter().map(Control::Keyed);
         // Sources come last, so that no rollback or loss is applied to them a second time.
-        let sources = self.sources.spans().map(Control::Source);
+        let labels = self.sources.labels();
+        let labels = labels.flat_map(|(key, label)| Control::of_label(key, &label.bytes, label.stored_at));
+        let sources = self.sources.spans().map(Control::Source).chain(labels);
         let sources = sources.chain(self.sources.is_incomplete().then_some(Control::SourcesIncomplete));
         forks.chain(positions).chain(elsewhere).chain(marks).chain(lost).chain(keys).chain(sources).collect()
     }
@@ -236,6 +259,9 @@ fn parts_of(control: &Control) -> (u8, Cow<'_, [u8]>, [u64; 2]) {
         }
         Control::SourcesIncomplete => (10, &[], [0, 0]),
         Control::SourcesInDoubt { first, last } => (11, &[], [*first, *last]),
+        Control::SourceLabel { key, offset, piece, stored_at } => {
+            return (12, [key.0.as_slice(), piece].concat().into(), [*offset, *stored_at]);
+        }
     };
     (kind, name.into(), numbers)
 }
@@ -295,6 +321,15 @@ fn decode_one(kind: u8, name: &[u8], one: u64, two: u64) -> Option<Control> {
         }
         10 => Some(Control::SourcesIncomplete),
         11 => Some(Control::SourcesInDoubt { first: one, last: two }),
+        12 => {
+            let (key, piece) = name.split_first_chunk()?;
+            Some(Control::SourceLabel {
+                key: SourceKey(*key),
+                offset: one,
+                piece: piece.to_vec(),
+                stored_at: two,
+            })
+        }
         _ => None,
     }
 }
@@ -327,6 +362,7 @@ mod tests {
             Control::Source(a_span()),
             Control::SourcesIncomplete,
             Control::SourcesInDoubt { first: 1, last: 1 },
+            Control::SourceLabel { key: SourceKey([7; 40]), offset: 0, piece: vec![1; 215], stored_at: 3 },
         ]
     }
 

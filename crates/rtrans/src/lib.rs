@@ -113,6 +113,6 @@ pub use read::reader::{Moment, Reader};
 pub use read::scan::{Batches, Scan, ScanRev};
 pub use record::{IntoRecords, Peeked, Record, RecordBatch, RecordRef, Records};
 pub use recovery::{Clamped, Recovery, Torn};
-pub use sources::{SourceKey, SourceProgress, SourceSpan, Sources};
+pub use sources::{SourceKey, SourceLabel, SourceProgress, SourceSpan, Sources};
 pub use ticket::Ticket;
 pub use timelines::Likeness;

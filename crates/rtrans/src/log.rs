@@ -270,8 +270,10 @@ impl Log {
     /// a new one.
     ///
     /// The log also stays locked, so a second writer is refused. One can get in only if the file `LOCK` is deleted
-    /// meanwhile, or if the file system cannot map it into memory. This writer then finds the other one's traces before
-    /// it writes anything, and fails for good with [`Error::Locked`] or [`Error::Replaced`].
+    /// meanwhile. This writer then finds the other one's traces before it writes anything, and fails for good with
+    /// [`Error::Locked`] or [`Error::Replaced`].
+    ///
+    /// On overlayfs, APFS and NFS, each lock keeps a handle. On FUSE and unknown file systems, the log keeps all handles.
     ///
     /// # Errors
     /// As of [`Log::append`].

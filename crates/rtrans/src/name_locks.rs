@@ -1,6 +1,7 @@
-//! The locks by which a consumer has its name for itself. They keep no file handle. The end of a log ends those of
+//! The locks by which a consumer has its name for itself. Most keep no file handle. The end of a log ends those of
 //! its consumers, even if they still exist, so that their names can be used again at once.
 
+use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::{Arc, Condvar, Mutex, Weak};
 
@@ -8,7 +9,7 @@ use host::{DirLock, Disk, LockError, locked};
 
 use crate::consumer_name::ConsumerName;
 use crate::error::Error;
-use crate::positions::TRANSID;
+use crate::positions;
 
 /// The directory with the locks.
 const LOCKS: &str = "transid.lock";
@@ -38,11 +39,17 @@ pub(crate) struct NameLock {
 }
 
 impl NameLocks {
-    /// Locks a name. If its last consumer is still leaving, this waits for it.
+    /// Locks a name. If its last consumer is still leaving, this waits for it. `similar` has the existing consumers
+    /// whose names a file system may take for this one.
     ///
     /// # Errors
     /// [`Error::Locked`] while a consumer has the name; [`Error::Closed`].
-    pub(crate) fn take(&self, disk: &Disk, name: &ConsumerName) -> Result<Arc<NameLock>, Error> {
+    pub(crate) fn take(
+        &self,
+        disk: &Disk,
+        name: &ConsumerName,
+        similar: &[ConsumerName],
+    ) -> Result<Arc<NameLock>, Error> {
         for earlier in self.all().iter().filter(|earlier| earlier.name == *name) {
             drop(earlier.released.wait_while(locked(&earlier.is_leaving), |is_leaving| *is_leaving));
         }
@@ -52,12 +59,22 @@ impl NameLocks {
             return Err(Error::Closed);
         }
         disk.ensure_dir(Path::new(LOCKS))?;
-        let mut lock = disk.lock(&Path::new(LOCKS).join(name.as_str())).map_err(|error| match error {
-            LockError::Held { pid } => {
-                Error::busy_consumer(pid, &disk.root().join(TRANSID).join(name.as_str()))
+        let path = Path::new(LOCKS).join(name.as_str());
+        // The first lock file decides which spelling is accepted. A backup has none, so existing consumers get theirs first.
+        disk.ensure_exact_name(&positions::path_of(name))?;
+        for other in similar {
+            match disk.create_file(&Path::new(LOCKS).join(other.as_str())) {
+                Err(error) if error.kind() != ErrorKind::AlreadyExists => return Err(error.into()),
+                _ => {}
             }
+        }
+        disk.ensure_exact_name(&path)?;
+        let mut lock = disk.lock(&path).map_err(|error| match error {
+            LockError::Held { pid } => Error::busy_consumer(pid, &disk.root().join(positions::path_of(name))),
             LockError::Io(error) => error.into(),
         })?;
+        // The file system may have created the file under another spelling.
+        disk.ensure_exact_name(&path)?;
         lock.rest();
         let lock = Arc::new(NameLock {
             name: name.clone(),

@@ -22,6 +22,11 @@ impl Ownership {
         Ownership { lock: Some(lock), is_resting: false, disk: disk.clone() }
     }
 
+    /// Returns whether the log's files can be recognized again after they were closed.
+    pub(crate) fn can_rest(&self) -> bool {
+        self.is_resting || self.disk.has_stable_inodes()
+    }
+
     /// Gives up the handles of the lock and of the directory. The directory stays locked.
     pub(crate) fn rest(&mut self) {
         self.is_resting = true;

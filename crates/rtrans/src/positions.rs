@@ -52,7 +52,7 @@ const FILE_BYTES: usize = 2 * SLOT_BYTES;
 /// # Errors
 /// A harmless error leaves no file. A failed sync is not harmless.
 pub(crate) fn open(disk: &Disk, name: &ConsumerName) -> Result<File, Error> {
-    let path = path_of(name);
+    let path = own_path(disk, name)?;
     let file = if let Some(file) = if_there(disk.edit_file(&path))? {
         file
     } else {
@@ -81,7 +81,7 @@ pub(crate) fn write_to(file: &File, position: Position) -> Result<(), Error> {
 /// That of a failed sync is not harmless. A second sync would have nothing to write, and only the process that
 /// created the file syncs its name.
 pub(crate) fn write(disk: &Disk, name: &ConsumerName, position: Position) -> Result<(), Error> {
-    let path = path_of(name);
+    let path = own_path(disk, name)?;
     let (file, is_new) = if let Some(file) = if_there(disk.edit_file(&path))? {
         (file, false)
     } else {
@@ -103,14 +103,14 @@ pub(crate) fn write(disk: &Disk, name: &ConsumerName, position: Position) -> Res
 
 /// Reads a position. Returns `None` if there is no file, or nothing valid in it.
 pub(crate) fn read(disk: &Disk, name: &ConsumerName) -> Result<Option<Position>, Error> {
-    if_there(disk.open_file(&path_of(name)))?.map_or(Ok(None), |file| read_from(&file))
+    if_there(disk.open_file(&own_path(disk, name)?))?.map_or(Ok(None), |file| read_from(&file))
 }
 
 /// Reads the position from which a consumer is to continue, and makes it durable, because it must not go back
 /// after it was seen. The process that wrote it may have been killed before the sync, or the sync may have
 /// failed. No other process may write the file during this call.
 pub(crate) fn read_durably(disk: &Disk, name: &ConsumerName) -> Result<Option<Position>, Error> {
-    let Some(file) = if_there(disk.edit_file(&path_of(name)))? else { return Ok(None) };
+    let Some(file) = if_there(disk.edit_file(&own_path(disk, name)?))? else { return Ok(None) };
     rewrite::rewrite(&file, 0)?;
     read_from(&file)
 }
@@ -123,7 +123,7 @@ fn read_from(file: &File) -> Result<Option<Position>, Error> {
 
 /// Returns true if one of the two slots was written and is no longer valid.
 pub(crate) fn is_half_damaged(disk: &Disk, name: &ConsumerName) -> Result<bool, Error> {
-    let file = disk.open_file(&path_of(name))?;
+    let file = disk.open_file(&own_path(disk, name)?)?;
     let bytes = file.read_all(FILE_BYTES as u64)?;
     let is_damaged = |slot: &[u8]| slot.iter().any(|byte| *byte != 0) && decode_slot(slot).is_none();
     let (first, second) = bytes.split_at_checked(SLOT_BYTES).unwrap_or((&bytes, &[]));
@@ -139,7 +139,7 @@ pub(crate) fn sync_all(disk: &Disk) -> Result<(), Error> {
 
 /// Removes a consumer's file durably. After that, the position in the log counts.
 pub(crate) fn forget(disk: &Disk, name: &ConsumerName) -> Result<(), Error> {
-    disk.remove_file(&path_of(name))?;
+    disk.remove_file(&own_path(disk, name)?)?;
     Ok(disk.sync_dir(Path::new(TRANSID))?)
 }
 
@@ -160,6 +160,13 @@ pub(crate) fn make_dir(disk: &Disk) -> Result<(), Error> {
 
 pub(crate) fn path_of(name: &ConsumerName) -> PathBuf {
     Path::new(TRANSID).join(name.as_str())
+}
+
+/// Returns the path of a consumer's file, unless the file system takes it for that of another consumer.
+fn own_path(disk: &Disk, name: &ConsumerName) -> Result<PathBuf, Error> {
+    let path = path_of(name);
+    disk.ensure_exact_name(&path)?;
+    Ok(path)
 }
 
 fn slot_of(position: Position) -> u64 {

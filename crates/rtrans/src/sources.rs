@@ -44,13 +44,30 @@ pub struct SourceProgress {
     pub is_doubtful: bool,
 }
 
+/// What a program has stored about a source, such as the path and the hash of a file. The log gives it no meaning.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct SourceLabel {
+    /// At most [`SourceLabel::BYTES_MAX`].
+    pub bytes: Vec<u8>,
+    /// The id of the log's next record when the label was stored.
+    pub stored_at: u64,
+}
+
 /// The sources that a log remembers, at one moment. Cloning is cheap.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Sources {
     /// The spans of each source, in order. No list is empty, and the spans of one list agree in `is_doubtful`.
     spans: Arc<BTreeMap<SourceKey, Vec<SourceSpan>>>,
     span_count: usize,
+    /// A source may have a label before its first span, and keeps it through a rollback.
+    labels: Arc<BTreeMap<SourceKey, SourceLabel>>,
     is_incomplete: bool,
+}
+
+impl SourceLabel {
+    /// The size limit of a label. Each data file repeats all labels.
+    pub const BYTES_MAX: usize = 640;
 }
 
 impl SourceSpan {
@@ -85,7 +102,7 @@ impl SourceSpan {
 }
 
 impl Sources {
-    /// How many sources a log remembers at least. Those whose last append is the oldest are evicted first.
+    /// How many sources a log remembers at least. Those whose last append or label is the oldest are evicted first.
     pub const REMEMBERED: usize = 20_000;
 
     /// Returns the progress of a source. An unknown one has no records.
@@ -101,6 +118,29 @@ impl Sources {
     /// Returns the spans of all sources. Those of one source are in order.
     pub fn spans(&self) -> impl Iterator<Item = SourceSpan> {
         self.spans.values().flatten().copied()
+    }
+
+    /// Returns the label of a source.
+    pub fn label(&self, key: &SourceKey) -> Option<&SourceLabel> {
+        self.labels.get(key)
+    }
+
+    /// Returns all labels, in the order of their keys.
+    pub fn labels(&self) -> impl Iterator<Item = (SourceKey, &SourceLabel)> {
+        self.labels.iter().map(|(key, label)| (*key, label))
+    }
+
+    /// Returns each source that has records or a label, in the order in which they would be evicted.
+    pub fn oldest_first(&self) -> Vec<SourceKey> {
+        let mut ages: BTreeMap<SourceKey, u64> =
+            self.labels().map(|(key, label)| (key, label.stored_at)).collect();
+        for span in self.spans() {
+            let age = ages.entry(span.key).or_default();
+            *age = span.last.get().max(*age);
+        }
+        let mut by_age: Vec<_> = ages.into_iter().collect();
+        by_age.sort_by_key(|(_, age)| *age);
+        by_age.into_iter().map(|(key, _)| key).collect()
     }
 
     /// Returns whether more may have been appended than is remembered, as after an eviction.
@@ -143,6 +183,19 @@ impl Sources {
         }
     }
 
+    /// Adds the bytes of a label from `offset` on. The first ones replace the source's earlier label.
+    pub(crate) fn add_to_label(&mut self, key: SourceKey, offset: u64, bytes: &[u8], stored_at: u64) {
+        let labels = Arc::make_mut(&mut self.labels);
+        if offset == 0 {
+            labels.insert(key, SourceLabel { bytes: bytes.to_vec(), stored_at });
+        } else if let Some(label) = labels.get_mut(&key).filter(|label| label.bytes.len() as u64 == offset) {
+            label.bytes.extend_from_slice(bytes);
+        }
+        if self.labels.len() > Sources::REMEMBERED.saturating_add(EVICTION_SLACK) {
+            self.evict_oldest();
+        }
+    }
+
     /// Marks the sources as doubtful that may have a record with an id from `first` to `last`.
     pub(crate) fn doubt(&mut self, first: u64, last: u64) {
         if first > last {
@@ -160,6 +213,9 @@ impl Sources {
 
     /// Takes back the records after the id `after`.
     pub(crate) fn roll_back(&mut self, after: u64) {
+        for label in Arc::make_mut(&mut self.labels).values_mut() {
+            label.stored_at = label.stored_at.min(after.saturating_add(1));
+        }
         self.edit(|spans| {
             spans.retain(|span| span.first.get() <= after);
             let Some(last_kept) = TransId::new(after) else { return };
@@ -179,13 +235,11 @@ impl Sources {
     }
 
     fn evict_oldest(&mut self) {
-        let last_id = |spans: &[SourceSpan]| spans.last().map(|span| span.last);
-        let mut by_age: Vec<_> = self.spans.iter().map(|(key, spans)| (last_id(spans), *key)).collect();
-        by_age.sort_unstable();
+        let mut by_age = self.oldest_first();
         by_age.truncate(by_age.len().saturating_sub(Sources::REMEMBERED));
-        let all = Arc::make_mut(&mut self.spans);
-        for (_, key) in by_age {
-            let evicted = all.remove(&key).map_or(0, |spans| spans.len());
+        for key in by_age {
+            Arc::make_mut(&mut self.labels).remove(&key);
+            let evicted = Arc::make_mut(&mut self.spans).remove(&key).map_or(0, |spans| spans.len());
             self.span_count = self.span_count.saturating_sub(evicted);
         }
         self.is_incomplete = true;
@@ -290,6 +344,20 @@ mod tests {
         assert_eq!(progress(&sources, 1), (18_000, false));
         sources.roll_back(100);
         assert!(progress(&sources, 1).1);
+    }
+
+    #[test]
+    fn a_new_label_keeps_an_old_source_and_leaves_with_an_evicted_one() {
+        let mut sources = Sources::default();
+        let most = (Sources::REMEMBERED + EVICTION_SLACK) as u64;
+        sources.add_to_label(key(2), 0, b"two", 1);
+        (1..=most).for_each(|id| sources.add(span(id, 0, 1, id)));
+        sources.add_to_label(key(1), 0, b"o", most + 1);
+        sources.add_to_label(key(1), 1, b"ne", most + 1);
+        sources.add(span(0, 0, 1, most + 1));
+        assert_eq!([1, 2].map(|source| progress(&sources, source).0), [1, 0]);
+        let labels: Vec<_> = sources.labels().map(|(_, label)| &label.bytes).collect();
+        assert_eq!(labels, [b"one"]);
     }
 
     #[test]

@@ -122,7 +122,7 @@ pub use seal::pinning::{PinGuard, abandon_pin};
 pub use seal::sealer::{Sealer, Source, Step};
 pub use seal::why::{SealState, Why, trial, trial_with_untaken, unplaced, why};
 pub use shape::{
-    Declared, DropEffect, Drops, Kind, PastDrop, Pin, RecordCells, Shape, ShapedColumn, WholeRecord,
+    Declared, DropEffect, Drops, DryRun, Kind, PastDrop, Pin, RecordCells, Shape, ShapedColumn, WholeRecord,
 };
 pub use sharing::SharedChain;
 pub use values::column::{Column, ColumnKind, Decimal};

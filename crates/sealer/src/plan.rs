@@ -166,7 +166,7 @@ impl Columns {
     pub fn auto_after(pins: &[Pin], past_drops: &[PastDrop]) -> Columns {
         let past_drops = past_drops.iter().map(PastDrop::to_json).collect();
         let all = Column::new("*", ColumnKind::Json, JsonPath::new("*").expect("the path is not empty"));
-        let pins = Some(pins.iter().map(|pin| (pin.path(), pin.type_text())).collect());
+        let pins = Some(pins.iter().map(|pin| (pin.path(), pin.whole_type_text())).collect());
         Columns::Typed(vec![Column { pins, past_drops, ..all }])
     }
 
@@ -229,7 +229,7 @@ impl Plan {
     /// Returns the types that the plan chooses for columns of the table that shapes itself.
     pub fn pins(&self) -> Vec<Pin> {
         let written = self.tables.iter().filter_map(|table| table.columns.written_pins()).flatten();
-        written.filter_map(|(path, kind)| Pin::parse(path, kind).ok()).collect()
+        written.filter_map(|(path, kind)| Pin::parse_whole(path, kind).ok()).collect()
     }
 
     pub(crate) fn past_drops(&self) -> Vec<PastDrop> {

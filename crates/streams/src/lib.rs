@@ -29,6 +29,7 @@ mod stall_tracker;
 mod stream;
 mod task;
 mod threads;
+mod workers;
 mod write;
 
 pub use crate::journal::JournalSettings;
@@ -72,6 +73,7 @@ pub use node::table_cache::TableCache;
 pub use output::{Backlog, Output, OutputEvent, OutputSettings, PlanSource, SealingMode, StoreSpace};
 pub use panic_guard::catch_panic;
 pub use registry::Streams;
+pub use stream::declaring::{DeclaredColumn, LookUpColumns};
 pub use stream::deletion::erasure::{ERASED_MAX, ErasureProgress};
 pub use stream::recovery::loss::Losses;
 pub use stream::settings::Confirmation;
@@ -85,11 +87,11 @@ pub use task::{Task, blocking};
 pub use write::consumers::{
     Commit, CommitGroup, Committed, CreateConsumer, RemoveConsumer, RemoveGroup, StoreMembers,
 };
-pub use write::declare::DeclareColumns;
+pub use write::declare::{DeclareColumns, WidenColumn};
 pub use write::log::OverrideLogRetention;
-pub use write::sources::{ListSources, SourceList};
+pub use write::sources::{FileLabel, LabelSources, LabelUpdate, ListSources, SourceList};
 pub use write::streams::{Create, Remove, RemoveById, UpdateSettings};
-pub use write::tables::{AcceptLoss, CancelPins, EnsureSchema, Erase, PurgeLog, Resume};
+pub use write::tables::{AcceptLoss, CancelPins, EnsureSchema, Erase, IndexChunk, PurgeLog, Resume};
 pub use write::{Backoff, Change, Preconditions, Target, WritePermit};
 
 #[cfg(test)]

@@ -35,6 +35,10 @@ pub enum Hint {
     Integer,
     /// Always a timestamp, with its microseconds since 1970 if they are known.
     Time(Option<i64>),
+    /// The same for a timestamp without a zone, whose microseconds take it as UTC.
+    LocalTime(Option<i64>),
+    /// A date with a time of day, in a layout that the caller has to read.
+    Timestamp,
     /// A quoted value, which is never a number.
     Quoted,
     /// A value whose type follows from its spelling.
@@ -51,8 +55,8 @@ impl<'a> Field<'a> {
     /// Returns the microseconds since 1970, if the value is a timestamp of its format or of an access log.
     pub fn micros(&self) -> Option<i64> {
         match self.hint {
-            Hint::Time(micros) => micros,
-            Hint::Quoted | Hint::Bare => access_log_time(&self.text),
+            Hint::Time(micros) | Hint::LocalTime(micros) => micros,
+            Hint::Timestamp | Hint::Quoted | Hint::Bare => access_log_time(&self.text),
             Hint::Text | Hint::Integer => None,
         }
     }

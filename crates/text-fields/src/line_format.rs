@@ -7,7 +7,7 @@ use std::str::FromStr;
 use crate::field::Field;
 use crate::pattern::Pattern;
 use crate::splice::{Splice, offset_in};
-use crate::{access_log, logfmt, syslog};
+use crate::{access_log, cri, logfmt, syslog};
 
 /// Most lines have fewer fields, so that parsing one allocates once.
 const USUAL_FIELDS: usize = 12;
@@ -23,6 +23,12 @@ pub enum LineFormat {
     Syslog,
     /// Literal text with placeholders.
     Pattern(Pattern),
+    /// The log files of containers.
+    Cri,
+    /// Syslog that also reads the tags of macOS.
+    SyslogV2,
+    /// A pattern that ignores padding, and takes whole timestamps.
+    PatternV2(Pattern),
 }
 
 /// What [`LineFormat::edit`] does with the value of a field.
@@ -37,6 +43,29 @@ pub enum Edit {
 }
 
 impl LineFormat {
+    /// Returns version 2 of this format, if it has one. Its text is the same, and is parsed as version 1.
+    #[must_use]
+    pub fn into_v2(self) -> LineFormat {
+        match self {
+            LineFormat::Syslog => LineFormat::SyslogV2,
+            LineFormat::Pattern(pattern) => LineFormat::PatternV2(pattern),
+            other => other,
+        }
+    }
+
+    /// Returns whether it is version 2 of its format.
+    pub fn is_v2(&self) -> bool {
+        matches!(self, LineFormat::SyslogV2 | LineFormat::PatternV2(_))
+    }
+
+    /// Returns the pattern of either version.
+    pub fn pattern(&self) -> Option<&Pattern> {
+        match self {
+            LineFormat::Pattern(pattern) | LineFormat::PatternV2(pattern) => Some(pattern),
+            _ => None,
+        }
+    }
+
     /// Returns the fields of a line in their order, or `None` if it does not match. A line break at its end is ignored. Only
     /// logfmt can have a key twice.
     ///
@@ -49,6 +78,9 @@ impl LineFormat {
             LineFormat::AccessLog => access_log::parse(line, &mut fields),
             LineFormat::Syslog => syslog::parse(line, received_micros, &mut fields),
             LineFormat::Pattern(pattern) => pattern.parse(line, &mut fields),
+            LineFormat::Cri => cri::parse(line, &mut fields),
+            LineFormat::SyslogV2 => syslog::parse_v2(line, received_micros, &mut fields),
+            LineFormat::PatternV2(pattern) => pattern.parse_v2(line, received_micros, &mut fields),
         }?;
         Some(fields)
     }
@@ -82,28 +114,34 @@ impl LineFormat {
             LineFormat::Logfmt => true,
             LineFormat::AccessLog => access_log::KEYS.contains(&key),
             LineFormat::Syslog => syslog::KEYS.contains(&key),
-            LineFormat::Pattern(pattern) => pattern.keys().any(|own| own == key),
+            LineFormat::SyslogV2 => syslog::KEYS.contains(&key) || key == syslog::DETAIL,
+            LineFormat::Cri => cri::KEYS.contains(&key),
+            LineFormat::Pattern(pattern) | LineFormat::PatternV2(pattern) => {
+                pattern.keys().any(|own| own == key)
+            }
         }
     }
 
     /// Returns the named format that a line appears to have. This is stricter than [`LineFormat::parse`], because much
     /// other text happens to match.
     pub fn recognize(line: &str) -> Option<LineFormat> {
-        [LineFormat::AccessLog, LineFormat::Syslog, LineFormat::Logfmt].into_iter().find(|format| {
-            let Some(fields) = format.parse(line, None) else { return false };
-            let has = |key: &str| fields.iter().any(|field| field.key == key && !field.text.is_empty());
-            // In `2026-03-01T09:30:00Z INFO main: started`, the level is no host.
-            let is_host = |field: &Field<'_>| {
-                field.key == "host" && !field.text.bytes().all(|byte| byte.is_ascii_uppercase())
-            };
-            match format {
-                LineFormat::Logfmt => fields.iter().filter(|field| !field.text.is_empty()).count() > 1,
-                LineFormat::Syslog => {
-                    has("facility") || (has("time") && has("app") && fields.iter().any(is_host))
+        [LineFormat::AccessLog, LineFormat::Cri, LineFormat::Syslog, LineFormat::Logfmt].into_iter().find(
+            |format| {
+                let Some(fields) = format.parse(line, None) else { return false };
+                let has = |key: &str| fields.iter().any(|field| field.key == key && !field.text.is_empty());
+                // In `2026-03-01T09:30:00Z INFO main: started`, the level is no host.
+                let is_host = |field: &Field<'_>| {
+                    field.key == "host" && !field.text.bytes().all(|byte| byte.is_ascii_uppercase())
+                };
+                match format {
+                    LineFormat::Logfmt => fields.iter().filter(|field| !field.text.is_empty()).count() > 1,
+                    LineFormat::Syslog => {
+                        has("facility") || (has("time") && has("app") && fields.iter().any(is_host))
+                    }
+                    _ => has("time"),
                 }
-                LineFormat::AccessLog | LineFormat::Pattern(_) => has("time"),
-            }
-        })
+            },
+        )
     }
 }
 
@@ -115,6 +153,7 @@ impl FromStr for LineFormat {
             "logfmt" => LineFormat::Logfmt,
             "access_log" | "nginx" | "apache" | "common" | "combined" => LineFormat::AccessLog,
             "syslog" | "rfc3164" | "rfc5424" => LineFormat::Syslog,
+            "cri" => LineFormat::Cri,
             _ => LineFormat::Pattern(text.parse()?),
         })
     }
@@ -125,8 +164,9 @@ impl fmt::Display for LineFormat {
         match self {
             LineFormat::Logfmt => f.write_str("logfmt"),
             LineFormat::AccessLog => f.write_str("access_log"),
-            LineFormat::Syslog => f.write_str("syslog"),
-            LineFormat::Pattern(pattern) => pattern.fmt(f),
+            LineFormat::Syslog | LineFormat::SyslogV2 => f.write_str("syslog"),
+            LineFormat::Cri => f.write_str("cri"),
+            LineFormat::Pattern(pattern) | LineFormat::PatternV2(pattern) => pattern.fmt(f),
         }
     }
 }

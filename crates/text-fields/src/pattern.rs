@@ -4,11 +4,16 @@ use std::fmt;
 use std::str::FromStr;
 
 use crate::field::{Field, Hint, NIL, split_at_literal};
+use crate::timestamps::BsdTime;
+use crate::{padded, time_extent};
 
 const BYTES_MAX: usize = 1024;
 
 /// The name of a placeholder whose text gets no field.
 const IGNORED: &str = "_";
+
+/// The names of the placeholders that take a whole timestamp in version 2.
+const TIME_NAMES: [&str; 6] = ["time", "timestamp", "ts", "datetime", "asctime", "event_time"];
 
 /// Parts of regular expressions that hardly any line has literally. `\d` alone may be in a Windows path.
 const REGEX_MARKS: [&str; 17] = [
@@ -61,9 +66,71 @@ impl Pattern {
         fields.extend(last.field(rest));
         Some(())
     }
+
+    /// Version 2 ignores padding, and does not split a timestamp at its spaces.
+    pub(crate) fn parse_v2<'a>(
+        &'a self,
+        line: &'a str,
+        received: Option<i64>,
+        fields: &mut Vec<Field<'a>>,
+    ) -> Option<()> {
+        let (last, others) = self.placeholders.split_last()?;
+        let mut rest = padded::strip_suffix(padded::strip_prefix(line, &self.prefix)?, &last.literal)?;
+        for placeholder in others {
+            rest = rest.trim_start_matches(' ');
+            let (value, after) = placeholder
+                .split_timestamp(rest)
+                .or_else(|| padded::split_once(rest, &placeholder.literal))?;
+            placeholder.add_trimmed(value, received, fields)?;
+            rest = after;
+        }
+        last.add_trimmed(rest, received, fields)
+    }
 }
 
 impl Placeholder {
+    fn is_time(&self) -> bool {
+        TIME_NAMES.iter().any(|name| name.eq_ignore_ascii_case(&self.name))
+    }
+
+    /// Splits off a whole timestamp and the literal after it.
+    fn split_timestamp<'a>(&self, text: &'a str) -> Option<(&'a str, &'a str)> {
+        if !self.is_time() {
+            return None;
+        }
+        time_extent::lengths(text)?.into_iter().find_map(|len| {
+            let (value, after) = text.split_at(len);
+            Some((value, padded::strip_prefix(after, &self.literal)?))
+        })
+    }
+
+    /// Returns `None` for a time that is a word or has no digit, which keeps the lines of a stack trace from matching by chance.
+    fn add_trimmed<'a>(
+        &'a self,
+        value: &'a str,
+        received: Option<i64>,
+        fields: &mut Vec<Field<'a>>,
+    ) -> Option<()> {
+        let Some(mut field) = self.field(value.trim_matches(' ')) else { return Some(()) };
+        if field.nil.is_empty() {
+            // Without this padding, `-1234` after a timestamp would become its offset.
+            field.nil = " ";
+        }
+        if self.is_time() && !field.text.is_empty() {
+            let first_digit = field.text.find(|character: char| character.is_ascii_digit())?;
+            if first_digit > 0 && !field.text.contains(' ') {
+                return None;
+            }
+            if let Some(time) = BsdTime::parse(&field.text) {
+                field.hint = Hint::LocalTime(received.and_then(|received| time.micros(received)));
+            } else if field.text.contains([':', ' ', 'T']) {
+                field.hint = Hint::Timestamp;
+            }
+        }
+        fields.push(field);
+        Some(())
+    }
+
     fn field<'a>(&'a self, value: &'a str) -> Option<Field<'a>> {
         // A dash could be taken for the beginning of such a literal.
         let nil = if self.literal.starts_with(NIL) { "" } else { NIL };
@@ -109,7 +176,7 @@ impl FromStr for Pattern {
         }
         if pattern.keys().next().is_none() {
             return Err(format!(
-                "{text:?} is neither a known format (json, logfmt, access_log, syslog) nor a pattern such as \
+                "{text:?} is neither a known format (json, logfmt, access_log, syslog, cri) nor a pattern such as \
                  <level> [<thread>] <message>"
             ));
         }

@@ -9,6 +9,12 @@ use crate::timestamps::{BsdTime, rfc3339_time};
 pub(crate) const KEYS: [&str; 9] =
     ["facility", "severity", "time", "host", "app", "pid", "msgid", "structured_data", "message"];
 
+/// The key that only version 2 has.
+pub(crate) const DETAIL: &str = "detail";
+
+/// An application's name has at most so many words. More are the start of a message without a tag.
+const APP_WORDS_MAX: usize = 4;
+
 /// The keywords of `syslog.conf`, by their numbers in RFC 5424.
 const FACILITIES: [&str; 24] = [
     "kern", "user", "mail", "daemon", "auth", "syslog", "lpr", "news", "uucp", "cron", "authpriv", "ftp",
@@ -16,6 +22,36 @@ const FACILITIES: [&str; 24] = [
     "local7",
 ];
 const SEVERITIES: [&str; 8] = ["emerg", "alert", "crit", "err", "warning", "notice", "info", "debug"];
+
+/// Version 2 also splits the tags of macOS off a message.
+pub(crate) fn parse_v2<'a>(line: &'a str, received: Option<i64>, fields: &mut Vec<Field<'a>>) -> Option<()> {
+    parse(line, received, fields)?;
+    let has_tag = fields.iter().any(|field| field.key == "app");
+    if !has_tag && let Some(tagged) = split_long_tag(fields.last()?.source?) {
+        fields.pop();
+        fields.extend(tagged);
+    }
+    Some(())
+}
+
+/// Splits `APP NAME[PID]: MESSAGE` or `APP[PID] (DETAIL): MESSAGE`.
+fn split_long_tag(text: &str) -> Option<Vec<Field<'_>>> {
+    let is_name =
+        |app: &str| !app.is_empty() && !app.contains(':') && app.split(' ').count() <= APP_WORDS_MAX;
+    let (app, rest) = text.split_once('[').filter(|(app, _)| is_name(app))?;
+    let (pid, rest) = rest.split_once(']').filter(|(pid, _)| *pid == NIL || is_digits(pid))?;
+    let mut fields = vec![Field::new("app", app, Hint::Text), Field::new("pid", pid, Hint::Bare)];
+    let message = match rest.strip_prefix(" (") {
+        Some(rest) => {
+            let (detail, message) = rest.split_once("): ")?;
+            fields.push(Field::new(DETAIL, detail, Hint::Text));
+            message
+        }
+        None => rest.strip_prefix(": ")?,
+    };
+    fields.push(Field::new("message", message, Hint::Text));
+    Some(fields)
+}
 
 pub(crate) fn parse<'a>(line: &'a str, received: Option<i64>, fields: &mut Vec<Field<'a>>) -> Option<()> {
     let Some(rest) = line.strip_prefix('<') else { return parse_bsd(line, received, fields) };
@@ -99,10 +135,10 @@ fn bsd_field(text: &str, received: Option<i64>) -> Option<(Field<'_>, &str)> {
     let (source, rest) = text.split_at_checked(BsdTime::BYTES)?;
     let time = BsdTime::parse(source)?;
     let micros = received.and_then(|received| time.micros(received));
-    Some((Field::new("time", source, Hint::Time(micros)), rest.strip_prefix(' ')?))
+    Some((Field::new("time", source, Hint::LocalTime(micros)), rest.strip_prefix(' ')?))
 }
 
-fn rfc3339_field(text: &str) -> Option<(Field<'_>, &str)> {
+pub(crate) fn rfc3339_field(text: &str) -> Option<(Field<'_>, &str)> {
     let (source, rest) = word(text)?;
     let micros = if source == NIL { None } else { Some(rfc3339_time(source)?) };
     Some((Field::new("time", source, Hint::Time(micros)), rest))

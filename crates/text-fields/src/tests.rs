@@ -3,9 +3,17 @@ use super::*;
 /// 2026-03-01T09:30:00Z
 const RECEIVED: i64 = 1_772_357_400_000_000;
 
+/// Version 2 of a format is written with `2:` before it.
+fn format_of(text: &str) -> LineFormat {
+    match text.strip_prefix("2:") {
+        Some(text) => text.parse::<LineFormat>().unwrap().into_v2(),
+        None => text.parse().unwrap(),
+    }
+}
+
 /// Returns the fields that have a value, with the seconds since 1970 for a timestamp.
 fn fields(format: &str, line: &str) -> Option<String> {
-    let format: LineFormat = format.parse().unwrap();
+    let format = format_of(format);
     let fields = format.parse(line, Some(RECEIVED))?;
     assert!(fields.iter().all(|field| format.may_have(field.key)), "{line}");
     let shown = fields.iter().filter(|field| !field.text.is_empty()).map(|field| match field.micros() {
@@ -16,7 +24,7 @@ fn fields(format: &str, line: &str) -> Option<String> {
 }
 
 /// Each has a format, a line, and its fields. The first lines of Apache and syslog are the examples of their specifications.
-const MATCHES: [(&str, &str, &str); 20] = [
+const MATCHES: [(&str, &str, &str); 34] = [
     (
         "apache",
         r#"127.0.0.1 - frank [10/Oct/2000:13:55:36 -0700] "GET /apache_pb.gif HTTP/1.0" 200 2326"#,
@@ -93,6 +101,48 @@ const MATCHES: [(&str, &str, &str); 20] = [
         r#"::1 - - [01/Mar/2026:09:30:00 +0000] "GET /a b" 400 2"#,
         "ip=::1|time=@1772357400|method=GET|path=/a b|status=400|bytes=2",
     ),
+    (
+        "cri",
+        "2026-03-01T10:30:00.123456789+01:00 stderr P  a: b",
+        "time=@1772357400|stream=stderr|tag=P|message= a: b",
+    ),
+    ("cri", "2026-03-01T09:30:00Z stdout F", "time=@1772357400|stream=stdout|tag=F"),
+    (
+        "syslog",
+        "Mar  1 09:30:00 mac Microsoft Word[14]: a",
+        "time=@1772357400|host=mac|message=Microsoft Word[14]: a",
+    ),
+    (
+        "2:syslog",
+        "Mar  1 09:30:00 mac Microsoft Word[14]: a",
+        "time=@1772357400|host=mac|app=Microsoft Word|pid=14|message=a",
+    ),
+    (
+        "2:syslog",
+        "Mar  1 09:30:00 mac launchd[1] (a.b[7]): c",
+        "time=@1772357400|host=mac|app=launchd|pid=1|detail=a.b[7]|message=c",
+    ),
+    (
+        "2:<time> <level> <m>",
+        "2026-03-01 09:30:00,123  INFO  a  b ",
+        "time=2026-03-01 09:30:00,123|level=INFO|m=a  b",
+    ),
+    (
+        "2:<time> - <level>  [<thread>] <m>",
+        "01.03.2026 9:30 +0100 - ERROR [  main] a\n b",
+        "time=01.03.2026 9:30 +0100|level=ERROR|thread=main|m=a\n b",
+    ),
+    ("2:<ts> UTC [<pid>] <m>", "2026-03-01 09:30:00.1 UTC [7] a", "ts=2026-03-01 09:30:00.1|pid=7|m=a"),
+    ("2:<time> <m>", "Sun Mar  1 09:30:00 2026 a", "time=Sun Mar  1 09:30:00 2026|m=a"),
+    ("2:<time> <host> <m>", "Mar  1 09:30:00 web a", "time=@1772357400|host=web|m=a"),
+    (
+        "2:<time> <host>-<pid> <m>",
+        "2026-03-01 09:30:00 web-1234 a b-c d",
+        "time=2026-03-01 09:30:00|host=web|pid=1234|m=a b-c d",
+    ),
+    ("2:<date> <time> <m>", "2026-03-01 09:30:00 a", "date=2026-03-01|time=09:30:00|m=a"),
+    ("2:<time>,<_> <m>", "2026-03-01 09:30:00,123 a", "time=2026-03-01 09:30:00|m=a"),
+    ("2:<time> <pid> (<m> )", "081109 203615 148 (a   )", "time=081109 203615|pid=148|m=a"),
 ];
 
 #[test]
@@ -118,6 +168,10 @@ fn a_line_of_another_form_does_not_match() {
         ("logfmt", " "),
         ("[<a>] <b>;", "[1] 2"),
         ("ab<x>ba", "aba"),
+        ("cri", "2026-03-01T09:30:00Z stdout started"),
+        ("2:<time> <level> <logger>: <m>", "org.h2.JdbcException: no such table: a"),
+        ("2:<time> <level> <logger>: <m>", "2026-03-01 09:30:00 ERROR failed\nKeyError: a"),
+        ("2:<a> x <b>", &format!("a{}y", " ".repeat(1 << 20))),
     ] {
         assert_eq!(fields(format, line), None, "{line}");
     }
@@ -132,7 +186,7 @@ fn spliced(line: &str, splices: &[Splice]) -> String {
 fn removing_a_value_changes_no_other_field_of_any_line() {
     let mut removed = 0;
     for (format, valid, _) in MATCHES {
-        let format: LineFormat = format.parse().unwrap();
+        let format = format_of(format);
         let variants = valid.char_indices().flat_map(|(at, old)| {
             let (before, after) = (&valid[..at], &valid[at + old.len_utf8()..]);
             ["", " ", "-", "\"", "\\", "[", "]", ":", "="].map(|new| format!("{before}{new}{after}"))

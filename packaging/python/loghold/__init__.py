@@ -207,6 +207,8 @@ class Client:
         """
         if not records:
             raise ValueError("at least one record is required")
+        if any(isinstance(record, (str, Mapping)) for record in records):
+            raise TypeError("a record of a single log is bytes; append to a stream with `client.stream(name).append(record)`")
         # A view counts bytes, also of an array of larger items, and cannot be made of a text or a number.
         views = [memoryview(record) for record in records]
         if len(views) == 1:
@@ -401,16 +403,16 @@ class Stream:
         from loghold._frames import batches
 
         count = 0
-        for body, records in batches(frame, library, self.name, strict, self._declare, BATCH_BYTES):
+        for body, records in batches(frame, library, self.name, strict, self._request_columns, BATCH_BYTES):
             self._send(body)
             count += records
         return count
 
-    def _declare(self, types: list[tuple[str, str | None]]) -> list[dict[str, typing.Any]]:
-        """Pins the columns that do not exist yet, and returns all with the types that they have now. None only looks a column up."""
+    def _request_columns(self, mode: str, wanted: list[dict[str, typing.Any]]) -> list[dict[str, typing.Any]]:
+        """Returns the columns with the types that they have after the request."""
         columns = []
-        for start in range(0, len(types), DECLARED_COLUMNS_MAX):
-            body = json.dumps({"columns": [{"path": path, "type": type} for path, type in types[start : start + DECLARED_COLUMNS_MAX]]})
+        for start in range(0, len(wanted), DECLARED_COLUMNS_MAX):
+            body = json.dumps({"mode": mode, "columns": wanted[start : start + DECLARED_COLUMNS_MAX]})
             try:
                 columns += self._post("columns", body.encode(), {"Content-Type": "application/json"})["columns"]
             except Problem as problem:

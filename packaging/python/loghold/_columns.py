@@ -11,6 +11,8 @@ from collections.abc import Iterable, Iterator
 import pyarrow as pa  # type: ignore[import-untyped, unused-ignore]
 import pyarrow.compute as pc  # type: ignore[import-untyped, unused-ignore]
 
+COLUMNS_MAX = 1000
+
 DECIMAL_DIGITS_MAX = 38
 
 # The most steps in the path of a column. Anything deeper is stored as JSON.
@@ -40,9 +42,16 @@ class Column:
     # Its type in a table, or None if it has none.
     kind: str | None
     children: list[Column]
+    # The unit of durations.
+    unit: str | None = None
     # The type that the stream already has for it, or else why the stream cannot get this column.
     existing: str | None = None
     obstacle: str | None = None
+    # Whether no person has pinned that type, and whether a fraction alone would turn it from a long to a double.
+    may_widen: bool = False
+    takes_fractions: bool = False
+    # Whether `existing` is wider than the stream's type, which has to be changed before the rows are sent.
+    needs_widening: bool = False
     # Whether a record has had a value here. Until then, a table shows an empty list or map as NULL.
     has_value: bool = False
 
@@ -60,12 +69,16 @@ def columns_of(fields: Iterable[pa.Field], parent: str = "", depth: int = 1) -> 
         while key in columns or (number > 1 and key in names):
             number += 1
             key = f"{field.name}_{number}"
-        step = json.dumps(key, ensure_ascii=False) if not key or re.search(r'[.\["]', key) else key
-        column = columns[key] = _column(key, f"{parent}.{step}" if parent else step, depth, field.type)
+        column = columns[key] = _column(key, path_of(parent, key), depth, field.type)
         # Only a pin gives such a key a column, and a struct or a list cannot be pinned.
-        if column.is_container and _looks_like_data(key):
+        if column.is_container and looks_like_data(key):
             column.kind = "json"
     return list(columns.values())
+
+
+def path_of(parent: str, key: str) -> str:
+    step = json.dumps(key, ensure_ascii=False) if not key or re.search(r'[.\["]', key) else key
+    return f"{parent}.{step}" if parent else step
 
 
 def walk(columns: Iterable[Column]) -> Iterator[Column]:
@@ -100,7 +113,7 @@ def _column(key: str, path: str, depth: int, type: pa.DataType) -> Column:
         fields = columns_of(type, path, depth + 1)
         can_be_pinned = depth < DEPTH_MAX and all(field.key != ITEMS for field in fields)
         return Column(key, path, depth, "struct" if can_be_pinned else "json", fields)
-    return Column(key, path, depth, _scalar_kind(path, type), [])
+    return Column(key, path, depth, _scalar_kind(path, type), [], type.unit if pa.types.is_duration(type) else None)
 
 
 def _scalar_kind(path: str, type: pa.DataType) -> str | None:
@@ -129,8 +142,16 @@ def _scalar_kind(path: str, type: pa.DataType) -> str | None:
     raise TypeError(f"the column {path} has the type {type}, which tables do not support: cast it to a string or a number")
 
 
-def _looks_like_data(key: str) -> bool:
+def looks_like_data(key: str) -> bool:
     return not 1 <= len(key.encode()) <= 64 or key[0] in "0123456789" or "/" in key or len(re.findall("[0-9]", key)) > 4
+
+
+def widen(column: Column, texts: pa.Array) -> None:
+    """Notes a wider type for the stream's column, if that holds these JSON values and all earlier ones."""
+    if column.takes_fractions and column.kind == "double" and fits(dataclasses.replace(column, existing="double"), texts):
+        column.existing, column.takes_fractions = "double", False
+    elif column.may_widen and (kind := common_kind(column, texts)) not in (None, "text"):
+        column.existing, column.takes_fractions, column.needs_widening = kind, False, True
 
 
 def common_kind(column: Column, texts: pa.Array) -> str | None:
@@ -172,7 +193,8 @@ def fits(column: Column, texts: pa.Array) -> bool:
     # Most values are short enough for a pattern to decide.
     whole = rf"\d{{1,{digits - scale}}}" if digits > scale else "0"
     fraction = rf"\d{{0,{scale}}}0*"
-    others = texts.filter(pc.invert(pc.match_substring_regex(texts, rf"^-?{whole}(\.{fraction})?$")))
+    # A string is NaN or an infinity, which no type shows.
+    others = texts.filter(pc.invert(pc.match_substring_regex(texts, rf'^"|^-?{whole}(\.{fraction})?$')))
     for text in pc.unique(others).to_pylist():
         number = fractions.Fraction(text)
         units = number * 10**scale

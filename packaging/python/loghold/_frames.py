@@ -6,18 +6,14 @@ import bisect
 import struct
 import tempfile
 import typing
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 
 import pyarrow as pa  # type: ignore[import-untyped, unused-ignore]
 import pyarrow.compute as pc  # type: ignore[import-untyped, unused-ignore]
 
-from loghold._columns import DECIMAL_DIGITS_MAX, DEPTH_MAX, ITEMS, Column, columns_of, walk
-from loghold._records import Encoder
-
-# Sends paths with their types to `POST /columns`, and returns the columns of the response. A type of None only looks its column up.
-Declare = Callable[[list[tuple[str, str | None]]], list[dict[str, typing.Any]]]
-
-COLUMNS_MAX = 1000
+from loghold._columns import COLUMNS_MAX, DECIMAL_DIGITS_MAX, columns_of
+from loghold._records import RECORD_BYTES_MAX, Encoder, TooLargeError
+from loghold._table import Request, declare, leaves, look_up
 
 # Rows are converted in slices of about this size.
 SLICE_BYTES, SLICE_ROWS = 4 << 20, 65_536
@@ -25,26 +21,58 @@ SLICE_BYTES, SLICE_ROWS = 4 << 20, 65_536
 # The converted records stay in memory up to this size, and go to a temporary file beyond it.
 MEMORY_BYTES = 64 << 20
 
-# A request has 16 MiB at most, including the length before each record.
-RECORD_BYTES_MAX = (16 << 20) - 4
+# The system columns of every table. Two of them mark the result of a `SELECT *`, as they do in a file.
+SYSTEM_NAMES = {"_record", "_appended_at", "_rest", "_exact", "_raw"}
 
 
-def batches(frame: object, library: str, stream: str, strict: bool, declare: Declare, batch_bytes: int) -> Iterator[tuple[bytes, int]]:
+def batches(frame: object, library: str, stream: str, strict: bool, request: Request, batch_bytes: int) -> Iterator[tuple[bytes, int]]:
     """Yields the bodies of the requests, each with its number of records. It raises before the first one, or not at all."""
-    reader = _reader(frame, library)
+    reader = _without_system_columns(_reader(frame, library))
     columns = columns_of(reader.schema)
-    _look_up(columns, declare)
-    if strict and len(_leaves(columns)) > COLUMNS_MAX:
-        raise ValueError(f"the frame has {len(_leaves(columns))} columns, including nested ones, and a table has at most {COLUMNS_MAX}")
+    look_up(columns, request, library == "pandas")
+    if strict and len(leaves(columns)) > COLUMNS_MAX:
+        raise ValueError(f"the frame has {len(leaves(columns))} columns, including nested ones, and a table has at most {COLUMNS_MAX}")
     encoder = Encoder(stream, columns, library, strict)
     with tempfile.SpooledTemporaryFile(MEMORY_BYTES) as file:
         spool = _Spool(file, batch_bytes)
         for batch in reader:
             rows = max(1, min(SLICE_ROWS, SLICE_BYTES * batch.num_rows // max(1, batch.nbytes)))
             for start in range(0, batch.num_rows, rows):
-                spool.write(encoder.records(batch.slice(start, rows)))
-        _declare_new(columns, declare, strict)
+                _convert(batch.slice(start, rows), encoder, spool)
+        declare(columns, request, strict)
         yield from spool.read()
+
+
+def _convert(rows: pa.RecordBatch, encoder: Encoder, spool: _Spool) -> None:
+    try:
+        spool.write(encoder.records(rows))
+    except TooLargeError:
+        if rows.num_rows == 1:
+            raise ValueError(f"row {spool.rows} has more than {RECORD_BYTES_MAX} bytes as JSON, which is the limit") from None
+        _convert(rows.slice(0, rows.num_rows // 2), encoder, spool)
+        _convert(rows.slice(rows.num_rows // 2), encoder, spool)
+
+
+def _without_system_columns(reader: pa.RecordBatchReader) -> pa.RecordBatchReader:
+    """As ordinary columns, the system columns of an export would keep values that a later drop cannot reach."""
+    names = reader.schema.names
+    system = SYSTEM_NAMES.intersection(names)
+    if len(system) < 2:
+        return reader
+    if "_partition" in names:
+        system |= {"_partition", "kafka$offset" if "kafka$offset" in names else "_offset"}
+    kept = [index for index, name in enumerate(names) if name not in system]
+
+    def cells(batch: pa.RecordBatch) -> pa.RecordBatch:
+        for name in system & {"_rest", "_raw"}:
+            if batch[name].null_count < batch.num_rows:
+                raise ValueError(
+                    f"the frame is an export of a table, and its column {name} has values that no other column has. Remove that column, "
+                    "or copy the table with `loghold query -o parquet` and `loghold append`."
+                )
+        return batch.select(kept)
+
+    return pa.RecordBatchReader.from_batches(pa.schema(map(reader.schema.field, kept)), map(cells, reader))
 
 
 def _reader(frame: typing.Any, library: str) -> pa.RecordBatchReader:
@@ -79,35 +107,6 @@ def _from_polars(frame: typing.Any) -> pa.Table:
     return pa.Table.from_arrays(arrays, frame.columns)
 
 
-def _look_up(columns: list[Column], declare: Declare) -> None:
-    """Notes what the stream already has. The paths of one request compete like pins, so nested ones need requests of their own."""
-    containers = [column for column in walk(columns) if column.is_container]
-    for column, known in zip(containers, declare([(column.path, None) for column in containers]), strict=True):
-        column.has_value = known["type"] == column.kind
-        if known["type"] in ("json", "dropped"):
-            column.kind = "json"
-    leaves = _leaves(columns)
-    for column, known in zip(leaves, declare([(column.path, None) for column in leaves]), strict=True):
-        column.existing, column.obstacle = known["type"], known.get("obstacle")
-    # A pin may have no column yet. The server names the column, and not the pin, as the obstacle to a path inside an existing one.
-    documents = [column for column in leaves if column.existing == "json" and column.depth < DEPTH_MAX]
-    for column, known in zip(documents, declare([(column.path + ITEMS, None) for column in documents]), strict=True):
-        column.has_value = known.get("obstacle", "").startswith("the column ")
-
-
-def _declare_new(columns: list[Column], declare: Declare, strict: bool) -> None:
-    new = [column for column in _leaves(columns) if not (column.existing or column.obstacle)]
-    for column, declared in zip(new, declare([(column.path, column.kind) for column in new]), strict=True):
-        # Another producer may have been faster.
-        if strict and declared["type"] != column.kind:
-            reason = declared.get("obstacle") or f"it has just become {declared['type']}"
-            raise ValueError(f"the column {column.path} cannot get the type {column.kind}: {reason}. No row was appended.")
-
-
-def _leaves(columns: list[Column]) -> list[Column]:
-    return [column for column in walk(columns) if column.kind and not column.is_container]
-
-
 class _Spool:
     """Keeps records, each after its length, in batches of up to `batch_bytes`. A larger record is a batch of its own."""
 
@@ -115,10 +114,14 @@ class _Spool:
         self._file, self._batch_bytes = file, batch_bytes
         self._sizes, self._counts = [0], [0]
 
+    @property
+    def rows(self) -> int:
+        return sum(self._counts)
+
     def write(self, records: pa.Array) -> None:
         lengths = pc.binary_length(records)
         if (longest := pc.max(lengths).as_py()) > RECORD_BYTES_MAX:
-            row = sum(self._counts) + pc.index(lengths, longest).as_py()
+            row = self.rows + pc.index(lengths, longest).as_py()
             raise ValueError(f"row {row} has {longest} bytes as JSON, and the limit is {RECORD_BYTES_MAX}")
         prefixes = pa.py_buffer(struct.pack(f"<{len(records)}I", *lengths.to_pylist()))
         binary = pa.large_binary()

@@ -8,6 +8,7 @@ from __future__ import annotations
 import datetime
 import decimal
 import itertools
+import json
 import typing
 import uuid
 from collections.abc import Mapping
@@ -16,7 +17,8 @@ import numpy
 import pandas  # type: ignore[import-not-found, import-untyped, unused-ignore]
 import pyarrow as pa  # type: ignore[import-untyped, unused-ignore]
 
-from loghold._columns import DECIMAL_DIGITS_MAX, DEFAULT_SCALE
+from loghold._columns import COLUMNS_MAX, DECIMAL_DIGITS_MAX, DEFAULT_SCALE
+from loghold._values import as_json
 
 # The first match counts, because a bool and a timedelta64 are integers too, and a datetime is a date.
 KINDS: list[tuple[str, tuple[type, ...]]] = [
@@ -91,6 +93,8 @@ def _objects(values: list[typing.Any]) -> pa.Array:
         keys = list(dict.fromkeys(key for value in values if value for key in value))
         if not keys:
             return pa.array(values, pa.struct([]))
+        if len(keys) > COLUMNS_MAX:
+            return pa.array([None if value is None else json.dumps(value, default=as_json, allow_nan=False) for value in values], pa.json_())
         fields = [_objects([value.get(key) if value else None for value in values]) for key in keys]
         return pa.StructArray.from_arrays(fields, list(map(str, keys)), mask=pa.array(is_missing))
     if any(issubclass(each, numpy.generic) for each in classes) and kinds <= {"int", "float", "Decimal"}:
@@ -112,7 +116,7 @@ def _integers(values: list[int | None]) -> pa.Array:
 
 
 def _decimals(values: list[typing.Any], scale: int) -> pa.Array:
-    """The column gets all digits, and at least this scale if its values leave room. Its type is pinned, and the next frame may need more."""
+    """The column gets all digits, and at least this scale if its values leave room. The next frame may need more, and widening rewrites the table."""
     numbers = [None if value is None else decimal.Decimal(value) for value in values]
     if any(number is not None and number.is_infinite() for number in numbers):
         raise ValueError("it has an infinite Decimal")

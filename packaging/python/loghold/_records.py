@@ -8,8 +8,11 @@ import shlex
 import pyarrow as pa  # type: ignore[import-untyped, unused-ignore]
 import pyarrow.compute as pc  # type: ignore[import-untyped, unused-ignore]
 
-from loghold._columns import Column, common_kind, fits, is_list
+from loghold._columns import Column, common_kind, fits, is_binary, is_list, is_string, widen
 from loghold._scalars import TEXT, concat, has_any, scalar_texts, text
+
+# A request has 16 MiB at most, including the length before each record.
+RECORD_BYTES_MAX = (16 << 20) - 4
 
 # A table shows a longer list only in `_rest`.
 LIST_ITEMS_MAX, LIST_STRUCTS_MAX = 524_288, 65_536
@@ -35,6 +38,10 @@ DURATION_AS_NUMBER = {
 }
 
 
+class TooLargeError(Exception):
+    """The repeated values of a dictionary would take more memory than one record may have."""
+
+
 class Encoder:
     """Encodes the batches of one frame, in order.
 
@@ -52,7 +59,7 @@ class Encoder:
         if array.null_count == len(array):
             return pa.nulls(len(array), TEXT), pa.repeat(False, len(array))
         if pa.types.is_dictionary(array.type):
-            return self._values(column, _without_views(array.dictionary).take(array.indices), is_typed)
+            return self._values(column, _decode(array), is_typed)
         if pa.types.is_run_end_encoded(array.type):
             return self._values(column, pc.run_end_decode(array), is_typed)
         has_typed_children = is_typed and column.is_container
@@ -66,8 +73,9 @@ class Encoder:
             texts, has_value = self._scalars(column, array, is_typed)
         if column.children and array.null_count:
             texts = pc.if_else(array.is_valid(), texts, None)
-        if is_typed and self._strict:
+        if is_typed:
             self._check_type(column, texts)
+        if is_typed and self._strict:
             self._check_empty(column, texts, has_value)
         return texts, has_value
 
@@ -105,12 +113,12 @@ class Encoder:
 
     def _scalars(self, column: Column, array: pa.Array, is_typed: bool) -> tuple[pa.Array, pa.Array]:
         try:
-            texts = scalar_texts(array, column.kind)
+            texts = scalar_texts(array.cast(pa.duration(column.unit)) if column.unit else array, column.kind)
         except ValueError as error:
             raise ValueError(f"the column {column.path} cannot be appended: {error}") from None
         type = array.type
         if pa.types.is_duration(type):
-            self._reject(column, "durations, whose unit a table does not store", self._cast("Convert them to numbers", DURATION_AS_NUMBER))
+            self._reject(column, "durations, which a table shows as plain numbers", self._cast("Convert them to numbers", DURATION_AS_NUMBER))
         if is_typed and pa.types.is_floating(type) and has_any(pc.starts_with(texts, '"')):
             self._reject(column, "NaN or an infinity, which a table shows as NULL", self._cast("Replace them with nulls", WITHOUT_NON_FINITE))
         if is_typed and pa.types.is_timestamp(type) and type.unit == "ns":
@@ -126,6 +134,9 @@ class Encoder:
             return
         if column.obstacle:
             self._reject(column, f"the type {column.kind}, which the stream cannot give it: {column.obstacle}", "Rename or omit the column")
+        if fits(column, texts):
+            return
+        widen(column, texts)
         if not fits(column, texts):
             problem = f"values of the type {column.kind} that would change in the stream's column of the type {column.existing}"
             self._reject(column, problem, self._type_advice(column, texts))
@@ -165,9 +176,13 @@ class Encoder:
             raise ValueError(f"the column {column.path} has {problem}. {advice}. With strict=False, the frame is appended as it is.")
 
 
-def _without_views(array: pa.Array) -> pa.Array:
-    """Arrow cannot `take` from views."""
-    return array.cast({pa.string_view(): TEXT, pa.binary_view(): pa.large_binary()}.get(array.type, array.type))
+def _decode(array: pa.DictionaryArray) -> pa.Array:
+    # Arrow cannot `take` from views.
+    type = array.type.value_type
+    values = array.dictionary.cast({pa.string_view(): TEXT, pa.binary_view(): pa.large_binary()}.get(type, type))
+    if (is_string(type) or is_binary(type)) and (pc.sum(pc.binary_length(values).take(array.indices)).as_py() or 0) > RECORD_BYTES_MAX:
+        raise TooLargeError
+    return values.take(array.indices)
 
 
 def _lengths(lists: pa.Array) -> pa.Array:

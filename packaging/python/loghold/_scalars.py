@@ -45,7 +45,8 @@ def scalar_texts(array: pa.Array, kind: str | None) -> pa.Array:
     """Returns the values as JSON, for a column of the type `kind`. Raises `ValueError` for a value that has no such form."""
     type = array.type
     if pa.types.is_floating(type):
-        return _floats(array.cast(pa.float64()))
+        # The shortest spelling of a float32 is what its writer meant: 19.99, and not 19.989999771118164.
+        return _floats((array.cast(TEXT) if type == pa.float32() else array).cast(pa.float64()))
     if pa.types.is_decimal(type):
         _check_range(array, "it has a decimal with more digits than its type")
         texts = array.cast(TEXT)

@@ -41,6 +41,8 @@ const BESIDE: [(&str, &[&str]); 2] = [
     ("pandas", &["pandas==3.1.2"]),
 ];
 
+const TOOLCHAIN: [&str; 2] = [concat!("rust=", env!("CARGO_PKG_RUST_VERSION")), "rust-src"];
+
 /// The certificates that the system trusts, and the variable that passes them to Node.js.
 const AUTHORITIES: &str = "/etc/ssl/certs/ca-certificates.crt";
 const AUTHORITIES_OF_NODE: &str = "NODE_EXTRA_CA_CERTS";
@@ -71,6 +73,18 @@ impl Toolbox {
     /// The folder of the conda packages.
     fn conda(&self) -> PathBuf {
         self.tools.join("conda")
+    }
+
+    /// The folder of the toolchain of [`Gate::Toolchain`].
+    pub(crate) fn toolchain(&self) -> PathBuf {
+        self.tools.join("toolchain")
+    }
+
+    /// Returns a command for the cargo wrapper of [`Gate::Zig`].
+    pub(crate) fn zigbuild(&self) -> Command {
+        let mut command = tools::command(self.tools.join("zig/bin/cargo-zigbuild"));
+        command.env("CARGO_ZIGBUILD_PYTHON_PATH", self.tools.join("zig/bin/python"));
+        command
     }
 
     /// The Python interpreter that has the packages of the table.
@@ -159,6 +173,7 @@ impl Toolbox {
             Probe::Unpacked(file) => self.unpacked().join(file).exists(),
             Probe::Engines(age) => self.engines(*age).are_there(),
             Probe::Application(name) => self.application(name).is_installed(),
+            Probe::Toolchain => self.toolchain().join("lib/rustlib/src").exists(),
         }
     }
 
@@ -185,7 +200,8 @@ impl Toolbox {
                 command.args(["install", "--silent", "--no-audit", "--no-fund", "--prefix"]).arg(self.web());
                 tools::run(command.args(packages))
             }
-            Install::Conda(package) => tools::run(&mut self.micromamba(package)),
+            Install::Conda(package) => tools::run(&mut micromamba(&self.conda(), &[package])),
+            Install::Toolchain => tools::run(&mut micromamba(&self.toolchain(), &TOOLCHAIN)),
             Install::Cargo { name, version, options } => {
                 let build = self.tools.join("build");
                 let mut command = tools::cargo(&self.root);
@@ -195,14 +211,6 @@ impl Toolbox {
                 files::remove(&build)
             }
         }
-    }
-
-    fn micromamba(&self, package: &str) -> Command {
-        let verb = if self.conda().exists() { "install" } else { "create" };
-        let mut command = Command::new("micromamba");
-        command.args([verb, "--yes", "--quiet", "--channel", "conda-forge", "--prefix"]);
-        command.arg(self.conda()).arg(package);
-        command
     }
 
     /// The stamp is written last, so that an interrupted installation starts again from nothing.
@@ -255,12 +263,8 @@ impl Toolbox {
             Install::Npm(packages) => {
                 format!("npm install --prefix {} {}", self.web().display(), packages.join(" "))
             }
-            Install::Conda(package) => {
-                format!(
-                    "micromamba create --channel conda-forge --prefix {} {package}",
-                    self.conda().display()
-                )
-            }
+            Install::Conda(package) => tools::shown(&micromamba(&self.conda(), &[package])),
+            Install::Toolchain => tools::shown(&micromamba(&self.toolchain(), &TOOLCHAIN)),
             Install::Cargo { name, version, options } => {
                 let options = options.join(" ");
                 format!("cargo install --locked {name}@{version} {options} --root {}", self.tools.display())
@@ -283,6 +287,16 @@ impl Toolbox {
     fn stamp(&self) -> PathBuf {
         self.venv().join("python-requirements.txt")
     }
+}
+
+fn micromamba(prefix: &Path, packages: &[&str]) -> Command {
+    let verb = if prefix.exists() { "install" } else { "create" };
+    let mut command = Command::new("micromamba");
+    command
+        .args([verb, "--yes", "--quiet", "--channel", "conda-forge", "--prefix"])
+        .arg(prefix)
+        .args(packages);
+    command
 }
 
 /// Returns what to install, in order. If anything must be installed by hand, returns those rows instead, so
@@ -329,6 +343,7 @@ mod tests {
                 "mkfs.xfs",
                 "mkfs.btrfs",
                 "bindfs",
+                "exFAT",
                 "rclone",
                 "strace",
                 "ip",
@@ -342,7 +357,8 @@ mod tests {
                 "Python 3 with venv",
                 "chromium",
                 "npm",
-                "curl"
+                "curl",
+                "qemu"
             ]
         );
     }

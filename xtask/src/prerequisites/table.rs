@@ -23,6 +23,12 @@ pub(crate) enum Gate {
     Superset,
     /// The engine Sail with the client of `PySpark`, for `prove`.
     Sail,
+    /// The linker for other systems than this one.
+    Zig,
+    /// A Rust toolchain for other targets, for `prove`.
+    Toolchain,
+    /// An emulator of ARM Linux, for `prove`.
+    Qemu,
 }
 
 /// How to find out whether a prerequisite is there.
@@ -42,6 +48,8 @@ pub(super) enum Probe {
     Engines(Age),
     /// This application's virtual environment was created from its current requirements.
     Application(&'static str),
+    /// The second toolchain has the source of its standard library.
+    Toolchain,
 }
 
 /// How a missing prerequisite is installed.
@@ -61,6 +69,8 @@ pub(super) enum Install {
     Npm(&'static [&'static str]),
     /// A package from conda-forge, in a folder of the project. This needs micromamba.
     Conda(&'static str),
+    /// Rust with its source from conda-forge, in a folder that is not on `PATH`.
+    Toolchain,
     /// A program from the Rust registry, in the target directory.
     Cargo { name: &'static str, version: &'static str, options: &'static [&'static str] },
 }
@@ -117,6 +127,12 @@ pub(super) const TABLE: &[Prerequisite] = &[
         gate: Gate::External,
         probe: Probe::SucceedsForRoot(&["bindfs", "--version"]),
         install: Install::Debian(&["bindfs"]),
+    },
+    Prerequisite {
+        what: "exFAT",
+        gate: Gate::External,
+        probe: Probe::SucceedsForRoot(&["sh", "-c", "command -v mkfs.exfat && command -v mount.exfat-fuse"]),
+        install: Install::Debian(&["exfat-fuse", "exfatprogs"]),
     },
     Prerequisite {
         what: "rclone",
@@ -266,6 +282,12 @@ pub(super) const TABLE: &[Prerequisite] = &[
         install: Install::Unpacked(&["librdkafka1", "rsyslog-kafka"]),
     },
     Prerequisite {
+        what: "Alertmanager",
+        gate: Gate::External,
+        probe: Probe::Unpacked("usr/bin/prometheus-alertmanager"),
+        install: Install::Unpacked(&["prometheus-alertmanager"]),
+    },
+    Prerequisite {
         what: "PostgreSQL's JDBC driver and server",
         gate: Gate::External,
         probe: Probe::Unpacked("usr/lib/postgresql/15/bin/postgres"),
@@ -334,6 +356,28 @@ pub(super) const TABLE: &[Prerequisite] = &[
         gate: Gate::Sail,
         probe: Probe::Application("sail"),
         install: Install::Application("sail"),
+    },
+    Prerequisite {
+        what: "zig and cargo-zigbuild",
+        gate: Gate::Zig,
+        probe: Probe::Application("zig"),
+        install: Install::Application("zig"),
+    },
+    Prerequisite {
+        what: "Rust with its source",
+        gate: Gate::Toolchain,
+        probe: Probe::Toolchain,
+        install: Install::Toolchain,
+    },
+    Prerequisite {
+        what: "qemu",
+        gate: Gate::Qemu,
+        probe: Probe::Succeeds(&[
+            "qemu-aarch64",
+            "/usr/aarch64-linux-gnu/lib/ld-linux-aarch64.so.1",
+            "--version",
+        ]),
+        install: Install::Debian(&["qemu-user", "libc6-arm64-cross"]),
     },
     Prerequisite {
         what: "cargo-semver-checks",

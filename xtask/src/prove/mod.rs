@@ -11,7 +11,7 @@ use crate::external::{self, EXTERNAL_DIRECTORY, Program};
 use crate::prerequisites::{Gate, Toolbox, is_root};
 use crate::report::Report;
 use crate::steps::{Outcome, Steps};
-use crate::{rust_tests, tools};
+use crate::{platforms, rust_tests, tools};
 
 mod parts;
 
@@ -126,7 +126,7 @@ impl Part {
             | Tests::Repeating
             | Tests::External(_)
             | Tests::Mounting(_) => Some(Gate::External),
-            Tests::Interface(_) => None,
+            Tests::Interface(_) | Tests::Arm | Tests::Apple => None,
         }
     }
 
@@ -158,6 +158,8 @@ impl Part {
             Tests::Interface(commit) => {
                 return compare_interface(root, toolbox, commit).map(|()| Outcome::Done);
             }
+            Tests::Arm => return platforms::arm(root, toolbox).map(|()| Outcome::Done),
+            Tests::Apple => return platforms::apple(root, toolbox).map(|()| Outcome::Done),
             Tests::Rust(filter) => command = nextest(filter),
             Tests::Hold(filter) => {
                 command = nextest(&format!("package(data-manager) & ({filter})"));
@@ -176,7 +178,7 @@ impl Part {
                 command
                     .args(external::WORKING)
                     .args(["-m", "not prove and not alone"])
-                    .args(external::repeating_files(root));
+                    .args(external::repeating_files(root)?);
             }
             Tests::External(tests) | Tests::Mounting(tests) => {
                 command = pytest()?;

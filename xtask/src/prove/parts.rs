@@ -38,6 +38,10 @@ pub(super) enum Tests {
     Mounting(&'static str),
     /// A comparison of the released crates with what they were at this commit.
     Interface(&'static str),
+    /// Builds for ARM Linux.
+    Arm,
+    /// Builds for Apple silicon.
+    Apple,
 }
 
 /// What the test suite shortens or skips, once. Whole packages run again, so that no list of tests can lack one.
@@ -71,6 +75,7 @@ pub(super) const SHORT: &[Part] = &[
     },
     Part { name: "Superset", minutes: 2, needs: &[Gate::Superset], tests: Tests::Marked, variables: &[] },
     Part { name: "Sail", minutes: 2, needs: &[Gate::Sail], tests: Tests::Marked, variables: &[] },
+    Part { name: "file systems", minutes: 2, needs: &[], tests: Tests::Marked, variables: &[] },
     Part { name: PACKAGES, minutes: 5, needs: &[], tests: Tests::Marked, variables: &[] },
 ];
 
@@ -86,10 +91,31 @@ pub(super) const LONG: &[Part] = &[
         variables: &[],
     },
     Part {
+        name: "ARM",
+        minutes: 12,
+        needs: &[Gate::Zig, Gate::Toolchain, Gate::Qemu],
+        tests: Tests::Arm,
+        variables: &[],
+    },
+    Part {
+        name: "macOS",
+        minutes: 10,
+        needs: &[Gate::Zig, Gate::Toolchain],
+        tests: Tests::Apple,
+        variables: &[],
+    },
+    Part {
+        name: "portable path",
+        minutes: 8,
+        needs: &[],
+        tests: Tests::Rust("package(=loghold-host) | binary(=server) | binary(=cli)"),
+        variables: &[("LOGHOLD_PORTABLE", "1")],
+    },
+    Part {
         name: "query shapes",
         minutes: 60,
         needs: &[],
-        tests: Tests::External("test_query_shapes.py"),
+        tests: Tests::External("sql/test_query_shapes.py"),
         variables: &[("LOGHOLD_SHAPES", "100000")],
     },
     Part {
@@ -139,7 +165,7 @@ pub(super) const LONG: &[Part] = &[
         name: "random operations",
         minutes: 12,
         needs: &[],
-        tests: Tests::External("test_random_operations.py"),
+        tests: Tests::External("recovery/test_random_operations.py"),
         variables: &[("LOGHOLD_OPERATIONS", "250")],
     },
     Part {
@@ -147,7 +173,7 @@ pub(super) const LONG: &[Part] = &[
         minutes: 2,
         needs: &[],
         tests: Tests::External(
-            "test_named_streams.py::test_many_small_streams_take_little_and_one_more_is_refused",
+            "iceberg/test_named_streams.py::test_many_small_streams_take_little_and_one_more_is_refused",
         ),
         variables: &[("LOGHOLD_STREAMS", "1000")],
     },
@@ -257,14 +283,14 @@ pub(super) const LONG: &[Part] = &[
         name: "moves under queries",
         minutes: 20,
         needs: &[],
-        tests: Tests::External("test_serve_moves.py"),
+        tests: Tests::External("bucket_cache/test_serve_moves.py"),
         variables: &[("LOGHOLD_MOVES_SECONDS", "600")],
     },
     Part {
         name: "a copy of many keys and moving files",
         minutes: 12,
         needs: &[],
-        tests: Tests::External("test_copy_limits.py test_copy_versions.py"),
+        tests: Tests::External("bucket_cache/test_copy_limits.py bucket_cache/test_copy_versions.py"),
         variables: &[("LOGHOLD_MANY_KEYS", "500000"), ("LOGHOLD_MOVES_SECONDS", "300")],
     },
     Part {
@@ -273,7 +299,7 @@ pub(super) const LONG: &[Part] = &[
         name: "machines of a fleet",
         minutes: 25,
         needs: &[],
-        tests: Tests::External("test_machines.py test_fleet.py"),
+        tests: Tests::External("fleet/test_machines.py fleet/test_fleet.py"),
         variables: &[
             ("LOGHOLD_MACHINES", "10"),
             ("LOGHOLD_CLOCKS_OFF_SECONDS", "420"),
@@ -285,7 +311,7 @@ pub(super) const LONG: &[Part] = &[
         name: "power cuts of a cluster",
         minutes: 10,
         needs: &[],
-        tests: Tests::External("test_relay.py"),
+        tests: Tests::External("single_log/test_relay.py"),
         variables: &[("LOGHOLD_RELAY_RECORDS", "100000")],
     },
     Part {
@@ -313,14 +339,14 @@ pub(super) const LONG: &[Part] = &[
         name: "tables in Trino",
         minutes: 10,
         needs: &[Gate::Trino],
-        tests: Tests::External("test_trino.py"),
+        tests: Tests::External("iceberg/test_trino.py"),
         variables: &[("LOGHOLD_TRINO_ROUNDS", "30")],
     },
     Part {
         name: "clients of Kafka",
         minutes: 8,
         needs: &[Gate::Trino],
-        tests: Tests::External("test_kafka_clients.py"),
+        tests: Tests::External("kafka_port/test_kafka_clients.py"),
         variables: &[("LOGHOLD_KAFKA_JAVA", "1"), ("LOGHOLD_KAFKA_KILLS", "20")],
     },
     Part {

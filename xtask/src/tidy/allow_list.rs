@@ -18,8 +18,16 @@ const SIMULATED: &[&str] = &[
 ];
 
 /// Crates that have no effects at all.
-const PURE: &[&str] =
-    &["intake", "kafka-wire", "otlp", "postgres-wire", "quantity", "query-wire", "text-fields"];
+const PURE: &[&str] = &[
+    "intake",
+    "kafka-wire",
+    "ngram-filter",
+    "otlp",
+    "postgres-wire",
+    "quantity",
+    "query-wire",
+    "text-fields",
+];
 
 /// The things that a file needs permission for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -142,14 +142,25 @@ pub(super) const ALLOWED: &[Allowed] = &[
     },
     Allowed {
         file: "crates/host/src/memory.rs",
-        kinds: &[Files],
-        reason: "the limits of the cgroup, which the system shows as files",
+        kinds: &[Files, Unsafe],
+        reason: "the limits of the cgroup, which the system shows as files, and `sysconf`",
     },
     Allowed {
         file: "crates/host/src/mutex.rs",
         kinds: &[Locks],
         reason: "the helper by which other files lock a mutex",
     },
+    Allowed {
+        file: "crates/host/src/platform/linux/files.rs",
+        kinds: &[Unsafe],
+        reason: "`sync_file_range`, which no crate here offers",
+    },
+    Allowed {
+        file: "crates/host/src/platform/mod.rs",
+        kinds: &[Locks],
+        reason: "the choice of the portable path, which is read once",
+    },
+    Allowed { file: "crates/host/src/platform/process.rs", kinds: &[Files], reason: "reads of /proc" },
     Allowed {
         file: "crates/host/src/private.rs",
         kinds: &[Files],
@@ -170,11 +181,7 @@ pub(super) const ALLOWED: &[Allowed] = &[
         kinds: &[Locks],
         reason: "the second descriptor of a file, opened once by whoever first needs it",
     },
-    Allowed {
-        file: "crates/host/src/real/file.rs",
-        kinds: &[Files, Unsafe],
-        reason: "the real disk; the one call that has a device begin with what is synced later, which no crate here offers",
-    },
+    Allowed { file: "crates/host/src/real/file.rs", kinds: &[Files], reason: "the real disk" },
     Allowed {
         file: "crates/host/src/real/lock.rs",
         kinds: &[Locks],
@@ -186,7 +193,7 @@ pub(super) const ALLOWED: &[Allowed] = &[
         reason: "the real disk, which learns once whether access times can stay as they are",
     },
     Allowed {
-        file: "crates/host/src/scheduling.rs",
+        file: "crates/host/src/scheduling/linux.rs",
         kinds: &[Unsafe],
         reason: "the one call by which a thread is given a short slice or a class; no crate has a safe one",
     },
@@ -209,6 +216,11 @@ pub(super) const ALLOWED: &[Allowed] = &[
         file: "crates/host/src/size_limit.rs",
         kinds: &[Unsafe],
         reason: "a handler for SIGXFSZ that does nothing",
+    },
+    Allowed {
+        file: "crates/host/src/unnamed.rs",
+        kinds: &[Files],
+        reason: "temporary files, which no simulation has",
     },
     Allowed {
         file: "crates/rtrans/src/errand.rs",

@@ -253,6 +253,27 @@ pub(super) const ALLOWED_IN_STORAGE: &[Allowed] = &[
         reason: "the idle times of the groups",
     },
     Allowed {
+        file: "crates/intake/src/lines.rs",
+        kinds: &[Locks],
+        reason: "a regular expression that is compiled once",
+    },
+    Allowed {
+        file: "crates/text-fields/src/time_extent.rs",
+        kinds: &[Locks],
+        reason: "regular expressions that are compiled once",
+    },
+    Allowed { file: "crates/streams/src/workers.rs", kinds: &[Locks], reason: "the cores are counted once" },
+    Allowed {
+        file: "crates/object-cache/src/immutable.rs",
+        kinds: &[Locks],
+        reason: "counts the bytes that concurrent requests download",
+    },
+    Allowed {
+        file: "crates/streams/src/registry/lifecycle.rs",
+        kinds: &[Locks],
+        reason: "one check for spare descriptors at a time, because the check itself opens them",
+    },
+    Allowed {
         file: "crates/streams/src/registry/mod.rs",
         kinds: &[Locks, Spawns],
         reason: "the streams by name, and logs that go to rest",

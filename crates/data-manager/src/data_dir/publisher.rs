@@ -285,8 +285,8 @@ impl Publisher {
             item.job.staging.drop_parts();
         }
         let syncs: usize = items.iter().map(|(item, _)| item.job.files.len() + 6).sum();
-        let is_bulk = syncs > SINGLE_SYNCS_MAX && host::sync_all_tells_failures();
-        let synced = if is_bulk { self.data_dir.disk.sync_all() } else { self.sync_staged(&items) };
+        let is_bulk = syncs > SINGLE_SYNCS_MAX;
+        let synced = self.sync(is_bulk, || self.sync_staged(&items));
         if let Err(error) = synced {
             let reason = self.poisoned("syncing staged files", &error);
             fail_all(items, &DownloadError::new(DownloadErrorKind::Disk, reason));
@@ -307,7 +307,7 @@ impl Publisher {
             }
         }
         let disk = &self.data_dir.disk;
-        let synced = if is_bulk { disk.sync_all() } else { sync_parents(disk, &moved) };
+        let synced = self.sync(is_bulk, || sync_parents(disk, &moved));
         if let Err(error) = synced {
             let reason = self.poisoned("syncing the directory of a published chunk", &error);
             fail_all(moved, &DownloadError::new(DownloadErrorKind::Disk, reason));
@@ -353,6 +353,10 @@ impl Publisher {
         let target = record.path();
         make_parents(disk, &target, parents)?;
         Ok(Item { job, record, target, files, is_replacing: replaced.is_some() })
+    }
+
+    fn sync(&self, is_bulk: bool, one_by_one: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+        if is_bulk && self.data_dir.disk.try_sync_all()? { Ok(()) } else { one_by_one() }
     }
 
     fn sync_staged(&self, items: &[(Item, Reply)]) -> io::Result<()> {

@@ -128,7 +128,7 @@ impl Staging {
         };
         // After a failed sync, the page cache may have data that is not on the disk.
         let is_there = self.disk.stat(&self.path.join(&spec.name)).is_ok_and(|stat| stat.len >= total)
-            && self.file(file).and_then(|staged| staged.evict()).is_ok();
+            && self.file(file).and_then(|staged| staged.try_evict()).unwrap_or(false);
         if !is_there {
             return plan;
         }

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use datafusion::arrow::array::AsArray;
-use datafusion::arrow::datatypes::DataType::{self, Int64, UInt64, Utf8};
+use datafusion::arrow::array::{AsArray, StringArray};
+use datafusion::arrow::datatypes::DataType::{self, Binary, Int64, UInt64, Utf8};
 use datafusion::logical_expr::{Expr, ScalarUDF};
 
 use crate::dialect::udf::from_kernel;
@@ -12,8 +12,12 @@ fn string_list() -> DataType {
     DataType::new_list(Utf8, true)
 }
 
-pub(super) fn functions() -> [ScalarUDF; 5] {
+pub(super) fn functions() -> [ScalarUDF; 6] {
     [
+        from_kernel("decode_lossy", [Binary], Utf8, |[blobs]| {
+            let texts = blobs.as_binary::<i32>().iter().map(|bytes| bytes.map(String::from_utf8_lossy));
+            Ok(Arc::new(texts.collect::<StringArray>()))
+        }),
         from_kernel("regexp_split_to_array", [Utf8, Utf8], string_list(), |[texts, patterns]| {
             Ok(Arc::new(engine_rows::regexp_split(texts.as_string(), patterns.as_string())?))
         }),

@@ -3,10 +3,9 @@
 //! or memory is short. The final aggregate merges the states of both.
 
 use std::fmt;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use datafusion::arrow::array::RecordBatch;
-use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::common::internal_datafusion_err;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::config::ConfigOptions;
@@ -17,19 +16,16 @@ use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::aggregates::{AggregateExec, AggregateMode};
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
-use datafusion::physical_plan::streaming::{PartitionStream, StreamingTableExec};
 use datafusion::physical_plan::{
     ChildrenPropertiesMode, DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties,
     ReplaceChildrenOptions,
 };
 use engine_rows::FewGroups;
-use futures_util::stream::{self, BoxStream};
-use futures_util::{StreamExt, TryStreamExt};
+use futures_util::{StreamExt, TryStreamExt, stream};
 
-use crate::ipc::locked;
 use crate::optimizer::cached_exprs::is_plain;
-
-type Batches = BoxStream<'static, Result<RecordBatch>>;
+use crate::optimizer::stream_input::plan_of_stream;
+use crate::scan::Batches;
 
 /// It must follow the rules that look for aggregates.
 #[derive(Debug)]
@@ -60,6 +56,11 @@ impl PhysicalOptimizerRule for AggregateFewGroups {
         })?;
         Ok(rewritten.data)
     }
+}
+
+/// Returns the aggregate that an operator computes, whether or not this rule has replaced it.
+pub(super) fn aggregate_of(plan: &Arc<dyn ExecutionPlan>) -> Option<&AggregateExec> {
+    plan.downcast_ref::<FewGroupsExec>().map(|few| &*few.original).or_else(|| plan.downcast_ref())
 }
 
 #[derive(Debug)]
@@ -173,33 +174,8 @@ impl Aggregation {
     fn fall_back(self) -> Result<SendableRecordBatchStream> {
         let schema = self.plan.input().schema();
         let batches = stream::iter(self.rejected.map(Ok)).chain(self.input).boxed();
-        let rest = Arc::new(Rest { schema: Arc::clone(&schema), batches: Mutex::new(Some(batches)) });
-        let input = Arc::new(StreamingTableExec::try_new(schema, vec![rest], None, [], false, None)?);
+        let input = plan_of_stream(schema, batches)?;
         let options = ReplaceChildrenOptions::new(ChildrenPropertiesMode::Recompute);
         self.plan.replace_children(vec![input], options)?.execute(0, self.context)
-    }
-}
-
-/// The unread part of an input, which can be executed once.
-struct Rest {
-    schema: SchemaRef,
-    batches: Mutex<Option<Batches>>,
-}
-
-impl PartitionStream for Rest {
-    fn schema(&self) -> &SchemaRef {
-        &self.schema
-    }
-
-    fn execute(&self, _: Arc<TaskContext>) -> SendableRecordBatchStream {
-        let error = || stream::iter([Err(internal_datafusion_err!("an input was read twice"))]).boxed();
-        let batches = locked(&self.batches).take().unwrap_or_else(error);
-        Box::pin(RecordBatchStreamAdapter::new(Arc::clone(&self.schema), batches))
-    }
-}
-
-impl fmt::Debug for Rest {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Rest").finish_non_exhaustive()
     }
 }

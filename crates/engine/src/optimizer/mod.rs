@@ -2,6 +2,7 @@
 
 mod aggregate_statistics;
 mod barrier;
+mod cached_aggregates;
 mod cached_exprs;
 mod dependencies;
 mod distinct_counts;
@@ -18,9 +19,11 @@ mod null_safe_joins;
 mod operator;
 mod projection_pushdown;
 mod rules;
+mod scans;
 mod shared_percentiles;
 mod sort_limits;
 mod sorted_lists;
+mod stream_input;
 mod subqueries;
 mod top_k;
 mod top_rows;
@@ -64,6 +67,10 @@ pub(crate) fn with_rules(
         physical_rules.push(Arc::new(few_groups::AggregateFewGroups));
     }
     physical_rules.push(Arc::new(windows::StreamWindows));
+    physical_rules.push(Arc::new(scans::ReplaceScans));
+    if mode != MemoryMode::LowMemory {
+        physical_rules.push(Arc::new(cached_aggregates::CacheAggregates));
+    }
     builder
         .with_optimizer_rule(Arc::new(shared_percentiles::SharePercentiles))
         .with_optimizer_rule(Arc::new(utc_times::UtcArithmetic))

@@ -5,11 +5,15 @@
 //! `PostgreSQL` port, files can also have a decimal where the table has a long.
 
 mod adapter;
+mod bounds;
+mod leaves;
 mod limit_pushdown;
-mod page_index;
+mod monotonic;
 mod pruning;
 mod range_cache;
+mod readers;
 mod record_order;
+mod source;
 mod store;
 mod string_views;
 mod types;
@@ -17,17 +21,19 @@ mod types;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use datafusion::arrow::datatypes::{DataType, Schema, SchemaRef};
+use datafusion::arrow::datatypes::{Schema, SchemaRef};
 use datafusion::catalog::{Session, TableProvider};
 use datafusion::common::{DFSchema, internal_datafusion_err};
-use datafusion::datasource::physical_plan::parquet::CachedParquetFileReaderFactory;
+use datafusion::datasource::physical_plan::parquet::DefaultParquetFileReaderFactory;
 use datafusion::datasource::physical_plan::{FileGroup, FileScanConfigBuilder, ParquetSource};
 use datafusion::datasource::source::DataSourceExec;
 use datafusion::error::Result;
 use datafusion::execution::object_store::ObjectStoreUrl;
 use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, TableType};
+use datafusion::physical_expr::{PhysicalExpr, conjunction_opt};
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::empty::EmptyExec;
+use datafusion::physical_plan::metrics::Count;
 use query_wire::{DataFile, EngineRequest, TableSnapshot};
 
 use crate::error::external_error;
@@ -35,15 +41,20 @@ use crate::ipc::ServerLink;
 use crate::semantics::Semantics;
 pub(crate) use crate::table::adapter::FileAdapter;
 use crate::table::adapter::FileAdapterFactory;
+pub(crate) use crate::table::bounds::{Bounds, BoundsFilter};
+pub(crate) use crate::table::leaves::{Leaf, string_literal};
 use crate::table::limit_pushdown::RecordLimit;
 pub(crate) use crate::table::limit_pushdown::RecordLimitPushdown;
-use crate::table::page_index::WithPageIndex;
 use crate::table::pruning::{file_with_statistics, prune_files, scan_statistics};
 pub(crate) use crate::table::range_cache::RangeCache;
+pub(crate) use crate::table::readers::Footer;
+use crate::table::readers::Readers;
 use crate::table::record_order::{RECORD_COLUMN, record_ordering};
 pub(crate) use crate::table::record_order::{RecordOrder, record_column};
-pub(crate) use crate::table::store::{STORE_URL, ServerStore};
+pub(crate) use crate::table::source::TableSource;
+use crate::table::store::{STORE_URL, ServerStore};
 pub(crate) use crate::table::string_views::with_string_views;
+use crate::table::types::BoundedLeaves;
 pub(crate) use crate::table::types::arrow_fields;
 
 /// From this many rows on, an input gets estimates of its size, so that a join builds its hash table from the smaller
@@ -57,9 +68,6 @@ pub(crate) const SMALL_LIMIT_MAX: usize = 10_000;
 /// filtered columns and for the usual sort keys, `_record` and `_appended_at`.
 const NARROW_SCAN_COLUMNS_MAX: usize = 8;
 
-/// How many bytes are prefetched from the end of a Parquet file to get its footer.
-const FOOTER_PREFETCH_BYTES: usize = 64 << 10;
-
 #[derive(Clone, Debug)]
 pub(crate) struct ServerTable {
     link: ServerLink,
@@ -67,8 +75,9 @@ pub(crate) struct ServerTable {
     schema: SchemaRef,
     /// The Iceberg field id of each column.
     field_ids: Vec<u32>,
-    /// The ids of the columns that files store as decimals, and whose bounds are thus no integers.
-    narrowable_ids: Vec<u32>,
+    bounded: Arc<BoundedLeaves>,
+    semantics: Semantics,
+    uses_cache: bool,
     /// The pushed-down `ORDER BY _record LIMIT n`, if the query needs no other rows.
     record_limit: Option<RecordLimit>,
     /// Whether each partition of the scan must be sorted by `_record`.
@@ -85,9 +94,41 @@ impl ServerTable {
             handle: table.number,
             schema: Arc::new(Schema::new(fields)),
             field_ids: ids,
-            narrowable_ids: types::narrowable_ids(&table.schema),
+            bounded: Arc::new(types::bounded_leaves(&table.schema)),
+            semantics,
+            uses_cache: table.uses_cache,
             record_limit: None,
             is_ordered: false,
+        })
+    }
+
+    /// Requests the table's files, with the bounds that a scan of `schema` needs. It filters by the leaves `filtered`.
+    async fn files(&self, schema: &Schema, filtered: &[Leaf]) -> Result<Vec<DataFile>> {
+        let is_narrow = schema.fields().len() <= NARROW_SCAN_COLUMNS_MAX;
+        let columns = schema.fields().iter().map(|field| field.name());
+        let columns =
+            columns.filter(|name| is_narrow || [RECORD_COLUMN, "_appended_at"].contains(&name.as_str()));
+        let paths =
+            columns.map(|name| vec![name.clone()]).chain(filtered.iter().map(|leaf| leaf.path.clone()));
+        let ids = paths.filter_map(|path| self.bounded.get(&path).copied()).collect();
+        self.link.request_json(EngineRequest::Files(self.handle, ids)).await.map_err(external_error)
+    }
+
+    fn source(
+        &self,
+        state: &dyn Session,
+        condition: Option<Arc<dyn PhysicalExpr>>,
+        skipped_rows: u64,
+    ) -> Result<TableSource> {
+        let cache =
+            state.config().get_extension().ok_or_else(|| internal_datafusion_err!("no range cache"))?;
+        Ok(TableSource {
+            store: Arc::new(ServerStore { link: self.link.clone(), cache, downloaded_bytes: Count::new() }),
+            semantics: self.semantics,
+            condition,
+            uses_cache: self.uses_cache,
+            leaves: self.schema.flattened_fields().len(),
+            skipped_rows,
         })
     }
 }
@@ -118,34 +159,35 @@ impl TableProvider for ServerTable {
         let schema = Arc::new(self.schema.project(&indices)?);
         let field_ids: Vec<u32> =
             indices.iter().filter_map(|index| self.field_ids.get(*index).copied()).collect();
-        let needs_bounds = |name: &str| {
-            indices.len() <= NARROW_SCAN_COLUMNS_MAX
-                || [RECORD_COLUMN, "_appended_at"].contains(&name)
-                || filters.iter().flat_map(Expr::column_refs).any(|column| column.name == name)
-        };
-        let bounded = schema.fields().iter().zip(&field_ids).filter(|(field, id)| {
-            matches!(field.data_type(), DataType::Int64 | DataType::Timestamp(..))
-                && needs_bounds(field.name())
-                && !self.narrowable_ids.contains(id)
-        });
-        let request = EngineRequest::Files(self.handle, bounded.map(|(_, id)| *id).collect());
-        let mut files: Vec<DataFile> = self.link.request_json(request).await.map_err(external_error)?;
-        let mut source = parquet_source(&schema, state, !filters.is_empty() || self.record_limit.is_some())?;
-        if let Some(end) = self.record_limit
-            && let Some(predicate) = end.prune(&mut files)
-        {
-            source = source.with_predicate(
-                state.create_physical_expr(predicate, &DFSchema::try_from(Arc::clone(&schema))?)?,
-            );
+        let columns = DFSchema::try_from(Arc::clone(&schema))?;
+        let condition = conjunction_opt(
+            filters.iter().filter_map(|it| state.create_physical_expr(it.clone(), &columns).ok()),
+        );
+        let filtered =
+            condition.as_ref().map(|condition| Leaf::all_in(condition, &schema)).unwrap_or_default();
+        let mut files = self.files(&schema, &filtered).await?;
+        let rows_in = |files: &[DataFile]| files.iter().map(|file| file.rows).sum::<u64>();
+        let all_rows = rows_in(&files);
+        let limit_predicate = self.record_limit.and_then(|end| end.prune(&mut files));
+        if let Some(condition) = &condition {
+            prune_files(&mut files, condition, &schema, &self.bounded);
         }
-        let files = files.into_iter().map(|file| file_with_statistics(file, &schema, &field_ids));
-        let mut files = prune_files(files.collect(), filters, &schema, state);
+        let rows = rows_in(&files);
+        self.link.scan_counts().skipped_by_bounds += all_rows - rows;
         if files.is_empty() {
             return Ok(Arc::new(EmptyExec::new(schema)));
         }
-        let rows =
-            files.iter().filter_map(|file| file.statistics.as_ref()?.num_rows.get_value()).sum::<usize>()
-                as u64;
+        let table = Arc::new(self.source(state, condition, all_rows - rows)?);
+        let readers = Readers(DefaultParquetFileReaderFactory::new(Arc::clone(&table.store) as _));
+        let mut source = ParquetSource::new(Arc::clone(&schema))
+            .with_table_parquet_options(state.default_table_options().parquet)
+            .with_parquet_file_reader_factory(Arc::new(readers));
+        if let Some(predicate) = limit_predicate {
+            source = source.with_predicate(state.create_physical_expr(predicate, &columns)?);
+        }
+        let describe =
+            |file| file_with_statistics(file, &schema, &field_ids).with_extension(Arc::clone(&table));
+        let mut files: Vec<_> = files.into_iter().map(describe).collect();
         let partitions = state.config().target_partitions().min(files.len());
         if partitions > 1 && !self.is_ordered {
             // A parallel scan need not preserve order. Reading the newest files first lets a top-k query for recent
@@ -168,19 +210,4 @@ impl TableProvider for ServerTable {
             .with_limit(limit);
         Ok(DataSourceExec::from_data_source(scan.build()))
     }
-}
-
-fn parquet_source(schema: &SchemaRef, state: &dyn Session, has_filter: bool) -> Result<ParquetSource> {
-    let runtime = state.runtime_env();
-    let options = state.default_table_options().parquet;
-    let store = runtime.object_store(ObjectStoreUrl::parse(STORE_URL)?)?;
-    let readers = CachedParquetFileReaderFactory::new(store, runtime.cache_manager.get_file_metadata_cache());
-    let source = ParquetSource::new(Arc::clone(schema))
-        .with_table_parquet_options(options)
-        .with_metadata_size_hint(FOOTER_PREFETCH_BYTES);
-    Ok(source.with_parquet_file_reader_factory(if has_filter {
-        Arc::new(WithPageIndex(readers))
-    } else {
-        Arc::new(readers)
-    }))
 }

@@ -2,27 +2,22 @@
 
 use std::sync::Arc;
 
-use datafusion::arrow::datatypes::{DataType, Fields, Schema, SchemaRef};
-use datafusion::catalog::Session;
-use datafusion::common::pruning::PrunableStatistics;
+use datafusion::arrow::array::{Int64Array, UInt64Array};
+use datafusion::arrow::compute::cast;
+use datafusion::arrow::datatypes::{DataType, Fields, Schema};
 use datafusion::common::stats::Precision;
-use datafusion::common::tree_node::TreeNode;
-use datafusion::common::{ColumnStatistics, DFSchema, ScalarValue, Statistics};
+use datafusion::common::{ColumnStatistics, ScalarValue, Statistics};
 use datafusion::datasource::listing::PartitionedFile;
-use datafusion::logical_expr::Expr;
-use datafusion::physical_expr::conjunction_opt;
-use datafusion::physical_optimizer::pruning::PruningPredicateBuilder;
-use engine_rows::is_string;
-use query_wire::DataFile;
+use datafusion::physical_expr::PhysicalExpr;
+use query_wire::{ColumnBounds, DataFile};
 
 use crate::table::LARGE_INPUT_ROWS;
+use crate::table::bounds::{Bounds, BoundsFilter};
 use crate::table::record_order::{RECORD_COLUMN, RECORD_FIELD_ID};
+use crate::table::types::BoundedLeaves;
 
 /// A guess at the decoded size of a string or a list. Manifests have only the compressed size of whole files.
 const VARIABLE_WIDTH_BYTES: usize = 32;
-
-/// The longest `IN` list by which `DataFusion` prunes by default.
-const SHORT_LIST_MAX: usize = 20;
 
 /// Returns the row count of a scan, and an estimate of its size if it is large.
 pub(super) fn scan_statistics(rows: u64, schema: &Schema) -> Statistics {
@@ -69,41 +64,24 @@ pub(super) fn file_with_statistics(file: DataFile, schema: &Schema, field_ids: &
     PartitionedFile::new(file.name, file.bytes).with_statistics(Arc::new(stats))
 }
 
-/// Returns the files that may have rows matching `filters`. Prunes all files in one pass, which is far faster than the
-/// scan's own check of each file.
+/// Removes the files that have no row for which `condition` is true. Prunes all files in one pass, which is far faster
+/// than the scan's own check of each file.
 pub(super) fn prune_files(
-    mut files: Vec<PartitionedFile>,
-    filters: &[Expr],
-    schema: &SchemaRef,
-    state: &dyn Session,
-) -> Vec<PartitionedFile> {
-    let evaluate = || {
-        let columns = DFSchema::try_from(Arc::clone(schema)).ok()?;
-        let conjuncts =
-            filters.iter().filter_map(|filter| state.create_physical_expr(filter.clone(), &columns).ok());
-        let mut builder = PruningPredicateBuilder::new().with_file_schema(Arc::clone(schema));
-        if !filters.iter().any(|filter| matches!(filter.exists(|expr| Ok(is_costly_list(expr))), Ok(true))) {
-            builder = builder.with_max_in_list_size(usize::MAX);
-        }
-        let predicate = builder.try_build(conjunction_opt(conjuncts)?).ok()?;
-        let bounds = files.iter().map(|file| file.statistics.clone()).collect::<Option<_>>()?;
-        predicate.prune(&PrunableStatistics::new(bounds, Arc::clone(schema))).ok()
-    };
-    if let Some(may_match) = evaluate() {
-        let mut may_match = may_match.into_iter();
-        files.retain(|_| may_match.next().unwrap_or(true));
-    }
-    files
-}
-
-/// Returns whether pruning by an `IN` list would need one comparison for each of its many values. `DataFusion` has a
-/// compact form only for a column among constants of some types.
-fn is_costly_list(expr: &Expr) -> bool {
-    let Expr::InList(list) = expr else { return false };
-    let is_compact = |value: &Expr| {
-        let data_type = value.as_literal().map(ScalarValue::data_type);
-        data_type.is_some_and(|it| it.is_integer() || is_string(&it) || matches!(it, DataType::Timestamp(..)))
-    };
-    list.list.len() > SHORT_LIST_MAX
-        && !(matches!(*list.expr, Expr::Column(_)) && list.list.iter().all(is_compact))
+    files: &mut Vec<DataFile>,
+    condition: &Arc<dyn PhysicalExpr>,
+    schema: &Schema,
+    bounded: &BoundedLeaves,
+) {
+    let Some(filter) = BoundsFilter::new(condition, schema) else { return };
+    let rows: UInt64Array = files.iter().map(|file| file.rows).collect();
+    let may_match = filter.may_match(Arc::new(rows), &|leaf| {
+        let id = bounded.get(&leaf.path)?;
+        let array = |end: fn(&ColumnBounds) -> i64| {
+            let bounds = files.iter().map(|file| file.bounds.iter().find(|bounds| bounds.column == *id));
+            cast(&bounds.map(|bounds| bounds.map(end)).collect::<Int64Array>(), &leaf.data_type).ok()
+        };
+        Some(Bounds { least: array(|it| it.least)?, greatest: array(|it| it.greatest)?, nulls: None })
+    });
+    let mut may_match = may_match.into_iter();
+    files.retain(|_| may_match.next().unwrap_or(true));
 }

@@ -6,7 +6,9 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use datafusion::physical_plan::metrics::Count;
 use futures_util::StreamExt;
+use futures_util::future::try_join_all;
 use futures_util::stream::{self, BoxStream};
 use object_store::path::Path;
 use object_store::{
@@ -14,24 +16,27 @@ use object_store::{
     ListResult, MultipartUpload, ObjectMeta, ObjectStore, ObjectStoreExt, PutMultipartOptions, PutOptions,
     PutPayload, PutResult, Result, coalesce_ranges,
 };
-use query_wire::{EngineRequest, PAYLOAD_BYTES_MAX};
+use query_wire::{EngineRequest, PAYLOAD_BYTES_MAX, READ_RANGES_MAX};
 
 use crate::ipc::ServerLink;
 use crate::table::range_cache::{FileRange, RangeCache};
 
-pub(crate) const STORE_URL: &str = "daemon://tables";
+pub(super) const STORE_URL: &str = "daemon://tables";
 
 /// A large range is split into several read requests to the server. This many of them may be in flight.
-const READS_IN_FLIGHT: usize = 4;
+const READS_IN_FLIGHT: usize = 32;
 
 /// Two ranges are coalesced if the gap between them is at most this size. A larger gap holds other columns, and reading
 /// those costs more than another request.
 const COALESCE_GAP_BYTES_MAX: u64 = 32 << 10;
 
-#[derive(Debug)]
+/// Each scan has its own.
+#[derive(Clone, Debug)]
 pub(crate) struct ServerStore {
     pub(crate) link: ServerLink,
-    pub(crate) cache: Arc<RangeCache>,
+    pub(super) cache: Arc<RangeCache>,
+    /// What the server has downloaded from a bucket for the scan.
+    pub(crate) downloaded_bytes: Count,
 }
 
 fn not_supported<T>() -> Result<T> {
@@ -39,29 +44,40 @@ fn not_supported<T>() -> Result<T> {
 }
 
 impl ServerStore {
+    /// Returns the bytes of many small ranges of the same length, one after the other.
+    pub(crate) async fn read_small_ranges(&self, name: &Path, ranges: &[Range<u64>]) -> Result<Vec<u8>> {
+        let range_bytes = ranges.first().map_or(1, |range| range.end - range.start);
+        let fitting =
+            usize::try_from(PAYLOAD_BYTES_MAX as u64 / range_bytes).unwrap_or(0).clamp(1, READ_RANGES_MAX);
+        let requests = ranges.chunks(fitting).map(|ranges| self.request(name.to_string(), ranges.to_vec()));
+        Ok(try_join_all(requests).await?.concat())
+    }
+
     fn read_range(&self, name: &Path, range: Range<u64>) -> BoxStream<'static, Result<Bytes>> {
-        let link = self.link.clone();
-        let cache = Arc::clone(&self.cache);
+        let store = self.clone();
         let name = name.to_string();
         let end = range.end;
         let read = move |start: u64| {
-            let link = link.clone();
-            let cache = Arc::clone(&cache);
+            let store = store.clone();
             let key =
                 FileRange { file: name.clone(), range: start..end.min(start + PAYLOAD_BYTES_MAX as u64) };
             async move {
-                if let Some(data) = cache.get(&key) {
+                if let Some(data) = store.cache.get(&key) {
                     return Ok(data);
                 }
-                let data = link
-                    .request(EngineRequest::Read(key.file.clone(), key.range.clone()))
-                    .await
-                    .map_err(|error| Error::Generic { store: "daemon", source: Box::new(error) })?;
-                cache.insert(key, &data);
+                let data = store.request(key.file.clone(), vec![key.range.clone()]).await?;
+                store.cache.insert(key, &data);
                 Ok(data)
             }
         };
         stream::iter(range.step_by(PAYLOAD_BYTES_MAX)).map(read).buffered(READS_IN_FLIGHT).boxed()
+    }
+
+    async fn request(&self, file: String, ranges: Vec<Range<u64>>) -> Result<Bytes> {
+        let reply = self.link.reply_to(EngineRequest::Read(file, ranges)).await;
+        let reply = reply.map_err(|error| Error::Generic { store: "daemon", source: Box::new(error) })?;
+        self.downloaded_bytes.add(usize::try_from(reply.downloaded_bytes).unwrap_or(0));
+        Ok(reply.bytes)
     }
 }
 

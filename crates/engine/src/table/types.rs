@@ -1,5 +1,7 @@
 //! Converts Iceberg types to Arrow types.
 
+use std::collections::HashMap;
+
 use datafusion::arrow::datatypes::{DataType, Field, Fields, TimeUnit};
 use engine_rows::postgres::json::with_json_hints;
 use serde_json::Value;
@@ -9,11 +11,27 @@ use crate::semantics::Semantics;
 /// The key by which the server marks a `decimal(38, 0)` column whose values all fit in 64 bits.
 const FITS_LONG: &str = "fits-long";
 
-/// Returns the ids of the fields that have that mark.
-pub(super) fn narrowable_ids(schema: &Value) -> Vec<u32> {
-    let fields = schema.get("fields").and_then(Value::as_array).into_iter().flatten();
-    let marked = fields.filter(|field| field.get(FITS_LONG).is_some());
-    marked.filter_map(|field| u32::try_from(field.get("id")?.as_u64()?).ok()).collect()
+/// The field ids of the leaves whose bounds the server has as integers, by their paths.
+pub(super) type BoundedLeaves = HashMap<Vec<String>, u32>;
+
+/// Returns the longs and timestamps of an Iceberg schema, also those within structs.
+pub(super) fn bounded_leaves(schema: &Value) -> BoundedLeaves {
+    let mut leaves = BoundedLeaves::new();
+    let mut structs = vec![(Vec::new(), schema)];
+    while let Some((parent, of_struct)) = structs.pop() {
+        for field in of_struct.get("fields").and_then(Value::as_array).into_iter().flatten() {
+            let name = field.get("name").and_then(Value::as_str);
+            let id = field.get("id").and_then(Value::as_u64).and_then(|id| u32::try_from(id).ok());
+            let (Some(name), Some(id), Some(iceberg_type)) = (name, id, field.get("type")) else { continue };
+            let path = || [parent.as_slice(), &[name.to_owned()]].concat();
+            match iceberg_type.as_str() {
+                Some("long" | "timestamp" | "timestamptz") => drop(leaves.insert(path(), id)),
+                Some(_) => {}
+                None => structs.push((path(), iceberg_type)),
+            }
+        }
+    }
+    leaves
 }
 
 /// Returns the fields of an Iceberg struct, each with its id. On the `PostgreSQL` port, a column of large integers is a

@@ -20,12 +20,13 @@ pub(super) fn leave(file: BorrowedFd<'_>) {
 
 pub(super) fn is_attended(file: BorrowedFd<'_>) -> bool {
     // Only a lock for writing is reported, so a process that may only read the file cannot pose as its owner.
-    call(file, F_OFD_GETLK, F_RDLCK).is_ok_and(|found| found == F_WRLCK)
+    call(file, F_OFD_GETLK, F_RDLCK).is_ok_and(|found| found == i64::from(F_WRLCK))
 }
 
-/// Makes a call about a lock of this kind, and returns the kind that the system answers with.
-fn call(file: BorrowedFd<'_>, command: c_int, kind: c_int) -> io::Result<c_int> {
-    let l_type = libc::c_short::try_from(kind).expect("the kinds of locks are small numbers");
+/// Makes a call about a lock of this kind, and returns the kind that the system answers with. The integer type of
+/// the kinds depends on the operating system.
+fn call(file: BorrowedFd<'_>, command: c_int, kind: impl Into<i64>) -> io::Result<i64> {
+    let l_type = libc::c_short::try_from(kind.into()).expect("the kinds of locks are small numbers");
     // Offsets count from the start of the file, for which `l_whence` is 0.
     let mut lock = libc::flock { l_type, l_whence: 0, l_start: LOCKED_AT, l_len: 1, l_pid: 0 };
     // SAFETY: both commands take a pointer to a `flock`, which outlives the call, as does the descriptor.

@@ -5,14 +5,13 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, PoisonError, RwLock};
 
-use rustix::fs::{AtFlags, FileType, Mode, OFlags, ResolveFlags, open, openat, openat2, statat};
+use rustix::fs::{AtFlags, FileType, Mode, OFlags, open, openat, statat};
 use rustix::io::{Errno, retry_on_intr};
 
 use crate::errors::invalid;
 use crate::paths::split;
+use crate::platform::file_calls;
 use crate::real::{ROOT_FLAGS, inode_of};
-
-const DIR_FLAGS: OFlags = OFlags::PATH.union(OFlags::DIRECTORY);
 
 /// The open root. Its content is reached from here, even if the directory is moved or links are placed above
 /// it.
@@ -31,7 +30,7 @@ pub(crate) struct Beneath {
 enum Resolve {
     /// The kernel, in one call.
     Kernel,
-    /// This program, which opens one component after the other, because the kernel is too old or a sandbox
+    /// This program, which opens one component after the other, because the kernel lacks or a sandbox
     /// forbids the call.
     Walk,
 }
@@ -39,7 +38,7 @@ enum Resolve {
 impl Beneath {
     pub(crate) fn open(path: &Path) -> io::Result<Beneath> {
         let root = open(path, ROOT_FLAGS, Mode::empty())?;
-        let probe = openat2(&root, ".", DIR_FLAGS | OFlags::CLOEXEC, Mode::empty(), beneath());
+        let probe = file_calls().open_beneath(root.as_fd(), Path::new("."), dir_flags(), Mode::empty());
         let resolve = if probe.is_ok() { Resolve::Kernel } else { Resolve::Walk };
         let inode = inode_of(&root)?;
         Ok(Beneath { root: RwLock::new(Some(Arc::new(root))), path: path.to_owned(), inode, resolve })
@@ -74,7 +73,7 @@ impl Beneath {
         let opened = match self.resolve {
             Resolve::Kernel => {
                 let path = if path.as_os_str().is_empty() { Path::new(".") } else { path };
-                retry_on_intr(|| openat2(&root, path, flags, mode, beneath()))
+                retry_on_intr(|| file_calls().open_beneath(root.as_fd(), path, flags, mode))
             }
             Resolve::Walk => Beneath::walk(&root, path, flags, mode),
         };
@@ -85,7 +84,7 @@ impl Beneath {
     /// created, moved or removed.
     pub(crate) fn parent<'a>(&self, path: &'a Path) -> io::Result<(OwnedFd, &'a Path)> {
         let (parent, name) = split(path)?;
-        Ok((self.open_at(parent, DIR_FLAGS, Mode::empty())?, Path::new(name)))
+        Ok((self.open_at(parent, dir_flags(), Mode::empty())?, Path::new(name)))
     }
 
     fn walk(root: &OwnedFd, path: &Path, flags: OFlags, mode: Mode) -> rustix::io::Result<OwnedFd> {
@@ -97,14 +96,14 @@ impl Beneath {
             if components.peek().is_none() {
                 return open_component(at, name, flags, mode);
             }
-            dir = Some(open_component(at, name, DIR_FLAGS | OFlags::CLOEXEC, Mode::empty())?);
+            dir = Some(open_component(at, name, dir_flags(), Mode::empty())?);
         }
         open_component(root.as_fd(), Path::new("."), flags, mode)
     }
 }
 
-fn beneath() -> ResolveFlags {
-    ResolveFlags::BENEATH | ResolveFlags::NO_SYMLINKS | ResolveFlags::NO_MAGICLINKS
+fn dir_flags() -> OFlags {
+    file_calls().lookup_only_flag() | OFlags::DIRECTORY | OFlags::CLOEXEC
 }
 
 /// Opens one component. A link in the place of a directory is reported as a link, as the kernel does.
@@ -134,7 +133,7 @@ mod tests {
     use super::*;
 
     fn both(root: &Path) -> [Beneath; 2] {
-        [Resolve::Kernel, Resolve::Walk].map(|resolve| Beneath { resolve, ..Beneath::open(root).unwrap() })
+        [Beneath::open(root).unwrap(), Beneath { resolve: Resolve::Walk, ..Beneath::open(root).unwrap() }]
     }
 
     #[test]
@@ -156,8 +155,7 @@ mod tests {
     #[test]
     fn the_kernel_and_the_walk_open_the_same_and_fail_the_same() {
         let root = tempfile::tempdir().unwrap();
-        for beneath in both(root.path()) {
-            let name = format!("{:?}", beneath.resolve);
+        for (name, beneath) in ["default", "walk"].into_iter().zip(both(root.path())) {
             let open =
                 |path: &str, flags| beneath.open_at(&Path::new(&name).join(path), flags, Mode::empty());
             let (parent, leaf) = beneath.parent(Path::new(&name)).unwrap();

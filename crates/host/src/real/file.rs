@@ -8,11 +8,9 @@ use std::path::Path;
 use std::sync::OnceLock;
 
 use rustix::fs::{
-    Advice, AtFlags, CWD, FallocateFlags, FileType, IFlags, Mode, OFlags, SeekFrom, Stat, Statx, StatxFlags,
-    fadvise, fallocate, fcntl_getfl, fcntl_setfl, fdatasync, fstat, ioctl_getflags, ioctl_setflags, open,
-    seek, statat, statx,
+    AtFlags, CWD, FileType, Mode, OFlags, SeekFrom, fcntl_getfl, fcntl_setfl, fstat, open, seek, statat,
 };
-use rustix::io::{Errno, ReadWriteFlags, preadv2, retry_on_intr};
+use rustix::io::{Errno, retry_on_intr};
 
 use crate::blocks::{Blocks, into_block};
 use crate::errors::not_regular;
@@ -20,11 +18,9 @@ use crate::file::{File, Identity};
 use crate::limits::spare_handles;
 use crate::mapped::Mapped;
 use crate::media::Content;
-use crate::real::{attendance, file_system_of, identity, is_remote};
-
-/// File systems that are known to be faster without the page cache, and to keep it the same as the device.
-/// Those over a network or over another file system may not.
-const DIRECT_SYSTEMS: [&str; 4] = ["ext4", "xfs", "btrfs", "f2fs"];
+use crate::platform::{FileFacts, file_calls, if_supported, process_calls};
+use crate::real::file_system::{Capability, supports};
+use crate::real::{attendance, identity};
 
 #[derive(Debug)]
 pub(super) struct RealFile {
@@ -41,11 +37,8 @@ impl Content for RealFile {
     }
 
     fn read_cached(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
-        match preadv2(&self.file, &mut [io::IoSliceMut::new(buffer)], offset, ReadWriteFlags::NOWAIT) {
-            // Some file systems do not know the flag.
-            Err(Errno::OPNOTSUPP | Errno::INVAL | Errno::NOSYS) => Err(io::ErrorKind::WouldBlock.into()),
-            read => Ok(read?),
-        }
+        let read = if_supported(file_calls().read_cached(self.file.as_fd(), buffer, offset))?;
+        Ok(read.ok_or(io::ErrorKind::WouldBlock)?)
     }
 
     fn read_past_cache(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
@@ -85,9 +78,7 @@ impl Content for RealFile {
 
     fn len(&self) -> io::Result<u64> {
         // The log asks with every commit, and this is the cheapest call. Nothing uses the offset that it moves.
-        seek(&self.file, SeekFrom::End(0)).or_else(|_| {
-            self.ask(StatxFlags::SIZE, |stat| stat.stx_size, |stat| u64::try_from(stat.st_size).unwrap_or(0))
-        })
+        seek(&self.file, SeekFrom::End(0)).or_else(|_| Ok(self.identify()?.len))
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
@@ -98,57 +89,38 @@ impl Content for RealFile {
         if len == 0 {
             return Ok(());
         }
-        match retry_on_intr(|| fallocate(&self.file, FallocateFlags::empty(), 0, len)) {
-            // Each file system has its own error for what it does not support.
-            Err(Errno::OPNOTSUPP | Errno::NOSYS | Errno::INVAL) if self.len()? < len => {
-                self.file.set_len(len)
-            }
-            Err(Errno::OPNOTSUPP | Errno::NOSYS | Errno::INVAL) => Ok(()),
-            done => Ok(done?),
-        }
+        let allocated = if_supported(retry_on_intr(|| file_calls().allocate(self.file.as_fd(), len)))?;
+        if allocated.is_none() && self.len()? < len { self.file.set_len(len) } else { Ok(()) }
     }
 
     fn overwrite_in_place(&self) {
-        // If this is refused, a full disk may take no more writes, and nothing else changes.
-        if file_system_of(&self.file).is_ok_and(|name| name == "btrfs")
-            && let Ok(flags) = ioctl_getflags(&self.file)
-        {
-            ioctl_setflags(&self.file, flags | IFlags::NOCOW).unwrap_or_default();
+        if supports(&self.file, Capability::OptionalCopyOnWrite) {
+            // If this is refused, a full disk may take no more writes, and nothing else changes.
+            file_calls().disable_copy_on_write(self.file.as_fd()).unwrap_or_default();
             // A shorter file is kept among the metadata, where each write needs a free block.
             self.preallocate(File::BLOCK_BYTES as u64).unwrap_or_default();
         }
     }
 
     fn sync(&self) -> io::Result<()> {
-        Ok(retry_on_intr(|| fdatasync(&self.file))?)
+        // This is `fdatasync` on Linux, and `F_FULLFSYNC` on macOS.
+        self.file.sync_data()
     }
 
     fn begin_sync(&self) -> io::Result<()> {
-        // SAFETY: the call takes no memory of ours, and the descriptor is open as long as `self`.
-        #[expect(unsafe_code, reason = "no crate that is used here offers the call")]
-        let failed =
-            unsafe { libc::sync_file_range(self.file.as_raw_fd(), 0, 0, libc::SYNC_FILE_RANGE_WRITE) } != 0;
-        if !failed {
-            return Ok(());
-        }
-        let error = io::Error::last_os_error();
-        match error.kind() {
-            // The system, the file system or the container does not support this, or a signal came. The sync
-            // then does all of the work.
-            io::ErrorKind::Unsupported
-            | io::ErrorKind::InvalidInput
-            | io::ErrorKind::PermissionDenied
-            | io::ErrorKind::Interrupted => Ok(()),
-            _ => Err(error),
+        match if_supported(file_calls().begin_sync(self.file.as_fd())) {
+            // Whatever has not begun is left to the sync.
+            Ok(_) | Err(Errno::INTR) => Ok(()),
+            Err(errno) => Err(errno.into()),
         }
     }
 
-    fn evict(&self) -> io::Result<()> {
-        Ok(fadvise(&self.file, 0, None, Advice::DontNeed)?)
+    fn evict(&self) -> io::Result<bool> {
+        Ok(if_supported(file_calls().evict(self.file.as_fd()))?.is_some())
     }
 
     fn names(&self) -> io::Result<u64> {
-        self.ask(StatxFlags::NLINK, |stat| stat.stx_nlink.into(), |stat| stat.st_nlink)
+        Ok(file_calls().facts(self.file.as_fd(), Path::new(""))?.links)
     }
 
     fn identify(&self) -> io::Result<Identity> {
@@ -174,27 +146,15 @@ impl Content for RealFile {
     fn map(&self, len: u64) -> io::Result<Option<Mapped>> {
         // The system gives out the lowest free number, so a high one means that many files are open.
         let is_spare = || usize::try_from(self.file.as_raw_fd()).is_ok_and(|number| number < spare_handles());
-        if is_remote(&self.file) && is_spare() {
-            return Ok(None);
-        }
-        Mapped::new(&self.file, len).map(Some)
+        let is_mapped = supports(&self.file, Capability::CoherentMap)
+            && (supports(&self.file, Capability::Local) || !is_spare());
+        is_mapped.then(|| Mapped::new(&self.file, len)).transpose()
     }
 }
 
 impl RealFile {
     pub(super) fn new(file: fs::File) -> RealFile {
         RealFile { file, direct: OnceLock::new() }
-    }
-
-    /// Asks for one property of the file. It avoids `fstat`, which also asks for the file's times: Linux then
-    /// notes the exact time of the next write, and the next sync writes it down and takes half as long again.
-    fn ask<T>(&self, what: StatxFlags, of: fn(&Statx) -> T, else_of: fn(&Stat) -> T) -> io::Result<T> {
-        match statx(&self.file, "", AtFlags::EMPTY_PATH, what) {
-            Ok(stat) => Ok(of(&stat)),
-            // Some containers do not permit the call.
-            Err(Errno::NOSYS | Errno::PERM) => Ok(else_of(&fstat(&self.file)?)),
-            Err(error) => Err(error.into()),
-        }
     }
 
     /// Writes whole blocks, past the page cache if the file system can do that.
@@ -216,22 +176,23 @@ impl RealFile {
     /// Opens the file by its descriptor, because its name may belong to another file by now. If this fails
     /// for any reason, such as a limit on open files, the bytes can go through the page cache.
     fn open_direct(&self) -> Option<fs::File> {
-        if !DIRECT_SYSTEMS.contains(&file_system_of(&self.file).ok()?) {
+        if !supports(&self.file, Capability::DirectIo) {
             return None;
         }
-        let own = format!("/proc/self/fd/{}", self.file.as_raw_fd());
+        let own = process_calls().proc_path(&format!("self/fd/{}", self.file.as_raw_fd()))?;
         // The new descriptor must not have more rights than the original one.
         let access = fcntl_getfl(&self.file).ok()?.intersection(OFlags::RWMODE);
-        let flags = access | OFlags::DIRECT | OFlags::CLOEXEC;
+        let flags = access | file_calls().direct_flag()? | OFlags::CLOEXEC;
         retry_on_intr(|| open(&own, flags, Mode::empty())).ok().map(fs::File::from)
     }
 
     fn write_past_cache(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
+        let Some(direct) = file_calls().direct_flag() else { return self.write_all_at(bytes, offset) };
         // The system needs the blocks to be aligned in memory too.
         let mut aligned = Blocks::new(bytes.len(), 0);
         aligned.take(bytes);
         let flags = fcntl_getfl(&self.file)?;
-        fcntl_setfl(&self.file, flags | OFlags::DIRECT)?;
+        fcntl_setfl(&self.file, flags | direct)?;
         let written = self.file.write_all_at(aligned.bytes(), offset);
         fcntl_setfl(&self.file, flags)?;
         written
@@ -248,8 +209,7 @@ pub(super) fn regular(fd: OwnedFd) -> io::Result<fs::File> {
 
 /// Returns the numbers of the file system and of the file.
 pub(crate) fn inode_of(open: impl AsFd) -> io::Result<(u64, u64)> {
-    let stat = fstat(open)?;
-    Ok((stat.st_dev, stat.st_ino))
+    Ok(FileFacts::of(&fstat(open)?).inode)
 }
 
 /// Returns true if a path leads to this open directory.

@@ -10,12 +10,7 @@ use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU64, Ordering};
 use std::time::{Duration, UNIX_EPOCH};
 use std::{io, process};
 
-use rustix::event::{Timespec, poll};
-use rustix::fs::inotify::{self, WatchFlags};
-use rustix::fs::{
-    AtFlags, FlockOperation, Mode, OFlags, StatxFlags, flock, fstat, ftruncate, open, openat, readlink,
-    statx, unlinkat,
-};
+use rustix::fs::{AtFlags, FlockOperation, Mode, OFlags, flock, fstat, ftruncate, open, openat, unlinkat};
 use rustix::io::{Errno, ioctl_fionread, pread, pwrite, read, retry_on_intr};
 use rustix::process::{Pid, test_kill_process};
 
@@ -23,7 +18,10 @@ use crate::clock::Clock;
 use crate::lock::{Held, LockError, Lost};
 use crate::mapped::Mapped;
 use crate::mutex::locked;
-use crate::real::{FILE_MODE, FileOwner, ROOT_FLAGS, inode_of, is_remote, leads_to};
+use crate::platform::{FileVersion, Watched, file_calls, if_supported, process_calls};
+use crate::real::file_system::{Capability, supports};
+use crate::real::retry::retry_for;
+use crate::real::{FILE_MODE, FileOwner, ROOT_FLAGS, inode_of, leads_to};
 
 pub(crate) use of_file::FileLock;
 
@@ -33,8 +31,6 @@ const BUSY_MAX: Duration = Duration::from_secs(1);
 /// How long to wait for the file, because a process that finds the directory locked holds the file for a
 /// moment.
 const RIVAL_MAX: Duration = Duration::from_millis(200);
-
-const BUSY_PAUSE: Timespec = Timespec { tv_sec: 0, tv_nsec: 20_000_000 };
 
 /// How often to check for changes that inotify does not report: of a directory above that may not be watched,
 /// or a mount over the tree.
@@ -83,8 +79,10 @@ impl Held for TreeLock {
     }
 
     fn rest(&mut self) {
-        if let TreeLock::Awake(lock) = self {
-            *self = TreeLock::Resting(RestingLock::of(lock));
+        if let TreeLock::Awake(lock) = self
+            && let Ok(resting) = RestingLock::of(lock)
+        {
+            *self = TreeLock::Resting(resting);
         }
     }
 
@@ -106,18 +104,21 @@ pub(crate) struct RestingLock {
     signature: String,
     /// Keeps the lock file open, and so locked. It is never read.
     map: Option<Mapped>,
+    /// Does the same where a map cannot.
+    file: Option<Flocked>,
 }
 
 impl RestingLock {
     /// Takes over from a lock that is about to be dropped.
-    fn of(lock: &RootLock) -> RestingLock {
+    fn of(lock: &RootLock) -> io::Result<RestingLock> {
         let mut signed = locked(&lock.file);
-        let map = Mapped::new(&signed.lock.file.file, 1).ok();
-        if map.is_some() {
-            signed.lock.file.pid = None;
-        }
+        let held = &mut signed.lock.file;
+        let map = held.map();
+        let file =
+            if map.is_some() { None } else { Some(Flocked { file: held.file.try_clone()?, pid: held.pid }) };
+        held.pid = None;
         let (root, name, signature) = (lock.root.clone(), lock.name.clone(), signed.lock.signature.clone());
-        RestingLock { root, name, dir: inode_of(&lock.dir).ok(), signature, map }
+        Ok(RestingLock { root, name, dir: inode_of(&lock.dir).ok(), signature, map, file })
     }
 
     fn wake(&mut self) -> Result<RootLock, Lost> {
@@ -131,13 +132,14 @@ impl RestingLock {
         let file = Flocked::new(open_lock_file(&dir, &self.name)?);
         let mut lock = RealLock { file, signature: self.signature.clone() };
         let taken = |lock: &RealLock| Lost::Taken { pid: owner(&lock.file) };
-        // The directory comes first. It keeps others out while the lock moves from the map to the new handle.
+        // The directory comes first. It keeps others out while the lock moves to the new handle.
         if retry_for(BUSY_MAX, || io::Result::Ok(lock_dir(&dir).then_some(())))?.is_none()
             || !lock.is_signed_in(&lock.file)
         {
             return Err(taken(&lock));
         }
         self.map = None;
+        self.file = None;
         let hold = || match retry_on_intr(|| flock(&lock.file, FlockOperation::NonBlockingLockExclusive)) {
             Err(Errno::WOULDBLOCK) => Ok(None),
             held => held.map(Some),
@@ -177,8 +179,6 @@ struct Signed {
     lock: RealLock,
     seen: Option<FileVersion>,
 }
-
-type FileVersion = (u64, i64, u32);
 
 impl RootLock {
     /// Locks a tree. `open` opens the file, and creates it if it is missing.
@@ -222,7 +222,7 @@ impl RootLock {
         RootLock {
             root: root.to_owned(),
             name: name.to_owned(),
-            is_shared: is_remote(&dir),
+            is_shared: !supports(&dir, Capability::Local),
             dir,
             file: Mutex::new(Signed { lock, seen: None }),
             events: watch(root, name).ok(),
@@ -262,7 +262,9 @@ impl RootLock {
             file.lock = Self::relock(&there)?;
             if let Some(events) = &self.events {
                 // If this fails, the next check comes by time.
-                inotify::add_watch(events, self.root.join(&self.name), FILE_EVENTS).unwrap_or_default();
+                file_calls()
+                    .add_watch(events, &self.root.join(&self.name), Watched::FileName)
+                    .unwrap_or_default();
             }
         } else if !file.lock.is_signed_in(&there) {
             return Err(Lost::Taken { pid: owner(&there) });
@@ -287,14 +289,10 @@ impl RootLock {
 
     /// Returns which file has the name, and when it was last changed.
     fn seen(&self) -> Result<Option<FileVersion>, Lost> {
-        let how = AtFlags::SYMLINK_NOFOLLOW
-            | if self.is_shared { AtFlags::STATX_FORCE_SYNC } else { AtFlags::empty() };
-        match statx(&self.dir, &self.name, how, StatxFlags::INO | StatxFlags::CTIME) {
-            Ok(stat) => Ok(Some((stat.stx_ino, stat.stx_ctime.tv_sec, stat.stx_ctime.tv_nsec))),
-            // The file is missing, or the container does not permit the call. The next check is then a
-            // complete one.
-            Err(Errno::NOENT | Errno::NOSYS | Errno::PERM) => Ok(None),
-            Err(errno) => Err(errno.into()),
+        // Without a version, the next check is a complete one.
+        match if_supported(file_calls().version(self.dir.as_fd(), &self.name, self.is_shared)) {
+            Err(Errno::NOENT) => Ok(None),
+            version => Ok(version?),
         }
     }
 
@@ -321,37 +319,26 @@ impl RootLock {
     /// See [`DirLock::follow`](crate::DirLock::follow).
     pub(crate) fn follow(&self, path: &Path) {
         let Some(events) = &self.events else { return };
-        let watched = inotify::add_watch(events, &self.root, DIR_EVENTS)
-            .and_then(|_| inotify::add_watch(events, self.root.join(path), DIR_EVENTS))
+        let watched = file_calls()
+            .add_watch(events, &self.root, Watched::DirEntries)
+            .and_then(|_| file_calls().add_watch(events, &self.root.join(path), Watched::DirEntries))
             .unwrap_or(NOTHING);
         // What happened before the watch began is not among its events.
         self.is_owed.store(true, Ordering::Relaxed);
         let before = self.followed.swap(watched, Ordering::Relaxed);
         if before != NOTHING && before != watched {
-            // If the directory was removed, its watch is already gone.
-            inotify::remove_watch(events, before).unwrap_or_default();
+            file_calls().remove_watch(events, before);
         }
     }
 }
 
-const FILE_EVENTS: WatchFlags = WatchFlags::ATTRIB
-    .union(WatchFlags::MOVE_SELF)
-    .union(WatchFlags::DELETE_SELF)
-    .union(WatchFlags::DONT_FOLLOW);
-
-const DIR_EVENTS: WatchFlags = WatchFlags::CLOSE_WRITE
-    .union(WatchFlags::DELETE)
-    .union(WatchFlags::MOVE)
-    .union(WatchFlags::MOVE_SELF)
-    .union(WatchFlags::DELETE_SELF);
-
 /// Watches the file, the directory, and those above it.
 fn watch(root: &Path, name: &Path) -> Result<OwnedFd, Errno> {
-    let queue = inotify::init(inotify::CreateFlags::CLOEXEC | inotify::CreateFlags::NONBLOCK)?;
-    inotify::add_watch(&queue, root.join(name), FILE_EVENTS)?;
+    let queue = file_calls().watch_queue()?;
+    file_calls().add_watch(&queue, &root.join(name), Watched::FileName)?;
     for dir in root.ancestors().filter(|dir| dir.parent().is_some()) {
         // A directory that may not be read is checked by time.
-        inotify::add_watch(&queue, dir, WatchFlags::MOVE_SELF | WatchFlags::DELETE_SELF).unwrap_or_default();
+        file_calls().add_watch(&queue, dir, Watched::DirName).unwrap_or_default();
     }
     Ok(queue)
 }
@@ -375,22 +362,6 @@ fn lock_dir(dir: &impl AsFd) -> bool {
     retry_on_intr(|| flock(dir, FlockOperation::NonBlockingLockExclusive)) != Err(Errno::WOULDBLOCK)
 }
 
-/// Tries until there is a result or the time is over, because no event reports that a lock is free.
-fn retry_for<T, E>(
-    time: Duration,
-    mut attempt: impl FnMut() -> Result<Option<T>, E>,
-) -> Result<Option<T>, E> {
-    let clock = Clock::system();
-    let began = clock.monotonic();
-    loop {
-        let found = attempt()?;
-        if found.is_some() || clock.monotonic().saturating_sub(began) >= time {
-            return Ok(found);
-        }
-        poll(&mut [], Some(&BUSY_PAUSE)).unwrap_or_default();
-    }
-}
-
 /// The length of the process id in a lock file, with the blanks after it. Earlier versions read this many
 /// bytes as a number.
 const PID_BYTES: usize = 15;
@@ -403,15 +374,20 @@ const BYTES_MAX: usize = 256;
 /// The lock belongs to the open file, and the system ends it when the last descriptor is closed. That is not soon
 /// enough: while another thread starts a program, the new process has a copy of every descriptor.
 #[derive(Debug)]
-struct Flocked {
+pub(super) struct Flocked {
     file: OwnedFd,
     /// The process that unlocks it. A fork that drops its copy must not end the lock of its parent.
     pid: Option<u32>,
 }
 
 impl Flocked {
-    fn new(file: OwnedFd) -> Flocked {
+    pub(super) fn new(file: OwnedFd) -> Flocked {
         Flocked { file, pid: Some(process::id()) }
+    }
+
+    /// Returns a map that keeps the lock after the descriptor is closed, if the file system has such maps.
+    fn map(&self) -> Option<Mapped> {
+        if supports(self, Capability::LockByMap) { Mapped::new(&self.file, 1).ok() } else { None }
     }
 }
 
@@ -482,7 +458,7 @@ const NO_LOCKS: &str = "the file system has no lock service; on NFS, start rpc.s
 /// Returns the signature of an owner: its process id, where this id is valid, and when it took the lock.
 fn signature() -> String {
     let now = Clock::system().wall().duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos();
-    format!("{:<PID_BYTES$}\n{}\n{now}\n", process::id(), pid_scope().unwrap_or_default())
+    format!("{:<PID_BYTES$}\n{}\n{now}\n", process::id(), process_calls().pid_scope().unwrap_or_default())
 }
 
 fn sign(file: impl AsFd, text: &str) -> rustix::io::Result<()> {
@@ -506,22 +482,11 @@ pub(crate) fn owner(file: impl AsFd) -> Option<u32> {
     let mut lines = text.lines();
     let pid: u32 = lines.next()?.trim_end().parse().ok()?;
     let is_here = match lines.next() {
-        Some(scope) if !scope.is_empty() => pid_scope()? == scope,
+        Some(scope) if !scope.is_empty() => process_calls().pid_scope()? == scope,
         // An earlier version wrote only the number. If it is the number of this process, it is probably from
         // another container.
         _ => pid != process::id(),
     };
     let is_dead = test_kill_process(Pid::from_raw(i32::try_from(pid).ok()?)?) == Err(Errno::SRCH);
     (is_here && !is_dead).then_some(pid)
-}
-
-/// Identifies the start of the machine, and the namespace in which process ids are valid. Each container has
-/// its own.
-fn pid_scope() -> Option<String> {
-    let namespace = readlink("/proc/self/ns/pid", Vec::new()).ok()?.into_string().ok()?;
-    let boot =
-        open("/proc/sys/kernel/random/boot_id", OFlags::RDONLY | OFlags::CLOEXEC, Mode::empty()).ok()?;
-    let mut bytes = [0; 64];
-    let len = read(&boot, &mut bytes).ok()?;
-    Some(format!("{namespace} {}", std::str::from_utf8(bytes.get(..len)?).ok()?.trim_end()))
 }

@@ -6,8 +6,11 @@ mod attendance;
 mod beneath;
 mod file;
 mod file_owner;
+mod file_system;
 mod identity;
 mod lock;
+mod rename;
+mod retry;
 
 use std::ffi::{CStr, OsStr, OsString};
 use std::fs::{self, DirBuilder};
@@ -21,8 +24,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, UNIX_EPOCH};
 
 use rustix::fs::{
-    AtFlags, FileType, Mode, OFlags, RawDir, RenameFlags, fstat, fstatfs, fstatvfs, fsync, linkat, mkdirat,
-    open, openat, renameat, renameat_with, statat, syncfs, unlinkat,
+    AtFlags, FileType, Mode, OFlags, RenameFlags, fstat, fstatvfs, mkdirat, open, openat, renameat,
+    renameat_with, statat, unlinkat,
 };
 use rustix::io::{Errno, retry_on_intr};
 
@@ -31,10 +34,15 @@ use crate::errors::{failed, not_regular};
 use crate::file::Identity;
 use crate::lock::{DirLock, LockError};
 use crate::media::{Content, Media, Onto};
+use crate::paths::{is_deleted_open_file, may_collide, split};
+use crate::platform::{file_calls, if_supported};
 use crate::real::beneath::Beneath;
 use crate::real::file::{RealFile, regular};
 use crate::real::file_owner::{FileOwner, ForeignOwner};
+use crate::real::file_system::{Capability, supports};
 use crate::real::lock::{FileLock, RealLock, RootLock, TreeLock};
+use crate::real::rename::rename_noreplace;
+use crate::real::retry::retry_for;
 use crate::watch::Events;
 
 use file::{inode_of, leads_to};
@@ -45,38 +53,11 @@ pub use file_owner::is_of_stranger;
 const DIR_MODE: Mode = Mode::from_raw_mode(0o777);
 pub(crate) const FILE_MODE: Mode = Mode::from_raw_mode(0o666);
 
-/// The names of file systems, by the numbers that the kernel gives them (linux/magic.h).
-const FILE_SYSTEMS: [(u64, &str); 10] = [
-    (0xef53, "ext4"),
-    (0x5846_5342, "xfs"),
-    (0x9123_683e, "btrfs"),
-    (0x2fc1_2fc1, "zfs"),
-    (0xf2f5_2010, "f2fs"),
-    (0x6969, "nfs"),
-    (0x6573_5546, "fuse"),
-    (0x794c_7630, "overlay"),
-    (0x0102_1994, "tmpfs"),
-    (0x8584_58f6, "ramfs"),
-];
-
 const READ_DIR: OFlags = OFlags::DIRECTORY;
-/// How many bytes of names are read at once, which is enough for some hundreds of names.
-const LISTED_BYTES: usize = 16 << 10;
 pub(crate) const ROOT_FLAGS: OFlags = OFlags::DIRECTORY.union(OFlags::CLOEXEC);
 
-/// Returns the name of the file system of an open file; "other" for an unknown one.
-fn file_system_of(open: impl AsFd) -> io::Result<&'static str> {
-    let magic = u64::try_from(fstatfs(open)?.f_type).unwrap_or(0);
-    Ok(FILE_SYSTEMS.iter().find(|(known, _)| *known == magic).map_or("other", |(_, name)| name))
-}
-
-/// File systems whose mount may go away while it is used. Others may also write to them unseen, and locks may
-/// have no effect there.
-const REMOTE: [&str; 3] = ["nfs", "fuse", "other"];
-
-pub(crate) fn is_remote(open: impl AsFd) -> bool {
-    file_system_of(open).is_ok_and(|name| REMOTE.contains(&name))
-}
+/// How long the removal of a directory waits for its deleted files to be closed.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Disk {
     /// Opens the real disk at `root`. If the directory is missing, it is created (with mode 0700) with its
@@ -213,6 +194,9 @@ impl Media for Real {
                     _ => Err(not_regular()),
                 }
             }
+            Onto::Exchange if !supports(&from_parent, Capability::Exchange) => {
+                Err(ErrorKind::Unsupported.into())
+            }
             Onto::Exchange => Ok(retry_on_intr(|| {
                 renameat_with(&from_parent, from_name, &to_parent, to_name, RenameFlags::EXCHANGE)
             })?),
@@ -221,12 +205,28 @@ impl Media for Real {
 
     fn remove_file(&self, path: &Path) -> io::Result<()> {
         let (parent, name) = self.beneath.parent(path)?;
-        Ok(retry_on_intr(|| unlinkat(&parent, name, AtFlags::empty()))?)
+        match retry_on_intr(|| unlinkat(&parent, name, AtFlags::empty())) {
+            // This is the error of macOS for a directory.
+            Err(Errno::PERM) if self.stat(path)?.kind == Kind::Dir => Err(Errno::ISDIR.into()),
+            removed => Ok(removed?),
+        }
     }
 
     fn remove_dir(&self, path: &Path) -> io::Result<()> {
         let (parent, name) = self.beneath.parent(path)?;
-        Ok(retry_on_intr(|| unlinkat(&parent, name, AtFlags::REMOVEDIR))?)
+        let removed = retry_for(CLOSE_TIMEOUT, || {
+            match retry_on_intr(|| unlinkat(&parent, name, AtFlags::REMOVEDIR)) {
+                // Only deleted files are left. FUSE learns of a close after the call has returned.
+                Err(Errno::NOTEMPTY)
+                    if !supports(&parent, Capability::Local) && self.list(path)?.is_empty() =>
+                {
+                    self.remove_deleted_files(path).map(|()| None)
+                }
+                removed => removed.map(Some).map_err(io::Error::from),
+            }
+        })?;
+        removed
+            .ok_or_else(|| io::Error::new(ErrorKind::DirectoryNotEmpty, "a deleted file in it is still open"))
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
@@ -237,9 +237,26 @@ impl Media for Real {
         sync_names(self.beneath.root()?)
     }
 
-    fn sync_all(&self) -> io::Result<()> {
+    fn sync_file_system(&self) -> io::Result<bool> {
         let root = self.beneath.root()?;
-        Ok(retry_on_intr(|| syncfs(&root))?)
+        let sync = || file_calls().sync_file_system(root.as_fd());
+        Ok(supports(&root, Capability::BulkSync) && if_supported(retry_on_intr(sync))?.is_some())
+    }
+
+    fn other_spelling(&self, path: &Path) -> io::Result<Option<OsString>> {
+        let (parent, name) = split(path)?;
+        let root = self.beneath.root()?;
+        // This spares a case-sensitive file system the listing.
+        for spelling in [name.to_ascii_uppercase(), name.to_ascii_lowercase(), name.to_owned()] {
+            if let Err(Errno::NOENT | Errno::NOTDIR) =
+                file_calls().facts(root.as_fd(), &parent.join(spelling))
+            {
+                return Ok(None);
+            }
+        }
+        let mut spellings: Vec<_> = self.list(parent)?.into_iter().map(|entry| entry.name).collect();
+        spellings.retain(|other| may_collide(other, name));
+        Ok(if spellings.iter().any(|other| other == name) { None } else { spellings.pop() })
     }
 
     fn space(&self) -> io::Result<Space> {
@@ -254,7 +271,7 @@ impl Media for Real {
     }
 
     fn file_system(&self) -> io::Result<&'static str> {
-        file_system_of(self.beneath.root()?)
+        Ok(file_calls().file_system(self.beneath.root()?.as_fd())?)
     }
 
     fn identify(&self, path: &Path) -> io::Result<Identity> {
@@ -283,6 +300,10 @@ impl Media for Real {
         Events::of(&self.root.join(path))
     }
 
+    fn has_stable_inodes(&self) -> bool {
+        self.beneath.root().map_or(true, |root| supports(root, Capability::StableInodes))
+    }
+
     fn rest(&self) {
         self.beneath.keep(None);
     }
@@ -300,18 +321,27 @@ impl Real {
         path: &Path,
         map: impl Fn(BorrowedFd<'_>, &CStr, FileType) -> Result<Option<T>, Errno>,
     ) -> io::Result<Vec<T>> {
-        let fd = self.open_to_list(path)?;
-        let mut buffer = Vec::with_capacity(LISTED_BYTES);
-        let mut entries = RawDir::new(&fd, buffer.spare_capacity_mut());
+        let dir = self.open_to_list(path)?;
         let mut found = Vec::new();
-        while let Some(entry) = entries.next() {
-            let entry = entry?;
-            let name = entry.file_name();
-            if !matches!(name.to_bytes(), b"." | b"..") {
-                found.extend(map(fd.as_fd(), name, entry.file_type())?);
+        file_calls().read_dir(dir.as_fd(), &mut |name, kind| {
+            let is_deleted = is_deleted_open_file(name.to_bytes()) && !supports(&dir, Capability::Local);
+            if !is_deleted && !matches!(name.to_bytes(), b"." | b"..") {
+                found.extend(map(dir.as_fd(), name, kind)?);
             }
-        }
+            Ok(())
+        })?;
         Ok(found)
+    }
+
+    /// Removes the names of deleted open files, which stay if the file system's client crashes before the close.
+    fn remove_deleted_files(&self, path: &Path) -> io::Result<()> {
+        let dir = self.open_to_list(path)?;
+        Ok(file_calls().read_dir(dir.as_fd(), &mut |name, _| {
+            if is_deleted_open_file(name.to_bytes()) {
+                let _still_open = unlinkat(&dir, name, AtFlags::empty());
+            }
+            Ok(())
+        })?)
     }
 
     /// Opens a directory to list it. If possible, its access time stays as it is. Otherwise the first look at a
@@ -319,7 +349,7 @@ impl Real {
     fn open_to_list(&self, path: &Path) -> io::Result<OwnedFd> {
         let open = |flags| self.beneath.open_at(path, READ_DIR | flags, Mode::empty());
         if self.keeps_access_times.load(Ordering::Relaxed) {
-            match open(OFlags::NOATIME) {
+            match open(file_calls().no_access_time_flag()) {
                 Err(error) if error.kind() == ErrorKind::PermissionDenied => {}
                 opened => return opened,
             }
@@ -379,47 +409,11 @@ pub(crate) fn make_dir(dir: &Path, mode: u32) -> io::Result<()> {
 /// Makes the names in a directory durable. Returns false if the file system has no such call, like shared
 /// folders of virtual machines and older SMB. Such a file system writes names when it likes.
 fn sync_names(dir: impl AsFd) -> io::Result<bool> {
-    match retry_on_intr(|| fsync(&dir)) {
-        Err(Errno::INVAL) => Ok(false),
+    match retry_on_intr(|| file_calls().sync_dir(dir.as_fd())) {
+        // The call has no fallback, so a denied permission stays an error.
+        Err(Errno::INVAL | Errno::NOTSUP) => Ok(false),
         synced => Ok(synced.map(|()| true)?),
     }
-}
-
-fn rename_noreplace(
-    from: (BorrowedFd<'_>, &Path),
-    to: (BorrowedFd<'_>, &Path),
-    onto: Onto,
-) -> io::Result<()> {
-    match retry_on_intr(|| renameat_with(from.0, from.1, to.0, to.1, RenameFlags::NOREPLACE)) {
-        // The file system does not support this flag (NFS, 9p, some of FUSE), or the kernel is old.
-        Err(Errno::INVAL | Errno::NOSYS) => {}
-        renamed => return Ok(renamed?),
-    }
-    if onto == Onto::NothingAtomic {
-        match link_noreplace(from, to) {
-            // It does not support hard links either, or forbids them.
-            Err(Errno::PERM | Errno::OPNOTSUPP | Errno::NOSYS) => {}
-            linked => return Ok(linked?),
-        }
-    }
-    // The owner of the directory holds a lock, so it is enough to check first.
-    match retry_on_intr(|| statat(to.0, to.1, AtFlags::SYMLINK_NOFOLLOW)) {
-        Ok(_) => Err(Errno::EXIST.into()),
-        Err(Errno::NOENT) => Ok(retry_on_intr(|| renameat(from.0, from.1, to.0, to.1))?),
-        Err(errno) => Err(errno.into()),
-    }
-}
-
-/// Gives a file its new name as a second one, which fails on every file system if the name exists. Then
-/// removes the first name.
-fn link_noreplace(from: (BorrowedFd<'_>, &Path), to: (BorrowedFd<'_>, &Path)) -> Result<(), Errno> {
-    match retry_on_intr(|| linkat(from.0, from.1, to.0, to.1, AtFlags::empty())) {
-        // If the answer to a request gets lost, the request is repeated, and finds the link that it made
-        // itself.
-        Err(Errno::EXIST) if statat(from.0, from.1, AtFlags::SYMLINK_NOFOLLOW)?.st_nlink == 2 => {}
-        linked => linked?,
-    }
-    retry_on_intr(|| unlinkat(from.0, from.1, AtFlags::empty()))
 }
 
 fn stat_of(stat: &rustix::fs::Stat) -> Stat {

@@ -68,8 +68,8 @@ impl Media for Folder {
         self.whole.keeps_names()
     }
 
-    fn sync_all(&self) -> io::Result<()> {
-        self.whole.sync_all()
+    fn sync_file_system(&self) -> io::Result<bool> {
+        self.whole.sync_file_system()
     }
 
     fn space(&self) -> io::Result<Space> {

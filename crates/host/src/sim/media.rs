@@ -148,11 +148,12 @@ impl Media for SimMedia {
         Ok(true)
     }
 
-    fn sync_all(&self) -> io::Result<()> {
+    fn sync_file_system(&self) -> io::Result<bool> {
         self.sync_call(format_args!("sync_all"), |state, end| {
             state.sync_all(end);
             Ok(())
-        })
+        })?;
+        Ok(true)
     }
 
     fn space(&self) -> io::Result<Space> {
@@ -312,8 +313,8 @@ impl Content for SimFile {
         self.media.call(format_args!("begin_sync {}", self.id.0), |_| Ok(()))
     }
 
-    fn evict(&self) -> io::Result<()> {
-        self.media.call(format_args!("evict {}", self.id.0), |_| Ok(()))
+    fn evict(&self) -> io::Result<bool> {
+        self.media.call(format_args!("evict {}", self.id.0), |_| Ok(true))
     }
 
     fn names(&self) -> io::Result<u64> {

@@ -6,6 +6,7 @@ mod content;
 mod crash;
 mod fault;
 mod folder;
+mod linux_only;
 mod media;
 mod names;
 mod random;

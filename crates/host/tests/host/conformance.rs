@@ -408,7 +408,15 @@ fn two_directories_change_places_with_what_is_in_them(disk: &Disk) {
     disk.create_dir_all(path("b/other/deep")).unwrap();
     put(disk, "a/one/file", b"1");
     let open = put(disk, "b/other/deep/file", b"2");
-    disk.exchange(path("a/one"), path("b/other")).unwrap();
+    let exchanged = disk.exchange(path("a/one"), path("b/other"));
+    if disk.file_system().unwrap() == "fuse" {
+        assert_eq!(
+            (kind_of(exchanged), bytes(disk, "a/one/file")),
+            (Some(ErrorKind::Unsupported), b"1".to_vec())
+        );
+        return;
+    }
+    exchanged.unwrap();
     assert_eq!((bytes(disk, "b/other/file"), bytes(disk, "a/one/deep/file")), (b"1".to_vec(), b"2".to_vec()));
     open.write_all_at(b"3", 0).unwrap();
     assert_eq!(bytes(disk, "a/one/deep/file"), b"3", "what is open goes on");

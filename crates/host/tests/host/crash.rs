@@ -415,3 +415,54 @@ fn what_is_done_to_the_copy_of_a_disk_is_not_done_to_the_disk() {
     assert_eq!(copy.disk().list(path("")).unwrap().len(), 0);
     assert_eq!(bytes(&sim.disk(), "file"), [1; 2000]);
 }
+
+#[test]
+fn a_tree_that_was_synced_one_by_one_survives() {
+    for seed in 0..20 {
+        let sim = SimDisk::new(seed);
+        let disk = sim.disk();
+        for dir in ["a", "a/b"] {
+            disk.create_dir(path(dir)).unwrap();
+            disk.create_file(&path(dir).join("file")).unwrap().write_all_at(b"kept", 0).unwrap();
+        }
+        let before = tree(&disk);
+        disk.sync_tree(path("")).unwrap();
+        sim.crash();
+        assert_eq!(tree(&sim.disk()), before, "seed {seed}");
+    }
+}
+
+#[test]
+fn a_directory_of_an_image_is_whole_at_one_place_wherever_its_move_stops() {
+    let (from, to, transit) = (path("old/dir"), path("new/dir"), path("transit"));
+    let whole_at = |place: &Path| {
+        let sim = SimDisk::new(1);
+        let disk = sim.disk();
+        for dir in [path("old"), path("new"), &place.join("inner/empty")] {
+            disk.create_dir_all(dir).unwrap();
+        }
+        for file in ["one", "inner/two", "inner/three"] {
+            put(&disk, place.join(file), file.as_bytes());
+        }
+        disk.sync_all().unwrap();
+        sim.fix_dirs();
+        sim
+    };
+    let allowed = [from, to].map(|place| tree(&whole_at(place).disk()));
+    let sim = whole_at(from);
+    let before = sim.calls();
+    sim.disk().move_through(from, to, transit).unwrap();
+    let calls = sim.calls() - before;
+    assert_eq!(tree(&sim.disk()), allowed[1]);
+    for call in 0..calls {
+        for seed in 0..20 {
+            let sim = whole_at(from);
+            sim.reseed(seed);
+            sim.crash_at(sim.calls() + call);
+            drop(sim.disk().move_through(from, to, transit));
+            sim.crash();
+            sim.disk().undo_transit(transit).unwrap();
+            assert!(allowed.contains(&tree(&sim.disk())), "call {call}, seed {seed}: {:#?}", sim.trace());
+        }
+    }
+}

@@ -7,6 +7,7 @@ use std::io::{BufRead, BufReader, ErrorKind, Write};
 use std::os::unix::fs::{FileExt, PermissionsExt, symlink};
 use std::path::Path;
 use std::process::{Command, Stdio};
+use std::sync::Barrier;
 use std::time::SystemTime;
 
 use host::{Blocks, Disk, File, Kind, LockError};
@@ -139,6 +140,7 @@ fn a_disk_stays_in_its_directory_when_that_is_moved() {
 
 #[test]
 fn a_directory_that_is_listed_keeps_its_access_time() {
+    host::needs_linux!("O_NOATIME");
     let root = tempfile::tempdir().unwrap();
     let disk = Disk::open(root.path()).unwrap();
     disk.create_dir_all(path("dir/below")).unwrap();
@@ -152,6 +154,7 @@ fn a_directory_that_is_listed_keeps_its_access_time() {
 
 #[test]
 fn a_preallocated_file_takes_its_room_at_once() {
+    host::needs_linux!("fallocate");
     let root = tempfile::tempdir().unwrap();
     let disk = Disk::open(root.path()).unwrap();
     let file = disk.create_file(path("file")).unwrap();
@@ -226,6 +229,7 @@ fn a_lock_names_no_owner_that_is_dead() {
 
 #[test]
 fn a_lock_names_no_owner_whose_number_belongs_to_another_container() {
+    host::needs_linux!("namespaces");
     let root = tempfile::tempdir().unwrap();
     let disk = Disk::open(root.path()).unwrap();
     let lock = disk.lock(path("LOCK")).unwrap();
@@ -285,6 +289,7 @@ fn whole_blocks_are_written_and_read_without_being_kept_in_memory() {
     file.write_blocks(&blocks).unwrap();
     let opened = fs::File::open(root.path().join("file")).unwrap();
     // Otherwise the kernel reads neighbouring blocks too.
+    #[cfg(target_os = "linux")]
     rustix::fs::fadvise(&opened, 0, None, rustix::fs::Advice::Random).unwrap();
     // The number of bytes that the device has read for this thread.
     let read_bytes = || {
@@ -309,4 +314,54 @@ fn whole_blocks_are_written_and_read_without_being_kept_in_memory() {
     assert!(read.bytes()[100..].iter().all(|&byte| byte == 7));
     assert!(!(0..8).rev().any(cached), "what was read is in memory");
     assert!(bytes(&disk, "file")[100..8 * File::BLOCK_BYTES].iter().all(|&byte| byte == 7));
+}
+
+#[test]
+fn a_resting_lock_keeps_others_out_until_it_is_dropped() {
+    let root = tempfile::tempdir().unwrap();
+    let disk = Disk::open(root.path()).unwrap();
+    for take in [Disk::lock, Disk::lock_tree] {
+        let mut lock = take(&disk, path("LOCK")).unwrap();
+        for _ in 0..2 {
+            lock.wake().unwrap();
+            lock.rest();
+            assert!(matches!(take(&disk, path("LOCK")), Err(LockError::Held { .. })));
+        }
+        drop(lock);
+        drop(take(&disk, path("LOCK")).unwrap());
+    }
+}
+
+#[test]
+fn a_name_is_refused_exactly_if_it_leads_to_a_file_with_another_case() {
+    let root = tempfile::tempdir().unwrap();
+    let disk = Disk::open(root.path()).unwrap();
+    disk.publish_file(path("billing"), b"").unwrap();
+    let ignores_case = disk.publish_new(path("BILLING"), b"").is_err();
+    disk.ensure_exact_name(path("billing")).unwrap();
+    disk.ensure_exact_name(path("Other")).unwrap();
+    for other in ["Billing", "BILLING"] {
+        assert_eq!(disk.ensure_exact_name(path(other)).is_err(), ignores_case, "{other}");
+    }
+}
+
+#[test]
+fn only_one_of_many_simultaneous_claims_of_a_name_succeeds() {
+    const WRITERS: usize = 8;
+    let root = tempfile::tempdir().unwrap();
+    let disk = Disk::open(root.path()).unwrap();
+    let ready = Barrier::new(WRITERS);
+    for round in 0..50 {
+        let claim = |writer: usize| {
+            let own = format!("{round}-{writer}");
+            drop(disk.create_file(path(&own)).unwrap());
+            ready.wait();
+            disk.claim(path(&own), path(&round.to_string())).is_ok()
+        };
+        let winners = std::thread::scope(|scope| {
+            let writers: Vec<_> = (0..WRITERS).map(|writer| scope.spawn(move || claim(writer))).collect();
+            writers.into_iter().map(|writer| usize::from(writer.join().unwrap())).sum::<usize>()
+        });
+        assert_eq!(winners, 1, "round {round}");
+    }
 }

@@ -41,6 +41,28 @@ pub(super) enum CellKind {
 impl CellKind {
     /// Classifies a cell. `text` must be trimmed.
     pub(super) fn classify(text: &str) -> CellKind {
+        CellKind::classify_usual(text).unwrap_or_else(|| CellKind::classify_any(text))
+    }
+
+    /// The fast path for words and for numbers without a sign or thousands separators.
+    fn classify_usual(text: &str) -> Option<CellKind> {
+        let digits = text.bytes().take_while(u8::is_ascii_digit).count();
+        let is_integer = digits == 1 || (digits > 1 && !text.starts_with('0'));
+        match text.as_bytes().get(digits..)? {
+            [] if is_integer && digits != 4 => Some(CellKind::Integer),
+            [b'.', fraction @ ..] if is_integer && ![0, 3].contains(&fraction.len()) => {
+                fraction.iter().all(u8::is_ascii_digit).then_some(CellKind::DecimalPoint)
+            }
+            [first, ..] if digits == 0 && (first.is_ascii_alphabetic() || *first == b'/') => {
+                (text.len() > 5 || !b"nNtTfF".contains(first)).then_some(CellKind::Text)
+            }
+            // A date with a time of day.
+            [b'-', _, _, b'-', _, _, _, _, _, b':', ..] => Some(CellKind::Text),
+            _ => None,
+        }
+    }
+
+    fn classify_any(text: &str) -> CellKind {
         let (unsigned, _) = split_sign(text);
         let is_symbol = |ch: char| ".,-$€£%()".contains(ch) || GROUP_SEPARATORS.contains(&ch);
         match classify_number(unsigned) {
@@ -183,4 +205,19 @@ fn is_integer(text: &str) -> bool {
 
 fn is_digits(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(20_000))]
+        #[test]
+        fn the_fast_path_agrees_with_the_rule(text in "[012]{0,5}[.,]?[01]{0,4}|[nNaAULtrue/]{1,6}|[0-9]{0,4}-[0-9e]{2}-01 09:3") {
+            prop_assert_eq!(CellKind::classify(&text), CellKind::classify_any(&text));
+        }
+    }
 }

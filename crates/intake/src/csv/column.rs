@@ -4,6 +4,7 @@ use crate::csv::cell::CellKind::{
     CommaOrThousands, DecimalComma, DecimalPoint, Integer, Missing, PointOrThousands, Text, Year,
 };
 use crate::csv::cell::{CellKind, respell_number};
+use crate::csv::conversion::is_padded_digit;
 use crate::csv::date::Date;
 use crate::csv::dates::{Dates, Order, Reading};
 use crate::csv::kinds::{CellKinds, DecimalSeparators, JsonType};
@@ -17,6 +18,7 @@ pub(super) const COMMA_NUMBER: &str = "double(1.234,5)";
 pub(super) const POINT_NUMBER: &str = "double(1,234.5)";
 
 #[derive(Clone, Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent findings")]
 pub(super) struct Column {
     pub(super) name: String,
     /// The kinds of the cells as they are written, and after [`respell_number`].
@@ -28,16 +30,23 @@ pub(super) struct Column {
     pub(super) numbers: Numbers,
     /// Whether the first cell of a file begins like a date in RFC 3339, from which a table would infer a type.
     begins_with_iso_date: bool,
-    /// Whether a date has spaces around it, which a table does not read.
-    has_padded_date: bool,
-    /// Whether it needs no note if it is empty: its header cell is empty, or another file has values for it.
-    pub(super) may_stay_absent: bool,
+    /// Whether a cell in quotes is a number that would lose its last zeros.
+    pub(super) has_quoted_zeros: bool,
+    /// Whether its header cell is empty, so that it gets no column without a value.
+    pub(super) is_unnamed: bool,
+    /// Whether it is a system column of an export.
+    pub(super) is_system: bool,
     pub(super) first_exponent: Option<Example>,
     pub(super) first_date: Option<Example>,
     pub(super) first_other: Option<Example>,
     /// The first cell that is not a plain number.
     pub(super) first_irregular: Option<Example>,
+    /// The first cell that is no number in any spelling.
+    pub(super) first_non_number: Option<Example>,
     pub(super) target: Target,
+    /// Whether a person has chosen the type of the table's column, and whether that is `long`.
+    pub(super) is_pinned: bool,
+    pub(super) is_long: bool,
 }
 
 /// A cell that a note quotes.
@@ -52,22 +61,25 @@ pub(super) struct Example {
 /// The table's column that receives the values.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) enum Target {
-    /// It does not exist yet, or its type makes no difference.
+    /// It does not exist yet.
     #[default]
     New,
     /// Its type is unknown. It may have text, so values keep the form in which tables already have them: `.097` and `NA`
     /// among dates stay text.
     Unknown,
-    /// It is pinned as text, and gets its values in the same form.
+    /// A person has pinned it as text.
     PinnedText,
-    /// It is text because its first value was. It gets the same forms, except that an ambiguous number such as `1.200` is
-    /// a string, so that a later pin can still read it in both ways.
+    /// It is text by a guess.
     Text,
+    Boolean,
     /// It has numbers. The decimal separator is the one that its pin names.
     Number(Option<u8>),
-    /// It has dates or timestamps of this type.
-    Time(String),
-    /// It has another type, such as `bool` or `json`.
+    /// It has dates or timestamps of this type. It is lenient if it has a pin, and so reads more than RFC 3339.
+    Time {
+        kind: String,
+        is_lenient: bool,
+    },
+    /// It has another type, such as `json`.
     Other,
 }
 
@@ -81,15 +93,20 @@ pub(super) struct Locale {
 
 impl Column {
     pub(super) fn new(name: String, is_unnamed: bool) -> Column {
-        Column { name, may_stay_absent: is_unnamed, ..Column::default() }
+        Column { name, is_unnamed, ..Column::default() }
     }
 
     pub(super) fn is_empty(&self) -> bool {
         self.written_kinds == CellKinds::default()
     }
 
-    /// Records a cell that is not blank. Returns whether that may change the file's [`Locale`].
-    pub(super) fn observe(&mut self, cell: &str, line: u64) -> bool {
+    /// Returns whether it has a cell that is neither blank nor a missing value such as `NA`.
+    pub(super) fn has_values(&self) -> bool {
+        !self.is_empty() && !self.written_kinds.has_only_missing()
+    }
+
+    /// Records a trimmed cell that is not blank. Returns whether that may change the file's [`Locale`].
+    pub(super) fn observe(&mut self, text: &str, line: u64) -> bool {
         let evidence = |column: &Column| {
             (
                 column.written_kinds,
@@ -99,7 +116,6 @@ impl Column {
             )
         };
         let before = evidence(self);
-        let text = cell.trim();
         if self.is_empty() {
             self.begins_with_iso_date =
                 text.get(..10).and_then(Date::parse).is_some_and(|date| date.is_rfc_3339);
@@ -112,13 +128,17 @@ impl Column {
         if !matches!(kind, Missing | Year | Integer | DecimalPoint) {
             self.first_irregular.get_or_insert_with(example);
         }
+        if matches!(kind, Text | CellKind::Formatted | CellKind::Boolean | CellKind::DigitString)
+            && !is_padded_digit(text)
+        {
+            self.first_non_number.get_or_insert_with(example);
+        }
         self.numbers.observe(text, kind);
         if self.numbers.has_exponent() {
             self.first_exponent.get_or_insert_with(example);
         }
         if let Some(date) = Some(text).filter(|_| kind == Text).and_then(Date::parse) {
             self.dates.observe(date);
-            self.has_padded_date |= text.len() < cell.len();
             self.first_date.get_or_insert_with(example);
         } else if kind != Missing {
             self.other_cells += 1;
@@ -135,12 +155,13 @@ impl Column {
         self.other_cells += other.other_cells;
         self.numbers.merge(&other.numbers);
         self.begins_with_iso_date |= other.begins_with_iso_date;
-        self.has_padded_date |= other.has_padded_date;
+        self.has_quoted_zeros |= other.has_quoted_zeros;
         for (own, other) in [
             (&mut self.first_exponent, &other.first_exponent),
             (&mut self.first_date, &other.first_date),
             (&mut self.first_other, &other.first_other),
             (&mut self.first_irregular, &other.first_irregular),
+            (&mut self.first_non_number, &other.first_non_number),
         ] {
             if own.is_none() {
                 own.clone_from(other);
@@ -171,28 +192,68 @@ impl Column {
     }
 
     pub(super) fn kinds(&self) -> CellKinds {
-        if self.may_have_text() { self.written_kinds } else { self.respelled_kinds }
-    }
-
-    fn may_have_text(&self) -> bool {
-        matches!(self.target, Target::Unknown | Target::PinnedText | Target::Text | Target::Other)
+        match self.target {
+            Target::Unknown | Target::PinnedText | Target::Text | Target::Other => self.written_kinds,
+            Target::Number(_) => self.respelled_kinds.numbers(),
+            _ => self.respelled_kinds,
+        }
     }
 
     pub(super) fn json_type(&self, locale: Locale) -> JsonType {
         let kinds = self.kinds();
         match (&self.target, kinds.json_type(locale.decimals)) {
-            (Target::Text, _) if self.is_doubtful(locale) => JsonType::Text,
-            (Target::Number(Some(decimal)), inferred)
-                if kinds.fits(*decimal) && (inferred == JsonType::Text || self.is_doubtful(locale)) =>
-            {
-                JsonType::Number(*decimal)
+            (Target::Text | Target::PinnedText, _) => JsonType::Text,
+            (Target::Number(stored), _) => {
+                self.decimal_for_table(*stored, locale).map_or(JsonType::Text, JsonType::Number)
             }
-            (Target::Number(_), inferred) => inferred,
             _ if self.numbers.may_be_codes() => JsonType::Text,
             // Most files with semicolons come from locales with a decimal comma.
             _ if locale.delimiter == b';' && self.is_doubtful(locale) => JsonType::Text,
             (_, inferred) => inferred,
         }
+    }
+
+    /// Returns the decimal separator that decides what `1.200` and `1,200` mean for a numeric column of the table, whose
+    /// type may name one. `None` if the evidence is missing or contradictory.
+    fn decimal_for_table(&self, stored: Option<u8>, locale: Locale) -> Option<u8> {
+        let (kinds, is_comma_delimited) = (self.kinds(), locale.delimiter == b',');
+        let has_commas = kinds.has(DecimalComma) && self.reads_decimal_commas(locale);
+        match (stored, kinds.has(DecimalPoint), has_commas) {
+            (Some(b','), true, false) if is_comma_delimited => Some(b'.'),
+            (Some(b','), false, false) if is_comma_delimited && !self.is_pinned => None,
+            (Some(b','), true, false) | (Some(b'.'), false, true) | (None, true, true) => None,
+            (Some(stored), ..) => Some(stored),
+            (None, true, false) => Some(b'.'),
+            (None, false, true) => Some(b','),
+            (None, false, false) if !self.is_doubtful(locale) => {
+                let is_comma =
+                    kinds.is_ambiguous() && locale.decimals.has_commas && !locale.decimals.has_points;
+                Some(if is_comma { b',' } else { b'.' })
+            }
+            (None, false, false) => {
+                let may_be_thousands =
+                    kinds.has(CommaOrThousands) || (self.is_long && locale.delimiter == b';');
+                (!may_be_thousands).then_some(b'.')
+            }
+        }
+    }
+
+    /// Returns whether `19,99` is a number, and not a list.
+    pub(super) fn reads_decimal_commas(&self, locale: Locale) -> bool {
+        locale.delimiter != b',' || self.target == Target::Number(Some(b','))
+    }
+
+    /// Returns whether `(5)`, `+49` and `12E4` may be codes, because neither the table nor the file has fractions here.
+    pub(super) fn may_have_codes(&self) -> bool {
+        self.is_long && !self.numbers.has_fractions()
+    }
+
+    /// Returns whether the table would have to guess what a cell such as `1.200` means.
+    pub(super) fn is_undecided(&self, locale: Locale) -> bool {
+        let Target::Number(stored) = self.target else { return false };
+        let is_read =
+            self.kinds().has(PointOrThousands) || (stored.is_some() && self.kinds().has(CommaOrThousands));
+        is_read && self.decimal_for_table(stored, locale).is_none()
     }
 
     /// Returns whether nothing in the file shows what the column's `1.200` or `1,200` means.
@@ -201,18 +262,6 @@ impl Column {
         kinds.is_ambiguous()
             && locale.decimals.has_points == locale.decimals.has_commas
             && (locale.delimiter != b',' || kinds.has(CommaOrThousands))
-    }
-
-    /// Returns whether cells such as `NA` count as empty.
-    pub(super) fn omits_missing(&self, json_type: JsonType, locale: Locale) -> bool {
-        json_type != JsonType::Text
-            || self.sends_dates()
-            || self.is_doubtful(locale) && self.kinds().json_type(locale.decimals) != JsonType::Text
-    }
-
-    /// Returns whether the cells are dates, and the table's column does not hold them as text.
-    pub(super) fn sends_dates(&self) -> bool {
-        self.has_only_dates() && !self.may_have_text()
     }
 
     pub(super) fn has_only_dates(&self) -> bool {
@@ -232,14 +281,18 @@ impl Column {
             (_, JsonType::Number(decimal)) => self.numbers.wide_type().or_else(|| {
                 // The pin remembers the decimal comma for a later file that has only numbers such as `1.200`.
                 let has_fractions = self.kinds().has(DecimalComma) || self.kinds().has(CommaOrThousands);
-                (decimal == b',' && has_fractions).then(|| COMMA_NUMBER.to_owned())
+                match decimal {
+                    b',' => has_fractions.then(|| COMMA_NUMBER.to_owned()),
+                    // Such a cell is sent as a string, which would make a text column.
+                    _ => self.has_quoted_zeros.then(|| "double".to_owned()),
+                }
             }),
         }
     }
 
     /// Returns the type that suits all cells, or `None` if there are none.
     pub(super) fn table_type(&self, locale: Locale) -> Option<String> {
-        if self.is_empty() {
+        if !self.has_values() {
             return None;
         }
         let inferred = match (self.json_type(locale), self.dates.reading(locale.order)) {
@@ -273,16 +326,5 @@ impl Column {
             || kinds.has(PointOrThousands) && locale.delimiter != b',';
         (kinds.fits(b'.') || kinds.fits(b','))
             && (has_separators || kinds != self.written_kinds || self.numbers.may_be_codes())
-    }
-
-    /// Returns whether the conversion or the notes depend on the type of the table's column.
-    pub(super) fn depends_on_table(&self, locale: Locale) -> bool {
-        let has_irregular_dates = match self.dates.reading(locale.order) {
-            Some(Reading::Inferred(_)) if self.has_only_dates() => {
-                self.respelled_kinds.has(Missing) || self.has_padded_date
-            }
-            _ => self.has_mostly_dates(),
-        };
-        self.has_irregular_numbers(locale) || has_irregular_dates
     }
 }

@@ -1,7 +1,9 @@
 //! Recognises dates and timestamps in CSV cells.
 //!
-//! Cells are not converted. A record keeps its spelling, and the table reads it through a pin. So every cell that is
+//! For a new column, a record keeps its spelling, and the table reads it through a pin. So every cell that is
 //! [`Format::Unambiguous`] here must be one that a pin without a format can read.
+
+use std::io::Write;
 
 const MONTHS: [&str; 12] = [
     "january",
@@ -33,6 +35,17 @@ pub(super) struct Date {
     pub(super) time: Option<Time>,
     /// Whether a table infers its type without a pin.
     pub(super) is_rfc_3339: bool,
+    /// The year, the month and the day, if the day comes first.
+    numbers: [u32; 3],
+    clock: Clock,
+}
+
+/// The value of a time of day.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Clock {
+    seconds: u32,
+    fraction: Option<Digits>,
+    offset_minutes: Option<i32>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,7 +75,7 @@ pub(super) struct Time {
 struct Scanner<'a>(&'a str);
 
 /// A run of digits.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Digits {
     value: u32,
     len: usize,
@@ -84,15 +97,41 @@ impl Date {
             if prefix == ":" && is_year_first {
                 return None;
             }
-            let time = scanner.time(prefix, date.format == Format::Unambiguous)?;
+            let (time, clock) = scanner.time(prefix, date.format == Format::Unambiguous)?;
             date.is_rfc_3339 &= time.has_seconds
                 && time.half_day.is_empty()
                 && rest.as_bytes().get(3) == Some(&b':')
                 && rest.bytes().skip(1).all(|byte| b"0123456789:.+-Z".contains(&byte))
                 && ["T", " "].contains(&prefix);
-            date.time = Some(time);
+            (date.time, date.clock) = (Some(time), clock);
         }
         scanner.0.is_empty().then_some(date)
+    }
+
+    /// Appends the date as a JSON string in RFC 3339. `is_month_first` decides only between two numbers.
+    pub(super) fn write_rfc_3339(&self, is_month_first: bool, out: &mut Vec<u8>) -> std::io::Result<()> {
+        let [year, mut month, mut day] = self.numbers;
+        if is_month_first && matches!(self.format, Format::Numeric { .. }) {
+            (month, day) = (day, month);
+        }
+        write!(out, "\"{year:04}-{month:02}-{day:02}")?;
+        let Clock { seconds, fraction, offset_minutes } = self.clock;
+        if self.time.is_some() {
+            write!(out, "T{:02}:{:02}:{:02}", seconds / 3600, seconds / 60 % 60, seconds % 60)?;
+        }
+        if let Some(Digits { value, len }) = fraction {
+            write!(out, ".{value:0len$}")?;
+        }
+        if let Some(offset) = offset_minutes {
+            write!(
+                out,
+                "{}{:02}:{:02}",
+                if offset < 0 { '-' } else { '+' },
+                offset.abs() / 60,
+                offset.abs() % 60
+            )?;
+        }
+        write!(out, "\"")
     }
 
     fn unambiguous(year: u32, month: u32, day: u32) -> Option<Date> {
@@ -101,6 +140,8 @@ impl Date {
             fits_order: [true; 2],
             time: None,
             is_rfc_3339: false,
+            numbers: [year, month, day],
+            clock: Clock::default(),
         })
     }
 }
@@ -166,6 +207,8 @@ impl Scanner<'_> {
             fits_order,
             time: None,
             is_rfc_3339: false,
+            numbers: [year, second.value, first.value],
+            clock: Clock::default(),
         })
     }
 
@@ -180,34 +223,39 @@ impl Scanner<'_> {
     }
 
     /// Reads a time of day. `is_lenient` admits the spellings for which `strftime` has no directive.
-    fn time(&mut self, prefix: &'static str, is_lenient: bool) -> Option<Time> {
+    fn time(&mut self, prefix: &'static str, is_lenient: bool) -> Option<(Time, Clock)> {
         let hour = self.digits(1..=2)?.value;
         self.one_of(&[":"])?;
-        self.digits(2..=2).filter(|minute| minute.value < 60)?;
+        let mut clock = Clock { seconds: 60 * self.sixtieths()?, ..Clock::default() };
         let has_seconds = self.one_of(&[":"]).is_some();
-        let mut has_fraction = false;
         if has_seconds {
-            self.digits(2..=2).filter(|second| second.value < 60)?;
-            has_fraction = self.one_of(if is_lenient { &[".", ","] } else { &["."] }).is_some();
-            if has_fraction {
-                self.digits(1..=9)?;
+            clock.seconds += self.sixtieths()?;
+            if self.one_of(if is_lenient { &[".", ","] } else { &["."] }).is_some() {
+                clock.fraction = Some(self.digits(1..=9)?);
             }
         }
-        let half_day = match self.one_of(&[" AM", " PM", " am", " pm", "AM", "PM", "am", "pm"]) {
-            Some(word) if word.starts_with(' ') => " %p",
-            Some(_) => "%p",
-            None => "",
+        let word = self.one_of(&[" AM", " PM", " am", " pm", "AM", "PM", "am", "pm"]);
+        let (half_day, hours) = match word {
+            Some(word) => (if word.starts_with(' ') { " %p" } else { "%p" }, 1..=12),
+            None => ("", 0..=23),
         };
-        let hours = if half_day.is_empty() { 0..=23 } else { 1..=12 };
-        let zone = self.zone(is_lenient)?;
-        hours.contains(&hour).then_some(Time { prefix, has_seconds, has_fraction, half_day, zone })
+        clock.seconds +=
+            3600 * word.map_or(hour, |word| hour % 12 + if word.contains(['p', 'P']) { 12 } else { 0 });
+        let (zone, offset_minutes) = self.zone(is_lenient)?;
+        let time = Time { prefix, has_seconds, has_fraction: clock.fraction.is_some(), half_day, zone };
+        hours.contains(&hour).then_some((time, Clock { offset_minutes, ..clock }))
     }
 
-    fn zone(&mut self, is_lenient: bool) -> Option<&'static str> {
+    fn sixtieths(&mut self) -> Option<u32> {
+        self.digits(2..=2).map(|digits| digits.value).filter(|value| *value < 60)
+    }
+
+    /// Returns the directive of the zone, and its offset in minutes.
+    fn zone(&mut self, is_lenient: bool) -> Option<(&'static str, Option<i32>)> {
         if let Some(name) = self.one_of(&["Z", " UTC", " GMT"]) {
-            return Some(name);
+            return Some((name, Some(0)));
         }
-        let Some(sign) = self.one_of(&["+", "-", " +", " -"]) else { return Some("") };
+        let Some(sign) = self.one_of(&["+", "-", " +", " -"]) else { return Some(("", None)) };
         let digits = self.digits(2..=4).filter(|digits| digits.len != 3)?;
         let (hours, minutes) = match digits.len {
             4 => (digits.value / 100, digits.value % 100),
@@ -215,15 +263,19 @@ impl Scanner<'_> {
             _ if is_lenient => (digits.value, 0),
             _ => return None,
         };
-        (hours < 24 && minutes < 60).then_some(if sign.starts_with(' ') { " %z" } else { "%z" })
+        let offset = (60 * hours + minutes).cast_signed() * if sign.ends_with('-') { -1 } else { 1 };
+        (hours < 24 && minutes < 60)
+            .then_some((if sign.starts_with(' ') { " %z" } else { "%z" }, Some(offset)))
     }
 
+    #[inline]
     fn one_of(&mut self, texts: &[&'static str]) -> Option<&'static str> {
         let (text, rest) = texts.iter().find_map(|text| Some((*text, self.0.strip_prefix(text)?)))?;
         self.0 = rest;
         Some(text)
     }
 
+    #[inline]
     fn digits(&mut self, lengths: std::ops::RangeInclusive<usize>) -> Option<Digits> {
         let len = self.0.bytes().take_while(u8::is_ascii_digit).count();
         let (digits, rest) = self.0.split_at_checked(len).filter(|_| lengths.contains(&len))?;

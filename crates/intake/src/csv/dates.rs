@@ -126,14 +126,23 @@ impl Dates {
         })
     }
 
-    fn unambiguous_reading(&self) -> Reading {
-        let kind = if self.has(Finding::ZonedTime) {
+    /// Returns the type that holds all dates.
+    pub(super) fn kind(&self) -> &'static str {
+        if self.has(Finding::ZonedTime) {
             "time"
         } else if self.has(Finding::LocalTime) {
             "local_time"
         } else {
             "date"
-        };
+        }
+    }
+
+    pub(super) fn has_local_times(&self) -> bool {
+        self.has(Finding::LocalTime)
+    }
+
+    fn unambiguous_reading(&self) -> Reading {
+        let kind = self.kind();
         // A table takes the type from the first value, so all values have to be of one type.
         let types = [Finding::WithoutTime, Finding::LocalTime, Finding::ZonedTime];
         if self.has(Finding::NotRfc3339) || types.iter().filter(|finding| self.has(**finding)).count() > 1 {
@@ -156,6 +165,11 @@ impl Dates {
     fn has(&self, finding: Finding) -> bool {
         self.findings & bit(finding) != 0
     }
+}
+
+/// Returns the part of a type such as `date(%d.%m.%Y)` after its name. One type has several names.
+pub(super) fn format_of(kind: &str) -> Option<&str> {
+    kind.split_once('(').map(|(_, format)| format)
 }
 
 fn bit(finding: Finding) -> u8 {

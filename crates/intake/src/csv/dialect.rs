@@ -3,6 +3,7 @@
 use crate::csv::cell::CellKind;
 use crate::csv::header::{SampleRow, are_titles_a_table, preamble_rows, value_in_header};
 use crate::csv::row::RowReader;
+use crate::format::CsvOptions;
 use crate::window::Window;
 
 /// The candidate delimiters. If several fit the sampled rows equally well, the last in this list wins: a comma is more
@@ -35,8 +36,8 @@ pub(super) struct Dialect {
 
 impl Dialect {
     /// Detects the delimiter and the header row. Blocks until two lines have arrived, and samples whatever other input
-    /// is available by then. `declared` is the delimiter that the file itself names.
-    pub(super) fn detect(window: &mut Window<'_>, declared: Option<u8>) -> Dialect {
+    /// is available by then. `declared` is the delimiter that the user or the file itself names.
+    pub(super) fn detect(window: &mut Window<'_>, declared: Option<u8>, options: &CsvOptions) -> Dialect {
         window.fill_until(|head| count_complete_lines(head) >= 2);
         // A read that fills the buffer suggests that more input is available without blocking.
         while count_complete_lines(window.buffered()) < SAMPLE_ROWS_MAX && window.is_full() && window.fill() {
@@ -47,14 +48,19 @@ impl Dialect {
         {
             sample = sample.get(..end).unwrap_or_default();
         }
+        if options.has_header || !options.columns.is_empty() {
+            let detected =
+                || DELIMITERS.into_iter().max_by_key(|delimiter| fit_of(sample, *delimiter, options));
+            return Dialect::without_titles(declared.or_else(detected).unwrap_or(b','));
+        }
         if let Some(delimiter) = declared {
-            let dialect = Dialect::try_delimiter(sample, delimiter);
+            let dialect = Dialect::try_delimiter(sample, delimiter, options);
             return dialect
                 .filter(|dialect| !dialect.is_header_ambiguous)
                 .unwrap_or(Dialect::without_titles(delimiter));
         }
         let candidates =
-            DELIMITERS.into_iter().filter_map(|delimiter| Dialect::try_delimiter(sample, delimiter));
+            DELIMITERS.into_iter().filter_map(|delimiter| Dialect::try_delimiter(sample, delimiter, options));
         let best = candidates.max_by_key(|dialect| (dialect.matching_rows + 1, dialect.header.len()));
         best.unwrap_or(Dialect::without_titles(b','))
     }
@@ -79,14 +85,8 @@ impl Dialect {
             && self.header.iter().all(|name| is_column_name(name))
     }
 
-    fn try_delimiter(head: &[u8], delimiter: u8) -> Option<Dialect> {
-        let mut window = Window::new(Box::new(head), head.len());
-        let mut rows = RowReader::new(delimiter);
-        let mut sample = Vec::new();
-        while sample.len() < SAMPLE_ROWS_MAX && rows.advance(&mut window) == Ok(true) {
-            let cells = rows.cells().map(|cell| String::from_utf8_lossy(cell).trim().to_owned()).collect();
-            sample.push(SampleRow { cells, follows_empty_line: rows.follows_empty_line });
-        }
+    fn try_delimiter(head: &[u8], delimiter: u8, options: &CsvOptions) -> Option<Dialect> {
+        let sample = sample_rows(head, delimiter, options);
         let titles = sample
             .iter()
             .take(TITLE_ROWS_MAX + 1)
@@ -117,6 +117,26 @@ impl Dialect {
         };
         (titles == 0 || is_header()).then_some(dialect)
     }
+}
+
+fn sample_rows(head: &[u8], delimiter: u8, options: &CsvOptions) -> Vec<SampleRow> {
+    let mut window = Window::new(Box::new(head), head.len());
+    let mut rows = RowReader::new(delimiter, options.escape);
+    let mut sample = Vec::new();
+    while sample.len() < SAMPLE_ROWS_MAX && rows.advance(&mut window) == Ok(true) {
+        let cells = rows.cells().map(|cell| String::from_utf8_lossy(cell).trim().to_owned()).collect();
+        sample.push(SampleRow { cells, follows_empty_line: rows.follows_empty_line });
+    }
+    sample
+}
+
+/// Ranks a delimiter for a file that begins with its header or its data. The usual one wins if none splits the first row.
+fn fit_of(head: &[u8], delimiter: u8, options: &CsvOptions) -> (bool, bool, usize, usize, bool) {
+    let sample = sample_rows(head, delimiter, options);
+    let width = sample.first().map_or(0, |row| row.cells.len());
+    let matching = sample.iter().filter(|row| row.cells.len() == width).count();
+    let is_split = width > 1;
+    (width == options.columns.len(), is_split, matching, width, !is_split && delimiter == b',')
 }
 
 /// Returns whether a cell could be a column name. Rules out the timestamps, brackets and `key=value` pairs of log

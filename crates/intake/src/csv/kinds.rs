@@ -5,8 +5,8 @@
 
 use crate::csv::cell::CellKind;
 use crate::csv::cell::CellKind::{
-    Boolean, CommaGroups, CommaOrThousands, DecimalComma, DecimalPoint, DecoratedInteger, Integer, Missing,
-    PointGroups, PointOrThousands, Year,
+    Boolean, CommaGroups, CommaOrThousands, DecimalComma, DecimalPoint, DecoratedInteger, DigitString,
+    Formatted, Integer, Missing, PointGroups, PointOrThousands, Text, Year,
 };
 
 /// The set of the kinds that occur in a column.
@@ -50,6 +50,15 @@ impl CellKinds {
 
     pub(super) fn merge(&mut self, other: CellKinds) {
         self.0 |= other.0;
+    }
+
+    /// Returns only the kinds that are numbers with some decimal separator.
+    pub(super) fn numbers(self) -> CellKinds {
+        CellKinds(self.0 & !(bit(Boolean) | bit(Formatted) | bit(DigitString) | bit(Text)))
+    }
+
+    pub(super) fn has_only_missing(self) -> bool {
+        self.0 == bit(Missing)
     }
 
     pub(super) fn json_type(

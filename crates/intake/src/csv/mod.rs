@@ -2,6 +2,7 @@
 
 mod cell;
 mod column;
+mod conversion;
 mod date;
 mod dates;
 mod dialect;
@@ -16,15 +17,17 @@ mod types;
 use std::borrow::Cow;
 use std::collections::HashSet;
 
-use encoding_rs::WINDOWS_1252;
+use encoding_rs::{UTF_8, WINDOWS_1252};
 
-use crate::csv::cell::{CellKind, write_number};
+use crate::csv::cell::CellKind;
 use crate::csv::column::Column;
+use crate::csv::conversion::{Conversion, Converted, loses_zeros};
 use crate::csv::dialect::{Dialect, is_column_name};
-use crate::csv::kinds::JsonType;
 use crate::csv::row::RowReader;
 pub use crate::csv::types::{ColumnTypes, Declaration, StoredType};
 use crate::error::{Error, invalid_utf8_warning};
+use crate::export::Export;
+use crate::format::{CsvOptions, ReadOptions};
 use crate::json_string::push_json_string;
 use crate::window::Window;
 
@@ -34,6 +37,10 @@ const TOTAL_LABELS: [&str; 5] = ["total", "totals", "grand total", "sum", "summe
 /// The maximum number of characters of a title that a warning quotes.
 const TITLE_CHARS_MAX: usize = 120;
 
+/// JSON needs at most so many bytes for a byte of a name or a cell, and so many around them.
+const JSON_BYTES_PER_BYTE: usize = 6;
+const JSON_BYTES_PER_CELL: usize = 32;
+
 #[derive(Debug)]
 pub(crate) struct CsvReader {
     rows: RowReader,
@@ -41,6 +48,10 @@ pub(crate) struct CsvReader {
     /// files.
     header: Vec<String>,
     types: ColumnTypes,
+    /// For each column, its key as JSON and its conversion. Empty while `types` may have changed since.
+    writers: Vec<(Vec<u8>, Conversion)>,
+    /// The most bytes that a record has besides those of its cells.
+    overhead_bytes: usize,
     charset: Charset,
     /// The rows above the header, as a warning quotes them.
     titles: Vec<String>,
@@ -48,6 +59,8 @@ pub(crate) struct CsvReader {
     first_short_line: Option<u64>,
     first_repeated_header_line: Option<u64>,
     first_invalid_utf8_line: Option<u64>,
+    /// Whether a file with one column has an empty line, which is how it would write NULL.
+    has_empty_line: bool,
     /// The position of the first column whose name is also one of its values.
     name_among_values: Option<usize>,
     /// The line number of the most recent row, if its first cell is a label that spreadsheets use for a final totals
@@ -74,63 +87,70 @@ pub(crate) fn looks_like_csv(window: &mut Window<'_>) -> bool {
     let names: Vec<&str> = first.split([',', ';', '\t', '|']).collect();
     let is_candidate =
         lines.next().is_some() || names.len() > 1 && names.iter().all(|name| is_column_name(name));
-    declared_delimiter(head).is_some() || is_candidate && Dialect::detect(window, None).is_likely_csv()
+    declared_delimiter(head).is_some()
+        || is_candidate && Dialect::detect(window, None, &CsvOptions::default()).is_likely_csv()
 }
 
 impl CsvReader {
     /// Creates a reader, and consumes the input up to the end of the header row.
-    pub(crate) fn open(window: &mut Window<'_>) -> Result<CsvReader, Error> {
-        let declared = declared_delimiter(window.buffered());
-        let mut rows = declared.map(RowReader::new);
-        if let Some(rows) = &mut rows {
-            rows.advance(window)?;
+    pub(crate) fn open(window: &mut Window<'_>, options: &ReadOptions) -> Result<CsvReader, Error> {
+        let ReadOptions { csv: options, charset, .. } = options;
+        let in_file = declared_delimiter(window.buffered());
+        if let Some(delimiter) = in_file {
+            RowReader::new(delimiter, None).advance(window)?;
         }
-        let dialect = Dialect::detect(window, declared);
+        let dialect = Dialect::detect(window, options.delimiter.or(in_file), options);
         if dialect.is_header_ambiguous {
             return Err(Error::Malformed(format!(
-                "line 1: the first row has one cell, but the following rows have several: remove it if it is a \
+                "line {}: the first row has one cell, but the following rows have several: remove it if it is a \
                  title; otherwise name all columns, quote cells that contain {:?}, or put each table in its own \
-                 file",
+                 file; `loghold append` has --skip, --header and --delimiter",
+                window.line(),
                 char::from(dialect.delimiter)
             )));
         }
-        let mut rows = rows.unwrap_or_else(|| RowReader::new(dialect.delimiter));
+        let mut rows = RowReader::new(dialect.delimiter, options.escape);
         let mut titles = Vec::new();
         for _ in 0..dialect.title_rows {
             rows.advance(window)?;
             titles.push(quoted_title(&rows, dialect.delimiter));
         }
-        let mut charset = Charset::Undetermined;
+        let is_utf8 = charset.is_some_and(|charset| charset.0 == UTF_8);
+        let mut charset = if is_utf8 { Charset::Utf8 } else { Charset::Undetermined };
         let mut header = Vec::new();
         let mut is_padded = false;
-        if rows.advance(window)? {
+        if (options.has_header || options.columns.is_empty()) && rows.advance(window)? {
             is_padded =
                 rows.cells().nth(1).is_some() && rows.cells().skip(1).all(|name| name.starts_with(b" "));
             header = decode(&rows, &mut charset).0.iter().map(|name| name.trim().to_owned()).collect();
         }
-        if let Some(value) = header.iter().find(|name| CellKind::classify(name).is_data()) {
-            return Err(Error::Malformed(format!(
-                "line {}: the first row must name the columns, but it contains the number {value}: add a header",
-                rows.line
-            )));
+        if !options.has_header {
+            ensure_header(&header, &dialect, rows.line)?;
         }
-        if let Some(value) = dialect.value_in_header {
-            return Err(Error::Malformed(format!(
-                "line {}: the first row must name the columns, but it contains the value {value:?}: add a header",
-                rows.line
-            )));
+        rows.first_blank_row_line = None;
+        let given = if options.columns.is_empty() { &header } else { &options.columns };
+        let names = distinct_names(given);
+        let export = Export::of_names(&names);
+        let overhead_bytes =
+            names.iter().map(|name| JSON_BYTES_PER_BYTE * name.len() + JSON_BYTES_PER_CELL).sum();
+        let mut columns = Vec::new();
+        for (name, original) in names.into_iter().zip(given) {
+            let mut column = Column::new(name, original.is_empty());
+            column.is_system = export.as_ref().is_some_and(|export| export.is_system(&column.name));
+            columns.push(column);
         }
-        let names = distinct_names(&header).into_iter().zip(&header);
-        let columns = names.map(|(name, original)| Column::new(name, original.is_empty())).collect();
         Ok(CsvReader {
             rows,
             types: ColumnTypes::new(columns, dialect.delimiter),
+            writers: Vec::new(),
+            overhead_bytes,
             header,
             charset,
             titles,
             first_short_line: None,
             first_repeated_header_line: None,
             first_invalid_utf8_line: None,
+            has_empty_line: false,
             name_among_values: None,
             total_line: None,
             is_padded,
@@ -138,22 +158,38 @@ impl CsvReader {
         })
     }
 
+    pub(crate) fn export(&self) -> Option<Export> {
+        Export::of_names(&self.types.columns.iter().map(|column| column.name.clone()).collect::<Vec<_>>())
+    }
+
     pub(crate) fn column_types(&self) -> &ColumnTypes {
         &self.types
     }
 
-    /// Adopts the column types that an earlier read of the same input inferred, if that read found the same column
-    /// names.
+    /// Adopts the column types and names from an earlier read of the same input, if that found as many columns.
     pub(crate) fn adopt_column_types(&mut self, types: ColumnTypes) {
-        if self.types.has_same_header(&types) {
+        if self.types.columns.len() == types.columns.len() {
             self.types = types;
+            self.writers.clear();
         }
     }
 
     pub(crate) fn next(&mut self, window: &mut Window<'_>) -> Result<Option<&[u8]>, Error> {
+        Ok(self.advance(window, 0)?.then_some(&self.record))
+    }
+
+    /// Like [`CsvReader::next`], but converts a row only if its record may be too large. Returns whether there is a row.
+    pub(crate) fn check(&mut self, window: &mut Window<'_>) -> Result<bool, Error> {
+        self.advance(window, window.record_bytes_max())
+    }
+
+    /// Reads the next row. Converts it unless its record is sure to have fewer than `unconverted_bytes`.
+    fn advance(&mut self, window: &mut Window<'_>, unconverted_bytes: usize) -> Result<bool, Error> {
+        let width = self.types.columns.len();
         while self.rows.advance(window)? {
             let (mut cells, is_lossy) = decode(&self.rows, &mut self.charset);
             let line = self.rows.line;
+            self.has_empty_line |= width == 1 && self.rows.follows_empty_line;
             if self.is_padded {
                 cells = cells.iter().map(|cell| cell.trim().to_owned().into()).collect();
             }
@@ -162,47 +198,51 @@ impl CsvReader {
                 self.first_repeated_header_line.get_or_insert(line);
                 continue;
             }
-            if cells.iter().skip(self.header.len()).any(|cell| !cell.trim().is_empty()) {
+            if cells.iter().skip(width).any(|cell| !cell.trim().is_empty()) {
                 return Err(Error::Malformed(format!(
-                    "line {line}: the row has {} cells, but the header has {}: quote cells that contain {:?}, \
-                     name the other columns, remove any lines above the header, or put each table in its own file",
+                    "line {line}: the row has {} cells, but the header has {width}: quote cells that contain {:?}, \
+                     name the other columns, remove any lines above the header, or put each table in its own file; \
+                     `loghold append` has --header --columns NAMES for more names, and --skip",
                     cells.len(),
-                    self.header.len(),
                     char::from(self.types.locale.delimiter)
                 )));
             }
-            if cells.len() < self.header.len() {
+            if cells.len() < width {
                 self.first_short_line.get_or_insert(line);
             }
-            let mut affects_locale = false;
-            for (position, (column, cell)) in self.types.columns.iter_mut().zip(&cells).enumerate() {
-                let text = cell.trim();
-                affects_locale |= !text.is_empty() && column.observe(cell, line);
-                if text == column.name && CellKind::classify(text) == CellKind::Text {
-                    self.name_among_values.get_or_insert(position);
-                }
+            if is_lossy {
+                self.first_invalid_utf8_line.get_or_insert(line);
             }
-            if affects_locale {
-                self.types.update_locale();
+            // An earlier pass has seen all rows of a complete survey.
+            if !self.types.is_complete {
+                let position = observe(&mut self.types, &cells, window.record(), line);
+                self.name_among_values = self.name_among_values.or(position);
+                self.writers.clear();
+                let is_total = |cell: &Cow<'_, str>| {
+                    TOTAL_LABELS.iter().any(|word| cell.trim().eq_ignore_ascii_case(word))
+                };
+                self.total_line = cells.first().is_some_and(is_total).then_some(line);
             }
-            let is_total =
-                |cell: &Cow<'_, str>| TOTAL_LABELS.iter().any(|word| cell.trim().eq_ignore_ascii_case(word));
-            self.total_line = cells.first().is_some_and(is_total).then_some(line);
+            if JSON_BYTES_PER_BYTE * window.record().len() + self.overhead_bytes < unconverted_bytes {
+                return Ok(true);
+            }
+            if self.writers.is_empty() {
+                self.writers.extend(self.types.columns.iter().map(|column| writer_of(column, &self.types)));
+            }
             // If decoding the row replaced invalid UTF-8 with U+FFFD, write strings from the undecoded cells, so that
             // the record keeps the original bytes.
             let raw_cells = self
                 .rows
                 .cells()
                 .map(|cell| is_lossy.then(|| if self.is_padded { cell.trim_ascii() } else { cell }));
-            if is_lossy {
-                self.first_invalid_utf8_line.get_or_insert(line);
-            }
-            write_object(&mut self.record, &self.types, cells.iter().map(AsRef::as_ref).zip(raw_cells));
+            let cells = cells.iter().map(AsRef::as_ref).zip(raw_cells);
+            write_object(&mut self.record, &self.writers, window.record(), cells);
             window.check(self.record.len())?;
-            return Ok(Some(&self.record));
+            return Ok(true);
         }
+        self.has_empty_line |= width == 1 && self.rows.follows_empty_line;
         self.types.is_complete = true;
-        Ok(None)
+        Ok(false)
     }
 
     pub(crate) fn warnings(&self) -> Vec<String> {
@@ -212,14 +252,18 @@ impl CsvReader {
             warnings.push(format!("rows above the header are skipped as titles: {count} ({titles})"));
         }
         if self.charset == Charset::Windows1252 {
-            warnings.push("the text is not in UTF-8, and is read as Windows-1252".to_owned());
+            warnings.push(
+                "the text is not in UTF-8, and is read as Windows-1252; `loghold append` has --encoding"
+                    .to_owned(),
+            );
         }
         if let Some(line) = self.first_invalid_utf8_line {
             warnings.push(invalid_utf8_warning(line));
         }
         if let Some(column) = self.name_among_values.and_then(|position| self.types.columns.get(position)) {
             warnings.push(format!(
-                "the first row is used as the header, although {:?} is also a value of its column",
+                "the first row is used as the header, although {:?} is also a value of its column; `loghold append` \
+                 has --columns",
                 column.name
             ));
         }
@@ -240,8 +284,77 @@ impl CsvReader {
         if let Some(line) = self.first_repeated_header_line {
             warnings.push(format!("line {line} repeats the header, and such rows are skipped"));
         }
+        if let Some(line) = self.rows.first_blank_row_line {
+            warnings.push(format!(
+                "line {line} is the first row with only empty cells, and such rows are skipped"
+            ));
+        } else if self.has_empty_line {
+            warnings.push(
+                "empty lines are skipped, although they may stand for NULL in the only column".to_owned(),
+            );
+        }
         warnings
     }
+}
+
+/// Fails if the first row is data, or is not split into its cells.
+fn ensure_header(header: &[String], dialect: &Dialect, line: u64) -> Result<(), Error> {
+    let number = header.iter().find(|name| CellKind::classify(name).is_data());
+    let value = dialect.value_in_header.as_ref().map(|value| format!("the value {value:?}"));
+    if let Some(value) = number.map(|number| format!("the number {number}")).or(value) {
+        return Err(Error::Malformed(format!(
+            "line {line}: the first row must name the columns, but it contains {value}: add a header; `loghold append` \
+             has --columns NAMES for a file without one, and --header if this is one"
+        )));
+    }
+    match header {
+        [name]
+            if name.contains(|letter: char| letter.is_ascii_control() && !letter.is_ascii_whitespace()) =>
+        {
+            Err(Error::Malformed(format!(
+                "line {line}: the only column is named {name:?}: if that has a delimiter, use `loghold append \
+                 --delimiter`, as in --delimiter '\\x01'"
+            )))
+        }
+        [name] if name.starts_with('#') && name.len() > 1 => Err(Error::Malformed(format!(
+            "line {line}: the only column is named {name:?}, which looks like a comment: use `loghold append` with \
+             --skip LINES and --columns NAMES, or with --header"
+        ))),
+        _ => Ok(()),
+    }
+}
+
+/// Adds the cells of a `row` to the survey. Returns the position of a cell that equals the name of its column.
+fn observe(types: &mut ColumnTypes, cells: &[Cow<'_, str>], row: &[u8], line: u64) -> Option<usize> {
+    let (mut affects_locale, mut name_among_values) = (false, None);
+    for (position, (column, cell)) in types.columns.iter_mut().zip(cells).enumerate() {
+        let text = cell.trim();
+        if text.is_empty() || column.is_system {
+            continue;
+        }
+        affects_locale |= column.observe(text, line);
+        column.has_quoted_zeros = column.has_quoted_zeros || (loses_zeros(text) && is_quoted(row, text));
+        if text == column.name && CellKind::classify(text) == CellKind::Text {
+            name_among_values.get_or_insert(position);
+        }
+    }
+    if affects_locale {
+        types.update_locale();
+    }
+    name_among_values
+}
+
+/// Returns whether a row has a cell with this text in quotes.
+fn is_quoted(row: &[u8], text: &str) -> bool {
+    let is_opening = |at: usize| row.get(at + 1..).and_then(|rest| rest.strip_prefix(text.as_bytes()));
+    memchr::memchr_iter(b'"', row).filter_map(is_opening).any(|rest| rest.starts_with(b"\""))
+}
+
+fn writer_of(column: &Column, types: &ColumnTypes) -> (Vec<u8>, Conversion) {
+    let mut key = Vec::new();
+    push_json_string(&mut key, column.name.as_bytes());
+    key.push(b':');
+    (key, Conversion::of(column, types.locale))
 }
 
 /// Returns the delimiter that a first line such as `sep=;` declares, which is an Excel convention.
@@ -303,33 +416,28 @@ fn distinct_names(header: &[String]) -> Vec<String> {
 
 fn write_object<'c>(
     record: &mut Vec<u8>,
-    types: &ColumnTypes,
+    writers: &[(Vec<u8>, Conversion)],
+    row: &[u8],
     cells: impl Iterator<Item = (&'c str, Option<&'c [u8]>)>,
 ) {
-    let quote = |record: &mut Vec<u8>, text: &str| {
-        serde_json::to_writer(record, text).expect("a string can be written to memory");
-    };
     record.clear();
     record.push(b'{');
-    for (column, (cell, raw)) in types.columns.iter().zip(cells) {
-        let kind = column.json_type(types.locale);
-        let trimmed = cell.trim();
-        if trimmed.is_empty()
-            || column.omits_missing(kind, types.locale) && CellKind::classify(trimmed) == CellKind::Missing
-        {
+    for ((key, conversion), (cell, raw)) in writers.iter().zip(cells) {
+        let (trimmed, start) = (cell.trim(), record.len());
+        if trimmed.is_empty() {
             continue;
         }
-        if record.len() > 1 {
+        if start > 1 {
             record.push(b',');
         }
-        quote(record, &column.name);
-        record.push(b':');
-        match kind {
-            JsonType::Number(decimal) => write_number(record, trimmed, decimal),
-            JsonType::Boolean => record.extend(trimmed.bytes().map(|byte| byte.to_ascii_lowercase())),
-            JsonType::Text if column.sends_dates() => quote(record, trimmed),
-            JsonType::Text if let Some(raw) = raw => push_json_string(record, raw),
-            JsonType::Text => quote(record, cell),
+        record.extend_from_slice(key);
+        match (conversion.write(trimmed, || is_quoted(row, trimmed), record), raw) {
+            (Converted::Written, _) => {}
+            (Converted::Empty, _) => record.truncate(start),
+            (Converted::Unchanged, Some(raw)) => push_json_string(record, raw),
+            (Converted::Unchanged, None) => {
+                serde_json::to_writer(&mut *record, cell).expect("a string can be written to memory");
+            }
         }
     }
     record.push(b'}');

@@ -3,11 +3,11 @@
 use std::fmt::{self, Display, Formatter};
 
 use crate::csv::cell::CellKind::{
-    CommaOrThousands, DecimalComma, DecimalPoint, DigitString, Integer, Missing, PointGroups,
-    PointOrThousands, Text, Year,
+    CommaOrThousands, DecimalComma, DecimalPoint, DecoratedInteger, DigitString, Integer, Missing,
+    PointGroups, PointOrThousands, Text, Year,
 };
 use crate::csv::column::{COMMA_NUMBER, Column, Example, Locale, POINT_NUMBER, Target};
-use crate::csv::dates::Reading;
+use crate::csv::dates::{Reading, format_of};
 use crate::csv::kinds::JsonType;
 use crate::csv::types::ColumnTypes;
 
@@ -16,10 +16,15 @@ impl ColumnTypes {
     /// pins the column with a name as a type.
     pub fn notes(&self, pin_command: impl Fn(&str, &str) -> String) -> Vec<String> {
         let mut notes = Vec::new();
-        if self.columns.iter().any(|column| column.json_type(self.locale) == JsonType::Number(b',')) {
+        let has_commas = |column: &Column| {
+            let is_ambiguous = column.kinds().has(CommaOrThousands) || column.kinds().has(PointOrThousands);
+            column.json_type(self.locale) == JsonType::Number(b',')
+                && (is_ambiguous || column.has_decimal_comma())
+        };
+        if self.columns.iter().any(has_commas) {
             notes.push("a comma in a number is read as the decimal separator".to_owned());
         }
-        for column in &self.columns {
+        for column in self.columns.iter().filter(|column| !column.is_system) {
             let command = |kind: &str| format!("`{}`", pin_command(&column.name, kind));
             notes.extend(if column.has_mostly_dates() {
                 date_note(column, self.locale, &command)
@@ -27,28 +32,23 @@ impl ColumnTypes {
                 number_note(column, self.locale, &command)
             });
         }
-        let mut empty = self
-            .columns
-            .iter()
-            .filter(|column| self.is_reported_empty(column) && column.target == Target::New);
-        if let Some(Column { name, .. }) = empty.next() {
-            let others = match empty.count() {
-                0 => String::new(),
-                count => format!(" (nor do {count} more)"),
-            };
-            notes.push(format!(
-                "the column {name:?} has no values{others}, so it will appear with its first value: to create it \
-                 now, pin its type, as in `{}`",
-                pin_command(name, "text")
-            ));
-        }
         notes
     }
 
-    /// Returns why the rows must not be appended, if the table would swap the day and the month of a column.
+    /// Returns why the rows must not be appended, if the table would swap the day and the month of a column, or
+    /// may take a thousands separator for a decimal one.
     pub fn conflict(&self, pin_command: impl Fn(&str, &str) -> String) -> Option<String> {
+        if let Some(column) = self.columns.iter().find(|column| column.is_undecided(self.locale)) {
+            return Some(format!(
+                "in the column {:?}, numbers such as 1.200 and 1,200 are ambiguous, given the table and the other cells: \
+                 run `{}` if the decimal separator is a comma, or `{}` if it is a point",
+                column.name,
+                pin_command(&column.name, COMMA_NUMBER),
+                pin_command(&column.name, POINT_NUMBER)
+            ));
+        }
         self.columns.iter().find_map(|column| {
-            let (Target::Time(stored), Reading::Pin(pin)) = (&column.target, column.dates.reading(self.locale.order)?)
+            let (Target::Time { kind: stored, .. }, Reading::Pin(pin)) = (&column.target, column.dates.reading(self.locale.order)?)
             else {
                 return None;
             };
@@ -79,22 +79,18 @@ fn date_note(column: &Column, locale: Locale, command: &dyn Fn(&str) -> String) 
         )
     };
     match (&column.target, reading, &column.first_other) {
-        (Target::Time(stored), Reading::Pin(pin), _)
-            if format_of(&pin).is_some_and(|format| Some(format) != format_of(stored)) =>
-        {
-            Some(format!(
-                "the column {name:?} has the type {stored}, but its values here, such as {date}, are {pin}: \
-                 `loghold stream show` counts the values that do not match"
-            ))
+        // A number is a Unix time.
+        (Target::Time { .. }, _, Some(other)) => {
+            other.text.parse::<f64>().is_err().then(|| misfit_note(name, other, "a date"))
         }
-        (Target::Time(stored), Reading::ConventionalPin(pin), _) if format_of(stored) == format_of(&pin) => {
+        (Target::Time { kind, .. }, Reading::ConventionalPin(_), _) if !kind.contains("%m.%d") => {
             Some(format!("in the column {name:?}, {date} is read with the day first"))
         }
-        (Target::Time(_), _, Some(other)) => Some(misfit_note(name, other, "a date")),
         // Somebody else has chosen the pin, or the declaration has failed and has its own note.
         (Target::PinnedText, ..) if !needs_text_pin => None,
         (Target::Unknown, ..) if needs_text_pin => None,
-        (Target::Time(_) | Target::Number(_) | Target::Other, ..) | (_, Reading::Inferred(_), None) => None,
+        (Target::Time { .. } | Target::Number(_) | Target::Boolean | Target::Other, ..)
+        | (_, Reading::Inferred(_), None) => None,
         (_, Reading::Inferred(kind), Some(other)) => Some(not_a_date(other, kind)),
         (_, Reading::Mixed, _) => {
             Some(format!("the column {name:?} stays text, because its dates differ in format"))
@@ -114,15 +110,16 @@ fn date_note(column: &Column, locale: Locale, command: &dyn Fn(&str) -> String) 
 }
 
 fn misfit_note(name: &str, cell: &Example, expected: &str) -> String {
-    format!(
-        "in the column {name:?}, {cell} is not {expected}: `loghold stream show` counts the values that do not \
-         match its type"
-    )
+    format!("in the column {name:?}, {cell} is not {expected}: such cells are NULL, and are kept in _rest")
 }
 
-/// Returns the part of a type such as `date(%d.%m.%Y)` after its name. One type has several names.
-fn format_of(kind: &str) -> Option<&str> {
-    kind.split_once('(').map(|(_, format)| format)
+/// Returns whether a numeric column of the table gets a cell as a string, although it has the spelling of a number.
+fn has_unclear_numbers(column: &Column, kind: JsonType, locale: Locale) -> bool {
+    let kinds = column.kinds();
+    (kinds.has(CommaOrThousands) && kind == JsonType::Text)
+        || (kinds.has(DecimalComma) && !column.reads_decimal_commas(locale))
+        || (kinds.has(PointGroups) && kind != JsonType::Number(b','))
+        || (kinds.has(DecoratedInteger) && column.may_have_codes())
 }
 
 fn number_note(column: &Column, locale: Locale, command: &dyn Fn(&str) -> String) -> Option<String> {
@@ -135,11 +132,30 @@ fn number_note(column: &Column, locale: Locale, command: &dyn Fn(&str) -> String
     let is_doubtful = column.is_doubtful(locale);
     let is_too_wide = column.numbers.wide_type().is_some_and(|kind| kind == "text");
     match (column.json_type(locale), &column.first_irregular) {
-        (JsonType::Text, cell) if matches!(column.target, Target::Number(_)) => {
+        _ if matches!(column.target, Target::Number(_))
+            && let Some(cell) = &column.first_non_number =>
+        {
+            Some(misfit_note(name, cell, "a number"))
+        }
+        (kind, cell)
+            if matches!(column.target, Target::Number(_)) && has_unclear_numbers(column, kind, locale) =>
+        {
             cell.as_ref().map(|cell| misfit_note(name, cell, "clearly a number"))
         }
-        (JsonType::Text, _) if matches!(column.target, Target::Time(_) | Target::Other) => None,
-        (JsonType::Text, _) if column.target == Target::PinnedText && !is_doubtful => None,
+        (JsonType::Text, _) if matches!(column.target, Target::Number(_)) => None,
+        (JsonType::Text, _) if column.target == Target::New && kinds.has_only_missing() => Some(format!(
+            "the column {name:?} has only cells such as NA and NULL, which are read as empty: if they are text, \
+             first run {}",
+            command("text")
+        )),
+        (JsonType::Text, _)
+            if matches!(
+                column.target,
+                Target::Time { .. } | Target::Boolean | Target::PinnedText | Target::Other
+            ) =>
+        {
+            None
+        }
         (JsonType::Text, Some(cell)) if is_doubtful => Some(format!(
             "the column {name:?} stays text, because {cell} is ambiguous: run {} if the decimal separator is a \
              comma, or {} if it is a point",
@@ -151,11 +167,12 @@ fn number_note(column: &Column, locale: Locale, command: &dyn Fn(&str) -> String
             column.first_exponent.as_ref()?,
             command("double")
         )),
-        (JsonType::Number(_), _) if is_too_wide && column.target == Target::PinnedText => {
+        (JsonType::Text, _) if is_too_wide && kinds.fits(b'.') => {
             Some(format!("the column {name:?} stays text, because no numeric type holds all its values"))
         }
         _ if column.target == Target::Text && column.has_irregular_numbers(locale) => {
-            let has_commas = column.has_decimal_comma() || column.json_type(locale) == JsonType::Number(b',');
+            let has_commas =
+                column.has_decimal_comma() || kinds.json_type(locale.decimals) == JsonType::Number(b',');
             let pin = command(if has_commas { COMMA_NUMBER } else { POINT_NUMBER });
             Some(format!("the column {name:?} keeps its type: to read its numbers, run {pin}"))
         }
@@ -163,7 +180,7 @@ fn number_note(column: &Column, locale: Locale, command: &dyn Fn(&str) -> String
             "the column {name:?} stays text, because {cell} may be a list: if it is a number, run {}",
             command(COMMA_NUMBER)
         )),
-        (JsonType::Text, Some(cell)) if !is_plainly_text => Some(format!(
+        (JsonType::Text, Some(cell)) if !is_plainly_text && column.target != Target::Text => Some(format!(
             "the column {name:?} stays text if it is new, because {cell} is not clearly a number"
         )),
         (JsonType::Number(b'.'), Some(cell))

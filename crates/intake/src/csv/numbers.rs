@@ -41,10 +41,9 @@ impl Numbers {
             Year | Integer | DecoratedInteger | PointGroups | CommaGroups => None,
             _ => return,
         };
-        let (mantissa, exponent) = text.split_once(['e', 'E']).unwrap_or((text, ""));
-        let (integer, fraction) =
-            decimal.and_then(|decimal| mantissa.split_once(char::from(decimal))).unwrap_or((mantissa, ""));
-        let digits = integer.bytes().filter(u8::is_ascii_digit);
+        let (mantissa, exponent) = split_once(text.as_bytes(), |byte| byte | 0x20 == b'e');
+        let (integer, fraction) = split_once(mantissa, |byte| Some(byte) == decimal);
+        let digits = integer.iter().copied().filter(u8::is_ascii_digit);
         let integer = digits
             .fold(0_u128, |value, digit| value.saturating_mul(10).saturating_add((digit - b'0').into()));
         self.merge(&Numbers {
@@ -52,7 +51,7 @@ impl Numbers {
             min: integer,
             max: integer,
             integer_max: if decimal.is_none() { integer } else { 0 },
-            scale: fraction.bytes().filter(u8::is_ascii_digit).count(),
+            scale: fraction.iter().copied().filter(u8::is_ascii_digit).count(),
             has_exponent: !exponent.is_empty(),
             has_punctuation: text.bytes().any(|byte| b".,+-".contains(&byte)),
             exceeds_double: exponent.len() >= 3 && decimal.is_some_and(|decimal| is_infinite(text, decimal)),
@@ -73,6 +72,10 @@ impl Numbers {
         self.exceeds_double |= other.exceeds_double;
     }
 
+    pub(super) fn has_fractions(&self) -> bool {
+        self.scale > 0
+    }
+
     pub(super) fn has_exponent(&self) -> bool {
         self.has_exponent
     }
@@ -88,7 +91,8 @@ impl Numbers {
         let room = DECIMAL_DIGITS_MAX.checked_sub(digits).filter(|room| *room >= self.scale);
         match room {
             _ if self.exceeds_double => Some("text".to_owned()),
-            _ if self.integer_max <= DOUBLE_INTEGER_MAX => None,
+            _ if self.max <= DOUBLE_INTEGER_MAX => None,
+            None if self.integer_max <= DOUBLE_INTEGER_MAX => None,
             _ if self.has_exponent => Some("double".to_owned()),
             _ if self.scale == 0 && self.integer_max <= LONG_MAX => None,
             Some(_) if self.scale == 0 => Some(format!("decimal({DECIMAL_DIGITS_MAX},0)")),
@@ -96,6 +100,16 @@ impl Numbers {
                 Some(format!("decimal({DECIMAL_DIGITS_MAX},{})", SPARE_SCALE.clamp(self.scale, room)))
             }
             None => Some("text".to_owned()),
+        }
+    }
+
+    /// Returns the narrowest type that holds these numbers exactly.
+    pub(super) fn exact_type(&self) -> String {
+        let digits = self.max.checked_ilog10().map_or(1, |log| log as usize + 1) + self.scale;
+        if self.has_exponent || digits > DECIMAL_DIGITS_MAX {
+            "double".to_owned()
+        } else {
+            format!("decimal({digits},{})", self.scale)
         }
     }
 
@@ -107,6 +121,12 @@ impl Numbers {
             .map(|(integer, is_fraction)| format!("{integer}{}", if is_fraction { ".5" } else { "" }))
             .into()
     }
+}
+
+/// Returns the bytes before the first separator, and those after it.
+fn split_once(bytes: &[u8], is_separator: impl Fn(u8) -> bool) -> (&[u8], &[u8]) {
+    let mut parts = bytes.splitn(2, |byte| is_separator(*byte));
+    (parts.next().unwrap_or_default(), parts.next().unwrap_or_default())
 }
 
 fn is_infinite(text: &str, decimal: u8) -> bool {

@@ -9,11 +9,16 @@ use crate::window::{TARGET_BUFFER_BYTES, Window};
 const CELLS_MAX: usize = 16_384;
 
 const UNCLOSED_QUOTE: &str = "a quote is not closed";
+const TEXT_AFTER_QUOTE: &str =
+    "a cell continues after its closing quote: write a quote within a cell as \"\"";
+const ESCAPED_QUOTE: &str = "a cell continues after a quote that follows a backslash: if that escapes it, use \
+     `loghold append --escape '\\'`";
 
 #[derive(Debug)]
 pub(super) struct RowReader {
     parser: Reader,
     delimiter: u8,
+    escape: Option<u8>,
     /// The concatenated cells of the current row. `ends` has the end offset of each.
     bytes: Vec<u8>,
     ends: Vec<usize>,
@@ -22,6 +27,8 @@ pub(super) struct RowReader {
     pub(super) line: u64,
     /// Whether there is a blank row between the current row and the previous one.
     pub(super) follows_empty_line: bool,
+    /// The first line that was skipped although it has delimiters or quotes.
+    pub(super) first_blank_row_line: Option<u64>,
     /// The first line whose quotes were kept as text, and the first with a quoted cell that seems to contain rows.
     pub(super) first_unquoted_line: Option<u64>,
     pub(super) first_suspect_quote_line: Option<u64>,
@@ -31,11 +38,15 @@ pub(super) struct RowReader {
 }
 
 impl RowReader {
-    pub(super) fn new(delimiter: u8) -> RowReader {
-        let parser = ReaderBuilder::new().delimiter(delimiter).build();
+    pub(super) fn new(delimiter: u8, escape: Option<u8>) -> RowReader {
+        // Quotes may always be doubled.
+        let escape = escape.filter(|escape| *escape != b'"');
+        let parser = ReaderBuilder::new().delimiter(delimiter).escape(escape).build();
         RowReader {
             parser,
             delimiter,
+            escape,
+            first_blank_row_line: None,
             bytes: vec![0; 256],
             ends: vec![0; 16],
             cell_count: 0,
@@ -57,7 +68,11 @@ impl RowReader {
                 self.previous_cell_count = self.cell_count;
                 return Ok(true);
             }
+            if !window.record().trim_ascii().is_empty() {
+                self.first_blank_row_line.get_or_insert(self.line);
+            }
         }
+        self.follows_empty_line = self.line > next_line;
         Ok(false)
     }
 
@@ -79,7 +94,7 @@ impl RowReader {
         self.cell_count = 0;
         self.line = window.line();
         if self.delimiter == b'\t' && self.read_with_stray_quote(window)? {
-            return Ok(true);
+            return Ok(has_line_end(window.record()) || !window.leaves_record_open());
         }
         loop {
             window.peek();
@@ -105,7 +120,11 @@ impl RowReader {
                 ReadRecordResult::End => return Ok(false),
             }
         }
-        if let Some(message) = quoting_error(window.record(), self.delimiter) {
+        let error = self.quoting_error(window.record());
+        if (error == Some(UNCLOSED_QUOTE) || !has_line_end(window.record())) && window.leaves_record_open() {
+            return Ok(false);
+        }
+        if let Some(message) = error {
             return Err(Error::Malformed(format!("line {}: {message}", self.line)));
         }
         self.count_lines(window);
@@ -120,7 +139,7 @@ impl RowReader {
     fn read_with_stray_quote(&mut self, window: &mut Window<'_>) -> Result<bool, Error> {
         let line = first_line(window.fill_until(|head| first_line(head).len() < head.len()));
         let len = line.len();
-        let Some(error) = quoting_error(line, self.delimiter).filter(|_| self.is_full_line(line)) else {
+        let Some(error) = self.quoting_error(line).filter(|_| self.is_full_line(line)) else {
             return Ok(false);
         };
         // A line that does not end within the buffer is left to the parser.
@@ -134,7 +153,8 @@ impl RowReader {
             });
             let next = first_line(after_line(head, len));
             let is_last = next.is_empty() && head.len() < TARGET_BUFFER_BYTES;
-            if !is_last && !self.is_full_line(next) {
+            let is_stray = self.is_full_line(next) || (is_last && !window.may_grow);
+            if !is_stray {
                 return Ok(false);
             }
         }
@@ -167,19 +187,60 @@ impl RowReader {
 
     /// Counts the line ends (LF, CRLF or CR) in the bytes of the current row.
     fn count_lines(&mut self, window: &mut Window<'_>) {
-        let mut lines = 0;
-        for &byte in window.record() {
-            lines += u64::from(byte == b'\r' || byte == b'\n' && !self.previous_was_cr);
-            self.previous_was_cr = byte == b'\r';
-        }
+        let row = window.record();
+        let follows_cr =
+            |at: usize| at.checked_sub(1).map_or(self.previous_was_cr, |at| row.get(at) == Some(&b'\r'));
+        let ends = memchr::memchr2_iter(b'\r', b'\n', row);
+        let lines = ends.filter(|at| row.get(*at) == Some(&b'\r') || !follows_cr(*at)).count() as u64;
+        self.previous_was_cr = row.ends_with(b"\r");
         window.count_lines(lines);
+    }
+
+    /// Returns an error message if a row's quoting is malformed. An unclosed quote would swallow the following rows.
+    fn quoting_error(&self, row: &[u8]) -> Option<&'static str> {
+        let mut marks = memchr::memchr2_iter(b'"', self.escape.unwrap_or(b'"'), row);
+        let mut may_have_escapes = false;
+        while let Some(opening) = marks.next() {
+            if row.get(opening) != Some(&b'"')
+                || (opening > 0 && row.get(opening - 1) != Some(&self.delimiter))
+            {
+                if may_have_escapes {
+                    return Some(ESCAPED_QUOTE);
+                }
+                continue;
+            }
+            let (before, after) = loop {
+                let Some(mark) = marks.next() else { return Some(UNCLOSED_QUOTE) };
+                match row.split_at(mark) {
+                    (_, [b'"', b'"', ..]) => {}
+                    (before, [b'"', after @ ..]) => break (before, after),
+                    (_, [escape, escaped, ..]) if [b'"', *escape].contains(escaped) => {}
+                    (_, [_, escaped, ..]) if *escaped == self.delimiter => continue,
+                    (_, [_]) => return Some(UNCLOSED_QUOTE),
+                    // The parser would drop the backslash of `C:\data`.
+                    _ => {
+                        return Some(
+                            "the escape character precedes neither a quote, the delimiter nor itself",
+                        );
+                    }
+                }
+                marks.next();
+            };
+            may_have_escapes |= self.escape.is_none() && before.ends_with(b"\\");
+            let next = after.iter().find(|byte| **byte != b' ' || self.delimiter == b' ');
+            if next.is_some_and(|byte| ![self.delimiter, b'\r', b'\n'].contains(byte)) {
+                return Some(if may_have_escapes { ESCAPED_QUOTE } else { TEXT_AFTER_QUOTE });
+            }
+        }
+        None
     }
 
     fn add_unclosed_quote_hint(&self, error: Error) -> Error {
         match error {
-            Error::TooLarge(_) => {
-                Error::TooLarge(format!("{error}: a quote in line {} may not be closed", self.line))
-            }
+            Error::TooLarge(_) => Error::TooLarge(format!(
+                "{error}: line {} is too long, or has a quote that is not closed",
+                self.line
+            )),
             other => other,
         }
     }
@@ -196,27 +257,6 @@ fn after_line(bytes: &[u8], len: usize) -> &[u8] {
     rest.split_at(rest.iter().take_while(|byte| b"\r\n".contains(byte)).count()).1
 }
 
-/// Returns an error message if a row's quoting is malformed. An unclosed quote would swallow the following rows.
-fn quoting_error(row: &[u8], delimiter: u8) -> Option<&'static str> {
-    let mut quotes = memchr::memchr_iter(b'"', row);
-    while let Some(opening) = quotes.next() {
-        if opening > 0 && row.get(opening - 1) != Some(&delimiter) {
-            continue;
-        }
-        let after = loop {
-            let Some(quote) = quotes.next() else { return Some(UNCLOSED_QUOTE) };
-            match row.get(quote + 1..).unwrap_or_default() {
-                [b'"', ..] => quotes.next(),
-                after => break after,
-            };
-        };
-        if after
-            .iter()
-            .find(|byte| **byte != b' ')
-            .is_some_and(|byte| ![delimiter, b'\r', b'\n'].contains(byte))
-        {
-            return Some("a cell continues after its closing quote: write a quote within a cell as \"\"");
-        }
-    }
-    None
+fn has_line_end(row: &[u8]) -> bool {
+    matches!(row.last(), Some(b'\n' | b'\r'))
 }

@@ -54,8 +54,9 @@ impl Pool {
         let locales_differ = self.decimals.has_points && self.decimals.has_commas
             || self.has_comma_delimiter && self.has_other_delimiter;
         if column.is_empty() {
-            column.may_stay_absent = true;
-        } else if locales_differ && !self.has_other_than_numbers {
+            return;
+        }
+        if locales_differ && !self.has_other_than_numbers {
             // Each file has its own spelling of numbers, but one type has to hold them all.
             column.numbers = self.merged.numbers;
         } else if self.members > 1 {

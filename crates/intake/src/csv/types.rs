@@ -12,16 +12,19 @@ pub struct ColumnTypes {
     pub(super) locale: Locale,
     /// Whether all rows have been seen. That is not so for the beginning of a pipe.
     pub(super) is_complete: bool,
-    reports_empty_columns: bool,
 }
 
-/// A column about which the table has to be consulted before the rows are converted.
+/// A column that a file needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Declaration {
     /// The column's key in the records.
     pub name: String,
-    /// The type to pin if the table does not have the column yet.
+    /// The type to declare if the table does not have the column yet. `None` if its first value may choose.
     pub pin: Option<String>,
+    /// The type that an existing column of numbers or dates would need for all that are here.
+    pub widest: Option<String>,
+    /// Whether the file has a value for it.
+    pub has_values: bool,
 }
 
 /// The type that a table has for a column.
@@ -33,7 +36,9 @@ pub enum StoredType<'a> {
     Unknown,
     /// The column has this type from its first value.
     Inferred(&'a str),
-    /// The column has a pin of this type.
+    /// A producer has declared this type.
+    Guessed(&'a str),
+    /// A person has pinned this type.
     Pinned(&'a str),
 }
 
@@ -45,6 +50,16 @@ impl ColumnTypes {
     /// Returns whether there are no columns, as for input that is not CSV.
     pub fn is_empty(&self) -> bool {
         self.columns.is_empty()
+    }
+
+    /// Returns whether all rows have been seen.
+    pub fn is_complete(&self) -> bool {
+        self.is_complete
+    }
+
+    /// Returns whether any cell has a value.
+    pub fn has_values(&self) -> bool {
+        self.columns.iter().any(|column| !column.is_empty())
     }
 
     /// Adds the columns of another file, which notes call `file`. Returns `false`, and changes nothing, if its header,
@@ -63,42 +78,48 @@ impl ColumnTypes {
         true
     }
 
-    /// Adds a note about the named columns that have no value and that the table lacks. They get no pin, because any
-    /// guess could be wrong for the values of a later load. It has no effect if there are no rows, or if more may follow.
-    pub fn report_empty_columns(&mut self) {
-        self.reports_empty_columns = self.is_complete && !self.columns.iter().all(Column::is_empty);
+    /// Returns the keys of the records, in the order of the header.
+    pub fn names(&self) -> impl Iterator<Item = &str> {
+        self.columns.iter().filter(|column| !column.is_system).map(|column| column.name.as_str())
     }
 
-    pub(super) fn is_reported_empty(&self, column: &Column) -> bool {
-        self.reports_empty_columns && column.is_empty() && !column.may_stay_absent
+    /// Replaces the [names](ColumnTypes::names) by the keys of the table's columns.
+    pub fn rename(&mut self, keys: impl IntoIterator<Item = String>) {
+        for (column, key) in self.columns.iter_mut().filter(|column| !column.is_system).zip(keys) {
+            column.name = key;
+        }
     }
 
-    /// Returns the columns about which the table has to be consulted. Most files have none. `needs_pin` gets a name and
-    /// JSON values that stand for its numbers, and says whether only a pin gives them a column that holds them.
+    /// Returns the columns that the file needs. `needs_pin` gets a name and JSON values that stand for its numbers, and
+    /// says whether only a pin gives them a column that holds them.
     pub fn declarations(&self, needs_pin: impl Fn(&str, &[String]) -> bool) -> Vec<Declaration> {
         let declaration = |column: &Column| {
-            if self.is_reported_empty(column) {
-                return Some(Declaration { name: column.name.clone(), pin: None });
-            }
             let pin = if needs_pin(&column.name, &column.samples(self.locale)) {
                 column.table_type(self.locale)
             } else {
                 column.required_pin(self.locale)
             };
-            (pin.is_some() || column.depends_on_table(self.locale))
-                .then(|| Declaration { name: column.name.clone(), pin })
+            let widest = match column.target {
+                Target::Number(_) => Some(column.numbers.exact_type()),
+                Target::Time { .. } => column.dates.has_local_times().then(|| "local_time".to_owned()),
+                _ => None,
+            };
+            Declaration { name: column.name.clone(), pin, widest, has_values: column.has_values() }
         };
-        self.columns.iter().filter_map(declaration).collect()
+        let is_needed = |column: &&Column| !column.is_system && (column.has_values() || !column.is_unnamed);
+        self.columns.iter().filter(is_needed).map(declaration).collect()
     }
 
-    /// Adapts the conversion to the types that the table has for the columns of [`ColumnTypes::declarations`], which
-    /// must be in the same order.
-    pub fn adapt<'a>(&mut self, stored: impl IntoIterator<Item = (&'a str, StoredType<'a>)>) {
-        let mut columns = self.columns.iter_mut();
-        for (name, stored) in stored {
-            if let Some(column) = columns.find(|column| column.name == name) {
-                column.target = stored.into();
-            }
+    /// Adapts the conversion to the types that the table has. `stored` returns that of a column by its name.
+    pub fn adapt<'a>(&mut self, stored: impl Fn(&str) -> StoredType<'a>) {
+        for column in self.columns.iter_mut().filter(|column| !column.is_system) {
+            let stored = stored(&column.name);
+            column.is_pinned = matches!(stored, StoredType::Pinned(_));
+            column.is_long = matches!(
+                stored,
+                StoredType::Inferred("long") | StoredType::Guessed("long") | StoredType::Pinned("long")
+            );
+            column.target = stored.into();
         }
         self.update_locale();
     }
@@ -114,7 +135,7 @@ impl ColumnTypes {
         }
     }
 
-    pub(super) fn has_same_header(&self, other: &ColumnTypes) -> bool {
+    fn has_same_header(&self, other: &ColumnTypes) -> bool {
         self.locale.delimiter == other.locale.delimiter
             && self
                 .columns
@@ -134,18 +155,20 @@ impl ColumnTypes {
 
 impl From<StoredType<'_>> for Target {
     fn from(stored: StoredType<'_>) -> Target {
-        let (kind, is_pinned) = match stored {
+        let kind = match stored {
             StoredType::Absent => return Target::New,
             StoredType::Unknown => return Target::Unknown,
-            StoredType::Inferred(kind) => (kind, false),
-            StoredType::Pinned(kind) => (kind, true),
+            StoredType::Inferred(kind) | StoredType::Guessed(kind) | StoredType::Pinned(kind) => kind,
         };
         match kind.split('(').next().unwrap_or_default() {
             _ if kind == COMMA_NUMBER => Target::Number(Some(b',')),
             _ if kind == POINT_NUMBER => Target::Number(Some(b'.')),
             "long" | "double" | "decimal" => Target::Number(None),
-            "date" | "time" | "local_time" | "timestamp" => Target::Time(kind.to_owned()),
-            "text" if is_pinned => Target::PinnedText,
+            "date" | "time" | "local_time" | "timestamp" => {
+                Target::Time { kind: kind.to_owned(), is_lenient: stored != StoredType::Inferred(kind) }
+            }
+            "bool" => Target::Boolean,
+            "text" if stored == StoredType::Pinned(kind) => Target::PinnedText,
             "text" => Target::Text,
             _ => Target::Other,
         }

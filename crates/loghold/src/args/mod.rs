@@ -62,7 +62,7 @@ pub(crate) struct GlobalArguments {
     #[arg(long, global = true, value_name = "DIR", value_hint = ValueHint::DirPath, value_parser = dir_parser())]
     pub(crate) data_dir: Vec<PathBuf>,
     /// The output format: table, json, jsonl (one document per line) or raw (record bytes only); `query` also supports
-    /// csv, parquet and vertical
+    /// csv, sheet, parquet and vertical
     #[arg(
         short,
         long,
@@ -128,6 +128,8 @@ pub(crate) enum Output {
     Raw,
     /// The rows of `query` as CSV.
     Csv,
+    /// The rows of `query` as CSV for spreadsheets, in which text stays text.
+    Sheet,
     /// The rows of `query` as a Parquet file.
     Parquet,
     /// The rows of `query` with one field on each line.

@@ -180,11 +180,12 @@ pub(crate) struct ServeArguments {
     #[arg(help_heading = ADVANCED_HEADING, long, value_name = "TIME", default_value = "4s", env = "LOGHOLD_APPEND_WAIT", value_parser = parse_append_wait)]
     pub(crate) append_wait: Duration,
     /// The maximum number of concurrent SQL queries, plus one short query; each runs in its own process. 0 disables SQL
-    #[arg(help_heading = ADVANCED_HEADING, long, value_name = "COUNT", default_value = "2", env = "LOGHOLD_QUERIES", value_parser = parse_queries)]
-    pub(crate) queries: usize,
+    /// [default: 2, or one for each 8 cores if the memory allows]
+    #[arg(help_heading = ADVANCED_HEADING, long, value_name = "COUNT", env = "LOGHOLD_QUERIES", value_parser = parse_queries)]
+    pub(crate) queries: Option<usize>,
     #[arg(
-        help = "The memory limit per SQL query, in addition to --memory [default: 1GiB, or its share of the \
-            memory outside --memory]"
+        help = "The memory limit per SQL query, in addition to --memory [default: 128MiB for each core and at \
+            least 1GiB, or its share of the memory outside --memory]"
     )]
     #[arg(help_heading = ADVANCED_HEADING, long, value_name = "SIZE", env = "LOGHOLD_QUERY_MEMORY", value_parser = parse_query_memory)]
     pub(crate) query_memory: Option<u64>,

@@ -79,7 +79,9 @@ impl Settings {
                 Output::Json => OutputFormat::Json,
                 Output::Jsonl => OutputFormat::Jsonl,
                 Output::Raw => OutputFormat::Raw,
-                Output::Table | Output::Vertical | Output::Csv | Output::Parquet => OutputFormat::Table,
+                Output::Table | Output::Vertical | Output::Csv | Output::Sheet | Output::Parquet => {
+                    OutputFormat::Table
+                }
             },
             global: arguments.clone(),
         }

@@ -26,16 +26,19 @@ optionally compressed with gzip or zstd. A file may also be Parquet, in which ca
 The first append creates the stream and its table.
 
 Files are validated first, so nothing is appended if one has an error. Records from a pipe are appended as \
-they arrive, and an error reports how many were appended.
+they arrive, and an error reports how many were appended. A header finds existing columns as SQL does, and \
+key=value directories become columns.
 
-A directory is read recursively in name order, skipping hidden files and markers such as _SUCCESS. The stream \
-tracks each file by its content, so --resume continues an interrupted load without duplicates. Without \
---resume, loading a file again appends its records again.
+A directory is read recursively in name order, skipping hidden files, READMEs, checksums and markers such as \
+_SUCCESS. Without --resume, loading a file again appends its records again. With it, the command is safe to \
+run by cron: it sends only new records, also of files that grow, rotate or get compressed. It refuses an \
+invalid, edited or doubtful file by name, and loads the others.
 
 Examples:
   loghold append clicks clicks.json.gz
   loghold append orders orders.csv
-  loghold append events history/ --resume
+  loghold append orders export.txt --delimiter ';' --encoding windows-1251 --dry-run
+  loghold append events history/ --resume --filename file
   tail -F app.log | loghold append app --format lines";
 
 pub(crate) const QUERY_HELP: &str = "\
@@ -46,7 +49,8 @@ table's columns.
 On a terminal, the table is fitted to the window, and wide rows are printed vertically, one field per line. \
 -o vertical forces that layout.
 
--o json, jsonl, csv and parquet export the rows in those formats. -o raw prints only tab-separated values.
+-o json, jsonl, csv and parquet export the rows in those formats. -o sheet is CSV for spreadsheets, which would take some \
+text for formulas or numbers. -o raw prints only tab-separated values.
 
 On a terminal, `loghold query` without SQL opens an interactive prompt with completion. Its history is saved \
 in ~/.local/state/loghold/sql_history, or under XDG_STATE_HOME.
@@ -78,9 +82,10 @@ Types, with their aliases:
   local_time          timestamp: a timestamp without time zone
 
 Types that parse a string:
-  fields(FORMAT)      json, logfmt, access_log, syslog, or a pattern with <name> for a field and <_> for the rest
+  fields(FORMAT)      json, logfmt, access_log, syslog, cri, or a pattern with <name> for a field and <_> to skip one
   date(FORMAT)        strftime directives, such as %d.%m.%Y
   timestamp(FORMAT)   the same, with a time of day
+  time in ZONE        local times of a zone such as Europe/Berlin; also time(FORMAT) in ZONE
   double(1.234,5)     numeric strings with a decimal comma; double(1,234.5) for a decimal point
 
 The type auto removes a pin, and re-enables a dropped column. A pin never loses data: values that do not fit \
@@ -89,7 +94,8 @@ the type are kept in _rest.
 Examples:
   loghold stream pin orders total 'decimal(18,2)'
   loghold stream pin web _text 'fields(access_log)'
-  loghold stream pin app log 'fields(<level> [<thread>] <message>)'
+  loghold stream pin app log 'fields(<time> <level> [<thread>] <message>)'
+  loghold stream pin app log.time 'time in America/New_York'
   loghold stream pin bank Date 'date(%m/%d/%Y)'";
 
 const DROP_COLUMN_HELP: &str = "\
@@ -200,6 +206,7 @@ pub(crate) struct NamedStream {
 }
 
 #[derive(Debug, Args)]
+#[expect(clippy::struct_excessive_bools, reason = "they are flags")]
 pub(crate) struct AppendArguments {
     #[command(flatten)]
     pub(crate) stream: NamedStream,
@@ -212,17 +219,78 @@ pub(crate) struct AppendArguments {
     /// Append one record per element of the array at this path, such as Records or data.items
     #[arg(long, value_name = "PATH")]
     pub(crate) each: Option<intake::BatchPath>,
-    /// For Parquet files exported from this stream: restore the original keys and JSON types of its columns
+    /// For Parquet files exported from this stream: restore its keys, JSON types, formats and load progress
     #[arg(long, value_name = "STREAM")]
     pub(crate) like: Option<String>,
-    /// Resume an interrupted load: skip the records of these files that the stream already has
+    /// Add each record's file name, as given, to this column
+    #[arg(long, value_name = "COLUMN")]
+    pub(crate) filename: Option<String>,
+    /// Skip the records of these files that the stream already has
     #[arg(long)]
     pub(crate) resume: bool,
+    /// With --resume, take an edited or doubtful file for the known one, and skip as many records as that had
+    #[arg(long, requires = "resume")]
+    pub(crate) as_known: bool,
+    /// Print the files, the columns and the values that would not fit, and change nothing
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+    /// Send nothing if a value would not fit its column
+    #[arg(long)]
+    pub(crate) strict: bool,
     /// Retry timeout: fail if the server is unreachable or busy for this long
     #[arg(long, value_name = "TIME", default_value = "5m", value_parser = parse_duration)]
     pub(crate) patience: Duration,
     #[command(flatten)]
     pub(crate) server: ServerArguments,
+    #[command(flatten)]
+    pub(crate) text: TextArguments,
+}
+
+/// The options of `append` that replace guesses about text.
+#[derive(Debug, Args)]
+#[command(next_help_heading = "Text and CSV")]
+pub(crate) struct TextArguments {
+    /// The encoding, such as windows-1251 or shift_jis [default: UTF-8 or UTF-16; for CSV also Windows-1252]
+    #[arg(long, value_name = "NAME")]
+    #[expect(clippy::doc_markdown, reason = "this is the help")]
+    pub(crate) encoding: Option<intake::Charset>,
+    /// Ignore this many lines at the start of each file
+    #[arg(long, value_name = "LINES", default_value = "0", hide_default_value = true)]
+    pub(crate) skip: u64,
+    /// Keep a stack trace in the record of its log event; REGEX matches the first line of each event [default: a timestamp or a level]
+    #[arg(long, value_name = "REGEX", num_args = 0..=1, require_equals = true, default_missing_value = "auto")]
+    #[arg(conflicts_with_all = ["each", "header", "columns", "delimiter", "escape"])]
+    pub(crate) multiline: Option<intake::FirstLine>,
+    /// The first row of CSV is its header, whatever it looks like
+    #[arg(long)]
+    pub(crate) header: bool,
+    /// The names of the columns, separated by commas, for CSV without a header; with --header, they replace it
+    #[arg(long, value_name = "NAMES", value_delimiter = ',')]
+    pub(crate) columns: Vec<String>,
+    /// The character between cells, such as ';', tab or '\x01' [default: detected]
+    #[arg(long, value_name = "CHAR", value_parser = parse_delimiter)]
+    pub(crate) delimiter: Option<u8>,
+    /// The character before a quote within a quoted cell, such as Spark's '\' [default: another quote]
+    #[arg(long, value_name = "CHAR", value_parser = parse_character)]
+    pub(crate) escape: Option<u8>,
+}
+
+fn parse_delimiter(text: &str) -> Result<u8, String> {
+    Some(parse_character(text)?)
+        .filter(|byte| *byte != b'"')
+        .ok_or_else(|| "a quote cannot separate cells".to_owned())
+}
+
+fn parse_character(text: &str) -> Result<u8, String> {
+    let byte = match text {
+        "tab" | r"\t" => Some(b'\t'),
+        "space" => Some(b' '),
+        "backslash" | r"\\" => Some(b'\\'),
+        _ if text.len() == 1 => text.bytes().next(),
+        _ => text.strip_prefix(r"\x").and_then(|digits| u8::from_str_radix(digits, 16).ok()),
+    };
+    byte.filter(|byte| byte.is_ascii() && !b"\r\n".contains(byte))
+        .ok_or_else(|| r"expected one ASCII character, tab, space, or a code such as \x01".to_owned())
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -328,6 +396,13 @@ pub(crate) enum StreamCommand {
         #[command(flatten)]
         server: ServerArguments,
     },
+    /// Add the index for text searches to the rows that a version before 0.1.6 has sealed; can be interrupted and repeated
+    Index {
+        #[command(flatten)]
+        stream: NamedStream,
+        #[command(flatten)]
+        server: ServerArguments,
+    },
     /// Resume a table that was paused after the server crashed twice while processing it
     Resume {
         #[command(flatten)]
@@ -383,6 +458,9 @@ pub(crate) struct QueryArguments {
     /// Do not read or write the prompt's history file
     #[arg(long, env = "LOGHOLD_NO_HISTORY", hide_env_values = true, value_parser = FalseyValueParser::new())]
     pub(crate) no_history: bool,
+    /// Bypass the server's cache of partial aggregates, as for a benchmark
+    #[arg(long)]
+    pub(crate) no_cache: bool,
     #[command(flatten)]
     pub(crate) server: ServerArguments,
 }

@@ -54,9 +54,9 @@ pub(crate) fn run(
     if !damaged.is_empty() {
         return Err(CommandError::new(
             Exit::Corrupt,
-            format!("the backup can be served, but these streams are corrupt: {}", damaged.join("; ")),
+            format!("the backup can be served, but these streams are corrupt or were skipped: {}", damaged.join("; ")),
         )
-        .hint("run `loghold status` to see how to repair them, then create another backup"));
+        .hint("remove the cause, and create another backup; `loghold status` says how to repair a corrupt stream"));
     }
     let take_over = if *without_tables { " --take-over" } else { "" };
     Notes::new(settings)

@@ -15,6 +15,8 @@ use crate::config::value::{OneOrMany, RawSetting};
 use crate::text::destructive::nearest_harmless;
 use crate::text::mirror::parse_mirror;
 
+pub(super) const UNNAMED_ALERT: &str = "each alert needs a table with its name, as in [alerts.errors]";
+
 /// The top-level keys of the config file.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "kebab-case")]
@@ -60,6 +62,8 @@ pub(super) struct ConfigFile {
     pub(super) stale_max: Option<RawSetting>,
     pub(super) seal: OneOrMany<Table>,
     pub(super) apply: OneOrMany<Table>,
+    pub(super) alertmanager: Option<String>,
+    pub(super) alerts: Table,
 }
 
 #[derive(Debug, Deserialize)]
@@ -210,7 +214,17 @@ fn normalize_keys(table: Table) -> Result<Table, String> {
     }
     let mut normalized = Table::new();
     for (key, value) in table {
-        if normalized.insert(key.replace('_', "-").to_ascii_lowercase(), normalize_value(value)?).is_some() {
+        let name = key.replace('_', "-").to_ascii_lowercase();
+        let value = match (name.as_str(), value) {
+            // The names of alerts are the user's own.
+            ("alerts", Value::Table(rules)) => {
+                let rules = rules.into_iter().map(|(name, rule)| Ok((name, normalize_value(rule)?)));
+                Value::Table(rules.collect::<Result<_, String>>()?)
+            }
+            ("alerts", _) => return Err(UNNAMED_ALERT.to_owned()),
+            (_, value) => normalize_value(value)?,
+        };
+        if normalized.insert(name, value).is_some() {
             return Err(format!("{key} is given twice"));
         }
     }
@@ -219,15 +233,17 @@ fn normalize_keys(table: Table) -> Result<Table, String> {
 
 /// Deserializes a table as both `A` and `B`, and rejects keys that belong to neither.
 pub(super) fn read_table<A: DeserializeOwned, B: DeserializeOwned>(table: &Table) -> Result<(A, B), String> {
-    let known = [field_names::<A>(), field_names::<B>()].concat();
-    if let Some(key) = table.keys().find(|key| !known.contains(&key.as_str())) {
-        let suggestion = nearest_harmless(key, &known).map(|similar| format!(": did you mean {similar}?"));
-        return Err(format!("there is no setting {key}{}", suggestion.unwrap_or_default()));
-    }
+    ensure_known_keys(table, &[field_names::<A>(), field_names::<B>()].concat())?;
     Ok((read(table)?, read(table)?))
 }
 
-fn read<T: DeserializeOwned>(table: &Table) -> Result<T, String> {
+pub(super) fn ensure_known_keys(table: &Table, known: &[&'static str]) -> Result<(), String> {
+    let Some(key) = table.keys().find(|key| !known.contains(&key.as_str())) else { return Ok(()) };
+    let suggestion = nearest_harmless(key, known).map(|similar| format!(": did you mean {similar}?"));
+    Err(format!("there is no setting {key}{}", suggestion.unwrap_or_default()))
+}
+
+pub(super) fn read<T: DeserializeOwned>(table: &Table) -> Result<T, String> {
     serde_path_to_error::deserialize(Value::Table(table.clone())).map_err(|error| {
         let key = error.path().to_string();
         let message = error.inner().message();

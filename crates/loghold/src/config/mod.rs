@@ -1,6 +1,7 @@
 //! `loghold.toml`, the config file of `serve`. Each key has the name of an option. The command line and the environment
 //! take precedence over the file.
 
+pub(crate) mod alerts;
 mod fields;
 mod file;
 mod show;
@@ -22,6 +23,7 @@ use crate::args::serve::{
     parse_put_every, parse_queries, parse_query_disk, parse_query_memory, parse_query_time,
 };
 use crate::args::{Arguments, Command, GlobalArguments};
+use crate::config::alerts::{AlertRule, parse_rules};
 use crate::config::file::{
     ApplyTable, ConfigFile, GlobalKeys, Overlay, SealTable, job_command_line, parse_dir, parse_path,
     read_table,
@@ -42,6 +44,7 @@ pub(crate) struct Config {
     table: Table,
     pub(crate) sealers: Vec<Job<SealJobConfig>>,
     pub(crate) followers: Vec<Job<ApplyArguments>>,
+    pub(crate) alerts: Vec<AlertRule>,
 }
 
 impl Config {
@@ -180,7 +183,8 @@ fn merge_file(
         .iter()
         .map(|table| parse_job("apply", table, parse_apply_job))
         .collect::<Result<_, _>>()?;
-    Ok(Config { table, sealers, followers })
+    let alerts = parse_rules(&file.alerts, file.alertmanager.as_deref())?;
+    Ok(Config { table, sealers, followers, alerts })
 }
 
 fn parse_job<T: serde::de::DeserializeOwned, A>(
@@ -282,6 +286,13 @@ mod tests {
             ("s3 = true", "s3 has an invalid value"),
             ("output = 'json'", "there is no setting output"),
             ("a = 1\nb = ", "line 2: "),
+            ("[alerts.a]\nsql = 'x'", "[alerts.a]: nobody would be notified"),
+            ("[alerts.a]\nsql = 'x'\nwebhok = 'http://a'", "did you mean webhook?"),
+            ("[alerts.a]\nsql = 'x'\nwebhook = 'a/secret'", "[alerts.a]: webhook must be a URL that"),
+            ("[alerts.a]\nsql = 'x'\nevery = '0s'", "every must be between"),
+            ("[alerts.a]\nsql = 'x'\nevery = 'http://a/secret'", "[alerts.a]: every must be between"),
+            ("[alerts]\nsql = 'x'", "as in [alerts.errors]"),
+            ("[[alerts]]\nsql = 'x'", "as in [alerts.errors]"),
         ] {
             let problem = read(text).unwrap_err();
             assert!(problem.contains(expected), "{text}: {problem}");

@@ -124,5 +124,10 @@ fn collect_settings(serve: &ArgMatches, config: &Config, file: &str) -> Vec<Sett
         let (name, value) = shown.split_once(' ')?;
         Some(SettingRow { name: name.to_owned(), value: value.to_owned(), origin: file.to_owned() })
     }));
+    settings.extend(config.alerts.iter().map(|rule| SettingRow {
+        name: format!("alerts.{}", rule.name),
+        value: rule.description(),
+        origin: file.to_owned(),
+    }));
     settings
 }

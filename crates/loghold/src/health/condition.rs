@@ -17,7 +17,7 @@ const TICKET: &str = "ticket";
 pub(crate) const STANDBY_FAILING: &str = "standby_failing";
 
 /// Every condition code with its severity. Each code has a metric, even while the condition is inactive.
-pub(crate) const CONDITION_CODES: [(&str, &str); 40] = [
+pub(crate) const CONDITION_CODES: [(&str, &str); 43] = [
     ("disk_full", PAGE),
     ("disk_failed", PAGE),
     ("fetch_failed", TICKET),
@@ -38,6 +38,7 @@ pub(crate) const CONDITION_CODES: [(&str, &str); 40] = [
     ("records_rejected", TICKET),
     ("table_failing", PAGE),
     ("table_paused", PAGE),
+    ("engine_unavailable", PAGE),
     ("files_missing", PAGE),
     ("upkeep_failing", TICKET),
     ("expiry_late", TICKET),
@@ -50,6 +51,8 @@ pub(crate) const CONDITION_CODES: [(&str, &str); 40] = [
     ("journal_damaged", PAGE),
     (STANDBY_FAILING, PAGE),
     ("follower_stuck", PAGE),
+    ("alert_rule_failing", PAGE),
+    ("alert_delivery_failing", PAGE),
     ("settings_refused", TICKET),
     ("certificate_ends", TICKET),
     ("certificate_ended", PAGE),

@@ -14,6 +14,7 @@ use host::{Clock, locked};
 
 use crate::health::condition::{HealthCondition, hold_conditions};
 use crate::health::fleet_view::FleetView;
+use crate::reports::alerts::AlertRuleReport;
 use crate::reports::table::{PlannedTable, StreamsReport};
 
 /// The components of `serve` other than the hold, as health checks and status reports see them.
@@ -21,8 +22,14 @@ pub(crate) trait ServerComponents: fmt::Debug + Send + Sync {
     /// Returns the current health conditions of all components. Never blocks on a disk or a store.
     fn conditions(&self) -> Vec<HealthCondition>;
 
+    /// Returns a message for each facility that the system lacks.
+    fn warnings(&self) -> Vec<String>;
+
     /// Returns the report on the named streams, if the server has a directory for them. May block on the disk.
     fn streams(&self) -> Option<StreamsReport>;
+
+    /// Returns the alert rules, with what is firing.
+    fn alert_rules(&self) -> Vec<AlertRuleReport>;
 
     /// Returns the tables that the server's sealing plans define. May block on the disk.
     fn tables(&self) -> Vec<PlannedTable>;

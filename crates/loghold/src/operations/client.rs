@@ -134,7 +134,13 @@ pub(crate) fn listen(dir: &Path) -> io::Result<UnixListener> {
     for name in [SOCKET, LEGACY_SOCKET] {
         remove_socket(&disk, name)?;
     }
-    with_short_path(dir, |path| UnixListener::bind(path))
+    let was_free = host::if_there(disk.stat(Path::new(SOCKET)))?.is_none();
+    let listener = with_short_path(dir, |path| UnixListener::bind(path));
+    if was_free && listener.is_err() {
+        // exFAT creates a regular file and then fails. That file would block the name on any file system.
+        let _may_be_missing = disk.remove_file(Path::new(SOCKET));
+    }
+    listener
 }
 
 /// Removes a stale socket. A regular file of the same name is not Loghold's, and is left alone.
@@ -149,10 +155,11 @@ fn connect(dir: &Path) -> io::Result<UnixStream> {
     with_short_path(dir, |path| UnixStream::connect(path))
 }
 
-/// Calls `call` with a path to the control socket in `dir` that goes through `/proc/self/fd`. A socket path is limited
-/// to 107 bytes, and the directory's own path may be longer.
+/// Calls `call` with a path to the control socket in `dir`. A socket path is limited to about 100 bytes, so it goes through
+/// `/proc/self/fd` if that exists.
 fn with_short_path<T>(dir: &Path, call: impl FnOnce(&Path) -> io::Result<T>) -> io::Result<T> {
     #[expect(clippy::disallowed_methods, reason = "the directory's handle stands for its path")]
     let directory = File::open(dir)?;
-    call(Path::new(&format!("/proc/self/fd/{}/{SOCKET}", directory.as_raw_fd())))
+    let short = host::process_calls().proc_path(&format!("self/fd/{}", directory.as_raw_fd()));
+    call(&short.as_deref().filter(|short| short.exists()).unwrap_or(dir).join(SOCKET))
 }

@@ -4,6 +4,7 @@ use crate::operations::operation::{Operation, OperationContext, RowSink};
 use crate::operations::scan::{RESCAN_CHUNKS_MAX, SCAN_TIMEOUT, wait_for_scan_within};
 use crate::operations::status::StatusReport;
 use crate::process::exit::CommandResult;
+use crate::reports::alerts::AlertRuleReport;
 use crate::reports::table::{PlannedTable, StreamRow, StreamsReport};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -21,6 +22,8 @@ pub(crate) struct StatusSnapshot {
     pub(crate) streams: Option<StreamsReport>,
     #[serde(default)]
     pub(crate) tables: Vec<PlannedTable>,
+    #[serde(default)]
+    pub(crate) alerts: Vec<AlertRuleReport>,
 }
 
 /// The output of `status -o json`. The field names are a stable interface.
@@ -32,6 +35,8 @@ pub(crate) struct StatusJson<'a> {
     streams: Option<&'a [StreamRow]>,
     #[serde(skip_serializing_if = "<[_]>::is_empty")]
     tables: &'a [PlannedTable],
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    alerts: &'a [AlertRuleReport],
 }
 
 /// The status operation, and how thoroughly it examines the hold.
@@ -50,6 +55,7 @@ impl StatusSnapshot {
             status: &self.status,
             streams: self.streams.as_ref().map(|report| &*report.streams),
             tables: &self.tables,
+            alerts: &self.alerts,
         }
     }
 }
@@ -69,6 +75,7 @@ impl Operation for StatusOperation {
             status: StatusReport::collect(&work.hold, &work.health),
             fetched_bytes: work.hold.totals().fetched_bytes,
             streams: components.as_ref().and_then(|components| components.streams()),
+            alerts: components.as_ref().map(|components| components.alert_rules()).unwrap_or_default(),
             tables: components.map(|components| components.tables()).unwrap_or_default(),
         })
     }

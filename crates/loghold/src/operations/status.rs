@@ -20,6 +20,9 @@ const ROWS_MAX: usize = 1000;
 pub(crate) struct StatusReport {
     pub(crate) is_well: bool,
     pub(crate) troubles: Vec<HealthCondition>,
+    /// The facilities that the server's system lacks, such as a sandbox for queries. They do not affect health.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) warnings: Vec<String>,
     pub(crate) chunks: ChunkCounts,
     pub(crate) data_dirs: Vec<DataDirReport>,
     pub(crate) datasets: Vec<DatasetCoverage>,
@@ -95,6 +98,7 @@ impl StatusReport {
         StatusReport {
             is_well: conditions.is_empty(),
             troubles: conditions,
+            warnings: health.components().map(|components| components.warnings()).unwrap_or_default(),
             chunks: ChunkCounts::new(&totals, &hold.partial_chunks()),
             data_dirs: data_dirs.iter().map(DataDirReport::new).collect(),
             datasets: hold.datasets().iter().map(|id| DatasetCoverage::new(hold, id)).collect(),

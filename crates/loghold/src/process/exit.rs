@@ -52,6 +52,11 @@ impl From<Exit> for ExitCode {
     }
 }
 
+/// Returns the innermost cause of a request's error. The outer ones only say that it has failed.
+pub(crate) fn root_cause(error: &dyn std::error::Error) -> String {
+    error.source().map_or_else(|| error.to_string(), root_cause)
+}
+
 /// The error of a command: an exit code, a message, and an optional hint on what to do next.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct CommandError {
@@ -249,6 +254,7 @@ impl From<rtrans::Error> for CommandError {
                 ),
             ),
             Log::Trimmed { .. } | Log::BeyondEnd { .. } | Log::RolledBack { .. } => (Exit::NotFound, None),
+            Log::Io(error) if host::is_name_collision(error) => (Exit::Usage, None),
             Log::Io(error) => match error.kind() {
                 io::ErrorKind::NotFound => (Exit::NotFound, None),
                 // Another user has created files in the log's directory. The message already names that user and the

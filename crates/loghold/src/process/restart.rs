@@ -33,10 +33,11 @@ fn restart_with_env(variables: &[(&str, &str)]) -> CommandError {
             .envs(variables.iter().copied())
             .exec()
     };
-    // Try the executable's real path first, because it preserves the process name. `/proc/self/exe` is the fallback,
-    // which also works after an upgrade has replaced the executable.
+    // Try the executable's real path first, because it preserves the process name. On Linux, the fallback
+    // also works after an upgrade has replaced the executable.
     if let Ok(program) = std::env::current_exe() {
         drop(exec(program));
     }
-    CommandError::io("restarting the program", &exec("/proc/self/exe".into()))
+    let error = host::process_calls().own_program().map_or_else(|error| error, exec);
+    CommandError::io("restarting the program", &error)
 }

@@ -95,7 +95,7 @@ impl StopFlag {
 /// Blocks until the reader of stdout has closed it, and then notifies `closed`. Never returns if stdout is a file.
 fn wait_for_stdout_close(closed: oneshot::Sender<()>) {
     let stdout = io::stdout();
-    let mut watched = [PollFd::new(&stdout, PollFlags::empty())];
+    let mut watched = [PollFd::new(&stdout, PollFlags::HUP)];
     while let Err(Errno::INTR) = poll(&mut watched, None) {}
     if watched.iter().any(|stdout| stdout.revents().intersects(PollFlags::ERR | PollFlags::HUP)) {
         let _is_received = closed.send(());

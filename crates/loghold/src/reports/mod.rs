@@ -1,11 +1,13 @@
 //! The reports that the server sends and the commands print. Both use these types, so that their JSON has the same
 //! schema.
 
+pub(crate) mod alerts;
 pub(crate) mod chunk;
+pub(crate) mod column_plan;
 pub(crate) mod columns;
-pub(crate) mod csv_columns;
 pub(crate) mod dropped;
 pub(crate) mod fleet;
+pub(crate) mod index;
 pub(crate) mod loss;
 pub(crate) mod not_found;
 pub(crate) mod path;

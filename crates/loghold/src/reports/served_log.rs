@@ -1,7 +1,6 @@
 //! Lets a command find the server that writes a single log, through a Unix socket derived from the log's directory.
 
 use std::io;
-use std::os::linux::net::SocketAddrExt;
 use std::os::unix::fs::MetadataExt;
 use std::os::unix::net::SocketAddr;
 use std::path::Path;
@@ -16,10 +15,10 @@ pub(crate) fn directory_id(dir: &Path) -> io::Result<String> {
     Ok(format!("{:x}-{:x}", stat.dev(), stat.ino()))
 }
 
-/// Returns the socket address of the server that serves the log in `dir`. The socket is in the abstract namespace,
-/// because a socket file would be copied together with the log.
+/// Returns the socket address of the server that serves the log in `dir`. The socket is outside that directory,
+/// where it would be copied together with the log.
 pub(crate) fn socket_address(dir: &Path) -> io::Result<SocketAddr> {
-    SocketAddr::from_abstract_name(format!("loghold-log-{}", directory_id(dir)?))
+    host::process_calls().named_socket(&format!("loghold-log-{}", directory_id(dir)?))
 }
 
 /// The maximum size of a record, for appends and reads. It is the limit of `rtrans`, the write-ahead log crate.

@@ -6,12 +6,15 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use rtrans::SourceKey;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use streams::{LoadMode, SourceList, SourcePart};
+use streams::{FileLabel, LabelUpdate, LoadMode, SourceList, SourcePart};
 
 pub(crate) const SOURCES_HEADER: &str = "loghold-sources";
 
 /// The limit on the keys in one header. It keeps the header below the 8 KiB that proxies take by default.
 pub(crate) const HEADER_KEYS_MAX: usize = 80;
+
+/// The most labels in one request.
+pub(crate) const LABELS_MAX: usize = 2048;
 
 const MODES: [(LoadMode, &str); 3] =
     [(LoadMode::Resume, "resume"), (LoadMode::First, "first"), (LoadMode::Again, "again")];
@@ -19,7 +22,11 @@ const MODES: [(LoadMode, &str); 3] =
 /// The files that were appended to a stream.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub(crate) struct SourcesReport {
+    /// Those that the stream would forget first come first.
     pub(crate) sources: Vec<SourceReport>,
+    /// Whether the server stores labels.
+    #[serde(default)]
+    pub(crate) has_labels: bool,
     /// Whether the stream may contain records from files that it does not track.
     pub(crate) is_incomplete: bool,
 }
@@ -33,20 +40,95 @@ pub(crate) struct SourceReport {
     pub(crate) records: u64,
     /// Whether the stream may have lost some of them.
     pub(crate) is_doubtful: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) label: Option<Label>,
+}
+
+/// Where a file is, and which version of it the stream has.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct Label {
+    /// Empty if the file has no path.
+    pub(crate) path: String,
+    /// The client's hashes of the file, in URL-safe Base64.
+    pub(crate) state: String,
+}
+
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct LabelsRequest {
+    pub(crate) sources: Vec<LabelRequest>,
+}
+
+/// Replaces the label of a source.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct LabelRequest {
+    pub(crate) key: String,
+    pub(crate) label: Label,
+    /// The label that the source must have now.
+    pub(crate) expected: Option<Label>,
+    /// How many labels must have the new path now.
+    pub(crate) expected_at_path: Option<usize>,
+    /// How many first records of the source the stream has from elsewhere.
+    #[serde(default)]
+    pub(crate) inherited: u64,
+    /// The key of the source that must have those records.
+    pub(crate) inherited_from: Option<String>,
+}
+
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct LabelsResponse {
+    /// False if an expectation has failed. Then no label was stored.
+    pub(crate) is_stored: bool,
+}
+
+impl SourcesReport {
+    /// Returns the report of a stream without files.
+    pub(crate) fn new() -> SourcesReport {
+        SourcesReport { has_labels: true, ..SourcesReport::default() }
+    }
 }
 
 impl From<SourceList> for SourcesReport {
     fn from(list: SourceList) -> SourcesReport {
-        let sources = list.sources.iter().map(|(key, progress)| SourceReport {
-            key: encode_key(key),
+        let sources = list.sources.into_iter().map(|(key, progress, label)| SourceReport {
+            key: encode_key(&key),
             records: progress.records,
             is_doubtful: progress.is_doubtful,
+            label: label.map(|label| Label::new(label.path, &label.state)),
         });
-        SourcesReport { sources: sources.collect(), is_incomplete: list.is_incomplete }
+        SourcesReport { sources: sources.collect(), has_labels: true, is_incomplete: list.is_incomplete }
     }
 }
 
-fn encode_key(key: &SourceKey) -> String {
+impl Label {
+    pub(crate) fn new(path: String, state: &[u8]) -> Label {
+        Label { path, state: URL_SAFE_NO_PAD.encode(state) }
+    }
+
+    pub(crate) fn decode(&self) -> Option<FileLabel> {
+        Some(FileLabel { path: self.path.clone(), state: URL_SAFE_NO_PAD.decode(&self.state).ok()? })
+    }
+}
+
+impl LabelRequest {
+    pub(crate) fn decode(&self) -> Option<LabelUpdate> {
+        Some(LabelUpdate {
+            key: decode_key(&self.key)?,
+            label: self.label.decode()?,
+            expected: match &self.expected {
+                Some(label) => Some(label.decode()?),
+                None => None,
+            },
+            expected_at_path: self.expected_at_path,
+            inherited: self.inherited,
+            inherited_from: match &self.inherited_from {
+                Some(key) => Some(decode_key(key)?),
+                None => None,
+            },
+        })
+    }
+}
+
+pub(crate) fn encode_key(key: &SourceKey) -> String {
     URL_SAFE_NO_PAD.encode(key.0)
 }
 

@@ -57,12 +57,10 @@ pub(super) struct ControlSocket {
 
 impl ControlSocket {
     /// Opens the control socket. Must be called within a tokio runtime.
-    pub(super) fn listen(data_dir: &Path) -> CommandResult<UnixListener> {
-        let listener = listen(data_dir).and_then(|listener| {
-            listener.set_nonblocking(true)?;
-            UnixListener::from_std(listener)
-        });
-        listener.map_err(|error| CommandError::io("listening for other commands", &error))
+    pub(super) fn listen(data_dir: &Path) -> io::Result<UnixListener> {
+        let listener = listen(data_dir)?;
+        listener.set_nonblocking(true)?;
+        UnixListener::from_std(listener)
     }
 
     /// Serves requests until the sender of `running` is dropped.

@@ -330,6 +330,13 @@ fn async_listener(socket: &Socket) -> CommandResult<TcpListener> {
 /// Without the socket, they cannot write while the server has the log open. Must be called within a tokio runtime.
 pub(super) fn listen_log_socket(log_dir: &Path, notes: &Notes) -> Option<UnixListener> {
     let listener = socket_address(log_dir).and_then(|address| {
+        if let Some(path) = address.as_pathname()
+            && std::os::unix::net::UnixStream::connect(path)
+                .is_err_and(|error| error.kind() == std::io::ErrorKind::ConnectionRefused)
+        {
+            // An earlier server has left this socket.
+            rustix::fs::unlink(path)?;
+        }
         let listener = std::os::unix::net::UnixListener::bind_addr(&address)?;
         listener.set_nonblocking(true)?;
         UnixListener::from_std(listener)

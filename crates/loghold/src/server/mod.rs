@@ -1,6 +1,8 @@
 //! `loghold serve`: the server's startup, main loop and shutdown. The server owns the streams and a hold (chunk cache),
 //! and translates HTTP, S3, Kafka, `PostgreSQL` and command-line requests into calls on them.
 
+mod aggregate_cache;
+mod alerts;
 pub(crate) mod auth;
 pub(crate) mod chunks;
 mod config;
@@ -135,6 +137,7 @@ fn start(runtime: &Runtime) -> CommandResult<Exit> {
             None => StopSignal::listen()?,
         };
         supervisor.server.addresses.get_or_init(|| sockets.addresses());
+        supervisor.start_alerts()?;
         if !has_reported {
             report_startup(&config, &sockets)?;
             print_usage_hint(&supervisor.server, &sockets);

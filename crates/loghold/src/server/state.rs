@@ -9,7 +9,9 @@ use arc_swap::ArcSwap;
 use budget::{Budget, MemoryPool};
 use host::locked;
 use http_server::Server;
+use query_wire::{Format, Protocol, Query};
 use streams::{Catalog, Streams, ensure_stream_name};
+use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
@@ -18,16 +20,18 @@ use crate::health::{Health, ServerComponents};
 use crate::operations::operation::OperationContext;
 use crate::process::secrets::redact_urls;
 use crate::process::stop_signal::Cancellation;
+use crate::reports::alerts::AlertRuleReport;
 use crate::reports::table::{PlannedTable, StreamRow, StreamsReport};
+use crate::server::alerts::{Alerts, Receivers, RunningQuery};
 use crate::server::auth::certificate;
-use crate::server::auth::permissions::Scope;
+use crate::server::auth::permissions::{Permissions, Scope};
 use crate::server::chunks::jobs::JobState;
 use crate::server::chunks::worker::Worker;
 use crate::server::config::ServerConfig;
 use crate::server::config::single_logs::SingleLogs;
 use crate::server::limits::rejections::{ClientInfo, RejectionStats};
 use crate::server::listeners::{CERTIFICATE_POLL_INTERVAL, Credentials, PerPort};
-use crate::server::query::QueryPool;
+use crate::server::query::{QueryPool, QueryTables};
 use crate::server::s3::S3State;
 use crate::terminal::notes::Notes;
 
@@ -55,6 +59,7 @@ pub(super) struct ServerState {
     pub(super) read_requests: MemoryPool,
     pub(super) rejections: RejectionStats,
     pub(super) queries: Arc<QueryPool>,
+    pub(super) alerts: Alerts,
     /// The addresses of the ports. Set before the listeners start.
     pub(super) addresses: OnceLock<PerPort<SocketAddr>>,
     /// How many clients are logged in on the `PostgreSQL` port.
@@ -63,6 +68,8 @@ pub(super) struct ServerState {
     pub(super) s3_server: Server,
     /// Why the last configuration reload was rejected. `None` if it succeeded.
     pub(super) reload_error: Mutex<Option<String>>,
+    /// Why the server has no control socket.
+    pub(super) control_socket_warning: Mutex<Option<String>>,
     /// When a standby last reported that it cannot reach the bucket.
     pub(super) standby_failed_at: Mutex<Option<Instant>>,
     current: ArcSwap<Reloadable>,
@@ -107,6 +114,7 @@ impl ServerState {
             credentials,
             health: Health::for_server(Weak::clone(weak) as _),
             rejections: RejectionStats::default(),
+            alerts: Alerts::default(),
             queries: QueryPool::new(current.config.query_limits(), &budget.responses),
             read_requests: MemoryPool::new(
                 (budget.bytes / 64 * 3).min(READ_REQUESTS_BYTES_MAX),
@@ -117,6 +125,7 @@ impl ServerState {
             postgres_connections: AtomicU64::new(0),
             s3_server,
             reload_error: Mutex::default(),
+            control_socket_warning: Mutex::default(),
             standby_failed_at: Mutex::default(),
             jobs: Mutex::default(),
             current: ArcSwap::from_pointee(current),
@@ -168,7 +177,32 @@ impl ServerState {
     }
 
     pub(super) fn stop(&self) {
+        self.alerts.stop();
         locked(&self.shutdown_sender).take();
+    }
+
+    /// Runs the alert rules of the current configuration. There are `receivers` unless it has none.
+    pub(super) fn apply_alert_rules(
+        self: &Arc<ServerState>,
+        receivers: Option<&Receivers>,
+        runtime: &Handle,
+    ) {
+        let Some(receivers) = receivers else { return self.alerts.stop() };
+        let server = Arc::downgrade(self);
+        let run_query = move |sql: &str| Some(server.upgrade()?.start_alert_query(sql));
+        self.alerts.apply(self.current().config.alert_rules(), receivers, run_query, runtime);
+    }
+
+    fn start_alert_query(&self, sql: &str) -> RunningQuery {
+        let tables =
+            QueryTables::new(&self.streams, &self.catalog, self.current().s3.files(), Permissions::all());
+        let read = Arc::clone(&tables.read);
+        let query = Query {
+            sql: sql.to_owned(),
+            protocol: Protocol::Http { parameters: None, format: Format::Cells },
+        };
+        let pieces = self.queries.start(query, tables, self.shutdown_signal());
+        RunningQuery { pieces, tables: read, streams: self.streams.clone() }
     }
 
     /// Runs the periodic checks of the components that have no background task of their own. Never returns.
@@ -252,6 +286,8 @@ impl ServerComponents for ServerState {
         let current = self.current();
         let mut conditions = current.worker.health_conditions();
         conditions.extend(certificate::health_condition(*self.credentials.certificate_expiry.borrow()));
+        conditions.extend(self.queries.health.condition());
+        conditions.extend(self.alerts.conditions());
         conditions.extend(current.s3.health_conditions());
         conditions.extend(
             self.streams.health().into_iter().chain(self.catalog.health()).map(HealthCondition::from),
@@ -271,8 +307,18 @@ impl ServerComponents for ServerState {
         conditions
     }
 
+    fn warnings(&self) -> Vec<String> {
+        let mut warnings = self.queries.health.warnings.clone();
+        warnings.extend(locked(&self.control_socket_warning).clone());
+        warnings
+    }
+
     fn streams(&self) -> Option<StreamsReport> {
         self.streams_report()
+    }
+
+    fn alert_rules(&self) -> Vec<AlertRuleReport> {
+        self.alerts.report(&Permissions::all(), &self.streams)
     }
 
     fn tables(&self) -> Vec<PlannedTable> {

@@ -12,7 +12,9 @@ use streams::{Catalog, IfClaimed, Streams, Task};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
+use crate::operations::client::SOCKET;
 use crate::process::exit::{CommandError, CommandResult, Exit};
+use crate::server::alerts::Receivers;
 use crate::server::chunks::jobs::{Job, JobState};
 use crate::server::chunks::worker::Worker;
 use crate::server::config::location;
@@ -121,10 +123,10 @@ impl Supervisor {
             &s3_server,
             sockets.s3_address(),
             &config,
-            &budget.responses,
+            &budget,
         );
         let buckets = s3_service.open_buckets(&config, &worker, None, runtime)?;
-        location::configure_streams(&streams, &config, s3_service.table_copies(&buckets));
+        location::configure_streams(&streams, &config, s3_service.table_copies(&buckets, runtime));
         let logs = SingleLogs::open(&config, &streams, &SingleLogs::default());
         let s3 = s3_service.build_state(buckets, logs.served.as_ref(), None);
         let proxy = Arc::new(NamespaceProxy::new(&streams, &catalog, &s3_service.rest, &config));
@@ -170,9 +172,27 @@ impl Supervisor {
         SingleLogs::check(&newer)?;
         let newer = Arc::new(newer);
         SingleLogs::ensure_plans_compatible(&newer, &self.server.streams)?;
+        let receivers = self.receivers_for(&newer)?;
         self.apply(newer, &previous)?;
         self.server.credentials.replace(credentials);
+        self.server.apply_alert_rules(receivers.as_ref(), &self.runtime);
         Ok(())
+    }
+
+    /// Starts the alert rules. Their links need the address of the HTTP port.
+    pub(super) fn start_alerts(&self) -> CommandResult<()> {
+        let receivers = self.receivers_for(&self.server.current().config)?;
+        self.server.apply_alert_rules(receivers.as_ref(), &self.runtime);
+        Ok(())
+    }
+
+    /// Returns `None` without rules, because loading the certificate authorities takes a while.
+    fn receivers_for(&self, config: &ServerConfig) -> CommandResult<Option<Receivers>> {
+        if config.alert_rules().is_empty() {
+            return Ok(None);
+        }
+        let address = self.server.addresses.get().and_then(|ports| ports.http);
+        Receivers::new(config, address.map(|address| config.page_url(address))).map(Some)
     }
 
     /// Reopens the hold (chunk cache) with the disks that are currently mounted.
@@ -224,7 +244,11 @@ impl Supervisor {
         if keeps_worker && options.limits != previous.config.settings.source_options().limits {
             worker.hold.set_limits(options.limits)?;
         }
-        location::configure_streams(&self.server.streams, &config, self.s3_service.table_copies(&buckets));
+        location::configure_streams(
+            &self.server.streams,
+            &config,
+            self.s3_service.table_copies(&buckets, &self.runtime),
+        );
         let logs = SingleLogs::open(&config, &self.server.streams, &previous.logs);
         let s3 = self.s3_service.build_state(buckets, logs.served.as_ref(), Some(&previous.s3));
         self.server.set_current(Reloadable { config, worker, s3, logs });
@@ -241,8 +265,21 @@ impl Supervisor {
         let _inside = runtime.enter();
         if self.worker_tasks.is_none() {
             let (running, until) = watch::channel(());
-            let listener = ControlSocket::listen(&worker.first_dir)?;
-            runtime.spawn(ControlSocket::serve(listener, Arc::clone(&self.server), until));
+            let mut warning = None;
+            match ControlSocket::listen(&worker.first_dir) {
+                Ok(listener) => {
+                    runtime.spawn(ControlSocket::serve(listener, Arc::clone(&self.server), until));
+                }
+                Err(error) => {
+                    let message = format!(
+                        "commands for local chunks cannot reach this server, because it cannot create the socket {}: {error}",
+                        worker.first_dir.join(SOCKET).display()
+                    );
+                    tracing::warn!("{message}");
+                    warning = Some(message);
+                }
+            }
+            *locked(&self.server.control_socket_warning) = warning;
             let mut tasks = Vec::new();
             if let (Some(peers), Some(board)) = (&worker.peers, &worker.fleet) {
                 tasks.push(Task::spawn(

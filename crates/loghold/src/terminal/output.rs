@@ -251,9 +251,9 @@ pub(crate) fn terminal_width() -> Option<usize> {
 /// Fails like a write if stdout is a pipe whose reader has exited.
 pub(super) fn ensure_stdout_open() -> CommandResult<()> {
     let stdout = io::stdout();
-    let mut polled = [PollFd::new(&stdout, PollFlags::empty())];
+    let mut polled = [PollFd::new(&stdout, PollFlags::HUP)];
     let is_polled = poll(&mut polled, Some(&Timespec::default())).is_ok();
-    if is_polled && polled.iter().any(|fd| fd.revents().contains(PollFlags::ERR)) {
+    if is_polled && polled.iter().any(|fd| fd.revents().intersects(PollFlags::ERR | PollFlags::HUP)) {
         return Err(stdout_error(&io::ErrorKind::BrokenPipe.into()));
     }
     Ok(())

@@ -227,6 +227,7 @@ fn a_data_directory_that_is_a_file_is_told_so_with_a_hint() {
 
 #[test]
 fn paths_are_printed_byte_for_byte() {
+    host::needs_linux!("file names that are not UTF-8");
     let program = Program::with_three_chunks();
     let odd = program.path("").join(OsStr::from_bytes(b"odd \x1b[31m\xff"));
     let run = |arguments: &[&str]| {
@@ -406,6 +407,7 @@ fn a_verification_says_how_far_it_is() {
 
 #[test]
 fn a_path_that_is_not_utf_8_is_null_in_json_and_exact_in_a_url() {
+    host::needs_linux!("file names that are not UTF-8");
     let program = Program::with_three_chunks();
     let dir = program.path("").join(OsStr::from_bytes(b"data \xff"));
     rename(&program.path("data"), &dir);
@@ -436,6 +438,7 @@ fn a_path_that_is_not_utf_8_is_null_in_json_and_exact_in_a_url() {
 
 #[test]
 fn the_directory_of_another_program_is_looked_at_and_left_as_it_is() {
+    host::needs_linux!("`find -printf`");
     let program = Program::new();
     // The layout in which SQD's workers keep the dataset `s3://d`.
     for chunk in ["0000000000-0000000099-aa11", "0000000200-0000000299-bb22"] {

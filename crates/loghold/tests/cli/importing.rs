@@ -3,7 +3,7 @@
 
 use serde_json::Value;
 
-use crate::program::{Program, Run, Served, rename};
+use crate::program::{Program, Run, Served};
 
 const FIRST: &str = "0002720101/0004031655-0004045270-8304ceb8";
 const SECOND: &str = "0002720101/0004045271-0004057097-afd61176";
@@ -40,7 +40,7 @@ fn a_name_that_is_no_text_is_left_out_and_told() {
     let program = Program::new();
     program.write(&format!("bucket/{FIRST}/blocks.parquet"), "blocks");
     let strange = OsStr::from_bytes(b"log\xff.parquet");
-    rename(&program.write("logs", "logs"), &program.path("bucket").join(FIRST).join(strange));
+    crate::program::rename(&program.write("logs", "logs"), &program.path("bucket").join(FIRST).join(strange));
     let run = program.run(&["chunk", "import", "bucket", "--dataset", "s3://moonbeam"]);
     assert_eq!(run.code, 0, "{run:?}");
     let told = format!("skipped 1 object outside any chunk, such as {FIRST}/log\u{fffd}.parquet");

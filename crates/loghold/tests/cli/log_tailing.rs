@@ -103,6 +103,7 @@ fn blank_lines_are_records_unless_they_are_skipped() {
 
 #[test]
 fn ids_that_find_no_room_on_stdout_are_told_apart_from_records_that_find_none() {
+    host::needs_linux!("/dev/full");
     let program = filled();
     let script = format!("echo a | {} log --log log append > /dev/full", env!("CARGO_BIN_EXE_loghold"));
     let run = std::process::Command::new("sh")

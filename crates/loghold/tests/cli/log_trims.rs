@@ -57,6 +57,10 @@ fn what_all_consumers_have_seen_goes_and_nothing_else() {
     assert_eq!(log(&program, &["commit", "sealer", "10"], "").code, 0);
     assert_eq!(first(&trim(&program, &["--seen-by-all"])), Some(7));
     assert_eq!(first(&trim(&program, &["--keep-records", "1", "--force"])), Some(10));
+    // A consumer before the first record does not block a trim that removes nothing.
+    assert_eq!(trim(&program, &["--keep-records", "100"]).json()["records_removed"], 0);
+    assert_eq!(first(&trim(&program, &["--before", "11", "--force"])), None);
+    assert_eq!(trim(&program, &["--keep-records", "100"]).json()["records_removed"], 0);
 }
 
 #[test]

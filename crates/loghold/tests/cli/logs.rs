@@ -331,6 +331,7 @@ fn a_copy_says_what_to_do_with_a_directory_that_is_not_empty_and_with_a_path_to_
 
 #[test]
 fn damage_in_a_directory_whose_name_is_no_text_is_at_a_path_that_is() {
+    host::needs_linux!("file names that are not UTF-8");
     let program = filled();
     let dir = program.path("").join(OsStr::from_bytes(b"log \xff"));
     program.write("log/tail", "?");

@@ -9,6 +9,19 @@ use serde_json::{Value, json};
 use crate::harness::{SEAL_AT_ONCE, SECRET, SHORT_GRACE, TestServer, assert_contains, wait_until};
 
 #[test]
+fn a_stream_that_a_crash_left_half_moved_is_not_missed_by_a_backup() {
+    let mut server = TestServer::start("");
+    server.append_numbers("a", [1]);
+    server.kill();
+    fs::create_dir_all(server.path("data/.loghold-transit/streams")).unwrap();
+    server.rename("data/streams/a", "data/.loghold-transit/streams/a");
+    assert_contains(server.fail(1, "backup data copy"), "if its server has crashed, start it first");
+    server.restart("");
+    server.run("backup data copy");
+    assert!(server.exists("copy/streams/a/stream.json"));
+}
+
+#[test]
 fn backups_of_a_busy_server_have_every_record_acknowledged_before_them() {
     let mut server = TestServer::start(&format!("{SHORT_GRACE} --keep unseen"));
     let last = AtomicU64::new(server.append_numbers("a", [1]));
@@ -82,7 +95,7 @@ fn a_backup_continues_after_corrupt_streams_and_can_move_to_another_store() {
     server.remove(&format!("{}/records.parquet", server.chunks("a")[0]));
     server.write("data/streams/b/log/metadata", "");
     let error = server.fail(5, "backup data copy");
-    assert_contains(&error, "corrupt: a (");
+    assert_contains(&error, "were skipped: a (");
     assert_contains(&error, "; b (its log was skipped");
     server.rename("copy/store", "store");
     server.restore("copy");

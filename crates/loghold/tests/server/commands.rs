@@ -42,7 +42,7 @@ fn append_says_which_format_it_detected() {
     );
     assert_contains(server.pipe("zip,n\n10115,1\n01067,2\n", "append s").exit(0).stderr, "read as CSV");
     let note = server.pipe("a,b\n{\"\n", "append s --format lines").exit(0).stderr;
-    assert_eq!(note, "note: the table has 1 value in _rest or _raw: `loghold stream show` explains why\n");
+    assert_eq!(note, "note: the table has 1 value in _rest or _raw: `loghold stream show s` explains why\n");
     let expected =
         ["12:00 up, at last", r#"{"zip":"10115","n":1}"#, r#"{"zip":"01067","n":2}"#, "a,b", "{\""];
     assert_eq!(server.records("s"), expected.map(str::as_bytes));

@@ -72,7 +72,7 @@ fn the_usual_spellings_of_dates_get_their_types_by_every_way_in() {
             let found = text(&rows[0][name]).replace('T', " ");
             assert!(found.starts_with(expected), "{cell} is {found} in {stream}");
         }
-        assert_eq!(server.pins(stream).as_object().unwrap().len(), spellings.len());
+        assert!(server.types(stream).as_object().unwrap().values().all(|kind| kind != "text"));
     }
 }
 
@@ -149,12 +149,12 @@ fn existing_text_columns_keep_the_form_of_their_values() {
 }
 
 #[test]
-fn formatted_numbers_reach_an_existing_text_column_in_their_standard_spelling() {
+fn an_existing_text_column_gets_cells_as_written() {
     let server = TestServer::start("");
     append(&server, "s", "sum;ok\non request;maybe\n");
     append(&server, "s", "sum;ok\n1.234,50;TRUE\n(7,25);FALSE\n");
-    assert_eq!(server.column("s", "sum"), json!(["on request", "1234.50", "-7.25"]));
-    assert_eq!(server.column("s", "ok"), json!(["maybe", "true", "false"]));
+    assert_eq!(server.column("s", "sum"), json!(["on request", "1.234,50", "(7,25)"]));
+    assert_eq!(server.column("s", "ok"), json!(["maybe", "TRUE", "FALSE"]));
 }
 
 #[test]
@@ -193,13 +193,10 @@ fn files_with_different_headers_agree_on_their_common_columns() {
 }
 
 #[test]
-fn a_name_without_values_is_reported_and_takes_the_type_of_its_first_value() {
+fn a_name_without_values_exists_at_once_and_takes_the_type_of_its_first_value() {
     let server = TestServer::start("");
-    let note = append(&server, "pinned", "id,phone,\n1,,\n");
-    assert_contains(&note, "\"phone\" has no values, so it will appear with its first value: ");
-    follow_hint(&server, &note, 0);
-    assert_eq!(server.column("pinned", "phone"), json!([null]));
-    append(&server, "s", "id,phone,\n1,,\n");
+    assert_eq!(append(&server, "s", "id,phone,\n1,,\n"), "");
+    assert_eq!(server.column("s", "phone"), json!([null]));
 
     append(&server, "s", "id,phone\n2,5\n");
     assert_eq!(append(&server, "s", "id,phone\n3,\n"), "");

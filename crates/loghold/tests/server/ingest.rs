@@ -48,6 +48,15 @@ fn gzip_and_zstd_are_decompressed_at_any_ratio() {
 }
 
 #[test]
+fn deflate_is_decompressed() {
+    let server = TestServer::start("");
+    let mut encoder = flate2::write::ZlibEncoder::new(Vec::new(), flate2::Compression::default());
+    encoder.write_all(LINES.as_bytes()).unwrap();
+    server.post("s", encoder.finish().unwrap()).header(ENCODING, "deflate").expect(201);
+    assert_eq!(server.records("s"), RECORDS);
+}
+
+#[test]
 fn text_csv_and_bytes_are_split_by_their_content_type() {
     let server = TestServer::start("");
     server.post("mixed", "[INFO] up\r\n\nsecond\n").header(TYPE, "text/plain").expect(201);
@@ -88,6 +97,7 @@ fn a_malformed_body_is_rejected_and_appends_nothing() {
 
 #[test]
 fn a_body_that_decompresses_beyond_the_limit_is_rejected_in_bounded_memory() {
+    host::needs_linux!("/proc");
     let server = TestServer::start("");
     let gigabyte = gzip(" ".repeat(BODY_BYTES_MAX)).repeat(64);
     for (header, value) in [(ENCODING, "gzip"), (TYPE, JSON)] {
@@ -120,6 +130,25 @@ fn the_single_log_route_decompresses_but_does_not_parse_json() {
     post(gzip(" ".repeat(BODY_BYTES_MAX + 1))).header(ENCODING, "gzip").expect(413);
     let records = server.get("/v1/log/records?from=1").expect(200).rows();
     assert_eq!(pluck(&records, "text"), json!(["a", "", "{b", INDENTED]));
+}
+
+#[test]
+fn the_single_log_splits_lines_under_each_content_type_and_rejects_what_it_cannot_obey() {
+    let server = with_single_log();
+    let post = |path| server.request("POST", path);
+    for kind in ["Application/X-NDJSON; charset=utf-8", "application/jsonl", NDJSON] {
+        post("/v1/log/records").body("a\r\nb\n").header(TYPE, kind).expect(201);
+    }
+    let detail = post("/v1/log/records?durability=wrong").expect(400).detail();
+    for words in ["durability", "expected one of", "disk"] {
+        assert_contains(&detail, words);
+    }
+    post("/v1/log/truncate?last=1").header("Idempotency-Key", "once").expect(400);
+    for path in ["/v1/log/records", "/v1/events"] {
+        server.get(path).header("Last-Event-ID", "seven").expect(400);
+    }
+    let records = server.get("/v1/log/records?from=1").expect(200).rows();
+    assert_eq!(pluck(&records, "text"), json!(["a", "b", "a", "b", "a", "b"]));
 }
 
 #[test]

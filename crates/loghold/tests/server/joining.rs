@@ -217,33 +217,34 @@ fn a_key_that_more_partitions_have_moved_keeps_its_newer_value() {
 /// Moves the folders as a restore from the journal does.
 #[test]
 fn a_file_that_has_grown_between_its_loads_on_two_servers_is_stored_once() {
-    for (first, second, expected) in [
-        ("1234", "12345", json!([1, 2, 4, 5])),
-        ("123456", "1234", json!([1, 2, 4, 5, 6])),
-        ("1278", "1234", json!([1, 2, 4, 7, 8])),
+    // In the end, the file is the first server's again. It is refused if the table has records that it lacks.
+    for (first, second, code, expected) in [
+        ("1234", "12345", 4, json!([1, 2, 4, 5])),
+        ("123456", "1234", 0, json!([1, 2, 4, 5, 6])),
+        ("1278", "1234", 4, json!([1, 2, 4, 7, 8])),
     ] {
         let mut server = TestServer::start(UNSEALED);
         let load = |server: &TestServer, digits: &str| {
             let lines: Vec<_> = digits.chars().map(|digit| format!("{{\"n\": {digit}}}\n")).collect();
             server.write("file.jsonl", lines.concat());
-            server.run("append t file.jsonl --resume");
+            server.spawn("append t file.jsonl --resume")
         };
-        load(&server, "12");
+        load(&server, "12").exit(0);
         server.terminate();
         server.copy("data/streams/t", "replicated");
         server.restart(UNSEALED);
-        load(&server, first);
+        load(&server, first).exit(0);
         server.kill();
         server.rename("data/streams/t", "diverged");
         server.rename("replicated", "data/streams/t");
         server.restart(UNSEALED);
-        load(&server, second);
+        load(&server, second).exit(0);
         server.erase("t", 3);
         server.kill();
         std::fs::create_dir(server.path("data/strays")).unwrap();
         server.rename("diverged", "data/strays/t.1");
         server.restart(UNSEALED);
-        load(&server, first);
+        load(&server, first).exit(code);
         assert_eq!(server.column("t", "n"), expected, "{first} and {second}");
     }
 }

@@ -111,6 +111,7 @@ fn many_producers_on_many_partitions_are_deduplicated_after_a_crash() {
 
 #[test]
 fn a_search_by_time_reads_the_log_once_for_all_partitions() {
+    host::needs_linux!("/proc");
     let server = start_with_topic("--seal-after 1h", 64);
     let mut kafka = server.kafka();
     let in_all = |batch: Vec<u8>| (0..64).map(|index| (index, batch.clone())).collect::<Vec<_>>();

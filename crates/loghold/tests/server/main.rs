@@ -2,12 +2,15 @@
 #![cfg(test)]
 #![expect(clippy::disallowed_methods, reason = "these tests use real files, processes and time")]
 
+mod aggregate_cache;
+mod alerts;
 mod auth;
 mod backpressure;
 mod backup;
 mod commands;
 mod compaction;
 mod corruption;
+mod cron;
 mod csv;
 mod dictionaries;
 mod drop_column;
@@ -20,7 +23,10 @@ mod json_paths;
 mod kafka_damage;
 mod kafka_offsets;
 mod kafka_recovery;
+mod load_columns;
+mod load_options;
 mod mistakes;
+mod multiline;
 mod parquet_input;
 mod parsing;
 mod postgres;
@@ -29,6 +35,7 @@ mod postgres_cursors;
 mod postgres_large_integers;
 mod postgres_pushdown;
 mod postgres_sql;
+#[cfg(target_os = "linux")]
 mod prompt;
 mod query;
 mod query_limits;
@@ -38,7 +45,9 @@ mod record_order;
 mod restart;
 mod resume;
 mod retention;
+mod scans;
 mod schema;
+mod search;
 mod senders;
 mod settings;
 mod shared_work;

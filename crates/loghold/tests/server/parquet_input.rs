@@ -25,13 +25,6 @@ fn export(server: &TestServer, file: &str, sql: &str) {
     server.write(file, output.raw_stdout);
 }
 
-/// Returns the type of each column by path.
-fn types(server: &TestServer, stream: &str) -> Value {
-    let shown = server.show(stream);
-    let columns = shown["columns"].as_array().unwrap().iter();
-    columns.map(|column| (text(&column["path"]), column["type"].clone())).collect()
-}
-
 /// Returns all rows, with `_rest` and `_exact` parsed, because the order of their keys is not kept.
 fn rows(server: &TestServer, table: &str) -> Value {
     let mut rows = server.rows(&format!("{ROWS} FROM {table} ORDER BY _record"));
@@ -57,14 +50,14 @@ fn an_export_copies_a_stream_with_its_keys_types_and_misfits() {
     let server = with_export();
     let notes = server.run("append new old.parquet --like old").stderr;
     assert_contains(notes, "not copied: _appended_at, _record");
-    assert_eq!(types(&server, "new"), types(&server, "old"));
+    assert_eq!(server.types("new"), server.types("old"));
     assert_eq!(rows(&server, "new"), rows(&server, "old"));
 
     // The producers of the old stream fill the same columns of the new one.
     for stream in ["old", "new"] {
         server.append(stream, r#"{"@timestamp":"2026-03-02T00:00:00Z","user-agent":8,"unused":{"b":"c"}}"#);
     }
-    assert_eq!(types(&server, "new"), types(&server, "old"));
+    assert_eq!(server.types("new"), server.types("old"));
 }
 
 #[test]
@@ -217,7 +210,7 @@ fn new_columns_get_the_common_types_of_the_files_and_existing_ones_stay() {
     assert_contains(&notes, "the files have different types");
     let expected =
         json!({"id": "text", "created": "long", "code": "text", "km/h": "long", "n": "decimal(21,2)"});
-    assert_eq!(types(&server, "s"), expected);
+    assert_eq!(server.types("s"), expected);
     assert_eq!(server.column("s", "id"), json!(["a", "1", "2"]));
     assert_eq!(server.column("s", "CAST(n AS VARCHAR)"), json!([null, "1.00", "0.10"]));
     assert_eq!(server.column("s", "year(day)"), json!([null, null, null]));
@@ -249,17 +242,15 @@ fn a_known_file_with_other_partition_values_is_not_resumed() {
     for moved in ["lake/day=2/part.parquet", "part.parquet"] {
         export(&server, moved, "SELECT 1 AS n");
         let error = server.fail(4, &format!("append s {moved} --resume"));
-        assert_contains(error, &format!("appended before with other key=value directories: {moved}"));
+        assert_contains(error, &format!("{moved}: its content was appended before with other key=value"));
     }
     server.run("append s lake/day=2");
     server.run("append s lake --resume");
     assert_eq!(server.column("s", "day"), json!([1, 2]));
 
     // A directory adds nothing to a file that has the column itself.
-    export(&server, "own/day=3/part.parquet", "SELECT 3 AS day");
-    export(&server, "own.parquet", "SELECT 3 AS day");
+    export(&server, "own/day=4/part.parquet", "SELECT 3 AS day");
     server.run("append s own");
-    server.run("append s own.parquet --resume");
     assert_eq!(server.column("s", "day"), json!([1, 2, 3]));
 }
 
@@ -350,6 +341,6 @@ fn a_token_that_may_only_append_declares_new_columns_and_changes_no_others() {
 
     server.restart("");
     assert_eq!(server.column("new", "created"), json!([1_700_000_000]));
-    assert_eq!(types(&server, "s"), json!({"id": "long", "tags": "list", "tags[]": "text"}));
+    assert_eq!(server.types("s"), json!({"id": "long", "tags": "list", "tags[]": "text"}));
     assert_eq!(server.column("s", "year(day)"), json!([null]));
 }

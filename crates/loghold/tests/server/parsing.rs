@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use crate::harness::kafka::batch;
-use crate::harness::{SEAL_AT_ONCE, TestServer, assert_contains, text};
+use crate::harness::{SEAL_AT_ONCE, TestServer, assert_contains, pluck, text};
 
 const ACCESS_LOG: &str = r#"10.0.0.1 - - [01/Mar/2026:10:30:00 +0100] "GET / HTTP/1.1" 200 612 "-" "curl/8.5.0"
 10.0.0.2 - ann [01/Mar/2026:10:59:59 +0100] "GET /a?b=007 HTTP/2.0" 200 - "https://example.com/" "Mozilla/5.0 (X11)"
@@ -114,4 +114,86 @@ fn parsed_rows_survive_erasure_repair_and_a_restored_backup() {
     server.run("stream accept-loss s --yes");
     server.seal("s", r#"{"log":"n=4"}"#);
     assert_eq!(server.column("s", "log.n"), json!([2, 3, 4]));
+}
+
+#[test]
+fn a_new_pattern_ignores_padding_and_shows_its_rows_and_a_stored_one_keeps_its_meaning() {
+    let mut server = TestServer::start(SEAL_AT_ONCE);
+    let lines = "2026-03-01 09:30:00,123  INFO main: up\n2026-03-01 09:30:01,000 ERROR db: down\nValueError: no such db: x\n";
+    server.write("app.log", lines);
+    server.run("append s app.log");
+    let pin = |server: &TestServer, name: &str| {
+        server.run(&format!("stream pin s _text '{name}(<time> <level> <logger>: <message>)'")).stdout
+    };
+    pin(&server, "fields_v1");
+    server.restart(SEAL_AT_ONCE);
+    assert_contains(pin(&server, "fields"), "<message>) (version 1)");
+    assert_eq!(server.column("s", "level"), json!(["09:30:00,123", "09:30:01,000", "no"]));
+    server.run("stream pin s _text auto");
+    let shown = pin(&server, "fields");
+    let rows = shown.split_once("The last parsed rows:\n").expect(&shown).1;
+    assert!(rows.lines().count() == 3 && rows.contains("ERROR  db      down"), "{rows}");
+    server.restart(SEAL_AT_ONCE);
+    assert_eq!(server.column("s", "level"), json!(["INFO", "ERROR", null]));
+    assert_eq!(server.types("s")["time"], "local_time");
+    server.run("stream drop-column s logger --yes");
+    assert_eq!(rebuilt(&server, "s"), lines.replace("main:", "-:").replace("ERROR db", "ERROR -"));
+}
+
+#[test]
+fn a_zone_converts_only_local_times_and_another_pin_undoes_it() {
+    let mut server = TestServer::start(SEAL_AT_ONCE);
+    let times = [
+        ("2026-01-15T09:30:00", json!("2026-01-15 08:30")),
+        ("2026-07-15 09:30:00,5", json!("2026-07-15 07:30")),
+        ("2026-07-15T09:30:00Z", json!("2026-07-15 09:30")),
+        ("15 Jul 2026 09:30 +0000", json!("2026-07-15 09:30")),
+        ("2026-10-25T02:30:00", json!("2026-10-25 00:30")),
+        ("2026-03-29T02:30:00", json!(null)),
+    ];
+    let records: String = times.iter().map(|(time, _)| json!({"t": time}).to_string() + "\n").collect();
+    server.seal("s", &records);
+    assert_contains(server.run("stream pin s t 'time in europe/berlin'").stdout, "2026-10-25T00:30:00Z");
+    server.restart(SEAL_AT_ONCE);
+    server.seal("s", &records);
+    let expected = times.map(|(_, expected)| expected);
+    let shown = server.rows("SELECT strftime(t, '%F %R') AS t FROM s ORDER BY _record");
+    assert_eq!(pluck(&shown, "t"), json!([expected.clone(), expected].concat()));
+    server.run("stream pin s t text");
+    assert_eq!(rebuilt(&server, "s"), records.repeat(2));
+
+    server.run("stream pin counts t 'time in Asia/Tokyo'");
+    server.seal("counts", r#"{"t":2e9}"#);
+    assert_eq!(rebuilt(&server, "counts"), "{\"t\":2e9}\n");
+
+    server.write("a.log", "Jan  1 00:30:00 web app: a\n2026-01-01T00:30:00Z web app: b\n");
+    server.run("stream pin lines _text 'fields(syslog)'");
+    server.run("stream pin lines time 'time in Asia/Tokyo'");
+    server.run("append lines a.log");
+    assert_eq!(
+        pluck(&server.rows("SELECT hour(time) AS h FROM lines ORDER BY _record"), "h"),
+        json!([15, 0])
+    );
+    assert_contains(server.fail(2, "stream pin s t 'time in CEST'"), "such as Europe/Berlin");
+    assert_contains(server.fail(2, "stream pin s t 'time(%s) in UTC'"), "without an offset");
+}
+
+#[test]
+fn the_suggested_pins_read_the_logs_of_containers_and_journald() {
+    let server = TestServer::start(SEAL_AT_ONCE);
+    server.write(
+        "pod.log",
+        "2026-03-01T09:30:00.123456789Z stderr F {\"level\":\"error\",\"msg\":\"panic\"}\n",
+    );
+    server.run("append pod pod.log");
+    server.append("journal", r#"{"__REALTIME_TIMESTAMP":"1772357400000000","MESSAGE":"up"}"#);
+    for stream in ["pod", "pod", "journal"] {
+        let shown = server.run(&format!("stream show {stream}")).stdout;
+        server.run(shown.lines().find_map(|line| line.split_once(": loghold ")).expect(&shown).1);
+    }
+    assert_eq!(
+        server.rows("SELECT stream, message.level FROM pod"),
+        json!([{"stream": "stderr", "level": "error"}])
+    );
+    assert_eq!(server.types("journal")["__REALTIME_TIMESTAMP"], "time");
 }

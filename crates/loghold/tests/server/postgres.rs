@@ -98,6 +98,7 @@ fn a_token_reads_only_its_tables_and_a_reload_applies_to_open_connections() {
 
 #[test]
 fn a_cancellation_a_timeout_and_a_disconnect_end_the_query() {
+    host::needs_linux!("/proc");
     let server = TestServer::start("--postgres 0");
     let mut client = server.postgres("");
     let key = client.cancel_key();
@@ -155,6 +156,7 @@ fn a_client_that_stops_reading_gives_way_and_can_be_cancelled() {
 
 #[test]
 fn idle_connections_take_little_memory_and_stay_at_the_limit() {
+    host::needs_linux!("/proc");
     let server = TestServer::start("--postgres 0 --memory 256MiB");
     let pid = server.process().pid();
     let before = anonymous_memory_bytes(pid);

@@ -10,6 +10,7 @@ const ROWS: &str = "SELECT n, repeat('x', 1000)";
 
 #[test]
 fn half_read_results_free_their_engine_and_go_on_from_memory_or_disk() {
+    host::needs_linux!("/proc");
     let server = TestServer::start("--postgres 0 --queries 1");
     let mut small = open_cursor(&server, 500);
     wait_for_running_queries(&server, 0);
@@ -32,6 +33,7 @@ fn half_read_results_free_their_engine_and_go_on_from_memory_or_disk() {
 
 #[test]
 fn the_end_of_a_transaction_or_a_connection_frees_its_results() {
+    host::needs_linux!("/proc");
     let server = TestServer::start("--postgres 0");
     let (mut committed, disconnected) = (open_cursor(&server, 3000), open_cursor(&server, 1_000_000_000));
     wait_until("both results spill", || spill_files(&server) == 2);
@@ -43,6 +45,7 @@ fn the_end_of_a_transaction_or_a_connection_frees_its_results() {
 
 #[test]
 fn a_result_that_exceeds_the_disk_limit_waits_for_its_client() {
+    host::needs_linux!("/proc");
     for (limit, files) in [("0", 0), ("4MiB", 1)] {
         let server = TestServer::start(&format!("--postgres 0 --query-disk {limit}"));
         let mut client = open_cursor(&server, 15_000);
@@ -78,6 +81,7 @@ fn an_idle_client_gives_way_and_keeps_the_buffered_rows() {
 
 #[test]
 fn a_nearly_full_disk_is_left_to_appends() {
+    host::needs_linux!("/proc");
     let mut server = TestServer::stopped();
     let disk = rustix::fs::statvfs(server.path("")).unwrap();
     let reserve = (disk.f_blocks * disk.f_frsize / 10).clamp(128 << 20, 1 << 30);

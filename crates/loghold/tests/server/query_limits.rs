@@ -32,6 +32,7 @@ fn sql_reads_no_file_and_changes_nothing() {
     assert!(!server.exists("made.csv"));
     assert_eq!(server.column("people", "n"), json!([1]));
 
+    host::needs_linux!("/proc");
     let engine = wait_for_engine(&server);
     // The program that runs the tests may leak descriptors to all its descendants.
     let inherited = open_files(getpid());
@@ -48,6 +49,7 @@ fn sql_reads_no_file_and_changes_nothing() {
 
 #[test]
 fn a_query_beyond_its_memory_limit_fails_alone() {
+    host::needs_linux!("a memory limit");
     let server = TestServer::start("--query-memory 192MiB --query-disk 0");
     for sql in [
         "SELECT repeat('x', 1000) || n AS text FROM range(100000000) t(n) ORDER BY text",
@@ -85,6 +87,7 @@ fn a_large_limit_allocates_nothing_for_rows_that_do_not_exist() {
 
 #[test]
 fn an_engine_is_killed_at_the_query_timeout() {
+    host::needs_linux!("/proc");
     let server = TestServer::start("--query-time 1s");
     assert_contains(server.query(ENDLESS).expect(504).hint(), "--query-time");
     let terms: Vec<_> = (0..30_000).map(|n| format!("random() = {n}")).collect();
@@ -95,6 +98,7 @@ fn an_engine_is_killed_at_the_query_timeout() {
 
 #[test]
 fn an_engine_is_killed_when_its_client_disconnects() {
+    host::needs_linux!("/proc");
     let server = TestServer::start("");
     let query = server.begin_query(ENDLESS);
     let engine = wait_for_engine(&server);
@@ -104,6 +108,7 @@ fn an_engine_is_killed_when_its_client_disconnects() {
 
 #[test]
 fn a_killed_engine_fails_only_its_query() {
+    host::needs_linux!("/proc");
     let server = TestServer::start("");
     let query = server.begin_query(ENDLESS);
     kill_process(wait_for_engine(&server), Signal::KILL).unwrap();
@@ -113,6 +118,7 @@ fn a_killed_engine_fails_only_its_query() {
 
 #[test]
 fn a_shutdown_cancels_running_queries() {
+    host::needs_linux!("/proc");
     let mut server = TestServer::start("");
     let query = server.begin_query(ENDLESS);
     wait_for_engine(&server);
@@ -122,6 +128,7 @@ fn a_shutdown_cancels_running_queries() {
 
 #[test]
 fn an_engine_exits_when_its_server_is_killed() {
+    host::needs_linux!("/proc");
     let mut server = TestServer::start("");
     server.rows("SELECT 1");
     let _query = server.begin_query(ENDLESS);
@@ -132,6 +139,7 @@ fn an_engine_exits_when_its_server_is_killed() {
 
 #[test]
 fn the_server_does_not_expand_query_parameters() {
+    host::needs_linux!("/proc");
     let server = TestServer::start("--memory 512MiB --queries 1");
     let body = format!(r#"{{"sql":"SELECT 1","parameters":[{}1]}}"#, "1,".repeat(500_000));
     server.rows("SELECT 1");

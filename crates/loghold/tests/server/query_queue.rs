@@ -31,6 +31,7 @@ fn a_short_query_passes_twelve_long_ones() {
 
 #[test]
 fn queries_that_are_not_short_wait_for_a_regular_engine_and_see_the_newest_rows() {
+    host::needs_linux!("/proc");
     let server = TestServer::start("--queries 1 --query-memory 512MiB");
     server.append_numbers("t", [1]);
     let blocker = occupy_the_engine(&server);
@@ -55,6 +56,7 @@ fn queries_that_are_not_short_wait_for_a_regular_engine_and_see_the_newest_rows(
 
 #[test]
 fn the_engine_for_short_queries_adds_128_mib_and_is_reused() {
+    host::needs_linux!("/proc");
     let server = TestServer::start("--queries 1 --query-memory 256MiB");
     server.append_numbers("t", [1, 2]);
     let _blocker = occupy_the_engine(&server);
@@ -105,6 +107,7 @@ fn an_explicit_timeout_ends_an_export_that_keeps_flowing() {
 
 #[test]
 fn a_panic_is_no_client_error_and_its_engine_is_replaced() {
+    host::needs_linux!("/proc");
     let server = TestServer::start("--query-memory 256MiB");
     for (status, sql) in [
         (500, "SELECT approx_percentile_cont(n, 0.5, 4000000000000000000) FROM range(3) t(n) GROUP BY n"),
@@ -119,6 +122,7 @@ fn a_panic_is_no_client_error_and_its_engine_is_replaced() {
 
 #[test]
 fn an_engine_that_stays_large_is_replaced() {
+    host::needs_linux!("/proc");
     // This limit allows one thread, so the query allocates the same blocks in every run.
     let server = TestServer::start("--query-memory 144MiB --query-disk 0");
     server.rows("SELECT 1");

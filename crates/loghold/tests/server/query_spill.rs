@@ -26,7 +26,9 @@ const ENDLESS_SORT: &str = "SELECT repeat('x', 1000) || n AS text FROM range(100
 fn assert_spills(table: &str, select: &str, expected: &Value) {
     let sql = format!("{table} {select}");
     let mut server = TestServer::start(&format!("{SMALL_MEMORY} --query-disk 0"));
-    assert_eq!(server.query(&sql).expect(422).detail(), "the query needs more than 128 MiB of memory");
+    if !host::is_portable() {
+        assert_eq!(server.query(&sql).expect(422).detail(), "the query needs more than 128 MiB of memory");
+    }
     assert!(!server.exists("data/query-spill"));
 
     server.restart(SMALL_MEMORY);
@@ -160,6 +162,7 @@ fn a_query_fails_beyond_its_disk_limit() {
 
 #[test]
 fn a_nearly_full_disk_is_left_to_appends_and_queries_use_all_their_memory() {
+    host::needs_linux!("a memory limit");
     let mut server = TestServer::stopped();
     let disk = rustix::fs::statvfs(server.path("")).unwrap();
     let reserve = (disk.f_blocks * disk.f_frsize / 10).clamp(128 << 20, 1 << 30);
@@ -174,6 +177,7 @@ fn a_nearly_full_disk_is_left_to_appends_and_queries_use_all_their_memory() {
 
 #[test]
 fn spill_files_are_private_and_end_with_their_query() {
+    host::needs_linux!("/proc");
     let mut server = TestServer::start(SMALL_MEMORY);
     let query = server.begin_query(ENDLESS_SORT);
     let engine = wait_for_spill(&server);
@@ -213,6 +217,7 @@ fn a_start_removes_only_its_own_files_from_the_spill_directory() {
 
 #[test]
 fn queries_run_in_memory_if_the_spill_directory_cannot_be_created() {
+    host::needs_linux!("a memory limit");
     let server = TestServer::start(SMALL_MEMORY);
     server.write("data/query-spill", "mine");
     assert_eq!(server.rows("SELECT 1 AS n"), json!([{"n": 1}]));
@@ -243,6 +248,7 @@ fn wait_for_spill(server: &TestServer) -> Pid {
 
 #[track_caller]
 fn assert_spill_files_are_gone(server: &TestServer) {
+    host::needs_linux!("/proc");
     wait_until("the engines that have spilled exit", || engines(server).is_empty());
     assert_eq!(server.list("data/query-spill"), [""; 0]);
 }

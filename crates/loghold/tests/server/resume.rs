@@ -1,81 +1,12 @@
 //! `loghold append` with directories and `--resume`.
 
-use std::io::{Read, Write};
-use std::net::{Shutdown, TcpListener, TcpStream};
 use std::ops::Range;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::thread::Builder;
 
 use host::sim::Random;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
-use crate::harness::{SEAL_AT_ONCE, SHORT_GRACE, TestServer, assert_contains, wait_until};
-
-/// A TCP proxy that passes on a number of request bytes, and no response from then on.
-struct Proxy {
-    address: String,
-    state: Arc<ProxyState>,
-}
-
-struct ProxyState {
-    bytes_left: AtomicU64,
-    /// Whether the request that exceeds the limit still reaches the server whole.
-    completes_request: bool,
-    is_closed: AtomicBool,
-}
-
-impl Proxy {
-    fn start(server: &TestServer, bytes: u64, completes_request: bool) -> Proxy {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let state = ProxyState { bytes_left: bytes.into(), completes_request, is_closed: false.into() };
-        let proxy = Proxy { address: listener.local_addr().unwrap().to_string(), state: Arc::new(state) };
-        let (state, target) = (Arc::clone(&proxy.state), server.address().to_owned());
-        let accept = move || {
-            for client in listener.incoming().flatten() {
-                // The port of a killed server may belong to another test by now.
-                if state.is_closed.load(Ordering::SeqCst) || state.bytes_left.load(Ordering::SeqCst) == 0 {
-                    return;
-                }
-                let server = TcpStream::connect(&target).unwrap();
-                for (from, to, is_request) in [(&client, &server, true), (&server, &client, false)] {
-                    let (from, to, state) =
-                        (from.try_clone().unwrap(), to.try_clone().unwrap(), Arc::clone(&state));
-                    Builder::new().spawn(move || state.forward(from, to, is_request)).unwrap();
-                }
-            }
-        };
-        Builder::new().spawn(accept).unwrap();
-        proxy
-    }
-
-    fn is_stalled(&self) -> bool {
-        self.state.bytes_left.load(Ordering::SeqCst) == 0
-    }
-}
-
-impl Drop for Proxy {
-    fn drop(&mut self) {
-        self.state.is_closed.store(true, Ordering::SeqCst);
-        let _wakes_the_listener = TcpStream::connect(&self.address);
-    }
-}
-
-impl ProxyState {
-    fn forward(&self, mut from: TcpStream, mut to: TcpStream, is_request: bool) {
-        let mut buffer = vec![0; 16 << 10];
-        while let Ok(len @ 1..) = from.read(&mut buffer) {
-            let used = if is_request { len as u64 } else { 0 };
-            let take = |left: u64| Some(left.saturating_sub(used));
-            let left = self.bytes_left.fetch_update(Ordering::SeqCst, Ordering::SeqCst, take).unwrap();
-            if (left > 0 || (is_request && self.completes_request)) && to.write_all(&buffer[..len]).is_err() {
-                break;
-            }
-        }
-        let _may_be_closed = to.shutdown(Shutdown::Write);
-    }
-}
+use crate::harness::{Proxy, SEAL_AT_ONCE, SHORT_GRACE, TestServer, assert_contains, wait_until};
 
 fn lines(numbers: Range<u64>) -> String {
     padded_lines(numbers, 0)
@@ -170,41 +101,160 @@ fn a_directory_is_loaded_in_order_and_what_is_skipped_is_named() {
     assert_contains(server.fail(3, "append s s3://bucket/a.json"), "only local files");
 }
 
-#[test]
-fn a_file_is_recognised_by_its_content() {
-    let server = TestServer::start("");
-    server.write("a.jsonl", padded_lines(0..3, 600));
-    server.run("append s a.jsonl");
-    server.write("renamed.zst", zstd::encode_all(padded_lines(0..3, 600).as_bytes(), 1).unwrap());
-    assert_eq!(resume(&server, "renamed.zst"), [0, 3]);
-    assert_eq!(server.redirect("a.jsonl", "append s --resume -o json").exit(0).json()["skipped"], 3);
-    assert_contains(server.pipe(lines(0..3), "append s --resume").exit(2).stderr, "is a pipe");
-    assert_contains(server.fail(4, "append s a.jsonl --resume --format lines"), "another format");
-
-    server.write("a.jsonl", padded_lines(0..5, 600));
-    assert_eq!(resume(&server, "a.jsonl"), [2, 3]);
-    assert_eq!(resume(&server, "a.jsonl renamed.zst"), [0, 8]);
-    assert_eq!(logged(&server), [0, 1, 2, 3, 4]);
-
-    server.write("a.jsonl", padded_lines(0..2, 600) + &lines(9..10));
-    assert_contains(server.run("append s a.jsonl --resume").stderr, "but with different content");
-    assert_contains(server.run("append s a.jsonl").stderr, "--resume sends only what is missing");
-    assert_eq!(logged(&server), [0, 1, 2, 3, 4, 0, 1, 9, 0, 1, 9]);
+/// Runs one of the two commands in the hint of a refusal.
+fn follow_hint(server: &TestServer, error: &str, has_as_known: bool) {
+    let mut commands = error.split('`').filter_map(|part| part.strip_prefix("loghold "));
+    server.run(commands.find(|command| command.contains("--as-known") == has_as_known).expect(error));
 }
 
 #[test]
-fn a_file_that_is_short_or_edited_at_its_start_is_named_as_new() {
+fn a_file_is_followed_through_growth_renaming_and_compression() {
     let server = TestServer::start("");
-    for (file, padding) in [("short.jsonl", 0), ("long.jsonl", 2000)] {
-        server.write(file, padded_lines(0..2, padding));
-        server.run(&format!("append s {file}"));
-        server.write(file, padded_lines(1..3, padding));
-        let notes = server.run(&format!("append s {file} --resume")).stderr;
-        assert_contains(
-            notes,
-            &format!("treated as new (as an edited file would be), and appended in full: {file}"),
-        );
+    server.write("a.jsonl", padded_lines(0..3, 600));
+    server.run("append s a.jsonl");
+    assert_eq!(server.redirect("a.jsonl", "append s --resume -o json").exit(0).json()["skipped"], 3);
+    assert_contains(server.pipe(lines(0..3), "append s --resume").exit(2).stderr, "is a pipe");
+
+    server.grow("a.jsonl", padded_lines(3..5, 600));
+    assert_eq!(resume(&server, "a.jsonl"), [2, 3]);
+    server.write("a.jsonl.zst", zstd::encode_all(padded_lines(0..5, 600).as_bytes(), 1).unwrap());
+    assert_eq!(resume(&server, "a.jsonl a.jsonl.zst"), [0, 5]);
+    server.remove("a.jsonl");
+    assert_eq!(resume(&server, "a.jsonl.zst"), [0, 5]);
+    server.rename("a.jsonl.zst", "renamed.zst");
+    assert_eq!(resume(&server, "renamed.zst"), [0, 5]);
+    assert_eq!(logged(&server), [0, 1, 2, 3, 4]);
+    let sources = server.get("/v1/streams/s/sources").expect(200).json();
+    assert_eq!(sources["sources"].as_array().unwrap().len(), 1);
+
+    assert_contains(server.run("append s renamed.zst").stderr, "--resume sends only what is missing");
+    assert_eq!(logged(&server).len(), 10);
+}
+
+#[test]
+fn an_edited_file_is_refused_by_name_and_the_others_load() {
+    for (padding, is_known, expected) in
+        [(0, true, &[0, 1, 2, 3, 20, 4][..]), (2000, false, &[0, 1, 2, 3, 20, 9, 1, 2, 3, 4])]
+    {
+        let server = TestServer::start("");
+        server.write("d/a.jsonl", padded_lines(0..4, padding));
+        server.run("append s d");
+        server.write("d/a.jsonl", lines(9..10) + &padded_lines(1..5, padding));
+        server.write("d/b.jsonl", lines(20..21));
+        let error = server.fail(4, "append s d --resume");
+        assert_contains(&error, "1 file refused: d/a.jsonl");
+        follow_hint(&server, &error, is_known);
+        assert_eq!(resume(&server, "d"), [0, 6]);
+        assert_eq!(logged(&server), expected);
     }
+}
+
+#[test]
+fn a_new_file_that_begins_like_a_known_one_is_not_taken_for_it() {
+    let server = TestServer::start("");
+    server.write("stock-0301.jsonl", lines(0..2));
+    resume(&server, "stock-0301.jsonl");
+    server.write("stock-0302.jsonl", lines(0..3));
+    let error = server.fail(4, "append s stock-0302.jsonl --resume");
+    follow_hint(&server, &error, false);
+    // Where the known files are present, there is no doubt.
+    server.write("stock-0303.jsonl", lines(0..4));
+    assert_eq!(resume(&server, "stock-0301.jsonl stock-0302.jsonl stock-0303.jsonl"), [4, 5]);
+    assert_eq!(logged(&server), [0, 1, 0, 1, 2, 0, 1, 2, 3]);
+}
+
+#[test]
+fn a_file_that_may_repeat_known_records_is_refused() {
+    let server = TestServer::start("");
+    let changes: [(&str, Option<&str>, &str, String); 6] = [
+        // Copies that are still being written.
+        ("a.jsonl", None, "a.jsonl", lines(0..20)),
+        ("a.jsonl", None, "old/a.jsonl.1", lines(0..20)),
+        // Tomorrow's export with the same content, and moved files.
+        ("0301.jsonl", Some("0301.jsonl"), "0302.jsonl", lines(0..1000)),
+        ("old/a.jsonl", Some("old"), "new/a.jsonl", lines(1..1000)),
+        ("day=1/a.jsonl", Some("day=1"), "day=2/a.jsonl", lines(0..1000)),
+        ("a.jsonl", Some("a.jsonl"), "b.jsonl", lines(0..1000) + "\n"),
+    ];
+    for (number, (known, removed, file, content)) in changes.into_iter().enumerate() {
+        let command = format!("append s{number} {number} --resume");
+        server.write(&format!("{number}/{known}"), lines(0..1000));
+        server.run(&command);
+        server.write(&format!("{number}/{file}"), content);
+        if let Some(removed) = removed {
+            server.remove(&format!("{number}/{removed}"));
+        }
+        assert_contains(server.fail(4, &command), &format!("1 file refused: {number}/{file}"));
+    }
+}
+
+#[test]
+fn a_link_is_another_file_only_in_another_partition() {
+    let server = TestServer::start("");
+    server.write("d/day=1/a.jsonl", lines(0..1));
+    server.write("d/day=2/_SUCCESS", "");
+    for link in ["d/day=1/b.jsonl", "d/day=2/a.jsonl"] {
+        std::fs::hard_link(server.path("d/day=1/a.jsonl"), server.path(link)).unwrap();
+    }
+    server.run("append s d --resume");
+    assert_eq!(resume(&server, "d")[0], 0);
+    let days = server.rows("SELECT DISTINCT day FROM s ORDER BY day");
+    assert_eq!(days, json!([{"day": 1}, {"day": 2}]));
+}
+
+#[test]
+fn a_truncated_csv_log_does_not_lose_its_first_row_to_the_header() {
+    let server = TestServer::start("");
+    server.write("a.csv", "user,action\nann,login\n");
+    resume(&server, "a.csv");
+    server.write("a.csv", "bob,login\ncy,logout\n");
+    assert_contains(server.fail(2, "append s a.csv --resume"), "--columns");
+    assert_eq!(resume(&server, "a.csv --columns user,action"), [2, 0]);
+}
+
+#[test]
+fn an_invalid_file_does_not_stop_the_others_and_loads_once_it_is_repaired() {
+    let server = TestServer::start("");
+    server.write("d/a.jsonl", lines(0..1) + "{\n}}\n");
+    server.write("d/b.jsonl", lines(1..2));
+    assert_contains(server.fail(2, "append s d"), "d/a.jsonl");
+    assert_eq!(logged(&server), [0; 0]);
+    assert_contains(server.fail(2, "append s d --resume"), "1 file refused: d/a.jsonl");
+    server.write("d/a.jsonl", lines(0..1));
+    assert_eq!(resume(&server, "d"), [1, 1]);
+    assert_eq!(logged(&server), [1, 0]);
+}
+
+#[test]
+fn a_half_written_line_waits_until_it_is_complete_or_old() {
+    let server = TestServer::start("");
+    server.write("a.csv", "n,amount\n1,100\n2,12");
+    let report = server.run("append s a.csv --resume -o json").json();
+    assert_eq!([&report["records"], &report["waiting"]], [&json!(1), &json!(["a.csv"])]);
+    server.grow("a.csv", "34\n3,5");
+    assert_eq!(resume(&server, "a.csv"), [1, 1]);
+    let file = std::fs::File::options().append(true).open(server.path("a.csv")).unwrap();
+    file.set_modified(std::time::UNIX_EPOCH).unwrap();
+    assert_eq!(resume(&server, "a.csv"), [1, 2]);
+    assert_eq!(server.column("s", "amount"), json!([100, 1234, 5]));
+}
+
+#[test]
+fn paths_outlive_a_truncation_a_trim_and_a_restore() {
+    let mut server = TestServer::start("");
+    server.write("a.jsonl", lines(0..2));
+    server.write("b.jsonl", lines(0..3));
+    resume(&server, "a.jsonl");
+    server.append_numbers("s", [7]);
+    server.request("POST", "/v1/streams/s/truncate?last=2").expect(200);
+    server.run("stream set s seal-after=1ms");
+    server.wait_sealed();
+    server.trim("s", 3);
+    server.run("backup data copy");
+    server.restore("copy");
+    server.restart(SEAL_AT_ONCE);
+    assert_contains(server.fail(4, "append s b.jsonl --resume"), "/a.jsonl");
+    assert_eq!(resume(&server, "a.jsonl"), [0, 2]);
 }
 
 #[test]
@@ -227,7 +277,7 @@ fn a_line_that_was_cut_follows_whole() {
     server.write("app.log", "started\nready\nstopped");
     assert_contains(server.run("append s app.log --resume").stderr, "the middle of a line");
     server.write("app.log", "started\nready\nstopped\nagain\n");
-    assert_eq!(resume(&server, "app.log"), [1, 3]);
+    assert_eq!(resume(&server, "app.log"), [2, 2]);
     assert_eq!(server.records("s"), ["started", "rea", "ready", "stopped", "again"].map(str::as_bytes));
 }
 
@@ -284,8 +334,9 @@ fn a_file_whose_rows_were_given_up_is_neither_skipped_silently_nor_sent() {
     server.trim("s", 2);
     server.run("stream accept-loss s --yes");
     server.write("d/c.jsonl", lines(2..3));
-    assert_contains(server.fail(4, "append s d --resume"), "which records of d/a.jsonl are missing,");
-    server.run("append s d/a.jsonl");
+    let error = server.fail(4, "append s d --resume");
+    assert_contains(&error, "d/a.jsonl: the stream may have lost some of its records");
+    follow_hint(&server, &error, false);
     assert_eq!(resume(&server, "d"), [0, 3]);
     assert_eq!(server.column("s", "n"), json!([1, 2, 0]));
 }

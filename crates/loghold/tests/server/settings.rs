@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::harness::{TestServer, assert_contains, pluck, wait_until};
+use crate::harness::{Process, TestServer, assert_contains, pluck, wait_until};
 
 #[test]
 fn settings_apply_at_once_and_survive_a_kill_and_a_lost_directory() {
@@ -63,6 +63,7 @@ fn server_options_apply_to_all_streams_and_are_shown() {
     let config = server.run("config show data --grace 2h -o json").json();
     let value = |name| &config.as_array().unwrap().iter().find(|row| row["name"] == name).unwrap()["value"];
     assert_eq!(["keep", "expire", "seal-after", "grace"].map(value), ["7d", "never", "1m", "2h"]);
+    assert_contains(server.fail_to_start(2, "other --ack bucket"), "needs a store in a bucket");
     server.restart("");
     for _ in 0..3 {
         server.post("a", "{}").header("Idempotency-Key", "same").expect(201);
@@ -72,4 +73,13 @@ fn server_options_apply_to_all_streams_and_are_shown() {
     assert_eq!(pluck(&server.get("/v1/sealing").expect(200).json()["sealing"], "stream"), json!(["a"]));
     server.restart("--keep-free 900TiB");
     assert_contains(server.post("a", "{}").expect(503).detail(), "--keep-free");
+}
+
+#[test]
+fn the_shown_configuration_hides_the_password_of_a_url() {
+    let server = TestServer::stopped();
+    let mut command = server.program("config show");
+    let shown = Process::spawn(command.env("LOGHOLD_SOURCE", "http://user:HIDDEN@localhost/")).exit(0);
+    assert_contains(&shown.stdout, "localhost");
+    assert!(!shown.stdout.contains("HIDDEN") && !shown.stderr.contains("HIDDEN"), "{}", shown.stdout);
 }

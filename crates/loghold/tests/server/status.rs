@@ -10,6 +10,11 @@ fn status_and_metrics_show_streams_and_consumers() {
     assert_contains(server.run("status").stdout, "none yet");
     server.append("orders", r#"[{"n":1},{"n":2},{"n":"three"}]"#);
     server.get("/v1/streams/orders/records?consumer=billing").expect(200);
+    // An image on another site must not create a consumer.
+    server
+        .get("/v1/streams/orders/records?consumer=image")
+        .header("Sec-Fetch-Site", "cross-site")
+        .expect(403);
     assert_eq!(server.show("orders")["misfits"], 1);
     let port = server.address().rsplit(':').next().unwrap();
     for target in ["", &format!("--server {port}"), "--data-dir data"] {

@@ -105,6 +105,23 @@ fn a_table_of_rule_3_opens_with_its_parsed_and_dropped_columns() {
 }
 
 #[test]
+fn stored_zones_and_both_versions_of_parsers_apply_to_later_records() {
+    let mut server = TestServer::from_fixture("shapes-4-parsers");
+    server.restart(SEAL_AT_ONCE);
+    let records = r#"2026-03-01 10:30:00,5  INFO up
+{"old":"2026-03-01 10:30:00 INFO up","pod":"2026-03-01T09:30:00Z stdout F up","mac":"2026-03-01T09:30:00Z mac A B[1]: up","at":"01.03.2026 18:30"}
+"#;
+    server.write("again.log", records);
+    server.run("append s again.log --format lines");
+    server.wait_sealed();
+    let sql = "SELECT hour(coalesce(time, s.at)) AS hour, level, old.level AS old, pod.tag, mac.app FROM s ORDER BY _record";
+    let line = json!({"hour": 9, "level": "INFO", "old": null, "tag": null, "app": null});
+    let object = json!({"hour": 9, "level": null, "old": "10:30:00", "tag": "F", "app": "A B"});
+    assert_eq!(server.rows(sql), json!([line, object, line, object]));
+    assert_eq!(rebuilt(&server, "s"), records.repeat(2));
+}
+
+#[test]
 fn stored_number_and_time_formats_apply_to_later_records() {
     let mut server = TestServer::from_fixture("shapes-3-formats");
     server.restart(SEAL_AT_ONCE);
@@ -250,6 +267,27 @@ fn stored_source_progress_tells_which_files_may_have_lost_records() {
     server.run(&format!("append {doubtful}"));
     assert_eq!(resume(&server, doubtful), [0, 2]);
     assert_eq!(server.column("lost", "n"), json!([2, 3, 5, 1, 4]));
+}
+
+/// In `guesses-1`, the stream has the first two rows of `a.csv`, and all of `b.jsonl`. The files were in another directory.
+#[test]
+fn stored_labels_and_guesses_apply_to_a_later_load() {
+    let mut server = TestServer::from_fixture("guesses-1");
+    server.rename("data/files", "files");
+    server.restart("--keep all");
+    server.rename("files/a.csv", "files/a.csv.1");
+    server.grow("files/a.csv.1", "34\n;01.04.2026;1.300;7\n");
+    server.replace("files/b.jsonl", "100", "101");
+    assert_contains(server.fail(4, "append s files --resume"), "1 file refused: files/b.jsonl");
+    let rows = server.rows("SELECT * EXCLUDE (_record, _appended_at, _rest, _exact, _raw, n) FROM s WHERE n IS NULL ORDER BY _record");
+    let expected = json!([
+        {"late": null, "day": "2026-03-31", "amount": 1200.5, "unknown": null},
+        {"late": 1, "day": null, "amount": null, "unknown": null},
+        {"late": 1234, "day": null, "amount": null, "unknown": null},
+        {"late": null, "day": "2026-04-01", "amount": 1300.0, "unknown": 7},
+    ]);
+    assert_eq!(rows, expected);
+    assert_eq!(server.rows("DESCRIBE s")[0]["column_name"], "late");
 }
 
 /// In `recovery-0.1.5`, the server had appended record 2 of the diverged log of `half` again, but not yet record 3.

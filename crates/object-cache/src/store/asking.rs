@@ -11,9 +11,10 @@ use object_store::{Error, GetOptions, GetRange, GetResult, ObjectMeta, Result};
 use crate::copy::VersionCopy;
 use crate::fetches::Waited;
 use crate::history::{FRESH, QUIET, Want};
+use crate::immutable::Immutable;
 use crate::journal::{Noted, State};
 use crate::known::Object;
-use crate::reading::{has, is_lost, is_refusal, read};
+use crate::reading::{Purpose, has, is_lost, is_refusal, read};
 use crate::sizes::{BLOCK_BYTES, WHOLE_BYTES};
 use crate::source::without_empty_tag;
 use crate::store::CachedStore;
@@ -55,8 +56,12 @@ impl CachedStore {
         want: &Want<'_>,
     ) -> Result<Told> {
         let arrived = self.now();
-        let is_fresh =
-            || self.known().get(location).is_some_and(|object| object.history.is_fresh(want, arrived));
+        let is_immutable = options.extensions.get::<Immutable>().is_some();
+        let is_fresh = || {
+            self.known().get(location).is_some_and(|Object { history, .. }| {
+                history.is_fresh(want, arrived) || (is_immutable && history.is_confirmed())
+            })
+        };
         if is_fresh() {
             return Ok(Told::default());
         }
@@ -245,7 +250,9 @@ impl CachedStore {
         let (version, range) = (Arc::new(Version::of(&answer)), answer.range.clone());
         if range.end <= WHOLE_BYTES {
             let copy = self.copy(&version).await;
-            let bytes = read(&self.cache, &self.source, (&version, copy), range, Some(answer), false).await;
+            let bytes =
+                read(&self.cache, &self.source, (&version, copy), range, Some(answer), Purpose::default())
+                    .await;
             // The reading has announced its own fetch.
             drop(announced);
             bytes.try_for_each(async |_| Ok(())).await.ok()?;
@@ -297,10 +304,8 @@ impl CachedStore {
     pub(super) fn note_failure(&self, version: &Version, error: &Error) {
         if is_refusal(error) {
             self.forget(&version.meta.location);
-        } else if is_lost(error)
-            && let Some(object) = self.known().get(&version.meta.location)
-        {
-            object.history.expire(self.now());
+        } else if is_lost(error) {
+            self.revalidate(&version.meta.location);
         }
     }
 

@@ -11,7 +11,7 @@ use tokio::task::spawn_blocking;
 
 use crate::history::{Choice, LATE_MAX, QUIET, Want};
 use crate::part_bounds::PartBounds;
-use crate::reading::{is_lost, last_bytes, read, replaced};
+use crate::reading::{Purpose, is_lost, last_bytes, read, replaced};
 use crate::store::CachedStore;
 use crate::store::asking::Told;
 use crate::version::{Version, is_same};
@@ -133,7 +133,9 @@ impl CachedStore {
     /// Returns the last bytes of a version. `None` if it has been replaced already.
     async fn fetch_last(&self, version: &Arc<Version>, len: u64) -> Result<Option<Bytes>> {
         let (size, copy) = (version.meta.size, self.copy(version).await);
-        let pieces = read(&self.cache, &self.source, (version, copy), size - len..size, None, false).await;
+        let pieces =
+            read(&self.cache, &self.source, (version, copy), size - len..size, None, Purpose::default())
+                .await;
         match pieces.try_collect::<Vec<Bytes>>().await.inspect_err(|error| self.note_failure(version, error))
         {
             Ok(pieces) => Ok(Some(pieces.concat().into())),

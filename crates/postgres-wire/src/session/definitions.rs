@@ -67,6 +67,7 @@ pub(super) const DEFINITIONS: &[Definition] = &[
     define("default_transaction_isolation", "read committed", ISOLATION_LEVELS),
     define("default_transaction_read_only", "on", Rule::Boolean),
     define("extra_float_digits", "1", Rule::FloatDigits),
+    define(query_wire::CACHE_SETTING, "on", Rule::Boolean),
     define("role", "none", Rule::Identity),
     define("search_path", "\"$user\", public", Rule::SearchPath),
     define("session_authorization", "", Rule::Identity),

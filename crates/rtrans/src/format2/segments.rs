@@ -26,6 +26,9 @@ use crate::timelines::PublishedTimelines;
 /// mapping, and a process can usually have 65,530 of them.
 const OPENED_MAX: u64 = 1024;
 
+/// If open files keep their handles, so many logs that are read at once share the spare handles of the process.
+const LOGS_SHARING_HANDLES: u64 = 16;
+
 /// After so many bytes were read in passing, the mapped files leave the memory of the process.
 const PASSED_BYTES_MAX: u64 = 8 << 20;
 
@@ -222,7 +225,7 @@ impl SegmentSet {
 
     /// Adds a new file at the end. It replaces the records of earlier files from its own first record on.
     pub(crate) fn push(&self, segment: Arc<Segment>) {
-        self.count_opened();
+        self.count_opened(&segment);
         let mut slots = self.line().to_vec();
         slots.push(Slot::opened(segment));
         self.line.store(Arc::new(in_line(slots)));
@@ -357,12 +360,12 @@ impl SegmentSet {
         if let Some(segment) = slot.segment.get() {
             return Ok(segment);
         }
-        self.count_opened();
         let open = || Segment::open_full(&self.disk, slot.head, &self.parameters, end);
         let segment = Arc::new(match open() {
             Err(error) if absent::is_error_of_absence(&error) => self.fetch(slot).and_then(|()| open()),
             opened => opened,
         }?);
+        self.count_opened(&segment);
         if segment.index().is_none() {
             self.unindexed.lock().unwrap_or_else(PoisonError::into_inner).push(Arc::downgrade(&segment));
         }
@@ -370,8 +373,13 @@ impl SegmentSet {
     }
 
     /// Closes the unused files each time that enough files were opened. A later read opens them again.
-    fn count_opened(&self) {
-        if self.opened.fetch_add(1, Ordering::Relaxed).saturating_add(1).is_multiple_of(OPENED_MAX) {
+    fn count_opened(&self, opened: &Segment) {
+        let limit = if opened.map.keeps_handle() {
+            (host::spare_handles() as u64 / LOGS_SHARING_HANDLES).clamp(1, OPENED_MAX)
+        } else {
+            OPENED_MAX
+        };
+        if self.opened.fetch_add(1, Ordering::Relaxed).saturating_add(1).is_multiple_of(limit) {
             self.close_unused();
         }
     }

@@ -18,6 +18,9 @@ use crate::parameters::Parameters;
 use crate::tail_page::{self, Report, Tail};
 use crate::timelines::Fork;
 
+/// How often the files are listed again because one has vanished.
+const RETRIES_MAX: usize = 8;
+
 /// How far a reader has read.
 #[derive(Debug)]
 pub(crate) struct TailReader {
@@ -176,8 +179,7 @@ impl TailReader {
 
     /// Reads the log as if for the first time. Readers keep the files that they are using.
     fn start_over(&mut self) -> Result<(), Error> {
-        let tail = tail_page::read(&self.segments.disk);
-        let found = recover::find(&self.segments.disk, &self.segments.parameters, tail, Threads::None)?;
+        let found = self.find()?;
         self.segment = found.slots.last().and_then(|slot| slot.get()).cloned();
         (self.at, self.state) = (found.at, found.state);
         if self.at.next < self.segments.bounds().1 {
@@ -186,6 +188,20 @@ impl TailReader {
         self.retreat();
         self.segments.replace(found.slots);
         Ok(())
+    }
+
+    /// Lists the files again if one has vanished: the writer replaces a prepared file that is too short for its batch,
+    /// and removes trimmed ones.
+    fn find(&self) -> Result<recover::Found, Error> {
+        let disk = &self.segments.disk;
+        let find = || recover::find(disk, &self.segments.parameters, tail_page::read(disk), Threads::None);
+        for _ in 0..RETRIES_MAX {
+            match find() {
+                Err(Error::Io(error)) if error.kind() == std::io::ErrorKind::NotFound => {}
+                found => return found,
+            }
+        }
+        find()
     }
 }
 

@@ -271,6 +271,12 @@ impl Writer {
         self.segments.release();
     }
 
+    /// Closes the last file too, once the log has ended. NFS and FUSE cannot remove the directory of an open file.
+    pub(crate) fn close_last_file(&mut self) {
+        self.active = None;
+        self.segments.replace(self.segments.line().iter().map(|slot| Slot::closed(slot.head)).collect());
+    }
+
     /// Opens the last file again.
     pub(crate) fn wake(&mut self) -> Result<(), Error> {
         let Some(active) = &mut self.active else { return Ok(()) };

@@ -49,8 +49,10 @@ impl Commit {
             if !store.ownership().is_resting {
                 self.work_on(store, Store::finish)?;
             }
-            self.close_files(store);
-            store.ownership().rest();
+            if store.ownership().can_rest() {
+                self.close_files(store);
+                store.ownership().rest();
+            }
             Ok(())
         });
         self.free_buffers();
@@ -80,6 +82,9 @@ impl Commit {
             let finished = self.finish(store).map_err(Error::poison);
             let failure = finished.as_ref().err().filter(|error| error.ends_writing());
             self.end(store, failure.unwrap_or(&Error::Closed));
+            if let Store::Format2(writer) = store {
+                writer.close_last_file();
+            }
             finished
         });
         self.end_thread();

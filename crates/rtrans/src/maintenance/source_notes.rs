@@ -4,7 +4,7 @@ use crate::control::Control;
 use crate::error::Error;
 use crate::ids::TransId;
 use crate::log::Log;
-use crate::sources::SourceSpan;
+use crate::sources::{SourceKey, SourceLabel, SourceSpan};
 
 impl Log {
     /// Stores spans whose records were appended to another log that this one continues, durably. `is_incomplete` says that
@@ -16,6 +16,32 @@ impl Log {
         self.expect_controls()?;
         let mut controls: Vec<Control> = spans.into_iter().map(Control::Source).collect();
         controls.extend(is_incomplete.then_some(Control::SourcesIncomplete));
+        if controls.is_empty() {
+            return Ok(());
+        }
+        self.inner.commit.with_store(|store| store.note_all(controls))
+    }
+
+    /// Replaces the [labels](SourceLabel) of sources, and [adopts](Log::adopt_sources) `spans`, atomically and durably.
+    ///
+    /// # Errors
+    /// [`Error::Unsupported`] in format 1, and those of [`Log::append`].
+    ///
+    /// # Panics
+    /// If a label is empty, or longer than [`SourceLabel::BYTES_MAX`].
+    pub fn label_sources(
+        &self,
+        labels: &[(SourceKey, Vec<u8>)],
+        spans: Vec<SourceSpan>,
+    ) -> Result<(), Error> {
+        self.expect_controls()?;
+        let stored_at = self.next_id().get();
+        let mut controls = Vec::new();
+        for (key, bytes) in labels {
+            assert!((1..=SourceLabel::BYTES_MAX).contains(&bytes.len()), "a label has {} bytes", bytes.len());
+            controls.extend(Control::of_label(*key, bytes, stored_at));
+        }
+        controls.extend(spans.into_iter().map(Control::Source));
         if controls.is_empty() {
             return Ok(());
         }

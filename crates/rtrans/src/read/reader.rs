@@ -389,7 +389,15 @@ impl Reader {
 
     /// Locks the name of a consumer.
     pub(crate) fn take_name(&self, name: &ConsumerName) -> Result<Arc<NameLock>, Error> {
-        self.names.take(self.segments.disk(), name).map_err(|error| self.explain(error))
+        let similar: Vec<_> = self.with_positions(|state| {
+            let is_new = !state.positions.contains_key(name);
+            let names = state.positions.keys();
+            names
+                .filter(|other| is_new && host::may_collide(other.as_str(), name.as_str()))
+                .cloned()
+                .collect()
+        })?;
+        self.names.take(self.segments.disk(), name, &similar).map_err(|error| self.explain(error))
     }
 
     /// Writes the files of a consumer, unless the log has ended. See [`NameLock::while_held`].

@@ -17,6 +17,8 @@ const ROLES: &str = "transid.role";
 pub(crate) fn give(disk: &Disk, name: &ConsumerName, role: &ConsumerName) -> Result<(), Error> {
     let dir = dir_of(role);
     let path = dir.join(name.as_str());
+    disk.ensure_exact_name(&dir)?;
+    disk.ensure_exact_name(&path)?;
     if if_there(disk.stat(&path))?.is_some() {
         return Ok(());
     }
@@ -29,7 +31,9 @@ pub(crate) fn give(disk: &Disk, name: &ConsumerName, role: &ConsumerName) -> Res
 
 /// Returns the names that have a role.
 pub(crate) fn names(disk: &Disk, role: &ConsumerName) -> Result<Vec<ConsumerName>, Error> {
-    list(disk, &dir_of(role), Kind::File)
+    let dir = dir_of(role);
+    disk.ensure_exact_name(&dir)?;
+    list(disk, &dir, Kind::File)
 }
 
 /// Takes all roles from a name, so that a later consumer of this name does not inherit them.

@@ -3,6 +3,7 @@
 pub(crate) mod field_ids;
 pub(crate) mod front;
 pub(crate) mod joining;
+pub(crate) mod ngrams;
 mod packed;
 pub(crate) mod pages;
 pub(crate) mod parquet_file;

@@ -20,10 +20,10 @@ use parquet::file::metadata::{
 
 use crate::files::front::Front;
 use crate::files::joining::join_batches;
-use crate::files::pages;
 use crate::files::properties::{CREATED_BY, EXAMINED_ROWS, SHAPED_CREATED_BY, columns};
 use crate::files::writer::Writer;
 pub(crate) use crate::files::writer::is_wide;
+use crate::files::{ngrams, pages};
 
 /// Files by these creators have no NaN, so the range of a column covers all its values.
 pub(crate) const CREATED_WITHOUT_NAN: [&str; 4] =
@@ -53,6 +53,7 @@ pub(crate) struct Encoder {
     front: Front,
     /// Its first portion is its last.
     is_short: bool,
+    filter: Option<ngram_filter::Builder>,
     rows: u64,
 }
 
@@ -73,6 +74,7 @@ impl Encoder {
             writer: None,
             front: Front::default(),
             is_short: false,
+            filter: None,
             rows: 0,
         }
     }
@@ -80,6 +82,11 @@ impl Encoder {
     /// Says whether the first portion of a table that shapes itself is all of it.
     pub(crate) fn short(self, is_short: bool) -> Encoder {
         Encoder { is_short, ..self }
+    }
+
+    /// Gives the file an n-gram filter, after its last row group.
+    pub(crate) fn with_filter(self) -> Encoder {
+        Encoder { filter: Some(ngram_filter::Builder::default()), ..self }
     }
 
     /// Gives the finished row groups to a front.
@@ -101,7 +108,8 @@ impl Encoder {
     /// Estimates the most memory that it takes until it is finished, if no rows are added.
     pub(crate) fn memory_bytes(&mut self) -> usize {
         let own = self.writer.as_mut().map_or(0, |writer| writer.memory_bytes() + writer.bytes_mut().len());
-        own + Writer::overhead_bytes(&self.schema)
+        let filter = self.filter.as_ref().map_or(0, ngram_filter::Builder::memory_bytes);
+        own + filter + Writer::overhead_bytes(&self.schema)
     }
 
     /// Returns how many columns its finished row groups have together. The footer has an entry for each.
@@ -142,8 +150,14 @@ impl Encoder {
             none => none.insert(Writer::of_plan(&self.schema, portion)?),
         };
         writer.write(portion)?;
+        if let Some(filter) = &mut self.filter {
+            ngrams::add_rows(filter, portion, writer.bytes_so_far());
+        }
         if is_last {
             writer.end_group()?;
+            if let Some(filter) = self.filter.take() {
+                writer.append_filter(filter)?;
+            }
         }
         self.front.take_from(writer.bytes_mut());
         Ok(writer)

@@ -18,7 +18,7 @@ use crate::plan::TRANSID;
 use crate::shape::RECORD;
 
 /// Names the form of the bytes, and not the version of this program. Change it when the same rows make other
-/// bytes.
+/// bytes. The n-gram filter has a version of its own.
 pub(super) const CREATED_BY: &str = "loghold sealer 5";
 pub(super) const SHAPED_CREATED_BY: &str = "loghold sealer 6";
 /// The number of rows in a row group and in a page. Engines skip whole groups and pages.

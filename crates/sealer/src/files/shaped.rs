@@ -194,7 +194,10 @@ impl Filling<'_, '_> {
         }
         let encoder = self.encoder.get_or_insert_with(|| {
             let front = Front::new(Some(self.work.scratch.clone()).filter(|_| self.job.is_stored()));
-            Encoder::of_shape(self.file, SchemaRef::clone(schema)).short(is_last).with_front(front)
+            let encoder =
+                Encoder::of_shape(self.file, SchemaRef::clone(schema)).short(is_last).with_front(front);
+            // A file of one portion gets its filter when it is merged.
+            if self.job.is_stored() && !is_last { encoder.with_filter() } else { encoder }
         });
         self.work.need(rows_bytes + encoder.memory_bytes())?;
         encoder.add(&if is_wide(schema) { rows } else { conform(&rows, schema).map_err(unmade)? })?;

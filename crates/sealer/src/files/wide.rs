@@ -11,7 +11,7 @@ use arrow_schema::{DataType, Field, FieldRef, Schema, SchemaRef};
 use parquet::arrow::ArrowSchemaConverter;
 use parquet::arrow::arrow_writer::{ArrowColumnChunk, ArrowRowGroupWriterFactory, compute_leaves};
 use parquet::errors::ParquetError;
-use parquet::file::metadata::ParquetMetaData;
+use parquet::file::metadata::{KeyValue, ParquetMetaData};
 use parquet::file::properties::WriterPropertiesPtr;
 use parquet::file::writer::SerializedFileWriter;
 
@@ -91,6 +91,17 @@ impl WideWriter {
     /// Estimates its memory while it ends the present group, without the finished bytes.
     pub(super) fn memory_bytes(&self) -> usize {
         2 * self.bytes + (self.column_chunks() + 3 * self.leaves.len()) * COLUMN_CHUNK_BYTES
+    }
+
+    /// Counts the waiting rows as they are in memory.
+    pub(super) fn bytes_so_far(&self) -> usize {
+        self.file.bytes_written() + self.bytes
+    }
+
+    /// Writes bytes that belong to no column, and the footer's entry for them.
+    pub(super) fn append(&mut self, bytes: &[u8], entry: KeyValue) -> Result<(), ParquetError> {
+        self.file.append_key_value_metadata(entry);
+        Ok(self.file.write_all(bytes)?)
     }
 
     pub(super) fn bytes_mut(&mut self) -> &mut Vec<u8> {

@@ -7,7 +7,7 @@ use arrow_schema::{Schema, SchemaRef};
 use parquet::arrow::ArrowWriter;
 use parquet::arrow::arrow_writer::ArrowWriterOptions;
 use parquet::errors::ParquetError;
-use parquet::file::metadata::ParquetMetaData;
+use parquet::file::metadata::{KeyValue, ParquetMetaData};
 
 use crate::files::properties::{properties, properties_of_shape};
 use crate::files::wide::{COLUMN_CHUNK_BYTES, WideWriter, count_leaves};
@@ -105,6 +105,27 @@ impl Writer {
         match self {
             Writer::Wide(writer) => writer.end_group(),
             Writer::Narrow(writer, _) => writer.flush(),
+        }
+    }
+
+    /// Estimates the size of the file, with the present row group.
+    pub(super) fn bytes_so_far(&self) -> u64 {
+        match self {
+            Writer::Wide(writer) => writer.bytes_so_far() as u64,
+            Writer::Narrow(writer, _) => (writer.bytes_written() + writer.in_progress_size()) as u64,
+        }
+    }
+
+    /// Writes an n-gram filter, and its layout to the footer. The last row group must have ended.
+    pub(super) fn append_filter(&mut self, filter: ngram_filter::Builder) -> Result<(), ParquetError> {
+        let (layout, bytes) = filter.finish(self.bytes_so_far());
+        let entry = KeyValue::new(ngram_filter::FOOTER_KEY.to_owned(), layout.to_json());
+        match self {
+            Writer::Wide(writer) => writer.append(&bytes, entry),
+            Writer::Narrow(writer, _) => {
+                writer.append_key_value_metadata(entry);
+                Ok(writer.write_all(&bytes)?)
+            }
         }
     }
 

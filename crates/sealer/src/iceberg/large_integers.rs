@@ -26,7 +26,9 @@ impl Dataset {
         let (Some(shape), Some(columns)) = (self.shape(), self.columns(&format!("{table}.parquet"))) else {
             return Vec::new();
         };
-        let is_pinned = |name: &str| shape.columns().iter().any(|it| it.is_pinned && it.name == name);
+        let shaped = shape.columns();
+        let is_pinned =
+            |name: &str| shaped.iter().any(|it| (it.is_pinned || it.is_guessed) && it.name == name);
         let is_inferred = |column: &&TableColumn| {
             column.kind == LARGE_INTEGER && !column.name.contains('.') && !is_pinned(&column.name)
         };

@@ -11,6 +11,7 @@ use crate::files::shaped::{generation, is_pin_under_way};
 use crate::maintain::appended::Appended;
 use crate::maintain::expiry::{Expirer, rows_beyond};
 use crate::maintain::graces::Graces;
+use crate::maintain::indexing::next_without_filter;
 use crate::maintain::limits::{Limits, PARTS_OF_KEPT};
 use crate::maintain::rewrite::{Rewritten, Run, Without, are_alike, rows_in};
 use crate::maintain::tiers::{LAST_TIER, Merge, Piece, next_merge};
@@ -195,6 +196,15 @@ impl Keeper {
         self.guarded(|keeper| keeper.try_erase(records))
     }
 
+    /// Rewrites the first chunk after the record `after` that lacks the n-gram filter for searches, as those from before
+    /// version 0.1.6 do. Returns the new chunk, or `None` if no such chunk is left.
+    ///
+    /// # Errors
+    /// Those of [`Keeper::step`]. The call can be repeated.
+    pub fn index_next(&mut self, after: u64) -> Result<Option<Manifest>, Error> {
+        self.guarded(|keeper| keeper.try_index_next(after))
+    }
+
     /// Returns how many sealed rows are beyond these bounds now, and changes nothing. A chunk counts whole if its first row
     /// is too old.
     ///
@@ -354,7 +364,7 @@ impl Keeper {
                 return Ok(Some(rows_in(drops)));
             }
         }
-        Err(overtaken("starting an epoch"))
+        Err(too_many_conflicts("starting an epoch"))
     }
 
     fn due_merge(&mut self) -> Result<Option<Merge>, Error> {
@@ -422,15 +432,12 @@ impl Keeper {
             let (own, later) = rest.split_at(rest.partition_point(|record| *record <= chunk.last_transid));
             let is_gone = self.gone.get(&chunk.chunk).is_some_and(|gone| gone == own);
             let is_hit = own.last() >= Some(&chunk.first_transid) && !is_gone;
-            if is_hit && !self.take_from_budget(chunk.bytes()) {
-                let size = quantity::show_bytes(chunk.bytes());
-                let what =
-                    format!("the store's disk has no space to rewrite a chunk of {size}: free that much");
-                return Err(Error::Store { what, is_transient: true });
+            if is_hit {
+                self.ensure_room_for(&chunk)?;
             }
             match if is_hit { self.rewrite(chunk, Without::Records(own))? } else { Some(0) } {
                 Some(erased) => (rest, rows) = (later, rows + erased),
-                None if races == RACES_MAX => return Err(overtaken("erasing rows")),
+                None if races == RACES_MAX => return Err(too_many_conflicts("erasing rows")),
                 None => races += 1,
             }
         }
@@ -438,6 +445,37 @@ impl Keeper {
         self.begin_epoch(&[])?.ok_or(Error::Store { what, is_transient: true })?;
         self.gone.clear();
         Ok(Erased { rows, epoch: self.chain.epoch() })
+    }
+
+    fn try_index_next(&mut self, after: u64) -> Result<Option<Manifest>, Error> {
+        for _ in 0..RACES_MAX {
+            if is_pin_under_way(&self.chain) {
+                let what = "a pin is being applied, which indexes the rows too".to_owned();
+                return Err(Error::Store { what, is_transient: true });
+            }
+            let Some(chunk) = next_without_filter(&self.chain, after)? else { return Ok(None) };
+            self.ensure_room_for(&chunk)?;
+            let chunks = vec![chunk];
+            let summary = self.appended.of_merge(&self.chain, &chunks)?;
+            for run in Run::split(&self.chain, chunks)? {
+                let job = (&self.plan, &self.scratch);
+                if let Rewritten::As(indexed) =
+                    run.rewrite(job, &mut self.chain, Without::Nothing, summary.clone())?
+                {
+                    return Ok(Some(*indexed));
+                }
+            }
+        }
+        Err(too_many_conflicts("indexing a chunk"))
+    }
+
+    fn ensure_room_for(&mut self, chunk: &Manifest) -> Result<(), Error> {
+        if self.take_from_budget(chunk.bytes()) {
+            return Ok(());
+        }
+        let size = quantity::show_bytes(chunk.bytes());
+        let what = format!("the store's disk has no space to rewrite a chunk of {size}: free that much");
+        Err(Error::Store { what, is_transient: true })
     }
 
     fn take_from_budget(&mut self, bytes: u64) -> bool {
@@ -466,7 +504,7 @@ impl Keeper {
     }
 }
 
-fn overtaken(work: &str) -> Error {
+fn too_many_conflicts(work: &str) -> Error {
     Error::Store {
         what: format!("{work} failed after {RACES_MAX} conflicts with other writers"),
         is_transient: true,

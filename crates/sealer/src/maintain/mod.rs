@@ -6,6 +6,7 @@ pub(crate) mod compact;
 pub(crate) mod copy;
 pub(crate) mod expiry;
 pub(crate) mod graces;
+mod indexing;
 pub(crate) mod keeper;
 pub(crate) mod limits;
 pub(crate) mod loss;

@@ -1,7 +1,7 @@
 //! Makes one chunk of the rows of one or more, and publishes it in their place. Merges keep all rows, and erasures
 //! leave some out.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::mem;
 use std::sync::Arc;
 
@@ -10,11 +10,13 @@ use arrow_array::types::{Int64Type, UInt64Type};
 use arrow_array::{ArrayRef, BooleanArray, RecordBatch, new_null_array};
 use arrow_schema::{ArrowError, Field, Schema, SchemaRef};
 use arrow_select::filter::filter_record_batch;
+use bytes::Bytes;
 use chunk_store::{Error, Manifest, ManifestChain, Summary};
 
 use crate::files::field_ids::FieldIds;
 use crate::files::front::Front;
 use crate::files::joining::join_batches;
+use crate::files::ngrams::is_worth_a_filter;
 use crate::files::parquet_file::{
     self, Encoder, PORTION_BYTES, PORTION_ROWS, is_wide, reader_of_shape, rows_of, unread,
 };
@@ -45,6 +47,10 @@ pub(crate) struct Run {
 /// of them in memory.
 const COLUMN_CHUNKS_MAX: usize = 24 << 10;
 
+/// Small chunks are downloaded together, up to this number and size. A large one takes longer to merge than to request.
+const DOWNLOADS_MAX: usize = 16;
+const DOWNLOAD_BYTES_MAX: u64 = 4 << 20;
+
 /// The columns of each file.
 type Columns = BTreeMap<String, SchemaRef>;
 
@@ -61,7 +67,7 @@ pub(crate) enum Without<'a> {
 #[derive(Debug)]
 pub(crate) enum Rewritten {
     As(Box<Manifest>),
-    /// It is one chunk, and has none of the rows to leave out.
+    /// It is one chunk from which rows were to be left out, and has none of them.
     Needless,
     /// So many of its chunks fill a file already.
     TooLong(usize),
@@ -165,7 +171,7 @@ impl Run {
             // The count in a manifest may be damaged. The files have matched their digests, so they decide.
             assert_eq!(rows, self.rows_in_files(chain)?, "every other row is kept");
         }
-        if self.chunks.len() == 1 && sieve.left_out == 0 {
+        if self.chunks.len() == 1 && sieve.left_out == 0 && !matches!(without, Without::Nothing) {
             return Ok(Rewritten::Needless);
         }
         // In SQD's layout the new chunk gets the top directory of the first one.
@@ -197,18 +203,28 @@ impl Run {
         let (file, schema) = (&shaped.file, shaped.shape.file_schema());
         let (is_wide, front) = (is_wide(&schema), Front::new(Some(work.scratch.clone())));
         let mut encoder = Encoder::of_shape(file, SchemaRef::clone(&schema)).with_front(front);
+        if is_worth_a_filter(rows_in(&self.chunks), self.chunks.iter().map(Manifest::bytes).sum()) {
+            encoder = encoder.with_filter();
+        }
         // The first rows decide how the columns are written, so those of small chunks are added together.
         let (mut waiting, mut size) = (Vec::<RecordBatch>::new(), (0, 0));
         let hand_over = |encoder: &mut Encoder, waiting: Vec<RecordBatch>| {
             let own = waiting.first().map_or(&schema, RecordBatch::schema_ref);
             encoder.add(&join_batches(own, &waiting).map_err(|error| unread(file, error))?)
         };
+        let mut downloaded = VecDeque::new();
         for (taken, chunk) in self.chunks.iter().enumerate() {
             if self.is_bounded && taken >= 2 && encoder.column_chunks() >= COLUMN_CHUNKS_MAX {
                 return Ok(Err(taken));
             }
-            work.need(encoder.memory_bytes() + size.1 + usize::try_from(chunk.bytes()).unwrap_or(0))?;
-            let (reader, reading) = reader_of_shape(file, chain.store().read_file(chunk, file)?)?;
+            if downloaded.is_empty() {
+                let next = downloaded_together(self.chunks.get(taken..).unwrap_or_default());
+                let bytes: u64 = next.iter().map(Manifest::bytes).sum();
+                work.need(encoder.memory_bytes() + size.1 + usize::try_from(bytes).unwrap_or(0))?;
+                downloaded = chain.store().read_files(next, file)?.into();
+            }
+            let (reader, reading) = reader_of_shape(file, downloaded.pop_front().unwrap_or_default())?;
+            let reading = reading + downloaded.iter().map(Bytes::len).sum::<usize>();
             work.need(encoder.memory_bytes() + size.1 + reading)?;
             for rows in reader {
                 let rows = rows.and_then(|rows| {
@@ -266,6 +282,16 @@ impl Run {
         manifest.files = entries;
         Ok(files)
     }
+}
+
+/// Returns the first chunk, and the following ones that are downloaded with it.
+fn downloaded_together(chunks: &[Manifest]) -> &[Manifest] {
+    let mut bytes = 0;
+    let fitting = chunks.iter().take(DOWNLOADS_MAX).take_while(|chunk| {
+        bytes += chunk.bytes();
+        bytes <= DOWNLOAD_BYTES_MAX
+    });
+    chunks.get(..fitting.count().max(1)).unwrap_or_default()
 }
 
 /// Leaves rows out, and counts them.

@@ -55,7 +55,9 @@ impl Draft {
             return Ok(true);
         }
         reserve_directory(&store, plan, manifest)?;
-        match put_files(&store, manifest, &self.files, &self.front).and_then(|()| store.verify(manifest)) {
+        match put_files(&store, manifest, &self.files, &self.front)
+            .and_then(|()| store.verify_written(manifest))
+        {
             Ok(()) => self.written = Some((epoch, manifest.path.clone())),
             // The directory may have been removed as an orphan.
             Err(error) if !error.is_transient() && chain.refresh().is_ok() && chain.epoch() > epoch => {

@@ -67,10 +67,11 @@ impl Node {
             }
             (Kind::Bool, Json::Bool(is_true)) => Some((Cell::Bool(*is_true), true)),
             (Kind::Bool, _) if self.is_pinned => Some((Cell::Bool(spelt_bool(value)?), false)),
+            _ if self.zone.is_some() => Some((Cell::Whole(self.zoned_micros(value)?.into()), false)),
             _ if self.format.is_some() => self.formatted_cell(value),
             (Kind::Date | Kind::Time | Kind::LocalTime, _) => Time::of(value)
-                .filter(|time| self.is_pinned || self.shows(time))
                 .or_else(|| time_pattern::read(value.text().filter(|_| self.is_pinned)?))
+                .filter(|time| self.takes(time))
                 .map(|time| self.time_cell(&time, value)),
             (Kind::Double, Json::Text(text)) if let Some(mark) = self.decimal_mark => {
                 Some((Cell::F64(mark.read(text)?), false))
@@ -83,12 +84,22 @@ impl Node {
         }
     }
 
-    /// Returns whether a cell would have the day and the time of day that were sent.
-    fn shows(&self, time: &Time<'_>) -> bool {
-        match (self.kind, &time.form) {
-            (Kind::Time, _) | (_, Form::Day) => true,
-            (Kind::LocalTime, Form::Text { zone, .. }) => zone.is_empty(),
-            _ => false,
+    /// Returns whether the column is a person's choice, or its cell would have the day and the time of day that were sent.
+    fn takes(&self, time: &Time<'_>) -> bool {
+        let has_no_offset = match &time.form {
+            Form::Text { zone, .. } => zone.is_empty(),
+            Form::Pattern { minutes, .. } => *minutes == 0,
+            Form::Day => true,
+            Form::Count(_) | Form::Quoted(_) => false,
+        };
+        match self.kind {
+            _ if self.is_pinned && !self.is_guessed => true,
+            Kind::Time => true,
+            Kind::LocalTime => has_no_offset,
+            _ => {
+                time.form == Form::Day
+                    || (self.is_guessed && has_no_offset && time.micros % MICROS_IN_DAY == 0)
+            }
         }
     }
 
@@ -113,12 +124,35 @@ impl Node {
         let read = format.read(&value.compared()?).or_else(|| value.text().and_then(|_| standard()));
         let Timestamp { micros, offset_minutes } = read.filter(|read| MICROS.contains(&read.micros))?;
         let unit = if self.kind == Kind::Date { MICROS_IN_DAY } else { 1 };
+        if self.is_guessed && micros % unit != 0 {
+            return None;
+        }
         if self.kind != Kind::Date && self.form.is_none() {
             self.form = Some(Form::Pattern { pattern: format.to_string(), minutes: offset_minutes.into() });
         }
         let cell = micros.div_euclid(unit);
         let is_exact = value.text().is_some_and(|text| format.writes(self.timestamp(cell * unit), text));
         Some((Cell::Whole(cell.into()), is_exact))
+    }
+
+    fn zoned_micros(&self, value: &Json<'_>) -> Option<i64> {
+        let (micros, has_zone) = match &self.format {
+            Some(format) => match format.read(&value.compared()?) {
+                Some(read) => (read.micros, false),
+                None => value.text().and_then(|_| time_pattern::read_any(value))?,
+            },
+            None => time_pattern::read_any(value)?,
+        };
+        self.utc_micros(micros, has_zone)
+    }
+
+    /// Converts a timestamp without a zone of its own from the zone of the column's pin.
+    pub(super) fn utc_micros(&self, micros: i64, has_zone: bool) -> Option<i64> {
+        let micros = match self.zone {
+            Some(zone) if !has_zone => zone.to_utc(micros)?,
+            _ => micros,
+        };
+        MICROS.contains(&micros).then_some(micros)
     }
 
     /// Returns a cell of a column with a format, in the time zone of the column's first value.
@@ -130,7 +164,7 @@ impl Node {
     /// Returns the cell of a time and its digits after the microseconds, if they are all that the cell does not show.
     pub(super) fn finer<'v>(&self, value: &'v Json<'_>) -> Option<(i64, Cow<'v, str>)> {
         let form = self.form.as_ref().filter(|_| matches!(self.kind, Kind::Time | Kind::LocalTime))?;
-        let time = Time::of(value).filter(|time| self.is_pinned || self.shows(time))?;
+        let time = Time::of(value).filter(|time| self.takes(time))?;
         let is_exact = time.is_whole && time.form == *form;
         Some((time.micros, time.finer_digits(value, form).filter(|_| !is_exact)?))
     }
@@ -152,6 +186,14 @@ impl Node {
         Some((Cell::F64(double), is_exact))
     }
 
+    /// Returns whether it is a double that no person has chosen, and would round the integer part of a number.
+    pub(super) fn rounds(&self, value: &Json<'_>) -> bool {
+        let double = Number::of(value).and_then(Number::double);
+        self.kind == Kind::Double
+            && (!self.is_pinned || self.is_guessed)
+            && double.is_some_and(|(double, is_exact)| !is_exact && double.abs() >= 2_f64.powi(53))
+    }
+
     /// Counts a value that no cell shows, and notes which type would have taken it.
     pub(super) fn count_misfit(&mut self, value: &Json<'_>, record: u64) {
         let is_numeric = matches!(self.kind, Kind::Long | Kind::Decimal(..));
@@ -161,7 +203,7 @@ impl Node {
         let is_count = self.kind == Kind::Time && matches!(self.form, Some(Form::Count(_)));
         let mend = match Number::of(value).filter(|_| is_numeric || is_count) {
             _ if self.kind.is_nested() => Kind::Json,
-            _ if self.format.is_some() => Kind::Text,
+            _ if self.format.is_some() || self.zone.is_some() => Kind::Text,
             _ if self.kind == Kind::Bool && spelt_bool(value).is_some() => Kind::Bool,
             _ if matches!(self.kind, Kind::Date | Kind::LocalTime | Kind::Time) && is_time() => Kind::Time,
             Some(number) if is_count => {

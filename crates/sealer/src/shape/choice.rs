@@ -4,7 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
-use text_fields::{LineFormat, TimeFormat};
+use text_fields::{LineFormat, TimeFormat, TimeZone};
 
 use crate::shape::decimal_mark::DecimalMark;
 use crate::shape::kind::Kind;
@@ -16,6 +16,8 @@ pub(super) enum Choice {
     Type(Kind),
     /// A date or a timestamp that is read with a format.
     Formatted(Kind, TimeFormat),
+    /// A timestamp whose values without an offset are local times of a zone.
+    Zoned(Option<TimeFormat>, TimeZone),
     /// A double whose strings are read with this decimal mark.
     Number(DecimalMark),
     /// A string that is split into fields.
@@ -37,10 +39,32 @@ impl Choice {
     /// Says why a new pin would match hardly any value, although its type is valid.
     pub(super) fn mistake(&self) -> Option<String> {
         match self {
-            Choice::Formatted(_, format) => format.mistake(),
-            Choice::Fields(Parser::Line(LineFormat::Pattern(pattern))) => pattern.mistake(),
+            Choice::Formatted(_, format) | Choice::Zoned(Some(format), _) => format.mistake(),
+            Choice::Fields(Parser::Line(format)) => format.pattern()?.mistake(),
             _ => None,
         }
+    }
+
+    /// Returns it with version 2 of its line format.
+    pub(super) fn into_v2(self) -> Choice {
+        match self {
+            Choice::Fields(Parser::Line(format)) => Choice::Fields(Parser::Line(format.into_v2())),
+            other => other,
+        }
+    }
+
+    /// Reads `time in ZONE` and `time(FORMAT) in ZONE`.
+    fn zoned(kind: &str, zone: &str) -> Result<Choice, String> {
+        let format = match kind.parse()? {
+            Choice::Type(Kind::Time | Kind::LocalTime) => None,
+            Choice::Formatted(Kind::Time | Kind::LocalTime, format) if !format.has_zone() => Some(format),
+            _ => {
+                return Err(
+                    "only a timestamp without an offset takes a zone, as in time in Europe/Berlin".to_owned()
+                );
+            }
+        };
+        Ok(Choice::Zoned(format, zone.trim().parse()?))
     }
 }
 
@@ -61,8 +85,8 @@ impl FromStr for Parser {
         if text.trim().eq_ignore_ascii_case("json") {
             return Ok(Parser::Json);
         }
-        let format = text.parse()?;
-        if let LineFormat::Pattern(pattern) = &format
+        let format: LineFormat = text.parse()?;
+        if let Some(pattern) = format.pattern()
             && let Some(key) = pattern.keys().find(|key| *key == TEXT || is_data(key))
         {
             return Err(format!("<{key}> would get no column of its own: give it another name"));
@@ -75,13 +99,20 @@ impl FromStr for Choice {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Choice, String> {
+        if let Some((kind, zone)) = text.rsplit_once(" in ")
+            && !zone.contains(')')
+            && (kind.ends_with(')') || !kind.contains(" in "))
+        {
+            return Choice::zoned(kind, zone);
+        }
         let call = text.trim().strip_suffix(')').and_then(|call| call.split_once('('));
         let (name, argument) = call.map_or((text, None), |(name, argument)| (name, Some(argument)));
         let name = name.trim().to_ascii_lowercase();
         match (name.as_str(), argument) {
             ("auto", None) => Ok(Choice::Auto),
             ("dropped", None) => Ok(Choice::Dropped),
-            ("fields", Some(parser)) => parser.parse().map(Choice::Fields),
+            ("fields" | "fields_v1", Some(parser)) => parser.parse().map(Choice::Fields),
+            ("fields_v2", Some(parser)) => parser.parse().map(Choice::Fields).map(Choice::into_v2),
             ("double", Some(example)) => DecimalMark::from_example(example).map(Choice::Number),
             ("timestamp", Some(format)) => {
                 let format: TimeFormat = format.parse()?;
@@ -102,8 +133,11 @@ impl fmt::Display for Choice {
         match self {
             Choice::Type(kind) => kind.fmt(f),
             Choice::Formatted(kind, format) => write!(f, "{kind}({format})"),
+            Choice::Zoned(None, zone) => write!(f, "time in {zone}"),
+            Choice::Zoned(Some(format), zone) => write!(f, "time({format}) in {zone}"),
             Choice::Number(mark) => write!(f, "double({})", mark.example()),
             Choice::Fields(Parser::Json) => f.write_str("fields(json)"),
+            Choice::Fields(Parser::Line(format)) if format.is_v2() => write!(f, "fields_v2({format})"),
             Choice::Fields(Parser::Line(format)) => write!(f, "fields({format})"),
             Choice::Auto => f.write_str("auto"),
             Choice::Dropped => f.write_str("dropped"),

@@ -55,34 +55,67 @@ impl Shape {
     pub fn declare(shape: Option<&Shape>, requested: &[Pin], declared: &[Pin]) -> Vec<Declared> {
         let empty = Shape::new(&[]);
         let shape = shape.unwrap_or(&empty);
-        let mut pins: Vec<&Pin> = requested.iter().collect();
-        pins.extend(shape.pins().iter().filter(|pin| requested.iter().all(|other| other.path != pin.path)));
-        pins.retain(|pin| !pin.is_auto());
+        let mut pins = shape.effective_pins(requested);
         // Pins are exempt from the limit on columns, so declarations have to check it themselves.
         let unused_pins = pins.iter().filter(|pin| matches!(find(&shape.root, &pin.path), Ok(None))).count();
         let mut columns = shape.root.leaves() + unused_pins;
         let mut states = Vec::new();
         for pin in declared {
+            let is_counted = pins.iter().any(|known| known.path == pin.path);
             let state = match shape.state_of(pin, &pins) {
-                Declared::New if columns >= LEAVES_MAX => {
+                Declared::New if columns >= LEAVES_MAX && !is_counted => {
                     Declared::Blocked(format!("a table can have at most {LEAVES_MAX} columns"))
                 }
                 state => state,
             };
             if state == Declared::New {
                 pins.push(pin);
-                columns += 1;
+                columns += usize::from(!is_counted);
             }
             states.push(state);
         }
         states
     }
 
+    /// Returns the pin that the table has for the column of `pin`, or will have once it has applied those `requested`.
+    pub fn effective_pin<'a>(&'a self, requested: &'a [Pin], pin: &Pin) -> Option<&'a Pin> {
+        requested
+            .iter()
+            .chain(&self.pins)
+            .find(|known| known.path == pin.path)
+            .filter(|known| !known.is_auto())
+    }
+
+    pub(super) fn effective_pins<'a>(&'a self, requested: &'a [Pin]) -> Vec<&'a Pin> {
+        let mut pins: Vec<&Pin> = requested.iter().collect();
+        pins.extend(self.pins.iter().filter(|pin| requested.iter().all(|other| other.path != pin.path)));
+        pins.retain(|pin| !pin.is_auto());
+        pins
+    }
+
+    /// Gives each guess among the `declared` columns its position: the one that it has, or else the next.
+    pub fn position_guesses(&self, requested: &[Pin], declared: &mut [Pin]) {
+        let mut next =
+            requested.iter().chain(&self.pins).filter_map(Pin::position).max().map_or(0, |last| last + 1);
+        for pin in declared {
+            let known = self.effective_pin(requested, pin).and_then(Pin::position);
+            if let Some(guess) = &mut pin.guess {
+                guess.position = known.or(Some(next));
+                next += u32::from(known.is_none());
+            }
+        }
+    }
+
     fn state_of(&self, pin: &Pin, pins: &[&Pin]) -> Declared {
         if pin.is_auto() || pin.is_dropped() || pin.parser().is_some() {
             return Declared::Blocked(format!("only `loghold stream pin` accepts {}", pin.type_text()));
         }
-        if let Some(known) = pins.iter().find(|known| known.path == pin.path) {
+        // A guess holds until its column has a value, because its producer may be sending rows that rely on it. Only one
+        // without a type yields to a later declaration.
+        let is_unused = matches!(find(&self.root, &pin.path), Ok(None));
+        if let Some(known) = pins.iter().find(|known| known.path == pin.path)
+            && (!known.is_guess() || (is_unused && (!known.is_untyped() || *known == pin)))
+        {
             return Declared::Pinned(Pin::clone(known));
         }
         match find(&self.root, &pin.path) {
@@ -90,7 +123,10 @@ impl Shape {
             Ok(None) => {}
             Err(reason) => return Declared::Blocked(reason),
         }
-        if let Some(known) = pins.iter().find(|known| are_in_conflict(&known.path, &pin.path)) {
+        let is_in_the_way = |known: &&&Pin| {
+            known.path != pin.path && !known.is_untyped() && are_in_conflict(&known.path, &pin.path)
+        };
+        if let Some(known) = pins.iter().find(is_in_the_way) {
             return Declared::Blocked(format!("the stream has the pin of {known}"));
         }
         if self.is_rewritten_by(pin) {

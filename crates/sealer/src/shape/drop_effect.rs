@@ -125,7 +125,9 @@ impl Shape {
             ));
         }
         match parser {
-            Parser::Line(LineFormat::Syslog) if drops_any(&["facility", "severity"]) => {
+            Parser::Line(LineFormat::Syslog | LineFormat::SyslogV2)
+                if drops_any(&["facility", "severity"]) =>
+            {
                 places
                     .push("the priority number of each line, which has its facility and severity".to_owned());
             }

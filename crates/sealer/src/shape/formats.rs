@@ -11,15 +11,16 @@ use crate::shape::choice::{Choice, Parser};
 use crate::shape::document::{is_void, parse};
 use crate::shape::kind::Kind;
 use crate::shape::lines::{as_text, may_be_line};
-use crate::shape::names::TEXT;
+use crate::shape::names::{TEXT, names_time};
 use crate::shape::pins::Pin;
 use crate::shape::report::pin_command;
+use crate::shape::time_pattern;
 use crate::shape::tree::{Node, Shape};
 use crate::values::envelope::Envelope;
 use crate::values::json::Json;
 
-/// For each column, the parser that would read each of its strings.
-type Samples = BTreeMap<Vec<String>, Vec<Option<Parser>>>;
+/// For each column, the type that would read each of its strings.
+type Samples = BTreeMap<Vec<String>, Vec<Option<Choice>>>;
 
 impl Shape {
     /// Returns a sentence for each unpinned text column in which most values of these records have one known format.
@@ -35,21 +36,35 @@ impl Shape {
             } else if may_be_line(value, json.as_ref(), Envelope::is_type(record.type_no))
                 && let Some(line) = as_text(value)
             {
-                sample(&self.root, (&[], TEXT), &Json::Text(line), &mut samples);
+                self.sample_line(&line, &mut samples);
             }
         }
-        let pins = samples.into_iter().filter_map(|(path, parsers)| {
-            let count = |parser: &Parser| parsers.iter().flatten().filter(|other| *other == parser).count();
-            let parser = parsers.iter().flatten().find(|parser| 2 * count(parser) > parsers.len())?;
-            Pin::of(path, Choice::Fields(parser.clone())).ok()
+        let pins = samples.into_iter().filter_map(|(path, choices)| {
+            let count = |choice: &Choice| choices.iter().flatten().filter(|other| *other == choice).count();
+            let choice = choices.iter().flatten().find(|choice| 2 * count(choice) > choices.len())?;
+            Pin::of(path, choice.clone()).ok()
         });
         let note = |pin: Pin| {
             let (path, format) = (pin.path(), pin.type_text());
             let command =
                 format!("{} {} {}", pin_command(stream, &path), shell_word(&path), shell_word(&format));
-            format!("the values of {path} have a known format; to split them into columns: {command}")
+            let purpose =
+                if pin.parser().is_some() { "split them into columns" } else { "read them as timestamps" };
+            format!("the values of {path} have a known format; to {purpose}: {command}")
         };
         pins.filter(|pin| self.obstacle_to(pin).is_none()).map(note).collect()
+    }
+
+    /// Samples a line, or its fields if a pin splits it: the message of a container is often JSON.
+    fn sample_line(&self, line: &str, samples: &mut Samples) {
+        match self.pins.iter().find(|pin| pin.parses_lines()).and_then(Pin::parser) {
+            Some(Parser::Line(format)) => {
+                for field in format.parse(line, None).unwrap_or_default() {
+                    sample(&self.root, (&[], field.key), &Json::Text(field.text), samples);
+                }
+            }
+            _ => sample(&self.root, (&[], TEXT), &Json::Text(line.into()), samples),
+        }
     }
 }
 
@@ -59,7 +74,7 @@ fn sample(parent: &Node, (above, key): (&[String], &str), value: &Json<'_>, samp
     };
     let path = [above, &[key.to_owned()]].concat();
     match (column.kind, value) {
-        (Kind::Text, Json::Text(text)) => samples.entry(path).or_default().push(recognize(text)),
+        (Kind::Text, Json::Text(text)) => samples.entry(path).or_default().push(recognize(key, text)),
         (Kind::Struct, Json::Map(entries)) => {
             for (key, value) in entries {
                 sample(column, (&path, key), value, samples);
@@ -69,9 +84,13 @@ fn sample(parent: &Node, (above, key): (&[String], &str), value: &Json<'_>, samp
     }
 }
 
-fn recognize(text: &str) -> Option<Parser> {
-    match parse(text.as_bytes(), VALUES_MAX) {
+fn recognize(key: &str, text: &str) -> Option<Choice> {
+    if names_time(key, "") && time_pattern::read(text).is_some() {
+        return Some(Choice::Type(Kind::Time));
+    }
+    let parser = match parse(text.as_bytes(), VALUES_MAX) {
         Some((object @ Json::Map(_), _)) => (!is_void(&object)).then_some(Parser::Json),
         _ => LineFormat::recognize(text).map(Parser::Line),
-    }
+    };
+    parser.map(Choice::Fields)
 }

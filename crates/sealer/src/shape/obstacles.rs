@@ -1,13 +1,10 @@
 //! Why a table cannot take a pin. A dropped value is gone for good, so whatever could drop other values than the user
 //! means, or could let dropped ones in again, is rejected.
 
-use text_fields::LineFormat;
-
 use crate::shape::choice::Parser;
 use crate::shape::kind::Kind;
 use crate::shape::names::TEXT;
-use crate::shape::pinning::is_similar;
-use crate::shape::pins::{ITEMS, Pin, keys_of, path_text};
+use crate::shape::pins::{ITEMS, Pin, is_similar, keys_of, path_text};
 use crate::shape::schema::{EXACT, RAW, REST, is_system_name};
 use crate::shape::tree::Shape;
 
@@ -50,7 +47,9 @@ impl Shape {
         if known == Some(pin) {
             return None;
         }
-        let new = pin.parser().filter(|parser| matches!(parser, Parser::Line(LineFormat::Pattern(_))));
+        let new = pin
+            .parser()
+            .filter(|parser| matches!(parser, Parser::Line(format) if format.pattern().is_some()));
         let parsers = [known.and_then(Pin::parser), new];
         let dropped = self.pins.iter().filter(|other| other.is_dropped()).find(|dropped| {
             let keys = dropped.keys_within(pin.parent_of_fields());

@@ -2,8 +2,8 @@
 
 use crate::shape::choice::Choice;
 use crate::shape::kind::Kind;
-use crate::shape::names::{TEXT, plain_name};
-use crate::shape::pins::{ITEMS, Pin, keys_of};
+use crate::shape::names::{TEXT, is_data};
+use crate::shape::pins::{ITEMS, Pin, is_similar, keys_of};
 use crate::shape::tree::{Node, PastDrop, Shape, Tally};
 
 impl Shape {
@@ -18,7 +18,8 @@ impl Shape {
         if (pin.is_dropped() || pin.is_auto()) && self.pin_on(&pin.path).is_some() {
             return pin;
         }
-        let mut fields = self.root.fields.as_slice();
+        let shown = self.pins.iter().any(Pin::is_guess).then(|| self.with_unused_pins());
+        let mut fields = shown.as_deref().unwrap_or(self).root.fields.as_slice();
         for step in &mut pin.path {
             let by_name = || fields.iter().find(|field| field.name == *step && field.key != ITEMS);
             let Some(field) = fields.iter().find(|field| field.key == *step).or_else(by_name) else { break };
@@ -56,7 +57,7 @@ impl Shape {
 
     /// Like [`Shape::pin`], for a table whose rows end with `last_record`.
     pub(crate) fn pin_after(&mut self, pin: &Pin, last_record: u64) -> bool {
-        if !pin.is_plain() {
+        if !pin.is_plain() || pin.is_guess() {
             self.move_on_at(last_record + 1);
         }
         if let Some(dropped) = self.pin_on(&pin.path).filter(|known| known.is_dropped()) {
@@ -136,8 +137,10 @@ impl Shape {
             self.root.fields.retain(|field| !field.is_parsed);
             self.changes += 1;
         }
+        // The order of the columns may change.
+        self.changes += u32::from(pin.is_guess() || replaced.as_ref().is_some_and(Pin::is_guess));
         let concerns_column = match pin.choice {
-            Choice::Auto => replaced.is_some() && self.remove_column(&pin.path),
+            Choice::Auto if !pin.is_guess() => replaced.is_some() && self.remove_column(&pin.path),
             // Without a column, values may still be in JSON, in `_rest` or in `_raw`.
             Choice::Dropped => {
                 let columns = self.columns_dropped_by(pin);
@@ -152,33 +155,44 @@ impl Shape {
     }
 
     fn set_type(&mut self, pin: &Pin) -> bool {
+        let counts_refused_only_data = self.rule_for(0) >= 2;
         let mut node = &mut self.root;
         for step in &pin.path {
             // The key may be among those that got no column.
-            let has_refused = node.tally.without_column() > 0;
+            let has_refused = if pin.is_guess() && counts_refused_only_data && !is_data(step) {
+                node.tally.crowded.times > 0
+            } else {
+                node.tally.without_column() > 0
+            };
             let Some(field) = node.fields.iter_mut().find(|field| field.key == *step) else {
                 return has_refused;
             };
             node = field;
         }
         let (kind, format) = (pin.kind(), pin.time_format().cloned());
-        let decimal_mark = pin.decimal_mark();
-        if node.kind == kind
+        let (decimal_mark, zone) = (pin.decimal_mark(), pin.time_zone());
+        let is_same = node.kind == kind
             && node.format == format
             && node.decimal_mark == decimal_mark
-            && kind != Kind::Struct
-        {
+            && node.zone == zone;
+        // A guess that comes after the first value changes a column only to widen it.
+        if pin.is_guess() && (is_same || pin.is_untyped() || !kind.has_all_values_of(node.kind)) {
+            return false;
+        }
+        if is_same && kind != Kind::Struct {
             // Files need not have a twin that is never shown.
-            (node.has_twin, node.is_pinned) = (false, true);
+            (node.has_twin, node.is_pinned, node.is_guessed) = (false, true, false);
             return node.tally.misfits.times > 0;
         }
         (self.last_id, self.changes) = (self.last_id + 2, self.changes + 1);
         let names = (node.key.as_str(), node.name.clone());
         *node = Node {
-            form: node.form.clone().filter(|_| node.format.is_none() && format.is_none()),
+            form: node.form.clone().filter(|_| node.format.is_none() && format.is_none() && zone.is_none()),
             format,
+            zone,
             decimal_mark,
             is_pinned: true,
+            is_guessed: pin.is_guess(),
             is_parsed: node.is_parsed,
             ..Node::new(self.last_id, names, kind, node.since)
         };
@@ -250,10 +264,4 @@ impl Node {
         }
         true
     }
-}
-
-/// Returns whether two paths differ at most in their lists, in case, and in characters that SQL names lack.
-pub(super) fn is_similar(one: &[String], other: &[String]) -> bool {
-    let name = |key: &str| plain_name(key).to_lowercase();
-    keys_of(one).map(name).eq(keys_of(other).map(name))
 }

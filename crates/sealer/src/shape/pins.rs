@@ -3,13 +3,14 @@
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
-use text_fields::TimeFormat;
+use text_fields::{LineFormat, TimeFormat, TimeZone};
 
 use crate::shape::choice::{Choice, Parser};
 use crate::shape::decimal_mark::DecimalMark;
 use crate::shape::document::quoted;
+use crate::shape::guesses::Guess;
 use crate::shape::kind::Kind;
-use crate::shape::names::TEXT;
+use crate::shape::names::{TEXT, plain_name};
 use crate::shape::tree::DEPTH_MAX;
 
 /// The step of a path that leads to the items of a list.
@@ -23,14 +24,19 @@ pub struct Pin {
     pub(super) path: Vec<String>,
     #[serde(rename = "type")]
     pub(super) choice: Choice,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) guess: Option<Guess>,
 }
 
 impl Pin {
     /// Reads a path of keys such as `price`, `user.id`, `items[].price` or `"key.with.dots"`, and a type.
     ///
     /// Besides a [`Kind`], the type can be `date(FORMAT)` or `timestamp(FORMAT)` with strftime directives, `fields(FORMAT)`
-    /// with `json`, `logfmt`, `access_log`, `syslog` or a pattern, or `auto`, which removes the path's pin.
-    /// `double(1,234.5)` and `double(1.234,5)` read strings with that decimal mark.
+    /// with `json`, `logfmt`, `access_log`, `syslog`, `cri` or a pattern, or `auto`, which removes the path's pin.
+    /// `double(1,234.5)` and `double(1.234,5)` read strings with that decimal mark, and `time in ZONE` reads local times.
+    ///
+    /// `fields(FORMAT)` always means version 1 of a format here, so a program's tables keep their rows after an upgrade.
+    /// `fields_v2(FORMAT)` ignores padding, and takes whole timestamps.
     ///
     /// # Errors
     /// Says how to write the one that is wrong.
@@ -40,6 +46,21 @@ impl Pin {
             return Err("dropped is not a type: `loghold stream drop-column` drops a column".to_owned());
         }
         pin.choice.mistake().map_or(Ok(pin), Err)
+    }
+
+    /// Like [`Pin::new`], for a table that has the `stored` pins. `fields(FORMAT)` means the newest version of the format,
+    /// unless one of them is exactly that pin, so repeating a command changes nothing.
+    ///
+    /// # Errors
+    /// Those of [`Pin::new`].
+    pub fn newest(path: &str, kind: &str, stored: &[Pin]) -> Result<Pin, String> {
+        let pin = Pin::new(path, kind)?;
+        let is_stored =
+            stored.iter().any(|known| known.choice == pin.choice && is_similar(&known.path, &pin.path));
+        if is_stored || kind.trim_start().to_ascii_lowercase().starts_with("fields_v1") {
+            return Ok(pin);
+        }
+        Ok(Pin { choice: pin.choice.into_v2(), ..pin })
     }
 
     /// Returns the pin that removes all old and future values of a column from the table.
@@ -81,7 +102,7 @@ impl Pin {
                 "the items of a list cannot be dropped alone: drop the list, or a field of its items"
                     .to_owned()
             }
-            _ => return Ok(Pin { path, choice }),
+            _ => return Ok(Pin { path, choice, guess: None }),
         };
         Err(reason)
     }
@@ -89,7 +110,7 @@ impl Pin {
     /// Returns the pin `auto` for the same path, which removes this pin.
     #[must_use]
     pub fn removal(&self) -> Pin {
-        Pin { path: self.path.clone(), choice: Choice::Auto }
+        Pin { path: self.path.clone(), choice: Choice::Auto, guess: None }
     }
 
     /// Returns the path of keys, as [`Pin::new`] reads it.
@@ -97,14 +118,21 @@ impl Pin {
         path_text(self.path.iter().map(String::as_str))
     }
 
+    /// Returns the keys of its path. `[]` leads to the items of a list.
+    pub fn keys(&self) -> &[String] {
+        &self.path
+    }
+
     /// Returns the type of its column. That is [`Kind::Json`] for `auto` and for a dropped column, which have none.
     pub fn kind(&self) -> Kind {
         match self.choice {
             Choice::Type(kind) | Choice::Formatted(kind, _) => kind,
+            Choice::Zoned(..) => Kind::Time,
             Choice::Number(_) => Kind::Double,
             // The fields of a line are top-level columns, and `_text` keeps the lines that do not match.
             Choice::Fields(_) if self.parses_lines() => Kind::Text,
             Choice::Fields(_) => Kind::Struct,
+            Choice::Auto if self.is_guess() => Kind::Text,
             Choice::Auto | Choice::Dropped => Kind::Json,
         }
     }
@@ -114,14 +142,35 @@ impl Pin {
         self.choice.to_string()
     }
 
+    /// Like [`Pin::type_text`] without the version of a line format, as [`Pin::newest`] reads it.
+    pub fn unversioned_type_text(&self) -> String {
+        match self.parser() {
+            Some(Parser::Line(format)) => format!("fields({format})"),
+            _ => self.type_text(),
+        }
+    }
+
+    /// Returns the version of its line format, if that has several.
+    pub fn format_version(&self) -> Option<u32> {
+        let Some(Parser::Line(format)) = self.parser() else { return None };
+        format.clone().into_v2().is_v2().then(|| if format.is_v2() { 2 } else { 1 })
+    }
+
+    /// Returns whether only version 4 of the stored formats can have it.
+    pub fn needs_version_4(&self) -> bool {
+        self.is_guess()
+            || self.time_zone().is_some()
+            || matches!(self.parser(), Some(Parser::Line(format)) if format.is_v2() || *format == LineFormat::Cri)
+    }
+
     /// Returns whether it only chooses a [`Kind`]. Any other pin needs later versions of the stored formats.
     pub fn is_plain(&self) -> bool {
-        matches!(self.choice, Choice::Type(_))
+        matches!(self.choice, Choice::Type(_)) || self.is_untyped()
     }
 
     /// Returns whether it is the pin `auto`.
     pub fn is_auto(&self) -> bool {
-        matches!(self.choice, Choice::Auto)
+        matches!(self.choice, Choice::Auto) && !self.is_guess()
     }
 
     /// Returns whether it drops its column.
@@ -178,13 +227,20 @@ impl Pin {
     }
 
     pub(super) fn time_format(&self) -> Option<&TimeFormat> {
-        if let Choice::Formatted(_, format) = &self.choice { Some(format) } else { None }
+        match &self.choice {
+            Choice::Formatted(_, format) | Choice::Zoned(Some(format), _) => Some(format),
+            _ => None,
+        }
+    }
+
+    pub(super) fn time_zone(&self) -> Option<TimeZone> {
+        if let Choice::Zoned(_, zone) = self.choice { Some(zone) } else { None }
     }
 }
 
 impl fmt::Display for Pin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} as {}", self.path(), self.choice)
+        write!(f, "{} as {}", self.path(), self.unversioned_type_text())
     }
 }
 
@@ -194,6 +250,12 @@ pub(super) fn keys_of(path: &[String]) -> impl Iterator<Item = &str> {
         .enumerate()
         .filter(|(depth, step)| *depth == 0 || *step != ITEMS)
         .map(|(_, step)| step.as_str())
+}
+
+/// Returns whether two paths differ at most in their lists, in case, and in characters that SQL names lack.
+pub(super) fn is_similar(one: &[String], other: &[String]) -> bool {
+    let name = |key: &str| plain_name(key).to_lowercase();
+    keys_of(one).map(name).eq(keys_of(other).map(name))
 }
 
 fn steps(mut text: &str) -> Option<Vec<String>> {

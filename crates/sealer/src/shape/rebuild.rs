@@ -137,7 +137,9 @@ fn value(node: &Node, column: &ArrayRef, at: usize, notes: Notes<'_>) -> Option<
             Some(format!("[{}]", (0..items.len()).map(item).collect::<Option<Vec<_>>>()?.join(",")))
         }
         // No time is a text of three characters or fewer, so these are the digits after its microseconds.
-        (Kind::Time | Kind::LocalTime, Some(finer)) if finer.len() <= 5 && node.format.is_none() => {
+        (Kind::Time | Kind::LocalTime, Some(finer))
+            if finer.len() <= 5 && node.format.is_none() && node.zone.is_none() =>
+        {
             let micros = column.as_primitive::<TimestampMicrosecondType>().value(at);
             node.form.as_ref()?.write_finer(micros, finer.trim_matches('"'))
         }

@@ -1,15 +1,19 @@
 //! What a shape tells its user: the columns with their misfits, and sentences about what has no column.
 
+use std::borrow::Cow;
+
 use quantity::{counted, shell_word};
 
 use crate::shape::kind::Kind;
 use crate::shape::names::{TEXT, plain_name};
 use crate::shape::pins::{ITEMS, Pin, path_text};
+use crate::shape::time::Form;
 use crate::shape::tree::{Count, FIELDS_MAX, Node, Shape};
 
 /// A column of a table that shapes itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub struct ShapedColumn {
     /// The keys that lead to its values, as [`Pin::new`](crate::Pin::new) reads them.
     pub path: String,
@@ -23,6 +27,10 @@ pub struct ShapedColumn {
     pub widened_at: Option<u64>,
     /// Whether a person has chosen the type.
     pub is_pinned: bool,
+    /// Whether a producer has declared the type.
+    pub is_guessed: bool,
+    /// Whether it is a long that a fraction would widen to a double.
+    pub takes_fractions: bool,
     /// Whether another key had its name first.
     pub is_renamed: bool,
     /// How many of its values are in `_rest`, and not in its cells.
@@ -33,13 +41,20 @@ pub struct ShapedColumn {
     pub mend: Option<Kind>,
     /// How many cells show another form than the record had, which is in `_exact`.
     pub conversions: u64,
+    /// For dates and timestamps that are not in `_exact`: the strftime format in which they were sent, and by how many
+    /// minutes their zone is ahead of UTC.
+    pub sent_as: Option<(String, i64)>,
 }
 
 impl Shape {
     /// Returns all columns, each before those within it.
     pub fn columns(&self) -> Vec<ShapedColumn> {
+        let mut sorted = Cow::Borrowed(self);
+        if self.pins.iter().any(Pin::is_guess) {
+            sorted.to_mut().sort_declared();
+        }
         let mut columns = Vec::new();
-        visit(&self.root, &mut Vec::new(), &mut |way, node| {
+        visit(&sorted.root, &mut Vec::new(), &mut |way, node| {
             let (keys, tally) = (|| way.iter().map(|node| node.key.as_str()), &node.tally);
             columns.push(ShapedColumn {
                 path: path_text(keys()),
@@ -47,12 +62,15 @@ impl Shape {
                 kind: node.kind,
                 since: node.since,
                 widened_at: node.widened_at,
-                is_pinned: self.pins.iter().any(|pin| keys().eq(&pin.path)),
+                is_pinned: self.pins.iter().any(|pin| keys().eq(&pin.path) && !pin.is_guess()),
+                is_guessed: node.is_guessed,
+                takes_fractions: node.has_twin,
                 is_renamed: node.key != ITEMS && !node.name.eq_ignore_ascii_case(&plain_name(&node.key)),
                 misfits: tally.misfits.times,
                 first_misfit: tally.misfits.first,
                 mend: tally.mend,
                 conversions: tally.conversions,
+                sent_as: sent_as(node),
             });
         });
         columns
@@ -106,6 +124,11 @@ impl Shape {
             }
             unused.retain(|pin| !keys().eq(&pin.path));
         });
+        let (declared, unused): (Vec<_>, Vec<_>) = unused.into_iter().partition(|pin| pin.is_guess());
+        if !declared.is_empty() {
+            let paths: Vec<String> = declared.into_iter().map(Pin::path).collect();
+            notes.push(format!("these declared columns have no value yet: {}", paths.join(", ")));
+        }
         match &unused.iter().map(ToString::to_string).collect::<Vec<_>>()[..] {
             [] => {}
             [pin] => notes.push(format!("the pin of {pin} has no value yet")),
@@ -172,6 +195,16 @@ impl Shape {
             },
         )
     }
+}
+
+fn sent_as(node: &Node) -> Option<(String, i64)> {
+    let form = match node.kind {
+        Kind::Date => Some(&Form::Day),
+        Kind::Time | Kind::LocalTime => node.form.as_ref(),
+        _ => None,
+    };
+    let (pattern, minutes) = form?.strftime();
+    Some((node.format.as_ref().map_or(pattern, ToString::to_string), minutes))
 }
 
 /// Returns the command that pins a path, up to the stream's name.

@@ -93,7 +93,8 @@ struct Slot {
 
 impl Rows {
     pub(crate) fn new(shape: Shape) -> Rows {
-        let (leaves, root) = (shape.root.leaves(), Slot::of(&shape.root));
+        let leaves = shape.root.leaves() + shape.trial.as_ref().map_or(0, |trial| trial.other_leaves);
+        let root = Slot::of(&shape.root);
         let ((system, types, sent, placed, schema_ids), len, bytes, items, objects, usual, appended) =
             Default::default();
         Rows {
@@ -126,6 +127,11 @@ impl Rows {
 
     pub(crate) fn into_shape(self) -> Shape {
         self.shape
+    }
+
+    /// Forgets the rows, and keeps the shape.
+    pub(super) fn discard(&mut self) {
+        *self = Rows::new(std::mem::replace(&mut self.shape, Shape::empty()));
     }
 
     pub(crate) fn add(&mut self, record: RecordRef<'_>) {
@@ -199,7 +205,7 @@ impl Rows {
             leave_out_long_lists(&self.shape.root, record);
         }
         let late_names = self.shape.late_names();
-        let Shape { changes, last_id, pins, unread, repaired, framed, root, .. } = &mut self.shape;
+        let Shape { changes, last_id, pins, unread, repaired, framed, trial, root, .. } = &mut self.shape;
         let (leaves, items, objects) = (&mut self.leaves, &mut self.items, &mut self.objects);
         let mut fold = Fold {
             record: id,
@@ -211,6 +217,7 @@ impl Rows {
             last_id,
             changes,
             leaves,
+            rounded: trial.as_mut().map(|trial| &mut trial.rounded),
             objects_left: OBJECTS_MAX,
             items,
             objects,

@@ -175,6 +175,32 @@ impl Form<'_> {
         }
     }
 
+    /// Returns the strftime format of this form, and by how many minutes its zone is ahead of UTC.
+    pub(super) fn strftime(&self) -> (String, i64) {
+        match self {
+            Form::Count(unit) | Form::Quoted(unit) => {
+                let fraction = match &**unit {
+                    "s" => "%.f",
+                    "ms" => "%3f",
+                    "us" => "%6f",
+                    _ => "%9f",
+                };
+                (format!("%s{fraction}"), 0)
+            }
+            Form::Day => ("%F".to_owned(), 0),
+            Form::Pattern { pattern, minutes } => (pattern.clone(), *minutes),
+            Form::Text { separator, digits, zone } => {
+                let fraction = match digits {
+                    0 => "",
+                    1..=3 => ".%3f",
+                    4..=6 => ".%6f",
+                    _ => ".%9f",
+                };
+                (format!("%F{separator}%T{fraction}{zone}"), offset(zone).unwrap_or(0) / MICROS_IN_MINUTE)
+            }
+        }
+    }
+
     /// Does the same for a time with digits after its microseconds.
     pub(super) fn write_finer(&self, micros: i64, finer: &str) -> Option<String> {
         match self {

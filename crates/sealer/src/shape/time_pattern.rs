@@ -23,17 +23,31 @@ struct Reading<'t> {
     /// The microseconds since midnight.
     clock: Option<i64>,
     offset: i64,
+    has_zone: bool,
 }
 
 /// The caller has to find out whether the form of the result writes this text again.
 pub(super) fn read(text: &str) -> Option<Time<'static>> {
+    read_with_zone(text).map(|(time, _)| time)
+}
+
+/// Reads a time in any form, and returns its microseconds and whether they are independent of the sender's zone.
+pub(super) fn read_any(value: &Json<'_>) -> Option<(i64, bool)> {
+    match Time::of(value) {
+        Some(Time { micros, form: Form::Text { zone, .. }, .. }) => Some((micros, !zone.is_empty())),
+        Some(Time { micros, form, .. }) => Some((micros, form != Form::Day)),
+        None => read_with_zone(value.text()?).map(|(time, has_zone)| (time.micros, has_zone)),
+    }
+}
+
+fn read_with_zone(text: &str) -> Option<(Time<'static>, bool)> {
     if text.len() > BYTES_MAX {
         return None;
     }
     if let Some(Time { micros, form: Form::Count(unit), .. }) =
         Number::of(&Json::Text(text.into())).and_then(Time::of_count)
     {
-        return Some(Time { micros, form: Form::Quoted(unit), is_whole: false });
+        return Some((Time { micros, form: Form::Quoted(unit), is_whole: false }, true));
     }
     let mut read = Reading { rest: text, ..Reading::default() };
     while let Some(first) = read.rest.bytes().next() {
@@ -47,7 +61,7 @@ pub(super) fn read(text: &str) -> Option<Time<'static>> {
     let micros =
         day.and_hms_opt(0, 0, 0)?.and_utc().timestamp_micros() + read.clock.unwrap_or(0) - read.offset;
     let form = Form::Pattern { pattern: read.pattern, minutes: read.offset / MICROS_IN_MINUTE };
-    MICROS.contains(&micros).then_some(Time { micros, form, is_whole: false })
+    MICROS.contains(&micros).then_some((Time { micros, form, is_whole: false }, read.has_zone))
 }
 
 /// Returns the beginning of a text whose bytes all pass a test.
@@ -173,6 +187,7 @@ impl Reading<'_> {
         let is_named = ["Z", "UTC", "GMT", "UT"].iter().any(|name| name.eq_ignore_ascii_case(word));
         self.keep(blanks + if is_named { word.len() } else { 0 });
         let has_offset = self.rest.starts_with(['+', '-']);
+        self.has_zone = has_offset || is_named;
         if has_offset {
             let len = 1 + run(self.rest.get(1..)?, |byte| byte.is_ascii_digit() || *byte == b':').len();
             self.offset = offset(self.rest.get(..len)?)?;
@@ -187,9 +202,7 @@ impl Reading<'_> {
             }
         }
         // So do JavaScript and Java. That may be any text, so the pattern does not keep it.
-        if (has_offset || is_named)
-            && self.rest.trim_start().starts_with(['(', '['])
-            && self.rest.ends_with([')', ']'])
+        if self.has_zone && self.rest.trim_start().starts_with(['(', '[']) && self.rest.ends_with([')', ']'])
         {
             self.rest = "";
         }

@@ -2,7 +2,7 @@
 //! after its last record.
 
 use serde::{Deserialize, Serialize};
-use text_fields::TimeFormat;
+use text_fields::{TimeFormat, TimeZone};
 
 use crate::shape::decimal_mark::DecimalMark;
 use crate::shape::kind::Kind;
@@ -15,6 +15,9 @@ const RULE: u32 = 2;
 
 /// Rule 2 with pins that parse or drop. Only a table with such pins has it, so that earlier programs can read all others.
 const RULE_WITH_PARSING: u32 = 3;
+
+/// Rule 3 with guesses, time zones and further line formats. Only a table with such pins has it.
+const RULE_WITH_GUESSES: u32 = 4;
 
 /// The most columns with values. The last ones are kept for keys at the top, and those before them for the fields of
 /// objects at the top, so that deep keys which come early cannot push these out.
@@ -73,6 +76,9 @@ pub struct Shape {
     /// The envelopes whose values begin like those of a Schema Registry, and are no JSON. They are not among the unread records.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) framed: Count,
+    /// Only an excerpt has this, and is never stored.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) trial: Option<Trial>,
     /// Its misfits are the records that are no objects.
     pub(super) root: Node,
 }
@@ -106,6 +112,9 @@ pub(super) struct Node {
     /// The format of its pin, in which its dates or timestamps are read and rebuilt.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) format: Option<TimeFormat>,
+    /// The time zone of its pin. Such a column has no `form`, and `_exact` has all its values.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) zone: Option<TimeZone>,
     /// The decimal mark of its pin, with which its strings are read.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) decimal_mark: Option<DecimalMark>,
@@ -115,6 +124,9 @@ pub(super) struct Node {
     /// A person has chosen its type, so it also takes values that it can only show in part.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) is_pinned: bool,
+    /// Its pin is a guess, so it reads the same spellings, but takes no value that it can only show in part.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) is_guessed: bool,
     /// Files also have this long as a double, so that it can be widened without rewriting them.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) has_twin: bool,
@@ -185,6 +197,7 @@ impl Shape {
             unread: Count::default(),
             repaired: Count::default(),
             framed: Count::default(),
+            trial: None,
             root: Node::new(0, ("", String::new()), Kind::Struct, 0),
         };
         shape.update_rule();
@@ -198,10 +211,10 @@ impl Shape {
         }
         let wrong = |error: serde_json::Error| format!("not a valid table schema: {error}");
         match serde_json::from_slice(bytes).map_err(wrong)? {
-            Version { rule: 1..=RULE_WITH_PARSING } => serde_json::from_slice(bytes).map_err(wrong),
+            Version { rule: 1..=RULE_WITH_GUESSES } => serde_json::from_slice(bytes).map_err(wrong),
             Version { rule } => Err(format!(
                 "it uses schema inference rule {rule}, but this version of Loghold supports rules up to \
-                 {RULE_WITH_PARSING}"
+                 {RULE_WITH_GUESSES}"
             )),
         }
     }
@@ -229,11 +242,17 @@ impl Shape {
         self.rule >= RULE
     }
 
-    /// Gives a table of rule 2 or 3 the lower one of these that its pins allow.
+    /// Gives a table of rule 2 or later the lowest one of these that its pins allow.
     pub(super) fn update_rule(&mut self) {
         let is_plain = self.pins.iter().all(Pin::is_plain) && self.past_drops.is_empty();
+        let past_pins = self.past_drops.iter().flat_map(|past| &past.pins);
+        let needs_rule_4 = self.pins.iter().chain(past_pins).any(Pin::needs_version_4);
         if self.has_newest_rule() {
-            self.rule = if is_plain { RULE } else { RULE_WITH_PARSING };
+            self.rule = match is_plain {
+                _ if needs_rule_4 => RULE_WITH_GUESSES,
+                true => RULE,
+                false => RULE_WITH_PARSING,
+            };
         }
     }
 
@@ -306,9 +325,11 @@ impl Node {
             since,
             form,
             format: None,
+            zone: None,
             decimal_mark: None,
             is_parsed: false,
             is_pinned,
+            is_guessed: false,
             has_twin,
             is_closed,
             widened_at,
@@ -343,6 +364,15 @@ impl Tally {
     pub(super) fn without_column(&self) -> u64 {
         self.refused.times + self.crowded.times
     }
+}
+
+/// What a dry run needs besides the columns of its records.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Trial {
+    /// How many other columns count against the table's limits.
+    pub(super) other_leaves: usize,
+    /// The numbers beyond 2^53 that a double has rounded.
+    pub(super) rounded: Count,
 }
 
 impl Count {

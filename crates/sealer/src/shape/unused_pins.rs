@@ -26,10 +26,14 @@ impl Shape {
         };
         let drops: Vec<&Pin> = self.pins.iter().filter(|pin| pin.is_dropped()).collect();
         let is_dropped = |pin: &Pin| drops.iter().any(|dropped| dropped.drops(pin));
-        for pin in self.pins.iter().filter(|pin| !pin.path.first().is_some_and(is_taken) && !is_dropped(pin))
-        {
+        let mut pins: Vec<&Pin> = self.pins.iter().collect();
+        pins.retain(|pin| !pin.path.first().is_some_and(is_taken) && !is_dropped(pin));
+        // A guess without a type yields to the pins within its column.
+        pins.sort_by_key(|pin| (pin.is_untyped(), pin.position()));
+        for pin in pins {
             add(&mut shown.root, (pin, &pin.path), is_crowded, &mut last_id);
         }
+        shown.sort_declared();
         if last_id > UNREAL {
             // ClickHouse remembers columns by their version, so other columns need another one.
             let digest = blake3::hash(format!("{} {:?}", self.changes, self.pins).as_bytes());

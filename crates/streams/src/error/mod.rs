@@ -160,6 +160,11 @@ impl Error {
         Error::DataDir(MessageWithSource::new(message))
     }
 
+    /// Returns whether the file system takes the name of a consumer or a Kafka group for that of another one.
+    pub fn is_name_collision(&self) -> bool {
+        matches!(self, Error::Io(error) | Error::Log(rtrans::Error::Io(error)) if host::is_name_collision(error))
+    }
+
     /// Converts this error for code that only handles `sealer::Error`.
     pub(crate) fn into_sealer_error(self) -> sealer::Error {
         match self {

@@ -96,12 +96,11 @@ impl Capture {
     pub(super) fn add_closed(&mut self, shared: &JournalContext, table: &str) -> Result<bool, Error> {
         // Removing a stream moves its folder from `streams` to `removed`. Checking `streams` first therefore cannot
         // miss a folder that moves concurrently.
-        let folder = format!("{STREAMS}/{table}");
-        if if_there(shared.dir.disk().stat(Path::new(&folder)))?.is_some() {
+        if shared.dir.has_stream_folder(table)? {
             return Ok(false);
         }
         let removal = removed_folder_edit(shared, format!("{REMOVED}/{table}"))?;
-        self.edits.extend(drop_edit(shared, folder));
+        self.edits.extend(drop_edit(shared, format!("{STREAMS}/{table}")));
         self.edits.extend(removal);
         Ok(true)
     }

@@ -130,7 +130,7 @@ pub(super) fn resolve_replacements(dir: &StreamsDir) -> Result<(), Error> {
             disk.sync_dir(Path::new(STREAMS))?;
             dir.delete_stream_folder(&old)?;
         } else {
-            disk.rename(&old, &live)?;
+            dir.rename_folder(&old, &live)?;
         }
     }
     disk.sync_dir(Path::new(STREAMS))?;
@@ -241,7 +241,7 @@ fn move_to_replaced(dir: &StreamsDir, table: &str) -> io::Result<()> {
     let disk = dir.disk();
     let replaced = Path::new(STAGING).join(REPLACED);
     disk.create_dir_all(&replaced)?;
-    disk.rename(&Path::new(STREAMS).join(table), &replaced.join(table))?;
+    dir.rename_folder(&Path::new(STREAMS).join(table), &replaced.join(table))?;
     disk.sync_dir(&replaced)?;
     disk.sync_dir(Path::new(STREAMS))
 }
@@ -268,7 +268,13 @@ fn restore_root_files(dir: &StreamsDir, image: &Image, heartbeat: &dyn Fn()) -> 
     }
     for (name, content) in member_files {
         heartbeat();
-        dir.disk().publish_file(Path::new(name), &content.0)?;
+        match dir.disk().ensure_exact_name(Path::new(name)) {
+            // The group's members join again.
+            Err(error) if host::is_name_collision(&error) => {
+                tracing::warn!(%error, "skipped the members of a group");
+            }
+            checked => checked.and_then(|()| dir.disk().publish_file(Path::new(name), &content.0))?,
+        }
     }
     Ok(())
 }

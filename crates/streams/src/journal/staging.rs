@@ -63,6 +63,7 @@ impl<'a> Staging<'a> {
     pub(super) fn add_folder(&mut self, name: &'a str, folder: &'a FolderImage) -> Result<(), Error> {
         let staged = Path::new(STAGING).join(name);
         for (file, content) in &folder.files {
+            self.restore.dir.disk().ensure_exact_name(&staged.join(file))?;
             self.create(staged.join(file))?.write_all_at(&content.0, 0)?;
         }
         let Some(log) = &folder.log else { return Ok(()) };
@@ -171,8 +172,8 @@ impl<'a> Staging<'a> {
 
     pub(super) fn sync(&self) -> Result<(), Error> {
         let disk = self.restore.dir.disk();
-        if self.files.len() > SYNCS_MAX {
-            return Ok(disk.sync_all()?);
+        if self.files.len() > SYNCS_MAX && disk.try_sync_all()? {
+            return Ok(());
         }
         parallel_map(self.restore.store.small_concurrency, &self.files, |path| {
             (self.restore.heartbeat)();

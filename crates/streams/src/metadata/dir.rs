@@ -32,6 +32,8 @@ pub(crate) const OFFSET_INDEX_FILE: &str = "marks.json";
 pub(crate) const OFFSETS: &str = "offsets";
 pub(crate) const LOG: &str = "log";
 pub(crate) const NEXT_LOG: &str = "log.next";
+/// Holds the files of a folder that is moved out of a container's image.
+const TRANSIT: &str = ".loghold-transit";
 /// The working directory of the SQL engines, in which they create their spill files.
 const SPILL: &str = "query-spill";
 
@@ -96,6 +98,8 @@ pub(crate) struct StreamsDir {
     is_real: bool,
     /// What has changed since the journal's last round. `None` without a journal.
     dirty: Mutex<Option<DirtySet>>,
+    /// Locked while [`TRANSIT`] is in use.
+    transit: Mutex<()>,
     /// The exclusive lock on the data directory. `None` if the directory is opened read-only.
     _lock: Option<DirLock>,
 }
@@ -142,9 +146,17 @@ impl StreamsDir {
                 NotOwner::DirectoryLocked { dir: disk.root().to_owned(), source: held.into() }.into()
             }
         })?;
+        disk.undo_transit(Path::new(TRANSIT))?;
         disk.create_dir_all(Path::new(STREAMS))?;
         disk.create_dir_all(Path::new(REMOVED))?;
-        Ok(StreamsDir { disk, simulated, is_real: false, dirty: Mutex::default(), _lock: Some(lock) })
+        Ok(StreamsDir {
+            disk,
+            simulated,
+            is_real: false,
+            dirty: Mutex::default(),
+            transit: Mutex::default(),
+            _lock: Some(lock),
+        })
     }
 
     /// Denies other users of the machine access to a folder. Does nothing on a simulated disk.
@@ -171,6 +183,7 @@ impl StreamsDir {
             simulated: None,
             is_real: true,
             dirty: Mutex::default(),
+            transit: Mutex::default(),
             _lock: None,
         })
     }
@@ -483,6 +496,53 @@ impl StreamsDir {
         Ok(())
     }
 
+    /// Renames a folder. overlayfs cannot do that if the folder is also in a lower layer, such as a container's image.
+    pub(crate) fn rename_folder(&self, from: &Path, to: &Path) -> io::Result<()> {
+        match self.disk.rename(from, to) {
+            Err(error) if error.kind() == io::ErrorKind::CrossesDevices => {}
+            renamed => return renamed,
+        }
+        let _in_use = locked(&self.transit);
+        // Moving a lower layer's file copies it. That must not fill the disk of the other streams.
+        let bytes = self.bytes_below(from);
+        if self.space().is_some_and(|space| space.free / 2 < bytes) {
+            let message = format!(
+                "{} is in a container's image, and moving it needs {} bytes of free space: use a volume for the \
+                 data directory, or free the space and restart the server",
+                self.root().join(from).display(),
+                bytes.saturating_mul(2)
+            );
+            return Err(io::Error::new(io::ErrorKind::StorageFull, message));
+        }
+        let transit = Path::new(TRANSIT);
+        self.disk.create_dir_all(transit)?;
+        self.make_private(transit);
+        self.disk.move_through(from, to, transit)
+    }
+
+    /// Returns whether a table has a folder in `streams`, or one that a failed move would return there.
+    pub(crate) fn has_stream_folder(&self, table: &str) -> io::Result<bool> {
+        let folder = stream_folder(table);
+        // The folder may be moving in either direction, so its own place is checked first and last.
+        for path in [&folder, &Path::new(TRANSIT).join(&folder), &folder] {
+            if if_there(self.disk.stat(path))?.is_some() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Fails while a folder is being moved file by file, because a reader would miss its stream.
+    pub(crate) fn ensure_no_transit(&self) -> Result<(), Error> {
+        if if_there(self.disk.stat(Path::new(TRANSIT)))?.is_none() {
+            return Ok(());
+        }
+        Err(Error::unavailable(format!(
+            "a stream is being moved within {}: retry, and if its server has crashed, start it first",
+            self.root().display()
+        )))
+    }
+
     /// Durably renames `from/table` to `to/new_name`. Whatever has that name already is moved into the `set-aside`
     /// folder.
     pub(super) fn move_stream(&self, from: &str, table: &str, to: &str, new_name: &str) -> Result<(), Error> {
@@ -490,7 +550,7 @@ impl StreamsDir {
         if if_there(self.disk.stat(&target))?.is_some() {
             self.set_foreign_aside(&target)?;
         }
-        self.disk.rename(&Path::new(from).join(table), &target)?;
+        self.rename_folder(&Path::new(from).join(table), &target)?;
         let synced = [to, from].into_iter().try_for_each(|parent| self.disk.sync_dir(Path::new(parent)));
         self.mark_dirty_after(ChangeScope::Table(split_name(table).0), synced)
     }
@@ -521,7 +581,7 @@ impl StreamsDir {
         let name = folder.file_name().unwrap_or_default().to_string_lossy();
         let target = Path::new(SET_ASIDE).join(folder_with_id(&name, &random_id()));
         self.create_private_folder(SET_ASIDE)?;
-        self.disk.rename(folder, &target)?;
+        self.rename_folder(folder, &target)?;
         tracing::warn!(
             "files that Loghold did not create were moved to {}",
             self.root().join(target).display()

@@ -133,7 +133,7 @@ impl StreamsDir {
         }
         if folder != marker {
             self.delete_stream_folder(&marker)?;
-            self.disk().rename(&folder, &marker)?;
+            self.rename_folder(&folder, &marker)?;
             self.disk().sync_dir(Path::new(DIVERGED))?;
         }
         self.delete_stream_folder(&marker)?;

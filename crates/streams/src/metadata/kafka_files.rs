@@ -85,7 +85,13 @@ impl StreamsDir {
     pub(crate) fn copy_members(&self, to: &StreamsDir) -> Result<(), Error> {
         for consumer in self.consumers_in(Path::new(MEMBERS))? {
             let members = self.read_checked(&Path::new(MEMBERS).join(format!("{consumer}.json")))?;
-            to.save_members(&consumer, members.as_deref())?;
+            match to.save_members(&consumer, members.as_deref()) {
+                // The group's members join again.
+                Err(error) if error.is_name_collision() => {
+                    tracing::warn!(%error, "skipped the members of a group");
+                }
+                saved => saved?,
+            }
         }
         Ok(())
     }
@@ -97,6 +103,7 @@ impl StreamsDir {
     }
 
     fn read_checked(&self, path: &Path) -> io::Result<Option<Vec<u8>>> {
+        self.disk().ensure_exact_name(path)?;
         let Some(bytes) = self.read(path)? else { return Ok(None) };
         Ok(checksum::strip("", &bytes).ok().map(|payload| payload.to_vec()))
     }
@@ -104,6 +111,7 @@ impl StreamsDir {
     fn put_checked(&self, folder: &Path, consumer: &str, bytes: Option<&[u8]>) -> io::Result<()> {
         let disk = self.disk();
         let path = folder.join(format!("{consumer}.json"));
+        disk.ensure_exact_name(&path)?;
         let Some(bytes) = bytes else {
             if if_there(disk.remove_file(&path))?.is_some() {
                 disk.sync_dir(folder)?;

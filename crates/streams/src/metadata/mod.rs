@@ -37,7 +37,7 @@ const VERSION: u32 = 2;
 /// version 2, they would take it for damaged, and replace it with an older copy.
 const VERSION_WITH_PARSING: u32 = 3;
 
-/// The version of stored metadata that has deletions or recovered records.
+/// The version of stored metadata that has deletions, recovered records or guesses.
 const VERSION_WITH_DELETIONS: u32 = 4;
 
 /// How many ids of earlier streams with the same name are kept. Beyond this limit, creation timestamps decide the
@@ -183,7 +183,9 @@ impl StreamMetadata {
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let version = if !self.deletions.is_empty() || !self.recovered.is_empty() {
+        let has_later_pins =
+            self.pins.values().filter_map(|entry| entry.value.as_ref()).any(Pin::needs_version_4);
+        let version = if !self.deletions.is_empty() || !self.recovered.is_empty() || has_later_pins {
             VERSION_WITH_DELETIONS
         } else if self.has_only_plain_pins() {
             VERSION

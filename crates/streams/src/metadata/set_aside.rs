@@ -35,7 +35,7 @@ impl StreamsDir {
             disk.publish_file(&target.join(IDENTITY), &identity)?;
         }
         for table in &tables {
-            disk.rename(&Path::new(STREAMS).join(table), &target.join(STREAMS).join(table))?;
+            self.rename_folder(&Path::new(STREAMS).join(table), &target.join(STREAMS).join(table))?;
         }
         disk.sync_dir(&target.join(STREAMS))?;
         disk.sync_dir(Path::new(STREAMS))?;

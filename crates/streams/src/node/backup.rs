@@ -75,6 +75,7 @@ pub fn back_up(
         )));
     }
     let from = StreamsDir::open_read_only(dir)?;
+    from.ensure_no_transit()?;
     ensure_not_standby(&from, &claim)?;
     let _retry_guard = store.map(Store::insist);
     let source =
@@ -114,6 +115,7 @@ pub fn back_up(
         job.to.save_groups(&groups)?;
     }
     job.from.copy_members(&job.to)?;
+    job.from.ensure_no_transit()?;
     let claim = if store.is_some() { ClaimedNamespace { store: None, number: 0, ..claim } } else { claim };
     job.to.save_identity(&Identity {
         claim: Some(claim),
@@ -139,6 +141,7 @@ fn ensure_not_standby(dir: &StreamsDir, claim: &ClaimedNamespace) -> Result<(), 
 fn concerns_one_stream(error: &Error) -> bool {
     use rtrans::Error::{BadParameters, Corrupt, NotALog, Unsupported};
     match error {
+        _ if error.is_name_collision() => true,
         Error::Superseded(_) | Error::DataDir(_) | Error::Tables(sealer::Error::Damaged { .. }) => true,
         Error::Log(error) | Error::Tables(sealer::Error::Log(error)) => {
             matches!(error, Corrupt(_) | NotALog { .. } | BadParameters { .. } | Unsupported { .. })

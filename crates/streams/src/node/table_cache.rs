@@ -1,9 +1,10 @@
-//! `TableCache`: lets erasures and removals evict table files from the server's caches.
+//! `TableCache`: lets the sealer fill the server's caches with table files, and erasures and removals evict them.
 
 use std::fmt;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use chunk_store::ReadBack;
 use host::locked;
 
 use crate::error::Error;
@@ -19,22 +20,45 @@ pub trait TableCache: fmt::Debug + Send + Sync {
 
     /// Closes the store files that are kept open between queries. A deleted file uses disk space while it is open.
     fn close_files(&self) {}
+
+    /// Reads a new object of the store into the cache, and returns its digest as [`ReadBack::digest`] does. May block.
+    fn fill(&self, _key: &str, _bytes: u64) -> Option<String> {
+        None
+    }
 }
 
 #[derive(Debug)]
 pub(crate) struct TableCacheHandle {
     namespace: String,
     /// `None` during startup, until the cache is open.
-    cache: Mutex<Option<Arc<dyn TableCache>>>,
+    cache: Arc<Mutex<Option<Arc<dyn TableCache>>>>,
+}
+
+#[derive(Debug)]
+struct FillCache {
+    folder: String,
+    cache: Arc<Mutex<Option<Arc<dyn TableCache>>>>,
+}
+
+impl ReadBack for FillCache {
+    fn digest(&self, name: &str, bytes: u64) -> Option<String> {
+        let cache = locked(&self.cache).clone()?;
+        cache.fill(&format!("{}/{name}", self.folder), bytes)
+    }
 }
 
 impl TableCacheHandle {
     pub(crate) fn new(namespace: &str) -> TableCacheHandle {
-        TableCacheHandle { namespace: namespace.to_owned(), cache: Mutex::default() }
+        TableCacheHandle { namespace: namespace.to_owned(), cache: Arc::default() }
     }
 
     pub(crate) fn set(&self, cache: Arc<dyn TableCache>) {
         *locked(&self.cache) = Some(cache);
+    }
+
+    /// Returns what fills the cache with the new files in a table's folder.
+    pub(crate) fn read_back(&self, folder: &str) -> Arc<dyn ReadBack> {
+        Arc::new(FillCache { folder: format!("{}/{folder}", self.namespace), cache: Arc::clone(&self.cache) })
     }
 
     pub(crate) fn close_files(&self) {

@@ -9,8 +9,9 @@ use std::time::Duration;
 use host::locked;
 use sealer::{Erased, Error, Keeper, Kept};
 
-use crate::output::{NextStep, Output, OutputEvent, SealingMode, Tables};
+use crate::output::{NextStep, Output, OutputEvent, SealingMode, StoreSpace, Tables};
 use crate::panic_guard::catch_panic;
+use crate::workers::Workers;
 
 /// The limits of the backoff after a failed maintenance step. The backoff equals the time since the first failure.
 const BACKOFF_MIN: Duration = Duration::from_secs(2);
@@ -19,9 +20,10 @@ const BACKOFF_MAX: Duration = Duration::from_mins(5);
 /// The grace period for dead files (those that a table no longer references) while the store's disk is nearly full.
 const LOW_DISK_GRACE: Duration = Duration::from_secs(2);
 
-/// The number of writers that share the store's spare disk space: appends, and two keepers (compactors) that run
-/// concurrently.
-const WRITERS: u64 = 3;
+/// Returns a keeper's share of the store's spare disk space. Appends need a share too.
+fn share_of(space: StoreSpace) -> u64 {
+    space.spare / (Workers::of_machine().keepers as u64 + 1)
+}
 
 /// A keeper (the compactor), and the tables that it was started with.
 #[derive(Debug)]
@@ -116,7 +118,7 @@ impl Output {
         if is_low {
             maintenance.grace = maintenance.grace.min(LOW_DISK_GRACE);
         }
-        keeper.limit_writes(space.map_or(u64::MAX, |space| space.spare / WRITERS));
+        keeper.limit_writes(space.map_or(u64::MAX, share_of));
         keeper.configure(&maintenance);
         let result = work(keeper);
         locked(&self.status).expires_late_by = keeper.expires_late_by();
@@ -139,7 +141,7 @@ impl Output {
         loop {
             let erased = self.with_keeper(|keeper| {
                 if let Some(bytes) = next_chunk_bytes {
-                    let spare = self.settings().source.store_space().map_or(0, |space| space.spare / WRITERS);
+                    let spare = self.settings().source.store_space().map_or(0, share_of);
                     keeper.limit_writes(spare.max(bytes));
                 }
                 let erased = keeper.erase(records);

@@ -76,6 +76,9 @@ impl Output {
         }
         let SealerState { sealer, unplaced, .. } = &mut *state;
         self.source().ensure_current()?;
+        // The end of the log is read before the plan. A record that was appended after a change of the plan, such as the
+        // declaration of its columns, is then never sealed with the plan from before.
+        let end = self.log.opened()?.reader.next_id();
         let (tables, log) = self.tables()?;
         let opened = self.log.last_opened().as_ref().map(Arc::downgrade).unwrap_or_default();
         sealer.take_if(|old| {
@@ -85,7 +88,9 @@ impl Output {
             Some(started) => started,
             none => none.insert(self.start_sealer(tables, sealing)?),
         };
-        started.sealer.hold_back_from(self.log.first_unreplicated());
+        started
+            .sealer
+            .hold_back_from(Some(self.log.first_unreplicated().map_or(end, |first| first.min(end))));
         let mut step = None;
         if !started.has_stepped || started.sealer.wants_step() {
             let plan = &started.tables.plan;

@@ -1,7 +1,7 @@
 //! Creates and removes named streams.
 
 use std::hash::BuildHasher;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use host::locked;
@@ -17,6 +17,9 @@ use crate::registry::{StreamKey, Streams, TABLE_LOCK_STRIPES, UnreadableStream};
 use crate::stream::named::NamedState;
 use crate::stream::{NamedStream, Stream};
 use crate::task::blocking;
+
+/// The most file descriptors that have to be free when a stream is created.
+const HANDLES_RESERVE_MAX: usize = 128;
 
 impl Streams {
     /// Constructs a named stream and adds it to the journal. The stream is not registered yet.
@@ -67,6 +70,7 @@ impl Streams {
             }
             return Err(Error::NameTaken { stream: name.to_owned(), table });
         }
+        ensure_spare_handles(name)?;
         {
             let mut state = locked(&self.0.state);
             let streams_max = node.defaults().streams_max;
@@ -164,6 +168,8 @@ impl Streams {
         };
         if let Some(tombstone) = tombstone {
             let folder = tombstone.folder();
+            // NFS and FUSE cannot remove the directory of an open file.
+            node.cache.close_files();
             node.metadata_store.delete_table_files(&folder)?;
             node.cache.evict(&folder, Duration::ZERO)?;
         }
@@ -191,5 +197,18 @@ fn write_tombstone(
             write()
         }
         result => result,
+    }
+}
+
+/// Keeps file descriptors free for queries and the other streams. On some file systems, even an idle stream holds a few.
+fn ensure_spare_handles(stream: &str) -> Result<(), Error> {
+    // The test opens these descriptors itself, so several at once would use them up.
+    static TESTING: Mutex<()> = Mutex::new(());
+    let _turn = locked(&TESTING);
+    match host::expect_handles(host::spare_handles().min(HANDLES_RESERVE_MAX)) {
+        Err(error) if host::lacks_handles(&error) => Err(Error::unavailable(format!(
+            "the server has too few file descriptors left to create the stream {stream}: raise its limit (`ulimit -n`)"
+        ))),
+        _ => Ok(()),
     }
 }

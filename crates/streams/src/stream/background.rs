@@ -14,6 +14,7 @@ use crate::log::retention::LogRetention;
 use crate::log::trim::Trim;
 use crate::output::{NextStep, Output, SealingMode};
 use crate::stream::Stream;
+use crate::workers::Workers;
 
 /// The minimum and maximum time between two steps of a task.
 #[derive(Debug)]
@@ -54,15 +55,16 @@ impl TaskSchedule {
     /// Returns the schedule for named streams. There may be a thousand, and only this process writes them, so idle ones
     /// are polled rarely.
     pub(crate) fn for_named_streams() -> TaskSchedule {
+        let workers = Workers::of_machine();
         TaskSchedule {
             log: Interval::from_millis(1000, 10_000),
             table: Interval::from_millis(2000, 60_000),
             seal: Interval::from_millis(50, 5000),
             polls_after_appends: true,
             log_permits: Semaphore::new(4),
-            table_permits: Semaphore::new(4),
-            sealer_permits: Semaphore::new(4),
-            keeper_permits: Semaphore::new(2),
+            table_permits: Semaphore::new(workers.tables),
+            sealer_permits: Semaphore::new(workers.sealers),
+            keeper_permits: Semaphore::new(workers.keepers),
         }
     }
 

@@ -1,29 +1,114 @@
 //! Declares the types of new columns, for a producer that knows them, such as the reader of a Parquet file.
 
-use sealer::{Declared, Pin, Shape};
+use sealer::{Dataset, Declared, Pin, Shape};
 
 use crate::error::Error;
 use crate::stream::NamedStream;
 
-impl NamedStream {
-    /// Returns the state of each column. With `adds_pins`, also pins those that are [`Declared::New`].
-    pub(crate) fn declare_columns(&self, pins: &[Pin], adds_pins: bool) -> Result<Vec<Declared>, Error> {
-        let NamedStream { state, output, .. } = self;
-        // A stream that has never had a record has no columns, so it takes a declaration while the store is unreachable.
-        let has_records = self.state(0)?.next.previous().is_some();
-        let table = has_records.then(|| output.snapshot()).transpose()?;
-        let schema = table.as_ref().and_then(|table| table.shape());
-        if !adds_pins {
-            return Ok(Shape::declare(schema, &state.metadata().pins(), pins));
+/// Reports the state of columns, and changes nothing. The response also has their [excerpt](Shape::excerpt).
+#[derive(Clone, Debug)]
+pub struct LookUpColumns {
+    /// The columns. Their types do not matter.
+    pub pins: Vec<Pin>,
+    /// Makes the paths [a header](Shape::match_header), which also finds these columns of earlier headers.
+    pub header_after: Option<Vec<Pin>>,
+    /// Whether the table as it was last read suffices, if it has all of these columns. A snapshot costs more, and may need
+    /// the store.
+    pub may_be_stale: bool,
+}
+
+/// The state of a column that was declared or looked up.
+#[derive(Clone, Debug)]
+pub struct DeclaredColumn {
+    /// The pin of the request, with the keys that its path has found.
+    pub pin: Pin,
+    /// Whether the column exists.
+    pub state: Declared,
+    /// The guess that an earlier declaration has made.
+    pub guess: Option<Pin>,
+    /// Whether it is a long that a fraction would widen to a double.
+    pub takes_fractions: bool,
+}
+
+impl LookUpColumns {
+    /// Returns the response of a table with this shape, whose stream has the `requested` pins.
+    pub fn in_table(mut self, shape: &Shape, requested: &[Pin]) -> (Vec<DeclaredColumn>, Shape) {
+        if let Some(earlier) = &self.header_after {
+            shape.match_header(&[requested, earlier].concat(), &mut self.pins);
         }
-        let mut states = Vec::new();
+        let excerpt = shape.excerpt(requested, &self.pins);
+        (DeclaredColumn::all(shape, requested, self.pins), excerpt)
+    }
+}
+
+impl DeclaredColumn {
+    fn all(shape: &Shape, requested: &[Pin], pins: Vec<Pin>) -> Vec<DeclaredColumn> {
+        let states = Shape::declare(Some(shape), requested, &pins);
+        let widening = shape.columns().into_iter().filter(|column| column.takes_fractions);
+        let widening: Vec<String> = widening.map(|column| column.path).collect();
+        let column = |(pin, state): (Pin, Declared)| DeclaredColumn {
+            guess: shape.effective_pin(requested, &pin).filter(|known| known.is_guess()).cloned(),
+            takes_fractions: widening.contains(&pin.path()),
+            pin,
+            state,
+        };
+        pins.into_iter().zip(states).map(column).collect()
+    }
+}
+
+impl NamedStream {
+    pub(crate) fn look_up_columns(
+        &self,
+        lookup: LookUpColumns,
+    ) -> Result<(Vec<DeclaredColumn>, Shape), Error> {
+        let requested = self.state.metadata().pins();
+        if lookup.may_be_stale
+            && let Some(outlook) = self.output.outlook()
+            && let Some(shape) = outlook.dataset.shape()
+        {
+            let (columns, excerpt) = lookup.clone().in_table(shape, &requested);
+            let is_settled = |(column, pin): (&DeclaredColumn, &Pin)| {
+                let exists = matches!(column.state, Declared::Inferred(_) | Declared::Pinned(_));
+                exists && column.pin == *pin
+            };
+            if columns.iter().zip(&lookup.pins).all(is_settled) {
+                return Ok((columns, excerpt));
+            }
+        }
+        let table = self.table_with_records()?;
+        Ok(lookup.in_table(table.as_ref().and_then(Dataset::shape).unwrap_or(&Shape::empty()), &requested))
+    }
+
+    /// A stream that has never had a record has no columns, so it takes a declaration while the store is unreachable.
+    fn table_with_records(&self) -> Result<Option<Dataset>, Error> {
+        let has_records = self.state(0)?.next.previous().is_some();
+        Ok(has_records.then(|| self.output.snapshot()).transpose()?)
+    }
+
+    pub(crate) fn widen_column(&self, wanted: &Pin) -> Result<(), Error> {
+        let table = self.output.snapshot()?;
+        let empty = Shape::empty();
+        let widening = table.shape().unwrap_or(&empty).widening(&self.state.metadata().pins(), wanted);
+        widening.map_err(Error::Invalid)?.map_or(Ok(()), |pin| self.pin(pin))
+    }
+
+    /// Returns the state of each column, and pins those that are [`Declared::New`].
+    pub(crate) fn declare_columns(&self, pins: &[Pin]) -> Result<Vec<DeclaredColumn>, Error> {
+        let NamedStream { state, output, .. } = self;
+        let table = self.table_with_records()?;
+        let has_records = table.is_some();
+        let empty = Shape::empty();
+        let shape = table.as_ref().and_then(Dataset::shape).unwrap_or(&empty);
+        let mut columns = Vec::new();
         state.update_metadata(|metadata, now_ms| {
-            states = Shape::declare(schema, &metadata.pins(), pins);
-            for (pin, _) in pins.iter().zip(&states).filter(|(_, state)| **state == Declared::New) {
-                metadata.pin(pin.clone(), now_ms);
+            let (requested, mut pins) = (metadata.pins(), pins.to_vec());
+            shape.position_guesses(&requested, &mut pins);
+            columns = DeclaredColumn::all(shape, &requested, pins);
+            for column in columns.iter().filter(|column| column.state == Declared::New) {
+                metadata.pin(column.pin.clone(), now_ms);
             }
         })?;
-        if states.contains(&Declared::New) {
+        if columns.iter().any(|column| column.state == Declared::New) {
             output.wake();
             // Queries continue the schema of the last chunk, which gets the pins in the sealer's next step. If that fails
             // now, it is retried before any further record is sealed, so the producer need not wait for it.
@@ -31,7 +116,7 @@ impl NamedStream {
                 tracing::debug!(stream = state.name, %error, "the declared columns are not in the table yet");
             }
         }
-        Ok(states)
+        Ok(columns)
     }
 
     fn apply_declared_pins(&self) -> Result<(), Error> {

@@ -2,7 +2,7 @@
 
 pub(crate) mod background;
 mod crash_loop;
-mod declaring;
+pub(crate) mod declaring;
 pub(crate) mod deletion;
 mod health;
 mod kind;

@@ -395,7 +395,7 @@ impl PlanSource for NamedState {
     }
 
     fn store(&self, _: &Plan) -> Result<Store, sealer::Error> {
-        Ok(self.table_store())
+        Ok(self.table_store().with_read_back(self.node.cache.read_back(&self.metadata().folder())))
     }
 
     /// The sealer need not test the store's conditional writes: they were verified when the namespace was claimed.

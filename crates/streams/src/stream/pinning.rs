@@ -276,6 +276,11 @@ impl NamedStream {
         pins.into_iter().filter(|pin| !schema.has_pin(pin)).collect()
     }
 
+    /// Returns the pins that were requested for the stream.
+    pub fn requested_pins(&self) -> Vec<Pin> {
+        self.state.metadata().pins()
+    }
+
     fn pending_pins(&self) -> Result<Vec<Pin>, Error> {
         let state = &self.state;
         state.merge_with_store()?;

@@ -1,31 +1,57 @@
-//! The change that declares the types of new columns.
+//! The changes that look up, declare and widen columns.
 
-use sealer::{Declared, Pin};
+use sealer::{Pin, Shape};
 
 use crate::error::{Completion, Error};
+use crate::stream::declaring::{DeclaredColumn, LookUpColumns};
 use crate::write::{Change, Preconditions, WritePermit};
 
-/// Pins the columns that do not exist yet, and creates the stream if necessary. Existing columns and pins stay, and no
-/// rows are rewritten. The response has the state of each column before the change.
+/// Pins the columns that do not exist yet, and creates the stream if necessary. Existing columns and a person's pins stay,
+/// and no rows are rewritten. The response has the state of each column before the change.
 #[derive(Clone, Debug)]
-pub struct DeclareColumns {
-    /// The columns with their types.
-    pub pins: Vec<Pin>,
-    /// Only report the states, and change nothing.
-    pub is_dry_run: bool,
-}
+pub struct DeclareColumns(pub Vec<Pin>);
+
+/// Gives a column whose type no person has chosen a wider one, and returns when all its rows are rewritten.
+#[derive(Clone, Debug)]
+pub struct WidenColumn(pub Pin);
 
 impl Change for DeclareColumns {
-    type Response = Vec<Declared>;
+    type Response = Vec<DeclaredColumn>;
 
     fn preconditions(&self) -> Preconditions {
-        Preconditions { creates_stream: !self.is_dry_run, ..Preconditions::default() }
+        Preconditions { creates_stream: true, ..Preconditions::default() }
     }
 
     fn begin(
         self,
         permit: WritePermit,
     ) -> impl Future<Output = Result<Completion<Self::Response>, Error>> + Send {
-        permit.run_on_named(move |stream| stream.declare_columns(&self.pins, !self.is_dry_run))
+        permit.run_on_named(move |stream| stream.declare_columns(&self.0))
+    }
+}
+
+impl Change for LookUpColumns {
+    type Response = (Vec<DeclaredColumn>, Shape);
+
+    fn begin(
+        self,
+        permit: WritePermit,
+    ) -> impl Future<Output = Result<Completion<Self::Response>, Error>> + Send {
+        permit.run_on_named(move |stream| stream.look_up_columns(self))
+    }
+}
+
+impl Change for WidenColumn {
+    type Response = ();
+
+    fn preconditions(&self) -> Preconditions {
+        Preconditions { writes_to_store: true, ..Preconditions::default() }
+    }
+
+    fn begin(
+        self,
+        permit: WritePermit,
+    ) -> impl Future<Output = Result<Completion<Self::Response>, Error>> + Send {
+        permit.run_on_named(move |stream| stream.widen_column(&self.0))
     }
 }

@@ -1,7 +1,7 @@
 //! Changes to the table of a named stream: pins (type overrides), erasures and recovery.
 
 use rtrans::Place;
-use sealer::Pin;
+use sealer::{Manifest, Pin};
 
 use crate::error::{Completion, Error};
 use crate::stream::NamedStream;
@@ -36,6 +36,11 @@ pub struct PurgeLog;
 /// that the log no longer has.
 #[derive(Clone, Copy, Debug)]
 pub struct AcceptLoss;
+
+/// Rewrites the first chunk after this record that lacks the n-gram filter for searches. The response is the new chunk,
+/// or `None` if no such chunk is left.
+#[derive(Clone, Copy, Debug)]
+pub struct IndexChunk(pub u64);
 
 /// Resumes sealing and maintenance of a table that was paused after repeated crashes. The response says whether the
 /// table was paused.
@@ -142,5 +147,24 @@ impl Change for AcceptLoss {
         permit: WritePermit,
     ) -> impl Future<Output = Result<Completion<Self::Response>, Error>> + Send {
         permit.run_on_named(NamedStream::accept_loss)
+    }
+}
+
+impl Change for IndexChunk {
+    type Response = Option<Manifest>;
+
+    fn preconditions(&self) -> Preconditions {
+        Preconditions { writes_to_store: true, ..Preconditions::default() }
+    }
+
+    fn begin(
+        self,
+        permit: WritePermit,
+    ) -> impl Future<Output = Result<Completion<Self::Response>, Error>> + Send {
+        permit.run_on_named(move |stream| {
+            let indexed = stream.output.with_keeper(|keeper| keeper.index_next(self.0))?;
+            stream.output.wake_keeper();
+            Ok(indexed.flatten())
+        })
     }
 }

@@ -304,3 +304,57 @@ fn a_consumer_that_keeps_records_beyond_their_age_is_stuck_after_ten_seconds_and
     world.assert_change(&[], Duration::from_secs(10), &[ConditionKind::ConsumerStuck]);
     assert_eq!(world.stream.health()[0].consumer.as_deref(), Some("mailer"));
 }
+
+/// A plan that gets a pin, and then a record, in the middle of the sealer's first step.
+#[derive(Debug)]
+struct PinnedDuringStep {
+    unpinned: Inferred,
+    log: Log,
+    is_pinned: Mutex<bool>,
+}
+
+impl PlanSource for PinnedDuringStep {
+    fn plan(&self) -> Result<Plan, sealer::Error> {
+        let mut plan = self.unpinned.plan()?;
+        if *locked(&self.is_pinned) {
+            plan.tables[0].columns = sealer::Columns::auto(&[sealer::Pin::new("n", "text").unwrap()]);
+        }
+        plan.cut.records = Some(1);
+        Ok(plan)
+    }
+
+    fn revision(&self) -> u64 {
+        u64::from(*locked(&self.is_pinned))
+    }
+
+    fn ensure_writable(&self) -> Result<(), sealer::Error> {
+        if !std::mem::replace(&mut *locked(&self.is_pinned), true) {
+            self.log.append(TypeNo(0), FITTING.as_bytes())?;
+        }
+        Ok(())
+    }
+
+    fn store(&self, plan: &Plan) -> Result<Store, sealer::Error> {
+        self.unpinned.store(plan)
+    }
+
+    fn is_store_trusted(&self) -> bool {
+        true
+    }
+
+    fn report(&self, _: OutputEvent<'_>) {}
+}
+
+#[test]
+fn a_record_that_follows_a_change_of_the_plan_is_not_sealed_with_the_old_plan() {
+    let world = World::new(SealingMode::External);
+    let source = PinnedDuringStep {
+        unpinned: Inferred { bucket: Arc::clone(&world.bucket), seal_after: "1h" },
+        log: world.stream.log().writer().unwrap(),
+        is_pinned: Mutex::new(false),
+    };
+    world.configure(Arc::new(source), SealingMode::Local);
+    assert!(matches!(world.output().seal(), Ok(Some(sealer::Step::Waiting { .. }))));
+    assert!(matches!(world.output().seal(), Ok(Some(sealer::Step::Sealed(_)))));
+    assert_eq!(world.output().snapshot().unwrap().shape().unwrap().pins().len(), 1);
+}

@@ -400,7 +400,9 @@ fn junk_in_the_data_directory_neither_stops_the_start_nor_is_touched() {
     for number in 0..10_000 {
         std::fs::write(root.join(format!("junk-{number}")), b"").unwrap();
     }
-    let odd: &std::ffi::OsStr = std::os::unix::ffi::OsStrExt::from_bytes(b"\xff\xfe odd\n");
+    // APFS takes only UTF-8.
+    let odd: &[u8] = if host::is_portable() { b"odd\n" } else { b"\xff\xfe odd\n" };
+    let odd: &std::ffi::OsStr = std::os::unix::ffi::OsStrExt::from_bytes(odd);
     std::fs::create_dir_all(root.join(odd)).unwrap();
     std::fs::create_dir_all(root.join("dataset_id=0xnothex/first_block=1/last_block=0/chunk=0x")).unwrap();
     let outside = world.path().join("outside");

@@ -31,7 +31,7 @@ pub(crate) struct MappedLock {
 impl Held for FileLock {
     fn rest(&mut self) {
         if let FileLock::Open { lock, path } = self
-            && let Ok(map) = Mapped::new(&lock.file.file, 1)
+            && let Some(map) = lock.file.map()
         {
             let (path, signature, pid) = (path.clone(), lock.signature.clone(), lock.file.pid.take());
             *self = FileLock::Resting { _lock: MappedLock { map: Some(map), path, signature, pid } };

@@ -26,15 +26,18 @@ const RETRY_TIMEOUT: Duration = Duration::from_secs(10);
 
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
+/// Must be called within a tokio runtime.
 fn connect(dir: &Path) -> io::Result<Socket> {
     let socket = Socket::connect_addr(&socket_address(dir)?)?;
-    let server_uid = rustix::net::sockopt::socket_peercred(&socket)?.uid;
+    socket.set_nonblocking(true)?;
+    let socket = tokio::net::UnixStream::from_std(socket)?;
+    let server_uid = socket.peer_cred()?.uid();
     let own_uid = geteuid();
-    // Authenticate the server by its uid, because any user can bind an abstract socket name. The server accepts only
+    // Authenticate the server by its uid, because any user can bind the name of the socket. The server accepts only
     // its own user and root, so a client trusts its own uid, and root also trusts the owner of the log's directory.
-    let is_owner = server_uid.as_raw() == dir.metadata()?.uid();
-    if server_uid == own_uid || (own_uid.is_root() && is_owner) {
-        return Ok(socket);
+    let is_owner = server_uid == dir.metadata()?.uid();
+    if server_uid == own_uid.as_raw() || (own_uid.is_root() && is_owner) {
+        return socket.into_std();
     }
     Err(io::ErrorKind::PermissionDenied.into())
 }
@@ -48,10 +51,13 @@ pub(crate) struct LogClient {
 impl LogClient {
     /// Returns a client for the log in `dir`, or `None` if no server accepts connections for it.
     pub(crate) fn find(dir: &Path) -> CommandResult<Option<LogClient>> {
-        if connect(dir).is_err() {
+        // Most commands find no server, and then need no runtime.
+        if socket_address(dir).and_then(|address| Socket::connect_addr(&address)).is_err() {
             return Ok(None);
         }
-        Ok(Some(LogClient { dir: dir.to_owned(), runtime: current_thread_runtime()? }))
+        let runtime = current_thread_runtime()?;
+        let is_trusted = runtime.block_on(async { connect(dir).is_ok() });
+        Ok(is_trusted.then(|| LogClient { dir: dir.to_owned(), runtime }))
     }
 
     /// Appends length-prefixed records atomically. The server deduplicates retries by the idempotency key `key`, even

@@ -79,6 +79,7 @@ impl StatusSource {
                         fetched_bytes: 0,
                         streams: None,
                         tables: Vec::new(),
+                        alerts: Vec::new(),
                     });
                 }
                 response => response?,

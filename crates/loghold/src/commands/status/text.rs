@@ -10,12 +10,14 @@ use crate::commands::stream::list::{HEADINGS, cells};
 use crate::operations::inspect::StatusSnapshot;
 use crate::operations::status::{DatasetCoverage, StatusReport};
 use crate::process::exit::{CommandResult, Exit};
+use crate::reports::alerts::AlertRuleReport;
 use crate::reports::chunk::{BlocksReport, ChunkReport};
 use crate::reports::table::{PlannedTable, StreamRow, StreamsReport};
 use crate::terminal::output::{print, print_compact_rows, print_object};
 use crate::text::block_range::{format_block_range, format_block_ranges};
 
-/// How many missing chunks and how many streams are listed at most.
+/// How many missing chunks, streams, and alerts of one rule are listed at most.
+const FIRING_SHOWN_MAX: usize = 5;
 const MISSING_SHOWN_MAX: usize = 10;
 const STREAMS_SHOWN_MAX: usize = 20;
 
@@ -72,11 +74,13 @@ fn elide_name(mut name: String) -> String {
 }
 
 fn status_lines(
-    StatusSnapshot { status, streams, tables, .. }: &StatusSnapshot,
+    StatusSnapshot { status, streams, tables, alerts, .. }: &StatusSnapshot,
     download_rate: Option<String>,
 ) -> Vec<(&'static str, String)> {
     let mut lines = vec![("state", if status.is_well { "well" } else { "needs care" }.to_owned())];
     lines.extend(status.troubles.iter().map(|condition| ("trouble", condition.to_string())));
+    lines.extend(status.warnings.iter().map(|warning| ("warning", warning.clone())));
+    lines.extend(alerts.iter().flat_map(alert_lines));
     if let Some(report) = streams {
         lines.extend(report.warnings.iter().map(|warning| ("warning", warning.clone())));
         lines.extend(stream_lines(report));
@@ -88,6 +92,27 @@ fn status_lines(
         if let Some(rate) = download_rate {
             lines.push(("coming", rate));
         }
+    }
+    lines
+}
+
+fn alert_lines(rule: &AlertRuleReport) -> Vec<(&'static str, String)> {
+    let state = match (&rule.error, rule.firing.len()) {
+        (Some(error), _) => format!("fails: {error}"),
+        (None, 0) if rule.evaluated_unix_ms.is_none() => "not evaluated yet".to_owned(),
+        (None, 0) => "not firing".to_owned(),
+        (None, count) => format!("{count} firing"),
+    };
+    let every = show_duration(Duration::from_millis(rule.every_ms));
+    let mut lines = vec![("alert", format!("{}, every {every}: {state}", rule.name))];
+    for alert in rule.firing.iter().take(FIRING_SHOWN_MAX) {
+        let description = alert.description();
+        let first_line = description.lines().next().unwrap_or_default();
+        lines.push(("firing", format!("{} {first_line}", rule.name)));
+    }
+    if rule.firing.len() > FIRING_SHOWN_MAX {
+        let more = rule.firing.len() - FIRING_SHOWN_MAX;
+        lines.push(("firing", format!("{more} more of {}: `loghold status -o json`", rule.name)));
     }
     lines
 }

@@ -3,13 +3,12 @@
 
 use std::cell::Cell;
 use std::io::{self, IsTerminal};
-use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use intake::Format;
-use quantity::counted;
+use quantity::{counted, shell_word};
 use reqwest::Method;
 use reqwest::header::CONTENT_TYPE;
 use serde::Serialize;
@@ -21,11 +20,7 @@ use crate::args::stream::{AppendArguments, InputFormat};
 use crate::commands::log::meter::ProgressMeter;
 use crate::commands::stream::batches::{BatchQueue, Origin};
 use crate::commands::stream::client::{ApiClient, RESPONSE_TIMEOUT};
-use crate::commands::stream::csv::CsvColumns;
-use crate::commands::stream::input_files;
-use crate::commands::stream::inputs::Input;
-use crate::commands::stream::load_plan::{LoadPlan, fetch_known};
-use crate::commands::stream::parquet::ParquetLoad;
+use crate::commands::stream::load::{Load, LoadOptions, copy_progress};
 use crate::commands::stream::report::StreamDetails;
 use crate::commands::stream::resume_hint::resume_hint;
 use crate::process::exit::{CommandError, CommandResult, Exit};
@@ -50,6 +45,9 @@ struct AppendReport<'a> {
     /// With `--resume`, the records that the stream already had.
     #[serde(skip_serializing_if = "Option::is_none")]
     skipped: Option<u64>,
+    /// With `--resume`, the files whose end is left for a later run.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    waiting: Vec<String>,
     /// The name of the input that is being sent.
     #[serde(skip)]
     current_input: Option<String>,
@@ -63,28 +61,28 @@ pub(crate) fn run(arguments: &AppendArguments, settings: &Settings) -> CommandRe
     let runtime = current_thread_runtime()?;
     let mut client = ApiClient::new(&arguments.server, settings)?;
     client.retry_timeout = arguments.patience;
+    if arguments.text.multiline.is_some() && matches!(arguments.format, InputFormat::Json | InputFormat::Csv)
+    {
+        return Err(CommandError::usage("--multiline joins lines of text, so the format must be lines"));
+    }
     check_stdin_usage(arguments, &client.notes)?;
     runtime.block_on(client.preflight(name))?;
     let mut sent = AppendReport { stream: name, ..AppendReport::default() };
-    let prepare = || -> CommandResult<_> {
-        let files = input_files::expand(&arguments.files, &client.notes)?;
-        let mut parquet = runtime.block_on(ParquetLoad::new(&client, &files, arguments.like.as_deref()))?;
-        let csv = Arc::new(Mutex::new(CsvColumns::new(&client, name, runtime.handle())));
-        let inputs = validate_inputs(&files, arguments, &csv, &mut parquet, &client.notes)?;
-        parquet.finish_validation(&client.notes)?;
-        let known = runtime.block_on(fetch_known(&client, name, &inputs, arguments.resume))?;
-        let plan = LoadPlan::new(&inputs, known.as_ref(), arguments.resume, &client.notes)?;
-        runtime.block_on(parquet.declare(&client, name))?;
-        Ok((inputs, plan))
+    let (planner, handle, options, format) =
+        (client.clone(), runtime.handle().clone(), LoadOptions::new(arguments), settings.format);
+    let prepared =
+        runtime.block_on(streams::blocking(move || Load::prepare(&planner, &handle, &options, format)));
+    let Some(load) = prepared.map_err(|failure| sent.with_progress(failure))?.map(Arc::new) else {
+        return Ok(Exit::Done);
     };
-    let (inputs, plan) = prepare().map_err(|failure| sent.with_progress(failure))?;
-    sent.skipped = arguments.resume.then_some(plan.skipped);
-    let reads_stdin = inputs.iter().any(Input::is_stdin);
+    sent.skipped = arguments.resume.then(|| load.skipped());
+    let reads_stdin = load.names().contains(&None);
     let result =
-        run_until_stopped(runtime, Cancellation::default(), send_batches(&client, inputs, &plan, &mut sent));
+        run_until_stopped(runtime, Cancellation::default(), send(&client, arguments, &load, &mut sent));
     let failure = match result {
         Ok(Exit::Done) => {
-            plan.ensure_clear(&client.notes).map_err(|failure| sent.with_total(failure))?;
+            load.ensure_none_refused().map_err(|failure| sent.with_total(failure))?;
+            sent.waiting = load.waiting();
             return sent.print(settings.format);
         }
         Ok(exit) => CommandError::new(exit, "stopped by a signal"),
@@ -95,7 +93,7 @@ pub(crate) fn run(arguments: &AppendArguments, settings: &Settings) -> CommandRe
         Err(failure) => failure,
     };
     let mut failure = sent.with_progress(failure);
-    if plan.is_resumable() {
+    if load.is_resumable() {
         let resume = resume_hint(std::env::args_os().collect(), &client.server, reads_stdin);
         failure.hint = Some(failure.hint.map_or_else(|| resume.clone(), |hint| format!("{hint}; {resume}")));
     }
@@ -175,41 +173,35 @@ fn check_stdin_usage(arguments: &AppendArguments, notes: &Notes) -> CommandResul
     }
 }
 
-/// Validates all input files before anything is sent.
-fn validate_inputs(
-    files: &[PathBuf],
+/// Sends the records, and checks the outcome.
+async fn send(
+    client: &ApiClient,
     arguments: &AppendArguments,
-    csv: &Arc<Mutex<CsvColumns>>,
-    parquet: &mut ParquetLoad,
-    notes: &Notes,
-) -> CommandResult<Vec<Input>> {
-    let mut check = |path: &Path| {
-        let format = match arguments.format {
-            InputFormat::Auto => {
-                Format::from_file_name(&path.file_name().unwrap_or_default().to_string_lossy())
-            }
-            InputFormat::Json => Format::Json,
-            InputFormat::Csv => Format::Csv,
-            InputFormat::Lines => Format::Lines,
-        };
-        let mut meter = ProgressMeter::new(notes, "checked");
-        Input::validate(path, format, arguments.each.clone(), csv, parquet, notes, |done, total| {
-            meter.show(done, Some(total), String::new);
-        })
-    };
-    files.iter().map(|path| check(path)).collect()
+    load: &Arc<Load>,
+    sent: &mut AppendReport<'_>,
+) -> CommandResult<Exit> {
+    send_batches(client, load, sent).await?;
+    if load.needs_final_check()
+        && let Some(report) = try_get::<SourcesReport>(client, &[sent.stream, "sources"]).await
+    {
+        load.ensure_stored(report)?;
+    }
+    if let Some(source) = &arguments.like {
+        copy_progress(client, source, sent.stream, sent.records + sent.skipped.unwrap_or(0)).await?;
+    }
+    if sent.records > 0 {
+        report_misfits(client, sent.stream, arguments.each.is_some()).await;
+    }
+    Ok(Exit::Done)
 }
 
 async fn send_batches(
     client: &ApiClient,
-    inputs: Vec<Input>,
-    plan: &LoadPlan,
+    load: &Arc<Load>,
     sent: &mut AppendReport<'_>,
-) -> CommandResult<Exit> {
-    let bytes_total: Option<u64> = inputs.iter().map(Input::bytes).sum();
-    let is_unwrapped = inputs.iter().any(Input::is_unwrapped);
-    let names: Vec<_> = inputs.iter().map(|input| (!input.is_stdin()).then(|| input.name())).collect();
-    let batches = spawn_reader(inputs, plan.clone(), client.notes.clone())?;
+) -> CommandResult<()> {
+    let (bytes_total, names) = (load.bytes(), load.names());
+    let batches = spawn_reader(Arc::clone(load))?;
     let mut meter = ProgressMeter::new(&client.notes, "appended").with_bar(bytes_total);
     // The random prefix of this run's idempotency keys.
     let mut run_id = [0; 16];
@@ -248,13 +240,7 @@ async fn send_batches(
         meter.show(batch.input_bytes, bytes_total, || format!(", {}", counted(sent.records, "record")));
     }
     sent.current_input = None;
-    if plan.needs_final_check()
-        && let Some(report) = try_get::<SourcesReport>(client, &[sent.stream, "sources"]).await
-    {
-        plan.ensure_stored(&report.into())?;
-    }
-    report_misfits(client, sent.stream, is_unwrapped).await;
-    Ok(Exit::Done)
+    Ok(())
 }
 
 /// Returns the JSON at a path below `/v1/streams`, without retries. Errors are ignored, because the records are already
@@ -274,23 +260,19 @@ async fn report_misfits(client: &ApiClient, name: &str, is_unwrapped: bool) {
     }
     if stream.row.misfits > 0 {
         let values = counted(stream.row.misfits, "value");
-        client
-            .notes
-            .note(&format!("the table has {values} in _rest or _raw: `loghold stream show` explains why"));
+        let command = format!("loghold stream show {}", shell_word(name));
+        client.notes.note(&format!("the table has {values} in _rest or _raw: `{command}` explains why"));
     }
 }
 
-fn spawn_reader(inputs: Vec<Input>, plan: LoadPlan, notes: Notes) -> CommandResult<BatchQueue> {
+fn spawn_reader(load: Arc<Load>) -> CommandResult<BatchQueue> {
     let batches = BatchQueue::default();
     let producer = batches.clone();
     spawn_detached("input", move || {
         let bytes_read = Cell::new(0);
-        let send = |(index, input)| {
-            plan.read((index, input), &notes, &bytes_read, |record, part| {
-                producer.push(record, &Origin { input: index, input_bytes: bytes_read.get(), part });
-            })
-        };
-        producer.close(inputs.iter().enumerate().try_for_each(send));
+        producer.close(load.read_all(&bytes_read, |record, input, part| {
+            producer.push(record, &Origin { input, input_bytes: bytes_read.get(), part });
+        }));
     })?;
     Ok(batches)
 }

@@ -48,10 +48,7 @@ impl Batch {
     /// Returns whether a record may join those of this batch. Either all of them have a part, or none.
     fn has_room(&self, record: &[u8], part: Option<&SourcePart>) -> bool {
         let has_room_for_part = match (self.parts.last(), part) {
-            (Some(last), Some(part)) => {
-                last.key == part.key
-                    || self.parts.iter().chain([part]).map(key_count).sum::<usize>() <= HEADER_KEYS_MAX
-            }
+            (Some(last), Some(part)) => last.key == part.key || self.parts.len() < HEADER_KEYS_MAX,
             (last, part) => last.is_none() && part.is_none(),
         };
         self.records == 0 || (has_room_for_part && self.frames.len() + record.len() <= BATCH_BYTES_MAX)
@@ -71,10 +68,6 @@ impl Batch {
             (_, part) => self.parts.extend(part),
         }
     }
-}
-
-fn key_count(part: &SourcePart) -> usize {
-    1 + usize::from(part.earlier.is_some())
 }
 
 #[derive(Debug, Default)]

@@ -16,7 +16,7 @@ use url::{Host, Url};
 
 use crate::args::settings::Settings;
 use crate::args::stream::ServerArguments;
-use crate::process::exit::{CommandError, CommandResult, Exit};
+use crate::process::exit::{CommandError, CommandResult, Exit, root_cause};
 use crate::process::input::read_secrets;
 use crate::reports::protocol::ProblemResponse;
 use crate::reports::table::StreamsReport;
@@ -50,6 +50,8 @@ pub(crate) struct ApiClient {
     pub(crate) server: Url,
     pub(crate) notes: Notes,
     pub(crate) retry_timeout: Duration,
+    /// Whether queries bypass the server's cache of partial aggregates.
+    pub(super) bypasses_cache: bool,
     /// Whether an attempt of the last request may have taken effect without being acknowledged.
     pub(super) is_in_doubt: Cell<bool>,
     /// Whether the last request was retried after an attempt that may have reached the server.
@@ -95,6 +97,7 @@ impl ApiClient {
             server,
             notes: Notes::new(settings),
             retry_timeout: DEFAULT_RETRY_TIMEOUT,
+            bypasses_cache: false,
             is_in_doubt: Cell::new(false),
             was_retried: Cell::new(false),
         })
@@ -320,11 +323,6 @@ fn is_loopback(url: &Url) -> bool {
         Some(Host::Domain(name)) => name == "localhost",
         None => false,
     }
-}
-
-/// Returns the innermost cause. The outer ones only say that a request has failed.
-fn root_cause(error: &dyn Error) -> String {
-    error.source().map_or_else(|| error.to_string(), root_cause)
 }
 
 fn authorization_headers(file: Option<&Path>) -> CommandResult<HeaderMap> {

@@ -36,7 +36,7 @@ pub(super) fn run(
     // A key can be dropped before its first value, so an unknown column is no error. A repeated drop is no typo.
     if !preview.had_column
         && let Ok(stream) = runtime.block_on(client.get::<StreamDetails>(&[name]))
-        && stream.pins.iter().all(|pin| pin.path != *path)
+        && stream.pins.iter().chain(&stream.guesses).all(|pin| pin.path != *path)
     {
         client.notes.note(&stream.unknown_column_note(path));
     }

@@ -4,19 +4,16 @@ pub(crate) mod append;
 mod batches;
 pub(crate) mod client;
 mod confirm;
-mod csv;
-mod declare;
 mod drop_column;
 mod erase;
 mod erase_ambiguity;
 mod erase_selection;
-mod file_identity;
-mod input_files;
-mod inputs;
+mod index;
 pub(crate) mod list;
-mod load_plan;
+mod load;
 mod loss;
 mod parquet;
+mod parsed_rows;
 mod pin;
 pub(crate) mod prompt;
 pub(crate) mod query;
@@ -29,7 +26,6 @@ mod rm;
 mod set;
 mod show;
 pub(crate) mod sql;
-mod table_formats;
 pub(crate) mod tail;
 
 use crate::args::settings::Settings;
@@ -54,6 +50,7 @@ pub(crate) fn run(command: &StreamCommand, settings: &Settings) -> CommandResult
         StreamCommand::AcceptLoss { stream, yes: false, server } => {
             loss::run_if_confirmed(&stream.name, server, settings)
         }
+        StreamCommand::Index { stream, server } => index::run(&stream.name, server, settings),
         StreamCommand::Resume { stream, server } => resume::run(&stream.name, server, settings),
         StreamCommand::RmConsumer { stream, consumer, server } => {
             rm::remove_consumer(&stream.name, consumer, server, settings)

@@ -6,10 +6,12 @@ use std::time::Duration;
 use reqwest::Method;
 use serde::Deserialize;
 
+use crate::args::OutputFormat;
 use crate::args::settings::Settings;
 use crate::args::stream::ServerArguments;
 use crate::commands::log::meter::ProgressMeter;
 use crate::commands::stream::client::ApiClient;
+use crate::commands::stream::parsed_rows::NewestRows;
 use crate::commands::stream::report::{StreamDetails, WithJson};
 use crate::commands::stream::show::print_report;
 use crate::process::exit::{CommandError, CommandResult, Exit};
@@ -37,7 +39,8 @@ pub(super) fn run(
     let client = ApiClient::new(server, settings)?;
     let request =
         || client.stream_request(Method::PUT, &[name, "pins"], &[("column", column), ("type", kind)]);
-    let report: WithJson<StreamDetails> = current_thread_runtime()?
+    let runtime = current_thread_runtime()?;
+    let report: WithJson<StreamDetails> = runtime
         .block_on(with_progress(&client, client.fetch_json(request)))
         .map_err(|failure| with_type_hint(failure, kind))?;
     // Pinning a column's type creates the stream if it does not exist. Point out a stream without records, because its
@@ -49,7 +52,14 @@ pub(super) fn run(
     } else if !report.parsed.has_column(column) && expects_column(column, kind) {
         client.notes.note(&report.parsed.unknown_column_note(column));
     }
-    print_report(&report, server, settings.format)
+    let exit = print_report(&report, server, settings.format)?;
+    if settings.format == OutputFormat::Table
+        && (kind.to_lowercase().starts_with("fields") || kind.contains(" in "))
+        && let Some(rows) = runtime.block_on(NewestRows::fetch(&client, name))
+    {
+        return rows.print(&report.parsed, column);
+    }
+    Ok(exit)
 }
 
 /// Returns whether the table should have the column after this pin. `auto` may re-enable a dropped column, which has no

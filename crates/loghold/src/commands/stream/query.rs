@@ -37,7 +37,8 @@ pub(crate) fn run(arguments: &QueryArguments, settings: &Settings) -> CommandRes
             .map_err(|_| CommandError::usage("the query is not UTF-8"))?,
         Some(sql) => sql.to_owned(),
     };
-    let client = ApiClient::new(&arguments.server, settings)?;
+    let mut client = ApiClient::new(&arguments.server, settings)?;
+    client.bypasses_cache = arguments.no_cache;
     current_thread_runtime()?.block_on(print_query(&client, &sql, settings))?;
     Ok(Exit::Done)
 }
@@ -50,6 +51,7 @@ pub(super) async fn print_query(client: &ApiClient, sql: &str, settings: &Settin
         }
         (Output::Parquet, _) => Format::Parquet,
         (Output::Csv, _) => Format::Csv,
+        (Output::Sheet, _) => Format::Sheet,
         (_, OutputFormat::Json) => Format::Json,
         (_, OutputFormat::Jsonl) => Format::Lines,
         (output, _) => return print_text(client, sql, output).await,
@@ -172,9 +174,10 @@ struct QueryResponse {
 impl QueryResponse {
     async fn open(client: &ApiClient, sql: &str, format: Format) -> CommandResult<QueryResponse> {
         let body = serde_json::json!({ "sql": sql }).to_string();
+        let parameters: &[_] = if client.bypasses_cache { &[("cache", "false")] } else { &[] };
         let request = || {
             client
-                .api_request(Method::POST, &["query"], &[])
+                .api_request(Method::POST, &["query"], parameters)
                 .header(ACCEPT, media_type(format))
                 .body(body.clone())
         };

@@ -28,6 +28,8 @@ pub(super) struct StreamDetails {
     #[serde(default)]
     pub(super) pins: Vec<StreamPin>,
     #[serde(default)]
+    pub(super) guesses: Vec<StreamPin>,
+    #[serde(default)]
     pub(super) notes: Vec<String>,
     pub(super) expire: Vec<String>,
     /// The stream's id. Servers of older Loghold versions send neither this nor `settings`.
@@ -82,6 +84,14 @@ pub(super) struct StreamPin {
     /// The type with its format.
     #[serde(rename = "type")]
     pub(super) kind: String,
+    /// The version of a line format that has several.
+    pub(super) version: Option<u32>,
+}
+
+impl StreamPin {
+    pub(super) fn has_format(&self) -> bool {
+        (self.kind.contains('(') && !self.kind.starts_with("decimal")) || self.kind.contains(" in ")
+    }
 }
 
 #[derive(Debug, Deserialize)]

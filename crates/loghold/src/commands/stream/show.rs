@@ -61,8 +61,11 @@ fn summary_lines(stream: &StreamDetails) -> Vec<(&'static str, String)> {
     }
     lines.extend(stream.settings.iter().map(SettingReport::line));
     // The list of columns shows the other pins.
-    for pin in stream.pins.iter().filter(|pin| pin.kind.contains('(') && !pin.kind.starts_with("decimal")) {
-        lines.push(("pin", format!("{} as {}", pin.path, pin.kind)));
+    for (label, pins) in [("pin", &stream.pins), ("format", &stream.guesses)] {
+        for pin in pins.iter().filter(|pin| pin.has_format()) {
+            let version = if pin.version == Some(1) { " (version 1)" } else { "" };
+            lines.push((label, format!("{} as {}{version}", pin.path, pin.kind)));
+        }
     }
     if let Some(erasing) = &stream.erasing {
         let mut progress = erasing.pending_lines();

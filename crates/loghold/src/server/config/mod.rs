@@ -22,6 +22,7 @@ use crate::args::serve::QUERY_BYTES_MIN;
 pub(crate) use crate::args::serve::{AdvertisedAddress, NamedBucket};
 pub(crate) use crate::args::settings::{HOLD_DIR, Settings};
 use crate::config::Config;
+use crate::config::alerts::AlertRule;
 use crate::plans::file::read_plan;
 use crate::process::exit::{CommandError, CommandResult};
 use crate::server::config::location::StreamsLocation;
@@ -56,7 +57,7 @@ pub(crate) struct ServerConfig {
     memory: Option<u64>,
     /// How long an append over HTTP waits for the end of backpressure.
     pub(crate) append_wait: Duration,
-    query_concurrency: usize,
+    query_concurrency: Option<usize>,
     query_memory: Option<u64>,
     query_disk: u64,
     query_timeout: Duration,
@@ -80,7 +81,7 @@ pub(crate) struct ServerConfig {
     pub(crate) fleet: Option<Url>,
     /// The settings that the server shares with all commands: data directories, store clients and output format.
     pub(crate) settings: Settings,
-    /// The sealers and followers of the config file.
+    /// The sealers, followers and alert rules of the config file.
     file: Config,
 }
 
@@ -124,6 +125,12 @@ struct ServedPlan {
 
 /// The memory limit of the additional engine that runs short queries while the others are busy.
 pub(crate) const SHORT_QUERY_BYTES: u64 = QUERY_BYTES_MIN;
+
+/// An engine starts a thread for each so many bytes of its memory.
+const QUERY_BYTES_PER_CORE: u64 = 128 << 20;
+
+/// Each query uses all cores, but not while it is planned, waits for the bucket or sends its result.
+const CORES_PER_QUERY: u64 = 8;
 
 const QUEUED_QUERIES_MAX: usize = 1024;
 
@@ -219,10 +226,14 @@ impl ServerConfig {
 
         let available =
             group.unwrap_or(machine).saturating_sub(self.memory()).saturating_sub(SHORT_QUERY_BYTES);
-        let per_query = available / self.query_concurrency.max(1) as u64;
-        let memory = self.query_memory.unwrap_or(per_query.clamp(QUERY_BYTES_MIN, 1 << 30));
+        let cores = std::thread::available_parallelism().map_or(1, usize::from) as u64;
+        let wanted = (cores * QUERY_BYTES_PER_CORE).max(1 << 30);
+        let fitting = (cores / CORES_PER_QUERY).min(available / self.query_memory.unwrap_or(wanted));
+        let concurrency = self.query_concurrency.unwrap_or(usize::try_from(fitting).unwrap_or(0).max(2));
+        let per_query = available / concurrency.max(1) as u64;
+        let memory = self.query_memory.unwrap_or(per_query.clamp(QUERY_BYTES_MIN, wanted));
         QueryLimits {
-            concurrency: self.query_concurrency,
+            concurrency,
             // Each queued query has a connection, and some must be left for appends.
             queue_length: QUEUED_QUERIES_MAX.min(Budget::new(self.memory()).connections / 2),
             memory,
@@ -255,6 +266,20 @@ impl ServerConfig {
             warnings.push("--limit-rate limits chunk downloads, and not the bucket cache".to_owned());
         }
         warnings
+    }
+
+    pub(crate) fn alert_rules(&self) -> &[AlertRule] {
+        &self.file.alerts
+    }
+
+    /// Returns the URL at which people reach the HTTP port that listens on `address`, as far as the server knows.
+    pub(crate) fn page_url(&self, address: SocketAddr) -> String {
+        let authority = match &self.advertised_host {
+            Some(host) => format!("{host}:{}", address.port()),
+            None if address.ip().is_unspecified() => format!("{}:{}", location::hostname(), address.port()),
+            None => address.to_string(),
+        };
+        format!("{}://{authority}", self.scheme())
     }
 
     pub(crate) fn scheme(&self) -> &'static str {

@@ -6,6 +6,7 @@ use futures_util::{StreamExt, stream};
 use hyper::Response;
 use hyper::header::HeaderMap;
 use query_wire::{Format, Protocol, Query, QueryError, QueryErrorKind};
+use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use tokio::sync::mpsc::Receiver;
@@ -15,7 +16,7 @@ use crate::server::http::response::{Problem, abort_error, streaming_response, te
 use crate::server::http::routing::context::RequestContext;
 use crate::server::http::routing::headers::accepted_media_types;
 use crate::server::http::routing::intake::read_decompressed;
-use crate::server::http::routing::parameters::NoParams;
+use crate::server::http::routing::parameters::BoolParam;
 use crate::server::limits::reserved_bytes::{reserve_for, with_reservation};
 use crate::server::query::{QueryTables, ResultPiece};
 
@@ -33,15 +34,25 @@ struct QueryBody {
     parameters: Option<Box<RawValue>>,
 }
 
+#[derive(Debug, Deserialize, JsonSchema)]
+pub(super) struct QueryParams {
+    /// With false, the query neither reads nor fills the cache of partial aggregates
+    #[schemars(extend("default" = true))]
+    cache: Option<BoolParam>,
+}
+
 pub(super) async fn run_query(
     RequestContext { api, reloadable: now, headers, body, sender, .. }: RequestContext,
-    _: NoParams,
+    params: QueryParams,
 ) -> Result<Response<Body>, Problem> {
     let format = negotiate_format(&headers)?;
     let server = &api.server;
     let (body, _reservation) =
         read_decompressed(&server.read_requests, &headers, body, BODY_BYTES_MAX).await?;
-    let tables = QueryTables::new(&server.streams, &server.catalog, now.s3.files(), sender.permissions);
+    let mut tables = QueryTables::new(&server.streams, &server.catalog, now.s3.files(), sender.permissions);
+    if matches!(params.cache, Some(BoolParam(false))) {
+        tables.bypass_cache();
+    }
     // The request body is dropped after parsing, so its memory reservation also covers the parsed query.
     let query = parse_query(&body, format)?;
     drop(body);

@@ -7,13 +7,13 @@ use crate::reports::query::{ARROW, CSV, PARQUET};
 use crate::server::auth::permissions::Scope::{Administer, Append, Monitor, Read};
 use crate::server::http::chunks::hold;
 use crate::server::http::ingest::elasticsearch::{documents, probes as elastic};
-use crate::server::http::ingest::{append, otlp};
+use crate::server::http::ingest::{append, otlp, sources};
 use crate::server::http::monitor::{metrics, overview, probes};
 use crate::server::http::response::protocol::GRPC;
 use crate::server::http::response::{EVENT_STREAM, JSON, NDJSON, OPEN_METRICS, PROMETHEUS_TEXT};
 use crate::server::http::routing::parameters::NoParams;
 use crate::server::http::routing::route::{Route, RouteSpec};
-use crate::server::http::streams::{columns, drop_column, erasure, log, settings};
+use crate::server::http::streams::{columns, drop_column, erasure, index, log, settings};
 use crate::server::http::{query, streams};
 
 const LOG_APPEND_SUMMARY: &str = "Append the body as one record. With `application/x-ndjson`, each line is \
@@ -31,7 +31,7 @@ const PROTOBUF: &str = "application/x-protobuf";
 const QUERY_SUMMARY: &str = "Run a SQL query. The body is the SQL, or a JSON object with `sql` and \
     `parameters`. `Accept` selects the result format";
 
-const DECLARE_SUMMARY: &str = "Declare the types of columns that do not exist yet. Existing columns keep their types, and no row is rewritten";
+const DECLARE_SUMMARY: &str = "Look up columns, declare new ones, or widen those that are not pinned";
 
 const DROP_SUMMARY: &str =
     "Remove a column's existing and future values from the table. Requires `yes`; the log retains the values";
@@ -198,7 +198,15 @@ fn stream_routes() -> Vec<Route> {
             Some(Append),
             "The load progress of each appended file",
         )
-        .async_handler(append::sources),
+        .async_handler(sources::list),
+        RouteSpec::new(
+            Method::POST,
+            "/v1/streams/{stream}/sources",
+            Some(Append),
+            "Store the paths and hashes of files",
+        )
+        .async_handler(sources::label)
+        .consumes(JSON),
         administer(Method::DELETE, "/v1/streams/{stream}/columns", DROP_SUMMARY)
             .async_handler(drop_column::drop_column),
         administer(Method::PUT, "/v1/streams/{stream}/pins", PIN_SUMMARY).async_handler(streams::pin),
@@ -214,6 +222,12 @@ fn stream_routes() -> Vec<Route> {
             "Resume a table that was paused after two server crashes",
         )
         .async_handler(streams::resume),
+        administer(
+            Method::POST,
+            "/v1/streams/{stream}/index",
+            "Rewrite the next chunk that lacks the index for searches; repeat until `last_record` is null",
+        )
+        .async_handler(index::index_next),
         administer(Method::POST, "/v1/streams/{stream}/erasures", ERASE_SUMMARY)
             .async_handler(erasure::erase)
             .consumes(JSON),

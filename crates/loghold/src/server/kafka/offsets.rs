@@ -30,6 +30,9 @@ const NO_OFFSET: i64 = -1;
 /// Maps a stream error to an error of the group APIs, and logs it. Storage errors become `CoordinatorNotAvailable`,
 /// which clients retry.
 pub(super) fn to_coordinator_error(caller: &Caller, error: Error) -> KafkaError {
+    if error.is_name_collision() {
+        return caller.log_error(ErrorCode::InvalidGroupId.with_message(error.to_string()));
+    }
     let error = to_kafka_error(error);
     caller.log_error(match error.code {
         ErrorCode::KafkaStorageError => ErrorCode::CoordinatorNotAvailable.with_message(error.message),

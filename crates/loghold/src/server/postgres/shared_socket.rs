@@ -1,12 +1,12 @@
 //! `SharedSocket`: a TCP socket that can be checked for a disconnect while TLS and the timeouts wrap it.
 
 use std::io::{self, IoSlice};
+use std::os::fd::AsFd;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 
 use host::locked;
-use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
@@ -18,11 +18,8 @@ impl SharedSocket {
         SharedSocket(Arc::new(Mutex::new(socket)))
     }
 
-    /// Returns whether the peer has closed its side, even if unread bytes precede that.
     pub(super) fn is_closed_by_peer(&self) -> bool {
-        let socket = locked(&self.0);
-        let mut polled = [PollFd::new(&*socket, PollFlags::RDHUP)];
-        poll(&mut polled, Some(&Timespec::default())).is_ok_and(|ready| ready > 0)
+        host::process_calls().is_closed_by_peer(locked(&self.0).as_fd())
     }
 }
 

@@ -6,7 +6,6 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use rustix::thread::{CpuSet, sched_getaffinity};
 use streams::Streams;
 use tokio::time::{Instant, sleep};
 
@@ -30,8 +29,7 @@ pub(super) struct CpuAffinity<'s> {
 /// Returns the range of cores that all engines share while streams are being written. `None` if only one core is
 /// usable.
 pub(super) fn restricted_cores() -> Option<Range<usize>> {
-    let allowed = sched_getaffinity(None).ok()?;
-    let allowed: Vec<usize> = (0..CpuSet::MAX_CPU).filter(|core| allowed.is_set(*core)).collect();
+    let allowed = host::process_calls().allowed_cores();
     let random = usize::try_from(getrandom::u64().expect("Linux provides random bytes") >> 32).unwrap_or(0);
     all_but_one(&allowed, std::thread::available_parallelism().ok()?.get(), random)
 }

@@ -1,7 +1,7 @@
 //! `EngineProcess`: one child process of the SQL engine. Dropping it kills the process.
 
 use std::io;
-use std::os::unix::process::ExitStatusExt;
+use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::Path;
 use std::process::Stdio;
 use std::sync::Arc;
@@ -18,16 +18,18 @@ use rustix::process::Signal;
 use streams::{Streams, blocking};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::process::{ChildStderr, ChildStdin, ChildStdout, Command};
-use tokio::sync::{Mutex, mpsc};
+use tokio::sync::{Mutex, mpsc, watch};
 
 use crate::server::config::QueryLimits;
 use crate::server::limits::reserved_bytes::with_reservation;
 use crate::server::query::affinity::CpuAffinity;
+use crate::server::query::reads::FileReads;
+use crate::server::query::scan_totals::ScanTotals;
 use crate::server::query::spill_quota::SpillQuota;
 use crate::server::query::tables::QueryTables;
 
-/// How many of an engine's requests are handled concurrently.
-pub(super) const ENGINE_REQUESTS_MAX: usize = 6;
+/// How many of an engine's requests are accepted at a time. They then wait for memory in [`FileReads`].
+const ENGINE_REQUESTS_MAX: usize = 512;
 
 /// How much of the engine's stderr is kept to diagnose a crash.
 const STDERR_BYTES_MAX: u64 = 4096;
@@ -44,6 +46,9 @@ pub(in crate::server) type ResultPiece = Result<Option<Bytes>, QueryError>;
 pub(super) struct ResultSink<'s> {
     pub(super) sender: &'s mpsc::Sender<ResultPiece>,
     pub(super) memory: Arc<Reservation>,
+    /// The reads of the query, which share that reservation.
+    pub(super) reads: FileReads,
+    pub(super) totals: &'s ScanTotals,
 }
 
 #[derive(Debug)]
@@ -58,6 +63,8 @@ pub(super) struct EngineProcess {
     /// Whether it has spilled, or has replaced an engine that ran out of memory or disk space. It then ends with its
     /// query, which frees its heap and closes all spill files.
     is_spent: bool,
+    /// Whether [`FromEngine::Started`] has arrived.
+    has_started: bool,
 }
 
 /// One execution of a query in one process.
@@ -67,6 +74,7 @@ struct Attempt<'a> {
     tables: &'a QueryTables,
     sink: &'a ResultSink<'a>,
     spill: SpillQuota<'a>,
+    has_started: AtomicBool,
     has_output: AtomicBool,
 }
 
@@ -92,31 +100,41 @@ impl EngineProcess {
         if spill_dir.is_none() {
             mode = MemoryMode::InMemory;
         }
-        // `/proc/self/exe` refers to the running binary even after an upgrade has replaced its file.
-        let mut command = Command::new("/proc/self/exe");
-        command.arg0("loghold").args([ENGINE_FLAG, &limits.memory.to_string(), mode.name()]);
-        command
-            .env_clear()
-            .env("GLIBC_TUNABLES", HUGE_PAGES)
-            .current_dir(spill_dir.as_deref().unwrap_or(Path::new("/")));
+        let failed = |reason: &dyn std::fmt::Display| {
+            QueryError::new(QueryErrorKind::Busy, format!("cannot start the query engine: {reason}"))
+        };
+        let mut command = Command::from(engine_command().map_err(|error| failed(&error))?);
+        command.args([ENGINE_FLAG, &limits.memory.to_string(), mode.name()]);
+        command.current_dir(spill_dir.as_deref().unwrap_or(Path::new("/")));
         command
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
             .process_group(0)
             .kill_on_drop(true);
-        let failed = |reason: &dyn std::fmt::Display| {
-            QueryError::new(QueryErrorKind::Busy, format!("cannot start the query engine: {reason}"))
-        };
         let mut process = command.spawn().map_err(|error| failed(&error))?;
         let (input, output) =
             process.stdin.take().zip(process.stdout.take()).ok_or_else(|| failed(&"it has no pipes"))?;
         let errors = process.stderr.take();
-        Ok(EngineProcess { process, input: Mutex::new(input), output, errors, limits, mode, is_spent: false })
+        Ok(EngineProcess {
+            process,
+            input: Mutex::new(input),
+            output,
+            errors,
+            limits,
+            mode,
+            is_spent: false,
+            has_started: false,
+        })
     }
 
     pub(super) fn id(&self) -> Option<u32> {
         self.process.id()
+    }
+
+    /// After a query, returns false if it failed because the process could not start.
+    pub(super) fn has_started(&self) -> bool {
+        self.has_started
     }
 
     /// Returns whether the process runs, is not spent, and has never written to stderr, as it does when one of its threads panics.
@@ -143,6 +161,7 @@ impl EngineProcess {
             tables,
             sink,
             spill: SpillQuota::new(&tables.streams, limits),
+            has_started: AtomicBool::new(false),
             has_output: AtomicBool::new(false),
         };
         let first = new_attempt();
@@ -157,6 +176,7 @@ impl EngineProcess {
             _ => return Err(error),
         };
         let _has_ended = self.process.kill().await;
+        self.has_started = false;
         *self = EngineProcess::start_in(mode, limits, &tables.streams).await?;
         self.is_spent = true;
         match self.execute(&new_attempt(), cores).await {
@@ -174,6 +194,7 @@ impl EngineProcess {
             never = drain_stderr(errors, &mut stderr_text) => never,
             never = send_affinity_updates(input, cores) => never,
         };
+        self.has_started |= attempt.has_started.load(Ordering::Relaxed);
         if let Ok(query_result) = outcome {
             if !stderr_text.is_empty() {
                 *errors = None;
@@ -187,6 +208,14 @@ impl EngineProcess {
         }
         Err(crash_error(&String::from_utf8_lossy(&stderr_text), signal))
     }
+}
+
+/// Returns a command for this program, without the credentials in the server's environment.
+pub(super) fn engine_command() -> io::Result<std::process::Command> {
+    let mut command = std::process::Command::new(host::process_calls().own_program()?);
+    command.arg0("loghold").env_clear().env("GLIBC_TUNABLES", HUGE_PAGES);
+    command.envs(host::is_portable().then_some((host::PORTABLE_VARIABLE, "1")));
+    Ok(command)
 }
 
 /// Drains the engine's stderr, so that the engine never blocks on a full pipe. Never returns.
@@ -239,13 +268,29 @@ async fn drive_query(
 ) -> io::Result<Result<(), QueryError>> {
     send(input, attempt.query, &[]).await?;
     let mut query_error = None;
-    let requests = stream::try_unfold((output, &mut query_error), |(output, query_error)| async move {
-        Ok(next_request(output, attempt, query_error).await?.map(|request| (request, (output, query_error))))
-    });
-    let reply = |(id, request)| async move {
-        match attempt.tables.handle(request, &attempt.spill).await {
-            Ok(bytes) => send(input, &ToEngine::Reply(id, None), &bytes).await,
-            Err(error) => send(input, &ToEngine::Reply(id, Some(error)), &[]).await,
+    // It is dropped with the stream's state when the query has ended.
+    let (running, ended) = watch::channel(());
+    let requests =
+        stream::try_unfold((output, &mut query_error, running), |(output, error, running)| async move {
+            Ok(next_request(output, attempt, error).await?.map(|request| (request, (output, error, running))))
+        });
+    let reply = |(id, request)| {
+        let mut ended = ended.clone();
+        async move {
+            let Attempt { tables, sink, spill, .. } = attempt;
+            // What was read ahead for a finished query must not delay its end.
+            let reply = tokio::select! {
+                biased;
+                _ = ended.changed() => Err(QueryError::new(QueryErrorKind::Engine, "the query has ended")),
+                reply = tables.handle(request, spill, &sink.reads) => reply,
+            };
+            match reply {
+                Ok(reply) => {
+                    sink.totals.add_download(reply.downloaded_bytes);
+                    send(input, &ToEngine::Reply(id, Ok(reply.downloaded_bytes)), &reply.bytes).await
+                }
+                Err(error) => send(input, &ToEngine::Reply(id, Err(error)), &[]).await,
+            }
         }
     };
     requests.try_for_each_concurrent(ENGINE_REQUESTS_MAX, reply).await?;
@@ -261,7 +306,7 @@ async fn next_request(
     attempt: &Attempt<'_>,
     query_error: &mut Option<QueryError>,
 ) -> io::Result<Option<(u64, EngineRequest)>> {
-    let Attempt { sink, has_output, .. } = attempt;
+    let Attempt { tables, sink, has_started, has_output, .. } = attempt;
     loop {
         let FrameHeader(message, bytes) = output.read_u64_le().await?.to_le_bytes().into();
         if message.max(bytes) > PAYLOAD_BYTES_MAX {
@@ -271,13 +316,16 @@ async fn next_request(
         output.read_exact(&mut buffer).await?;
         let mut bytes = Bytes::from(buffer);
         match serde_json::from_slice(&bytes.split_to(message))? {
+            FromEngine::Started => has_started.store(true, Ordering::Relaxed),
             FromEngine::Ask(id, request) => return Ok(Some((id, request))),
             FromEngine::Piece => {
                 has_output.store(true, Ordering::Relaxed);
                 let piece = with_reservation(bytes, Arc::clone(&sink.memory));
                 sink.sender.send(Ok(Some(piece))).await.map_err(|_| io::ErrorKind::BrokenPipe)?;
             }
-            FromEngine::End(error) => {
+            FromEngine::Aggregates(key) => tables.cache_aggregates(&key, &bytes),
+            FromEngine::End(error, counts) => {
+                sink.totals.add_rows(counts);
                 *query_error = error;
                 return Ok(None);
             }

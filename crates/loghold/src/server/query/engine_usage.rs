@@ -5,9 +5,8 @@ use std::time::Duration;
 /// The unit of CPU time in `/proc` (`USER_HZ`), which Linux fixes at a hundredth of a second.
 const TICK: Duration = Duration::from_millis(10);
 
-#[expect(clippy::disallowed_methods, reason = "/proc is no part of a data directory")]
 fn read(pid: u32, file: &str) -> Option<String> {
-    std::fs::read_to_string(format!("/proc/{pid}/{file}")).ok()
+    host::process_calls().read_proc(&format!("{pid}/{file}"))
 }
 
 /// Returns the user and system time of all threads.

@@ -7,10 +7,13 @@
 
 mod affinity;
 mod delivery;
+mod engine_health;
 mod engine_process;
 mod engine_usage;
 mod idle_engines;
 mod queue;
+mod reads;
+mod scan_totals;
 mod short_lane;
 mod spill_quota;
 mod spool;
@@ -25,24 +28,27 @@ use budget::{MemoryPool, Reservation};
 use bytes::Bytes;
 use host::locked;
 use quantity::show_bytes;
-use query_wire::{PAYLOAD_BYTES_MAX, Query, QueryError, QueryErrorKind};
+use query_wire::{CACHE_SETTING, PAYLOAD_BYTES_MAX, Protocol, Query, QueryError, QueryErrorKind};
 use streams::Streams;
 use tokio::sync::{SemaphorePermit, mpsc, watch};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::server::config::{QueryLimits, SHORT_QUERY_BYTES};
 use crate::server::limits::reserved_bytes::with_reservation;
 use crate::server::query::affinity::CpuAffinity;
+use crate::server::query::engine_health::EngineHealth;
 pub(super) use crate::server::query::engine_process::ResultPiece;
-use crate::server::query::engine_process::{ENGINE_REQUESTS_MAX, EngineProcess, ResultSink};
+use crate::server::query::engine_process::{EngineProcess, ResultSink};
 use crate::server::query::idle_engines::IdleEngines;
 use crate::server::query::queue::QueryQueue;
+use crate::server::query::reads::{FileReads, RESERVED_READS};
+use crate::server::query::scan_totals::ScanTotals;
 use crate::server::query::short_lane::{SLICE_MIN, ShortLane, Turn, Usage};
-pub(super) use crate::server::query::tables::QueryTables;
+pub(super) use crate::server::query::tables::{QueryTables, TablesRead};
 
 /// The memory that the server reserves per query, for file reads in progress and for results on their way to the
 /// client.
-const RESERVATION_BYTES: usize = (ENGINE_REQUESTS_MAX + 6) * PAYLOAD_BYTES_MAX;
+const RESERVATION_BYTES: usize = (RESERVED_READS + 6) * PAYLOAD_BYTES_MAX;
 
 /// The size limit of a short query's result, which is buffered within that reservation.
 const SHORT_RESULT_BYTES_MAX: usize = 4 * PAYLOAD_BYTES_MAX;
@@ -59,7 +65,9 @@ pub(super) struct QueryPool {
     short_lane: ShortLane,
     short_engine: IdleEngines,
     engines_started: AtomicU64,
+    pub(super) health: EngineHealth,
     outcomes: Mutex<OutcomeCounts>,
+    pub(super) scans: ScanTotals,
 }
 
 /// How a query leaves the queue.
@@ -92,6 +100,7 @@ struct OutcomeCounts {
 
 impl QueryPool {
     pub(super) fn new(limits: QueryLimits, memory: &MemoryPool) -> Arc<QueryPool> {
+        let runs_queries = limits.concurrency > 0 && cfg!(feature = "engine");
         Arc::new(QueryPool {
             limits,
             memory: memory.clone(),
@@ -101,7 +110,9 @@ impl QueryPool {
             short_lane: ShortLane::default(),
             short_engine: IdleEngines::new(QueryLimits { memory: SHORT_QUERY_BYTES, disk: 0, ..limits }),
             engines_started: AtomicU64::new(0),
+            health: if runs_queries { EngineHealth::probe() } else { EngineHealth::default() },
             outcomes: Mutex::default(),
+            scans: ScanTotals::default(),
         })
     }
 
@@ -110,9 +121,14 @@ impl QueryPool {
     pub(super) fn start(
         self: &Arc<QueryPool>,
         query: Query,
-        tables: QueryTables,
+        mut tables: QueryTables,
         mut running: watch::Receiver<()>,
     ) -> mpsc::Receiver<ResultPiece> {
+        if let Protocol::Postgres(request) = &query.protocol
+            && request.session.settings.iter().any(|(name, value)| name == CACHE_SETTING && value == "off")
+        {
+            tables.bypass_cache();
+        }
         let pool = Arc::clone(self);
         let (pieces, receiver) = mpsc::channel(1);
         tokio::spawn(async move {
@@ -243,7 +259,9 @@ impl QueryPool {
             Err(error) => return Some(Err(error)),
         };
         let (pid, memory) = (lease.engine.id(), Arc::clone(&lease.memory));
-        let cpu_time = || pid.and_then(engine_usage::cpu_time).unwrap_or_default();
+        // Without `/proc`, wall time stands in for CPU time.
+        let started_at = Instant::now();
+        let cpu_time = || pid.and_then(engine_usage::cpu_time).unwrap_or_else(|| started_at.elapsed());
         let collect = |pieces| delivery::collect(pieces, SHORT_RESULT_BYTES_MAX);
         tokio::select! {
             biased;
@@ -265,7 +283,8 @@ impl QueryPool {
             engine
         } else {
             self.engines_started.fetch_add(1, Ordering::Relaxed);
-            EngineProcess::start(idle.limits, &tables.streams).await?
+            let started = EngineProcess::start(idle.limits, &tables.streams).await;
+            started.inspect_err(|error| self.health.note_failed_start(error))?
         };
         Ok(Lease { engine, returns_to: idle, memory: Arc::new(reservation) })
     }
@@ -281,8 +300,21 @@ impl QueryPool {
         let (sender, pieces) = mpsc::channel(1);
         let cores = CpuAffinity::new(self.restricted_cores.clone(), &tables.streams);
         let produce = async move {
-            let result =
-                engine.run_query(query, tables, cores, &ResultSink { sender: &sender, memory }).await;
+            let sink = ResultSink {
+                sender: &sender,
+                memory,
+                reads: FileReads::new(&self.memory),
+                totals: &self.scans,
+            };
+            let result = engine.run_query(query, tables, cores, &sink).await;
+            if result.is_err() {
+                tables.revalidate_files();
+            }
+            if let Err(error) = &result
+                && !engine.has_started()
+            {
+                self.health.note_failed_start(error);
+            }
             returns_to.put(engine, &result);
             // The query's own error must not interrupt `consume`, which still has the pieces that precede it.
             Ok(result)
@@ -308,7 +340,10 @@ impl QueryPool {
     fn record_outcome(&self, result: Option<&Result<(), QueryError>>) {
         let mut counts = locked(&self.outcomes);
         match result {
-            Some(Ok(())) => counts.succeeded += 1,
+            Some(Ok(())) => {
+                counts.succeeded += 1;
+                self.health.note_success();
+            }
             Some(Err(error)) => match error.cause {
                 QueryErrorKind::Query | QueryErrorKind::NoTable => counts.invalid += 1,
                 QueryErrorKind::Memory

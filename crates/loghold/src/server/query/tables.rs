@@ -1,16 +1,15 @@
 //! Table access and authorization for one SQL query. The engine process is untrusted: it gets only the tables that the
 //! client's token may read, and only the files that were listed for this query.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::ops::Range;
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use host::locked;
-use object_store::ObjectStoreExt;
 use query_wire::{
-    ColumnBounds, DataFile, EngineRequest, PAYLOAD_BYTES_MAX, QueryError, QueryErrorKind, TableList,
-    TableSnapshot,
+    AGGREGATES_BYTES_MAX, AggregatesKey, ColumnBounds, DataFile, EngineRequest, PAYLOAD_BYTES_MAX,
+    QueryError, QueryErrorKind, READ_RANGES_MAX, TableList, TableSnapshot,
 };
 use sealer::TableFile;
 use serde::Serialize;
@@ -18,7 +17,9 @@ use serde_json::Value;
 use sha2::{Digest, Sha256};
 use streams::{Catalog, OpenTable, Streams, table_of};
 
+use crate::server::aggregate_cache::{CacheKey, Evictions};
 use crate::server::auth::permissions::{Permissions, Scope};
+use crate::server::query::reads::{FileReads, Reply};
 use crate::server::query::spill_quota::SpillQuota;
 use crate::server::s3::TableFiles;
 
@@ -37,6 +38,32 @@ pub(in crate::server) struct QueryTables {
     open: Mutex<Vec<(TableKey, Arc<OpenTable>)>>,
     /// The URL of each file that this query may read, by the opaque name that the engine gets instead of the URL.
     files: Mutex<HashMap<String, String>>,
+    pub(in crate::server) read: Arc<Mutex<TablesRead>>,
+    /// The evictions from the cache of partial aggregates before the query began. `None` if it bypasses that cache.
+    cache_evictions: Option<Evictions>,
+}
+
+/// What a query has read, which decides who else may see its result.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(in crate::server) struct TablesRead {
+    tables: BTreeSet<TableKey>,
+    /// Whether it has the names or the schemas of all tables.
+    has_catalog: bool,
+}
+
+impl TablesRead {
+    /// Returns whether the query has read some tables, and only those that a client may read.
+    pub(in crate::server) fn are_readable_with(&self, permissions: &Permissions, streams: &Streams) -> bool {
+        let is_readable =
+            |(namespace, name): &TableKey| permissions.can_read_table(streams, namespace, Some(name));
+        !self.has_catalog && !self.tables.is_empty() && self.tables.iter().all(is_readable)
+    }
+
+    pub(in crate::server) fn first_stream(&self, streams: &Streams) -> Option<String> {
+        let own = &streams.node_config()?.namespace;
+        let mut tables = self.tables.iter().filter(|(namespace, _)| namespace == own);
+        tables.find_map(|(_, name)| streams.name_of_table(name))
+    }
 }
 
 fn json(value: &impl Serialize) -> Bytes {
@@ -62,31 +89,79 @@ impl QueryTables {
         QueryTables {
             streams: streams.clone(),
             catalog: catalog.clone(),
+            cache_evictions: Some(buckets.aggregates.evictions()),
             buckets,
             permissions,
             open: Mutex::default(),
             files: Mutex::default(),
+            read: Arc::default(),
         }
+    }
+
+    /// Makes the query neither read nor fill the cache of partial aggregates.
+    pub(in crate::server) fn bypass_cache(&mut self) {
+        self.cache_evictions = None;
     }
 
     pub(super) async fn handle(
         &self,
         request: EngineRequest,
         spill: &SpillQuota<'_>,
-    ) -> Result<Bytes, QueryError> {
-        match request {
-            EngineRequest::Names => self.names().await.map(|names| json(&names)),
-            EngineRequest::List => self.list().await.map(|list| json(&list)),
-            EngineRequest::Schema(namespace, name) => Ok(json(&self.schema(&namespace, &name).await)),
-            EngineRequest::Table(namespace, name) => {
-                self.table(namespace, &name).await.map(|table| json(&table))
-            }
-            EngineRequest::Files(table, columns) => {
-                self.files(table, columns).await.map(|files| json(&files))
-            }
-            EngineRequest::Read(name, range) => self.read(&name, range).await,
-            EngineRequest::SpillSpace(used) => spill.grant(used).await.map(|()| Bytes::new()),
+        reads: &FileReads,
+    ) -> Result<Reply, QueryError> {
+        if matches!(request, EngineRequest::Names | EngineRequest::List | EngineRequest::Schema(..)) {
+            locked(&self.read).has_catalog = true;
         }
+        let _share = match request {
+            EngineRequest::Read(..) | EngineRequest::Aggregates(_) => None,
+            _ => reads.reserved_share().await,
+        };
+        let bytes = match request {
+            EngineRequest::Names => json(&self.names().await?),
+            EngineRequest::List => json(&self.list().await?),
+            EngineRequest::Schema(namespace, name) => json(&self.schema(&namespace, &name).await),
+            EngineRequest::Table(namespace, name) => json(&self.table(namespace, &name).await?),
+            EngineRequest::Files(table, columns) => json(&self.files(table, columns).await?),
+            EngineRequest::Read(name, ranges) => return self.read(&name, &ranges, reads).await,
+            EngineRequest::Aggregates(key) => self.cached_aggregates(&key).unwrap_or_default(),
+            EngineRequest::SpillSpace(used) => spill.grant(used).await.map(|()| Bytes::new())?,
+        };
+        Ok(bytes.into())
+    }
+
+    pub(super) fn cache_aggregates(&self, key: &AggregatesKey, aggregates: &[u8]) {
+        if let Some(evictions) = self.cache_evictions
+            && let Some(url) = self.url_of(&key.file)
+            && aggregates.len() <= AGGREGATES_BYTES_MAX
+        {
+            self.buckets.aggregates.insert(self.cache_key(key), url, aggregates, evictions);
+        }
+    }
+
+    fn cached_aggregates(&self, key: &AggregatesKey) -> Option<Bytes> {
+        self.cache_evictions?;
+        self.url_of(&key.file)?;
+        self.buckets.aggregates.get(&self.cache_key(key))
+    }
+
+    /// Each token has entries of its own, because their content comes from an untrusted engine.
+    fn cache_key(&self, key: &AggregatesKey) -> CacheKey {
+        blake3::hash(format!("{:?} {key:?}", self.permissions).as_bytes()).into()
+    }
+
+    /// Makes the bucket cache revalidate the query's files. A query that has failed may have read a damaged one, whose
+    /// repair the cache would otherwise never notice.
+    pub(super) fn revalidate_files(&self) {
+        let urls: Vec<String> = locked(&self.files).values().cloned().collect();
+        for file in urls.iter().filter_map(|url| self.buckets.resolve(url)) {
+            if let Some(cache) = file.immutable_in {
+                cache.revalidate(&file.path);
+            }
+        }
+    }
+
+    fn url_of(&self, name: &str) -> Option<String> {
+        locked(&self.files).get(name).cloned()
     }
 
     /// Releases all snapshots, so that the query can start again.
@@ -161,8 +236,9 @@ impl QueryTables {
             let entry = open.iter().enumerate().find(|(_, (open_key, _))| *open_key == key);
             (open.len(), entry.map(|(index, (_, table))| (index, Arc::clone(table))))
         };
+        let uses_cache = self.cache_evictions.is_some();
         if let Some((number, table)) = existing {
-            return Ok(TableSnapshot { number, schema: table.schema() });
+            return Ok(TableSnapshot { number, schema: table.schema(), uses_cache });
         }
         if count >= TABLES_MAX {
             return Err(QueryError::new(
@@ -171,10 +247,11 @@ impl QueryTables {
             ));
         }
         let table = self.open(&key).await?.ok_or_else(not_found)?;
+        locked(&self.read).tables.insert(key.clone());
         let schema = table.schema();
         let mut open = locked(&self.open);
         open.push((key, Arc::new(table)));
-        Ok(TableSnapshot { number: open.len() - 1, schema })
+        Ok(TableSnapshot { number: open.len() - 1, schema, uses_cache })
     }
 
     async fn open(&self, (namespace, name): &TableKey) -> Result<Option<OpenTable>, QueryError> {
@@ -206,19 +283,21 @@ impl QueryTables {
         Ok(files)
     }
 
-    async fn read(&self, name: &str, range: Range<u64>) -> Result<Bytes, QueryError> {
+    async fn read(&self, name: &str, ranges: &[Range<u64>], reads: &FileReads) -> Result<Reply, QueryError> {
         let forbidden = || {
             QueryError::new(QueryErrorKind::Engine, "the query engine requested bytes that it may not read")
         };
-        let url = locked(&self.files).get(name).cloned().ok_or_else(forbidden)?;
-        if range.end.saturating_sub(range.start) > PAYLOAD_BYTES_MAX as u64 {
+        let url = self.url_of(name).ok_or_else(forbidden)?;
+        let add = |sum: u64, range: &Range<u64>| sum.checked_add(range.end.checked_sub(range.start)?);
+        let bytes = ranges.iter().try_fold(0, add).ok_or_else(forbidden)?;
+        if bytes > PAYLOAD_BYTES_MAX as u64 || ranges.len() > READ_RANGES_MAX {
             return Err(forbidden());
         }
         let failed = |reason: &dyn std::fmt::Display| {
             QueryError::new(QueryErrorKind::Table, format!("the file {url} cannot be read: {reason}"))
         };
-        let (store, path) = self.buckets.resolve(&url).ok_or_else(|| failed(&"its bucket is not served"))?;
-        store.get_range(&path, range).await.map_err(|error| failed(&error))
+        let file = self.buckets.resolve(&url).ok_or_else(|| failed(&"its bucket is not served"))?;
+        reads.read(&file, ranges).await.map_err(|error| failed(&error))
     }
 }
 

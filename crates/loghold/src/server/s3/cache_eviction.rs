@@ -1,21 +1,33 @@
-//! Evicts the files of deleted chunks from the bucket cache, so that erased and expired rows do not remain there.
+//! Keeps the caches in step with the tables: new chunks fill the bucket cache, and deleted ones are evicted, so that
+//! erased and expired rows do not remain there.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::time::Duration;
 
 use chunk_store::chunk_folder;
+use futures_util::TryStreamExt;
 use object_cache::{Cache, CachedStore};
 use object_store::path::Path;
 use sealer::Objects;
 use streams::TableCache;
+use tokio::runtime::Handle;
 use tokio::task::spawn_blocking;
 
+use crate::server::aggregate_cache::AggregateCache;
 use crate::server::chunks::peers::layered_store::AnyStore;
 
 /// How often the bucket cache is checked for chunks that were deleted from their bucket. Each check costs one LIST per
 /// dataset that has cached files.
 const EVICTION_INTERVAL: Duration = Duration::from_hours(1);
+
+/// The cache shares its disk with the logs, and does not give space back when they grow. So sealing fills it only while
+/// the disk has as much to spare as the cache has taken, plus this.
+const FILL_SPARE_BYTES_MIN: u64 = 1 << 30;
+
+/// A sealer waits this long for the cache, plus a second for each few megabytes, and then asks the bucket itself.
+const FILL_TIMEOUT_MIN: Duration = Duration::from_secs(5);
+const FILL_BYTES_PER_SECOND: u64 = 4 << 20;
 
 /// This server's cached copies of its streams' table files.
 #[derive(Debug)]
@@ -24,11 +36,14 @@ pub(super) struct CachedTableFiles {
     /// The bucket cache, and the store's name in it. `None` if the store is a directory, which is read in place.
     pub(super) cache: Option<(Cache, String)>,
     pub(super) store: Option<CachedStore>,
+    pub(super) aggregates: AggregateCache,
+    pub(super) runtime: Handle,
 }
 
 impl TableCache for CachedTableFiles {
     fn evict(&self, folder: &str, age_max: Duration) -> io::Result<()> {
         self.objects.sweep_folder(folder, age_max);
+        self.aggregates.evict(folder);
         let prefix = format!("{folder}/");
         match &self.cache {
             Some((cache, store)) => cache.remove_where(store, |key| key.starts_with(&prefix)),
@@ -41,6 +56,30 @@ impl TableCache for CachedTableFiles {
             store.close_files();
         }
     }
+
+    fn fill(&self, key: &str, bytes: u64) -> Option<String> {
+        let (cache, _) = self.cache.as_ref()?;
+        if !cache.has_free(cache.counters().disk_bytes + bytes + FILL_SPARE_BYTES_MIN) {
+            return None;
+        }
+        let store = self.store.clone()?;
+        let path = Path::parse(key).ok()?;
+        let (sender, receiver) = std::sync::mpsc::sync_channel(1);
+        let task = self.runtime.spawn(async move { sender.send(read_back(&store, &path).await.ok()) });
+        let digest =
+            receiver.recv_timeout(FILL_TIMEOUT_MIN + Duration::from_secs(bytes / FILL_BYTES_PER_SECOND));
+        task.abort();
+        digest.ok()?
+    }
+}
+
+async fn read_back(store: &CachedStore, path: &Path) -> object_store::Result<String> {
+    let mut pieces = store.read_back(path).await?.into_stream();
+    let mut hasher = blake3::Hasher::new();
+    while let Some(piece) = pieces.try_next().await? {
+        hasher.update(&piece);
+    }
+    Ok(hasher.finalize().to_string())
 }
 
 /// Periodically evicts the cached chunks that no longer exist in the bucket, whichever process deleted them. Never

@@ -14,10 +14,10 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 
-use budget::MemoryPool;
-use chunk_store::missing_dir;
+use budget::Budget;
+use chunk_store::{chunk_folder, missing_dir};
 use http_server::Server;
-use object_cache::{Cache, CacheOptions};
+use object_cache::{Cache, CacheOptions, CachedStore};
 use object_store::ObjectStore;
 use object_store::path::Path;
 use s3_endpoint::{Endpoint, Proxy};
@@ -28,6 +28,7 @@ use url::Position;
 
 use crate::health::condition::HealthCondition;
 use crate::process::exit::{CommandError, CommandResult};
+use crate::server::aggregate_cache::AggregateCache;
 use crate::server::auth::access_keys::AccessKeys;
 use crate::server::chunks::worker::Worker;
 use crate::server::config::ServerConfig;
@@ -49,6 +50,7 @@ pub(super) const CACHE_DIR: &str = ".objects";
 pub(super) struct S3Service {
     pub(super) rest: Arc<IcebergRest>,
     objects: Objects,
+    aggregates: AggregateCache,
     catalog: Catalog,
     keys: Option<AccessKeys>,
     streams: Streams,
@@ -92,11 +94,23 @@ pub(super) struct S3State {
     /// The address of the S3 port. `None` if no bucket is served.
     pub(super) address: Option<SocketAddr>,
     buckets: OpenBuckets,
+    pub(super) aggregates: AggregateCache,
 }
 
 /// Gives the built-in SQL engine access to table files, through the same bucket cache that external engines use.
 #[derive(Debug)]
-pub(super) struct TableFiles(Vec<Arc<OpenBucket>>);
+pub(super) struct TableFiles {
+    buckets: Vec<Arc<OpenBucket>>,
+    pub(super) aggregates: AggregateCache,
+}
+
+/// Where a file of a table is read.
+pub(super) struct FileLocation<'a> {
+    pub(super) store: &'a dyn ObjectStore,
+    pub(super) path: Path,
+    /// The cache below `store`, if the file is in a remote bucket and its name depends on its content.
+    pub(super) immutable_in: Option<&'a CachedStore>,
+}
 
 impl S3Service {
     pub(super) fn new(
@@ -106,11 +120,11 @@ impl S3Service {
         server: &Server,
         address: Option<SocketAddr>,
         config: &ServerConfig,
-        response_memory: &MemoryPool,
+        budget: &Budget,
     ) -> S3Service {
         let objects = streams.objects().clone();
         let keys = credentials.keys.clone();
-        let rest = Arc::new(IcebergRest::new(streams, catalog, keys.clone(), config, response_memory));
+        let rest = Arc::new(IcebergRest::new(streams, catalog, keys.clone(), config, &budget.responses));
         let proxy = config.s3_advertised.as_ref().map(|url| Proxy {
             host: url[Position::BeforeHost..Position::AfterPort].to_owned(),
             prefix: url.path().trim_end_matches('/').to_owned(),
@@ -118,6 +132,7 @@ impl S3Service {
         S3Service {
             rest,
             objects,
+            aggregates: AggregateCache::new(budget.aggregates_bytes),
             catalog: catalog.clone(),
             keys,
             streams: streams.clone(),
@@ -189,8 +204,8 @@ impl S3Service {
         })
     }
 
-    /// Returns the handle through which the streams evict cached copies of their table files.
-    pub(super) fn table_copies(&self, buckets: &OpenBuckets) -> Arc<dyn TableCache> {
+    /// Returns the handle through which the streams cache and evict copies of their table files.
+    pub(super) fn table_copies(&self, buckets: &OpenBuckets, runtime: &Handle) -> Arc<dyn TableCache> {
         let streams_bucket =
             buckets.open.iter().find(|bucket| bucket.argument.name == location::STREAMS_BUCKET);
         let cache = buckets.cache.as_ref().map(|bucket_cache| bucket_cache.cache.clone());
@@ -198,6 +213,8 @@ impl S3Service {
             objects: self.objects.clone(),
             cache: cache.zip(streams_bucket.and_then(|bucket| bucket.cache_name.clone())),
             store: streams_bucket.map(|bucket| bucket.cached.clone()),
+            aggregates: self.aggregates.clone(),
+            runtime: runtime.clone(),
         })
     }
 
@@ -240,16 +257,21 @@ impl S3Service {
         // Under socket activation, the S3 socket exists even if no bucket is configured.
         let has_buckets = !buckets.open.is_empty() || !buckets.skipped.is_empty();
         let address = if has_buckets { self.address } else { None };
-        S3State { endpoint: Arc::new(endpoint), address, buckets }
+        S3State { endpoint: Arc::new(endpoint), address, buckets, aggregates: self.aggregates.clone() }
     }
 }
 
 impl TableFiles {
-    /// Resolves an `s3://` URL from the catalog to a store and a path.
-    pub(super) fn resolve(&self, url: &str) -> Option<(&dyn ObjectStore, Path)> {
-        let (alias, path) = url.strip_prefix("s3://")?.split_once('/')?;
-        let bucket = self.0.iter().find(|bucket| bucket.alias == alias)?;
-        Some((&*bucket.store, Path::parse(path).ok()?))
+    /// Resolves an `s3://` URL from the catalog.
+    pub(super) fn resolve(&self, url: &str) -> Option<FileLocation<'_>> {
+        let (alias, key) = url.strip_prefix("s3://")?.split_once('/')?;
+        let bucket = self.buckets.iter().find(|bucket| bucket.alias == alias)?;
+        let is_immutable = bucket.cache_name.is_some() && chunk_folder(key).is_some();
+        Some(FileLocation {
+            store: &*bucket.store,
+            path: Path::parse(key).ok()?,
+            immutable_in: is_immutable.then_some(&bucket.cached),
+        })
     }
 }
 
@@ -260,7 +282,7 @@ impl S3State {
     }
 
     pub(super) fn files(&self) -> TableFiles {
-        TableFiles(self.buckets.open.clone())
+        TableFiles { buckets: self.buckets.open.clone(), aggregates: self.aggregates.clone() }
     }
 
     pub(super) fn stale_responses(&self) -> u64 {

@@ -108,6 +108,13 @@ impl TestServer {
         self.get(&format!("/v1/streams/{stream}")).expect(200).json()
     }
 
+    /// Returns the type of each column, by path.
+    pub(crate) fn types(&self, stream: &str) -> Value {
+        let shown = self.show(stream);
+        let columns = shown["columns"].as_array().unwrap().iter();
+        columns.map(|column| (text(&column["path"]), column["type"].clone())).collect()
+    }
+
     /// Returns the type of each pinned column, by path.
     pub(crate) fn pins(&self, stream: &str) -> Value {
         let shown = self.show(stream);
@@ -171,6 +178,12 @@ impl TestServer {
         wait_until(&format!("a condition mentions `{words}`"), || {
             self.conditions().to_string().contains(words)
         });
+    }
+
+    /// Returns how many rows all queries have skipped, found in the cache or scanned.
+    #[track_caller]
+    pub(crate) fn query_rows(&self, outcome: &str) -> u64 {
+        self.metric(&format!("loghold_query_rows_total{{outcome=\"{outcome}\"}}")).unwrap()
     }
 
     /// Returns the value of an integer series such as `name{label="value"}`.

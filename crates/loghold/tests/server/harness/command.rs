@@ -58,6 +58,7 @@ impl TestServer {
         let mut command = Command::new(env!("CARGO_BIN_EXE_loghold"));
         command.args(shlex::split(line).expect("quotes are balanced")).current_dir(self.dir.path());
         command.env_clear().env("HOME", self.path("home")).env("LOGHOLD_HTTP", &self.address);
+        command.envs(host::is_portable().then_some((host::PORTABLE_VARIABLE, "1")));
         command.env("TMPDIR", std::env::temp_dir());
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         command
@@ -97,7 +98,12 @@ impl Process {
 
     /// Closes stdin, and waits for the process to exit with `code`.
     #[track_caller]
-    pub(crate) fn exit(mut self, code: i32) -> Output {
+    pub(crate) fn exit(self, code: i32) -> Output {
+        self.exit_with_any(&[code])
+    }
+
+    #[track_caller]
+    pub(crate) fn exit_with_any(mut self, codes: &[i32]) -> Output {
         self.child.stdin = None;
         let stderr = self.child.stderr.take();
         let (status, raw_stdout, stderr) = self.with_timeout(|child| {
@@ -109,10 +115,9 @@ impl Process {
         });
         let stdout = String::from_utf8_lossy(&raw_stdout).into_owned();
         let stderr = String::from_utf8_lossy(&stderr).into_owned();
-        assert_eq!(
-            status.code(),
-            Some(code),
-            "loghold {}\nstdout: {stdout:.2000}\nstderr: {stderr}",
+        assert!(
+            status.code().is_some_and(|code| codes.contains(&code)),
+            "loghold {}\n{status} instead of {codes:?}\nstdout: {stdout:.2000}\nstderr: {stderr}",
             self.arguments
         );
         Output { stdout, raw_stdout, stderr }

@@ -1,6 +1,7 @@
 //! Inspects and changes the files of a test server, as an operator or a failing disk would. Paths are relative.
 
 use std::fs;
+use std::io::Write;
 use std::path::Path;
 
 use parquet::arrow::arrow_reader::ParquetRecordBatchReader;
@@ -21,6 +22,13 @@ impl TestServer {
     pub(crate) fn write(&self, file: &str, content: impl AsRef<[u8]>) {
         fs::create_dir_all(self.path(file).parent().unwrap()).unwrap();
         fs::write(self.path(file), content).unwrap();
+    }
+
+    /// Appends to a file, as the program that logs to it would.
+    pub(crate) fn grow(&self, file: &str, content: impl AsRef<[u8]>) {
+        fs::create_dir_all(self.path(file).parent().unwrap()).unwrap();
+        let mut file = fs::File::options().create(true).append(true).open(self.path(file)).unwrap();
+        file.write_all(content.as_ref()).unwrap();
     }
 
     /// Creates the single log `log`, and `plan.toml`, which seals it into the table `d.t` with a column `n`.

@@ -18,11 +18,13 @@ mod http;
 pub(crate) mod kafka;
 pub(crate) mod postgres;
 pub(crate) mod procfs;
+mod proxy;
 pub(crate) mod samples;
 
 pub(crate) use command::Process;
 pub(crate) use files::file_name;
 pub(crate) use http::read_response;
+pub(crate) use proxy::Proxy;
 
 /// Ends a test that hangs. It is no performance bound, so it is far above what a busy machine needs.
 pub(crate) const TIMEOUT: Duration = Duration::from_mins(2);
@@ -72,6 +74,12 @@ impl TestServer {
             postgres_address: NO_ADDRESS.to_owned(),
             dir,
         }
+    }
+
+    /// Makes queries read the chunks, because they go on reading newly sealed rows from memory for a moment.
+    pub(crate) fn restart_on_chunks(&mut self, options: &str) {
+        self.wait_sealed();
+        self.restart(&format!("{SEAL_AT_ONCE} {options}"));
     }
 
     /// Kills the server if it runs, starts it with these options, and waits until it listens.

@@ -44,6 +44,7 @@ fn sleeps_until_woken(follow: Follow, meanwhile: impl FnOnce()) -> u64 {
 
 #[test]
 fn a_follower_that_waits_in_vain_sleeps_once_and_for_all_of_its_time() {
+    host::needs_linux!("/proc");
     let log = open_small(&SimDisk::new(1).disk());
     fill(&log, 10);
     let (clock, time) = (Clock::system(), Duration::from_millis(1500));
@@ -57,6 +58,7 @@ fn a_follower_that_waits_in_vain_sleeps_once_and_for_all_of_its_time() {
 
 #[test]
 fn a_follower_is_woken_by_a_record_and_by_nothing_else() {
+    host::needs_linux!("/proc");
     let log = open_small(&SimDisk::new(1).disk());
     fill(&log, 10);
     let slept = sleeps_until_woken(log.follow(id(11)), || {
@@ -76,6 +78,7 @@ fn a_follower_is_woken_by_a_record_and_by_nothing_else() {
 #[test]
 #[ignore = "bounds wall time"]
 fn wall_time_a_follower_beside_a_writer_is_woken_by_the_system_and_looks_four_times_a_second() {
+    host::needs_linux!("/proc");
     let dir = tempfile::tempdir().expect("there is room");
     let log = Log::open(dir.path(), small()).expect("the log opens");
     fill(&log, 10);

@@ -11,11 +11,14 @@ use host::sim::{Fault, Times};
 
 use super::*;
 
-/// Returns how many handles this process has of a directory, and of anything in it.
+/// Returns how many handles this process has of a directory, and of anything in it. On overlayfs, as in a container,
+/// locks keep theirs, and are not counted.
 fn handles_in(dir: &Path) -> usize {
     let targets =
         fs::read_dir("/proc/self/fd").unwrap().filter_map(|entry| fs::read_link(entry.ok()?.path()).ok());
-    targets.filter(|target| target.starts_with(dir)).count()
+    let is_overlay = Disk::open_existing(dir).unwrap().file_system().unwrap() == "overlay";
+    let is_lock = |target: &Path| target.ends_with("LOCK") || target.starts_with(dir.join("transid.lock"));
+    targets.filter(|target| target.starts_with(dir) && !(is_overlay && is_lock(target))).count()
 }
 
 fn disk_bytes(dir: &Path) -> u64 {
@@ -79,6 +82,7 @@ fn resident_kib(file: &Path) -> u64 {
 
 #[test]
 fn files_that_were_read_in_passing_leave_the_memory_with_their_indexes() {
+    host::needs_linux!("/proc");
     let dir = tempfile::tempdir().unwrap();
     let parameters = Parameters { max_size_data_file: 1 << 20, ..Parameters::format_2() };
     let log = Log::open(dir.path(), Options { parameters: Some(parameters), ..small() }).unwrap();
@@ -96,6 +100,7 @@ fn files_that_were_read_in_passing_leave_the_memory_with_their_indexes() {
 
 #[test]
 fn a_resting_log_has_no_handles_and_continues_with_the_next_call() {
+    host::needs_linux!("/proc");
     for options in with_threads() {
         let dir = tempfile::tempdir().unwrap();
         let log = Log::open(dir.path(), options.clone()).unwrap();
@@ -233,6 +238,7 @@ fn a_second_close_repeats_the_failure_of_the_first() {
 
 #[test]
 fn an_open_consumer_keeps_its_name_without_a_handle() {
+    host::needs_linux!("/proc");
     let dir = tempfile::tempdir().unwrap();
     let log = Log::open(dir.path(), Options::default()).unwrap();
     fill(&log, 3);

@@ -5,12 +5,13 @@ use std::borrow::Cow;
 use crate::shape::cell::first_kind;
 use crate::shape::document::is_void;
 use crate::shape::kind::Kind;
-use crate::shape::names::{TEXT, is_data, names_labels, new_name};
+use crate::shape::names::{TEXT, is_data, names_id, names_labels, new_name};
 use crate::shape::pins::{ITEMS, Pin};
 use crate::shape::rows::Slot;
 use crate::shape::rows::usual::Quoted;
 use crate::shape::tree::{
-    DEPTH_MAX, FIELDS_MAX, FIELDS_MAX_OF_RULE_1, LEAVES_MAX, NESTED_LEAVES_MAX, Node, SHALLOW_LEAVES_MAX,
+    Count, DEPTH_MAX, FIELDS_MAX, FIELDS_MAX_OF_RULE_1, LEAVES_MAX, NESTED_LEAVES_MAX, Node,
+    SHALLOW_LEAVES_MAX,
 };
 use crate::values::json::Json;
 use crate::values::value::Cell;
@@ -27,6 +28,7 @@ pub(super) struct Fold<'s> {
     pub(super) last_id: &'s mut u32,
     pub(super) changes: &'s mut u32,
     pub(super) leaves: &'s mut usize,
+    pub(super) rounded: Option<&'s mut Count>,
     pub(super) objects_left: usize,
     pub(super) items: &'s mut usize,
     pub(super) objects: &'s mut usize,
@@ -88,6 +90,12 @@ impl<'s> Fold<'s> {
             node.count_misfit(&value, self.record);
             return Notes { rest: Some(value), exact: None };
         };
+        if let Some(rounded) = &mut self.rounded
+            && !is_exact
+            && node.rounds(&value)
+        {
+            rounded.add(self.record);
+        }
         slot.put(at, cell);
         if !is_exact
             && self.has_rule_2
@@ -167,10 +175,14 @@ impl<'s> Fold<'s> {
         path: &Path<'_>,
         value: Json<'a>,
     ) -> Notes<'a> {
-        if place.is_none() && is_void(&value) {
-            return Notes { rest: None, exact: Some(value) };
-        }
-        let place = place.or_else(|| self.new_column((node, slot), path, &value));
+        let place = match place {
+            None if is_void(&value) => match self.column_for_empty((node, slot), path, &value) {
+                None => return Notes { rest: None, exact: Some(value) },
+                declared => declared,
+            },
+            None => self.new_column((node, slot), path, &value),
+            known => known,
+        };
         if let Some(field) =
             place.and_then(|place| node.fields.get_mut(place).zip(slot.fields.get_mut(place)))
         {
@@ -178,6 +190,47 @@ impl<'s> Fold<'s> {
         }
         if is_data(path.step) { &mut node.tally.refused } else { &mut node.tally.crowded }.add(self.record);
         Notes { rest: Some(value), exact: None }
+    }
+
+    /// Makes the column for an empty list or empty JSON, if a guess says what type it has.
+    #[cold]
+    fn column_for_empty(&mut self, parent: Column<'_>, path: &Path<'_>, value: &Json<'_>) -> Option<usize> {
+        if *value == Json::Null {
+            return None;
+        }
+        let below = self.pins.iter().filter(|pin| pin.is_guess() && !pin.is_untyped()).find_map(|pin| {
+            let (above, below) = pin.path.split_at_checked(path.steps().count())?;
+            let shows_value = match below.first() {
+                Some(step) => step == ITEMS && matches!(value, Json::List(items) if items.is_empty()),
+                None => pin.kind() == Kind::Json,
+            };
+            let is_open = !below.iter().rev().skip(1).any(|step| is_data(step));
+            (shows_value && is_open && path.is(above)).then_some(below)
+        })?;
+        self.columns_down_to(parent, path, below)
+    }
+
+    /// Makes the column at `path`, and those on the way to the pin that is `below` it.
+    fn columns_down_to(
+        &mut self,
+        (parent, slot): Column<'_>,
+        path: &Path<'_>,
+        below: &[String],
+    ) -> Option<usize> {
+        let empty = match below.first() {
+            Some(step) if step == ITEMS => Json::List(Vec::new()),
+            Some(_) => Json::Map(Vec::new()),
+            None => Json::Null,
+        };
+        let place = self.new_column((parent, slot), path, &empty)?;
+        if let Some((step, rest)) = below.split_first()
+            && let Some((node, slot)) = parent.fields.get_mut(place).zip(slot.fields.get_mut(place))
+            && node.kind.is_nested()
+            && node.fields.is_empty()
+        {
+            self.columns_down_to((node, slot), &Path { step, above: Some(path) }, rest);
+        }
+        Some(place)
     }
 
     /// Makes the column for a first value, and returns its place. A key that is refused once is always refused, so
@@ -204,6 +257,7 @@ impl<'s> Fold<'s> {
         if is_in_struct && pin.is_none() && (is_full || is_data(path.step)) {
             return None;
         }
+        let pin = pin.filter(|pin| !pin.is_untyped());
         let key = path.steps().find(|step| *step != ITEMS).unwrap_or_default();
         let is_long = matches!(value, Json::List(items) if objects_in(items) > self.objects_left);
         let is_crowded = *self.leaves >= NESTED_LEAVES_MAX && (is_at_top || is_shallow);
@@ -217,7 +271,7 @@ impl<'s> Fold<'s> {
             inferred => inferred,
         };
         let (kind, has_twin) = match (pin, inferred) {
-            (Some(pin), _) => (pin.kind(), false),
+            (Some(pin), _) => (pin.kind(), pin.is_guess() && pin.kind() == Kind::Long && !names_id(key)),
             (None, _) if self.has_rule_2 && is_at_top && key == TEXT => (Kind::Text, false),
             (None, _) if below.is_some() => (Kind::Struct, false),
             (None, (Kind::Struct, _)) if self.has_rule_2 && names_labels(path.step) => (Kind::Json, false),
@@ -240,8 +294,10 @@ impl<'s> Fold<'s> {
         let mut node = Node {
             has_twin,
             format: pin.and_then(Pin::time_format).cloned(),
+            zone: pin.and_then(Pin::time_zone),
             decimal_mark: pin.and_then(Pin::decimal_mark),
             is_pinned: pin.is_some(),
+            is_guessed: pin.is_some_and(Pin::is_guess),
             ..Node::new(*self.last_id, (path.step, name), kind, self.record)
         };
         if self.has_rule_2 && !is_void(value) {

@@ -14,7 +14,8 @@ use crate::shape::kind::Kind;
 use crate::shape::lines::as_text;
 use crate::shape::names::{TEXT, names_id};
 use crate::shape::rows::fold::{Column, Fold, Notes, Path};
-use crate::shape::time::{MICROS, MICROS_IN_DAY};
+use crate::shape::time::MICROS_IN_DAY;
+use crate::shape::time_pattern;
 use crate::shape::tree::Node;
 use crate::values::json::Json;
 use crate::values::value::Cell;
@@ -133,9 +134,15 @@ impl<'s> Fold<'s> {
         let first_value = match field.hint {
             Hint::Text => text,
             Hint::Integer => Json::Whole(0),
-            Hint::Time(_) => time,
+            Hint::Time(_) | Hint::LocalTime(_) => time,
             _ if field.text.is_empty() => return None,
-            _ if field.micros().is_some() => time,
+            _ if let Some((_, has_zone)) = timestamp(field) => {
+                if has_zone {
+                    time
+                } else {
+                    Json::Text("1970-01-01T00:00:00".into())
+                }
+            }
             // The next id may have letters, and version 1.10 is not 1.1.
             _ if names_id(field.key) || field.key.to_ascii_lowercase().ends_with("version") => text,
             _ => typed(field),
@@ -146,16 +153,33 @@ impl<'s> Fold<'s> {
     }
 }
 
-/// Returns the cell of a timestamp that the line's format has read, if the column takes it.
+/// Returns the cell of a timestamp that the line's format has found, if the column takes it.
 fn time_cell(column: &Node, field: &Field<'_>) -> Option<i64> {
     let unit = match column.kind {
         _ if column.format.is_some() => return None,
-        Kind::Time => 1,
-        Kind::LocalTime if column.is_pinned => 1,
-        Kind::Date if column.is_pinned => MICROS_IN_DAY,
+        Kind::Time | Kind::LocalTime => 1,
+        Kind::Date => MICROS_IN_DAY,
         _ => return None,
     };
-    field.micros().filter(|micros| MICROS.contains(micros)).map(|micros| micros.div_euclid(unit))
+    let (micros, has_zone) = timestamp(field)?;
+    let fits = match column.kind {
+        Kind::Time => true,
+        Kind::LocalTime => field.hint == Hint::Timestamp && !has_zone,
+        _ => false,
+    };
+    if !fits && (!column.is_pinned || column.is_guessed) {
+        return None;
+    }
+    column.utc_micros(micros, has_zone).map(|micros| micros.div_euclid(unit))
+}
+
+/// Returns the microseconds of a field that its format knows to be a timestamp, and whether it has a zone.
+fn timestamp(field: &Field<'_>) -> Option<(i64, bool)> {
+    match field.hint {
+        Hint::Timestamp => time_pattern::read_any(&Json::Text(Cow::Borrowed(&field.text))),
+        Hint::LocalTime(micros) => Some((micros?, false)),
+        _ => Some((field.micros()?, true)),
+    }
 }
 
 /// Returns a field as the JSON value that its spelling means.

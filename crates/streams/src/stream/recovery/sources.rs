@@ -2,7 +2,7 @@
 //!
 //! A client may have resumed its load on the new owner. The records that it sent again there must not be recovered too.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::ops::Range;
 
 use rtrans::{Log, Reader, Record, SourceKey, SourceSpan, Sources, TransId};
@@ -20,6 +20,10 @@ pub(super) struct DivergedSources {
     spans: Vec<SourceSpan>,
     /// How many records of each of their sources the current log has, including those recovered so far.
     known: HashMap<SourceKey, u64>,
+    /// The sources of which the diverged log has more records than the current one had.
+    longer: HashSet<SourceKey>,
+    /// The sources whose file has gone on with other records in each log. Their diverged records count for no source.
+    forked: HashSet<SourceKey>,
 }
 
 /// The progress that one append makes: the source, the record numbers, and the indexes in the append.
@@ -40,16 +44,20 @@ impl DivergedSources {
             let inherited = inherited.get(&span.key).copied().unwrap_or(0);
             (span.key, if progress.is_doubtful { 0 } else { progress.records.max(inherited) })
         };
-        DivergedSources { known: spans.iter().map(known_of).collect(), resent: BTreeMap::new(), old, spans }
+        let known = spans.iter().map(known_of).collect();
+        let is_longer = |key: &SourceKey| old.progress(key).records > current.progress(key).records;
+        let longer = spans.iter().map(|span| span.key).filter(is_longer).collect();
+        DivergedSources { known, longer, forked: HashSet::new(), resent: BTreeMap::new(), old, spans }
     }
 
     fn source_of(&self, id: TransId) -> Option<(SourceKey, u64)> {
         let span = self.spans.get(self.spans.partition_point(|span| span.last < id))?;
-        Some((span.key, span.number_of(id)?))
+        Some((span.key, span.number_of(id)?)).filter(|_| !self.forked.contains(&span.key))
     }
 
-    /// Finds the records that a load has sent to `log` too, after the record `since`. A file that has grown in between has
-    /// another key. It is recognized by having the same records under the same numbers.
+    /// Finds the records that a load has sent to `log` too, after the record `since`. A new file that has grown in between
+    /// has another key, and a known one has another label. Both are recognized by having the same records under the same
+    /// numbers.
     pub(super) fn find_resent(
         &mut self,
         stream: &NamedStream,
@@ -60,12 +68,22 @@ impl DivergedSources {
         let is_usable = |span: &SourceSpan| {
             span.last >= since && !span.is_doubtful && span.number_of(span.last).is_some()
         };
-        for span in log.sources()?.spans().filter(is_usable) {
+        let current = log.sources()?;
+        for span in current.spans().filter(is_usable) {
             let overlapping = self.spans.iter().copied().filter(|own| !overlap(own, &span).is_empty());
-            let (same, mut similar): (Vec<_>, Vec<_>) = overlapping.partition(|own| own.key == span.key);
+            let labels =
+                [&self.old, &current].map(|sources| sources.label(&span.key).map(|label| &label.bytes));
+            let (same, mut similar): (Vec<_>, Vec<_>) =
+                overlapping.partition(|own| own.key == span.key && labels[0] == labels[1]);
             similar.retain(|own| may_be_one_file(&own.key, &span.key));
             if !similar.is_empty() {
+                let of_same_key =
+                    |spans: &[SourceSpan]| spans.iter().filter(|own| own.key == span.key).count();
+                let count_before = of_same_key(&similar);
                 similar = with_same_records(stream, old, log, &span, similar)?;
+                if of_same_key(&similar) < count_before {
+                    self.forked.insert(span.key);
+                }
             }
             for own in same.iter().chain(&similar) {
                 let numbers = overlap(own, &span);
@@ -87,7 +105,7 @@ impl DivergedSources {
     /// Returns whether the current log lacks the diverged record `id`. If so, counts it as the next record of its source,
     /// which will fill the `indexes` of the batch. They are empty for an erased record, which counts without being copied.
     pub(super) fn take(&mut self, id: TransId, indexes: Range<usize>, runs: &mut SourceRuns) -> bool {
-        let Some((key, number)) = self.source_of(id) else { return true };
+        let Some((key, number)) = self.source_of(id) else { return self.resent_as(id).is_none() };
         let known = self.known.entry(key).or_default();
         if number != *known {
             return number > *known;
@@ -114,13 +132,17 @@ impl DivergedSources {
         let mut spans = Vec::new();
         for (key, old) in self.old.all() {
             let start = current.progress(&key).records;
-            if start < old.records {
+            if start < old.records && !self.forked.contains(&key) {
                 let is_doubtful = old.is_doubtful || may_be_lost;
                 let count = old.records - start;
                 spans.push(SourceSpan { key, start, count, first: TransId::FIRST, last, is_doubtful });
             }
         }
-        Ok(log.adopt_sources(spans, false)?)
+        let labels = self.old.labels().filter(|(key, _)| {
+            current.label(key).is_none() || (self.longer.contains(key) && !self.forked.contains(key))
+        });
+        let labels: Vec<_> = labels.map(|(key, label)| (key, label.bytes.clone())).collect();
+        Ok(log.label_sources(&labels, spans)?)
     }
 }
 
@@ -159,7 +181,8 @@ fn with_same_records(
         |record: Record| schema.as_ref().and_then(|schema| schema.without_dropped(&record)).unwrap_or(record);
     // If all common records are erased, only an equal head or an equal earlier version speaks for a candidate.
     let is_related = |own: &SourceSpan| {
-        (head_of(&own.key).is_some() && head_of(&span.key).is_some())
+        own.key == span.key
+            || (head_of(&own.key).is_some() && head_of(&span.key).is_some())
             || (own.start > 0 && own.start == span.start)
     };
     let mut candidates: Vec<_> = candidates.into_iter().map(|own| (own, is_related(&own))).collect();

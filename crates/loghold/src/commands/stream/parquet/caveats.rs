@@ -10,10 +10,6 @@ const LISTED_MAX: usize = 20;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Caveat {
-    Partition,
-    PartitionInFile,
-    PartitionOfOtherFile,
-
     MixedTypes,
     Untyped,
     DuplicateName,
@@ -47,16 +43,11 @@ impl Caveat {
 
     fn description(self) -> &'static str {
         match self {
-            Caveat::Partition => "key=value directories become columns",
-            Caveat::PartitionInFile => "key=value directories are ignored where a file has the column itself",
-            Caveat::PartitionOfOtherFile => {
-                "key=value directories are ignored for files that are not Parquet"
-            }
             Caveat::MixedTypes => {
                 "the files have different types, so a new column gets a common type, and _exact or _rest \
                  keeps the values that it cannot represent"
             }
-            Caveat::Untyped => "a column without a type and without values is not created",
+            Caveat::Untyped => "a nested column without a type and without values is not created",
             Caveat::DuplicateName => "a duplicate column name gets a numeric suffix",
             Caveat::NestedAsJson => {
                 "a struct or list becomes JSON if it is too deep, or if its name looks like data"
@@ -131,7 +122,7 @@ impl Caveats {
 }
 
 /// Joins the columns that a note names.
-pub(super) fn listed(mut columns: Vec<String>) -> String {
+pub(in crate::commands::stream) fn listed(mut columns: Vec<String>) -> String {
     let others = columns.len().saturating_sub(LISTED_MAX);
     if others > 0 {
         columns.truncate(LISTED_MAX);

@@ -11,7 +11,7 @@ use std::os::unix::fs::FileExt;
 use std::panic::{self, AssertUnwindSafe};
 use std::sync::{Arc, Once};
 
-use arrow_array::RecordBatch;
+use arrow_array::{ArrayRef, Int64Array, RecordBatch};
 use arrow_schema::{DataType, Field, FieldRef, Fields, Schema};
 use parquet::arrow::arrow_reader::{
     ArrowReaderMetadata, ArrowReaderOptions, ParquetRecordBatchReaderBuilder,
@@ -24,6 +24,7 @@ use parquet::file::metadata::{
 };
 use parquet::schema::types::{SchemaDescriptor, Type, TypePtr};
 
+use crate::commands::stream::parquet::annotations::{RangeIndex, ensure_known, range_index};
 use crate::commands::stream::parquet::scalars::Scalar;
 use crate::process::exit::{CommandError, CommandResult};
 
@@ -40,6 +41,10 @@ const BATCH_ROWS_MAX: usize = 1024;
 /// The most memory of a decoded value, without the bytes of a string.
 const VALUE_BYTES: u64 = 20;
 
+/// A row's JSON has at least a byte for so many of its decompressed pages, and so many bytes for each of its values.
+const PAGE_BYTES_PER_JSON_BYTE: u64 = 8;
+const JSON_BYTES_PER_VALUE: u64 = 2;
+
 const INT96_BYTES: i32 = 12;
 
 thread_local! {
@@ -52,7 +57,11 @@ pub(super) struct Decoder {
     file: File,
     bytes: u64,
     metadata: ArrowReaderMetadata,
+    rows: u64,
+    /// The columns of a batch. The `index` is the first.
+    schema: Arc<Schema>,
     scalar_types: Vec<Scalar>,
+    index: Option<RangeIndex>,
 }
 
 /// Returns whether a regular file is a Parquet file, or the beginning of one. Does not move the file's offset.
@@ -82,13 +91,62 @@ impl Decoder {
                     .hint("the file is truncated, or still being written"));
             }
         }
-        let (metadata, scalar_types) = decode(|| read_footer(&file))?;
-        ensure_readable(metadata.metadata())?;
-        Ok(Decoder { file, bytes, metadata, scalar_types })
+        let original = decode(|| {
+            ParquetMetaDataReader::new().with_arrow_reader_options(Some(&options())).parse_and_finish(&file)
+        })?;
+        ensure_readable(&original)?;
+        let footer = original.file_metadata();
+        // Arrow's writers store their own schema, which has the types that Parquet lacks. It is optional.
+        let arrow_schema =
+            decode(|| parquet_to_arrow_schema(footer.schema_descr(), footer.key_value_metadata())).ok();
+        ensure_known(footer, arrow_schema.as_ref())?;
+        let mut scalar_types = scalar_types(footer, arrow_schema.as_ref());
+        let in_groups = original.row_groups().iter().map(|group| group.num_rows().cast_unsigned());
+        // Some writers leave the footer's count at 0.
+        let rows = match footer.num_rows() {
+            0 => in_groups.fold(0, u64::saturating_add),
+            rows => rows.cast_unsigned(),
+        };
+        let index = range_index(footer, rows)?;
+        let physical_schema = decode(|| without_logical_types(footer.schema()))?;
+        drop(original);
+        let metadata = decode(|| read_footer(&file, physical_schema, rows))?;
+        let mut fields: Vec<FieldRef> = metadata.schema().fields().to_vec();
+        if let Some(index) = &index {
+            fields.insert(0, Arc::new(Field::new(&index.name, DataType::Int64, false)));
+            scalar_types.insert(0, Scalar::Signed);
+        }
+        Ok(Decoder {
+            file,
+            bytes,
+            metadata,
+            rows,
+            schema: Arc::new(Schema::new(fields)),
+            scalar_types,
+            index,
+        })
+    }
+
+    /// Fails if the footer shows that some row is too large, so that its pages are not decompressed.
+    pub(super) fn ensure_rows_may_fit(&self, record_bytes_max: usize) -> CommandResult<()> {
+        for group in self.metadata.metadata().row_groups() {
+            for column in group.columns() {
+                let bytes = column.uncompressed_size().unsigned_abs() / PAGE_BYTES_PER_JSON_BYTE;
+                let bytes =
+                    bytes.max(column.num_values().unsigned_abs().saturating_mul(JSON_BYTES_PER_VALUE));
+                if bytes.checked_div(group.num_rows().unsigned_abs()) > Some(record_bytes_max as u64) {
+                    let name = column.column_path().string();
+                    return Err(CommandError::usage(format!(
+                        "the column {name} has rows of more than {record_bytes_max} bytes as JSON, which is the limit"
+                    )));
+                }
+            }
+        }
+        Ok(())
     }
 
     pub(super) fn fields(&self) -> &Fields {
-        self.metadata.schema().fields()
+        self.schema.fields()
     }
 
     /// Returns the type of each leaf of [`Decoder::fields`], in depth-first order.
@@ -106,7 +164,7 @@ impl Decoder {
     }
 
     pub(super) fn rows(&self) -> u64 {
-        self.metadata.metadata().file_metadata().num_rows().cast_unsigned()
+        self.rows
     }
 
     /// Calls `on_batch` with each batch, and with an estimate of the bytes read so far. Only the current page of each
@@ -126,6 +184,7 @@ impl Decoder {
                 decode(|| builder.with_row_groups(vec![index]).with_batch_size(batch_rows(group)).build())?;
             rows_expected = rows_expected.saturating_add(group.num_rows().cast_unsigned());
             while let Some(batch) = decode(|| batches.next().transpose())? {
+                let batch = self.with_index(batch, rows_read)?;
                 rows_read += batch.num_rows() as u64;
                 let bytes_read =
                     u128::from(self.bytes) * u128::from(rows_read) / u128::from(self.rows().max(1));
@@ -134,6 +193,15 @@ impl Decoder {
             ensure_rows(rows_read, rows_expected)?;
         }
         ensure_rows(rows_read, self.rows())
+    }
+
+    /// Adds the column of the index to a batch that follows `rows_before`.
+    fn with_index(&self, batch: RecordBatch, rows_before: u64) -> CommandResult<RecordBatch> {
+        let Some(RangeIndex { start, step, .. }) = self.index else { return Ok(batch) };
+        let rows = (rows_before.cast_signed()..).take(batch.num_rows());
+        let index: ArrayRef =
+            Arc::new(rows.map(|row| start.wrapping_add(row.wrapping_mul(step))).collect::<Int64Array>());
+        RecordBatch::try_new(Arc::clone(&self.schema), [&[index], batch.columns()].concat()).map_err(damaged)
     }
 }
 
@@ -150,28 +218,39 @@ fn trailer(file: &File) -> io::Result<Option<[u8; 8]>> {
     bytes_at(file, file.metadata()?.len().saturating_sub(8))
 }
 
-fn read_footer(file: &File) -> Result<(ArrowReaderMetadata, Vec<Scalar>), ParquetError> {
-    let options = ArrowReaderOptions::new()
+fn options() -> ArrowReaderOptions {
+    ArrowReaderOptions::new()
         .with_skip_arrow_metadata(true)
         .with_column_stats_policy(ParquetStatisticsPolicy::SkipAll)
         .with_encoding_stats_policy(ParquetStatisticsPolicy::SkipAll)
-        .with_size_stats_policy(ParquetStatisticsPolicy::SkipAll);
-    let original =
-        ParquetMetaDataReader::new().with_arrow_reader_options(Some(&options)).parse_and_finish(file)?;
-    let scalar_types = scalar_types(original.file_metadata());
-    let schema = SchemaDescriptor::new(without_logical_types(original.file_metadata().schema())?);
-    drop(original);
-    let physical = ArrowReaderMetadata::load(file, options.with_parquet_schema(Arc::new(schema)))?;
-    let fields: Fields = physical.schema().fields().iter().map(with_views).collect();
-    let options = ArrowReaderOptions::new().with_schema(Arc::new(Schema::new(fields)));
-    Ok((ArrowReaderMetadata::try_new(Arc::clone(physical.metadata()), options)?, scalar_types))
+        .with_size_stats_policy(ParquetStatisticsPolicy::SkipAll)
 }
 
-fn scalar_types(metadata: &FileMetaData) -> Vec<Scalar> {
-    // Arrow's writers store their own schema, which has the types that Parquet lacks. It is optional.
-    let arrow_schema = parquet_to_arrow_schema(metadata.schema_descr(), metadata.key_value_metadata()).ok();
+/// Reads the footer again, with another `schema`.
+fn read_footer(file: &File, schema: TypePtr, rows: u64) -> Result<ArrowReaderMetadata, ParquetError> {
+    let schema = Arc::new(SchemaDescriptor::new(schema));
+    let physical = ArrowReaderMetadata::load(file, options().with_parquet_schema(Arc::clone(&schema)))?;
+    let fields: Fields = physical.schema().fields().iter().map(with_views).collect();
+    let footer = physical.metadata().file_metadata();
+    let created_by = footer.created_by().map(str::to_owned);
+    let footer = FileMetaData::new(footer.version(), rows.cast_signed(), created_by, None, schema, None);
+    let groups = physical.metadata().row_groups().iter().map(with_valid_offsets).collect::<Result<_, _>>()?;
+    let options = ArrowReaderOptions::new().with_schema(Arc::new(Schema::new(fields)));
+    ArrowReaderMetadata::try_new(Arc::new(ParquetMetaData::new(footer, groups)), options)
+}
+
+/// Some writers give a column without a dictionary the offset 0 for it, where the magic bytes are.
+fn with_valid_offsets(group: &RowGroupMetaData) -> Result<RowGroupMetaData, ParquetError> {
+    let columns = group.columns().iter().map(|column| {
+        let offset = column.dictionary_page_offset().filter(|offset| *offset > 0);
+        column.clone().into_builder().set_dictionary_page_offset(offset).build()
+    });
+    group.clone().into_builder().set_column_metadata(columns.collect::<Result<_, _>>()?).build()
+}
+
+fn scalar_types(metadata: &FileMetaData, arrow_schema: Option<&Schema>) -> Vec<Scalar> {
     let mut arrow_types = Vec::new();
-    for field in arrow_schema.iter().flat_map(Schema::fields) {
+    for field in arrow_schema.into_iter().flat_map(Schema::fields) {
         push_leaves(field.data_type(), &mut arrow_types);
     }
     let columns = metadata.schema_descr().columns().iter().enumerate();

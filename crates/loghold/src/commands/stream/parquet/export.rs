@@ -8,12 +8,13 @@
 use std::collections::BTreeMap;
 
 use arrow_array::{Array, RecordBatch};
+use intake::export::{SYSTEM_NAMES, kafka_positions};
 use sealer::{RecordCells, Shape, WholeRecord};
 use serde_json::value::RawValue;
 
 use crate::commands::stream::parquet::caveats::{Caveat, Caveats};
 use crate::commands::stream::parquet::scalars::{Scalar, Value, as_text};
-use crate::commands::stream::parquet::schema::{Column, Layout, SYSTEM_NAMES, SourceColumns};
+use crate::commands::stream::parquet::schema::{Column, Layout, SourceColumns};
 
 pub(super) const RAW: &str = "_raw";
 const TEXT: &str = "_text";
@@ -93,14 +94,7 @@ impl Export {
             cells: Vec::new(),
             are_lines_only_raw: origin.source.is_some_and(|source| !source.has_path(TEXT)),
         };
-        let mut positions = vec!["_record", "_appended_at"];
-        if find("_partition").is_some() {
-            // `_offset` is the user's column if the table had that first.
-            positions.extend([
-                "_partition",
-                if find("kafka$offset").is_some() { "kafka$offset" } else { "_offset" },
-            ]);
-        }
+        let positions = [&["_record", "_appended_at"], kafka_positions(|name| find(name).is_some())].concat();
         columns.retain(|column| {
             let is_position = positions.contains(&column.name.as_str());
             if is_position {
@@ -130,14 +124,12 @@ impl Export {
         bytes_at(batch, self.raw, row)
     }
 
-    /// Decides about the `whole` record of a row. `from_cells` is the record that the rest of the row gives, and
-    /// `has_partition` says that its directories add values.
+    /// Decides about the `whole` record of a row. `from_cells` is the record that the rest of the row gives.
     pub(super) fn use_of(
         &self,
         whole: &[u8],
         from_cells: &str,
         (batch, row): (&RecordBatch, usize),
-        has_partition: bool,
     ) -> Result<WholeUse, &'static str> {
         let has_any = |columns: &[usize]| columns.iter().any(|index| batch.column(*index).is_valid(row));
         let (has_cells, has_envelope) = (has_any(&self.cells), has_any(&self.envelope));
@@ -152,7 +144,7 @@ impl Export {
             (RecordCells::Nothing, None) => true,
         };
         match agrees {
-            true if !(has_cells || has_envelope || has_partition) => Ok(WholeUse::Record),
+            true if !(has_cells || has_envelope) => Ok(WholeUse::Record),
             true if line == Some(whole) => Ok(WholeUse::Redundant),
             true => Ok(WholeUse::Key),
             false if has_cells || line.is_some() => Ok(WholeUse::Dropped),
@@ -209,7 +201,7 @@ impl<'a> OriginalsByKey<'a> {
     }
 }
 
-/// A query may omit any of the system columns. But a single one in the file of another program is that program's data.
+/// Parquet has types and names its writer, so a single system column may suffice.
 fn is_export(columns: &[Column], origin: Origin<'_>) -> bool {
     let has_own_type = |column: &&Column| match column.name.as_str() {
         REST | EXACT => matches!(column.layout, Layout::Scalar(Scalar::Text)),
@@ -220,7 +212,8 @@ fn is_export(columns: &[Column], origin: Origin<'_>) -> bool {
     if origin.source.is_some() {
         return system.next().is_some();
     }
-    system.filter(has_own_type).count() >= if origin.may_be_from_loghold { 1 } else { 2 }
+    let names: Vec<&str> = system.filter(has_own_type).map(|column| column.name.as_str()).collect();
+    (origin.may_be_from_loghold && !names.is_empty()) || intake::export::is_export(names)
 }
 
 fn bytes_at(batch: &RecordBatch, index: Option<usize>, row: usize) -> Option<&[u8]> {

@@ -8,10 +8,8 @@ use sealer::{Envelope, Kind, Pin};
 
 use crate::commands::stream::parquet::caveats::{Caveat, Caveats};
 use crate::commands::stream::parquet::export::{Export, Originals, OriginalsByKey, RAW, WholeUse};
-use crate::commands::stream::parquet::partitions::PartitionValue;
 use crate::commands::stream::parquet::scalars::{Scalar, Value, write_string};
 use crate::commands::stream::parquet::schema::{Column, Layout, SourceColumns, field_path, label_of};
-use crate::commands::stream::parquet::types::{Fields, Type};
 
 /// What a note calls the keys that have no column.
 const OTHER_KEYS: &str = "other keys";
@@ -19,9 +17,7 @@ const OTHER_KEYS: &str = "other keys";
 #[derive(Debug)]
 pub(super) struct RecordBuilder {
     columns: Vec<Column>,
-    partition: Vec<PartitionValue>,
-    /// The partition's values as the entries of a JSON object.
-    partition_entries: Vec<String>,
+    record_bytes_max: usize,
     export: Option<Export>,
     source: Option<Arc<SourceColumns>>,
     record: String,
@@ -31,6 +27,7 @@ pub(super) struct RecordBuilder {
 struct RowWriter<'a> {
     out: &'a mut String,
     caveats: &'a mut Caveats,
+    bytes_max: usize,
     is_export: bool,
     /// With it, the columns of an export have their records' keys, and not only SQL names.
     source: Option<&'a SourceColumns>,
@@ -48,31 +45,11 @@ enum Written {
 impl RecordBuilder {
     pub(super) fn new(
         columns: Vec<Column>,
-        partition: Vec<PartitionValue>,
         export: Option<Export>,
         source: Option<Arc<SourceColumns>>,
+        record_bytes_max: usize,
     ) -> RecordBuilder {
-        let partition_entries =
-            partition.iter().filter_map(|value| Some(label_of(&value.key) + &value.json()?)).collect();
-        RecordBuilder { columns, partition, partition_entries, export, source, record: String::new() }
-    }
-
-    pub(super) fn is_export(&self) -> bool {
-        self.export.is_some()
-    }
-
-    pub(super) fn partition(&self) -> &[PartitionValue] {
-        &self.partition
-    }
-
-    /// Returns the keys of the records, with their types.
-    pub(super) fn types(&self) -> Fields {
-        let columns = self.columns.iter().map(|column| (column.key.clone(), Type::of(column)));
-        let partition = self
-            .partition
-            .iter()
-            .map(|value| (value.key.clone(), value.kind.map_or(Type::Unknown, Type::Scalar)));
-        columns.chain(partition).collect()
+        RecordBuilder { columns, record_bytes_max, export, source, record: String::new() }
     }
 
     pub(super) fn build<'a>(
@@ -88,26 +65,25 @@ impl RecordBuilder {
             whole = export.raw(batch, row).or(non_object.map(str::as_bytes));
         }
         self.record.clear();
-        let (is_export, source) = (self.is_export(), self.source.as_deref());
-        let mut writer = RowWriter { out: &mut self.record, caveats, is_export, source };
+        let (is_export, source) = (self.export.is_some(), self.source.as_deref());
+        let mut writer =
+            RowWriter { out: &mut self.record, caveats, bytes_max: self.record_bytes_max, is_export, source };
         let originals = OriginalsByKey::parse(originals).ok_or(
             "its _rest or _exact is not a JSON object; omit these columns, or give them other names",
         )?;
         writer.out.push('{');
         writer.entries((&self.columns, ""), batch.columns(), row, originals)?;
-        for entry in &self.partition_entries {
-            writer.separate();
-            writer.out.push_str(entry);
-        }
         writer.out.push('}');
         if let Some((export, whole)) = self.export.as_ref().zip(whole) {
-            match export.use_of(whole, writer.out, (batch, row), !self.partition_entries.is_empty())? {
+            ensure_size(whole.len(), self.record_bytes_max)?;
+            match export.use_of(whole, writer.out, (batch, row))? {
                 WholeUse::Record => return Ok(whole),
                 WholeUse::Key => writer.add_raw(whole),
                 WholeUse::Redundant => {}
                 WholeUse::Dropped => writer.caveats.count(Caveat::RawDropped, RAW),
             }
         }
+        ensure_size(self.record.len(), self.record_bytes_max)?;
         Ok(self.record.as_bytes())
     }
 }
@@ -130,6 +106,7 @@ impl RowWriter<'_> {
         row: usize,
         mut originals: Originals<'_>,
     ) -> Result<Written, String> {
+        ensure_size(self.out.len(), self.bytes_max)?;
         if originals.rest.take_if(|rest| !may_be_unchanged(column, array.is_null(row), rest)).is_some() {
             self.caveats.count(Caveat::MisfitDropped, &column.path);
         }
@@ -152,15 +129,13 @@ impl RowWriter<'_> {
             }
             Layout::Map { keys, values } => self.map(keys, values, array, row)?,
         };
-        // Once its column exists, a table shows `[]` and any JSON but null.
-        let is_shown_later = match column.layout {
+        // A table shows `[]` and any JSON but null, if it knows their type.
+        let is_shown = || match column.layout {
             Layout::Scalar(_) | Layout::Map { .. } => !self.out.ends_with("null"),
-            Layout::List(_) => self.out.ends_with("[]"),
+            Layout::List(_) => self.out.ends_with("[]") && column.layout.has_type(),
             Layout::Struct(_) => false,
         };
-        if written == Written::Value {
-            column.has_value.set(true);
-        } else if !(self.is_export || is_shown_later && column.has_value.get()) {
+        if written != Written::Value && !self.is_export && !is_shown() {
             self.report(Caveat::Empty, column);
         }
         Ok(written)
@@ -175,6 +150,9 @@ impl RowWriter<'_> {
     ) -> Result<Written, String> {
         let start = self.out.len();
         let value = value.expect("the cell is not null");
+        if let Value::Bytes(bytes) = value {
+            ensure_size(bytes.len(), self.bytes_max)?;
+        }
         let caveat = scalar
             .write(value, self.out)
             .map_err(|reason| format!("the column {} has {reason}", column.path))?;
@@ -380,6 +358,14 @@ impl RowWriter<'_> {
             self.caveats.count(caveat, &column.path);
         }
     }
+}
+
+/// A row is checked while it is built, because a list can repeat one long string any number of times.
+fn ensure_size(bytes: usize, bytes_max: usize) -> Result<(), String> {
+    if bytes <= bytes_max {
+        return Ok(());
+    }
+    Err(format!("it has more than {bytes_max} bytes as JSON, which is the limit"))
 }
 
 /// Returns whether a table can have this cell beside this part of `_rest`. Otherwise the query has changed the cell.

@@ -47,8 +47,10 @@ pub(super) enum Scalar {
         digits: u32,
         is_utc: bool,
     },
+    /// `shown_digits` is the unit of the table's column.
     Duration {
         digits: u32,
+        shown_digits: u32,
     },
     Interval,
     Text,
@@ -63,6 +65,7 @@ pub(super) enum Value<'a> {
     Bool(bool),
     Integer(i64),
     Float(f64),
+    Single(f32),
     Bytes(&'a [u8]),
 }
 
@@ -73,7 +76,7 @@ impl<'a> Value<'a> {
             DataType::Boolean => Some(Value::Bool(array.as_boolean().value(row))),
             DataType::Int32 => Some(Value::Integer(array.as_primitive::<Int32Type>().value(row).into())),
             DataType::Int64 => Some(Value::Integer(array.as_primitive::<Int64Type>().value(row))),
-            DataType::Float32 => Some(Value::Float(array.as_primitive::<Float32Type>().value(row).into())),
+            DataType::Float32 => Some(Value::Single(array.as_primitive::<Float32Type>().value(row))),
             DataType::Float64 => Some(Value::Float(array.as_primitive::<Float64Type>().value(row))),
             DataType::BinaryView => Some(Value::Bytes(array.as_binary_view().value(row))),
             DataType::FixedSizeBinary(_) => Some(Value::Bytes(array.as_fixed_size_binary().value(row))),
@@ -137,7 +140,9 @@ impl Scalar {
             (_, Some(DataType::Time32(unit) | DataType::Time64(unit))) => {
                 Scalar::TimeOfDay { digits: digits(unit) }
             }
-            (_, Some(DataType::Duration(unit))) => Scalar::Duration { digits: digits(unit) },
+            (_, Some(DataType::Duration(unit))) => {
+                Scalar::Duration { digits: digits(unit), shown_digits: digits(unit) }
+            }
             (PhysicalType::INT32 | PhysicalType::INT64, _) => Scalar::Signed,
         }
     }
@@ -169,7 +174,6 @@ impl Scalar {
         match self {
             Scalar::Decimal { .. } if self.kind() == Some(Kind::Text) => Some(Caveat::WideDecimal),
             Scalar::TimeOfDay { .. } | Scalar::Interval => Some(Caveat::TimeAsText),
-            Scalar::Duration { digits } => Some(Caveat::Duration { digits }),
             _ => None,
         }
     }
@@ -178,8 +182,9 @@ impl Scalar {
     pub(super) fn write(self, value: Value<'_>, out: &mut String) -> Result<Option<Caveat>, &'static str> {
         match (self, value) {
             (Scalar::Bool, Value::Bool(value)) => push(out, format_args!("{value}")),
-            (Scalar::Signed | Scalar::Duration { .. }, Value::Integer(value)) => {
-                push(out, format_args!("{value}"));
+            (Scalar::Signed, Value::Integer(value)) => push(out, format_args!("{value}")),
+            (Scalar::Duration { digits, shown_digits }, Value::Integer(units)) => {
+                write_duration(units, digits, shown_digits, out)?;
             }
             (Scalar::Unsigned32, Value::Integer(value)) => {
                 push(out, format_args!("{}", value & i64::from(u32::MAX)));
@@ -188,6 +193,11 @@ impl Scalar {
                 push(out, format_args!("{}", value.cast_unsigned()));
             }
             (Scalar::Float, Value::Float(value)) => return Ok(write_float(value, out)),
+            // Its shortest spelling is the number that was meant: 19.99, and not 19.989999771118164.
+            (Scalar::Float, Value::Single(value)) if value.is_finite() => {
+                push(out, format_args!("{value:?}"));
+            }
+            (Scalar::Float, Value::Single(value)) => return Ok(write_float(value.into(), out)),
             (Scalar::Float16, Value::Bytes(&[low, high])) => {
                 return Ok(write_float(from_half(u16::from_le_bytes([low, high])), out));
             }
@@ -293,6 +303,19 @@ fn write_decimal(value: Value<'_>, precision: u32, scale: u32, out: &mut String)
     Ok(())
 }
 
+/// Writes a duration in the unit of its column, with a fraction if that is coarser.
+fn write_duration(units: i64, digits: u32, shown_digits: u32, out: &mut String) -> Result<(), &'static str> {
+    let (units, scale) = (
+        i128::from(units) * 10_i128.pow(shown_digits.saturating_sub(digits)),
+        digits.saturating_sub(shown_digits),
+    );
+    if units % 10_i128.pow(scale) == 0 {
+        push(out, format_args!("{}", units / 10_i128.pow(scale)));
+        return Ok(());
+    }
+    write_decimal(Value::Bytes(&units.to_be_bytes()), DECIMAL_DIGITS_MAX.into(), scale, out)
+}
+
 /// An INT96 has the nanoseconds of the day, and then the Julian day.
 fn timestamp_units(value: Value<'_>) -> Option<i128> {
     match value {
@@ -302,7 +325,7 @@ fn timestamp_units(value: Value<'_>) -> Option<i128> {
             let days = i128::from(i32::from_le_bytes(day.try_into().ok()?)) - JULIAN_DAY_OF_1970;
             Some(days * SECONDS_IN_DAY * 1_000_000_000 + i128::from(i64::from_le_bytes(*nanos)))
         }
-        Value::Bool(_) | Value::Float(_) => None,
+        Value::Bool(_) | Value::Float(_) | Value::Single(_) => None,
     }
 }
 

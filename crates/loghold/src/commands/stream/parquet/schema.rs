@@ -1,18 +1,16 @@
 //! The columns of one Parquet file, with the keys that their values get in records.
 
-use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::slice;
 
 use arrow_schema::{DataType, Field, Fields};
+use intake::export::SYSTEM_NAMES;
 use sealer::{Kind, Pin};
 
 use crate::commands::stream::parquet::caveats::{Caveat, Caveats};
 use crate::commands::stream::parquet::scalars::{Scalar, write_string};
 use crate::commands::stream::report::StreamDetails;
-
-/// The system columns of every table. None of a user's columns has such a name, although it may have such a key.
-pub(super) const SYSTEM_NAMES: [&str; 5] = ["_record", "_appended_at", "_rest", "_exact", "_raw"];
+use crate::reports::columns::ColumnType;
 
 #[derive(Debug)]
 pub(super) struct Column {
@@ -21,7 +19,9 @@ pub(super) struct Column {
     /// Its name in the file.
     pub(super) name: String,
     pub(super) key: String,
-    /// The key as JSON, with its colon.
+    /// The key of the table's column, if that is spelled differently.
+    pub(super) table_key: Option<String>,
+    /// The key of the table's column as JSON, with its colon.
     pub(super) label: String,
     /// The keys that lead to it, as a pin names them.
     pub(super) path: String,
@@ -30,8 +30,6 @@ pub(super) struct Column {
     pub(super) is_in_map: bool,
     /// Whether the exported stream has another type for it, so that the query has replaced it.
     pub(super) is_retyped: bool,
-    /// Whether a row has had a value here. From then on the table has the column.
-    pub(super) has_value: Cell<bool>,
 }
 
 #[derive(Debug)]
@@ -47,6 +45,8 @@ pub(super) enum Layout {
 pub(super) struct SourceColumns {
     by_name: BTreeMap<String, SourceColumn>,
     paths: BTreeSet<String>,
+    /// The types with a format, by path.
+    formats: BTreeMap<String, String>,
 }
 
 #[derive(Debug)]
@@ -102,11 +102,24 @@ impl SourceColumns {
             (name.to_owned(), SourceColumn { path: path.to_owned(), kind: kind.parse().ok() })
         };
         // An export also has a column for each pin without a value, which the stream does not list among its columns.
-        let pins = stream.pins.iter().map(|pin| entry(&pin.path, &pin.path, &pin.kind));
+        let pins =
+            stream.pins.iter().chain(&stream.guesses).map(|pin| entry(&pin.path, &pin.path, &pin.kind));
         let columns = stream.columns.iter().map(|column| entry(&column.name, &column.path, &column.kind));
         let entries = pins.chain(columns);
         let paths = entries.clone().map(|(_, column)| column.path).collect();
-        SourceColumns { by_name: entries.collect(), paths }
+        let formats = stream.pins.iter().chain(&stream.guesses).filter(|pin| pin.has_format());
+        let formats = formats.map(|pin| (pin.path.clone(), pin.kind.clone())).collect();
+        SourceColumns { by_name: entries.collect(), paths, formats }
+    }
+
+    /// Gives a column the format of the stream's dates or numbers, so that the copy reads the same files.
+    pub(super) fn restore_format(&self, column: &mut ColumnType) {
+        let Some(format) = self.formats.get(&column.path) else { return };
+        let kind =
+            Pin::new(&column.path, format).map(|pin| pin.kind()).ok().filter(|kind| *kind != Kind::Text);
+        if kind.is_some_and(|kind| column.kind == Some(kind.to_string())) {
+            column.kind = Some(format.clone());
+        }
     }
 
     /// Returns whether the stream has a column or a pin for the values at a path of keys.
@@ -127,6 +140,15 @@ impl SourceColumns {
 }
 
 impl Layout {
+    /// Returns whether it has a column with a type, so that a table can show it while it is empty.
+    pub(super) fn has_type(&self) -> bool {
+        match self {
+            Layout::Struct(fields) => fields.iter().any(|field| field.layout.has_type()),
+            Layout::List(items) => items.layout.has_type(),
+            other => other.kind().is_some(),
+        }
+    }
+
     /// Returns `None` for a column without a type.
     pub(super) fn kind(&self) -> Option<Kind> {
         match self {
@@ -190,7 +212,7 @@ impl SchemaBuilder<'_> {
             (source, own) => source != own,
         };
         let Position { path, is_in_map, .. } = position;
-        let (index, key, label, has_value) = Default::default();
+        let (index, key, table_key, label) = Default::default();
         Column {
             index,
             name: field.name().clone(),
@@ -200,7 +222,7 @@ impl SchemaBuilder<'_> {
             layout,
             is_in_map,
             is_retyped,
-            has_value,
+            table_key,
         }
     }
 

@@ -7,6 +7,7 @@ use sealer::{Kind, Pin};
 use crate::commands::stream::parquet::caveats::{Caveat, Caveats, listed};
 use crate::commands::stream::parquet::scalars::DECIMAL_DIGITS_MAX;
 use crate::commands::stream::parquet::schema::{Column, Layout, field_path, items_path};
+use crate::reports::column_plan::ColumnPlan;
 use crate::reports::columns::ColumnType;
 
 /// The decimal type that holds every `long`.
@@ -29,12 +30,10 @@ pub(super) type Fields = Vec<(String, Type)>;
 pub(super) struct TableTypes(Fields);
 
 impl Type {
-    pub(super) fn of(column: &Column) -> Type {
+    fn of(column: &Column) -> Type {
         match &column.layout {
             Layout::Scalar(scalar) => scalar.kind().map_or(Type::Unknown, Type::Scalar),
-            Layout::Struct(fields) => {
-                Type::Struct(fields.iter().map(|field| (field.key.clone(), Type::of(field))).collect())
-            }
+            Layout::Struct(fields) => Type::Struct(fields_of(fields)),
             Layout::List(items) => Type::List(Box::new(Type::of(items))),
             Layout::Map { .. } => Type::Scalar(Kind::Json),
         }
@@ -76,7 +75,7 @@ impl Type {
 
     fn push_columns(&self, path: String, columns: &mut Vec<ColumnType>) {
         match self {
-            Type::Unknown => {}
+            Type::Unknown => columns.push(ColumnType::new(path, None)),
             Type::Scalar(kind) => columns.push(ColumnType::new(path, Some(kind.to_string()))),
             Type::Struct(fields) => push_fields(fields, &path, columns),
             Type::List(items) => items.push_columns(items_path(&path), columns),
@@ -92,23 +91,49 @@ impl TableTypes {
 
     /// Call this after the last file.
     pub(super) fn settle(&mut self, caveats: &mut Caveats) {
-        settle_fields(&mut self.0, "", caveats);
+        for (key, field) in self.0.iter_mut().filter(|(_, field)| !matches!(field, Type::Unknown)) {
+            field.settle(&field_path("", key), Pin::is_needed_for(key), caveats);
+        }
     }
 
     pub(super) fn columns(&self) -> Vec<ColumnType> {
         let mut columns = Vec::new();
         push_fields(&self.0, "", &mut columns);
+        // Only a top-level column can be declared without a type.
+        columns.retain(|column| {
+            column.kind.is_some() || Pin::new(&column.path, "text").is_ok_and(|pin| pin.keys().len() == 1)
+        });
         columns
     }
 }
 
+/// Returns the keys that columns have in records, with their types.
+pub(super) fn fields_of(columns: &[Column]) -> Fields {
+    let field =
+        |column: &Column| (column.table_key.as_ref().unwrap_or(&column.key).clone(), Type::of(column));
+    columns.iter().map(field).collect()
+}
+
+/// Returns the paths of the columns that a table would have for one file.
+pub(super) fn leaf_paths(mut fields: Fields) -> Vec<String> {
+    settle_fields(&mut fields, "", &mut Caveats::default());
+    let mut columns = Vec::new();
+    push_fields(&fields, "", &mut columns);
+    columns.into_iter().map(|column| column.path).collect()
+}
+
 /// Names the columns that did not get the wanted type.
-pub(super) fn conflict_notes(wanted: &[ColumnType], declared: &[ColumnType]) -> Vec<String> {
+pub(in crate::commands::stream) fn conflict_notes(wanted: &[ColumnType], plan: &ColumnPlan) -> Vec<String> {
     let mut by_reason: BTreeMap<String, Vec<String>> = BTreeMap::new();
-    for (wanted, declared) in
-        wanted.iter().zip(declared).filter(|(wanted, declared)| wanted.kind != declared.kind)
-    {
-        let (path, wanted) = (&wanted.path, wanted.kind.as_deref().unwrap_or_default());
+    for column in wanted {
+        let path = &column.path;
+        let Some((wanted, declared)) = column.kind.as_deref().zip(plan.get(path)) else { continue };
+        let name = |kind: &str| Pin::new(path, kind).map(|pin| pin.kind()).ok();
+        let widens = (declared.takes_fractions && wanted == "double")
+            || plan.widenings().iter().any(|(other, _)| other == path);
+        if widens || declared.kind.as_deref().is_some_and(|kind| name(kind) == name(wanted)) {
+            continue;
+        }
         let (reason, column) = match (&declared.kind, declared.obstacle.as_deref()) {
             (Some(kind), _) => (
                 "existing columns keep their types, and _exact or _rest keeps the values that they cannot \

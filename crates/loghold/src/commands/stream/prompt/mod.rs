@@ -38,12 +38,12 @@ Ctrl+C cancels a query, or clears the input.
 
   .tables       \dt        List the tables
   .schema NAME  \d NAME    List the columns of a table
-  .mode FORMAT             Choose table, vertical, csv, json, jsonl or raw
+  .mode FORMAT             Choose table, vertical, csv, sheet, json, jsonl or raw
                 \x         Switch between table and vertical
   .help         \?         Show this help
   .quit         \q         Quit (also exit or Ctrl+D)";
 
-const MODE_HINT: &str = "the formats are table, vertical, csv, json, jsonl and raw";
+const MODE_HINT: &str = "the formats are table, vertical, csv, sheet, json, jsonl and raw";
 
 /// What follows a statement.
 #[derive(Debug, PartialEq, Eq)]
@@ -68,7 +68,8 @@ pub(crate) fn run(arguments: &QueryArguments, settings: &Settings) -> CommandRes
              FILE.parquet`",
         ));
     }
-    let client = ApiClient::new(&arguments.server, settings)?;
+    let mut client = ApiClient::new(&arguments.server, settings)?;
+    client.bypasses_cache = arguments.no_cache;
     let interrupts = Interrupts::listen()?;
     // The runtime's own thread closes the connection of a cancelled query while this one waits for input.
     let runtime = multi_thread_runtime(1, "client")?;

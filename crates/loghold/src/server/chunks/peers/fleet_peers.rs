@@ -150,14 +150,15 @@ impl FleetPeers {
             Some((peer_bucket_name(bucket), Path::from_url_path(key).ok()?))
         })?;
         let holders = self.peers_with(object);
-        let fetch = |address: Arc<str>| {
-            let client = self.client(&address, &bucket);
+        // A new client loads the system's certificates, which must not count against the peer's timeout.
+        let clients: Vec<_> = holders.iter().map(|address| self.client(address, &bucket)).collect();
+        let fetch = |(address, client): (Arc<str>, Option<AnyStore>)| {
             let key = key.clone();
             let options =
                 GetOptions { range: options.range.clone(), head: options.head, ..GetOptions::default() };
             async move { Some((client?.get_opts(&key, options).await, address)) }
         };
-        let mut untried = holders.iter().cloned();
+        let mut untried = holders.iter().cloned().zip(clients);
         let mut unresponsive = holders.clone();
         let first = async {
             let mut responses = FuturesUnordered::new();

@@ -4,21 +4,21 @@ use budget::Reservation;
 use bytes::Bytes;
 use schemars::JsonSchema;
 use serde::Deserialize;
-use streams::{Append, BodyFormat, ListSources, Target};
+use streams::{Append, BodyFormat, Target};
 
 use crate::reports::protocol::Appended;
-use crate::reports::sources::{SOURCES_HEADER, SourcesReport, parse_parts};
+use crate::reports::sources::{SOURCES_HEADER, parse_parts};
 use crate::server::http::ingest::acknowledgement::Acknowledgement;
 use crate::server::http::ingest::append_wait::AppendWait;
 use crate::server::http::ingest::csv;
 use crate::server::http::ingest::event_headers::{EventHeaders, form_payload};
-use crate::server::http::response::{Json, Problem};
+use crate::server::http::response::Problem;
 use crate::server::http::routing::context::RequestContext;
 use crate::server::http::routing::headers::{IDEMPOTENCY_KEY, parse_header, single_header};
 use crate::server::http::routing::intake;
 use crate::server::http::routing::intake::CONVERTED_BYTES_MAX;
 use crate::server::http::routing::parameters::{
-    DurabilityParam, EachParam, NoParams, RecordParam, RecordTypeParam, SuccessStatusParam,
+    DurabilityParam, EachParam, RecordParam, RecordTypeParam, SuccessStatusParam,
 };
 use crate::server::http::state::ApiState;
 use crate::server::http::streams::log::{LogAppendParams, body_bytes_max};
@@ -94,19 +94,6 @@ pub(crate) async fn append(call: RequestContext, params: AppendParams) -> Result
         Ok(Acknowledgement::new(appended, status, &headers))
     };
     appended.await.map_err(Problem::into_retryable)
-}
-
-/// Lists the files that were appended to a stream. One that does not exist yet has none.
-pub(crate) async fn sources(
-    RequestContext { api, stream, .. }: RequestContext,
-    _: NoParams,
-) -> Result<Json<SourcesReport>, Problem> {
-    api.streams().node_config().ok_or_else(Problem::no_streams)?;
-    match api.streams().change(Target::Name(&stream.unwrap_or_default()), ListSources).await {
-        Ok(list) => Ok(Json(list.into())),
-        Err(streams::Error::NoStream(_)) => Ok(Json(SourcesReport::default())),
-        Err(error) => Err(Problem::from(error).into_retryable()),
-    }
 }
 
 /// Extracts the records from a binary `CloudEvent` or a GitHub webhook form. For these requests, `Content-Type`

@@ -1,4 +1,4 @@
-//! Converts a CSV body into records for a named stream, after declaring the columns that need it.
+//! Converts a CSV body into records for a named stream, after finding and declaring its columns.
 
 use std::time::Duration;
 
@@ -6,15 +6,16 @@ use axum::body::Body;
 use budget::Reservation;
 use bytes::Bytes;
 use hyper::header::{CONTENT_TYPE, HeaderMap};
-use intake::{Compression, DeclaredFormat, Format, MediaType};
+use intake::{ColumnTypes, Compression, DeclaredFormat, Format, MediaType};
 use tokio::time::timeout;
 
-use crate::reports::csv_columns::{adapt_to_table, column_notes, wanted_columns};
+use crate::reports::column_plan::{ColumnPlan, column_notes, csv_header, lookup_failure, rename_csv};
+use crate::reports::columns::ColumnType;
 use crate::server::http::response::Problem;
 use crate::server::http::routing::headers::single_header;
 use crate::server::http::routing::intake::{EXPANSION_FACTOR, convert, read_decompressed};
 use crate::server::http::state::ApiState;
-use crate::server::http::streams::columns::declare_in;
+use crate::server::http::streams::columns::TableColumns;
 
 /// How long an append waits for its declaration. That may need the store, which the append does not.
 const DECLARE_TIMEOUT: Duration = Duration::from_secs(15);
@@ -56,12 +57,9 @@ pub(super) async fn read_records(
                 if problem.code == "invalid" { problem.hint("nothing was appended") } else { problem }
             })?;
 
-    let declaration = declare_in(api.streams(), stream, wanted_columns(&types));
-    let response = match timeout(DECLARE_TIMEOUT, declaration).await {
-        Ok(response) => response.map_err(|problem| problem.detail),
-        Err(_) => Err("the store does not respond".to_owned()),
-    };
-    notes.extend(adapt_to_table(&mut types, response));
+    if types.has_values() {
+        notes.extend(fit_to_table(&mut types, TableColumns { streams: api.streams(), name: stream }).await);
+    }
     let conflict = |reason| Problem::invalid(reason).hint("nothing was appended");
     notes.extend(column_notes(&types, stream).map_err(conflict)?);
 
@@ -69,4 +67,30 @@ pub(super) async fn read_records(
     // Each record repeats the header's names.
     let lines = convert(&api.body_pool, &mut reservation, body, 4 * plain_bytes..bytes_max, split).await?;
     Ok(CsvRecords { lines: lines.into(), reservation, notes })
+}
+
+/// Finds the columns of the header, declares the new ones, and adapts the conversion. Returns a note if that fails.
+async fn fit_to_table(types: &mut ColumnTypes, table: TableColumns<'_>) -> Option<String> {
+    let mut plan = ColumnPlan::default();
+    let note = match in_time(table.match_header(&csv_header(types))).await {
+        Ok(found) => {
+            rename_csv(types, &found);
+            plan.add_found(&found);
+            plan.want_csv(types);
+            let declared = in_time(table.guess(plan.new_columns())).await;
+            plan.add_declared(declared)
+        }
+        Err(error) => Some(lookup_failure(&error)),
+    };
+    plan.adapt_csv(types);
+    note
+}
+
+async fn in_time(
+    request: impl Future<Output = Result<Vec<ColumnType>, Problem>>,
+) -> Result<Vec<ColumnType>, String> {
+    match timeout(DECLARE_TIMEOUT, request).await {
+        Ok(response) => response.map_err(|problem| problem.detail),
+        Err(_) => Err("the store does not respond".to_owned()),
+    }
 }

@@ -8,3 +8,4 @@ mod csv;
 pub(crate) mod elasticsearch;
 pub(crate) mod event_headers;
 pub(crate) mod otlp;
+pub(crate) mod sources;

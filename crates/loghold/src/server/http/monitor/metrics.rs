@@ -82,6 +82,9 @@ pub(crate) struct MetricsSnapshot {
     pub(crate) queries: Vec<(&'static str, u64)>,
     pub(crate) query_states: Vec<(&'static str, u64)>,
     pub(crate) query_engines_started: u64,
+    pub(crate) query_rows: Vec<(&'static str, u64)>,
+    pub(crate) query_downloaded_bytes: u64,
+    pub(crate) aggregate_cache_bytes: u64,
     pub(crate) postgres_connections: u64,
     pub(crate) rejections: Vec<(RejectionKey, u64)>,
     pub(crate) catalog_responses: [u64; 3],
@@ -148,6 +151,9 @@ impl MetricsSnapshot {
             queries: server.queries.outcomes(),
             query_states: server.queries.states(),
             query_engines_started: server.queries.engines_started(),
+            query_rows: server.queries.scans.rows(),
+            query_downloaded_bytes: server.queries.scans.downloaded_bytes(),
+            aggregate_cache_bytes: server.current().s3.aggregates.bytes(),
             postgres_connections: server.postgres_connections.load(Ordering::Relaxed),
             rejections: server.rejections.counts(),
             catalog_responses: api.rest_catalog.responses(),
@@ -276,6 +282,15 @@ impl MetricsSnapshot {
         writer.gauges("queries_in_progress", help, None, "state", self.query_states.iter().copied())?;
         let help = "SQL engine processes started";
         writer.write(&[("query_engines_started", help, None, &counter(self.query_engines_started))])?;
+        let help = "Downloaded from buckets for SQL queries";
+        writer.write(&[("query_downloaded", help, BYTES, &counter(self.query_downloaded_bytes))])?;
+        let help = "Memory of the cache of partial aggregates";
+        writer.write(&[("aggregate_cache", help, BYTES, &gauge(self.aggregate_cache_bytes))])?;
+        let help = "Rows in the tables of SQL queries: skipped by an index, cached as aggregates, or scanned";
+        let mut metric = writer.0.encode_descriptor("query_rows", help, None, MetricType::Counter)?;
+        for (outcome, total) in &self.query_rows {
+            counter(*total).encode(metric.encode_family(&[("outcome", *outcome)])?)?;
+        }
         let help =
             "SQL queries by outcome: successful, invalid, over a limit, failed, or abandoned by the client";
         let mut metric = writer.0.encode_descriptor("queries", help, None, MetricType::Counter)?;

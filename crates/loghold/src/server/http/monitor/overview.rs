@@ -24,6 +24,7 @@ use crate::operations::status::StatusReport;
 use crate::plans::progress::{SealProgressReport, seal_progress};
 use crate::process::exit::{CommandError, CommandResult};
 use crate::process::stop_signal::wait_closed;
+use crate::reports::alerts::AlertRuleReport;
 use crate::reports::table::PlannedTable;
 use crate::server::auth::permissions::{Permissions, Scope};
 use crate::server::chunks::jobs::{JobReport, redact_command_line};
@@ -79,6 +80,8 @@ pub(crate) struct Overview {
     log: Option<LogReport>,
     /// Commands that run inside `serve`.
     jobs: Vec<JobReport>,
+    /// The alert rules that read only what the token may read.
+    alerts: Vec<AlertRuleReport>,
 }
 
 /// The responses to requests for a bucket, by result.
@@ -158,6 +161,7 @@ fn redact_status(mut status: StatusReport, permissions: &Permissions) -> StatusR
         .for_each(HealthCondition::redact);
     StatusReport {
         is_well: status.troubles.is_empty(),
+        warnings: Vec::new(),
         datasets: Vec::new(),
         missing: Vec::new(),
         missing_chunks: 0,
@@ -179,6 +183,7 @@ fn authorized_overview(api: &ApiState, permissions: &Permissions) -> Overview {
         leases: Vec::new(),
         log: None,
         jobs: Vec::new(),
+        alerts: api.server.alerts.report(permissions, api.streams()),
         ..full
     }
 }
@@ -311,6 +316,7 @@ pub(crate) fn overview(api: &ApiState) -> Overview {
             .as_ref()
             .and_then(|stream| Some(LogReport::of(stream, stream.state(usize::MAX).ok()?))),
         jobs: api.server.jobs().iter().map(|job| job.report()).chain(sealers).collect(),
+        alerts: api.server.alert_rules(),
     }
 }
 

@@ -13,6 +13,13 @@ export function optionsInAddress() {
   return new URLSearchParams(location.hash.replace(/^[^?]*/, ""));
 }
 
+/** Returns the search and the time range, which also apply to another stream. The terms of a typed query do not. */
+export function carriedOptions() {
+  const options = optionsInAddress();
+  const names = options.has("sql") ? ["range", "from", "to", "zone"] : ["q", "range", "from", "to", "zone"];
+  return new URLSearchParams([...options].filter(([name]) => names.includes(name)));
+}
+
 /**
  * @param {string} stream
  * @param {Changes} changes

@@ -22,15 +22,20 @@ import { sentence } from "./words.js";
  * @typedef {{ name: string, answered: number, refused: number, failed: number }} Bucket
  * @typedef {{ version: string, began_unix_ms: number, unix_ms: number, status: Status, fetched_bytes: number,
  *   full_in_ms: (number | null)[], cache: Cache | null, buckets: Bucket[], leases: Lease[], log: Log | null, jobs: Job[],
- *   has_streams: boolean, tables: { table: string, rows: number | null, unsealed: number }[], engines: string | null }} Overview
+ *   has_streams: boolean, tables: { table: string, rows: number | null, unsealed: number }[], engines: string | null,
+ *   alerts: AlertRule[] }} Overview
+ * @typedef {{ labels: Record<string, string>, value: string | null, summary: string | null, since_unix_ms: number }} Alert
+ * @typedef {{ name: string, every_ms: number, sql: string, receivers: string[], stream: string | null,
+ *   evaluated_unix_ms: number | null, error: string | null, firing: Alert[] }} AlertRule
  * @typedef {{ name: string, table: string, rows: number | null, rate: number, last_hour: number[], unsealed: number,
  *   lag_ms: number | null, bytes: number, misfits: number, consumer_count: number, slowest_consumer: Consumer | null }} StreamRow
  * @typedef {{ store: string, dir: string, free_bytes: number | null, engines: string | null, needs_key: boolean, kafka: string | null,
  *   streams: StreamRow[] }} Listing
  * @typedef {{ path: string, name: string, type: string, widened_at: number | null, is_pinned: boolean, is_renamed: boolean,
- *   misfits: number, first_misfit: number | null, mend: string | null }} Column
+ *   misfits: number, first_misfit: number | null, mend: string | null, conversions: number,
+ *   sent_as?: { format: string, offset_minutes: number } }} Column
  * @typedef {StreamRow & { next: number, consumers: Consumer[], columns: Column[], notes: string[], expire: string[],
- *   id: string, erasing: { in_table: number, in_files: number } | null }} Stream
+ *   pins: { path: string, type: string }[], id: string, erasing: { in_table: number, in_files: number } | null }} Stream
  * @typedef {{ name: string, type: string }} Heading
  * @typedef {{ columns: Heading[], rows: (string | null)[][], hasMore: boolean }} Rows
  * @typedef {{ samples: { unix_ms: number, fetched_bytes: number }[] }} History
@@ -83,6 +88,25 @@ export function hasToken() {
 export function keepToken(token) {
   // A header cannot have other characters, and a request with them would fail like a lost connection.
   sessionStorage.setItem(TOKEN, token.trim().replaceAll(/[^ -~]/g, "?"));
+}
+
+/** The tabs of this page. A token is stored only in them, so it is forgotten with the last one. */
+const tabs = new BroadcastChannel(TOKEN);
+
+tabs.addEventListener("message", ({ data }) => {
+  if (data === null && hasToken()) {
+    tabs.postMessage(sessionStorage.getItem(TOKEN));
+  }
+});
+
+/**
+ * Asks the other tabs for their token, and calls `use` with each response until `signal` ends that.
+ * @param {(token: string) => void} use
+ * @param {AbortSignal} signal
+ */
+export function askTabsForToken(use, signal) {
+  tabs.addEventListener("message", ({ data }) => data !== null && use(data), { signal });
+  tabs.postMessage(null);
 }
 
 /**

@@ -1,7 +1,8 @@
 // The page: follows the daemon, and has each part drawn when its data arrives.
 
-import { streamInAddress } from "./address.js";
-import { events, get, keepToken, Refused } from "./api.js";
+import { carriedOptions, streamInAddress } from "./address.js";
+import { drawAlerts } from "./alerts.js";
+import { askTabsForToken, events, get, hasToken, keepToken, Refused } from "./api.js";
 import { drawBuckets } from "./buckets.js";
 import { find, write } from "./elements.js";
 import { drawFleet } from "./fleet.js";
@@ -39,6 +40,7 @@ function draw(now) {
     [listing, isListingOld, find("#streams").hidden, find("#first").hidden] = [null, false, true, true];
   }
   drawTop();
+  drawAlerts(now);
   drawLog(now, before);
   drawBuckets(now);
   drawHold(now, before);
@@ -56,6 +58,8 @@ function drawTop() {
   find("#all").hidden = stream !== null;
   find("#one").hidden = stream === null;
   document.body.classList.toggle("in-stream", stream !== null);
+  const carried = carriedOptions();
+  find("h1 a").setAttribute("href", stream !== null && carried.size ? `#/?${carried}` : "#/");
   if (!latest) {
     return;
   }
@@ -157,10 +161,18 @@ function askForToken(refused) {
   const why = refused.status === 401 ? "That token is invalid." : "That token lacks the scope read.";
   write("#verdict", "Authentication required");
   write("#lock p", field.value ? why : "");
+  const asking = new AbortController();
+  // A rejected token is not asked for again, because the other tabs may have the same.
+  if (!hasToken()) {
+    askTabsForToken((token) => {
+      field.value = token;
+      lock.close();
+    }, asking.signal);
+  }
   return new Promise((resolve) => {
     lock.addEventListener("close", () => resolve(keepToken(field.value)), { once: true });
     lock.showModal();
-  });
+  }).finally(() => asking.abort());
 }
 
 /** A hidden page sends no requests. */

@@ -29,6 +29,12 @@ export function forSending(name, { kafka }) {
   };
 }
 
+/** @returns {Snippets} */
+export function forOpenTelemetry() {
+  const token = hasToken() ? ['export OTEL_EXPORTER_OTLP_HEADERS="authorization=Bearer%20$LOGHOLD_HTTP_TOKEN"'] : [];
+  return { OpenTelemetry: [`export OTEL_EXPORTER_OTLP_ENDPOINT=${api()}`, ...token].join("\n") };
+}
+
 /**
  * @param {string} table
  * @param {import("./api.js").Listing} listing

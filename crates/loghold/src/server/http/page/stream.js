@@ -244,6 +244,9 @@ function drawColumns({ name, columns, notes, erasing, rows: left, next }) {
 }
 
 function closeRow() {
+  if (find("#record").contains(document.activeElement)) {
+    find(tabInAddress() === "trace" ? "#trace h2" : "#rows").focus();
+  }
   navigate({ row: null, of: null }, "replace");
 }
 

@@ -1,9 +1,9 @@
 // The list of the named streams, or how to make the first one.
 
-import { addressOf } from "./address.js";
+import { addressOf, carriedOptions } from "./address.js";
 import { element, find, showTable, write } from "./elements.js";
 import { plot } from "./plot.js";
-import { forSending, showSnippets } from "./snippets.js";
+import { forOpenTelemetry, forSending, showSnippets } from "./snippets.js";
 import { bytes, counted, number, rate, time } from "./words.js";
 
 const STREAMS_MAX = 50;
@@ -16,7 +16,7 @@ const SEARCHED_MIN = 10;
  * @param {string} text
  */
 export function linkTo(stream, text) {
-  return element("a", { href: addressOf(stream) }, text);
+  return element("a", { href: addressOf(stream, {}, carriedOptions()) }, text);
 }
 
 /**
@@ -26,7 +26,7 @@ export function linkTo(stream, text) {
 export function drawStreams(listing, troubles) {
   const { streams } = listing;
   find("#first").hidden = streams.length > 0;
-  showSnippets("#first .snippets", forSending("orders", listing));
+  showSnippets("#first .snippets", { ...forSending("orders", listing), ...forOpenTelemetry() });
   const search = /** @type {HTMLInputElement} */ (find("#search"));
   search.hidden = streams.length < SEARCHED_MIN && !search.value;
   const ailing = new Set(troubles.map((trouble) => trouble.stream));
@@ -46,6 +46,9 @@ export function drawStreams(listing, troubles) {
   ]);
   showTable("#streams", ["Stream", "Rows", "Last hour", "Rate", "Size", "Unsealed", "Consumers"], rows);
   find("#streams").hidden = streams.length === 0;
+  const [carried, terms] = [carriedOptions(), carriedOptions().get("q")];
+  find("#carried").hidden = !["q", "range", "from"].some((name) => carried.has(name));
+  write("#carried span", `Streams open with the last time range${terms ? ` and the search ${terms}` : ""}.`);
   const hidden = found.length - shown.length;
   const more = hidden ? `Search by name to see the other ${number(hidden)}. ` : "";
   const free = listing.free_bytes === null ? "" : `, whose disk has ${bytes(listing.free_bytes)} free`;

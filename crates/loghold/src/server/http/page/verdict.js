@@ -18,8 +18,13 @@ export function drawVerdict(now, listing, stream) {
   /** @param {import("./api.js").Trouble} trouble */
   const rank = (trouble) => (trouble.stream === stream ? 0 : trouble.stream ? 2 : 1);
   const troubles = now.status.troubles.toSorted((one, other) => rank(one) - rank(other));
-  if (troubles.length) {
-    say(counted(troubles.length, "problem"), "care");
+  const firing = now.alerts.flatMap((rule) => rule.firing).length;
+  if (troubles.length || firing) {
+    const counts = [
+      troubles.length && counted(troubles.length, "problem"),
+      firing && `${counted(firing, "alert")} firing`,
+    ];
+    say(counts.filter(Boolean).join(", "), "care");
   } else {
     say(["Healthy", ...summary(now, listing)].join(": ") + forecast(now), "well");
   }

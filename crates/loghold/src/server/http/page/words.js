@@ -84,12 +84,25 @@ const LINE_LENGTH_MAX = 500;
 /** Control characters other than tabs and line breaks, and those that reverse the direction of the text after them. */
 const INVISIBLE = /(?![\t\n]|\r\n)[\p{Cc}\u202a-\u202e\u2066-\u2069]/gu;
 
+/** The escapes with which a terminal colours text. */
+const COLOURS = new RegExp(`${String.fromCharCode(0x1b)}\\[[0-9;:]*[mK]`, "g");
+
 /**
- * Writes characters that a browser would hide or obey as escapes.
+ * Removes colours, and writes other characters that a browser would hide or obey as escapes.
  * @param {string} text
  */
 export function printable(text) {
-  return text.replaceAll(INVISIBLE, (letter) => `\\u{${letter.charCodeAt(0).toString(16)}}`);
+  return text.replaceAll(COLOURS, "").replaceAll(INVISIBLE, (letter) => `\\u{${letter.charCodeAt(0).toString(16)}}`);
+}
+
+/**
+ * Returns the text of a value. journald writes a message with control characters as a list of bytes.
+ * @param {string} column
+ * @param {string} value
+ */
+export function decoded(column, value) {
+  const isBytes = column === "MESSAGE" && /^\[(\d{1,3},)+\d{1,3}\]$/.test(value);
+  return isBytes ? new TextDecoder().decode(Uint8Array.from(value.slice(1, -1).split(","), Number)) : value;
 }
 
 /**

@@ -5,6 +5,7 @@ pub(crate) mod batch_hint;
 pub(crate) mod columns;
 pub(crate) mod drop_column;
 pub(crate) mod erasure;
+pub(crate) mod index;
 pub(crate) mod log;
 pub(crate) mod record_stream;
 pub(crate) mod settings;
@@ -65,6 +66,8 @@ pub(crate) struct StreamReport {
     columns: Vec<ColumnReport>,
     /// The table's pins (type overrides).
     pins: Vec<PinReport>,
+    /// The types that producers have declared. They may widen, and `auto` is left to the first value.
+    guesses: Vec<PinReport>,
     /// Notes about records and keys that have no column, and about rejected appends.
     notes: Vec<String>,
     /// The table retention (TTL) limits.
@@ -80,6 +83,18 @@ pub(crate) struct PinReport {
     /// Its type with the format, such as `fields(logfmt)`, or `dropped`.
     #[serde(rename = "type")]
     kind: String,
+    /// The version of a pattern or of `syslog`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    version: Option<u32>,
+}
+
+/// How the dates or timestamps of a column were written, unless `_exact` has them.
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct SentAs {
+    /// A format for `strftime`.
+    format: String,
+    /// How far their time zone is ahead of UTC.
+    offset_minutes: i64,
 }
 
 #[derive(Debug, Serialize, JsonSchema)]
@@ -104,6 +119,8 @@ pub(crate) struct ColumnReport {
     conversions: u64,
     /// A pin type that would fit all misfits.
     mend: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    sent_as: Option<SentAs>,
 }
 
 #[derive(Debug, Serialize, JsonSchema)]
@@ -139,7 +156,7 @@ pub(crate) struct PinParams {
     /// The column's path in a record, such as price, user.id or items[].price
     column: String,
     /// One of text, json, bool, long, double, decimal(P,S), date, time, `local_time`, date(FORMAT), timestamp(FORMAT),
-    /// fields(FORMAT), and auto, which removes the pin
+    /// time in ZONE, fields(FORMAT), and auto, which removes the pin
     #[serde(rename = "type")]
     kind: String,
 }
@@ -180,6 +197,7 @@ impl From<ShapedColumn> for ColumnReport {
             first_misfit,
             conversions,
             mend: advised_type,
+            sent_as: column.sent_as.map(|(format, offset_minutes)| SentAs { format, offset_minutes }),
         }
     }
 }
@@ -274,14 +292,21 @@ fn describe(
         notes.extend(stream.notes_on_formats(schema));
     }
     notes.extend(batch_hint::hint(&columns));
-    let pins = schema.map(Shape::pins).unwrap_or_default();
+    let (guesses, pins): (Vec<_>, Vec<_>) =
+        schema.iter().flat_map(|schema| schema.pins()).partition(|pin| pin.is_guess());
+    let report = |pin: &Pin| PinReport {
+        path: pin.path(),
+        kind: pin.unversioned_type_text(),
+        version: pin.format_version(),
+    };
     Ok(Json(StreamReport {
         row: StreamRow::new(stream, namespace),
         log: LogReport::of(stream, stream.state(usize::MAX)?),
         id: info.id,
         store: redact_urls(&info.store),
         columns: columns.into_iter().map(ColumnReport::from).collect(),
-        pins: pins.iter().map(|pin| PinReport { path: pin.path(), kind: pin.type_text() }).collect(),
+        pins: pins.into_iter().map(report).collect(),
+        guesses: guesses.into_iter().map(report).collect(),
         notes,
         expire: info.settings.maintenance.expire.iter().map(ToString::to_string).collect(),
         settings: SettingReport::list(&info.settings),
@@ -294,7 +319,8 @@ pub(crate) async fn pin(
     PinParams { column, kind }: PinParams,
 ) -> Result<Json<StreamReport>, Problem> {
     let name = stream_name(&call);
-    let pin = Pin::new(&column, &kind).map_err(Problem::invalid)?;
+    let stored = call.api.streams().get(name).map(|stream| stream.requested_pins()).unwrap_or_default();
+    let pin = Pin::newest(&column, &kind, &stored).map_err(Problem::invalid)?;
     call.api.streams().change(Target::Name(name), pin).await?;
     report(&call.api, name, ShowParams { last_hour: None }).await
 }

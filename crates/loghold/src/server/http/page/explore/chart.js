@@ -4,7 +4,7 @@ import { find, write } from "../elements.js";
 import { counted, number } from "../words.js";
 import { axis, Canvas, colour, fromZero, timeAxis, valueAxis } from "./canvas.js";
 import { isTemporal, kindOf } from "./fields.js";
-import { levelNamed } from "./roles.js";
+import { levelNamed } from "./levels.js";
 import { timeline } from "./series.js";
 import { isConverted, shortClockText } from "./times.js";
 

@@ -83,7 +83,7 @@ find("#zoom-out").addEventListener("click", () => {
   const [fromMs, toMs] = bounds.ms;
   navigate(fixedRange(fromMs - (toMs - fromMs), toMs + (toMs - fromMs)));
 });
-times.addEventListener("change", () => navigate({ time: times.value, around: null, at: null, row: null }));
+times.addEventListener("change", () => navigate({ time: times.value, around: null, row: null }));
 zones.addEventListener("change", () => chooseZone(zones.value));
 find("#leave-sql").addEventListener("click", () =>
   navigate({ sql: null, q: null, sort: null, order: null, live: null, row: null }),

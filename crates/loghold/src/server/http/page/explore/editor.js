@@ -1,4 +1,4 @@
-// The SQL box. It shows the query behind the rows, until the user edits it.
+// The SQL box. It has the query behind the rows, until the user edits it. Generated SQL is folded away at first.
 
 import { Refused } from "../api.js";
 import { element, find, put } from "../elements.js";
@@ -6,8 +6,7 @@ import { pathOf } from "../sql.js";
 
 const OFFERS_MAX = 12;
 
-/** The lines of the box: generated SQL leaves the screen to the rows. */
-const [LINES_MIN, GENERATED_LINES_MAX, TYPED_LINES_MAX] = [3, 4, 12];
+const [LINES_MIN, LINES_MAX] = [3, 12];
 
 const box = /** @type {HTMLTextAreaElement} */ (find("#sql"));
 
@@ -39,11 +38,14 @@ export function showSql(sql, stream, isTyped) {
   }
   original = box.value;
   names = [...stream.columns.map(({ name }) => pathOf(name)), "_record", "_appended_at", "_rest"];
-  fitLines(isTyped ? TYPED_LINES_MAX : GENERATED_LINES_MAX);
-  // The conditions matter more than a long list of columns.
-  if (!isTyped && document.activeElement !== box) {
-    box.scrollTop = box.scrollHeight;
-  }
+  unfold(isTyped || !box.hidden);
+}
+
+/** @param {boolean} isShown */
+function unfold(isShown) {
+  box.hidden = !isShown;
+  find("#show-sql").ariaExpanded = String(isShown);
+  fitLines();
   offerNames();
 }
 
@@ -61,10 +63,9 @@ export function pointAt(error) {
   box.setSelectionRange(at, at + (box.value.slice(at).match(/^\w+/)?.[0].length ?? 0));
 }
 
-/** @param {number} linesMax */
-function fitLines(linesMax) {
+function fitLines() {
   box.rows = LINES_MIN;
-  while (box.rows < linesMax && box.scrollHeight > box.clientHeight) {
+  while (box.rows < LINES_MAX && box.scrollHeight > box.clientHeight) {
     box.rows += 1;
   }
 }
@@ -87,7 +88,12 @@ function wordAtCursor() {
 for (const event of ["input", "click", "keyup"]) {
   box.addEventListener(event, offerNames);
 }
-box.addEventListener("input", () => fitLines(TYPED_LINES_MAX));
+box.addEventListener("input", fitLines);
+find("#show-sql").addEventListener("click", () => {
+  // An edit that is out of sight would take the place of the next search.
+  discardEdit();
+  unfold(Boolean(box.hidden));
+});
 find("#names").addEventListener("click", ({ target }) => {
   if (target instanceof HTMLButtonElement) {
     box.focus();

@@ -9,12 +9,14 @@ import { drawControls, drawOptions, typedTerms } from "./controls.js";
 import { editedSql, pointAt, showSql } from "./editor.js";
 import { drawHistogram, fetchHistogram } from "./histogram.js";
 import { drawLive, pauseReason, toggleLive } from "./live.js";
+import { showOtherStreams } from "./other_streams.js";
 import { closeRecord, showRecord, showResultRow } from "./record.js";
-import { downloadCsv, fetchRows, prepareTableSearch, prepareTypedSearch } from "./results.js";
+import { downloadCsv, fetchMisdated, fetchRows, prepareTableSearch, prepareTypedSearch } from "./results.js";
 import { drawRows, markRow } from "./rows.js";
 import { searchKey } from "./search.js";
 import { drawSummary } from "./summary.js";
 import { MINUTE, showsLocalTime } from "./times.js";
+import { showPatterns } from "./top_values.js";
 
 /** A larger table opens with its last hour, and a smaller one with all its rows. */
 const SMALL_TABLE_ROWS = 1_000_000;
@@ -88,7 +90,7 @@ export function forgetExplorer() {
 function versionOf({ stream, nowMs, results }) {
   const isMoving = !results || results.search.table?.range?.type === "recent";
   const minute = isMoving ? Math.floor(nowMs / MINUTE) : 0;
-  return JSON.stringify([stream.next, stream.rows, stream.columns, minute]);
+  return JSON.stringify([stream.next, stream.rows, stream.columns, stream.pins, minute]);
 }
 
 /**
@@ -173,9 +175,12 @@ async function load(current, options, cause, signal) {
     return;
   }
   results.histogram = current.isOutdated ? null : (current.results?.histogram ?? null);
+  results.misdated = current.isOutdated ? null : (current.results?.misdated ?? null);
   showRows(current, results);
   results.histogram = await histogram;
   drawHistogram(results.histogram);
+  drawSummary(results);
+  results.misdated = await fetchMisdated(search, signal);
   drawSummary(results);
 }
 
@@ -275,7 +280,7 @@ function submit() {
   if (sql === null) {
     navigate({ q: typedTerms() || null, row: null });
   } else {
-    const reset = { q: null, sort: null, order: null, around: null, at: null, live: null, row: null };
+    const reset = { q: null, sort: null, order: null, around: null, live: null, row: null };
     navigate({ ...reset, sql: sql.trim() ? sql : null });
   }
   if (state) {
@@ -286,8 +291,13 @@ function submit() {
 find("#terms").addEventListener("keydown", (event) => {
   if (event.key === "Enter" && !event.isComposing) {
     submit();
+  } else if (event.key === "ArrowDown") {
+    event.preventDefault();
+    find("#rows").focus();
   }
 });
+find("#patterns").addEventListener("click", () => state?.results && showPatterns(state.results));
+find("#switch").addEventListener("click", () => state && showOtherStreams(state.defaultRange));
 find("#sql").addEventListener("keydown", (event) => {
   if (event.key === "Enter" && (event.ctrlKey || event.metaKey)) {
     event.preventDefault();
@@ -315,8 +325,14 @@ find("#rows").addEventListener("click", ({ target }) => {
 find("#rows").addEventListener("keydown", (event) => {
   const index = state?.results ? openIndex(state.results) : -1;
   const step = index < 0 ? { Enter: 1 }[event.key] : { ArrowDown: 1, ArrowUp: -1 }[event.key];
-  if (step && event.target === event.currentTarget) {
+  if (event.target !== event.currentTarget) {
+    return;
+  }
+  if (step) {
     event.preventDefault();
     openRow(index + step);
+  } else if (event.key === "Enter") {
+    event.preventDefault();
+    (find("#record").querySelector("a") ?? find("#record")).focus();
   }
 });

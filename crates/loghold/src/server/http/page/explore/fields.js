@@ -5,8 +5,18 @@ import { literal, pathOf, quoted } from "../sql.js";
 /**
  * @typedef {"text" | "number" | "boolean" | "time" | "local_time" | "date" | "json" | "json_value" | "struct" | "list"
  *   | "other"} Kind A `json_value` is extracted from JSON, so SQL sees it as a string whatever its type.
- * @typedef {{ name: string, sql: string, kind: Kind, path: Path, items?: Kind, note?: string }} Field
- *   `items` is the kind of a list's items, and `note` says which values the column lacks.
+ * @typedef {object} Field
+ * @property {string} name
+ * @property {string} sql
+ * @property {Kind} kind
+ * @property {Path} path
+ * @property {string} [key] The path in the records, such as `@timestamp` for the column `timestamp`.
+ * @property {Kind} [items] The kind of a list's items.
+ * @property {string} [note] Says which values the column lacks.
+ * @property {import("../api.js").Column["sent_as"]} [sentAs]
+ * @property {Field} [exact] Its values that were sent in another spelling.
+ * @property {"original" | "message" | "pattern" | "level" | "level_in_message"} [role] What the page computes it for.
+ * @property {Field[]} [sources] What it is computed from.
  * @typedef {(string | number)[]} Path Keys, and indexes from 0.
  */
 
@@ -66,15 +76,45 @@ export function fieldsOfStream(stream, all = SYSTEM_COLUMNS) {
   const types = new Map(columns.map(({ name, type }) => [name, type]));
   const own = columns
     .filter(({ name }) => !name.includes("[]"))
-    .map(({ name, type, path, misfits }) => {
+    .map(({ name, type, path, misfits, sent_as: sentAs }) => {
       const items = types.get(`${name}[]`);
       const note = misfits
         ? `Values that do not fit the type of ${name} are NULL there. Search them as _rest.${path}.`
         : undefined;
-      const field = { name, sql: pathOf(name), kind: kindOf(type), path: name.split("."), note };
+      const field = { name, sql: pathOf(name), kind: kindOf(type), path: name.split("."), key: path, note, sentAs };
       return items ? { ...field, items: kindOf(items) } : field;
     });
   return [...own, ...fieldsOfResult(all, stream).filter(({ name }) => !types.has(name))];
+}
+
+/**
+ * Returns the part of `_exact` for a column.
+ * @param {Field[]} fields
+ * @param {string} path As the server writes it: a key with a dot, a bracket or a quote is a JSON string.
+ */
+export function exactOf(fields, path) {
+  const keys = path.match(/"(?:[^"\\]|\\.)*"|[^.]+/g) ?? [];
+  return fieldAt(fields, ["_exact", ...keys.map((key) => (key.startsWith('"') ? JSON.parse(key) : key))]);
+}
+
+/**
+ * Returns the strings that pins have split into fields, each with the column of its fields. That is `""` for lines.
+ * @param {import("../api.js").Stream} stream
+ * @param {Field[]} fields
+ * @returns {{ parent: string, original: Field }[]}
+ */
+export function originalsOf({ pins, columns }, fields) {
+  const paths = pins.filter(({ type }) => type.startsWith("fields(")).map(({ path }) => path);
+  const outermost = paths.filter((path) => !paths.some((other) => path.startsWith(`${other}.`)));
+  const strings = outermost.flatMap((path) => {
+    const [parent, exact] = [columns.find((column) => column.path === path)?.name, exactOf(fields, path)];
+    return path !== "_text" && parent && exact
+      ? [{ parent, original: { ...exact, role: /** @type {const} */ ("original") } }]
+      : [];
+  });
+  /** @type {Field} */
+  const line = { name: "_raw.text", sql: "decode_lossy(_raw)", kind: "text", path: ["_raw", "text"], role: "original" };
+  return paths.includes("_text") ? [...strings, { parent: "", original: line }] : strings;
 }
 
 /**
@@ -136,7 +176,8 @@ export function fieldAt(fields, path) {
     const name = labelOf(path.slice(0, length));
     const column =
       fields.find((field) => field.name === name) ??
-      fields.find((field) => field.name.toLowerCase() === name.toLowerCase());
+      fields.find((field) => field.name.toLowerCase() === name.toLowerCase()) ??
+      fields.find((field) => field.key === name);
     if (column) {
       return length === path.length ? column : inside(column, path.slice(length));
     }

@@ -3,7 +3,7 @@
 import { addressOf, navigate, optionsInAddress } from "../address.js";
 import { button } from "../elements.js";
 import { isComparable } from "./fields.js";
-import { termFor, withTerm } from "./terms.js";
+import { termFor, withTerm } from "./tokens.js";
 
 /** A longer value would not fit into an address or a query. */
 const VALUE_LENGTH_MAX = 20_000;

@@ -1,17 +1,18 @@
 // The histogram of a search's matches by event time and severity. Dragging or clicking zooms in.
 
-import { navigate } from "../address.js";
+import { navigate, optionsInAddress } from "../address.js";
 import { firstRows } from "../api.js";
-import { find } from "../elements.js";
+import { button, find } from "../elements.js";
 import { tableOf } from "../sql.js";
 import { counted, number } from "../words.js";
 import { Canvas, colour, fromZero, timeAxis, valueAxis } from "./canvas.js";
+import { levelOf, severityFields } from "./levels.js";
 import { fixedRange } from "./range.js";
-import { levelOf, severityFields } from "./roles.js";
 import { DAY, durationText, HOUR, isConverted, MINUTE, SECOND, shortClockText } from "./times.js";
+import { termFor, withTerm } from "./tokens.js";
 
 /**
- * @typedef {import("./roles.js").Level} Level
+ * @typedef {import("./levels.js").Level} Level
  * @typedef {{ startMs: number, stepMs: number, count: number }} Buckets
  * @typedef {object} Histogram
  * @property {Buckets} buckets
@@ -19,15 +20,22 @@ import { DAY, durationText, HOUR, isConverted, MINUTE, SECOND, shortClockText } 
  * @property {number} total All matches, also those that no bucket has.
  * @property {string[]} notes
  * @property {import("./fields.js").Field} time
+ * @property {import("./fields.js").Field | undefined} level The field by which the legend filters.
  */
 
 const BUCKETS_MAX = 100;
+
+/** Up to this many buckets after a range are counted by themselves. The SQL changes when the range has passed them. */
+const LATER_BUCKETS_MAX = 200;
 
 /** Above this, a column that is named like a severity has too many values to be one. */
 const GROUPS_MAX = 5000;
 
 /** The server's time is a few seconds old when a query runs. */
 const CLOCK_AGE_MS = 5 * SECOND;
+
+/** Go's zero time and Unix's, which programs write when they have no time. They would flatten the histogram. */
+const ZERO_TIMES_MS = [Date.parse("0001-01-01T00:00:00Z"), 0];
 
 const STEPS = [
   ...[1, 2, 5, 10, 20, 50, 100, 200, 500],
@@ -55,8 +63,7 @@ export async function fetchHistogram(stream, { table, fields, matches }, nowMs, 
   }
   const { time, range } = table;
   const buckets = bucketsOf(await boundsOf(stream, time, range, nowMs, signal));
-  const index = `(epoch_ms(${time.sql}) - ${buckets.startMs}) // ${buckets.stepMs}`;
-  const bucket = range.type === "recent" ? `least(${index}, ${buckets.count})` : index;
+  const { bucket, first } = bucketSql(time, buckets, range.type === "recent");
   /** @param {string[]} keys */
   const countBy = (...keys) =>
     firstRows(`SELECT count(*), ${keys.join(", ")} ${matches} GROUP BY ALL`, GROUPS_MAX, signal);
@@ -66,25 +73,51 @@ export async function fetchHistogram(stream, { table, fields, matches }, nowMs, 
 
   /** @type {Map<Level, number[]>} */
   const levels = new Map();
-  let [total, untimed, later] = [0, 0, 0];
-  for (const [count, at, ...values] of rows) {
+  let [total, untimed, earlier, later] = [0, 0, 0, 0];
+  for (const [count, index, ...values] of rows) {
+    const at = Number(index) - first;
     total += Number(count);
-    if (at === null) {
+    if (index === null) {
       untimed += Number(count);
-    } else if (Number(at) >= buckets.count) {
+    } else if (at < -BUCKETS_MAX) {
+      earlier += Number(count);
+    } else if (at >= buckets.count) {
       later += Number(count);
     } else {
       const level = levelOf(severities, values);
       const counts = levels.get(level) ?? Array(buckets.count).fill(0);
-      counts[Math.max(Number(at), 0)] += Number(count);
+      counts[Math.max(at, 0)] += Number(count);
       levels.set(level, counts);
     }
   }
   const notes = [
     untimed ? `The histogram omits ${counted(untimed, "row")} without ${time.name}.` : "",
+    earlier ? `The histogram omits ${counted(earlier, "row")} with an earlier ${time.name}.` : "",
     later ? `The histogram omits ${counted(later, "row")} with a later ${time.name}.` : "",
   ];
-  return { buckets, levels, total, notes: notes.filter(Boolean), time };
+  return {
+    buckets,
+    levels,
+    total,
+    notes: notes.filter(Boolean),
+    time,
+    level: fields.find(({ role }) => role === "level"),
+  };
+}
+
+/**
+ * Returns the SQL for a row's bucket, and the number of the first one. Buckets are counted from a fixed origin, so that
+ * the SQL stays the same while the range moves, and the server finds its counts in the cache.
+ * @param {import("./fields.js").Field} time
+ * @param {Buckets} buckets
+ * @param {boolean} isOpen Whether the range has no end. Far later rows then share one bucket.
+ */
+function bucketSql(time, { startMs, stepMs, count }, isOpen) {
+  // Division rounds towards zero, so no row may precede the origin.
+  const first = Math.ceil((startMs - ZERO_TIMES_MS[0]) / stepMs);
+  const index = `(epoch_ms(${time.sql}) + ${first * stepMs - startMs}) // ${stepMs}`;
+  const last = Math.ceil((first + count) / LATER_BUCKETS_MAX) * LATER_BUCKETS_MAX;
+  return { bucket: isOpen ? `least(${index}, ${last})` : index, first };
 }
 
 /**
@@ -102,7 +135,12 @@ async function boundsOf(stream, time, range, nowMs, signal) {
     return [nowMs - range.lengthMs, nowMs + CLOCK_AGE_MS];
   }
   const sql = `SELECT epoch_ms(min(${time.sql})), epoch_ms(max(${time.sql})) FROM ${tableOf(stream)}`;
-  const [first, last] = (await firstRows(sql, 1, signal)).rows[0].map((ms) => Number(ms ?? nowMs));
+  /** @param {string} where */
+  const extremes = async (where) => (await firstRows(sql + where, 1, signal)).rows[0].map((ms) => Number(ms ?? nowMs));
+  const all = await extremes("");
+  const [first, last] = ZERO_TIMES_MS.includes(all[0])
+    ? await extremes(` WHERE epoch_ms(${time.sql}) NOT IN (${ZERO_TIMES_MS})`)
+    : all;
   // Records that arrive between this query and the next should find a bucket.
   const end = Math.abs(nowMs - last) < MINUTE ? Math.max(last + 1, nowMs + CLOCK_AGE_MS) : last + 1;
   return [Math.min(first, end - MINUTE), end];
@@ -144,7 +182,7 @@ function edge({ startMs, stepMs }, index) {
  * @param {Histogram} histogram
  * @returns {ReturnType<import("./canvas.js").Build>}
  */
-function chartOf({ buckets, levels, time }) {
+function chartOf({ buckets, levels, time, level: levelField }) {
   const isLocal = isConverted(time.kind);
   const { x, ...timeOptions } = timeAxis(isLocal);
   const starts = Array.from({ length: buckets.count }, (_, index) => edge(buckets, index));
@@ -182,14 +220,16 @@ function chartOf({ buckets, levels, time }) {
       axes: [x, { ...valueAxis(), incrs: [1, 2, 5].flatMap(powersOfTen).sort((one, other) => one - other) }],
       series: [
         {
-          label: " ",
-          value: (_, ms) => (ms === null ? `bars of ${step}` : `${step} from ${shortClockText(ms, isLocal)}`),
+          label: "bars",
+          value: (_, ms) => (ms === null ? `of ${step}` : `of ${step}, this one from ${shortClockText(ms, isLocal)}`),
         },
         ...series.reverse(),
       ],
-      legend: { mount: (_, legend) => find("#legend").replaceChildren(legend) },
+      legend: { mount: (_, legend) => showLegend(legend, levelField) },
       cursor: {
         y: false,
+        // Hiding one series of a stack would misplace the others.
+        bind: { click: (_plot, target, handler) => (target.closest(".u-legend") ? null : handler) },
         points: { show: false },
         drag: { x: true, setScale: false, dist: 4 },
         dataIdx: (plot) => clamped(Math.floor(position(plot, plot.cursor.left ?? 0))),
@@ -200,6 +240,26 @@ function chartOf({ buckets, levels, time }) {
       },
     },
   };
+}
+
+/**
+ * Shows the legend, in which each level is a button that narrows the search.
+ * @param {HTMLElement} legend
+ * @param {import("./fields.js").Field | undefined} field
+ */
+function showLegend(legend, field) {
+  find("#legend").replaceChildren(legend);
+  // uPlot mounts the legend before it adds the series.
+  queueMicrotask(() => {
+    for (const label of legend.querySelectorAll(".u-label")) {
+      const level = STACK.find((known) => known === label.textContent);
+      if (field && level) {
+        const term = termFor(field, level, "keep");
+        const keep = () => navigate({ q: withTerm(optionsInAddress().get("q") ?? "", term), row: null });
+        label.replaceChildren(button(level, keep, { title: "Keep the rows with this level" }));
+      }
+    }
+  });
 }
 
 /** @param {number[]} counts */

@@ -1,9 +1,10 @@
 // The time range of a search, and its SQL.
 
 import { literal } from "../sql.js";
-import { DAY, HOUR, MINUTE } from "./times.js";
+import { DAY, HOUR, MINUTE, SECOND } from "./times.js";
 
 /**
+ * @typedef {import("./fields.js").Field} Field
  * @typedef {{ type: "all" } | { type: "recent", name: string, lengthMs: number, interval: string }
  *   | { type: "fixed", fromMs: number, toMs: number }} Range
  */
@@ -54,7 +55,7 @@ export function rangeOf(options, fallback) {
  */
 export function fixedRange(fromMs, toMs) {
   const [from, to] = [fromMs, toMs].map((ms) => new Date(Math.min(Math.max(ms, EARLIEST_MS), LATEST_MS)).toISOString());
-  return { from, to, range: null, around: null, at: null, row: null };
+  return { from, to, range: null, around: null, row: null };
 }
 
 /**
@@ -62,25 +63,50 @@ export function fixedRange(fromMs, toMs) {
  * @param {string | null} range
  */
 export function namedRange(range) {
-  return { from: null, to: null, range, around: null, at: null, row: null };
+  return { from: null, to: null, range, around: null, row: null };
+}
+
+/**
+ * Returns the condition that a row's event time is in a range. Each source is compared by itself, because files are
+ * skipped only by the bounds of a column.
+ * @param {Range} range
+ * @param {import("./roles.js").EventTime} time
+ */
+export function rangeConditions(range, { sources }) {
+  if (range.type === "all") {
+    return [];
+  }
+  const [last, ...others] = sources.toReversed();
+  const inRange = (/** @type {string} */ later, /** @type {Field} */ source) =>
+    `(${within(range, source, 0)} OR ${source.sql} IS NULL AND ${later})`;
+  return [others.reduce(inRange, within(range, last, 0))];
+}
+
+/**
+ * Returns the conditions that a row has arrived in a range, but is dated outside it by more than a usual delay.
+ * @param {Range} range
+ * @param {import("./roles.js").EventTime} time
+ */
+export function misdatedConditions(range, time) {
+  const [arrival, ...own] = time.sources.toReversed();
+  return range.type === "all" || own.length === 0
+    ? null
+    : [within(range, arrival, 0), `NOT (${within(range, time, MINUTE)})`];
 }
 
 /**
  * A recent range has no end, so that it includes the events of a sender whose clock is ahead.
- * @param {Range} range
- * @param {import("./fields.js").Field} time
+ * @param {Exclude<Range, { type: "all" }>} range
+ * @param {Field} time
+ * @param {number} marginMs
  */
-export function rangeConditions(range, time) {
-  // A string would be cast to the column's type, and a date would lose the time of day.
-  const cast = time.kind === "date" ? "::TIMESTAMP(6)" : "";
-  /** @param {number} ms */
-  const moment = (ms) => literal(new Date(ms).toISOString().replace(".000", "")) + cast;
-  switch (range.type) {
-    case "recent":
-      return [`${time.sql} >= now() - INTERVAL ${range.interval}`];
-    case "fixed":
-      return [`${time.sql} >= ${moment(range.fromMs)} AND ${time.sql} < ${moment(range.toMs)}`];
-    default:
-      return [];
+function within(range, { sql, kind }, marginMs) {
+  if (range.type === "recent") {
+    return `${sql} >= now() - INTERVAL ${marginMs ? `${(range.lengthMs + marginMs) / SECOND} SECONDS` : range.interval}`;
   }
+  // A string would be cast to the column's type, and a date would lose the time of day.
+  const cast = kind === "date" ? "::TIMESTAMP(6)" : "";
+  const { from, to } = fixedRange(range.fromMs - marginMs, range.toMs + marginMs);
+  const [start, end] = [from, to].map((text) => literal(text.replace(".000", "")) + cast);
+  return `${sql} >= ${start} AND ${sql} < ${end}`;
 }

@@ -5,21 +5,23 @@ import { explain, firstRows } from "../api.js";
 import { button, element, find, write } from "../elements.js";
 import { copyButton } from "../snippets.js";
 import { tableOf } from "../sql.js";
-import { counted, printable } from "../words.js";
+import { counted, decoded, printable } from "../words.js";
 import { fieldAt, fieldsOfResult, fieldsOfStream, isComparable, labelOf, pathText } from "./fields.js";
 import { filterButtons } from "./filter_buttons.js";
+import { highlighted, matcherOf } from "./highlights.js";
 import { leavesOf } from "./leaves.js";
-import { isTraceId, timeField } from "./roles.js";
+import { fixedRange } from "./range.js";
+import { eventTime, isTraceId } from "./roles.js";
 import { traceLink } from "./rows.js";
-import { exactText } from "./times.js";
+import { exactText, MINUTE, millisecondsOf } from "./times.js";
 import { showTopValues } from "./top_values.js";
 
 /**
  * @typedef {import("./fields.js").Field} Field
  * @typedef {import("./leaves.js").Leaf} Leaf
  * @typedef {import("./search.js").Search} Search
- * @typedef {{ fields: Field[], search: Search | null, stream: string | null }} Context The buttons of a value narrow
- *   `search`, or else start a search of `stream`.
+ * @typedef {{ fields: Field[], search: Search | null, stream: string | null, isInOrder?: boolean }} Context The buttons
+ *   of a value narrow `search`, or else start a search of `stream`. A typed query has chosen the order of its columns.
  */
 
 /** A longer value gets the panel's whole width. */
@@ -74,12 +76,18 @@ export async function showRecord(stream, record, search) {
     return;
   }
 
-  const time = search?.table?.time ?? timeField(fields);
-  const around = { around: record, at: leaves.find(({ path }) => labelOf(path) === time.name)?.value ?? null };
-  const neighbours = search
-    ? addressWith({ ...around, q: null, row: null, trace: null })
-    : addressOf(stream.name, around);
-  const links = [element("a", { href: neighbours }, "Neighbouring rows"), ...traceLinks(leaves)];
+  /** @param {string} text @param {import("../address.js").Changes} changes */
+  const link = (text, changes) => {
+    const href = search
+      ? addressWith({ ...changes, q: null, row: null, trace: null })
+      : addressOf(stream.name, changes);
+    return element("a", { href }, text);
+  };
+  const { sources } = search?.table?.time ?? eventTime(fields);
+  const time = sources.map(({ name }) => leaves.find(({ path }) => labelOf(path) === name)?.value).find(Boolean);
+  const ms = millisecondsOf(time ?? null);
+  const sameTime = Number.isNaN(ms) ? [] : [link("Same minute", fixedRange(ms - MINUTE / 2, ms + MINUTE / 2))];
+  const links = [...traceLinks(leaves), link("Neighbouring rows", { around: record }), ...sameTime];
   draw(title, links, entries(leaves, { fields, search, stream: search ? null : stream.name }), "");
 }
 
@@ -93,7 +101,7 @@ export function showResultRow({ search, columns, rows }, index, wholeRecord) {
   closeRecord();
   const leaves = leavesOf(columns, rows[index]);
   const links = [...(wholeRecord ? [element("a", { href: wholeRecord }, "Whole record")] : []), ...traceLinks(leaves)];
-  const context = { fields: columns, search: search.matches === null ? null : search, stream: null };
+  const context = { fields: columns, search: search.matches === null ? null : search, stream: null, isInOrder: true };
   draw(`Row ${index + 1}`, links, entries(leaves, context), "");
 }
 
@@ -128,7 +136,19 @@ function entries(leaves, context) {
   const nulls = leaves.filter(({ path, value }) => value === null && path.length === 1);
   const summary = element("summary", {}, `${counted(nulls.length, "column")} without a value`);
   const folded = nulls.length ? [element("details", {}, summary, list(nulls))] : [];
-  return [list(leaves.filter((leaf) => !nulls.includes(leaf))), ...folded];
+  const values = leaves.filter((leaf) => !nulls.includes(leaf));
+  return [list(context.isInOrder ? values : values.sort((one, other) => rank(one) - rank(other))), ...folded];
+}
+
+/**
+ * The message and a stack trace come first, and what says only who has sent and stored the record comes last.
+ * @param {Leaf} leaf
+ */
+function rank({ path, value }) {
+  if (/^(resource|scope_\w+|flags|nanos|observed_\w+|_record|_appended_at|_exact|_raw)$/.test(String(path[0]))) {
+    return 2;
+  }
+  return /^(body|message|msg)$/i.test(labelOf(path)) ? -1 : value?.trim().includes("\n") ? 0 : 1;
 }
 
 /**
@@ -140,10 +160,12 @@ function entry({ path, value, isEmpty }, { fields, search, stream }) {
   // An item of a list is searched at any position.
   const list = typeof path.at(-1) === "number" && value !== null ? fieldAt(fields, path.slice(0, -1)) : null;
   const field = list?.items && isComparable(list) ? list : fieldAt(fields, path);
-  const text = value !== null && field?.kind === "time" ? exactText(value) : value;
+  const text = value !== null && field?.kind === "time" ? exactText(value) : value && decoded(label, value);
   const isLong = text !== null && (text.length > SHORT_LENGTH_MAX || text.includes("\n"));
-  const content = text && isTraceId(label) ? traceLink(text, printable(text)) : printable(text ?? "null");
-  const shown = element("dd", { class: text === null ? "value null" : "value" }, content);
+  const matcher = text === null ? null : matcherOf(search?.words ?? [], [label]);
+  const content =
+    text && isTraceId(label) ? [traceLink(text, printable(text))] : highlighted(printable(text ?? "null"), matcher);
+  const shown = element("dd", { class: text === null ? "value null" : "value" }, ...content);
   // A key with a line break cannot be written in the search field.
   const canFilter = (search || stream) && field && !isEmpty && !/[\n\r]/.test(label);
   const actions = [

@@ -12,6 +12,8 @@ import { chartOf, mayHaveChart } from "./series.js";
  * @property {import("../api.js").Rows} fetched A chart can have more rows than the table shows.
  * @property {import("./series.js").Chart | null} chart
  * @property {import("./histogram.js").Histogram | null} histogram
+ * @property {Misdated | null} misdated
+ * @typedef {{ count: number, firstMs: number, lastMs: number }} Misdated Matches that arrived in the range, and their dates.
  * @typedef {import("./rows.js").Shown & Extras} Results
  */
 
@@ -59,7 +61,27 @@ export async function fetchRows(stream, search, signal) {
     fetched,
     chart: table ? null : chartOf(fetched),
     histogram: null,
+    misdated: null,
   };
+}
+
+/**
+ * @param {import("./search.js").Search} search
+ * @param {AbortSignal} signal
+ * @returns {Promise<Misdated | null>}
+ */
+export async function fetchMisdated({ table }, signal) {
+  if (!table?.misdated) {
+    return null;
+  }
+  const { sql } = table.time;
+  const { rows } = await firstRows(
+    `SELECT count(*), epoch_ms(min(${sql})), epoch_ms(max(${sql})) ${table.misdated}`,
+    1,
+    signal,
+  );
+  const [count, firstMs, lastMs] = rows[0].map(Number);
+  return count ? { count, firstMs, lastMs } : null;
 }
 
 /**

@@ -2,11 +2,13 @@
 
 import { addressWith, navigate } from "../address.js";
 import { element, find, put } from "../elements.js";
-import { oneLine } from "../words.js";
+import { decoded, oneLine } from "../words.js";
 import { isComparable, pathText } from "./fields.js";
-import { isTraceId, levelOf, messageField, severityFields } from "./roles.js";
-import { clockText, isConverted, millisecondsOf } from "./times.js";
-import { showTopValues } from "./top_values.js";
+import { excerpt, highlighted, matcherOf } from "./highlights.js";
+import { isHttpStatus, levelOf, severityFields } from "./levels.js";
+import { isTraceId, messageFields } from "./roles.js";
+import { clockText, durationText, isConverted, millisecondsOf, UNITS_MS, unitOf } from "./times.js";
+import { showPatterns, showTopValues } from "./top_values.js";
 
 /**
  * @typedef {import("./fields.js").Field} Field
@@ -28,28 +30,28 @@ export function drawRows(latest) {
     find("#rows").scrollLeft = 0;
   }
   find("#rows").hidden = !latest;
+  find("#patterns").hidden = !latest?.search.matches || messageFields(latest.columns).length === 0;
   if (!latest) {
     table.replaceChildren();
     return;
   }
   const { search, columns, rows } = latest;
   const visible = columns.slice(0, search.table?.shown.length);
-  const [severities, message] = [severityFields(columns), messageField(visible)];
+  const [severities, messages] = [severityFields(columns), messageFields(columns)];
+  const message = messages.find((field) => visible.includes(field));
   const kinds = visible.map((field) =>
-    field === message ? "message" : field === severities[0] ? "severity" : field.kind,
+    field === message ? "message" : field === severities[0] && !isHttpStatus(field) ? "severity" : field.kind,
   );
-  const texts = visible.map((field, at) =>
-    formatter(
-      field,
-      rows.map((row) => row[at]),
-    ),
+  // The result of a typed query shows exactly its values.
+  const roles = search.table
+    ? [search.table.time.sources, messages, severities.filter((one) => !isHttpStatus(one))]
+    : [];
+  const writers = visible.map((field, at) =>
+    cellWriter(latest, roles.find(([first]) => first === field) ?? [field], kinds[at]),
   );
   const lines = rows.map((row) => {
-    const cells = visible.map((field, at) =>
-      element("td", { class: kinds[at], "data-heading": field.name }, content(field, row[at], texts[at])),
-    );
     const values = severities.map((field) => row[columns.indexOf(field)]);
-    return element("tr", { "data-level": levelOf(severities, values) }, ...cells);
+    return element("tr", { "data-level": levelOf(severities, values) }, ...writers.map((write) => write(row)));
   });
   const headings = visible.map((field, at) => heading(field, kinds[at], search));
   table.classList.toggle("logs", Boolean(message));
@@ -80,37 +82,65 @@ export function traceLink(id, text) {
 }
 
 /**
- * Returns the function that writes the values of a column. All timestamps of a column have the same length.
- * @param {Field} field
- * @param {(string | null)[]} values
- * @returns {(value: string) => string}
+ * Returns the function that makes a column's cell of a row. It shows the first of the `sources` that has a value.
+ * @param {Shown} shown
+ * @param {Field[]} sources The first is the column's own field.
+ * @param {string} kind
+ * @returns {(row: (string | null)[]) => HTMLElement}
  */
-function formatter({ kind }, values) {
-  if (kind !== "time" && kind !== "local_time") {
-    return oneLine;
-  }
-  const isLocal = isConverted(kind);
-  const end = values.some((value) => value?.includes(".")) ? undefined : -4;
-  return (value) =>
-    Number.isNaN(millisecondsOf(value)) ? value : clockText(millisecondsOf(value), isLocal).slice(0, end);
+function cellWriter({ search, columns, rows }, sources, kind) {
+  const [field] = sources;
+  const indexes = sources.map((source) => columns.indexOf(source));
+  const matcher = matcherOf(search.words, [field.name, kind === "message" ? "_message" : ""]);
+  // All timestamps of a column have the same length.
+  const hasFractions = rows.some((row) =>
+    indexes
+      .map((at) => row[at])
+      .find(Boolean)
+      ?.includes("."),
+  );
+  return (row) => {
+    const attributes = { class: kind, "data-heading": field.name };
+    const at = indexes.find((index) => row[index]) ?? indexes.find((index) => row[index] !== null) ?? indexes[0];
+    const [source, value] = [columns[at], row[at]];
+    if (value === null) {
+      return element("td", attributes, element("span", { class: "null" }, "null"));
+    }
+    const isOwn = source === field;
+    const whole =
+      isOwn || kind !== "severity"
+        ? readable(source, value, hasFractions, Boolean(search.table))
+        : levelOf([source], [value]);
+    const text = oneLine(excerpt(whole, matcher));
+    if (value && isTraceId(field.name)) {
+      const link = traceLink(value, text);
+      // The keyboard reaches the trace through the record panel, and need not pass a link in every row.
+      link.tabIndex = -1;
+      return element("td", attributes, link);
+    }
+    /** @type {import("../elements.js").Attributes} */
+    const origin = isOwn
+      ? {}
+      : { "data-source": source.name, title: `This row has no ${field.name}. This is from ${source.name}.` };
+    return element("td", { ...attributes, ...origin }, ...highlighted(text, matcher));
+  };
 }
 
 /**
  * @param {Field} field
- * @param {string | null} value
- * @param {(value: string) => string} text
+ * @param {string} value
+ * @param {boolean} hasFractions
+ * @param {boolean} roundsDurations
  */
-function content(field, value, text) {
-  if (value === null) {
-    return element("span", { class: "null" }, "null");
+function readable({ name, kind }, value, hasFractions, roundsDurations) {
+  if ((kind === "time" || kind === "local_time") && !Number.isNaN(millisecondsOf(value))) {
+    return clockText(millisecondsOf(value), isConverted(kind)).slice(0, hasFractions ? undefined : -4);
   }
-  if (!value || !isTraceId(field.name)) {
-    return text(value);
+  const unit = unitOf(name) ?? "";
+  if (roundsDurations && kind === "number" && /duration|latency|elapsed/i.test(name) && ["ns", "us"].includes(unit)) {
+    return durationText(Number(value) * UNITS_MS[unit]);
   }
-  const link = traceLink(value, text(value));
-  // The keyboard reaches the trace through the record panel, and need not pass a link in every row.
-  link.tabIndex = -1;
-  return link;
+  return decoded(name, value);
 }
 
 /**
@@ -124,8 +154,9 @@ function heading(field, kind, { matches, sort, table: view }) {
   const name = canSort
     ? element("button", { type: "button", "data-action": "sort", title: "Sort" }, field.name)
     : field.name;
-  const label = `Most frequent values of ${field.name}`;
-  const values = { type: "button", "data-action": "values", "aria-label": label, title: "Most frequent values" };
+  const [action, title] =
+    kind === "message" ? ["patterns", "Most frequent patterns"] : ["values", "Most frequent values"];
+  const values = { type: "button", "data-action": action, "aria-label": `${title} of ${field.name}`, title };
   const more = matches !== null && isComparable(field) ? [element("button", values, "≡")] : [];
   return element("th", { scope: "col", class: kind, "aria-sort": direction }, name, ...more);
 }
@@ -136,6 +167,10 @@ table.addEventListener("click", ({ target }) => {
     return;
   }
   const field = shown.columns[cell.cellIndex];
+  if (target.dataset.action === "patterns") {
+    showPatterns(shown);
+    return;
+  }
   if (target.dataset.action === "values") {
     showTopValues(shown.search, field);
     return;

@@ -1,10 +1,12 @@
 // Turns the options of the address into queries. A search reads the stream's table, or else a typed query.
 
-import { literal, quoted, splitAtLimit, tableOf } from "../sql.js";
+import { quoted, splitAtLimit, tableOf } from "../sql.js";
 import { fieldNamed, isTemporal } from "./fields.js";
-import { rangeConditions, rangeOf } from "./range.js";
-import { defaultColumns, severityFields, timeField } from "./roles.js";
+import { severityFields } from "./levels.js";
+import { misdatedConditions, rangeConditions, rangeOf } from "./range.js";
+import { defaultColumns, eventTime, messageFields, withComputed } from "./roles.js";
 import { translate } from "./terms.js";
+import { scopeOf } from "./text_search.js";
 
 /**
  * @typedef {import("./fields.js").Field} Field
@@ -16,11 +18,13 @@ import { translate } from "./terms.js";
  * @property {Field[]} fields What terms can name.
  * @property {Sort | null} sort
  * @property {import("./terms.js").Note[]} notes
+ * @property {import("./terms.js").Word[]} words What is highlighted.
  * @property {TableView | null} table Null for a typed query.
  * @typedef {object} TableView
  * @property {Field[]} shown The columns that the user sees.
  * @property {Field[]} selected The columns of `sql`: the shown ones, and those that the page needs.
- * @property {Field} time
+ * @property {import("./roles.js").EventTime} time
+ * @property {string | null} misdated The `FROM` and `WHERE` of the matches that arrived in the range, but are dated outside it.
  * @property {import("./range.js").Range | null} range Null for the neighbours of a record.
  */
 
@@ -30,7 +34,7 @@ export const [ROWS, MORE_ROWS] = [200, 1000];
 export const NEIGHBOURS = 50;
 
 /** The options that change what is queried. The others only change how it is shown. */
-const QUERY_OPTIONS = ["q", "range", "from", "to", "time", "sort", "order", "column", "sql", "around", "at", "more"];
+const QUERY_OPTIONS = ["q", "range", "from", "to", "time", "sort", "order", "column", "sql", "around", "more"];
 
 /** @param {URLSearchParams} options */
 export function searchKey(options) {
@@ -39,81 +43,73 @@ export function searchKey(options) {
 
 /**
  * @param {import("../api.js").Stream} stream
- * @param {Field[]} fields
+ * @param {Field[]} columns
  * @param {URLSearchParams} options
  * @param {string} defaultRange
  * @returns {Search}
  */
-export function tableSearch(stream, fields, options, defaultRange) {
+export function tableSearch(stream, columns, options, defaultRange) {
+  const fields = withComputed(columns, stream);
   const chosenTime = fieldNamed(fields, options.get("time"));
-  const time = chosenTime && isTemporal(chosenTime.kind) ? chosenTime : timeField(fields);
+  const time = eventTime(fields, chosenTime && isTemporal(chosenTime.kind) ? chosenTime : null);
   const chosen = options.getAll("column").flatMap((path) => fieldNamed(fields, path) ?? []);
   const shown = distinct(chosen.length ? chosen : defaultColumns(stream, fields, time));
-  const needed = [time, ...severityFields(fields), fieldNamed(fields, "_record")];
-  const selected = distinct([...shown, ...needed.flatMap((field) => field ?? [])]);
-  const { conditions, notes } = translate(options.get("q") ?? "", fields, searchedFields(stream, fields));
+  const messages = messageFields(fields);
+  const record = fields.filter(({ name }) => name === "_record");
+  const selected = distinct([...shown, ...time.sources, ...messages, ...severityFields(fields), ...record]);
+  // A cell may show the value of another column, which a download then needs too.
+  const exported = distinct([...shown, ...(shown.includes(messages[0]) ? messages.filter(({ role }) => !role) : [])]);
+  const { conditions, notes, words } = translate(options.get("q") ?? "", fields, scopeOf(stream, fields));
   const from = `FROM ${tableOf(stream)}`;
   const around = options.get("around");
   if (around !== null) {
-    /** @param {string} side */
-    const rowsOn = (side) => `${selectList(selected)} ${from}${where([...conditions, side])}`;
-    const sql = neighbours(rowsOn, time, around, options.get("at"));
-    const table = { shown, selected, time, range: null };
-    return { sql, exportSql: sql, matches: from + where(conditions), fields, sort: null, notes, table };
+    /** @param {Field[]} list */
+    const sqlFor = (list) => neighbours((side) => `${selectList(list)} ${from}${where([...conditions, side])}`, around);
+    const [sql, exportSql] = [selected, distinct([...exported, ...record])].map(sqlFor);
+    const table = { shown, selected, time, range: null, misdated: null };
+    return { sql, exportSql, matches: from + where(conditions), fields, sort: null, notes, words, table };
   }
   const range = rangeOf(options, defaultRange);
   const matches = from + where([...rangeConditions(range, time), ...conditions]);
+  const outside = misdatedConditions(range, time);
   const sort = sortOf(options, fields) ?? { field: time, isDescending: true };
   // `_appended_at` rises with `_record`, in whose order the files are read without a sort.
-  const keys = ["_appended_at", "_record"].includes(sort.field.name) ? [] : sortKeys(sort.field);
+  const isByRecord = ["_appended_at", "_record"].includes(sort.field.name);
+  const keys = isByRecord ? [] : sortKeys(sort.field.name === time.name ? time : sort.field);
   const order = orderBy([...keys, "_record"], sort.isDescending);
   return {
     sql: `${selectList(selected)}\n${matches}\n${order} LIMIT ${options.has("more") ? MORE_ROWS : ROWS}`,
-    exportSql: `${selectList(shown)}\n${matches}\n${order}`,
+    exportSql: `${selectList(exported)}\n${matches}\n${order}`,
     matches,
     fields,
     sort,
     notes,
-    table: { shown, selected, time, range },
+    words,
+    table: { shown, selected, time, range, misdated: outside && from + where([...outside, ...conditions]) },
   };
 }
 
 /**
  * Terms and an order apply before the typed query's `LIMIT`, so they reach all of its rows.
  * @param {string} typed
- * @param {Field[]} fields The columns of its result.
+ * @param {Field[]} columns The columns of its result.
  * @param {URLSearchParams} options
  * @returns {Search}
  */
-export function typedSearch(typed, fields, options) {
+export function typedSearch(typed, columns, options) {
   const parts = splitAtLimit(typed);
   if (!parts) {
     const notes = options.get("q") ? [{ text: "The search does not apply to this statement." }] : [];
-    return { sql: typed, exportSql: typed, matches: null, fields: [], sort: null, notes, table: null };
+    return { sql: typed, exportSql: typed, matches: null, fields: [], sort: null, notes, words: [], table: null };
   }
-  const { conditions, notes } = translate(options.get("q") ?? "", fields, fields);
+  const fields = withComputed(columns, null);
+  const { conditions, notes, words } = translate(options.get("q") ?? "", fields, { fields: columns, inner: [] });
   const sort = sortOf(options, fields);
   const matches = `FROM (\n${parts.body}\n)${where(conditions)}`;
   const order = sort ? orderBy(sortKeys(sort.field), sort.isDescending) : "";
   const lines = [`SELECT * ${matches}`, order, parts.limit].filter(Boolean);
   const sql = conditions.length || sort ? lines.join("\n") : typed;
-  return { sql, exportSql: sql, matches, fields, sort, notes, table: null };
-}
-
-/**
- * Returns the fields in which a word is searched. `_rest` and `_raw` are mostly empty, and would only lengthen the SQL.
- * @param {import("../api.js").Stream} stream
- * @param {Field[]} fields
- */
-function searchedFields({ columns, misfits }, fields) {
-  const own = new Set(columns.map(({ name }) => name));
-  return fields.filter(
-    ({ name, kind }) =>
-      (own.has(name) && kind !== "struct") ||
-      ["_key", "_headers"].includes(name) ||
-      (name === "_rest" && misfits > 0) ||
-      (name === "_raw" && (misfits > 0 || own.has("_text"))),
-  );
+  return { sql, exportSql: sql, matches, fields, sort, notes, words, table: null };
 }
 
 /** @param {Field[]} fields */
@@ -155,29 +151,18 @@ function orderBy(keys, isDescending) {
 }
 
 /**
- * Returns the query for a record and the rows on both sides of it, by event time if the record has one.
+ * Returns the query for a record and those that were appended before and after it. Lines of a stack trace have no time
+ * of their own, so only this order keeps them with their event.
  * @param {(condition: string) => string} rowsOn
- * @param {Field} time
  * @param {string} record
- * @param {string | null} at The record's event time.
  */
-function neighbours(rowsOn, time, record, at) {
+function neighbours(rowsOn, record) {
   if (!/^\d+$/.test(record)) {
     throw new Error(`${record} is not the number of a record`);
   }
-  let [later, earlier] = [`_record >= ${record}`, `_record < ${record}`];
-  let [keys, outputs] = [["_record"], ["_record"]];
-  if (at !== null && time.name !== "_appended_at") {
-    later = `${time.sql} >= ${literal(at)} AND (${time.sql} > ${literal(at)} OR ${later})`;
-    earlier = `${time.sql} <= ${literal(at)} AND (${time.sql} < ${literal(at)} OR ${earlier})`;
-    [keys, outputs] = [
-      [time.sql, "_record"],
-      [quoted(time.name), "_record"],
-    ];
-  }
   return [
-    `(${rowsOn(later)} ${orderBy(keys, false)} LIMIT ${NEIGHBOURS + 1})`,
-    `UNION ALL (${rowsOn(earlier)} ${orderBy(keys, true)} LIMIT ${NEIGHBOURS})`,
-    orderBy(outputs, true),
+    `(${rowsOn(`_record >= ${record}`)} ORDER BY _record LIMIT ${NEIGHBOURS + 1})`,
+    `UNION ALL (${rowsOn(`_record < ${record}`)} ORDER BY _record DESC LIMIT ${NEIGHBOURS})`,
+    "ORDER BY _record",
   ].join("\n");
 }

@@ -6,6 +6,7 @@ import { splitAtLimit } from "../sql.js";
 import { counted, number } from "../words.js";
 import { namedRange } from "./range.js";
 import { MORE_ROWS, NEIGHBOURS, ROWS } from "./search.js";
+import { isConverted, shortClockText } from "./times.js";
 
 /** @param {import("./results.js").Results | null} results */
 export function drawSummary(results) {
@@ -13,9 +14,23 @@ export function drawSummary(results) {
   const onTerms = search?.notes.filter(({ isForEmptyResult }) => !isForEmptyResult || results?.rows.length === 0) ?? [];
   const notes = [...new Set(onTerms.map(({ text }) => text)), ...(histogram?.notes ?? []), ...(chart?.notes ?? [])];
   const [count, more] = !results ? ["", []] : results.search.table ? ofSearch(results) : ofTypedQuery(results, notes);
+  if (results?.misdated && search?.table) {
+    notes.push(misdatedNote(results.misdated, search.table.time));
+    more.push(button("Show by arrival", () => navigate({ time: "_appended_at", row: null })));
+  }
   write("#count", count);
   write("#notes", notes.join(" "));
   find("#offers").replaceChildren(...more);
+}
+
+/**
+ * @param {import("./results.js").Misdated} misdated
+ * @param {import("./roles.js").EventTime} time
+ */
+function misdatedNote({ count, firstMs, lastMs }, time) {
+  const dates = new Set([firstMs, lastMs].map((ms) => shortClockText(ms, isConverted(time.kind))));
+  const rows = `${counted(count, "matching row")} arrived in this range, but ${count === 1 ? "is" : "are"} dated outside it`;
+  return `${rows}: ${[...dates].join(" to ")}. If the sender writes local times, pin ${time.name} as "time in ZONE".`;
 }
 
 /**
@@ -25,7 +40,10 @@ export function drawSummary(results) {
 function ofSearch({ search, rows, histogram }) {
   const range = search.table?.range;
   if (!range) {
-    return [`Record ${optionsInAddress().get("around")}, with up to ${NEIGHBOURS} rows on each side`, []];
+    return [
+      `Record ${optionsInAddress().get("around")}, with up to ${NEIGHBOURS} rows on each side, in the order of arrival`,
+      [],
+    ];
   }
   if (rows.length === 0) {
     const widen = button("Search all time", () => navigate(namedRange("all")));

@@ -1,139 +1,238 @@
-// The language of the search field, and its translation into SQL conditions.
+// The language of the search field: terms, the operators between them, and notes on how doubtful ones were read.
 
-import { escapeLineBreaks, literal } from "../sql.js";
-import { fieldAt, isComparable, labelOf, parsePath, pathText } from "./fields.js";
-import { isConverted } from "./times.js";
-
-/** @typedef {import("./fields.js").Field} Field */
-
-/** @typedef {{ text: string, isForEmptyResult?: boolean }} Note */
-
-/** Terms are separated by spaces, except inside quotes and between a compared date and its time of day. */
-const TERM = /(?:"[^"]*"?|[^\s"]|(?<=[=<>]\d{4}-\d\d-\d\d) (?=\d\d:\d\d))+/g;
-
-/** As in SQL, a quote is doubled inside quotes, and a backslash escapes only after the prefix `e`. */
-const QUOTED = /^(e?)"((?:[^"]|"")*)"?$/;
-
-const NUMBER = /^-?(\d+\.?\d*|\.\d+)(e[-+]?\d+)?$/i;
-
-/** With more columns than this, one condition searches all of them, because the depth of an expression is limited. */
-const SEPARATE_COLUMNS_MAX = 20;
+import { comparison } from "./comparisons.js";
+import { fieldAt, isTemporal, labelOf, parsePath, pathText } from "./fields.js";
+import { isLevelName, levelNamed } from "./levels.js";
+import { messageFields } from "./roles.js";
+import { anyOf, containsAnywhere, fieldsIn } from "./text_search.js";
+import { parseClockText } from "./times.js";
+import { alternativesOf, isQuoted, partsOf, termsOf, unquoted } from "./tokens.js";
 
 /**
- * Translates a search. All conditions have to hold. The notes say how doubtful terms were read.
+ * @typedef {import("./fields.js").Field} Field
+ * @typedef {{ text: string, isForEmptyResult?: boolean }} Note
+ * @typedef {{ parts: string[], field: string | null }} Word A text that matching rows have, in one field or in any.
+ * @typedef {{ fields: Field[], scope: import("./text_search.js").Scope, notes: Note[], words: Word[] }} Context
+ * @typedef {object} Group The terms of the search, or of one pair of parentheses.
+ * @property {string[][]} all Each of these lists has to have a condition that holds.
+ * @property {string} prefix The field and the operator before the parenthesis, as in `method:(GET OR POST)`.
+ * @property {boolean} isNegated
+ * @property {{ isAlternative?: boolean, isNegated?: boolean }} next What the operators before the next term say.
+ */
+
+const OPERATOR = /^(!=|>=|<=|==|=~|[=<>:])(.+)$/s;
+const NEGATION = /^(-(?=[^-])|!(?=[^!=]))/;
+
+/**
+ * Translates a search. All conditions have to hold.
  * @param {string} search
  * @param {Field[]} fields
- * @param {Field[]} searched The fields in which a word is searched.
- * @returns {{ conditions: string[], notes: Note[] }}
+ * @param {import("./text_search.js").Scope} scope
+ * @returns {{ conditions: string[], notes: Note[], words: Word[] }}
  */
-export function translate(search, fields, searched) {
-  /** @type {string[]} */
-  const terms = search.match(TERM) ?? [];
-  if (terms.some((term) => /^(OR|AND|NOT)$/.test(term)) && terms.some((term) => /^-?\(/.test(term))) {
-    throw new Error("a search has no parentheses: a b OR c means a AND (b OR c). For more, edit the SQL");
-  }
-  /** @type {string[][]} */
-  const groups = [];
-  /** @type {Note[]} */
-  const notes = [];
-  let [isAlternative, isNegated] = [false, false];
+export function translate(search, fields, scope) {
+  /** @type {Context} */
+  const context = { fields, scope, notes: [], words: [] };
+  const terms = withOperators(termsOf(search), context);
+  const isBalanced = terms.reduce((depth, term) => depth + depthOf(term), 0) === 0;
+  const hasOperators = terms.some(
+    (term) => /^(OR|AND|NOT)$/.test(term) || (isBalanced && /^[-!]\(/.test(term) && depthOf(term) > 0),
+  );
+  /** @type {Group[]} */
+  const open = [{ all: [], prefix: "", isNegated: false, next: {} }];
   for (const [at, term] of terms.entries()) {
-    const isBetween = at > 0 && at < terms.length - 1;
-    if (isBetween && (term === "OR" || term === "AND")) {
-      isAlternative = term === "OR";
+    const { next } = open[0];
+    if (at > 0 && at < terms.length - 1 && (term === "OR" || term === "AND")) {
+      next.isAlternative = term === "OR";
     } else if (term === "NOT" && at < terms.length - 1) {
-      isNegated = !isNegated;
+      next.isNegated = !next.isNegated;
     } else {
-      const hasMinus = /^-[^-]/.test(term);
-      const condition = conditionOf(term.slice(Number(hasMinus)), isNegated !== hasMinus, { fields, searched, notes });
-      groups.push([...((isAlternative && groups.pop()) || []), condition]);
-      [isAlternative, isNegated] = [false, false];
+      addTerm(open, openGroups(open, term, hasOperators, fields), context);
     }
   }
-  return { conditions: groups.map(anyOf), notes };
-}
-
-/**
- * Returns the term that keeps or excludes the rows in which a field has a value.
- * @param {Field} field
- * @param {string | null} value
- * @param {"keep" | "exclude"} action
- */
-export function termFor(field, value, action) {
-  const path = pathText(field.path);
-  if (value === null) {
-    return `${action === "keep" ? "-" : ""}${path}:*`;
+  if (open.length > 1) {
+    throw new Error("a parenthesis is not closed. To search for one, put its term in quotes");
   }
-  const doubled = value.replaceAll('"', '""');
-  const inQuotes = /[\n\r]/.test(value) ? `e"${escapeLineBreaks(doubled)}"` : `"${doubled}"`;
-  return `${path}${action === "keep" ? "=" : "!="}${/^[^\s"=~][^\s"]*$/.test(value) ? value : inQuotes}`;
+  return { conditions: open[0].all.map(anyOf), notes: context.notes, words: context.words };
 }
 
 /**
- * Returns a search with one more term.
- * @param {string} search
+ * Writes the operators in upper case. `or`, `and` and `not` are also words of messages, so they count only beside a field.
+ * @param {string[]} terms
+ * @param {Context} context
+ */
+function withOperators(terms, { fields, notes }) {
+  /** @param {string | undefined} term */
+  const namesField = (term) => {
+    const { path, operator } = splitTerm(term?.replace(/^[-!(]+/, "") ?? "");
+    return Boolean(operator && (fieldAt(fields, path) || isLevelName({ name: labelOf(path), kind: "text" })));
+  };
+  let depthInField = 0;
+  const read = terms.map((term, at) => {
+    depthInField = depthInField > 0 || namesField(term) ? depthInField + depthOf(term) : 0;
+    const neighbours = /^not$/i.test(term) ? [terms[at + 1]] : [terms[at - 1], terms[at + 1]];
+    if (term === "NOT" && /^[A-Z]+$/.test(terms[at + 1] ?? "")) {
+      notes.push({ text: `NOT ${terms[at + 1]} excludes that word. To find both, put them in quotes.` });
+    }
+    if (/^(or|and|not)$/i.test(term) && (depthInField > 0 || neighbours.some(namesField))) {
+      if (term === "not") {
+        notes.push({ text: `not excludes ${terms[at + 1]}. To find the word, put it in quotes.` });
+      }
+      return term.toUpperCase();
+    }
+    if (/^(or|and)$/.test(term) && neighbours.every(Boolean)) {
+      notes.push({ text: `${term} is searched as a word. As an operator, write ${term.toUpperCase()}.` });
+    }
+    return term === "||" ? "OR" : term === "&&" ? "AND" : term;
+  });
+  if (read.includes("OR") && read.includes("AND") && !read.some(depthOf)) {
+    notes.push({ text: "a AND b OR c is read as a AND (b OR c). Parentheses change that." });
+  }
+  return read;
+}
+
+/**
+ * Returns how many parentheses a term opens, less those that it closes.
  * @param {string} term
  */
-export function withTerm(search, term) {
-  // An open quote would swallow the new term.
-  const closed = search.split('"').length % 2 ? search : `${search}"`;
-  return [...(closed.match(TERM) ?? []), term].join(" ");
+function depthOf(term) {
+  const bare = term.replaceAll(/"[^"]*"?|'[^']*'/g, "");
+  return bare.split("(").length - bare.split(")").length;
 }
 
 /**
+ * Opens the groups at the start of a term, and returns its rest. Without an operator, `(none)` is text.
+ * @param {Group[]} open The innermost comes first.
  * @param {string} term
- * @param {boolean} isNegated
- * @param {{ fields: Field[], searched: Field[], notes: Note[] }} context
- */
-function conditionOf(term, isNegated, { fields, searched, notes }) {
-  const { path, rest } = parsePath(term);
-  const [, operator, value] = (path.length > 0 && rest.match(/^(!=|>=|<=|==|=~|[=<>:])(.+)$/s)) || [];
-  const field = operator ? fieldAt(fields, path) : null;
-  if (!field) {
-    notes.push(...notesOnText(term, fields));
-    return negated(inAnyField(searched, term), isNegated);
-  }
-  if (operator === "=~") {
-    throw new Error(`a search has no regular expressions. Use ${field.name}:a*b, or regexp_matches in the SQL`);
-  }
-  if (field.note) {
-    notes.push({ text: field.note });
-  }
-  if (isConverted(field.kind) && !/(Z|[-+]\d\d:\d\d|\*)"?$/.test(value)) {
-    notes.push({ text: `The time in ${term} is read as UTC.` });
-  }
-  if (field.kind === "json_value" && operator === "=") {
-    const text = `Inside JSON, = compares the whole text of a value. ${pathText(field.path)}:${value} also looks into lists.`;
-    notes.push({ text, isForEmptyResult: true });
-  }
-  if (operator === ":" && value === "*") {
-    return `${field.sql} ${isNegated ? "IS NULL" : "IS NOT NULL"}`;
-  }
-  if (operator === ":" && textOf(field)) {
-    return negated(contains(textOf(field) ?? "", value, isJson(field)), isNegated);
-  }
-  if (!isComparable(field)) {
-    throw new Error(`${field.name} cannot be compared with a value. Name a field inside it, or use ${field.name}:TEXT`);
-  }
-  return /^[<>]/.test(operator)
-    ? negated(inequality(field, operator, unquoted(value)), isNegated)
-    : equality(field, unquoted(value), isNegated !== (operator === "!="));
-}
-
-/**
- * Returns the notes on a term that is searched as text, although it looks like a comparison.
- * @param {string} term
+ * @param {boolean} hasOperators
  * @param {Field[]} fields
- * @returns {Note[]}
+ * @returns {string}
  */
-function notesOnText(term, fields) {
+function openGroups(open, term, hasOperators, fields) {
+  const bare = term.replace(NEGATION, "");
+  const { path, operator, value } = splitTerm(bare);
+  const isOfField = value.startsWith("(") && depthOf(value) > 0 && (hasOperators || fieldAt(fields, path));
+  if (!isOfField && !(hasOperators && bare.startsWith("("))) {
+    return term;
+  }
+  const prefix = isOfField ? pathText(path) + operator.replace("!=", "=") : open[0].prefix;
+  const isNegated = (bare !== term) !== (Boolean(isOfField) && operator === "!=");
+  open.unshift({ all: [], prefix, isNegated: isNegated !== Boolean(open[0].next.isNegated), next: {} });
+  return openGroups(open, (isOfField ? value : bare).slice(1), hasOperators, fields);
+}
+
+/**
+ * Adds a term to the innermost group, and closes the groups that end with it.
+ * @param {Group[]} open
+ * @param {string} term
+ * @param {Context} context
+ */
+function addTerm(open, term, context) {
+  let [text, closed] = [term, 0];
+  while (closed < open.length - 1 && text.endsWith(")") && depthOf(text) < 0) {
+    [text, closed] = [text.slice(0, -1), closed + 1];
+  }
+  if (text) {
+    const bare = text.replace(NEGATION, "");
+    if (/^-\d/.test(text)) {
+      context.notes.push({ text: `${text} excludes the rows with ${bare}. To find it, write "${text}".` });
+    }
+    const isNegated = (bare !== text) !== Boolean(open[0].next.isNegated);
+    const isExcluded = open.reduce((is, group) => is !== group.isNegated, isNegated);
+    add(open[0], conditionOf(open[0].prefix + bare, isExcluded ? { ...context, words: [] } : context), isNegated);
+  }
+  for (const [at, group] of open.slice(0, closed).entries()) {
+    add(open[at + 1], `(${group.all.map(anyOf).join(" AND ") || "true"})`, group.isNegated);
+  }
+  open.splice(0, closed);
+}
+
+/**
+ * @param {Group} group
+ * @param {string} condition
+ * @param {boolean} isNegated
+ */
+function add(group, condition, isNegated) {
+  const alternatives = (group.next.isAlternative && group.all.pop()) || [];
+  group.all.push([...alternatives, isNegated ? negated(condition) : condition]);
+  group.next = {};
+}
+
+/**
+ * An excluding term keeps the rows in which the field is NULL.
+ * @param {string} condition
+ */
+function negated(condition) {
+  return `(${condition}) IS NOT TRUE`;
+}
+
+/** @param {string} term */
+function splitTerm(term) {
   const { path, rest } = parsePath(term);
-  if (/^(!=|>=|<=|[=<>])$/.test(term) || (/^(!=|>=|<=|[=<>:])$/.test(rest) && fieldAt(fields, path))) {
-    return [{ text: `${term} is searched as text. To compare a field, write no spaces, as in status>=500.` }];
+  const [, operator = "", value = ""] = (path.length > 0 && !isQuoted(term) && rest.match(OPERATOR)) || [];
+  return { path, operator, value };
+}
+
+/**
+ * @param {string} term
+ * @param {Context} context
+ * @returns {string}
+ */
+function conditionOf(term, context) {
+  const { fields, notes, words } = context;
+  const { path, operator, value } = splitTerm(term);
+  const field = operator ? fieldAt(fields, path) : null;
+  const byLevel = operator && (!field || field.kind === "number") && levelCondition(term, context);
+  if (byLevel) {
+    return byLevel;
   }
-  if (!/^(!=|[=<>]|:(?!\/\/))./.test(rest) || !/^[\p{L}_"]/u.test(term)) {
-    return [];
+  if (!field) {
+    return operator && /^[\p{L}_"]/u.test(term) && !value.startsWith("//")
+      ? unknownField(term, context)
+      : textCondition(term, context);
   }
+  const level = fields.find(({ role }) => role === "level");
+  if (isLevelName(field) && level?.sources && levelNamed(value) !== "other") {
+    const text = `${term} reads only the column ${field.name}. ${level.name}${operator}${value} finds that level in any column.`;
+    notes.push({ text, isForEmptyResult: level.sources.filter(isLevelName).length < 2 });
+  }
+  if (operator === "!=") {
+    return negated(comparison(field, "=", value, notes));
+  }
+  if (operator === ":" && value !== "*") {
+    words.push(...alternativesOf(value).map((word) => ({ parts: partsOf(word), field: field.name })));
+  }
+  return comparison(field, operator, value, notes);
+}
+
+/**
+ * Returns the condition for a term such as `level=error`, in a table without a text column of that name. The line may
+ * also have just that text.
+ * @param {string} term
+ * @param {Context} context
+ */
+function levelCondition(term, { fields, scope, notes }) {
+  const { path, operator, value } = splitTerm(term);
+  const level = fields.find(({ role }) => role === "level");
+  const names = alternativesOf(value).map((word) => levelNamed(partsOf(word)[0]));
+  if (!level || names.includes("other") || !isLevelName({ name: labelOf(path), kind: "text" })) {
+    return null;
+  }
+  const sources = level.sources?.map(({ name, role }) => (role ? "the message" : name)).join(" or ");
+  notes.push({ text: `${term} means the level ${names.join(" or ")}, which is read from ${sources}.` });
+  const byLevel = comparison(level, operator.replace("!=", "="), names.join("|"), []);
+  const condition = anyOf([byLevel, containsAnywhere(scope, term.replace("!=", "="))]);
+  return operator === "!=" ? negated(condition) : condition;
+}
+
+/**
+ * A name that is no column may be that of a nested one, a key inside JSON, or just a part of a line.
+ * @param {string} term
+ * @param {Context} context
+ */
+function unknownField(term, context) {
+  const { fields, scope, notes } = context;
+  const { path, operator, value } = splitTerm(term);
   const list = path.map((_, length) => fieldAt(fields, path.slice(0, length))).find((field) => field?.kind === "list");
   if (list) {
     const first = pathText([...list.path, 0, ...path.slice(list.path.length)]);
@@ -141,131 +240,49 @@ function notesOnText(term, fields) {
       `${list.name} is a list. Name a position, as in ${first}, or search all items with ${list.name}:TEXT`,
     );
   }
-  const json = fields.find(({ name, kind }) => kind === "json" && !name.startsWith("_"));
-  return [
-    { text: `There is no field ${labelOf(path)}, so ${term} is searched as text.` },
-    ...(json
-      ? [{ text: `A key inside JSON starts with its column, as in ${json.name}.${term}.`, isForEmptyResult: true }]
-      : []),
-  ];
-}
-
-/**
- * An excluding term keeps the rows in which the field is NULL.
- * @param {string} condition
- * @param {boolean} isNegated
- */
-function negated(condition, isNegated) {
-  return isNegated ? `(${condition}) IS NOT TRUE` : condition;
-}
-
-/** @param {string[]} conditions */
-function anyOf(conditions) {
-  return conditions.length > 1 ? `(${conditions.join(" OR ")})` : (conditions[0] ?? "false");
-}
-
-/**
- * @param {Field} field
- * @param {string} value
- * @param {boolean} isNegated
- */
-function equality(field, value, isNegated) {
-  if (field.items) {
-    return negated(`list_contains(${field.sql}, ${constant(field, value)})`, isNegated);
-  }
-  const compared = constant(field, value);
-  return isNegated ? `(${field.sql} IS DISTINCT FROM ${compared})` : `${field.sql} = ${compared}`;
-}
-
-/**
- * @param {Field} field
- * @param {string} operator
- * @param {string} value
- */
-function inequality(field, operator, value) {
-  if (field.items) {
-    throw new Error(`${field.name} is a list, so it cannot be compared with ${operator}`);
-  }
-  // As strings, "9" would be greater than "10". As doubles, long integers would lose digits.
-  if (["text", "json_value"].includes(field.kind) && NUMBER.test(value)) {
-    const type = /^-?\d{16,38}$/.test(value) ? "DECIMAL(38, 0)" : "DOUBLE";
-    return `TRY_CAST(${field.sql} AS ${type}) ${operator} ${value}`;
-  }
-  return `${field.sql} ${operator} ${constant(field, value)}`;
-}
-
-/**
- * @param {Field} field
- * @param {string} value
- */
-function constant({ name, kind, items, note }, value) {
-  if ((items ?? kind) !== "number") {
-    return literal(value);
-  }
-  if (/^(NaN|-?Infinity)$/.test(value)) {
-    return `${literal(value)}::DOUBLE`;
-  }
-  if (!NUMBER.test(value)) {
-    throw new Error(`cannot compare ${name} (number) with ${value}. ${note ?? ""}`.trim());
-  }
-  return value;
-}
-
-/**
- * @param {Field[]} fields
- * @param {string} word
- */
-function inAnyField(fields, word) {
-  const strings = fields.filter(textOf);
-  const conditions = [false, true].flatMap((wantsJson) => {
-    const texts = strings.filter((field) => isJson(field) === wantsJson).map((field) => textOf(field) ?? "");
-    const joined = texts.length > SEPARATE_COLUMNS_MAX ? [`concat_ws(chr(10), ${texts.join(", ")})`] : texts;
-    return joined.map((text) => contains(text, word, wantsJson));
+  const searched = fieldsIn(scope);
+  const messages = messageFields(searched).filter(({ name }) => !name.endsWith("_text"));
+  const documents = [...searched.filter(({ kind }) => kind === "json"), ...messages];
+  const nested = searched.filter(({ name }) => name.toLowerCase().endsWith(`.${labelOf(path).toLowerCase()}`));
+  const keys = documents.flatMap((document) => fieldAt(fields, [...document.path, ...path]) ?? []);
+  /** The server would reject the whole query for a value that is no timestamp or boolean. @param {Field} field */
+  const mayFit = ({ kind }) =>
+    kind === "boolean"
+      ? /^(true|false)$/.test(value)
+      : !isTemporal(kind) || !Number.isNaN(parseClockText(unquoted(value), false));
+  const conditions = [...nested.filter(mayFit), ...keys].flatMap((field) => {
+    try {
+      return comparison(field, operator.replace("!=", "="), value, []);
+    } catch {
+      // The term is only a guess at this field, so a value of another type just does not match.
+      return [];
+    }
   });
-  const isNumber = /^(0|[1-9]\d{0,37})(\.\d+)?$/.test(word);
-  const equal = fields.filter(({ kind }) => isNumber && kind === "number").map(({ sql }) => `${sql} = ${word}`);
-  conditions.push(...(equal.length > SEPARATE_COLUMNS_MAX ? [`list_contains([${equal.join(", ")}], true)`] : equal));
-  return anyOf(conditions);
+  const places = [...nested, ...documents].map(({ name }) => name).join(", ");
+  const how = conditions.length ? `looked up in ${places}, and searched as text` : "searched as text";
+  const isExclusion = operator === "!=" && conditions.length > 0;
+  const reading = isExclusion ? `${term} excludes ${term.replace("!=", "=")}, which` : term;
+  notes.push({ text: `There is no field ${labelOf(path)}, so ${reading} is ${how}.` });
+  if (isExclusion) {
+    return negated(anyOf([...conditions, containsAnywhere(scope, term.replace("!=", "="))]));
+  }
+  return anyOf([...conditions, textCondition(term, context)]);
 }
 
 /**
- * Returns the SQL for a field as a string, or null if text is not searched in it.
- * @param {Field} field
+ * @param {string} term
+ * @param {Context} context
  */
-function textOf({ name, sql, kind }) {
-  if (name === "_raw") {
-    return `TRY_CAST(${sql} AS VARCHAR)`;
+function textCondition(term, { fields, scope, notes, words }) {
+  const { path, rest } = parsePath(term);
+  const alternatives = alternativesOf(term);
+  if (/^(!=|>=|<=|[=<>]|IN|LIKE)$/.test(term) || (/^(!=|>=|<=|[=<>:])$/.test(rest) && fieldAt(fields, path))) {
+    notes.push({ text: `${term} is searched as text. To compare a field, write no spaces, as in status>=500.` });
+  } else if (alternatives.length > 1) {
+    notes.push({ text: `${term} finds any of these words. In quotes it finds exactly this text.` });
+  } else if (!isQuoted(term) && /^\^|\$$|\.[*+]|\\[dsw]|^\/.+\/$|\?|^[+~|]/.test(term)) {
+    notes.push({ text: `${term} is searched as text, in which only * is a wildcard.`, isForEmptyResult: true });
   }
-  if (kind === "list" || kind === "struct") {
-    return `to_json(${sql})`;
-  }
-  return ["text", "json", "json_value"].includes(kind) ? sql : null;
-}
-
-/** @param {Field} field */
-function isJson({ kind }) {
-  return ["json", "list", "struct"].includes(kind);
-}
-
-/**
- * Outside quotes, `*` stands for any text.
- * @param {string} sql
- * @param {string} word
- * @param {boolean} isInJson JSON escapes quotes, backslashes and line breaks.
- */
-function contains(sql, word, isInJson) {
-  const parts = QUOTED.test(word) ? [unquoted(word)] : word.split("*");
-  // A word with a quote inside it, as in "id":7, is a piece of JSON already.
-  const needsEscapes = isInJson && (QUOTED.test(word) || !word.includes('"'));
-  const texts = parts.map((part) => (needsEscapes ? JSON.stringify(part).slice(1, -1) : part));
-  const hasWildcards = texts.some((text) => /[%_]/.test(text));
-  const pattern = texts.map((text) => (hasWildcards ? text.replaceAll(/[%_\\]/g, "\\$&") : text)).join("%");
-  return `${sql} ILIKE ${literal(`%${pattern}%`)}${hasWildcards ? " ESCAPE '\\'" : ""}`;
-}
-
-/** @param {string} word */
-function unquoted(word) {
-  const [, hasEscapes, inner] = word.match(QUOTED) ?? [];
-  const text = inner?.replaceAll('""', '"') ?? word;
-  return hasEscapes ? text.replaceAll(/\\([nr\\])/g, (_, code) => JSON.parse(`"\\${code}"`)) : text;
+  words.push(...alternatives.map((word) => ({ parts: partsOf(word), field: null })));
+  return anyOf(alternatives.map((word) => containsAnywhere(scope, word)));
 }

@@ -4,6 +4,19 @@ import { navigate, optionsInAddress } from "../address.js";
 
 export const [SECOND, MINUTE, HOUR, DAY] = [1000, 60_000, 3_600_000, 86_400_000];
 
+/** The milliseconds of each unit of a duration. @type {Record<string, number>} */
+export const UNITS_MS = {
+  ns: 0.000001,
+  us: 0.001,
+  µs: 0.001,
+  ms: 1,
+  s: SECOND,
+  min: MINUTE,
+  m: MINUTE,
+  h: HOUR,
+  d: DAY,
+};
+
 const ZONE = "zone";
 
 /** The address decides, and else the last choice in this browser. */
@@ -94,4 +107,13 @@ export function durationText(ms) {
   ];
   const [length, name] = units.find(([unit]) => Math.abs(ms) >= unit) ?? [0.001, "µs"];
   return `${Number((ms / length).toPrecision(3))} ${name}`;
+}
+
+/**
+ * Returns the unit with which a name such as `duration_ns` or `tookMs` ends.
+ * @param {string} name
+ */
+export function unitOf(name) {
+  const unit = (name.match(/[._](ns|us|ms|s|seconds)$/) ?? name.match(/[a-z](Ns|Us|Ms|Seconds)$/))?.[1];
+  return unit?.toLowerCase().replace("seconds", "s");
 }

@@ -46,6 +46,8 @@ export async function drawTrace(stream, listing) {
   const { signal } = running;
   current = { id, trace: null };
   write("#trace h2", `Trace ${id}`);
+  // The link that was followed is hidden now, and would take the focus with it.
+  find("#trace h2").focus();
   write("#trace .notes", "");
   write("#trace-summary", "Loading…");
   try {
@@ -64,8 +66,11 @@ export function redrawTrace() {
   const options = optionsInAddress();
   const stream = current?.trace?.streams.find(({ name }) => name === options.get("of"));
   const record = options.get("row");
-  for (const row of find("#waterfall").querySelectorAll("button")) {
-    row.classList.toggle("open", row.dataset.of === stream?.name && row.dataset.row === record);
+  // The events of a span are in its record too, and come after it.
+  const rows = [...find("#waterfall").querySelectorAll("button")];
+  const open = rows.find(({ dataset }) => dataset.of === stream?.name && dataset.row === record);
+  for (const row of rows) {
+    row.classList.toggle("open", row === open);
   }
   if (stream && record !== null) {
     showRecord(stream, record, null);
@@ -95,7 +100,7 @@ function drawWaterfall(trace) {
     timed.length ? `${clockText(fromUs / 1000, showsLocalTime())} ${showsLocalTime() ? "local time" : "UTC"}` : "",
     spans.length ? durationText(lengthUs / 1000) : "",
     counted(spans.length, "span") + (errors ? `, ${errors} with an error` : ""),
-    counted(trace.logs.length, "log line"),
+    counted(trace.logs.filter(({ isEvent }) => !isEvent).length, "log line"),
   ];
   const jump = slowest && `Slowest span: ${slowest.span.name} (${durationText(slowest.selfUs / 1000)} of self time)`;
   const link = slowest

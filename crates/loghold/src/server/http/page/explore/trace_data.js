@@ -4,14 +4,16 @@ import { firstRows, get } from "../api.js";
 import { literal, tableOf } from "../sql.js";
 import { oneLine } from "../words.js";
 import { fieldsOfStream } from "./fields.js";
-import { hasSpans, isTraceId, levelOf, messageField, severityFields, timeField } from "./roles.js";
+import { levelOf, severityFields } from "./levels.js";
+import { eventTime, hasSpans, isTraceId, withComputed } from "./roles.js";
+import { millisecondsOf } from "./times.js";
 
 /**
  * @typedef {import("../api.js").Stream} Stream
  * @typedef {import("./fields.js").Field} Field
  * @typedef {{ stream: string, record: string, startUs: number, service: string }} Item
  * @typedef {Item & { id: string, parent: string | null, name: string, durationUs: number, isError: boolean }} Span
- * @typedef {Item & { span: string | null, text: string, level: import("./roles.js").Level }} LogLine
+ * @typedef {Item & { span: string | null, text: string, level: import("./levels.js").Level, isEvent?: boolean }} LogLine
  * @typedef {{ spans: Span[], logs: LogLine[], streams: Stream[], notes: string[] }} Trace
  */
 
@@ -19,6 +21,9 @@ import { hasSpans, isTraceId, levelOf, messageField, severityFields, timeField }
 const ROWS_MAX = 5000;
 
 const STREAMS_MAX = 12;
+
+/** Of each span. The record panel has all of them. */
+const EVENTS_MAX = 128;
 
 /** The streams that are searched besides the one that the trace was opened from. */
 const TELEMETRY_NAME = /(trace|span|log)s?([._-]|$)/i;
@@ -63,7 +68,7 @@ export async function fetchTrace(id, origin, listing, signal) {
  * @param {AbortSignal} signal
  */
 async function addRows(trace, stream, id, signal) {
-  const fields = fieldsOfStream(stream);
+  const fields = withComputed(fieldsOfStream(stream), stream);
   /** @param {RegExp} pattern */
   const named = (pattern) => fields.find(({ name, kind }) => kind !== "struct" && pattern.test(name))?.sql ?? "NULL";
   const traceId = fields.find(({ name, kind }) => kind === "text" && isTraceId(name));
@@ -74,13 +79,18 @@ async function addRows(trace, stream, id, signal) {
   const isSpans = hasSpans(fields);
   const columns = [
     "_record",
-    `${timeField(fields).sql}::BIGINT`,
+    `${eventTime(fields).sql}::BIGINT`,
     named(/^service([._]?name)?$/i),
     named(/^span[._]?id$/i),
 
     ...(isSpans
-      ? [`concat_ws(': ', name, ${named(/^status_message$/)})`, named(/^parent_span_id$/), "duration_ns"]
-      : [`left(${messageField(fields)?.sql ?? "''"}, 500)`, "NULL", "NULL"]),
+      ? [
+          `concat_ws(': ', name, ${named(/^status_message$/)})`,
+          named(/^parent_span_id$/),
+          "duration_ns",
+          named(/^events$/),
+        ]
+      : [`left(${fields.find(({ role }) => role === "message")?.sql ?? "''"}, 500)`, "NULL", "NULL", "NULL"]),
     ...severities.map(({ sql }) => sql),
   ];
   // OpenTelemetry's ids are stored in lower case.
@@ -94,7 +104,7 @@ async function addRows(trace, stream, id, signal) {
       `The trace is truncated: it shows only the first ${ROWS_MAX.toLocaleString("en-US")} rows of ${stream.name}.`,
     );
   }
-  for (const [record, start, service, span, text, parent, nanoseconds, ...levels] of rows) {
+  for (const [record, start, service, span, text, parent, nanoseconds, events, ...levels] of rows) {
     const item = {
       stream: stream.name,
       record: record ?? "",
@@ -112,6 +122,7 @@ async function addRows(trace, stream, id, signal) {
         durationUs,
         isError: level === "error",
       });
+      trace.logs.push(...eventLines(item, span, events));
     } else {
       trace.logs.push({
         ...item,
@@ -121,4 +132,30 @@ async function addRows(trace, stream, id, signal) {
       });
     }
   }
+}
+
+/**
+ * Returns the events of a span as lines below it. Another sender may have any value in that column.
+ * @param {Item} item
+ * @param {string} span
+ * @param {string | null} json
+ * @returns {LogLine[]}
+ */
+function eventLines(item, span, json) {
+  /** @type {({ name?: string, time?: string, attributes?: Record<string, unknown> } | null)[]} */
+  let events;
+  try {
+    events = JSON.parse(json ?? "[]")
+      .slice(0, EVENTS_MAX)
+      .filter(Boolean);
+  } catch {
+    return [];
+  }
+  return events.map((event) => {
+    const details = ["exception.type", "exception.message"].map((key) => event?.attributes?.[key]);
+    const text = oneLine([event?.name ?? "event", ...details].filter(Boolean).join(": "));
+    const micros = String(event?.time).match(/\.\d{3}(\d{3})/)?.[1] ?? 0;
+    const startUs = millisecondsOf(String(event?.time)) * 1000 + Number(micros) || item.startUs;
+    return { ...item, startUs, span, text, level: event?.name === "exception" ? "error" : "other", isEvent: true };
+  });
 }

@@ -1,0 +1,6 @@
+//! Linux's own calls.
+
+mod files;
+mod process;
+
+pub(super) struct Linux;

@@ -1,0 +1,75 @@
+//! Renames that never replace their target, also where the file system has no call for that.
+
+use std::io::{self, ErrorKind};
+use std::os::fd::BorrowedFd;
+use std::path::Path;
+use std::time::Duration;
+
+use rustix::fs::{
+    AtFlags, FlockOperation, Mode, RenameFlags, flock, linkat, openat, renameat, renameat_with, statat,
+    unlinkat,
+};
+use rustix::io::{Errno, retry_on_intr};
+
+use crate::errors::failed;
+use crate::media::Onto;
+use crate::platform::if_supported;
+use crate::real::ROOT_FLAGS;
+use crate::real::lock::Flocked;
+use crate::real::retry::retry_for;
+
+const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
+
+pub(super) fn rename_noreplace(
+    from: (BorrowedFd<'_>, &Path),
+    to: (BorrowedFd<'_>, &Path),
+    onto: Onto,
+) -> io::Result<()> {
+    // NFS, 9p and some of FUSE lack this flag, and some of those lack hard links too.
+    let rename = || renameat_with(from.0, from.1, to.0, to.1, RenameFlags::NOREPLACE);
+    if if_supported(retry_on_intr(rename))?.is_some() {
+        return Ok(());
+    }
+    if onto == Onto::Nothing {
+        // The owner of the directory holds a lock.
+        return rename_if_absent(from, to);
+    }
+    let linked = if_supported(link_noreplace(from, to));
+    if linked.map_err(|errno| failed("create the hard link", to.1, errno.into()))?.is_some() {
+        return Ok(retry_on_intr(|| unlinkat(from.0, from.1, AtFlags::empty()))?);
+    }
+    let _lock = lock_for_rename(to.0)?;
+    rename_if_absent(from, to)
+}
+
+/// Locks a directory against the other programs of this machine that claim a name in it.
+fn lock_for_rename(dir: BorrowedFd<'_>) -> io::Result<Flocked> {
+    let lock = Flocked::new(openat(dir, ".", ROOT_FLAGS, Mode::empty())?);
+    let take = || match retry_on_intr(|| flock(&lock, FlockOperation::NonBlockingLockExclusive)) {
+        Err(Errno::WOULDBLOCK) => Ok(None),
+        taken => taken.map(Some),
+    };
+    match retry_for(LOCK_TIMEOUT, take)? {
+        Some(()) => Ok(lock),
+        None => Err(io::Error::new(ErrorKind::TimedOut, "another process keeps its directory locked")),
+    }
+}
+
+/// The caller must exclude other writers of the name.
+fn rename_if_absent(from: (BorrowedFd<'_>, &Path), to: (BorrowedFd<'_>, &Path)) -> io::Result<()> {
+    match retry_on_intr(|| statat(to.0, to.1, AtFlags::SYMLINK_NOFOLLOW)) {
+        Ok(_) => Err(Errno::EXIST.into()),
+        Err(Errno::NOENT) => Ok(retry_on_intr(|| renameat(from.0, from.1, to.0, to.1))?),
+        Err(errno) => Err(errno.into()),
+    }
+}
+
+/// Gives a file its new name as a second one, which fails on every file system if the name exists.
+fn link_noreplace(from: (BorrowedFd<'_>, &Path), to: (BorrowedFd<'_>, &Path)) -> Result<(), Errno> {
+    match retry_on_intr(|| linkat(from.0, from.1, to.0, to.1, AtFlags::empty())) {
+        // If the answer to a request gets lost, the request is repeated, and finds the link that it made
+        // itself.
+        Err(Errno::EXIST) if statat(from.0, from.1, AtFlags::SYMLINK_NOFOLLOW)?.st_nlink == 2 => Ok(()),
+        linked => linked,
+    }
+}

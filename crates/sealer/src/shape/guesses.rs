@@ -1,0 +1,182 @@
+//! Guesses: pins that a producer has declared, and no person has chosen.
+//!
+//! A guess gives a column its place and its first type before it has a value. Unlike a person's pin, it does not fix the
+//! type: the column widens where nothing is lost, and a value that it could show only in part is a misfit.
+
+use std::collections::HashMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::shape::choice::Choice;
+use crate::shape::kind::{DIGITS_MAX, Kind};
+use crate::shape::pins::Pin;
+use crate::shape::tree::Shape;
+
+/// The digits of the largest `long`.
+const LONG_DIGITS: u8 = 19;
+
+/// The scale that a decimal gets for doubles, whose own is unknown.
+const SCALE_FOR_DOUBLES: u8 = 9;
+
+/// What a pin has if it is a guess. With [`Choice::Auto`], the column's first value chooses its type.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Guess {
+    /// Orders the declared columns. `None` for a column that had values before its guess.
+    pub(super) position: Option<u32>,
+    /// The unit of the column's numbers, such as `us` for durations.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) unit: Option<String>,
+}
+
+impl Pin {
+    /// Returns a producer's guess of a column's type, which it may leave to the first value. `unit` names the unit of its
+    /// numbers.
+    ///
+    /// # Errors
+    /// Those of [`Pin::new`], and one for a unit that is not a short word.
+    pub fn guess(path: &str, kind: Option<&str>, unit: Option<&str>) -> Result<Pin, String> {
+        let is_word = |unit: &str| {
+            (1..=16).contains(&unit.len()) && unit.bytes().all(|byte| byte.is_ascii_alphabetic())
+        };
+        if let Some(unit) = unit.filter(|unit| !is_word(unit)) {
+            return Err(format!("{unit:?} is not a unit such as ms"));
+        }
+        let guess = Guess { position: None, unit: unit.map(str::to_owned) };
+        Ok(Pin { guess: Some(guess), ..Pin::new(path, kind.unwrap_or("auto"))? })
+    }
+
+    /// Returns whether a producer has declared it, and no person has chosen it.
+    pub fn is_guess(&self) -> bool {
+        self.guess.is_some()
+    }
+
+    /// Returns whether it is a guess that leaves the type to the column's first value.
+    pub fn is_untyped(&self) -> bool {
+        self.is_guess() && self.choice == Choice::Auto
+    }
+
+    /// Returns the unit of the column's numbers, if its producer has named one.
+    pub fn unit(&self) -> Option<&str> {
+        self.guess.as_ref()?.unit.as_deref()
+    }
+
+    pub(super) fn position(&self) -> Option<u32> {
+        self.guess.as_ref()?.position
+    }
+
+    /// Returns the type together with all that a guess has, for [`Pin::parse_whole`].
+    pub(crate) fn whole_type_text(&self) -> String {
+        match &self.guess {
+            Some(guess) => serde_json::to_string(&(guess, &self.choice)).expect("a guess becomes JSON"),
+            None => self.type_text(),
+        }
+    }
+
+    /// Reads what [`Pin::path`] and [`Pin::whole_type_text`] have written.
+    pub(crate) fn parse_whole(path: &str, text: &str) -> Result<Pin, String> {
+        match serde_json::from_str::<(Guess, String)>(text) {
+            Ok((guess, kind)) => Ok(Pin { guess: Some(guess), ..Pin::parse(path, &kind)? }),
+            Err(_) => Pin::parse(path, text),
+        }
+    }
+}
+
+impl Kind {
+    /// Returns another type that has all values of this one unchanged, and more of those of the type `wanted`.
+    pub fn widened_for(self, wanted: Kind) -> Option<Kind> {
+        if (self, wanted) == (Kind::Date, Kind::LocalTime) {
+            return Some(wanted);
+        }
+        let (whole, scale) = self.digits()?;
+        let (wanted_whole, wanted_scale) = match wanted {
+            Kind::Double => (DIGITS_MAX, SCALE_FOR_DOUBLES),
+            exact => exact.digits()?,
+        };
+        let is_enough =
+            self == wanted || (wanted_whole < whole + u8::from(self != Kind::Long) && wanted_scale <= scale);
+        // All digits at once, because each widening rewrites the table.
+        let wider = Kind::Decimal(DIGITS_MAX, wanted_scale.clamp(scale, DIGITS_MAX - whole));
+        (!is_enough && wider != self).then_some(wider)
+    }
+
+    /// Returns the digits before and after the point of an exact number.
+    fn digits(self) -> Option<(u8, u8)> {
+        match self {
+            Kind::Long => Some((LONG_DIGITS, 0)),
+            Kind::Decimal(digits, scale) => Some((digits - scale, scale)),
+            _ => None,
+        }
+    }
+
+    pub(super) fn has_all_values_of(self, other: Kind) -> bool {
+        match (self, self.digits().zip(other.digits())) {
+            (Kind::Decimal(..), Some((own, other))) => own.0 >= other.0 && own.1 >= other.1,
+            _ => self == other || (other, self) == (Kind::Date, Kind::LocalTime),
+        }
+    }
+}
+
+impl Shape {
+    /// Returns the guess that widens the column of `wanted` to its type. `None` if the column has that type already.
+    /// `requested` has the stream's pins.
+    ///
+    /// # Errors
+    /// Says why the column cannot be widened.
+    pub fn widening(&self, requested: &[Pin], wanted: &Pin) -> Result<Option<Pin>, String> {
+        let path = wanted.path();
+        let column = self.root.find(&wanted.path);
+        let pins = self.effective_pins(requested);
+        let known = pins.iter().copied().find(|known| known.path == wanted.path);
+        let has_format = |known: &Pin| {
+            column.map_or(!known.is_plain(), |column| column.format.is_some() || column.zone.is_some())
+        };
+        if let Some(pin) = known.filter(|known| !known.is_guess() || has_format(known)) {
+            return Err(format!("the stream has the pin of {pin}"));
+        }
+        let stored =
+            column.map(|column| column.kind).or(known.filter(|known| !known.is_untyped()).map(Pin::kind));
+        let stored = stored.ok_or_else(|| format!("the table has no column {path}"))?;
+        match wanted.choice {
+            Choice::Type(kind) if kind == stored => Ok(None),
+            // Each widening rewrites the table, so there are few steps.
+            Choice::Type(kind @ (Kind::LocalTime | Kind::Decimal(DIGITS_MAX, _)))
+                if kind.has_all_values_of(stored) =>
+            {
+                let guess = known.and_then(|known| known.guess.clone()).unwrap_or_default();
+                Ok(Some(Pin { guess: Some(guess), ..wanted.clone() }))
+            }
+            _ => Err(format!("{path} is {stored}, which does not widen to {}", wanted.type_text())),
+        }
+    }
+
+    /// Puts the top-level columns in the order of their declaration. A declared column moves only forwards, up to the first
+    /// one that was declared after it. This is not the order of the files, which follows the first values.
+    pub(super) fn sort_declared(&mut self) {
+        let fields = &mut self.root.fields;
+        let places: HashMap<&str, usize> =
+            fields.iter().zip(0..).map(|(field, at)| (field.key.as_str(), at)).collect();
+        let mut positions: HashMap<usize, u32> = HashMap::new();
+        for pin in &self.pins {
+            if let Some((place, position)) =
+                pin.path.first().and_then(|key| places.get(key.as_str())).zip(pin.position())
+            {
+                positions.entry(*place).and_modify(|first| *first = position.min(*first)).or_insert(position);
+            }
+        }
+        let mut declared: Vec<(u32, usize)> =
+            positions.into_iter().map(|(place, position)| (position, place)).collect();
+        declared.sort_unstable();
+        let mut order: Vec<(usize, u32)> = (0..fields.len()).map(|place| (place, 0)).collect();
+        let mut earliest = usize::MAX;
+        for (position, place) in declared.into_iter().rev() {
+            earliest = earliest.min(place);
+            if let Some(rank) = order.get_mut(place) {
+                *rank = (earliest, position);
+            }
+        }
+        let mut ranked: Vec<_> = order.into_iter().zip(std::mem::take(fields)).collect();
+        ranked.sort_by_key(|(rank, _)| *rank);
+        *fields = ranked.into_iter().map(|(_, field)| field).collect();
+    }
+}

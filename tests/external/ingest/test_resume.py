@@ -1,0 +1,96 @@
+"""`loghold append --resume` through a failover, and with a server that stores no progress."""
+
+import http.server
+import json
+import pathlib
+import threading
+
+import pytest
+
+from daemons import HELD, Member, three_members  # noqa: F401 - a fixture
+from hold import until
+from spoiled_bucket import AWAY
+from stream_daemon import Daemon, idle_daemon  # noqa: F401 - a fixture
+
+
+def write(path: pathlib.Path, numbers: range, padding: int = 0) -> pathlib.Path:
+    path.parent.mkdir(exist_ok=True)
+    path.write_text("".join(json.dumps({"n": n, "p": "x" * padding}) + "\n" for n in numbers))
+    return path
+
+
+def logged(member: Member) -> list[int]:
+    return [json.loads(record)["n"] for record in member.records("a")]
+
+
+def resume(member: Member, *files: pathlib.Path) -> tuple[int, int]:
+    report = json.loads(member.run("append", "a", *files, "--resume", "--server", member.address, "-o", "json").stdout)
+    return report["records"], report["skipped"]
+
+
+@pytest.mark.waits
+def test_a_load_is_resumed_on_the_standby_after_the_owner_and_the_client_have_died(members: list[Member], place: pathlib.Path) -> None:
+    first, second, _ = members
+    first.join(*HELD)
+    second.join(*HELD)
+    for month in range(12):
+        write(place / f"year/{month:02}.jsonl", range(500 * month, 500 * month + 500), 6000)
+    with first.start("append", "a", place / "year", "--server", first.address) as client:
+        until(lambda: any(row["rows"] for row in first.ask("/v1/streams")["streams"]), "the first records are there")
+        first.lose()
+        client.kill()
+    second.until_role("owner")
+    appended, skipped = resume(second, place / "year")
+    assert appended > 0 and skipped > 0
+    assert logged(second) == list(range(6000))
+    # The standby also knows the paths, and so an edited file.
+    edited = write(place / "year/00.jsonl", range(1, 501), 6000)
+    assert "as an edited file would" in second.run("append", "a", edited, "--resume", "--server", second.address, code=4).stderr
+
+
+def test_records_that_the_journal_lacked_come_back_once_although_a_load_was_resumed(members: list[Member], place: pathlib.Path) -> None:
+    first, second, _ = members
+    one, two, three = (write(place / f"{n}.jsonl", range(2 * n, 2 * n + 2)) for n in range(3))
+    first.join()
+    resume(first, one)
+    until(lambda: first.ask("/v1/streams")["journal_behind_ms"] == 0, "the journal has the first file")
+    first.way.fault = lambda *_: AWAY
+    assert resume(first, one, two, three) == (4, 2)
+    first.kill()
+    first.way.fault = lambda *_: None
+    second.join("--take-over")
+    assert resume(second, one, two) == (2, 2)
+    second.stop()
+    first.join("--take-over")
+    assert resume(first, one, two, three) == (0, 6)
+    assert logged(first) == list(range(6))
+
+
+class ServerWithoutSources(http.server.BaseHTTPRequestHandler):
+    """Responds like a server of an earlier version."""
+
+    def respond(self, status: int, body: dict[str, object]) -> None:
+        content = json.dumps(body).encode()
+        self.send_response(status)
+        self.send_header("Content-Length", str(len(content)))
+        self.end_headers()
+        self.wfile.write(content)
+
+    def do_GET(self) -> None:
+        self.respond(404, {"code": "not_found", "detail": "there is no such route"})
+
+    def do_POST(self) -> None:
+        self.rfile.read(int(self.headers["Content-Length"]))
+        self.respond(201, {"first": 1, "records": 1, "durability": "disk"})
+
+
+def test_an_earlier_server_takes_files_but_no_resume(idle: Daemon) -> None:
+    file = write(idle.place / "a.jsonl", range(1))
+    with http.server.HTTPServer(("127.0.0.1", 0), ServerWithoutSources) as server:
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        try:
+            words = ("append", "a", file, "--server", server.server_port)
+            assert idle.run(*words).stdout == "appended 1 record to a\n"
+            assert "does not track load progress; nothing was appended" in idle.run(*words, "--resume", code=1).stderr
+        finally:
+            server.shutdown()
