@@ -53,6 +53,7 @@ def loghold(binary: str) -> Iterator[tuple[Daemon, int]]:
 
 def small_query(binary: str, rounds: int) -> None:
     with loghold(binary) as (served, port), connect(port) as connection:
+        connection.execute("SET loghold.cache = off")
         # Each query has another constant, so that no cache of plans or results helps.
         amounts = (number / 1000 for number in itertools.count())
         simple = functools.partial(connection.execute, prepare=False)
@@ -95,6 +96,7 @@ def large_result(binary: str, rounds: int, count: int) -> None:
         connect(reference_port) as reference,
         connect(port) as connection,
     ):
+        connection.execute("SET loghold.cache = off")
         load(reference, count)
         fill(served, "large", events.flat(count))
         for name, is_binary in {"text": False, "binary": True}.items():

@@ -73,7 +73,7 @@ class Bench:
 
 
 def answer(served: Daemon, sql: str, kind: str = "text/csv") -> bytes:
-    served.api.request("POST", "/v1/query", sql.encode(), {"Accept": kind})
+    served.api.request("POST", "/v1/query?cache=false", sql.encode(), {"Accept": kind})
     given = served.api.getresponse()
     assert given.status == 200, given.read()
     return given.read()

@@ -88,7 +88,7 @@ class QueryFailed(Exception):
 def arrow_result(served: Daemon, sql: str) -> pyarrow.Table:
     """Uses a connection of its own, so several threads may call it."""
     with contextlib.closing(served.again()) as client:
-        client.api.request("POST", "/v1/query", sql.encode(), {"Accept": ARROW})
+        client.api.request("POST", "/v1/query?cache=false", sql.encode(), {"Accept": ARROW})
         response = client.api.getresponse()
         if response.status != 200:
             raise QueryFailed(response.status, response.read())

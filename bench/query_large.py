@@ -65,7 +65,7 @@ def run_in_loghold(served: Daemon, query: Query, result: pathlib.Path) -> float:
     """Returns the CPU seconds of the server and its engines."""
     began = processor_seconds(served.pid)
     served.api.close()
-    served.api.request("POST", "/v1/query", query.sql.encode(), {"Accept": CSV if query is AS_CSV else PARQUET})
+    served.api.request("POST", "/v1/query?cache=false", query.sql.encode(), {"Accept": CSV if query is AS_CSV else PARQUET})
     response = served.api.getresponse()
     assert response.status == 200, response.read()
     with result.open("wb") as file:
