@@ -284,8 +284,9 @@ fn an_erasure_warns_if_an_older_row_of_a_key_becomes_current_even_if_only_the_ta
 
 #[test]
 fn the_check_for_reverted_keys_reads_only_keyed_tables_and_its_failure_fails_no_dry_run() {
-    let server = TestServer::start(SEAL_AT_ONCE);
+    let mut server = TestServer::start(SEAL_AT_ONCE);
     server.seal_each("t", [1]);
+    server.restart_on_chunks("");
     server.remove(&format!("{}/records.parquet", server.chunks("t")[0]));
     let dry_run =
         || server.request("POST", "/v1/streams/t/erasures?dry-run=true").body("[1]").expect(200).json();
