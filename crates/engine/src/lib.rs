@@ -13,7 +13,8 @@
 //! | `dialect/` | resolves names, and adds to `DataFusion`'s SQL dialect |
 //! | `optimizer/` | rewrites plans to run in bounded memory |
 //! | `lookup` | finds the tables that a statement names |
-//! | `plan` | plans and executes a statement |
+//! | `views/` | plans stored views, and shows them to both dialects as tables |
+//! | `plan`, `execution` | plan a statement, and execute its plan |
 //! | `postgres/` | the statements and messages of the `PostgreSQL` port |
 //! | `panics` | records the panics of all threads |
 //! | `error/` | converts errors into messages with a position and a hint |
@@ -24,6 +25,7 @@ mod affinity;
 mod catalog;
 mod dialect;
 mod error;
+mod execution;
 mod ipc;
 mod lookup;
 mod memory;
@@ -37,6 +39,7 @@ mod semantics;
 mod session;
 mod spill;
 mod table;
+mod views;
 
 use std::io;
 use std::panic::AssertUnwindSafe;
@@ -85,7 +88,7 @@ fn serve_queries(budget: MemoryBudget) -> io::Result<()> {
     let runtime =
         builder.worker_threads(budget.threads).thread_stack_size(STACK_BYTES).enable_time().build()?;
     let (pipes, queries) = Pipes::open(affinity)?;
-    let session = Session::new(budget).map_err(io::Error::other)?;
+    let session = Arc::new(Session::new(budget).map_err(io::Error::other)?);
     pipes.link().report_start()?;
     for query in queries {
         let link = pipes.link();
@@ -104,7 +107,11 @@ fn serve_queries(budget: MemoryBudget) -> io::Result<()> {
     Ok(())
 }
 
-async fn run_query(session: &Session, query: &Query, link: &ServerLink) -> datafusion::error::Result<()> {
+async fn run_query(
+    session: &Arc<Session>,
+    query: &Query,
+    link: &ServerLink,
+) -> datafusion::error::Result<()> {
     let (mut parameters, format) = match &query.protocol {
         Protocol::Http { parameters, format } => (Parameters::Json(parameters.as_deref()), *format),
         Protocol::Postgres(request) => {
@@ -113,7 +120,7 @@ async fn run_query(session: &Session, query: &Query, link: &ServerLink) -> dataf
     };
     let context = session.context(&query.protocol, link)?;
     let plan = Box::pin(Plan::new(&context, dialect::parse(&query.sql)?, &mut parameters, link)).await?;
-    let mut rows = plan.execute(session, &context).await?;
+    let mut rows = plan.execute(&context).await?;
     let mut writer = ResultWriter::new(format, &rows.schema())?;
     while let Some(batch) = rows.try_next().await? {
         writer.write(&batch, &|bytes| link.send_result(bytes))?;

@@ -8,14 +8,14 @@ use datafusion::common::TableReference;
 use datafusion::error::Result;
 use datafusion::prelude::SessionContext;
 use datafusion::sql::sqlparser::ast::Statement;
-use query_wire::{EngineRequest, PostgresSession, QueryError, QueryErrorKind, TableList, TableSnapshot};
+use query_wire::{EngineRequest, PostgresSession, TableList};
 
 use crate::catalog::{self, Catalog, CatalogTable, SystemTable};
 use crate::dialect::{self, Relation};
-use crate::error::{external_error, unknown_name};
+use crate::error::external_error;
 use crate::ipc::ServerLink;
 use crate::semantics::Semantics;
-use crate::table::ServerTable;
+use crate::views::Finder;
 
 /// Registers the tables of a statement, and the catalog's functions if it needs them.
 pub(crate) async fn register_tables(
@@ -41,6 +41,7 @@ pub(crate) async fn register_tables(
     if let (Some(catalog), Some(_)) = (&catalog, session) {
         catalog::functions(catalog).for_each(|function| context.register_udf(function));
     }
+    let finder = Finder::new(&context.copied_config(), context.runtime_env(), link)?;
     for relation in relations {
         let namespace = relation.namespace.as_deref();
         let table: Arc<dyn TableProvider> = match (system_table(&relation), &catalog) {
@@ -56,8 +57,8 @@ pub(crate) async fn register_tables(
                 } else {
                     namespace
                 };
-                let Some(table) = fetch_table(namespace, &relation, semantics, link).await? else { continue };
-                Arc::new(table)
+                let Some(table) = finder.find(namespace, &relation, semantics).await? else { continue };
+                table
             }
         };
         context.register_table(TableReference::bare(relation.qualified_name), table)?;
@@ -84,23 +85,4 @@ async fn load_catalog(
         Some(session) => Catalog::for_postgres(session, list),
         None => Catalog::for_http(list),
     })))
-}
-
-/// Requests a table from the server. Returns `None` for a name that only a CTE defines.
-async fn fetch_table(
-    namespace: Option<&str>,
-    relation: &Relation,
-    semantics: Semantics,
-    link: &ServerLink,
-) -> Result<Option<ServerTable>> {
-    let request = EngineRequest::Table(namespace.map(str::to_owned), relation.name.clone());
-    match link.request_json::<TableSnapshot>(request).await {
-        Ok(table) => ServerTable::new(link, &table, semantics).map(Some),
-        Err(QueryError { cause: QueryErrorKind::NoTable, .. }) if relation.is_cte => Ok(None),
-        Err(error @ QueryError { cause: QueryErrorKind::NoTable, .. }) => {
-            let names: Vec<String> = link.request_json(EngineRequest::Names).await.map_err(external_error)?;
-            Err(unknown_name(error, &relation.name, names.iter().map(String::as_str)))
-        }
-        Err(error) => Err(external_error(error)),
-    }
 }

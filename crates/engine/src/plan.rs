@@ -1,16 +1,14 @@
-//! Plans and executes a query: from a syntax tree to a stream of record batches.
+//! `Plan`: a statement, from its syntax tree to its logical plan.
 
 use std::sync::Arc;
 
 use datafusion::arrow::array::{ArrayRef, RecordBatch, StringArray};
 use datafusion::arrow::datatypes::{Field, Fields};
-use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::error::Result;
 use datafusion::execution::SendableRecordBatchStream;
 use datafusion::logical_expr::LogicalPlan;
-use datafusion::physical_plan::execute_stream;
 use datafusion::physical_plan::memory::MemoryStream;
-use datafusion::prelude::{SQLOptions, SessionContext};
+use datafusion::prelude::SessionContext;
 use datafusion::sql::sqlparser::ast::{DescribeAlias, Statement};
 use engine_rows::postgres::PgType;
 use engine_rows::sql_type_name;
@@ -18,10 +16,9 @@ use query_wire::EngineRequest;
 
 use crate::dialect::{self, Parameters};
 use crate::error::{external_error, invalid_query};
+use crate::execution::{analyzed_fields, execute};
 use crate::ipc::ServerLink;
 use crate::lookup::register_tables;
-use crate::optimizer::physical_plan;
-use crate::session::Session;
 
 /// A statement that has been planned. No table has been read yet.
 pub(crate) enum Plan {
@@ -74,23 +71,11 @@ impl Plan {
         }
     }
 
-    pub(crate) async fn execute(
-        self,
-        session: &Session,
-        context: &SessionContext,
-    ) -> Result<SendableRecordBatchStream> {
-        let plan = match self {
-            Plan::Rows(rows) => {
-                return Ok(Box::pin(MemoryStream::try_new(vec![rows.clone()], rows.schema(), None)?));
-            }
-            Plan::Query(plan) => *plan,
-        };
-        let mut state = context.state();
-        if dialect::has_sorted_subquery(&plan)? || needs_record_order(&plan)? {
-            state.config_mut().options_mut().execution.target_partitions = 1;
+    pub(crate) async fn execute(self, context: &SessionContext) -> Result<SendableRecordBatchStream> {
+        match self {
+            Plan::Rows(rows) => Ok(Box::pin(MemoryStream::try_new(vec![rows.clone()], rows.schema(), None)?)),
+            Plan::Query(plan) => execute(*plan, context).await,
         }
-        let plan = physical_plan(&mut state, &session.with_string_views(plan)?).await?;
-        execute_stream(plan, state.task_ctx())
     }
 }
 
@@ -116,29 +101,7 @@ async fn logical_plan(
         Box::pin(dialect::check_inferred_types(context, &statement, values)).await?;
     }
     let plan = Box::pin(dialect::plan(context.state(), statement, parameters)).await?;
-    let read_only =
-        SQLOptions::new().with_allow_ddl(false).with_allow_dml(false).with_allow_statements(false);
-    read_only.verify_plan(&plan).map_err(|_| not_read_only())?;
-    Ok(plan)
-}
-
-/// Returns whether the plan has no aggregate, sort or `DISTINCT`. Such a query returns rows in record order, so it must
-/// run on one partition.
-fn needs_record_order(plan: &LogicalPlan) -> Result<bool> {
-    let recursion = plan.apply_with_subqueries(|node| {
-        let reorders =
-            matches!(node, LogicalPlan::Aggregate(_) | LogicalPlan::Sort(_) | LogicalPlan::Distinct(_));
-        Ok(if reorders { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
-    })?;
-    Ok(recursion != TreeNodeRecursion::Stop)
-}
-
-/// Only the analyzer settles the type of a result that mixes types.
-fn analyzed_fields(plan: LogicalPlan, context: &SessionContext) -> Result<Fields> {
-    let state = context.state_ref();
-    let state = state.read();
-    let plan = state.analyzer().execute_and_check(plan, state.config_options(), |_, _| {})?;
-    Ok(plan.schema().fields().clone())
+    if dialect::is_read_only(&plan) { Ok(plan) } else { Err(not_read_only()) }
 }
 
 fn string_result<const N: usize>(columns: [(&str, Vec<String>); N]) -> Result<Plan> {

@@ -3,6 +3,7 @@
 use std::sync::{Arc, OnceLock};
 
 use datafusion::catalog::MemoryCatalogProviderList;
+use datafusion::common::internal_datafusion_err;
 use datafusion::error::Result;
 use datafusion::execution::disk_manager::{DiskManagerBuilder, DiskManagerMode};
 use datafusion::execution::memory_pool::MemoryPool;
@@ -75,8 +76,12 @@ impl Session {
         })
     }
 
-    fn state(&self, protocol: &Protocol) -> &SessionState {
-        let semantics = Semantics::for_protocol(protocol);
+    /// Returns the session that a query's configuration belongs to.
+    pub(crate) fn of(config: &SessionConfig) -> Result<Arc<Session>> {
+        config.get_extension().ok_or_else(|| internal_datafusion_err!("a query has no session"))
+    }
+
+    fn state(&self, semantics: Semantics) -> &SessionState {
         let state = match semantics {
             Semantics::DuckDb => &self.duckdb_state,
             Semantics::Postgres => &self.postgres_state,
@@ -104,7 +109,7 @@ impl Session {
     }
 
     pub(crate) fn function_names(&self, protocol: &Protocol) -> Vec<&str> {
-        let state = self.state(protocol);
+        let state = self.state(Semantics::for_protocol(protocol));
         let registered = state
             .scalar_functions()
             .keys()
@@ -114,23 +119,46 @@ impl Session {
     }
 
     /// Returns a context with an empty catalog, so that a query never sees the tables of an earlier client.
-    pub(crate) fn context(&self, protocol: &Protocol, link: &ServerLink) -> Result<SessionContext> {
-        let shared = self.state(protocol);
-        let mut config = shared.config().clone().with_create_default_catalog_and_schema(true);
+    pub(crate) fn context(
+        self: &Arc<Session>,
+        protocol: &Protocol,
+        link: &ServerLink,
+    ) -> Result<SessionContext> {
+        let shared = self.state(Semantics::for_protocol(protocol));
+        let mut config = shared.config().clone();
         if let Protocol::Postgres(request) = protocol {
             config.options_mut().execution.time_zone = Some(request.session.time_zone.parse()?);
             config.set_extension(Arc::new(request.session.clone()));
         }
-        let mut builder = SessionStateBuilder::new_from_existing(shared.clone()).with_config(config);
+        let mut runtime = Arc::clone(&self.runtime);
         if self.budget.mode.spills() {
             let disk = DiskManagerBuilder::default()
                 .with_temp_file_factory(Arc::new(SpillFiles::new(link)))
                 .with_max_spill_merge_fan_in(self.budget.merge_fan_in);
-            let mut runtime = RuntimeEnv::clone(&self.runtime);
-            runtime.disk_manager = Arc::new(disk.build()?);
-            builder = builder.with_runtime_env(Arc::new(runtime));
+            Arc::make_mut(&mut runtime).disk_manager = Arc::new(disk.build()?);
         }
-        let state = builder.with_catalog_list(Arc::new(MemoryCatalogProviderList::new())).build();
-        Ok(SessionContext::new_with_state(state))
+        Ok(self.context_with(shared, config, runtime))
+    }
+
+    /// Returns a context for a view. It has the dialect of HTTP and the time zone UTC, whoever reads it, and shares the
+    /// spill files of its query.
+    pub(crate) fn view_context(self: &Arc<Session>, runtime: Arc<RuntimeEnv>) -> SessionContext {
+        let shared = self.state(Semantics::DuckDb);
+        self.context_with(shared, shared.config().clone(), runtime)
+    }
+
+    fn context_with(
+        self: &Arc<Session>,
+        shared: &SessionState,
+        config: SessionConfig,
+        runtime: Arc<RuntimeEnv>,
+    ) -> SessionContext {
+        let config = config.with_create_default_catalog_and_schema(true).with_extension(Arc::clone(self));
+        let builder = SessionStateBuilder::new_from_existing(shared.clone())
+            .with_config(config)
+            .with_runtime_env(runtime);
+        SessionContext::new_with_state(
+            builder.with_catalog_list(Arc::new(MemoryCatalogProviderList::new())).build(),
+        )
     }
 }

@@ -27,6 +27,7 @@ pub enum ApiKey {
     ApiVersions = 18,
     CreateTopics = 19,
     DeleteTopics = 20,
+    DeleteRecords = 21,
     InitProducerId = 22,
     OffsetForLeaderEpoch = 23,
     DescribeConfigs = 32,
@@ -44,7 +45,7 @@ pub enum ApiKey {
 /// Clients infer features from these ranges. librdkafka sends an old message format unless Fetch v4 is supported. It
 /// silently disables compression unless Produce v0, Fetch v10 and `FindCoordinator` v0 are. kafka-python fails
 /// on a `DescribeCluster` response before v1.
-pub(crate) const SUPPORTED_VERSIONS: [(ApiKey, i16, i16); 27] = [
+pub(crate) const SUPPORTED_VERSIONS: [(ApiKey, i16, i16); 28] = [
     (ApiKey::Produce, 0, 8),
     (ApiKey::Fetch, 4, 11),
     (ApiKey::ListOffsets, 1, 5),
@@ -62,6 +63,7 @@ pub(crate) const SUPPORTED_VERSIONS: [(ApiKey, i16, i16); 27] = [
     (ApiKey::ApiVersions, 0, 2),
     (ApiKey::CreateTopics, 0, 4),
     (ApiKey::DeleteTopics, 0, 3),
+    (ApiKey::DeleteRecords, 0, 1),
     (ApiKey::InitProducerId, 0, 1),
     (ApiKey::OffsetForLeaderEpoch, 0, 3),
     (ApiKey::DescribeConfigs, 0, 2),

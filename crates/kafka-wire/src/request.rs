@@ -39,6 +39,10 @@ pub enum Request {
     DeleteTopics {
         topics: Vec<String>,
     },
+    /// `offsets` has, for each partition, the first offset to keep, or -1 for its end.
+    DeleteRecords {
+        offsets: PerPartition<i64>,
+    },
     DescribeConfigs {
         resources: Vec<ConfigResource>,
     },
@@ -225,6 +229,7 @@ impl Request {
             }
             ApiKey::CreatePartitions => read_create_partitions(reader)?,
             ApiKey::DeleteTopics => Request::DeleteTopics { topics: reader.array(Reader::string)? },
+            ApiKey::DeleteRecords => Request::DeleteRecords { offsets: reader.topics(Reader::i64)? },
             ApiKey::DescribeConfigs => {
                 Request::DescribeConfigs { resources: reader.array(read_config_resource)? }
             }

@@ -33,6 +33,8 @@ pub enum Response {
     CreateTopics(Vec<(String, KafkaResult<()>)>),
     CreatePartitions(Vec<(String, KafkaResult<()>)>),
     DeleteTopics(Vec<(String, KafkaResult<()>)>),
+    /// The result for each partition is its new start offset.
+    DeleteRecords(PerPartition<KafkaResult<i64>>),
     /// One result per resource, as `(resource type, resource name, configs)`.
     DescribeConfigs(Vec<(i8, String, KafkaResult<Vec<ConfigEntry>>)>),
     /// Also the response to `IncrementalAlterConfigs`. Each result comes with its resource type and resource name.
@@ -246,6 +248,7 @@ impl Response {
             Response::DeleteTopics(topics) => out
                 .throttle_time_since(1)
                 .array(topics, |out, (name, result)| out.string(name).error_code(result)),
+            Response::DeleteRecords(topics) => out.throttle_time_since(0).topics(topics, write_start_offset),
             Response::DescribeConfigs(resources) => {
                 out.throttle_time_since(0).array(resources, write_resource_configs)
             }
@@ -339,6 +342,10 @@ fn write_metadata<'w>(
     };
     out.since_version(8, |out| out.i32(AUTHORIZED_OPERATIONS_OMITTED))
         .padding_tag(topics.iter().map(|topic| 48 + 16 * partitions(topic)).sum())
+}
+
+fn write_start_offset<'w>(out: &'w mut Writer, start: &KafkaResult<i64>) -> &'w mut Writer {
+    out.i64(*start.as_ref().unwrap_or(&-1)).error_code(start)
 }
 
 fn write_describe_cluster<'w>(out: &'w mut Writer, result: &KafkaResult<BrokerAddress>) -> &'w mut Writer {

@@ -50,6 +50,7 @@ pub(crate) fn run(arguments: Arguments) -> CommandResult<ExitCode> {
         Command::Tail(arguments) => stream::tail::run(&arguments, &settings),
         Command::Streams(server) => stream::list::run(&server, &settings),
         Command::Stream(command) => stream::run(&command, &settings),
+        Command::View(command) => stream::view::run(&command, &settings),
         Command::Backup(arguments) => backup::run(&arguments, &settings),
         Command::Chunk(command) => chunk::run(command, settings),
         Command::Apply(arguments) => apply::run(arguments, &settings),

@@ -174,6 +174,8 @@ pub enum EngineRequest {
     Schema(String, String),
     /// A [`TableSnapshot`] by its namespace and name. The query sees the same snapshot of it until the end.
     Table(Option<String>, String),
+    /// The SQL of a view by its namespace and name, or `null` if the client sees no such view.
+    View(Option<String>, String),
     /// Requests the [`DataFile`]s of a table, oldest first. Holds the table's handle from its `TableSnapshot`, and the
     /// field ids of the columns whose min/max bounds are wanted.
     Files(usize, Vec<u32>),
@@ -194,6 +196,8 @@ pub struct TableList {
     pub own: Vec<String>,
     /// The namespace and name of each other table.
     pub others: Vec<(String, String)>,
+    /// The name and SQL of each view. They are in the server's own namespace.
+    pub views: Vec<(String, String)>,
 }
 
 /// A snapshot of a table.

@@ -7,6 +7,7 @@
 //! | [`Stream`] | one log with its tables: reads, statistics and health [`Condition`]s |
 //! | [`NamedStream`] | what only a stream with a name has: its table, partitions, settings and erasures |
 //! | [`NodeConfig`], [`StreamDefaults`], [`Setting`] | where named streams are stored, and their settings |
+//! | [`DefinitionMap`], [`EditDefinitions`] | the schemas and views of the namespace |
 //! | [`Output`] | the dataset that a plan derives from a stream: its snapshots and its sealer |
 //! | [`Catalog`] | the tables of all streams and sealed stores, by name |
 //! | [`JournalSettings`], [`Standby`] | replication of the logs to a bucket, and failover |
@@ -38,6 +39,7 @@ pub use crate::journal::load::Damage;
 pub use crate::log::group_name::{consumer_for_group, is_group_consumer};
 pub use crate::metadata::claim::{Ack, Endpoints};
 pub use crate::metadata::defaults::{StreamDefaults, TableRetentionRule};
+pub use crate::metadata::definitions::{DefinitionEdit, DefinitionMap};
 pub use crate::metadata::identity::{ClaimedNamespace, Identity};
 pub use crate::metadata::name::{SEALER, ensure_stream_name, parse_namespace, table_of};
 pub use crate::metadata::own_files::ensure_no_foreign_entries;
@@ -69,6 +71,7 @@ pub use log::state::{ConsumerState, LogState};
 pub use log::trim::{Trim, Trimmed, Truncate, trim, truncate};
 pub use node::NodeConfig;
 pub use node::backup::{BackupReport, back_up};
+pub use node::definitions::VIEW_PREFIX;
 pub use node::table_cache::TableCache;
 pub use output::{Backlog, Output, OutputEvent, OutputSettings, PlanSource, SealingMode, StoreSpace};
 pub use panic_guard::catch_panic;
@@ -87,8 +90,9 @@ pub use task::{Task, blocking};
 pub use write::consumers::{
     Commit, CommitGroup, Committed, CreateConsumer, RemoveConsumer, RemoveGroup, StoreMembers,
 };
-pub use write::declare::{DeclareColumns, WidenColumn};
-pub use write::log::OverrideLogRetention;
+pub use write::declare::{DeclareColumns, DeclareSchema, WidenColumn};
+pub use write::definitions::EditDefinitions;
+pub use write::log::{DeleteRecords, OverrideLogRetention};
 pub use write::sources::{FileLabel, LabelSources, LabelUpdate, ListSources, SourceList};
 pub use write::streams::{Create, Remove, RemoveById, UpdateSettings};
 pub use write::tables::{AcceptLoss, CancelPins, EnsureSchema, Erase, IndexChunk, PurgeLog, Resume};

@@ -9,7 +9,7 @@ use engine_rows::postgres::PgType::{
 use engine_rows::postgres::{parse_ident, quote_ident, quote_literal, sql_error};
 
 use crate::catalog::objects::ROLE_OID;
-use crate::catalog::{Catalog, PG_CATALOG, PUBLIC};
+use crate::catalog::{Catalog, PG_CATALOG, PUBLIC, Table};
 
 /// Separates the elements of a result that is an array. No name has this character.
 pub(super) const ELEMENT_SEPARATOR: &str = "\0";
@@ -113,11 +113,11 @@ static SESSION_FUNCTIONS: &[Definition] = &[
     define("regrole", 1..=1, Regrole, object_name),
     define("to_regtype", 1..=1, Regtype, found_object_name),
     define("to_regrole", 1..=1, Regrole, found_object_name),
-    // Loghold has no comments, defaults, indexes, constraints, views, sequences, stored functions or collations. For
+    // Loghold has no comments, defaults, indexes, constraints, sequences, stored functions or collations. For
     // an object that does not exist, `PostgreSQL` returns NULL too.
     define(
         "obj_description col_description shobj_description pg_get_expr pg_get_indexdef pg_get_constraintdef \
-         pg_get_viewdef pg_get_ruledef pg_get_triggerdef pg_get_partkeydef pg_get_serial_sequence pg_get_functiondef \
+         pg_get_ruledef pg_get_triggerdef pg_get_partkeydef pg_get_serial_sequence pg_get_functiondef \
          pg_get_function_arguments pg_get_function_identity_arguments pg_get_function_result",
         1..=3,
         Text,
@@ -147,6 +147,10 @@ static TABLE_FUNCTIONS: &[Definition] = &[
     define("pg_table_is_visible", 1..=1, Bool, |call| {
         let table = call.catalog.table_with_oid(call.oid(Regclass)?);
         table.map_or(Ok(None), |table| boolean(call.catalog.is_visible(table)))
+    }),
+    define("pg_get_viewdef", 1..=2, Text, |call| {
+        let table = call.catalog.table_with_oid(call.oid(Regclass)?);
+        Ok(table.and_then(Table::view_sql).map(str::to_owned))
     }),
     define("has_table_privilege has_any_column_privilege", 2..=3, Bool, |call| has_table_privilege(call, 1)),
     define("has_column_privilege", 3..=4, Bool, |call| has_table_privilege(call, 2)),

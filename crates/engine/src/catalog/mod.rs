@@ -74,6 +74,16 @@ enum Origin {
     System(&'static SystemTable),
     /// The server has the table in this namespace.
     Server(String),
+    View {
+        namespace: String,
+        sql: String,
+    },
+}
+
+impl Table {
+    fn view_sql(&self) -> Option<&str> {
+        if let Origin::View { sql, .. } = &self.origin { Some(sql) } else { None }
+    }
 }
 
 impl Catalog {
@@ -98,13 +108,18 @@ impl Catalog {
         catalog
     }
 
-    fn add_server_tables(&mut self, TableList { own_namespace, own, others }: TableList) {
+    fn add_server_tables(&mut self, TableList { own_namespace, own, others, views }: TableList) {
         let mut taken = HashSet::new();
         if let Some(namespace) = own_namespace {
             let schema = self.add_schema(if self.is_http { &namespace } else { PUBLIC }, &mut taken);
             for name in own {
                 let oid = assign_oid(&name, OWN_OIDS, &mut taken);
                 let origin = Origin::Server(namespace.clone());
+                self.add_table(Table { oid, schema: schema.clone(), name, origin });
+            }
+            for (name, sql) in views {
+                let oid = assign_oid(&name, OWN_OIDS, &mut taken);
+                let origin = Origin::View { namespace: namespace.clone(), sql };
                 self.add_table(Table { oid, schema: schema.clone(), name, origin });
             }
         }

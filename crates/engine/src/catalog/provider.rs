@@ -25,6 +25,7 @@ use crate::error::external_error;
 use crate::ipc::ServerLink;
 use crate::semantics::Semantics;
 use crate::table::arrow_fields;
+use crate::views::Finder;
 
 /// How many schemas are requested from the server at once.
 const SCHEMA_REQUESTS_MAX: usize = 8;
@@ -82,10 +83,14 @@ impl CatalogTable {
     }
 
     /// Returns the columns of a row's table. One that cannot be read now has none, so that it hides no other table.
-    async fn fields_of(&self, row: &Row<'_>) -> Result<Vec<Field>> {
+    async fn fields_of(&self, row: &Row<'_>, state: &dyn Session) -> Result<Vec<Field>> {
         let Some(table) = row.table else { return Ok(Vec::new()) };
         let request = match &table.origin {
             Origin::System(system) => return Ok(system.fields()),
+            Origin::View { namespace, sql } => {
+                let finder = Finder::new(state.config(), Arc::clone(state.runtime_env()), &self.link)?;
+                return Ok(finder.describe(namespace, &table.name, sql).await.unwrap_or_default());
+            }
             Origin::Server(namespace) => EngineRequest::Schema(namespace.clone(), table.name.clone()),
         };
         let schema: Value = self.link.request_json(request).await.map_err(external_error)?;
@@ -153,7 +158,7 @@ impl TableProvider for CatalogTable {
                 rows = self.matching(rows, filter, state)?;
             }
             for tables in rows.chunks(SCHEMA_REQUESTS_MAX) {
-                let requests: Vec<_> = tables.iter().map(|table| self.fields_of(table)).collect();
+                let requests: Vec<_> = tables.iter().map(|table| self.fields_of(table, state)).collect();
                 fields.extend(try_join_all(requests).await?);
             }
             rows = rows.iter().zip(&fields).flat_map(|(table, fields)| table.columns(fields)).collect();

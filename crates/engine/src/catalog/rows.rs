@@ -36,15 +36,14 @@ impl<'c> Row<'c> {
             setting: None,
             time_zone: None,
         };
+        let tables = catalog.tables.iter().map(|it| Row { schema: Some(&it.schema), table: Some(it), ..row });
         match source {
             Source::None => Vec::new(),
             Source::One => vec![row],
             Source::Schemas => catalog.schemas.iter().map(|it| Row { schema: Some(it), ..row }).collect(),
-            Source::Tables | Source::Columns => catalog
-                .tables
-                .iter()
-                .map(|it| Row { schema: Some(&it.schema), table: Some(it), ..row })
-                .collect(),
+            Source::Tables | Source::Columns => tables.collect(),
+            Source::BaseTables => tables.filter(|it| it.view_sql().is_none()).collect(),
+            Source::Views => tables.filter(|it| it.view_sql().is_some()).collect(),
             Source::Types => listed_types().map(|it| Row { pg_type: Some(it), ..row }).collect(),
             // All arrays have the same function.
             Source::ReceiveFunctions => listed_types()
@@ -66,6 +65,10 @@ impl<'c> Row<'c> {
             ..self
         };
         (1..).zip(fields).map(row)
+    }
+
+    fn view_sql(&self) -> Option<&'c str> {
+        self.table?.view_sql()
     }
 
     /// Returns the type in `information_schema`: over HTTP as `DESCRIBE` names it.
@@ -108,7 +111,9 @@ pub(super) fn attribute(name: &str) -> Option<Attribute> {
         "schema_oid" => |row| Some(row.schema?.oid.to_string()),
         "table" => |row| Some(row.table?.name.clone()),
         "table_oid" => |row| Some(row.table?.oid.to_string()),
-        "table_type" => |_| Some("BASE TABLE".to_owned()),
+        "table_type" => |row| Some(row.view_sql().map_or("BASE TABLE", |_| "VIEW").to_owned()),
+        "table_kind" => |row| Some(row.view_sql().map_or("r", |_| "v").to_owned()),
+        "view_sql" => |row| row.view_sql().map(str::to_owned),
         "column" => |row| Some(row.column?.1.name().clone()),
         "column_number" => |row| Some(row.column?.0.to_string()),
         "column_modifier" => |row| Some(type_modifier(row.column?.1).to_string()),

@@ -25,7 +25,10 @@ pub(super) enum Source {
     None,
     One,
     Schemas,
+    /// Each table and each view.
     Tables,
+    BaseTables,
+    Views,
     Columns,
     Types,
     /// Each function that `pg_type.typreceive` names.
@@ -138,6 +141,8 @@ fn parse(text: &'static str) -> Option<Vec<SystemTable>> {
             "one" => Source::One,
             "schemas" => Source::Schemas,
             "tables" => Source::Tables,
+            "base_tables" => Source::BaseTables,
+            "views" => Source::Views,
             "columns" => Source::Columns,
             "types" => Source::Types,
             "receive_functions" => Source::ReceiveFunctions,

@@ -57,6 +57,7 @@ use datafusion::execution::{SessionState, SessionStateBuilder};
 use datafusion::logical_expr::planner::ExprPlanner;
 use datafusion::logical_expr::{LogicalPlan, ScalarUDF};
 use datafusion::optimizer::AnalyzerRule;
+use datafusion::prelude::SQLOptions;
 use datafusion::sql::parser::Statement as Parsed;
 use datafusion::sql::sqlparser::ast::Statement;
 
@@ -125,4 +126,9 @@ pub(crate) async fn plan(
     let plan = subquery_order::with_projected_keys(plan)?;
     let plan = grouped_subqueries::with_projected_subqueries(plan)?;
     outputs::with_unique_names(plan, semantics)
+}
+
+pub(crate) fn is_read_only(plan: &LogicalPlan) -> bool {
+    let options = SQLOptions::new().with_allow_ddl(false).with_allow_dml(false).with_allow_statements(false);
+    options.verify_plan(plan).is_ok()
 }

@@ -12,6 +12,7 @@ mod statement;
 mod tokens;
 
 use std::iter;
+use std::sync::Arc;
 
 use datafusion::arrow::datatypes::{DataType, Field, Fields};
 use datafusion::error::Result;
@@ -27,7 +28,7 @@ use crate::postgres::statement::{Command, Parsed};
 use crate::session::Session;
 
 pub(crate) async fn run_query(
-    session: &Session,
+    session: &Arc<Session>,
     query: &Query,
     request: &PostgresRequest,
     link: &ServerLink,
@@ -58,7 +59,7 @@ pub(crate) async fn run_query(
         Command::Copy(options) => MessageWriter::for_copy(fields.clone(), options.format(&fields)?, zone)?,
         _ => MessageWriter::for_rows(fields, result_formats, zone)?,
     };
-    let mut rows = plan.execute(session, &context).await?;
+    let mut rows = plan.execute(&context).await?;
     while let Some(mut batch) = rows.try_next().await? {
         if let Command::Explain = command {
             batch = explain::lines(&batch)?;

@@ -13,6 +13,7 @@ pub(crate) mod serve;
 pub(crate) mod settings;
 pub(crate) mod stream;
 mod suggestions;
+pub(crate) mod view;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -162,6 +163,9 @@ pub(crate) enum Command {
     /// Manage a stream: schema, retention, erasure, repair and removal
     #[command(subcommand, arg_required_else_help = true)]
     Stream(stream::StreamCommand),
+    /// Manage views: stored queries, such as the current rows of change events
+    #[command(subcommand, arg_required_else_help = true)]
+    View(view::ViewCommand),
     /// Take an online backup of a server's streams
     #[command(after_help = stream::BACKUP_HELP)]
     Backup(stream::BackupArguments),

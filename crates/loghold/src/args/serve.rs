@@ -161,6 +161,11 @@ pub(crate) struct ServeArguments {
     /// this disk
     #[arg(help_heading = ADVANCED_HEADING, long)]
     pub(crate) kafka_accept_replicas: bool,
+    /// An existing Schema Registry that has the schemas of Kafka values; it may contain user:password@ [default: only the
+    /// built-in one, on the HTTP port]
+    #[arg(long, value_name = "URL", env = "LOGHOLD_SCHEMA_REGISTRY", hide_env_values = true, value_parser = parse_endpoint)]
+    #[arg(help_heading = ADVANCED_HEADING)]
+    pub(crate) schema_registry: Option<Url>,
     #[arg(help = "The PostgreSQL listen address for read-only SQL, such as 5433 [default: off]")]
     #[arg(long, value_name = "ADDRESS", env = "LOGHOLD_POSTGRES", value_parser = parse_postgres)]
     pub(crate) postgres: Option<ListenAddress>,

@@ -88,6 +88,10 @@ Types that parse a string:
   time in ZONE        local times of a zone such as Europe/Berlin; also time(FORMAT) in ZONE
   double(1.234,5)     numeric strings with a decimal comma; double(1,234.5) for a decimal point
 
+Types that read a number as a count from 1970 on:
+  time(UNIT)          s, ms, us or ns; also timestamp(UNIT)
+  date(days)
+
 The type auto removes a pin, and re-enables a dropped column. A pin never loses data: values that do not fit \
 the type are kept in _rest.
 

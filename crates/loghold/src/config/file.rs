@@ -34,6 +34,7 @@ pub(super) struct ConfigFile {
     pub(super) kafka_advertised: Option<RawSetting>,
     pub(super) kafka_partitions: Option<RawSetting>,
     pub(super) kafka_accept_replicas: bool,
+    pub(super) schema_registry: Option<RawSetting>,
     pub(super) postgres: Option<RawSetting>,
     pub(super) group_expiry: Option<RawSetting>,
     pub(super) streams_max: Option<RawSetting>,

@@ -18,3 +18,4 @@ pub(crate) mod served_log;
 pub(crate) mod settings;
 pub(crate) mod sources;
 pub(crate) mod table;
+pub(crate) mod views;

@@ -34,6 +34,9 @@ pub(crate) struct StreamsReport {
     #[serde(default)]
     pub(crate) warnings: Vec<String>,
     pub(crate) streams: Vec<StreamRow>,
+    /// The views. Omitted if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) views: Vec<crate::reports::views::ViewReport>,
 }
 
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]

@@ -13,12 +13,14 @@ mod kafka;
 pub(crate) mod limits;
 mod listeners;
 mod mounts;
+mod outbound;
 mod postgres;
 mod proxy;
 mod query;
 mod s3;
 mod state;
 mod supervisor;
+mod views;
 
 use std::io::{IsTerminal, stderr};
 use std::net::SocketAddr;

@@ -271,6 +271,7 @@ impl ServerState {
             waits_for_bucket: streams.acks_from_bucket(),
             journal_behind_ms: streams.replication_lag().map(quantity::milliseconds),
             streams: streams.named().iter().map(|stream| StreamRow::new(stream, &node.namespace)).collect(),
+            views: Vec::new(),
         })
     }
 

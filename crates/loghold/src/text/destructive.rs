@@ -20,6 +20,7 @@ const DESTRUCTIVE: &[&str] = &[
     "kafka-accept-replicas",
     "keep",
     "repair",
+    "replace",
     "replica",
     "rm",
     "rm-consumer",

@@ -8,7 +8,7 @@ use crate::shape::document::{quoted, text_of};
 use crate::shape::kind::{DIGITS_MAX, Kind};
 use crate::shape::names::{is_data, names_date, names_id, names_time};
 use crate::shape::number::{Number, WHOLE_IN_DOUBLE_MAX};
-use crate::shape::time::{Form, MICROS, MICROS_IN_DAY, Time, is_calendar_hour};
+use crate::shape::time::{Form, MICROS, MICROS_IN_DAY, Time, Unit, is_calendar_hour};
 use crate::shape::time_pattern;
 use crate::shape::tree::{DEPTH_MAX, Node};
 use crate::values::json::Json;
@@ -68,6 +68,7 @@ impl Node {
             (Kind::Bool, Json::Bool(is_true)) => Some((Cell::Bool(*is_true), true)),
             (Kind::Bool, _) if self.is_pinned => Some((Cell::Bool(spelt_bool(value)?), false)),
             _ if self.zone.is_some() => Some((Cell::Whole(self.zoned_micros(value)?.into()), false)),
+            _ if let Some(unit) = self.unit => self.counted_cell(unit, value),
             _ if self.format.is_some() => self.formatted_cell(value),
             (Kind::Date | Kind::Time | Kind::LocalTime, _) => Time::of(value)
                 .or_else(|| time_pattern::read(value.text().filter(|_| self.is_pinned)?))
@@ -133,6 +134,17 @@ impl Node {
         let cell = micros.div_euclid(unit);
         let is_exact = value.text().is_some_and(|text| format.writes(self.timestamp(cell * unit), text));
         Some((Cell::Whole(cell.into()), is_exact))
+    }
+
+    /// Reads a number in the unit of the column's pin, or else RFC 3339.
+    fn counted_cell(&self, unit: Unit, value: &Json<'_>) -> Option<(Cell<'static>, bool)> {
+        let (micros, is_whole) = match Number::of(value) {
+            Some(count) => unit.read(count)?,
+            None => (Time::of(value)?.micros, false),
+        };
+        let step = if self.kind == Kind::Date { MICROS_IN_DAY } else { 1 };
+        let is_exact = is_whole && micros % step == 0 && value.text().is_none();
+        Some((Cell::Whole(micros.div_euclid(step).into()), is_exact))
     }
 
     fn zoned_micros(&self, value: &Json<'_>) -> Option<i64> {
@@ -203,7 +215,7 @@ impl Node {
         let is_count = self.kind == Kind::Time && matches!(self.form, Some(Form::Count(_)));
         let mend = match Number::of(value).filter(|_| is_numeric || is_count) {
             _ if self.kind.is_nested() => Kind::Json,
-            _ if self.format.is_some() || self.zone.is_some() => Kind::Text,
+            _ if self.has_pinned_spelling() => Kind::Text,
             _ if self.kind == Kind::Bool && spelt_bool(value).is_some() => Kind::Bool,
             _ if matches!(self.kind, Kind::Date | Kind::LocalTime | Kind::Time) && is_time() => Kind::Time,
             Some(number) if is_count => {

@@ -9,6 +9,7 @@ use text_fields::{LineFormat, TimeFormat, TimeZone};
 use crate::shape::decimal_mark::DecimalMark;
 use crate::shape::kind::Kind;
 use crate::shape::names::{TEXT, is_data};
+use crate::shape::time::Unit;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
@@ -18,6 +19,8 @@ pub(super) enum Choice {
     Formatted(Kind, TimeFormat),
     /// A timestamp whose values without an offset are local times of a zone.
     Zoned(Option<TimeFormat>, TimeZone),
+    /// A date or a timestamp whose numbers count this unit.
+    Counted(Kind, Unit),
     /// A double whose strings are read with this decimal mark.
     Number(DecimalMark),
     /// A string that is split into fields.
@@ -114,6 +117,11 @@ impl FromStr for Choice {
             ("fields" | "fields_v1", Some(parser)) => parser.parse().map(Choice::Fields),
             ("fields_v2", Some(parser)) => parser.parse().map(Choice::Fields).map(Choice::into_v2),
             ("double", Some(example)) => DecimalMark::from_example(example).map(Choice::Number),
+            ("date" | "time" | "timestamp" | "timestamptz" | "local_time", Some(unit))
+                if let Some(unit) = Unit::named(unit) =>
+            {
+                Ok(Choice::Counted(name.parse()?, unit))
+            }
             ("timestamp", Some(format)) => {
                 let format: TimeFormat = format.parse()?;
                 Ok(Choice::Formatted(if format.has_zone() { Kind::Time } else { Kind::LocalTime }, format))
@@ -133,6 +141,7 @@ impl fmt::Display for Choice {
         match self {
             Choice::Type(kind) => kind.fmt(f),
             Choice::Formatted(kind, format) => write!(f, "{kind}({format})"),
+            Choice::Counted(kind, unit) => write!(f, "{kind}({})", unit.name()),
             Choice::Zoned(None, zone) => write!(f, "time in {zone}"),
             Choice::Zoned(Some(format), zone) => write!(f, "time({format}) in {zone}"),
             Choice::Number(mark) => write!(f, "double({})", mark.example()),

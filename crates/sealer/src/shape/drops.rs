@@ -77,11 +77,16 @@ impl Drops {
     /// Returns a record without its dropped values, or `None` if it has none.
     pub fn strip(&self, record: &Record) -> Option<Record> {
         let envelope = Envelope::read(record.type_no, &record.bytes);
-        let value = Envelope::value_of(record.type_no, &record.bytes);
+        let value = Envelope::value_for_table_of(record.type_no, &record.bytes);
         let kept = self.apply(record.id.get(), value, envelope.is_some())?;
         let Some(envelope) = envelope else { return Some(Record { bytes: kept, ..*record }) };
         let mut bytes = Vec::new();
-        Envelope { value: Some(&kept), ..envelope }.write(&mut bytes);
+        match envelope.decoded_value {
+            // Consumers cannot read a binary value with a part cut out. Only the log keeps it, as it keeps all dropped values.
+            Some(_) => Envelope { decoded_value: Some(&kept), keeps_sent_value: false, ..envelope },
+            None => Envelope { value: Some(&kept), ..envelope },
+        }
+        .write(&mut bytes);
         Some(Record { bytes, ..*record })
     }
 

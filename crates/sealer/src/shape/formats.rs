@@ -12,8 +12,11 @@ use crate::shape::document::{is_void, parse};
 use crate::shape::kind::Kind;
 use crate::shape::lines::{as_text, may_be_line};
 use crate::shape::names::{TEXT, names_time};
+use crate::shape::number::Number;
 use crate::shape::pins::Pin;
 use crate::shape::report::pin_command;
+use crate::shape::sent::unframed;
+use crate::shape::time::{Form, Time, Unit};
 use crate::shape::time_pattern;
 use crate::shape::tree::{Node, Shape};
 use crate::values::envelope::Envelope;
@@ -23,12 +26,14 @@ use crate::values::json::Json;
 type Samples = BTreeMap<Vec<String>, Vec<Option<Choice>>>;
 
 impl Shape {
-    /// Returns a sentence for each unpinned text column in which most values of these records have one known format.
+    /// Returns a sentence for each unpinned text column in which most values of these records have one known format, and for
+    /// each column of dates or timestamps that needs a unit or a format for them.
     pub fn notes_on_formats(&self, stream: &str, records: &[Record]) -> Vec<String> {
         let mut samples = Samples::new();
         for record in records {
-            let value = Envelope::value_of(record.type_no, &record.bytes);
-            let json = parse(value, VALUES_MAX).map(|(json, _)| json);
+            let value = Envelope::value_for_table_of(record.type_no, &record.bytes);
+            let framed = unframed(value).filter(|_| Envelope::is_type(record.type_no));
+            let json = parse(framed.map_or(value, |(_, json)| json), VALUES_MAX).map(|(json, _)| json);
             if let Some(Json::Map(entries)) = &json {
                 for (key, value) in entries.iter().filter(|(key, _)| key != TEXT) {
                     sample(&self.root, (&[], key), value, &mut samples);
@@ -48,8 +53,12 @@ impl Shape {
             let (path, format) = (pin.path(), pin.type_text());
             let command =
                 format!("{} {} {}", pin_command(stream, &path), shell_word(&path), shell_word(&format));
-            let purpose =
-                if pin.parser().is_some() { "split them into columns" } else { "read them as timestamps" };
+            let purpose = match (pin.parser(), pin.time_unit()) {
+                (Some(_), _) => "split them into columns",
+                (_, Some(_)) => "read all of them in one unit",
+                _ if pin.kind() == Kind::Date => "read them as dates",
+                _ => "read them as timestamps",
+            };
             format!("the values of {path} have a known format; to {purpose}: {command}")
         };
         pins.filter(|pin| self.obstacle_to(pin).is_none()).map(note).collect()
@@ -69,11 +78,14 @@ impl Shape {
 }
 
 fn sample(parent: &Node, (above, key): (&[String], &str), value: &Json<'_>, samples: &mut Samples) {
-    let Some(column) = parent.fields.iter().find(|field| field.key == key && !field.is_pinned) else {
-        return;
-    };
+    let Some(column) = parent.fields.iter().find(|field| field.key == key) else { return };
     let path = [above, &[key.to_owned()]].concat();
+    let has_odd_values = column.tally.misfits.times + column.tally.conversions > 0;
     match (column.kind, value) {
+        (Kind::Date | Kind::Time | Kind::LocalTime, _) if has_odd_values && !column.has_pinned_spelling() => {
+            samples.entry(path).or_default().extend(time_spelling(column, value).map(Some));
+        }
+        _ if column.is_pinned => {}
         (Kind::Text, Json::Text(text)) => samples.entry(path).or_default().push(recognize(key, text)),
         (Kind::Struct, Json::Map(entries)) => {
             for (key, value) in entries {
@@ -84,7 +96,31 @@ fn sample(parent: &Node, (above, key): (&[String], &str), value: &Json<'_>, samp
     }
 }
 
+/// Returns the pin that reads a value for which a column of dates or timestamps has no cell, or guesses another unit.
+fn time_spelling(column: &Node, value: &Json<'_>) -> Option<Choice> {
+    let form = Time::of(value).map(|time| time.form);
+    match (column.kind, &column.form, Number::of(value)) {
+        (Kind::Date, _, None) => day_with_zone(value.text()?),
+        (Kind::Date, _, Some(count)) => {
+            Unit::Days.read(count).map(|_| Choice::Counted(Kind::Date, Unit::Days))
+        }
+        (kind, Some(Form::Count(unit)), Some(_)) if form != column.form => {
+            Some(Choice::Counted(kind, Unit::named(unit)?))
+        }
+        _ => None,
+    }
+}
+
+/// Recognizes `2026-03-01Z`, which is how Debezium writes a date as text.
+fn day_with_zone(text: &str) -> Option<Choice> {
+    let day = Json::Text(text.strip_suffix('Z')?.into());
+    Time::of(&day).filter(|time| time.form == Form::Day).and_then(|_| "date(%FZ)".parse().ok())
+}
+
 fn recognize(key: &str, text: &str) -> Option<Choice> {
+    if let Some(date) = day_with_zone(text) {
+        return Some(date);
+    }
     if names_time(key, "") && time_pattern::read(text).is_some() {
         return Some(Choice::Type(Kind::Time));
     }

@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::shape::choice::Choice;
 use crate::shape::kind::{DIGITS_MAX, Kind};
-use crate::shape::pins::Pin;
-use crate::shape::tree::Shape;
+use crate::shape::pins::{Pin, path_text};
+use crate::shape::tree::{Node, Shape};
 
 /// The digits of the largest `long`.
 const LONG_DIGITS: u8 = 19;
@@ -27,6 +27,9 @@ pub(super) struct Guess {
     /// The unit of the column's numbers, such as `us` for durations.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) unit: Option<String>,
+    /// Whether it replaces any type, because two schemas disagree about the column.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_promotion: bool,
 }
 
 impl Pin {
@@ -42,8 +45,20 @@ impl Pin {
         if let Some(unit) = unit.filter(|unit| !is_word(unit)) {
             return Err(format!("{unit:?} is not a unit such as ms"));
         }
-        let guess = Guess { position: None, unit: unit.map(str::to_owned) };
+        let guess = Guess { unit: unit.map(str::to_owned), ..Guess::default() };
         Ok(Pin { guess: Some(guess), ..Pin::new(path, kind.unwrap_or("auto"))? })
+    }
+
+    /// Returns a guess for the column with these keys. `[]` leads to the items of a list.
+    ///
+    /// # Errors
+    /// Says why the column cannot have this type.
+    pub fn guess_at(keys: &[String], kind: &str) -> Result<Pin, String> {
+        Pin::guess(&path_text(keys.iter().map(String::as_str)), Some(kind), None)
+    }
+
+    pub(super) fn is_promotion(&self) -> bool {
+        self.guess.as_ref().is_some_and(|guess| guess.is_promotion)
     }
 
     /// Returns whether a producer has declared it, and no person has chosen it.
@@ -101,7 +116,7 @@ impl Kind {
     }
 
     /// Returns the digits before and after the point of an exact number.
-    fn digits(self) -> Option<(u8, u8)> {
+    pub(super) fn digits(self) -> Option<(u8, u8)> {
         match self {
             Kind::Long => Some((LONG_DIGITS, 0)),
             Kind::Decimal(digits, scale) => Some((digits - scale, scale)),
@@ -128,9 +143,7 @@ impl Shape {
         let column = self.root.find(&wanted.path);
         let pins = self.effective_pins(requested);
         let known = pins.iter().copied().find(|known| known.path == wanted.path);
-        let has_format = |known: &Pin| {
-            column.map_or(!known.is_plain(), |column| column.format.is_some() || column.zone.is_some())
-        };
+        let has_format = |known: &Pin| column.map_or(!known.is_plain(), Node::has_pinned_spelling);
         if let Some(pin) = known.filter(|known| !known.is_guess() || has_format(known)) {
             return Err(format!("the stream has the pin of {pin}"));
         }

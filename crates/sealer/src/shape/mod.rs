@@ -26,6 +26,7 @@ mod number;
 mod obstacles;
 mod pinning;
 mod pins;
+mod promotions;
 mod rebuild;
 mod report;
 mod rows;

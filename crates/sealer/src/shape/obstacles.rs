@@ -18,7 +18,8 @@ impl Shape {
         if pin.is_dropped() {
             return self.obstacle_to_drop(pin);
         }
-        let wrong_parent = || if pin.is_auto() { None } else { self.wrong_parent(pin) };
+        let needs_no_parent = pin.is_auto() || self.inferred_json_above(pin).is_some();
+        let wrong_parent = || if needs_no_parent { None } else { self.wrong_parent(pin) };
         self.dropped_field(pin).or_else(wrong_parent)
     }
 

@@ -155,6 +155,9 @@ impl Shape {
     }
 
     fn set_type(&mut self, pin: &Pin) -> bool {
+        if let Some(json) = self.inferred_json_above(pin) {
+            return self.remove_column(json);
+        }
         let counts_refused_only_data = self.rule_for(0) >= 2;
         let mut node = &mut self.root;
         for step in &pin.path {
@@ -170,13 +173,15 @@ impl Shape {
             node = field;
         }
         let (kind, format) = (pin.kind(), pin.time_format().cloned());
-        let (decimal_mark, zone) = (pin.decimal_mark(), pin.time_zone());
+        let (decimal_mark, zone, unit) = (pin.decimal_mark(), pin.time_zone(), pin.time_unit());
         let is_same = node.kind == kind
             && node.format == format
             && node.decimal_mark == decimal_mark
-            && node.zone == zone;
+            && node.zone == zone
+            && node.unit == unit;
         // A guess that comes after the first value changes a column only to widen it.
-        if pin.is_guess() && (is_same || pin.is_untyped() || !kind.has_all_values_of(node.kind)) {
+        let widens = pin.is_promotion() || kind.has_all_values_of(node.kind);
+        if pin.is_guess() && (is_same || pin.is_untyped() || !widens) {
             return false;
         }
         if is_same && kind != Kind::Struct {
@@ -185,11 +190,13 @@ impl Shape {
             return node.tally.misfits.times > 0;
         }
         (self.last_id, self.changes) = (self.last_id + 2, self.changes + 1);
+        let keeps_form = node.format.is_none() && format.is_none() && zone.is_none() && unit.is_none();
         let names = (node.key.as_str(), node.name.clone());
         *node = Node {
-            form: node.form.clone().filter(|_| node.format.is_none() && format.is_none() && zone.is_none()),
+            form: node.form.clone().filter(|_| keeps_form),
             format,
             zone,
+            unit,
             decimal_mark,
             is_pinned: true,
             is_guessed: pin.is_guess(),
@@ -201,6 +208,17 @@ impl Shape {
             node.fields.push(Node::new(self.last_id, (TEXT, TEXT.to_owned()), Kind::Text, node.since));
         }
         true
+    }
+
+    /// Returns the path of the column that is JSON only by inference, and that a person's pin within it makes a struct.
+    pub(super) fn inferred_json_above<'p>(&self, pin: &'p Pin) -> Option<&'p [String]> {
+        let is_json = |path: &[String]| self.root.find(path).is_some_and(|node| node.kind == Kind::Json);
+        let mut splits = (1..pin.path.len()).map(|depth| pin.path.split_at(depth));
+        let (above, below) = splits.find(|(above, _)| is_json(above))?;
+        let is_open =
+            !below.iter().any(|step| step == ITEMS) && !below.iter().rev().skip(1).any(|step| is_data(step));
+        let may_change = !pin.is_guess() && self.pin_on(above).is_none() && self.rule_for(0) >= 2;
+        (is_open && may_change).then_some(above)
     }
 
     /// Returns whether there was such a column.

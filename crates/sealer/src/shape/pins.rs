@@ -11,6 +11,7 @@ use crate::shape::document::quoted;
 use crate::shape::guesses::Guess;
 use crate::shape::kind::Kind;
 use crate::shape::names::{TEXT, plain_name};
+use crate::shape::time::Unit;
 use crate::shape::tree::DEPTH_MAX;
 
 /// The step of a path that leads to the items of a list.
@@ -34,6 +35,7 @@ impl Pin {
     /// Besides a [`Kind`], the type can be `date(FORMAT)` or `timestamp(FORMAT)` with strftime directives, `fields(FORMAT)`
     /// with `json`, `logfmt`, `access_log`, `syslog`, `cri` or a pattern, or `auto`, which removes the path's pin.
     /// `double(1,234.5)` and `double(1.234,5)` read strings with that decimal mark, and `time in ZONE` reads local times.
+    /// `time(us)` and `date(days)` read numbers in that unit, which can also be `s`, `ms` or `ns`.
     ///
     /// `fields(FORMAT)` always means version 1 of a format here, so a program's tables keep their rows after an upgrade.
     /// `fields_v2(FORMAT)` ignores padding, and takes whole timestamps.
@@ -126,7 +128,7 @@ impl Pin {
     /// Returns the type of its column. That is [`Kind::Json`] for `auto` and for a dropped column, which have none.
     pub fn kind(&self) -> Kind {
         match self.choice {
-            Choice::Type(kind) | Choice::Formatted(kind, _) => kind,
+            Choice::Type(kind) | Choice::Formatted(kind, _) | Choice::Counted(kind, _) => kind,
             Choice::Zoned(..) => Kind::Time,
             Choice::Number(_) => Kind::Double,
             // The fields of a line are top-level columns, and `_text` keeps the lines that do not match.
@@ -160,6 +162,7 @@ impl Pin {
     pub fn needs_version_4(&self) -> bool {
         self.is_guess()
             || self.time_zone().is_some()
+            || self.time_unit().is_some()
             || matches!(self.parser(), Some(Parser::Line(format)) if format.is_v2() || *format == LineFormat::Cri)
     }
 
@@ -231,6 +234,10 @@ impl Pin {
             Choice::Formatted(_, format) | Choice::Zoned(Some(format), _) => Some(format),
             _ => None,
         }
+    }
+
+    pub(super) fn time_unit(&self) -> Option<Unit> {
+        if let Choice::Counted(_, unit) = self.choice { Some(unit) } else { None }
     }
 
     pub(super) fn time_zone(&self) -> Option<TimeZone> {

@@ -86,15 +86,20 @@ impl<'s> Rebuilder<'s> {
                     // The count follows from the offset as the offset does from the count.
                     Some(Stamp { count: shown.offset(long(RECORD)?.cast_unsigned()), ..shown })
                 });
-                (
-                    if stamp.is_some() { Envelope::STAMPED_TYPE } else { Envelope::TYPE },
-                    sent::rebuilt(
-                        (!is_tombstone).then_some(&bytes),
-                        text(KEY),
-                        text(HEADERS),
-                        (sent_at, stamp),
-                    )?,
-                )
+                let shape = self.shape;
+                let encoded = shape.has_encoded_values.then(|| cell(shape.encoded_name())).flatten();
+                let encoded = encoded.map(|values| values.as_binary::<i32>().value(row));
+                let key_json = shape.has_decoded_keys.then(|| text(shape.key_json_name())).flatten();
+                let others = Envelope {
+                    value: encoded.or((!is_tombstone).then_some(&bytes)),
+                    decoded_value: encoded.map(|_| bytes.as_slice()),
+                    keeps_sent_value: encoded.is_some(),
+                    decoded_key: key_json.map(str::as_bytes),
+                    sent_at_ms: sent_at.map(|micros| micros / sent::MICROS_IN_MILLI),
+                    stamp,
+                    ..Envelope::default()
+                };
+                (others.type_no(), sent::rebuilt(text(KEY), text(HEADERS), &others)?)
             }
             None => (TypeNo(long(TYPE).unwrap_or(0).try_into().ok()?), bytes),
         };
@@ -137,9 +142,7 @@ fn value(node: &Node, column: &ArrayRef, at: usize, notes: Notes<'_>) -> Option<
             Some(format!("[{}]", (0..items.len()).map(item).collect::<Option<Vec<_>>>()?.join(",")))
         }
         // No time is a text of three characters or fewer, so these are the digits after its microseconds.
-        (Kind::Time | Kind::LocalTime, Some(finer))
-            if finer.len() <= 5 && node.format.is_none() && node.zone.is_none() =>
-        {
+        (Kind::Time | Kind::LocalTime, Some(finer)) if finer.len() <= 5 && !node.has_pinned_spelling() => {
             let micros = column.as_primitive::<TimestampMicrosecondType>().value(at);
             node.form.as_ref()?.write_finer(micros, finer.trim_matches('"'))
         }
@@ -200,6 +203,7 @@ fn single(node: &Node, column: &ArrayRef, at: usize) -> Option<String> {
 fn time(node: &Node, micros: i64) -> Option<String> {
     match &node.format {
         Some(format) => Some(quoted(&format.write(node.timestamp(micros))?)),
+        None if let Some(unit) = node.unit => unit.write(micros),
         None if node.kind == Kind::Date => Form::Day.write(micros),
         None => node.form.as_ref()?.write(micros),
     }

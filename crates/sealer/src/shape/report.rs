@@ -100,8 +100,8 @@ impl Shape {
     pub fn notes_with_optional_pins(&self, stream: &str, optional: &[Pin]) -> Vec<String> {
         let unread = "could not be read as JSON, and went into _raw";
         let repaired = "had invalid characters, which appear as U+FFFD and are kept in _raw";
-        let framed = "had Schema Registry framing, and went into _raw, because Loghold does not use a registry and \
-             creates columns only from JSON";
+        let framed = "had Schema Registry framing, and went into _raw, because the schema was unknown or did not \
+             match; the server's log has the cause";
         let records = [
             said(self.unread, "record", unread),
             said(self.repaired, "record", repaired),

@@ -63,6 +63,8 @@ pub(crate) struct Rows {
     /// `_partition` and `_offset`, and `_schema_id`.
     placed: [Cells; 2],
     schema_ids: Cells,
+    key_json: Cells,
+    encoded: Cells,
     len: usize,
     bytes: usize,
     /// How many items the lists of these rows have, and how many of them are objects.
@@ -108,6 +110,8 @@ impl Rows {
             sent,
             placed,
             schema_ids,
+            key_json: Cells::default(),
+            encoded: Cells::default(),
             len,
             bytes,
             items,
@@ -141,7 +145,7 @@ impl Rows {
     /// Returns true if the record went the way for usual ones.
     pub(super) fn add_by(&mut self, record: RecordRef<'_>, may_be_usual: bool) -> bool {
         let envelope = Envelope::read(record.type_no, record.bytes);
-        let value = envelope.as_ref().map_or(Some(record.bytes), |envelope| envelope.value);
+        let value = envelope.as_ref().map_or(Some(record.bytes), Envelope::value_for_table);
         let kept = value.and_then(|value| self.drops.apply(record.id.get(), value, envelope.is_some()));
         let value = kept.as_deref().or(value);
         if self.appended.0 != record.appended_at {
@@ -149,10 +153,10 @@ impl Rows {
             self.appended = (record.appended_at, since.and_then(|since| since.as_micros().try_into().ok()));
         }
         self.add_optional_cells(record.type_no, envelope.as_ref());
-        envelope
-            .iter()
-            .filter_map(|envelope| envelope.stamp)
-            .for_each(|stamp| self.add_stamp(stamp, record.id.get()));
+        if let Some(envelope) = &envelope {
+            envelope.stamp.inspect(|stamp| self.add_stamp(*stamp, record.id.get()));
+            self.add_decoded_cells(envelope, record.id.get(), kept.is_some());
+        }
         let framed = value
             .filter(|_| envelope.is_some() && self.shape.rule_for(record.id.get()) >= 2)
             .and_then(sent::unframed);
@@ -192,6 +196,31 @@ impl Rows {
         let [partitions, own] = &mut self.placed;
         partitions.put_number(self.len, stamp.partition.into());
         own.put_number(self.len, stamp.offset(id).cast_signed().into());
+    }
+
+    /// Fills `_key_json` and `_encoded`. The sent bytes of a value that has lost a dropped column would still contain it.
+    fn add_decoded_cells(&mut self, envelope: &Envelope<'_>, id: u64, has_dropped_value: bool) {
+        if envelope.decoded_key.is_none() && envelope.decoded_value.is_none() {
+            return;
+        }
+        let shape = &mut self.shape;
+        let was_decoded = shape.has_decoded_records();
+        if let Some(json) = envelope.decoded_key {
+            shape.changes += u32::from(!std::mem::replace(&mut shape.has_decoded_keys, true));
+            self.key_json.put_text(self.len, &String::from_utf8_lossy(json));
+        }
+        if let Some(sent) = envelope.decoded_value.and(envelope.value) {
+            if envelope.keeps_sent_value && !has_dropped_value {
+                shape.changes += u32::from(!std::mem::replace(&mut shape.has_encoded_values, true));
+                self.encoded.fill_up(self.len);
+                self.encoded.push(Cell::Bytes(Cow::Borrowed(sent)));
+            } else {
+                shape.last_decoded = shape.last_decoded.max(id);
+            }
+        }
+        if !was_decoded {
+            shape.update_rule();
+        }
     }
 
     /// The general way, for any value of a record. `json` is the value without its frame.
@@ -343,7 +372,9 @@ impl Rows {
         let system = self.system.iter_mut().chain(types).chain(sent.into_iter().flatten());
         let system = system
             .chain(placed.into_iter().flatten())
-            .chain(self.shape.has_schema_ids.then_some(&mut self.schema_ids));
+            .chain(self.shape.has_schema_ids.then_some(&mut self.schema_ids))
+            .chain(self.shape.has_decoded_keys.then_some(&mut self.key_json))
+            .chain(self.shape.has_encoded_values.then_some(&mut self.encoded));
         for (field, cells) in self.shape.system_fields().iter().zip(system) {
             columns.push(make_array(cells.take_filled(field.data_type(), self.len)?));
         }

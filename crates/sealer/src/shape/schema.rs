@@ -25,15 +25,19 @@ pub(super) const RAW: &str = "_raw";
 
 const OFFSET: &str = "_offset";
 const SCHEMA_ID: &str = "_schema_id";
+const KEY_JSON: &str = "_key_json";
+const ENCODED: &str = "_encoded";
+const OTHER_KEY_JSON: &str = "kafka$key_json";
+const OTHER_ENCODED: &str = "kafka$encoded";
 const OTHER_OFFSET: &str = "kafka$offset";
 const OTHER_SCHEMA_ID: &str = "kafka$schema_id";
 
 /// Returns whether a table can have a system column with this name, now or after some later record.
 pub(super) fn is_system_name(name: &str) -> bool {
     let always = [RECORD, APPENDED_AT, REST, EXACT, RAW];
-    let later =
-        [TYPE, KEY, HEADERS, SENT_AT, TOMBSTONE, PARTITION, OFFSET, SCHEMA_ID, OTHER_OFFSET, OTHER_SCHEMA_ID];
-    always.iter().chain(&later).any(|system| system.eq_ignore_ascii_case(name))
+    let later = [TYPE, KEY, HEADERS, SENT_AT, TOMBSTONE, PARTITION, OFFSET, SCHEMA_ID, KEY_JSON, ENCODED];
+    let others = [OTHER_OFFSET, OTHER_SCHEMA_ID, OTHER_KEY_JSON, OTHER_ENCODED];
+    always.iter().chain(&later).chain(&others).any(|system| system.eq_ignore_ascii_case(name))
 }
 
 /// Whether twins are among the columns.
@@ -88,6 +92,8 @@ impl Shape {
             ]);
         }
         fields.extend(self.has_schema_ids.then(|| numbered(self.schema_id_name(), DataType::Int64, 13)));
+        fields.extend(self.has_decoded_keys.then(|| numbered(self.key_json_name(), DataType::Utf8, 14)));
+        fields.extend(self.has_encoded_values.then(|| numbered(self.encoded_name(), DataType::Binary, 15)));
         fields
     }
 
@@ -99,9 +105,22 @@ impl Shape {
         self.unless_taken(SCHEMA_ID, OTHER_SCHEMA_ID)
     }
 
+    pub(super) fn key_json_name(&self) -> &'static str {
+        self.unless_taken(KEY_JSON, OTHER_KEY_JSON)
+    }
+
+    pub(super) fn encoded_name(&self) -> &'static str {
+        self.unless_taken(ENCODED, OTHER_ENCODED)
+    }
+
     /// Returns the names that keys may have too, as far as system columns have them. Whichever comes first keeps a name.
-    pub(super) fn late_names(&self) -> [Option<&'static str>; 2] {
-        [self.partitions.is_some().then_some(OFFSET), self.has_schema_ids.then_some(SCHEMA_ID)]
+    pub(super) fn late_names(&self) -> [Option<&'static str>; 4] {
+        [
+            self.partitions.is_some().then_some(OFFSET),
+            self.has_schema_ids.then_some(SCHEMA_ID),
+            self.has_decoded_keys.then_some(KEY_JSON),
+            self.has_encoded_values.then_some(ENCODED),
+        ]
     }
 
     /// No key gets a name with a dollar sign.

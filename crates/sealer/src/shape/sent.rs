@@ -3,11 +3,11 @@
 use std::fmt::Write;
 
 use crate::shape::document::quoted;
-use crate::values::envelope::{Envelope, Stamp, bytes_of};
+use crate::values::envelope::{Envelope, bytes_of};
 use crate::values::json::Json;
 use crate::values::value::Cell;
 
-const MICROS_IN_MILLI: i64 = 1000;
+pub(super) const MICROS_IN_MILLI: i64 = 1000;
 
 /// Returns the cells of `_key`, `_headers`, `_sent_at` and `_tombstone`.
 pub(super) fn cells<'a>(envelope: &Envelope<'a>) -> [Option<Cell<'a>>; 4] {
@@ -38,13 +38,8 @@ fn headers_as_json(envelope: &Envelope<'_>) -> String {
     json + "}"
 }
 
-/// Returns the bytes of the record that has made these cells, or `None` if no record has.
-pub(super) fn rebuilt(
-    value: Option<&[u8]>,
-    key: Option<&str>,
-    headers: Option<&str>,
-    (micros, stamp): (Option<i64>, Option<Stamp>),
-) -> Option<Vec<u8>> {
+/// Returns the bytes of the record that has made these cells, or `None` if no record has. `others` has all other parts.
+pub(super) fn rebuilt(key: Option<&str>, headers: Option<&str>, others: &Envelope<'_>) -> Option<Vec<u8>> {
     let key = match key {
         Some(key) => Some(bytes_of(key)?),
         None => None,
@@ -56,7 +51,7 @@ pub(super) fn rebuilt(
     };
     let headers = entries.iter().map(header).collect::<Option<Vec<_>>>()?;
     let headers = headers.iter().map(|(name, value)| (&name[..], value.as_deref())).collect();
-    let (sent_at_ms, mut bytes) = (micros.map(|micros| micros / MICROS_IN_MILLI), Vec::new());
-    Envelope { value, key: key.as_deref(), headers, sent_at_ms, stamp }.write(&mut bytes);
+    let mut bytes = Vec::new();
+    Envelope { key: key.as_deref(), headers, ..*others }.write(&mut bytes);
     Some(bytes)
 }

@@ -294,7 +294,13 @@ fn a_path_reads_as_it_is_written() {
 fn an_envelope_has_columns_of_its_own_and_comes_back_whole() {
     let headers = vec![(&b"h"[..], Some(&b"\"1"[..])), (b"\xff", None), (b"h", Some(b"\0"))];
     let envelopes = [
-        Envelope { value: Some(br#"{"a":1}"#), key: Some(b"k"), headers, sent_at_ms: Some(5), stamp: None },
+        Envelope {
+            value: Some(br#"{"a":1}"#),
+            key: Some(b"k"),
+            headers,
+            sent_at_ms: Some(5),
+            ..Envelope::default()
+        },
         Envelope { key: Some(b"\0\x07"), ..Envelope::default() },
         Envelope { value: Some(b""), key: Some(b""), ..Envelope::default() },
         Envelope { value: Some(b"\0\0\0\0\x01avro"), ..Envelope::default() },

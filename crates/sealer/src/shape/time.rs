@@ -7,6 +7,7 @@ use std::fmt::Write;
 use chrono::{DateTime, Datelike, NaiveDate, Timelike};
 use serde::{Deserialize, Serialize};
 
+use crate::shape::kind::DIGITS_MAX;
 use crate::shape::number::{Number, decimal_text};
 use crate::values::json::Json;
 
@@ -44,6 +45,17 @@ pub(super) enum Form<'a> {
         digits: usize,
         zone: Cow<'a, str>,
     },
+}
+
+/// What the numbers of a pinned column count, from 1970 on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum Unit {
+    Days,
+    S,
+    Ms,
+    Us,
+    Ns,
 }
 
 /// A time that was read. One without a zone counts as UTC.
@@ -115,6 +127,39 @@ impl<'a> Time<'a> {
         let micros = Some(micros + nanos / 1000 - offset(zone)?).filter(|micros| MICROS.contains(micros))?;
         let form = Form::Text { separator, digits, zone: Cow::Borrowed(zone) };
         Some(Time { micros, form, is_whole: nanos % 1000 == 0 })
+    }
+}
+
+impl Unit {
+    pub(super) fn named(name: &str) -> Option<Unit> {
+        let all = [Unit::Days, Unit::S, Unit::Ms, Unit::Us, Unit::Ns];
+        all.into_iter().find(|unit| unit.name().eq_ignore_ascii_case(name.trim()))
+    }
+
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Unit::Days => "days",
+            Unit::S => "s",
+            Unit::Ms => "ms",
+            Unit::Us => "us",
+            Unit::Ns => "ns",
+        }
+    }
+
+    /// Returns the microseconds of a count, and whether they are all of it.
+    pub(super) fn read(self, count: Number<'_>) -> Option<(i64, bool)> {
+        let (micros, is_whole) = match power_of(self.name()) {
+            Some(power) => count.cut(power)?,
+            None => (count.units(DIGITS_MAX, 0)?.checked_mul(MICROS_IN_DAY.into())?, true),
+        };
+        Some((i64::try_from(micros).ok().filter(|micros| MICROS.contains(micros))?, is_whole))
+    }
+
+    pub(super) fn write(self, micros: i64) -> Option<String> {
+        match self {
+            Unit::Days => Some(micros.div_euclid(MICROS_IN_DAY).to_string()),
+            _ => count_text(i128::from(micros) * 1000, self.name()),
+        }
     }
 }
 

@@ -7,7 +7,7 @@ use text_fields::{TimeFormat, TimeZone};
 use crate::shape::decimal_mark::DecimalMark;
 use crate::shape::kind::Kind;
 use crate::shape::pins::Pin;
-use crate::shape::time::Form;
+use crate::shape::time::{Form, Unit};
 use crate::values::envelope::Stamp;
 
 /// The version of the rule for new records.
@@ -16,7 +16,7 @@ const RULE: u32 = 2;
 /// Rule 2 with pins that parse or drop. Only a table with such pins has it, so that earlier programs can read all others.
 const RULE_WITH_PARSING: u32 = 3;
 
-/// Rule 3 with guesses, time zones and further line formats. Only a table with such pins has it.
+/// Rule 3 with guesses, time zones, units, further line formats and decoded records. Only a table with those has it.
 const RULE_WITH_GUESSES: u32 = 4;
 
 /// The most columns with values. The last ones are kept for keys at the top, and those before them for the fields of
@@ -40,6 +40,7 @@ const SYSTEM_ID_MAX: u32 = 18;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[doc(alias("schema"))]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent keys of the stored format")]
 pub struct Shape {
     rule: u32,
     /// The first record that follows rule 2, in a table that began with rule 1. Earlier ones keep rule 1 when a pin makes
@@ -68,6 +69,15 @@ pub struct Shape {
     /// Whether a value was JSON in the frame of a Schema Registry, so that the table has `_schema_id`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) has_schema_ids: bool,
+    /// Whether a key was decoded, so that the table has `_key_json`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) has_decoded_keys: bool,
+    /// Whether a row keeps the sent bytes of a decoded value, so that the table has `_encoded`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) has_encoded_values: bool,
+    /// The last record whose row has only the decoded form of its value.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) last_decoded: u64,
     /// The records that are neither JSON nor lines of text.
     pub(super) unread: Count,
     /// The records whose cells have U+FFFD in the place of something that is no character.
@@ -115,6 +125,9 @@ pub(super) struct Node {
     /// The time zone of its pin. Such a column has no `form`, and `_exact` has all its values.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) zone: Option<TimeZone>,
+    /// The unit of its pin, in which its numbers count from 1970. Such a column has no `form`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) unit: Option<Unit>,
     /// The decimal mark of its pin, with which its strings are read.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) decimal_mark: Option<DecimalMark>,
@@ -194,6 +207,9 @@ impl Shape {
             partitions: None,
             other_records: None,
             has_schema_ids: false,
+            has_decoded_keys: false,
+            has_encoded_values: false,
+            last_decoded: 0,
             unread: Count::default(),
             repaired: Count::default(),
             framed: Count::default(),
@@ -246,7 +262,8 @@ impl Shape {
     pub(super) fn update_rule(&mut self) {
         let is_plain = self.pins.iter().all(Pin::is_plain) && self.past_drops.is_empty();
         let past_pins = self.past_drops.iter().flat_map(|past| &past.pins);
-        let needs_rule_4 = self.pins.iter().chain(past_pins).any(Pin::needs_version_4);
+        let needs_rule_4 =
+            self.pins.iter().chain(past_pins).any(Pin::needs_version_4) || self.has_decoded_records();
         if self.has_newest_rule() {
             self.rule = match is_plain {
                 _ if needs_rule_4 => RULE_WITH_GUESSES,
@@ -254,6 +271,16 @@ impl Shape {
                 false => RULE_WITH_PARSING,
             };
         }
+    }
+
+    pub(super) fn has_decoded_records(&self) -> bool {
+        self.has_decoded_keys || self.has_encoded_values || self.last_decoded > 0
+    }
+
+    /// Returns the last record whose row lacks the bytes that its binary value was decoded from, or 0. What is rebuilt from
+    /// such a row has JSON in their place, which no consumer expects.
+    pub fn last_record_without_sent_value(&self) -> u64 {
+        self.last_decoded
     }
 
     /// Returns the version of the rule for a record.
@@ -326,6 +353,7 @@ impl Node {
             form,
             format: None,
             zone: None,
+            unit: None,
             decimal_mark: None,
             is_parsed: false,
             is_pinned,
@@ -336,6 +364,11 @@ impl Node {
             tally,
             fields,
         }
+    }
+
+    /// Returns whether its pin says how its dates or timestamps are written.
+    pub(super) fn has_pinned_spelling(&self) -> bool {
+        self.format.is_some() || self.zone.is_some() || self.unit.is_some()
     }
 
     /// Returns the column with the values of a list, or of a list of lists. Any other column returns itself.

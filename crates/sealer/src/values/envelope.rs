@@ -13,6 +13,11 @@ const TRAILER_BYTES: usize = 16;
 /// This length stands for null.
 const NULL: u32 = u32::MAX;
 
+/// A header without a name has a decoded part, after one of these bytes.
+const DECODED_VALUE: u8 = b'v';
+const DECODED_AND_KEPT_VALUE: u8 = b'V';
+const DECODED_KEY: u8 = b'k';
+
 /// A value with what its producer has sent along.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
@@ -27,6 +32,12 @@ pub struct Envelope<'a> {
     pub sent_at_ms: Option<i64>,
     /// Its place in a topic that has several partitions.
     pub stamp: Option<Stamp>,
+    /// What a table reads in the place of a binary value: a zero byte, the id of its schema in four bytes, and its JSON.
+    pub decoded_value: Option<&'a [u8]>,
+    /// Whether a table also keeps the bytes of a decoded value, so that the record can be rebuilt from its row.
+    pub keeps_sent_value: bool,
+    /// The JSON of a key that has a schema.
+    pub decoded_key: Option<&'a [u8]>,
 }
 
 /// The partition of a record, and what its offset follows from.
@@ -100,7 +111,15 @@ impl<'a> Envelope<'a> {
                 let len = length(&mut rest)?;
                 take(&mut rest, len, part)?;
             }
-            envelope.headers.push((header[0]?, header[1]));
+            match header {
+                [Some(name), value] => envelope.headers.push((name, value)),
+                [None, Some([DECODED_KEY, json @ ..])] => envelope.decoded_key = Some(json),
+                [None, Some([tag @ (DECODED_VALUE | DECODED_AND_KEPT_VALUE), json @ ..])] => {
+                    envelope.decoded_value = Some(json);
+                    envelope.keeps_sent_value = *tag == DECODED_AND_KEPT_VALUE;
+                }
+                _ => return None,
+            }
         }
         sent_at_ms.is_none_or(|time| Envelope::TIMES.contains(&time)).then_some(envelope)
     }
@@ -120,6 +139,17 @@ impl<'a> Envelope<'a> {
         Envelope::read(type_no, bytes).map_or(bytes, |envelope| envelope.value.unwrap_or_default())
     }
 
+    /// Returns the value of which a table makes its row.
+    pub fn value_for_table(&self) -> Option<&'a [u8]> {
+        self.decoded_value.or(self.value)
+    }
+
+    /// Like [`Envelope::value_of`], but prefers a decoded value.
+    pub fn value_for_table_of(type_no: TypeNo, bytes: &'a [u8]) -> &'a [u8] {
+        Envelope::read(type_no, bytes)
+            .map_or(bytes, |envelope| envelope.value_for_table().unwrap_or_default())
+    }
+
     /// Adds the bytes of its record. Each of its parts must be shorter than 4 GiB.
     pub fn write(&self, out: &mut Vec<u8>) {
         let length = |part: Option<&[u8]>| {
@@ -130,6 +160,15 @@ impl<'a> Envelope<'a> {
         for part in self.headers.iter().flat_map(|(name, value)| [Some(*name), *value]) {
             out.extend_from_slice(&length(part));
             out.extend_from_slice(part.unwrap_or_default());
+        }
+        let value_tag = if self.keeps_sent_value { DECODED_AND_KEPT_VALUE } else { DECODED_VALUE };
+        for (tag, json) in [(value_tag, self.decoded_value), (DECODED_KEY, self.decoded_key)] {
+            if let Some(json) = json {
+                out.extend_from_slice(&NULL.to_le_bytes());
+                out.extend_from_slice(&u32::try_from(json.len() + 1).unwrap_or(NULL).to_le_bytes());
+                out.push(tag);
+                out.extend_from_slice(json);
+            }
         }
         out.extend_from_slice(&self.sent_at_ms.unwrap_or(-1).to_le_bytes());
         out.extend_from_slice(&length(self.value));
@@ -176,7 +215,7 @@ mod tests {
     #[test]
     fn only_a_whole_record_of_the_reserved_type_is_an_envelope() {
         let headers = vec![(&b"h"[..], Some(&b""[..])), (b"h", None)];
-        let envelope = Envelope { value: Some(b"{}"), key: None, headers, sent_at_ms: Some(5), stamp: None };
+        let envelope = Envelope { value: Some(b"{}"), headers, sent_at_ms: Some(5), ..Envelope::default() };
         let mut bytes = Vec::new();
         envelope.write(&mut bytes);
         assert_eq!(

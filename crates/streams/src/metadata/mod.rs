@@ -7,6 +7,7 @@
 
 pub(crate) mod claim;
 pub(crate) mod defaults;
+pub(crate) mod definitions;
 pub(crate) mod deletions;
 pub(crate) mod dir;
 pub(crate) mod diverged;
@@ -19,9 +20,10 @@ pub(crate) mod ownership;
 pub(crate) mod recovered;
 mod set_aside;
 pub(crate) mod settings;
+pub(crate) mod start_offsets;
 pub(crate) mod store;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use chunk_store::checksum;
 use sealer::{Pin, Shape};
@@ -30,6 +32,7 @@ use serde::{Deserialize, Serialize};
 use crate::metadata::deletions::Deletions;
 use crate::metadata::name::{ensure_stream_name, folder_with_id, random_id, table_of};
 use crate::metadata::recovered::RecoveredRun;
+use crate::metadata::start_offsets::StartOffsets;
 
 const VERSION: u32 = 2;
 
@@ -37,12 +40,15 @@ const VERSION: u32 = 2;
 /// version 2, they would take it for damaged, and replace it with an older copy.
 const VERSION_WITH_PARSING: u32 = 3;
 
-/// The version of stored metadata that has deletions, recovered records or guesses.
+/// The version of stored metadata that has deletions, recovered records, guesses, schemas or start offsets.
 const VERSION_WITH_DELETIONS: u32 = 4;
 
 /// How many ids of earlier streams with the same name are kept. Beyond this limit, creation timestamps decide the
 /// order.
 const EARLIER_IDS_MAX: usize = 256;
+
+/// How many declared schemas are remembered. Declaring one again changes nothing.
+const SCHEMAS_MAX: usize = 1000;
 
 /// The lowest timestamp of an update. Version 1 of the metadata format had a list of pins (type overrides) without
 /// timestamps. Each of those uses its list index instead, and so sorts before every update.
@@ -70,6 +76,11 @@ pub(crate) struct StreamMetadata {
     pub(crate) deletions: Deletions,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) recovered: Vec<RecoveredRun>,
+    /// The digests of the schemas whose columns are among the pins. The log has decoded records only if there are any.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) schemas: BTreeSet<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) start_offsets: Option<StartOffsets>,
 }
 
 /// A value with the timestamp of its last update, for last-writer-wins merging.
@@ -79,6 +90,17 @@ struct Timestamped<T> {
     at_ms: u64,
     /// `None` if the update has unset the value.
     value: Option<T>,
+}
+
+fn take_newer<T: Clone>(
+    target: &mut BTreeMap<String, Timestamped<T>>,
+    source: &BTreeMap<String, Timestamped<T>>,
+) {
+    for (key, update) in source {
+        if target.get(key).is_none_or(|existing| existing.at_ms < update.at_ms) {
+            target.insert(key.clone(), update.clone());
+        }
+    }
 }
 
 #[derive(Deserialize)]
@@ -117,6 +139,8 @@ impl StreamMetadata {
             erased_upto: 0,
             deletions: Deletions::default(),
             recovered: Vec::new(),
+            schemas: BTreeSet::new(),
+            start_offsets: None,
         }
     }
 
@@ -185,7 +209,11 @@ impl StreamMetadata {
     pub(crate) fn encode(&self) -> Vec<u8> {
         let has_later_pins =
             self.pins.values().filter_map(|entry| entry.value.as_ref()).any(Pin::needs_version_4);
-        let version = if !self.deletions.is_empty() || !self.recovered.is_empty() || has_later_pins {
+        let has_later_keys = !self.deletions.is_empty()
+            || !self.recovered.is_empty()
+            || !self.schemas.is_empty()
+            || self.start_offsets.is_some();
+        let version = if has_later_keys || has_later_pins {
             VERSION_WITH_DELETIONS
         } else if self.has_only_plain_pins() {
             VERSION
@@ -249,16 +277,6 @@ impl StreamMetadata {
 
     /// Returns this metadata with those pins and settings of `other` that are newer, and with its deletions.
     fn with_updates_from(&self, other: &StreamMetadata) -> StreamMetadata {
-        fn take_newer<T: Clone>(
-            target: &mut BTreeMap<String, Timestamped<T>>,
-            source: &BTreeMap<String, Timestamped<T>>,
-        ) {
-            for (key, update) in source {
-                if target.get(key).is_none_or(|existing| existing.at_ms < update.at_ms) {
-                    target.insert(key.clone(), update.clone());
-                }
-            }
-        }
         let mut merged =
             StreamMetadata { erased_upto: self.erased_upto.max(other.erased_upto), ..self.clone() };
         merged.deletions = other.deletions.clone();
@@ -266,7 +284,17 @@ impl StreamMetadata {
         merged.recovered.extend(other.recovered.iter().filter(is_new).cloned());
         take_newer(&mut merged.pins, &other.pins);
         take_newer(&mut merged.settings, &other.settings);
+        other.schemas.iter().for_each(|digest| merged.add_schema(digest));
+        let starts = self.start_offsets.iter().chain(&other.start_offsets);
+        merged.start_offsets = starts.max_by_key(|starts| starts.at_ms).cloned();
         merged
+    }
+
+    pub(crate) fn add_schema(&mut self, digest: &str) {
+        if self.schemas.len() >= SCHEMAS_MAX && !self.schemas.contains(digest) {
+            self.schemas.pop_first();
+        }
+        self.schemas.insert(digest.to_owned());
     }
 
     /// Returns the tombstone that the store keeps after a removal. It has no pins, whose paths may contain personal
@@ -279,6 +307,8 @@ impl StreamMetadata {
             erased_upto: 0,
             deletions: Deletions::default(),
             recovered: Vec::new(),
+            schemas: BTreeSet::new(),
+            start_offsets: None,
             ..self
         }
     }

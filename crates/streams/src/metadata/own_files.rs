@@ -7,6 +7,7 @@ use host::{Disk, OwnNames, if_there};
 use sealer::Store;
 
 use crate::error::Error;
+use crate::metadata::definitions::{self, DEFINITIONS, STORE_FOLDER};
 use crate::metadata::dir::{DIVERGED, GROUPS, LOG, MEMBERS, NEXT_LOG, REMOVED, SET_ASIDE, STREAMS};
 use crate::metadata::identity::{IDENTITY, STORE};
 
@@ -95,6 +96,7 @@ fn foreign_entries(disk: &Disk, has_store: bool) -> Result<Vec<PathBuf>, Error> 
         return Ok(Vec::new());
     }
     let mut foreign = disk.foreign_entries(Path::new(MEMBERS), MEMBER_FILES)?;
+    foreign.extend(disk.foreign_entries(Path::new(DEFINITIONS), OwnNames(&[definitions::FILE]))?);
     for folder in [STREAMS, REMOVED, DIVERGED, SET_ASIDE] {
         for entry in disk.foreign_entries(Path::new(folder), OwnNames(&[]))? {
             foreign.extend(foreign_in_stream(disk, &entry)?);
@@ -128,6 +130,7 @@ fn foreign_in_store(store: &Disk) -> Result<Vec<PathBuf>, Error> {
         OwnNames(&["*/0000#.json", "*/certificate-%", "*/challenge-%"]),
     )?;
     foreign.extend(store.foreign_entries(Path::new("_streams"), OwnNames(&["*/*/0000#.json"]))?);
+    foreign.extend(store.foreign_entries(Path::new(STORE_FOLDER), OwnNames(&["*/0000#.json"]))?);
     Ok(foreign)
 }
 
@@ -148,6 +151,7 @@ pub(crate) fn ensure_unused_namespace(store: &Store, namespace: &str) -> Result<
     let mut folders = vec![
         (format!("_claims/{namespace}"), OwnNames(&["0000#.json", "certificate-%", "challenge-%"])),
         (format!("_streams/{namespace}"), OwnNames(&["*/0000#.json"])),
+        (format!("{STORE_FOLDER}/{namespace}"), OwnNames(&["0000#.json"])),
     ];
     let tables = store.place().folders(namespace)?;
     folders.extend(tables.iter().map(|table| (format!("{namespace}/{table}"), TABLE_FILES)));

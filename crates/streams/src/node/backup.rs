@@ -17,6 +17,7 @@ use crate::journal::is_reconciled;
 use crate::journal::remote_files::RemoteFiles;
 use crate::log::location::LogLocation;
 use crate::metadata::StreamMetadata;
+use crate::metadata::definitions::{DEFINITIONS, StoredDefinitions};
 use crate::metadata::dir::{MEMBERS, STREAMS, StreamsDir};
 use crate::metadata::identity::{BackupState, ClaimedNamespace, Identity, STORE};
 use crate::metadata::name::SEALER;
@@ -115,6 +116,7 @@ pub fn back_up(
         job.to.save_groups(&groups)?;
     }
     job.from.copy_members(&job.to)?;
+    job.copy_definitions()?;
     job.from.ensure_no_transit()?;
     let claim = if store.is_some() { ClaimedNamespace { store: None, number: 0, ..claim } } else { claim };
     job.to.save_identity(&Identity {
@@ -195,6 +197,22 @@ fn open_empty(to: &Path, original: &Path, has_tables: bool) -> Result<StreamsDir
 }
 
 impl BackupJob {
+    /// Copies the schemas and views. They come after the streams, so that each copied record has its schema.
+    fn copy_definitions(&self) -> Result<(), Error> {
+        let mut file = self.from.definitions()?.unwrap_or_default();
+        if let Some(stores) = &self.tables {
+            file.merge(&stores.source.definitions()?.file);
+        }
+        if file.is_empty() {
+            return Ok(());
+        }
+        if let Some(stores) = &self.tables {
+            stores.target.write_definitions(&file, &StoredDefinitions::default())?;
+        }
+        self.to.save_definitions(&file)?;
+        Ok(host::make_private(&self.to.root().join(DEFINITIONS))?)
+    }
+
     /// Returns whether the store has a live stream for `table` that the data directory lacks. A stream is created in
     /// the directory first, and its removal finishes in the store first. So checking the directory both before and
     /// after the store rules out a concurrent creation or removal.

@@ -3,6 +3,7 @@
 
 pub(crate) mod backup;
 mod backup_store;
+pub(crate) mod definitions;
 pub(crate) mod disk_space;
 pub(crate) mod standby;
 pub(crate) mod table_cache;
@@ -25,6 +26,7 @@ use crate::metadata::name::random_id;
 use crate::metadata::own_files;
 use crate::metadata::ownership::{ClaimState, IfClaimed, Ownership};
 use crate::metadata::store::MetadataStore;
+use crate::node::definitions::Definitions;
 use crate::node::disk_space::{DiskSpace, store_space};
 use crate::node::table_cache::TableCacheHandle;
 use crate::output::StoreSpace;
@@ -59,6 +61,7 @@ pub(crate) struct Node {
     pub(crate) ownership: Arc<Ownership>,
     pub(crate) journal: Option<Journal>,
     pub(crate) metadata_store: MetadataStore,
+    pub(crate) definitions: Definitions,
     pub(crate) disk_space: DiskSpace,
     pub(crate) cache: TableCacheHandle,
     pub(crate) clock: Clock,
@@ -153,6 +156,7 @@ impl NodeConfig {
             ownership,
             metadata_store: self.metadata_store(&self.namespace),
             cache: TableCacheHandle::new(&self.namespace),
+            definitions: Definitions::load(&dir),
             disk_space: DiskSpace::default(),
             clock: clock.clone(),
             defaults: Mutex::new(Arc::new(defaults)),

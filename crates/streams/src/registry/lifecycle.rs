@@ -13,6 +13,7 @@ use crate::metadata::name::table_of;
 use crate::metadata::settings::Setting;
 use crate::metadata::store::StoredMetadata;
 use crate::node::Node;
+use crate::node::definitions::VIEW_PREFIX;
 use crate::registry::{StreamKey, Streams, TABLE_LOCK_STRIPES, UnreadableStream};
 use crate::stream::named::NamedState;
 use crate::stream::{NamedStream, Stream};
@@ -69,6 +70,11 @@ impl Streams {
                 return Ok(());
             }
             return Err(Error::NameTaken { stream: name.to_owned(), table });
+        }
+        if node.definitions.current().is_ok_and(|all| all.contains_key(&format!("{VIEW_PREFIX}{table}"))) {
+            return Err(Error::Invalid(format!(
+                "{table} is a view, so no stream can have a table of that name: `loghold view rm {table}` removes it"
+            )));
         }
         ensure_spare_handles(name)?;
         {

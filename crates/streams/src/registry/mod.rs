@@ -27,6 +27,7 @@ use crate::log::retention::LogRetention;
 use crate::log::stream_log::StreamLog;
 use crate::metadata::StreamMetadata;
 use crate::metadata::defaults::StreamDefaults;
+use crate::metadata::definitions::DefinitionMap;
 use crate::metadata::name::{ensure_stream_name, table_of, table_of_folder};
 use crate::metadata::settings::EffectiveSettings;
 use crate::node::table_cache::TableCache;
@@ -354,6 +355,16 @@ impl Streams {
 
     pub(crate) fn node(&self) -> Result<&Arc<Node>, Error> {
         self.0.node.get().ok_or(NoStream::NoNode.into())
+    }
+
+    /// Returns the schemas and views. [`EditDefinitions`](crate::EditDefinitions) changes them. Does not block.
+    ///
+    /// # Errors
+    /// Fails if the server has no named streams, is fenced, or can read no copy of them.
+    pub fn definitions(&self) -> Result<Arc<DefinitionMap>, Error> {
+        let node = self.node()?;
+        node.ownership.ensure_not_fenced()?;
+        node.definitions.current()
     }
 
     /// Returns the free space on the disk of the named streams, as of the last check.

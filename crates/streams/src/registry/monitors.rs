@@ -128,6 +128,7 @@ impl Streams {
         let checked = blocking(move || {
             node.ownership.ensure_owner()?;
             let _retried_at_next_poll = node.ownership.publish_certificate();
+            let _retried_at_next_poll = node.synchronize_definitions();
             // Defer an error from listing the store's tables, so that interrupted stream removals are still attempted
             // first.
             Ok(if are_tables_compared { Ok(BTreeSet::new()) } else { node.metadata_store.tables() })
@@ -143,6 +144,7 @@ impl Streams {
         // Whatever has removed objects of the journal, such as a restore, has probably changed the tables too.
         if self.journal().is_some_and(Journal::take_has_lost_objects) {
             self.named().iter().for_each(|stream| stream.output.expire_last_poll());
+            self.node()?.definitions.invalidate();
         }
         let removed = locked(&self.0.state).pending_removals.clone();
         for table in removed {

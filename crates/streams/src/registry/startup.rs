@@ -87,6 +87,11 @@ impl Streams {
             node.ownership.ensure_owner()?;
             self.adopt_tables(&node)?;
         }
+        match is_store_reachable.then(|| node.synchronize_definitions()) {
+            // Values would be stored without their columns while their schemas are unknown.
+            Some(Err(error)) if is_taking_over => return Err(error),
+            _retried_at_next_poll => {}
+        }
         locked(&self.0.state).pending_removals = node.dir.pending_removals()?.into_iter().collect();
         self.0.groups.load(&node.dir);
         let streams = self.load_streams(&node)?;

@@ -92,23 +92,52 @@ impl NamedStream {
         widening.map_err(Error::Invalid)?.map_or(Ok(()), |pin| self.pin(pin))
     }
 
-    /// Returns the state of each column, and pins those that are [`Declared::New`].
-    pub(crate) fn declare_columns(&self, pins: &[Pin]) -> Result<Vec<DeclaredColumn>, Error> {
+    /// Returns whether the schema with this digest was [declared](crate::DeclareSchema). Does not block.
+    pub fn has_schema(&self, digest: &str) -> bool {
+        self.state.metadata().schemas.contains(digest)
+    }
+
+    /// Returns whether any schema was declared. Does not block.
+    pub fn has_schemas(&self) -> bool {
+        !self.state.metadata().schemas.is_empty()
+    }
+
+    /// Returns the state of each column, and pins those that are [`Declared::New`]. If they are those of the `schema` with
+    /// this digest, it also promotes the others.
+    pub(crate) fn declare_columns(
+        &self,
+        pins: &[Pin],
+        schema: Option<&str>,
+    ) -> Result<Vec<DeclaredColumn>, Error> {
         let NamedStream { state, output, .. } = self;
         let table = self.table_with_records()?;
         let has_records = table.is_some();
         let empty = Shape::empty();
         let shape = table.as_ref().and_then(Dataset::shape).unwrap_or(&empty);
-        let mut columns = Vec::new();
+        let promotions =
+            |requested: &[Pin]| schema.map(|_| shape.promotions(requested, pins)).unwrap_or_default();
+        // As before any rewrite, sealing preserves the field ids that engines have seen.
+        let has_chunks = table.as_ref().is_some_and(|table| !table.chunks().is_empty());
+        if has_chunks && !promotions(&state.metadata().pins()).is_empty() {
+            self.prepare_sealing()?;
+            output.seal_now()?;
+        }
+        let (mut columns, mut has_new_pins) = (Vec::new(), false);
         state.update_metadata(|metadata, now_ms| {
             let (requested, mut pins) = (metadata.pins(), pins.to_vec());
             shape.position_guesses(&requested, &mut pins);
             columns = DeclaredColumn::all(shape, &requested, pins);
-            for column in columns.iter().filter(|column| column.state == Declared::New) {
-                metadata.pin(column.pin.clone(), now_ms);
+            let new = columns
+                .iter()
+                .filter(|column| column.state == Declared::New)
+                .map(|column| column.pin.clone());
+            for pin in new.chain(promotions(&requested)) {
+                metadata.pin(pin, now_ms);
+                has_new_pins = true;
             }
+            schema.inspect(|digest| metadata.add_schema(digest));
         })?;
-        if columns.iter().any(|column| column.state == Declared::New) {
+        if has_new_pins {
             output.wake();
             // Queries continue the schema of the last chunk, which gets the pins in the sealer's next step. If that fails
             // now, it is retried before any further record is sealed, so the producer need not wait for it.

@@ -54,11 +54,13 @@ impl Stream {
     pub(crate) fn apply_log_retention(&self) {
         let rules = self.log_retention();
         let apply = || -> Result<(), Error> {
-            let writer = self.writer_for_trim()?;
-            Ok(LogRetention::apply(&rules, &writer)?)
+            if !rules.is_empty() {
+                LogRetention::apply(&rules, &self.writer_for_trim()?)?;
+            }
+            self.as_named().map_or(Ok(()), |named| named.trim_deleted_records())
         };
         let mut result = Ok(());
-        let crash = if rules.is_empty() { None } else { panic_error_of(|| result = apply()) };
+        let crash = panic_error_of(|| result = apply());
         locked(&self.0.log_health).retention_error = crash.or(result.err());
     }
 

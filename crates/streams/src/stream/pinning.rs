@@ -92,7 +92,7 @@ impl NamedStream {
     }
 
     /// Fails unless each record of the log can be rebuilt from the table, as a compacted topic needs it.
-    pub(super) fn ensure_no_dropped_values(&self) -> Result<(), Error> {
+    pub(super) fn ensure_log_can_be_refilled(&self) -> Result<(), Error> {
         let name = self.name();
         let table = self.output.snapshot()?;
         let refusal = "cannot become a compacted topic, whose log is refilled from its table";
@@ -101,13 +101,18 @@ impl NamedStream {
                 "{name} {refusal}: its column {path} is dropped; to accept it again, pin it as auto"
             )));
         }
-        let last = table.shape().map_or(0, Shape::last_incomplete_record);
-        if last >= self.reader()?.first_id().get() {
-            return Err(Error::Invalid(format!(
-                "{name} {refusal}: its rows up to record {last} lack a column that was dropped; first remove those \
-                 records from the log with POST /v1/streams/{name}/trim?before={}",
-                last + 1
-            )));
+        let Some(shape) = table.shape() else { return Ok(()) };
+        for (last, part) in [
+            (shape.last_incomplete_record(), "a column that was dropped"),
+            (shape.last_record_without_sent_value(), "the bytes that their values were decoded from"),
+        ] {
+            if last >= self.reader()?.first_id().get() {
+                return Err(Error::Invalid(format!(
+                    "{name} {refusal}: its rows up to record {last} lack {part}; first remove those records from the \
+                     log with POST /v1/streams/{name}/trim?before={}",
+                    last + 1
+                )));
+            }
         }
         Ok(())
     }

@@ -47,10 +47,11 @@ pub(super) fn from_log_or_table(
 pub(super) fn has_same_content(record: &Record, row: &Record) -> bool {
     let [envelope, row_envelope] = [record, row].map(|record| {
         let mut envelope = Envelope::read(record.type_no, &record.bytes)?;
-        envelope.value = None;
+        (envelope.value, envelope.decoded_value, envelope.keeps_sent_value) = (None, None, false);
         Some(envelope)
     });
-    let [value, row_value] = [record, row].map(|record| Envelope::value_of(record.type_no, &record.bytes));
+    let [value, row_value] =
+        [record, row].map(|record| Envelope::value_for_table_of(record.type_no, &record.bytes));
     let has_same_json = || parse_json(value).is_some_and(|json| Some(json) == parse_json(row_value));
     envelope == row_envelope && (value == row_value || has_same_json())
 }

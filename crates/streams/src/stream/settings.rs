@@ -45,8 +45,9 @@ impl NamedStream {
                 self.partitions()
             )));
         }
-        if cleanup != CleanupPolicy::Delete && !self.is_compacted() && !metadata.has_only_plain_pins() {
-            self.ensure_no_dropped_values()?;
+        let may_lack_values = !metadata.has_only_plain_pins() || !metadata.schemas.is_empty();
+        if cleanup != CleanupPolicy::Delete && !self.is_compacted() && may_lack_values {
+            self.ensure_log_can_be_refilled()?;
         }
         let has = |name| settings.iter().any(|setting| setting.name == name);
         let is_stricter =

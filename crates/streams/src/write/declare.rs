@@ -11,6 +11,16 @@ use crate::write::{Change, Preconditions, WritePermit};
 #[derive(Clone, Debug)]
 pub struct DeclareColumns(pub Vec<Pin>);
 
+/// Declares the columns of a schema before its first record is appended. Unlike [`DeclareColumns`], it promotes a column that
+/// has another type, unless a person has chosen that. The response comes when the table is rewritten for that.
+#[derive(Clone, Debug)]
+pub struct DeclareSchema {
+    /// Identifies the schema for [`NamedStream::has_schema`](crate::NamedStream::has_schema).
+    pub digest: String,
+    /// Its columns, as guesses.
+    pub columns: Vec<Pin>,
+}
+
 /// Gives a column whose type no person has chosen a wider one, and returns when all its rows are rewritten.
 #[derive(Clone, Debug)]
 pub struct WidenColumn(pub Pin);
@@ -26,7 +36,18 @@ impl Change for DeclareColumns {
         self,
         permit: WritePermit,
     ) -> impl Future<Output = Result<Completion<Self::Response>, Error>> + Send {
-        permit.run_on_named(move |stream| stream.declare_columns(&self.0))
+        permit.run_on_named(move |stream| stream.declare_columns(&self.0, None))
+    }
+}
+
+impl Change for DeclareSchema {
+    type Response = ();
+
+    fn begin(
+        self,
+        permit: WritePermit,
+    ) -> impl Future<Output = Result<Completion<Self::Response>, Error>> + Send {
+        permit.run_on_named(move |stream| stream.declare_columns(&self.columns, Some(&self.digest)).map(drop))
     }
 }
 

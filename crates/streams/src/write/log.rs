@@ -11,6 +11,22 @@ use crate::write::{Change, Preconditions, WritePermit};
 #[derive(Clone, Debug)]
 pub struct OverrideLogRetention(pub Vec<LogRetention>);
 
+/// Deletes the records of partitions before an offset, or all of them, for Kafka's clients. Their rows stay. The response has
+/// the new start offset of each partition.
+#[derive(Clone, Debug)]
+pub struct DeleteRecords(pub Vec<(u32, Option<u64>)>);
+
+impl Change for DeleteRecords {
+    type Response = Vec<Result<u64, Error>>;
+
+    fn begin(
+        self,
+        permit: WritePermit,
+    ) -> impl Future<Output = Result<Completion<Self::Response>, Error>> + Send {
+        permit.run_on_named(move |stream| stream.delete_records(&self.0))
+    }
+}
+
 impl Change for Trim {
     type Response = Trimmed;
 

@@ -11,6 +11,7 @@
 mod append;
 pub(crate) mod consumers;
 pub(crate) mod declare;
+pub(crate) mod definitions;
 pub(crate) mod log;
 pub(crate) mod sources;
 pub(crate) mod streams;

@@ -9,6 +9,7 @@ mod erase;
 mod erase_ambiguity;
 mod erase_selection;
 mod index;
+mod latest;
 pub(crate) mod list;
 mod load;
 mod loss;
@@ -27,6 +28,7 @@ mod set;
 mod show;
 pub(crate) mod sql;
 pub(crate) mod tail;
+pub(crate) mod view;
 
 use crate::args::settings::Settings;
 use crate::args::stream::StreamCommand;

@@ -1,11 +1,9 @@
 //! What webhooks and Alertmanager share: the HTTP client, and the alerts that a receiver has yet to hear about.
 
 use std::collections::BTreeMap;
-use std::error::Error;
 use std::time::{Duration, UNIX_EPOCH};
 
 use chrono::{DateTime, SecondsFormat, Utc};
-use connections::{CertificateAuthorities, Proxies};
 use host::Clock;
 use quantity::milliseconds;
 use reqwest::header::CONTENT_TYPE;
@@ -16,8 +14,7 @@ use url::Url;
 use crate::process::exit::{CommandError, CommandResult, Exit, root_cause};
 use crate::reports::alerts::{Alert, Labels};
 use crate::server::config::ServerConfig;
-
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+use crate::server::outbound;
 
 /// The pause before a retry doubles from the first of these to the second.
 const RETRY_DELAY_MIN: Duration = Duration::from_secs(1);
@@ -80,19 +77,9 @@ impl Receivers {
         config: &ServerConfig,
         page_url: Option<String>,
     ) -> CommandResult<Receivers> {
-        let failed = |error: &dyn Error| {
-            CommandError::new(Exit::Error, format!("preparing the requests of alerts: {}", root_cause(error)))
-        };
-        let authorities = CertificateAuthorities::read(&config.settings.global.ca_file);
-        let tls = authorities.map_err(|error| failed(&error))?.client_config(&["http/1.1"]);
-        // A redirect would turn the POST into a GET, which succeeds without notifying anybody.
-        let builder = Client::builder()
-            .user_agent(concat!("loghold/", env!("CARGO_PKG_VERSION")))
-            .redirect(reqwest::redirect::Policy::none())
-            .timeout(REQUEST_TIMEOUT)
-            .tls_backend_preconfigured(tls.map_err(|error| failed(&error))?);
-        let builder = Proxies::from_environment().map_err(|error| failed(&error))?.apply(builder);
-        Ok(Receivers { client: builder.build().map_err(|error| failed(&error))?, page_url })
+        let failed =
+            |cause| CommandError::new(Exit::Error, format!("preparing the requests of alerts: {cause}"));
+        Ok(Receivers { client: outbound::client(config).map_err(failed)?, page_url })
     }
 
     /// An error has neither the URL nor the response's body, which may repeat it.

@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, LazyLock};
 
+use schemas::Registry;
 use streams::{Streams, ensure_stream_name};
 
 const NAME_BYTES_MAX: usize = 64;
@@ -161,6 +162,24 @@ impl Permissions {
         let (readable, unreadable): (Vec<_>, Vec<_>) =
             streams.named().into_iter().partition(|stream| self.allows(Scope::Read, stream.name()));
         !readable.iter().any(has_position) && unreadable.iter().any(has_position)
+    }
+
+    /// Returns whether `scope` is granted on a subject of the Schema Registry: on the stream in its name, or else on that name.
+    pub(crate) fn allows_subject(&self, scope: Scope, subject: &str) -> bool {
+        let stream = subject.strip_suffix("-value").or(subject.strip_suffix("-key"));
+        self.allows(scope, stream.unwrap_or(subject))
+    }
+
+    /// Producers need the schemas of their streams as much as consumers do.
+    pub(crate) fn can_see_subject(&self, subject: &str) -> bool {
+        self.allows_subject(Scope::Append, subject) || self.allows_subject(Scope::Read, subject)
+    }
+
+    /// Returns whether a schema belongs to a subject that the client may see, or such a schema refers to it.
+    pub(crate) fn can_see_schema(&self, registry: Registry<'_>, id: u32) -> bool {
+        self.allows_all(Scope::Append)
+            || self.allows_all(Scope::Read)
+            || registry.reachable_ids(|subject| self.can_see_subject(subject)).contains(&id)
     }
 
     /// Returns whether the client may see that the stream exists.

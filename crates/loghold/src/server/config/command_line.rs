@@ -60,6 +60,7 @@ pub(crate) fn read() -> CommandResult<ServerConfig> {
             advertised: arguments.kafka_advertised,
             default_partitions: arguments.kafka_partitions.unwrap_or(1),
             accepts_replicas: arguments.kafka_accept_replicas,
+            schema_registry: arguments.schema_registry,
         },
         postgres: match arguments.postgres {
             Some(ListenAddress::At(address)) => Some(address),
@@ -200,6 +201,7 @@ fn ensure_no_stream_options(arguments: &ServeArguments) -> CommandResult<()> {
         ("kafka-advertised", arguments.kafka_advertised.is_some()),
         ("kafka-partitions", arguments.kafka_partitions.is_some()),
         ("kafka-accept-replicas", arguments.kafka_accept_replicas),
+        ("schema-registry", arguments.schema_registry.is_some()),
         ("group-expiry", arguments.group_expiry.is_some()),
         ("streams-max", arguments.streams_max.is_some()),
     ];

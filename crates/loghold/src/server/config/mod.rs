@@ -94,6 +94,8 @@ pub(crate) struct KafkaConfig {
     pub(crate) default_partitions: u32,
     /// Whether to accept a replication factor above 1 without `--ack bucket`.
     pub(crate) accepts_replicas: bool,
+    /// Another Schema Registry, for the ids that the built-in one lacks.
+    pub(crate) schema_registry: Option<Url>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,4 +1,4 @@
-//! The HTTP API: ingestion (native, OTLP, Elasticsearch), SQL, stream administration, the hold (chunk cache), metrics,
+//! The HTTP API: ingestion (native, OTLP, Elasticsearch), SQL, stream administration, the Schema Registry, the hold (chunk cache), metrics,
 //! health probes, and the web UI.
 //!
 //! - Authentication is in `authentication`. Authorization is in `route` (the scope of each route) and `context` (the
@@ -12,6 +12,7 @@ pub(crate) mod monitor;
 mod otlp_schema;
 mod page;
 mod query;
+mod registry;
 mod response;
 mod routes;
 pub(crate) mod routing;
@@ -19,6 +20,7 @@ pub(super) mod standby;
 mod state;
 #[expect(clippy::needless_pass_by_value, reason = "all routes have one signature")]
 mod streams;
+mod views;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -54,7 +56,7 @@ impl HttpApi {
     pub(super) fn new(server: &Arc<ServerState>, rest: &Arc<IcebergRest>) -> HttpApi {
         let routes = routes::all();
         let api = Arc::new(ApiState::new(server, rest, openapi::document(&routes)));
-        HttpApi { router: Arc::new(Router::new(routes, &api)), api }
+        HttpApi { router: Arc::new(Router::new(routes, registry::routes(), &api)), api }
     }
 
     /// Serves the HTTP API port until the server shuts down.

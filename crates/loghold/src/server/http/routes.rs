@@ -14,7 +14,7 @@ use crate::server::http::response::{EVENT_STREAM, JSON, NDJSON, OPEN_METRICS, PR
 use crate::server::http::routing::parameters::NoParams;
 use crate::server::http::routing::route::{Route, RouteSpec};
 use crate::server::http::streams::{columns, drop_column, erasure, index, log, settings};
-use crate::server::http::{query, streams};
+use crate::server::http::{query, streams, views};
 
 const LOG_APPEND_SUMMARY: &str = "Append the body as one record. With `application/x-ndjson`, each line is \
     a record; with `application/x-loghold-records`, records are length-prefixed (4 bytes, little-endian). \
@@ -55,6 +55,7 @@ pub(super) fn all() -> Vec<Route> {
     [
         server_routes(),
         stream_routes(),
+        view_routes(),
         otlp_routes(),
         elasticsearch_routes(),
         hold_routes(),
@@ -255,6 +256,19 @@ fn stream_routes() -> Vec<Route> {
         administer(Method::PUT, "/v1/streams/{stream}/keep", LOG_RETENTION_SUMMARY)
             .async_handler(log::override_retention),
     ]
+}
+
+fn view_routes() -> Vec<Route> {
+    let administer = |method, summary| RouteSpec::new(method, "/v1/views/{name}", Some(Administer), summary);
+    let routes = [
+        get("/v1/views", "The views, with their SQL").blocking_handler(views::list),
+        get("/v1/views/{name}", "One view").blocking_handler(views::show),
+        administer(Method::PUT, "Create a view. The body is its SQL")
+            .async_handler(views::create)
+            .consumes("text/plain"),
+        administer(Method::DELETE, "Remove a view").async_handler(views::remove),
+    ];
+    routes.map(Route::allow_partial_access).into()
 }
 
 fn otlp_routes() -> Vec<Route> {

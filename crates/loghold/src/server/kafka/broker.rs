@@ -12,6 +12,7 @@ use tokio::sync::Semaphore;
 
 use crate::server::auth::permissions::Scope;
 use crate::server::kafka::coordinator::GroupCoordinator;
+use crate::server::kafka::schema_cache::SchemaCache;
 use crate::server::limits::rate_limited_log::RateLimitedLog;
 use crate::server::limits::rejections::ClientInfo;
 use crate::server::state::ServerState;
@@ -24,6 +25,7 @@ pub(super) struct Broker {
     pub(super) server: Arc<ServerState>,
     pub(super) streams: Streams,
     pub(super) coordinator: GroupCoordinator,
+    pub(super) schemas: SchemaCache,
     log: RateLimitedLog,
     blocking_permits: Semaphore,
 }
@@ -49,6 +51,7 @@ impl Broker {
             server: Arc::clone(server),
             streams: server.streams.clone(),
             coordinator: GroupCoordinator::default(),
+            schemas: SchemaCache::default(),
             log: RateLimitedLog::default(),
             blocking_permits: Semaphore::new(BLOCKING_THREADS_MAX),
         }

@@ -18,8 +18,17 @@ const TIMESTAMP_TYPE: &str = "message.timestamp.type";
 
 /// Configs that are accepted and ignored. They only tune a broker's storage or set minimum delays, so a stream
 /// satisfies any value.
-const IGNORED_STRING_CONFIGS: [&str; 4] =
-    ["compression.type", "message.downconversion.enable", "message.format.version", "preallocate"];
+const IGNORED_STRING_CONFIGS: [&str; 9] = [
+    "compression.gzip.level",
+    "compression.lz4.level",
+    "compression.type",
+    "compression.zstd.level",
+    "follower.replication.throttled.replicas",
+    "leader.replication.throttled.replicas",
+    "message.downconversion.enable",
+    "message.format.version",
+    "preallocate",
+];
 const IGNORED_NUMERIC_CONFIGS: [&str; 11] = [
     "delete.retention.ms",
     "file.delete.delay.ms",
@@ -33,6 +42,20 @@ const IGNORED_NUMERIC_CONFIGS: [&str; 11] = [
     "segment.jitter.ms",
     "segment.ms",
 ];
+
+/// Configs that are accepted only with the value at which they ask for nothing. `MirrorMaker` copies them.
+const NEUTRAL_CONFIGS: [(&str, &str); 9] = [
+    ("local.retention.bytes", "-2"),
+    ("local.retention.ms", "-2"),
+    ("max.compaction.lag.ms", UNLIMITED),
+    ("message.timestamp.after.max.ms", UNLIMITED),
+    ("message.timestamp.before.max.ms", UNLIMITED),
+    ("message.timestamp.difference.max.ms", UNLIMITED),
+    ("remote.log.copy.disable", "false"),
+    ("remote.log.delete.on.disable", "false"),
+    ("remote.storage.enable", "false"),
+];
+const UNLIMITED: &str = "9223372036854775807";
 
 /// Retention above 100 years or 1 PiB counts as unlimited, because clients send the maximum integer for "no limit".
 const RETENTION_MS_MAX: u64 = 100 * 365 * 86_400_000;
@@ -209,6 +232,9 @@ impl<'w> ConfigUpdate<'w> {
             (MIN_INSYNC_REPLICAS, None | Some("1"))
             | (TIMESTAMP_TYPE, None | Some("CreateTime"))
             | ("unclean.leader.election.enable", None | Some("false" | "true")) => {}
+            _ if NEUTRAL_CONFIGS
+                .iter()
+                .any(|(known, neutral)| *known == name && value.is_none_or(|value| value == *neutral)) => {}
             _ if IGNORED_STRING_CONFIGS.contains(&name) => {}
             _ if IGNORED_NUMERIC_CONFIGS.contains(&name)
                 && value.is_none_or(|text| text.trim().parse().is_ok_and(|number: f64| number >= 0.0)) => {}

@@ -21,6 +21,8 @@ pub(super) const EARLIEST: i64 = -2;
 /// The timestamp that is returned with the latest and the earliest offset.
 const NO_TIMESTAMP: i64 = -1;
 
+const NO_EPOCH: i32 = -1;
+
 /// The result of an offset lookup, with the record id that corresponds to the offset.
 #[derive(Clone, Copy)]
 struct OffsetMatch {
@@ -72,7 +74,11 @@ fn list_topic(caller: &Caller, name: &str, requests: &[(i32, i64)]) -> Vec<(i32,
         };
         // Clients treat the returned leader epoch as that of the last record they consumed, so use the epoch of the
         // record before the returned offset.
-        let leader_epoch = found.id.previous().map_or(0, |previous| epochs.epoch_of(previous));
+        let leader_epoch = match found.id.previous() {
+            // The record at such a start offset is not known without a scan.
+            _ if timestamp == EARLIEST && topic.has_deleted_records(partition) => NO_EPOCH,
+            previous => previous.map_or(0, |previous| epochs.epoch_of(previous)),
+        };
         Ok(ListedOffset { timestamp: found.timestamp, offset: found.offset.cast_signed(), leader_epoch })
     };
     requests.iter().map(|&(index, timestamp)| (index, list(index, timestamp))).collect()
@@ -114,7 +120,10 @@ impl TimestampSearch {
                 let (partition, offset) = position.partition_and_offset(record);
                 position.advance_past(record.id, partition, offset);
                 let Some(pending) = self.pending.get_mut(partition as usize) else { continue };
-                if pending.is_empty() || unreadable.is_erased(record.id) {
+                if pending.is_empty()
+                    || unreadable.is_erased(record.id)
+                    || offset < topic.offsets(partition).start
+                {
                     continue;
                 }
                 let timestamp = to_kafka_record(record).timestamp;

@@ -5,6 +5,9 @@ mod broker;
 mod configs;
 mod connection;
 mod coordinator;
+mod decoding;
+mod delete_records;
+mod external_registry;
 mod fetch;
 mod fetch_cache;
 mod groups;
@@ -13,6 +16,7 @@ mod membership;
 mod offsets;
 mod produce;
 mod scan;
+mod schema_cache;
 mod session;
 mod topics;
 

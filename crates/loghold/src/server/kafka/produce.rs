@@ -1,5 +1,7 @@
 //! Handles Produce requests: converts record batches into appends to streams.
 
+use std::sync::Arc;
+
 use budget::Reservation;
 use bytes::Bytes;
 use futures_util::FutureExt;
@@ -12,6 +14,7 @@ use streams::{Append, Appended, BatchSequence, BodyFormat, Error, NamedStream, T
 
 use crate::server::auth::permissions::Scope;
 use crate::server::kafka::broker::{Caller, busy_error, to_kafka_error};
+use crate::server::kafka::decoding::{self, BatchSchemas, Decoder};
 use crate::server::kafka::session::{EncodedResponse, PendingResponse};
 
 /// The maximum uncompressed size of a record batch.
@@ -27,6 +30,12 @@ const INLINE_BYTES_MAX: usize = 1 << 20;
 
 /// The most bytes that an envelope (the log's format for a Kafka record) adds to a record, not counting headers.
 const ENVELOPE_BYTES: usize = 20 + Stamp::BYTES;
+
+/// The JSON of a batch is not known in advance either. Its limit begins at this multiple of the batch, and grows by it.
+const JSON_GROWTH: usize = 8;
+
+/// The most JSON that the decoded keys and values of one batch can have, if the memory budget is 16 times as large.
+const JSON_BYTES_MAX: usize = 64 << 20;
 
 /// The bookkeeping memory per record until the record is written.
 const RECORD_OVERHEAD: usize = 64;
@@ -185,11 +194,16 @@ async fn enqueue(
         let records = decompress(caller, &batch, memory).await?;
         let count = batch.count;
         let size = records.size() + count * ENVELOPE_BYTES;
-        memory.reserve(caller, (MEMORY_COPIES - 1) * size + count * RECORD_OVERHEAD).await?;
-        let body = if size > INLINE_BYTES_MAX * 2 {
-            caller.run_blocking(move |_| encode_envelopes(&records, stamp, size)).await?
+        let body = if let Some(schemas) = BatchSchemas::find(caller, stream, &records).await? {
+            let batch = BatchToDecode { records, count, size, stamp, schemas };
+            Box::pin(decode(caller, stream, Arc::new(batch), memory)).await?
         } else {
-            encode_envelopes(&records, stamp, size)?
+            memory.reserve(caller, (MEMORY_COPIES - 1) * size + count * RECORD_OVERHEAD).await?;
+            if size > INLINE_BYTES_MAX * 2 {
+                caller.run_blocking(move |_| encode_envelopes(&records, stamp, size, None)).await?
+            } else {
+                encode_envelopes(&records, stamp, size, None)?
+            }
         };
         let bytes = (MEMORY_COPIES - 1) * body.len() + count * RECORD_OVERHEAD;
         memory.reserve(caller, bytes).await?;
@@ -238,8 +252,64 @@ async fn decompress(caller: &Caller, batch: &Batch, memory: &mut RequestMemory) 
     Err(too_large())
 }
 
+/// A batch in which some keys or values name a schema.
+struct BatchToDecode {
+    records: Records,
+    count: usize,
+    /// The size of its envelopes without their JSON.
+    size: usize,
+    stamp: Option<Stamp>,
+    schemas: BatchSchemas,
+}
+
+/// Returns the envelopes of a batch with its decoded keys and values, once the stream has their columns.
+async fn decode(
+    caller: &Caller,
+    stream: &NamedStream,
+    batch: Arc<BatchToDecode>,
+    memory: &mut RequestMemory,
+) -> KafkaResult<Vec<u8>> {
+    let room_max =
+        JSON_BYTES_MAX.min(usize::try_from(caller.broker.server.budget.bytes / 16).unwrap_or(usize::MAX));
+    let mut room = if batch.schemas.has_any() { batch.size } else { 0 };
+    loop {
+        room = (room * JSON_GROWTH).min(room_max);
+        memory
+            .reserve(caller, (MEMORY_COPIES - 1) * (batch.size + room) + batch.count * RECORD_OVERHEAD)
+            .await?;
+        let is_large = batch.size + room > INLINE_BYTES_MAX * 2;
+        let batch = Arc::clone(&batch);
+        let attempt = move |_: &Caller| {
+            let mut decoder = Decoder::new(&batch.schemas, room, room_max);
+            let body =
+                encode_envelopes(&batch.records, batch.stamp, batch.size + room / 2, Some(&mut decoder));
+            (body, decoder.first_failure.take(), decoder.into_used())
+        };
+        let (body, failure, used) =
+            if is_large { caller.run_blocking(attempt).await } else { attempt(caller) };
+        if room < room_max && body.as_ref().is_err_and(|error| error.code == ErrorCode::MessageTooLarge) {
+            continue;
+        }
+        let mut body = body?;
+        body.shrink_to_fit();
+        if let Some(cause) = failure {
+            caller.broker.log_rate_limited(format!(
+                "a record for {} is stored as it was sent: {cause}",
+                stream.name()
+            ));
+        }
+        decoding::declare(caller, stream, used).await?;
+        return Ok(body);
+    }
+}
+
 /// Encodes the records as length-prefixed envelopes.
-fn encode_envelopes(records: &Records, stamp: Option<Stamp>, size: usize) -> KafkaResult<Vec<u8>> {
+fn encode_envelopes(
+    records: &Records,
+    stamp: Option<Stamp>,
+    size: usize,
+    mut decoder: Option<&mut Decoder<'_>>,
+) -> KafkaResult<Vec<u8>> {
     let mut body = Vec::with_capacity(size);
     records.try_for_each(|record| {
         let mut envelope = Envelope::default();
@@ -251,6 +321,12 @@ fn encode_envelopes(records: &Records, stamp: Option<Stamp>, size: usize) -> Kaf
         if envelope.sent_at_ms.is_some_and(|time| !Envelope::TIMES.contains(&time)) {
             return Err(ErrorCode::InvalidTimestamp
                 .with_message("a timestamp is not within the years 1970 to 9999, counted in milliseconds"));
+        }
+        if let Some(decoder) = &mut decoder {
+            let message = "the batch is too large once it is decoded: lower the producer's batch.size";
+            decoder
+                .decode(record, &mut envelope)
+                .map_err(|_| ErrorCode::MessageTooLarge.with_message(message))?;
         }
         let start = body.len();
         body.extend([0; 4]);

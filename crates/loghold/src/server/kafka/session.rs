@@ -11,7 +11,7 @@ use kafka_wire::{ApiKey, BrokerAddress, ErrorCode, KafkaResult, Request, Request
 use crate::server::auth::permissions::{Permissions, Scope};
 use crate::server::kafka::broker::{Caller, busy_error, random};
 use crate::server::kafka::fetch_cache::FetchCache;
-use crate::server::kafka::{fetch, groups, list_offsets, offsets, produce, topics};
+use crate::server::kafka::{delete_records, fetch, groups, list_offsets, offsets, produce, topics};
 use crate::server::limits::reserved_bytes::UNRESERVED_BYTES_MAX;
 
 /// Larger Fetch requests do not long-poll, because they would hold their memory while they wait.
@@ -212,6 +212,9 @@ async fn dispatch(caller: &Caller, request: Request) -> KafkaResult<Response> {
             Response::CreatePartitions(topics::add_partitions(caller, topics, is_dry_run).await)
         }
         Request::DeleteTopics { topics } => Response::DeleteTopics(topics::delete(caller, topics).await),
+        Request::DeleteRecords { offsets } => {
+            Response::DeleteRecords(delete_records::delete(caller, offsets).await)
+        }
         Request::DescribeConfigs { resources } => {
             Response::DescribeConfigs(topics::describe_configs(caller, resources))
         }

@@ -22,6 +22,7 @@ use crate::server::auth::permissions::{Permissions, Scope};
 use crate::server::query::reads::{FileReads, Reply};
 use crate::server::query::spill_quota::SpillQuota;
 use crate::server::s3::TableFiles;
+use crate::server::views;
 
 /// The limit on tables per query.
 const TABLES_MAX: usize = 64;
@@ -41,6 +42,8 @@ pub(in crate::server) struct QueryTables {
     pub(in crate::server) read: Arc<Mutex<TablesRead>>,
     /// The evictions from the cache of partial aggregates before the query began. `None` if it bypasses that cache.
     cache_evictions: Option<Evictions>,
+    /// The name and SQL of a view that only this query sees, because it is being created.
+    pub(in crate::server) draft: Option<(String, String)>,
 }
 
 /// What a query has read, which decides who else may see its result.
@@ -57,6 +60,10 @@ impl TablesRead {
         let is_readable =
             |(namespace, name): &TableKey| permissions.can_read_table(streams, namespace, Some(name));
         !self.has_catalog && !self.tables.is_empty() && self.tables.iter().all(is_readable)
+    }
+
+    pub(in crate::server) fn tables(&self) -> Vec<(String, String)> {
+        self.tables.iter().cloned().collect()
     }
 
     pub(in crate::server) fn first_stream(&self, streams: &Streams) -> Option<String> {
@@ -95,6 +102,7 @@ impl QueryTables {
             open: Mutex::default(),
             files: Mutex::default(),
             read: Arc::default(),
+            draft: None,
         }
     }
 
@@ -121,6 +129,7 @@ impl QueryTables {
             EngineRequest::List => json(&self.list().await?),
             EngineRequest::Schema(namespace, name) => json(&self.schema(&namespace, &name).await),
             EngineRequest::Table(namespace, name) => json(&self.table(namespace, &name).await?),
+            EngineRequest::View(namespace, name) => json(&self.view(namespace.as_deref(), &name)?),
             EngineRequest::Files(table, columns) => json(&self.files(table, columns).await?),
             EngineRequest::Read(name, ranges) => return self.read(&name, &ranges, reads).await,
             EngineRequest::Aggregates(key) => self.cached_aggregates(&key).unwrap_or_default(),
@@ -181,7 +190,8 @@ impl QueryTables {
     /// Returns the readable table names: first the streams' tables, then those of plans and buckets as
     /// `namespace.table`.
     async fn names(&self) -> Result<Vec<String>, QueryError> {
-        let TableList { own: mut names, others, .. } = self.list().await?;
+        let TableList { own: mut names, others, views, .. } = self.list().await?;
+        names.extend(views.into_iter().map(|(name, _)| name));
         names.sort();
         names.extend(others.iter().map(|(namespace, table)| format!("{namespace}.{table}")));
         Ok(names)
@@ -195,6 +205,11 @@ impl QueryTables {
             list.own = catalog.tables(local).await.map_err(|error| to_query_error(&error))?;
             list.own.retain(|table| self.may_read(local, table));
             list.own.sort_by_cached_key(|table| self.streams.creation_time_of_table(table));
+            let views = views::visible(&self.streams, &self.permissions).unwrap_or_default().into_iter();
+            list.views = views
+                .filter(|view| !list.own.contains(&view.name))
+                .map(|view| (view.name, view.sql))
+                .collect();
         }
         let others =
             if self.permissions.allows_all(Scope::Read) { catalog.names().await } else { Vec::new() };
@@ -206,6 +221,20 @@ impl QueryTables {
             }
         }
         Ok(list)
+    }
+
+    /// Returns the SQL of a view.
+    fn view(&self, namespace: Option<&str>, name: &str) -> Result<Option<String>, QueryError> {
+        let Some(local) = self.local_namespace() else { return Ok(None) };
+        let name = table_of(name);
+        match &self.draft {
+            _ if namespace.is_some_and(|namespace| namespace != local) => Ok(None),
+            Some((draft, sql)) if *draft == name => Ok(Some(sql.clone())),
+            _ => {
+                let view = views::find(&self.streams, &self.permissions, &name);
+                Ok(view.map_err(|error| to_query_error(&error))?.map(|view| view.sql))
+            }
+        }
     }
 
     /// Returns a table's schema. An error is ignored, so that one damaged table does not keep a client from browsing the

@@ -156,7 +156,7 @@ impl<'s> Fold<'s> {
 /// Returns the cell of a timestamp that the line's format has found, if the column takes it.
 fn time_cell(column: &Node, field: &Field<'_>) -> Option<i64> {
     let unit = match column.kind {
-        _ if column.format.is_some() => return None,
+        _ if column.format.is_some() || column.unit.is_some() => return None,
         Kind::Time | Kind::LocalTime => 1,
         Kind::Date => MICROS_IN_DAY,
         _ => return None,

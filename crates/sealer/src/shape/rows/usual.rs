@@ -365,7 +365,8 @@ fn single(text: &str, start: usize, node: &mut Node, slot: &mut Slot, at: usize)
 #[inline(never)]
 fn any_single(text: &str, start: usize, node: &mut Node, slot: &mut Slot, at: usize) -> Option<usize> {
     // Such a value could end a twin, or give a column of times its form.
-    if node.has_twin || (matches!(node.kind, Kind::Time | Kind::LocalTime) && node.form.is_none()) {
+    let lacks_form = matches!(node.kind, Kind::Time | Kind::LocalTime) && node.form.is_none();
+    if node.has_twin || (lacks_form && node.unit.is_none()) {
         return None;
     }
     let (value, end) = match plain_text(text, start) {

@@ -52,7 +52,8 @@ impl NamedStream {
         // The table does not know which files its rows came from.
         log.adopt_sources(Vec::new(), true)?;
 
-        let first = self.first_to_refill(log, table, prefix)?.clamp(next.get(), table.end.get());
+        let first = self.first_to_refill(log, table, prefix)?;
+        let first = first.max(self.first_with_sent_value(first)?).clamp(next.get(), table.end.get());
         let mut refill = Refill {
             stream: self,
             log,
@@ -67,6 +68,19 @@ impl NamedStream {
         refill.copy(table, first..table.end.get())?;
         log.sync()?;
         Ok(open_consumer(log.reader(), SEALER, Role::Sealer)?.reset(table.end.previous())?)
+    }
+
+    /// Returns the first record from which on the rows have the bytes that were sent. A consumer that got JSON in the place
+    /// of Avro would fail, or read wrong values.
+    fn first_with_sent_value(&self, wanted: u64) -> Result<u64, Error> {
+        let schema = if self.has_schemas() { self.sealed_schema()? } else { None };
+        let last = schema.map_or(0, |schema| schema.last_record_without_sent_value());
+        if last >= wanted {
+            let message =
+                "its log is not refilled from the rows that have only the decoded form of their values";
+            tracing::warn!(stream = self.name(), "{message}");
+        }
+        Ok(last + 1)
     }
 
     fn first_to_refill(&self, log: &Log, table: &TableHistory, prefix: Prefix) -> Result<u64, Error> {

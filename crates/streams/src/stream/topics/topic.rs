@@ -17,6 +17,7 @@ use crate::log::offset_index::OffsetIndex;
 use crate::log::offset_scan::{ScanLimit, log_start};
 use crate::log::stream_log::OpenLog;
 use crate::metadata::settings::EffectiveSettings;
+use crate::metadata::start_offsets::StartOffsets;
 use crate::task::blocking;
 
 use crate::stream::NamedStream;
@@ -53,12 +54,20 @@ pub struct Topic {
     /// A client with an earlier leader epoch than this must check whether the log was truncated.
     pub first_epoch: i32,
     index: Arc<OffsetIndex>,
+    pub(super) start_offsets: Option<StartOffsets>,
 }
 
 impl Topic {
     /// Returns the range of offsets in a partition.
     pub fn offsets(&self, partition: u32) -> Range<u64> {
-        self.index.start.offset(partition)..self.index.end.offset(partition)
+        let end = self.index.end.offset(partition);
+        let deleted = self.start_offsets.as_ref().and_then(|starts| starts.offsets.get(&partition));
+        self.index.start.offset(partition).max(deleted.map_or(0, |start| end.min(*start)))..end
+    }
+
+    /// Returns whether the log still has records of a partition that a client has deleted.
+    pub fn has_deleted_records(&self, partition: u32) -> bool {
+        self.offsets(partition).start > self.index.start.offset(partition)
     }
 
     /// Returns the range of record ids in the log.
@@ -175,7 +184,13 @@ impl NamedStream {
         let index = self.build_index(&log, cached, None, table_end)?;
         let index = Arc::new(index);
         *locked(&partitions.index) = Some((first_epoch, Arc::clone(&index)));
-        Ok(Topic { log, partitions: self.partitions(), first_epoch, index })
+        Ok(self.topic_with(log, first_epoch, index))
+    }
+
+    fn topic_with(&self, log: Reader, first_epoch: i32, index: Arc<OffsetIndex>) -> Topic {
+        let start_offsets = self.state.metadata().start_offsets.clone();
+        let start_offsets = start_offsets.filter(|starts| starts.apply_to(&log, index.ids().end));
+        Topic { log, partitions: self.partitions(), first_epoch, index, start_offsets }
     }
 
     /// Returns each partition's next offset after the last record of `log`, which this stream need not have open.
@@ -254,7 +269,7 @@ impl NamedStream {
             (_, Some((epoch, index))) if *epoch == first_epoch && index.ids() == ids => Arc::clone(index),
             _ => return None,
         };
-        Some(Topic { log: log.clone(), partitions: self.partitions(), first_epoch, index })
+        Some(self.topic_with(log.clone(), first_epoch, index))
     }
 
     /// Returns each partition's next offset after the last sealed record. Contacts the store.

@@ -94,7 +94,7 @@ export function withCode(text) {
 }
 
 /** Columns whose text is broken into lines. */
-const LONG = new Set(["Details", "Reason", "Last failure", "Owner", "From", "Stream", "Column", "Consumers"]);
+const LONG = new Set(["Details", "Reason", "Last failure", "Owner", "From", "Stream", "Column", "Consumers", "Query"]);
 
 /**
  * Shows a table in a section, or hides the section when there are no rows.

@@ -4,6 +4,7 @@ import { addressOf, carriedOptions } from "./address.js";
 import { element, find, showTable, write } from "./elements.js";
 import { plot } from "./plot.js";
 import { forOpenTelemetry, forSending, showSnippets } from "./snippets.js";
+import { quoted } from "./sql.js";
 import { bytes, counted, number, rate, time } from "./words.js";
 
 const STREAMS_MAX = 50;
@@ -54,6 +55,20 @@ export function drawStreams(listing, troubles) {
   const free = listing.free_bytes === null ? "" : `, whose disk has ${bytes(listing.free_bytes)} free`;
   const places = `The tables are stored in ${listing.store}, and the logs in ${listing.dir}${free}.`;
   write("#streams .more", (found.length ? more : "No stream matches. ") + places);
+  drawViews(listing);
+}
+
+/**
+ * A view opens as a query on the page of a stream that it reads.
+ * @param {import("./api.js").Listing} listing
+ */
+function drawViews({ streams, views = [] }) {
+  const rows = views.map(({ name, sql, tables }) => {
+    const stream = streams.find(({ table }) => tables.some((path) => path.join(".") === table)) ?? streams[0];
+    const href = stream && addressOf(stream.name, { sql: `SELECT * FROM ${quoted(name)}` });
+    return [href ? element("a", { href }, name) : name, element("code", {}, sql)];
+  });
+  showTable("#views", ["View", "Query"], rows);
 }
 
 /**

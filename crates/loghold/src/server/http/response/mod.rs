@@ -121,6 +121,9 @@ pub(crate) struct Problem {
     /// The methods that the path supports, for the `Allow` header.
     #[serde(skip)]
     allow: Option<String>,
+    /// The `error_code` for a client of the Schema Registry.
+    #[serde(skip)]
+    registry_code: Option<u16>,
 }
 
 impl Problem {
@@ -130,7 +133,16 @@ impl Problem {
         debug_assert!(entry.is_some(), "{code} has no status");
         let (status, title) =
             entry.map_or((500, "The operation failed"), |(_, status, _, title)| (*status, *title));
-        Problem { title, status, code, detail: detail.into(), hint: None, place: None, allow: None }
+        Problem {
+            title,
+            status,
+            code,
+            detail: detail.into(),
+            hint: None,
+            place: None,
+            allow: None,
+            registry_code: None,
+        }
     }
 
     /// Returns a 405 error. `methods` lists the allowed methods, separated by commas.
@@ -194,6 +206,13 @@ impl Problem {
 impl From<budget::PoolExhaustedError> for Problem {
     fn from(error: budget::PoolExhaustedError) -> Problem {
         Problem::new("busy", error.to_string())
+    }
+}
+
+impl From<schemas::RegistryError> for Problem {
+    fn from(schemas::RegistryError { code, message }: schemas::RegistryError) -> Problem {
+        let status = if code < 1000 { code } else { code / 100 };
+        Problem { status, registry_code: Some(code), ..Problem::invalid(message) }
     }
 }
 

@@ -19,6 +19,7 @@ use crate::server::http::response::elastic_client::ElasticClient;
 use crate::server::http::response::{JSON, Problem, abort_error};
 
 pub(crate) const GRPC: &str = "application/grpc";
+pub(crate) const REGISTRY_JSON: &str = "application/vnd.schemaregistry.v1+json";
 pub(crate) const GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
 
 /// Length limit of `grpc-message`. gRPC clients limit the header size, and an error message may quote the request.
@@ -35,6 +36,8 @@ pub(crate) enum Protocol {
     Otlp(Encoding),
     Grpc,
     Elastic(ElasticClient),
+    /// The API of Confluent's Schema Registry.
+    Registry,
 }
 
 /// The stream that an append is for, as far as the request path tells.
@@ -60,6 +63,9 @@ impl Protocol {
         if content_type().starts_with(GRPC) {
             return Protocol::Grpc;
         }
+        if is_for_registry(request) {
+            return Protocol::Registry;
+        }
         let is_elastic = match path.split('/').nth(2) {
             _ if path == "/" => wants_version(request.headers()),
             None if matches!(*request.method(), Method::HEAD | Method::PUT) && !path.starts_with("/_") => {
@@ -82,6 +88,7 @@ impl Protocol {
         let is_append = match self {
             Protocol::Native => method == Method::POST && path.ends_with("/records"),
             Protocol::Otlp(_) | Protocol::Grpc => method == Method::POST,
+            Protocol::Registry => false,
             Protocol::Elastic(_) => {
                 matches!(*method, Method::POST | Method::PUT)
                     && path.split('/').any(|part| ["_bulk", "_doc", "_create", "events"].contains(&part))
@@ -99,7 +106,7 @@ impl Protocol {
     /// Rejects HTTP/2 for everything but OTLP, whose responses are short. Over HTTP/2 the server cannot detect a client
     /// that has stopped reading, so a long response could hold its memory indefinitely.
     pub(crate) fn ensure_http_version(self, version: Version) -> Result<(), Problem> {
-        if version == Version::HTTP_2 && matches!(self, Protocol::Native | Protocol::Elastic(_)) {
+        if version == Version::HTTP_2 && !matches!(self, Protocol::Otlp(_) | Protocol::Grpc) {
             return Err(Problem::invalid("only OTLP is served over HTTP/2: use HTTP/1.1"));
         }
         Ok(())
@@ -166,10 +173,48 @@ impl Protocol {
                     body = if needs_abort { aborted_body(json) } else { json.into() };
                 }
             }
+            (Protocol::Registry, Some(problem)) => {
+                set_header(CONTENT_TYPE, REGISTRY_JSON);
+                if problem.status == 401 {
+                    set_header(WWW_AUTHENTICATE, "Basic realm=\"loghold\"");
+                }
+                body = registry_error(&problem).to_string().into();
+            }
             _ => {}
         }
         Response::from_parts(head, body)
     }
+}
+
+/// Returns whether a request is for the Schema Registry, and not for an Elasticsearch index with the name of one of its
+/// paths.
+fn is_for_registry<B>(request: &Request<B>) -> bool {
+    let mut segments = request.uri().path().split('/').skip(1);
+    let roots = ["schemas", "subjects", "compatibility", "config", "mode", "contexts", "associations"];
+    if !segments.next().is_some_and(|first| roots.contains(&first)) {
+        return false;
+    }
+    let names_registry =
+        |name| header(request.headers(), name).is_some_and(|types| types.contains("schemaregistry"));
+    let is_for_index = match (segments.next(), segments.next()) {
+        (None, _) => is_elastic_client(request.headers()),
+        (Some("events"), None) => request.method() == Method::POST,
+        (Some(action), _) => ["_bulk", "_doc", "_create", "_refresh"].contains(&action),
+    };
+    !is_for_index || names_registry(CONTENT_TYPE) || names_registry(ACCEPT)
+}
+
+fn registry_error(problem: &Problem) -> Value {
+    let (code, message) = match (problem.registry_code, problem.status) {
+        (Some(code), _) => (code, problem.message()),
+        (None, 404) if problem.code == "not_found" => {
+            (404, "Loghold's Schema Registry has no such path".to_owned())
+        }
+        (None, 403) => (40301, problem.message()),
+        (None, 500..) => (50001, problem.message()),
+        (None, status) => (status, problem.message()),
+    };
+    json!({ "error_code": code, "message": message })
 }
 
 /// Returns a body after which the connection is closed, without the end of the chunked encoding. The client sees a failed

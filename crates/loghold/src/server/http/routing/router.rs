@@ -33,17 +33,20 @@ use crate::server::limits::rejections::ClientInfo;
 pub(crate) struct Router {
     api: Arc<ApiState>,
     axum: axum::Router,
+    /// The paths of the Schema Registry overlap with Elasticsearch's `/{index}`.
+    registry: axum::Router,
     /// Fast path for routes without path parameters: an exact match skips axum, which would add a tenth to the latency
     /// of a small request. The axum router has these routes too, for `HEAD` and for 405 responses.
     static_routes: Vec<(&'static str, Arc<Route>)>,
 }
 
 impl Router {
-    pub(crate) fn new(routes: Vec<Route>, api: &Arc<ApiState>) -> Router {
+    pub(crate) fn new(routes: Vec<Route>, registry: Vec<Route>, api: &Arc<ApiState>) -> Router {
         let routes: Vec<Arc<Route>> = routes.into_iter().map(Arc::new).collect();
         let fixed = routes.iter().filter(|route| route.path_params.is_empty());
         let fixed = fixed.map(|route| (route.path, Arc::clone(route))).collect();
-        Router { api: Arc::clone(api), axum: build_axum_router(routes, api), static_routes: fixed }
+        let registry = build_axum_router(registry.into_iter().map(Arc::new).collect(), api);
+        Router { api: Arc::clone(api), registry, axum: build_axum_router(routes, api), static_routes: fixed }
     }
 
     /// Handles a request from the HTTP API port or the Unix socket.
@@ -78,7 +81,7 @@ impl Router {
             Err(problem) => Err(problem),
         };
         let handling = match admitted {
-            Ok(None) => self.dispatch(request.map(Body::new), Caller { client, sender }),
+            Ok(None) => self.dispatch(request.map(Body::new), protocol, Caller { client, sender }),
             Ok(Some(file)) => Box::pin(ready(Ok(file))),
             Err(problem) => reject(problem),
         };
@@ -101,7 +104,12 @@ impl Router {
         })
     }
 
-    fn dispatch(&self, mut request: Request, caller: Caller) -> BoxFuture<'static, HandlerResult> {
+    fn dispatch(
+        &self,
+        mut request: Request,
+        protocol: Protocol,
+        caller: Caller,
+    ) -> BoxFuture<'static, HandlerResult> {
         let path = request.uri().path();
         let method = request.method();
         if let Some((_, route)) = self
@@ -112,7 +120,8 @@ impl Router {
             return route.handle(Arc::clone(&self.api), caller, request);
         }
         request.extensions_mut().insert(caller);
-        Box::pin(self.axum.clone().call(request).map(|Ok(response)| Ok(response)))
+        let router = if protocol == Protocol::Registry { &self.registry } else { &self.axum };
+        Box::pin(router.clone().call(request).map(|Ok(response)| Ok(response)))
     }
 }
 

@@ -27,6 +27,7 @@ use crate::server::http::routing::parameters::{BoolParam, CountParam, NoParams, 
 use crate::server::http::state::ApiState;
 use crate::server::http::streams::erasure::ErasingReport;
 use crate::server::http::streams::log::LogReport;
+use crate::server::views;
 
 /// Default and maximum number of rows in a preview.
 const DEFAULT_ROWS: u64 = 10;
@@ -220,6 +221,7 @@ fn advised_pin(column: &ShapedColumn) -> Option<Kind> {
 pub(crate) fn list(call: &RequestContext, params: ShowParams) -> Result<Json<StreamsReport>, Problem> {
     let mut report = call.api.server.streams_report().ok_or_else(Problem::no_streams)?;
     report.streams.retain(|row| call.sender.permissions.allows(Scope::Read, &row.name));
+    report.views = views::visible(call.api.streams(), &call.sender.permissions).unwrap_or_default();
     for row in &mut report.streams {
         params.apply(row);
     }

@@ -1,0 +1,177 @@
+//! Stored views. Their SQL always has the dialect of HTTP, so a view has the same rows on both ports.
+//!
+//! Over HTTP, the plan of a view becomes part of the query's. On the `PostgreSQL` port, the query's rules would give it
+//! other meanings, so it runs on its own, behind an `OpaqueView`.
+
+mod opaque;
+
+use std::sync::Arc;
+
+use datafusion::arrow::datatypes::{Field, Schema};
+use datafusion::catalog::TableProvider;
+use datafusion::common::TableReference;
+use datafusion::datasource::ViewTable;
+use datafusion::datasource::empty::EmptyTable;
+use datafusion::error::{DataFusionError, Result};
+use datafusion::execution::runtime_env::RuntimeEnv;
+use datafusion::logical_expr::LogicalPlan;
+use datafusion::prelude::{SessionConfig, SessionContext};
+use datafusion::sql::sqlparser::ast::Statement;
+use futures_util::future::BoxFuture;
+use query_wire::{EngineRequest, QueryError, QueryErrorKind, TableSnapshot};
+use serde_json::Value;
+
+use crate::dialect::{self, Parameters, Relation};
+use crate::error::{external_error, from_datafusion, invalid_query, unknown_name};
+use crate::execution::analyzed_fields;
+use crate::ipc::ServerLink;
+use crate::semantics::Semantics;
+use crate::session::Session;
+use crate::table::{ServerTable, arrow_fields};
+use crate::views::opaque::OpaqueView;
+
+/// The most views within each other.
+const DEPTH_MAX: usize = 8;
+
+/// Finds the tables and views of the server for one query.
+#[derive(Clone)]
+pub(crate) struct Finder {
+    link: ServerLink,
+    session: Arc<Session>,
+    runtime: Arc<RuntimeEnv>,
+    /// The views that contain the names to be found, outermost first.
+    within: Vec<String>,
+    /// The server's own namespace, if only the columns of tables are needed. They then do not count as the query's tables.
+    describes_in: Option<String>,
+}
+
+impl Finder {
+    pub(crate) fn new(config: &SessionConfig, runtime: Arc<RuntimeEnv>, link: &ServerLink) -> Result<Finder> {
+        Ok(Finder {
+            link: link.clone(),
+            session: Session::of(config)?,
+            runtime,
+            within: Vec::new(),
+            describes_in: None,
+        })
+    }
+
+    /// Returns the columns of a view in the server's own `namespace`.
+    pub(crate) async fn describe(mut self, namespace: &str, name: &str, sql: &str) -> Result<Vec<Field>> {
+        self.describes_in = Some(namespace.to_owned());
+        let view = self.view(name, sql, Semantics::Postgres).await?;
+        Ok(view.schema().fields().iter().map(|field| Field::clone(field)).collect())
+    }
+
+    /// Returns a table or a view, or `None` for a name that only a CTE defines.
+    pub(crate) async fn find(
+        &self,
+        namespace: Option<&str>,
+        relation: &Relation,
+        semantics: Semantics,
+    ) -> Result<Option<Arc<dyn TableProvider>>> {
+        let missing = match self.table(namespace, &relation.name, semantics).await? {
+            Ok(table) => return Ok(Some(table)),
+            Err(missing) => missing,
+        };
+        let request = EngineRequest::View(namespace.map(str::to_owned), relation.name.clone());
+        let view = match self.link.request_json::<Option<String>>(request).await {
+            Ok(Some(sql)) => self.view(&relation.name, &sql, semantics).await,
+            Ok(None) if relation.is_cte => return Ok(None),
+            Ok(None) => {
+                let names: Vec<String> =
+                    self.link.request_json(EngineRequest::Names).await.map_err(external_error)?;
+                Err(unknown_name(missing, &relation.name, names.iter().map(String::as_str)))
+            }
+            Err(error) => Err(external_error(error)),
+        };
+        // A broken view must not fail a query that only has a CTE of its name.
+        if relation.is_cte { Ok(view.ok()) } else { view.map(Some) }
+    }
+
+    /// The inner error says that there is no such table.
+    async fn table(
+        &self,
+        namespace: Option<&str>,
+        name: &str,
+        semantics: Semantics,
+    ) -> Result<Result<Arc<dyn TableProvider>, QueryError>> {
+        if let Some(own) = &self.describes_in {
+            let request = EngineRequest::Schema(namespace.unwrap_or(own).to_owned(), name.to_owned());
+            let schema: Value = self.link.request_json(request).await.map_err(external_error)?;
+            let Some(fields) = arrow_fields(&schema, semantics) else {
+                return Ok(Err(QueryError::new(
+                    QueryErrorKind::NoTable,
+                    format!("there is no table {name}"),
+                )));
+            };
+            let fields: Vec<Field> = fields.into_iter().map(|(_, field)| field).collect();
+            return Ok(Ok(Arc::new(EmptyTable::new(Arc::new(Schema::new(fields))))));
+        }
+        let request = EngineRequest::Table(namespace.map(str::to_owned), name.to_owned());
+        match self.link.request_json::<TableSnapshot>(request).await {
+            Ok(table) => Ok(Ok(Arc::new(ServerTable::new(&self.link, &table, semantics)?))),
+            Err(missing @ QueryError { cause: QueryErrorKind::NoTable, .. }) => Ok(Err(missing)),
+            Err(error) => Err(external_error(error)),
+        }
+    }
+
+    /// Plans a view for a query with these semantics. The future is boxed, because views contain views.
+    fn view<'f>(
+        &'f self,
+        name: &'f str,
+        sql: &'f str,
+        semantics: Semantics,
+    ) -> BoxFuture<'f, Result<Arc<dyn TableProvider>>> {
+        Box::pin(async move {
+            let name = name.to_ascii_lowercase();
+            if self.within.contains(&name) {
+                return Err(invalid_query(format!("the view {name} would contain itself")));
+            }
+            if self.within.len() >= DEPTH_MAX {
+                return Err(invalid_query(format!("at most {DEPTH_MAX} views can be within each other")));
+            }
+            let mut inner = self.clone();
+            inner.within.push(name.clone());
+            let context = self.session.view_context(Arc::clone(&self.runtime));
+            let plan = inner.plan(&context, sql).await.map_err(|error| in_view(&error, &name, sql))?;
+            let fields =
+                analyzed_fields(plan.clone(), &context).map_err(|error| in_view(&error, &name, sql))?;
+            Ok(match semantics {
+                Semantics::DuckDb => Arc::new(ViewTable::new(plan, None)) as Arc<dyn TableProvider>,
+                Semantics::Postgres => Arc::new(OpaqueView::new(plan, &fields, context)),
+            })
+        })
+    }
+
+    async fn plan(&self, context: &SessionContext, sql: &str) -> Result<LogicalPlan> {
+        let mut statement = dialect::parse(sql)?;
+        let not_a_query = || invalid_query("a view must be a SELECT");
+        if !matches!(statement, Statement::Query(_)) {
+            return Err(not_a_query());
+        }
+        for relation in dialect::resolve_relations(&mut statement, None)? {
+            let name = TableReference::bare(relation.qualified_name.as_str());
+            if !context.table_exist(name.clone())?
+                && let Some(table) =
+                    self.find(relation.namespace.as_deref(), &relation, Semantics::DuckDb).await?
+            {
+                context.register_table(name, table)?;
+            }
+        }
+        let plan = Box::pin(dialect::plan(context.state(), statement, &Parameters::Json(None))).await?;
+        if dialect::is_read_only(&plan) { Ok(plan) } else { Err(not_a_query()) }
+    }
+}
+
+/// Names the view in an error. Its position would be taken for one in the query.
+fn in_view(error: &DataFusionError, name: &str, sql: &str) -> DataFusionError {
+    let error = from_datafusion(error, sql, &[]);
+    let place =
+        error.place.map(|(line, column)| format!(" (its line {line}, column {column})")).unwrap_or_default();
+    external_error(QueryError {
+        what: format!("in the view {name}: {}{place}", error.what),
+        place: None,
+        ..error
+    })
+}

@@ -1,0 +1,98 @@
+//! Avro. `apache-avro` parses schemas and checks their compatibility, and `decode` reads values.
+
+mod compatibility;
+mod decode;
+mod plan;
+
+use std::sync::Once;
+
+use apache_avro::validator::{self, RecordFieldNameValidator, SchemaNameValidator, SchemaNamespaceValidator};
+use apache_avro::{AvroResult, Schema};
+use serde_json::{Value, json};
+
+use crate::avro::plan::Plan;
+use crate::column::{self, Column};
+use crate::source::Source;
+
+/// The attribute that takes the place of a field's default.
+const HAS_DEFAULT: &str = "loghold.has-default";
+
+/// The library's parser is recursive, and must fit the stack of any thread.
+const JSON_DEPTH_MAX: usize = 80;
+
+#[derive(Debug)]
+pub(crate) struct Avro {
+    /// A record with a field for each import, and a last one for the schema itself.
+    document: Schema,
+    plan: Plan,
+}
+
+/// Java's and Python's libraries accept names that the specification does not, such as Debezium's namespaces with hyphens.
+struct AnyName;
+
+impl Avro {
+    pub(crate) fn compile(source: &Source) -> Result<Avro, String> {
+        static VALIDATORS: Once = Once::new();
+        VALIDATORS.call_once(|| {
+            drop(validator::set_schema_name_validator(Box::new(AnyName)));
+            drop(validator::set_schema_namespace_validator(Box::new(AnyName)));
+            drop(validator::set_record_field_name_validator(Box::new(AnyName)));
+        });
+        // The library reads a list of schemas in random order, and only named ones. In one record, each sees all earlier ones.
+        let mut fields = Vec::new();
+        for text in source.imports.iter().map(|(_, text)| text).chain([&source.text]) {
+            let mut json = serde_json::from_str(text).map_err(|error| format!("it is not JSON: {error}"))?;
+            hide_defaults(&mut json, 0)?;
+            fields.push(json!({ "name": format!("schema{}", fields.len()), "type": json }));
+        }
+        let json = json!({ "type": "record", "name": "LogholdDocument", "fields": fields });
+        let document = Schema::parse(json.clone()).map_err(|error| error.to_string())?;
+        Ok(Avro { plan: Plan::new(&document, &json)?, document })
+    }
+
+    pub(crate) fn columns(&self, variant: usize, may_nest: &dyn Fn(&str) -> bool) -> Vec<Column> {
+        let Some(root) = self.plan.variant(variant) else { return Vec::new() };
+        column::columns(root, &|own| self.plan.layout(*own), may_nest)
+    }
+}
+
+/// Replaces the default of each field by a mark. The library rejects defaults that Confluent's registry accepts, and
+/// nothing here needs their values.
+fn hide_defaults(json: &mut Value, depth: usize) -> Result<(), String> {
+    if depth > JSON_DEPTH_MAX {
+        return Err(format!("its JSON is nested more than {JSON_DEPTH_MAX} levels deep"));
+    }
+    if let Some(Value::Array(fields)) = json.get_mut("fields") {
+        for field in fields.iter_mut().filter_map(Value::as_object_mut) {
+            if field.remove("default").is_some() {
+                field.insert(HAS_DEFAULT.to_owned(), true.into());
+            }
+        }
+    }
+    match json {
+        Value::Object(entries) => entries.values_mut().try_for_each(|value| hide_defaults(value, depth + 1)),
+        Value::Array(items) => items.iter_mut().try_for_each(|value| hide_defaults(value, depth + 1)),
+        _ => Ok(()),
+    }
+}
+
+impl SchemaNameValidator for AnyName {
+    fn validate(&self, name: &str) -> AvroResult<usize> {
+        match name.rfind('.').map_or(0, |dot| dot + 1) {
+            start if start < name.len() => Ok(start),
+            _ => Err(apache_avro::error::Details::InvalidSchemaName(name.to_owned(), "a name").into()),
+        }
+    }
+}
+
+impl SchemaNamespaceValidator for AnyName {
+    fn validate(&self, _: &str) -> AvroResult<()> {
+        Ok(())
+    }
+}
+
+impl RecordFieldNameValidator for AnyName {
+    fn validate(&self, _: &str) -> AvroResult<()> {
+        Ok(())
+    }
+}

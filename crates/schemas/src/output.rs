@@ -1,0 +1,264 @@
+//! `Output`: writes JSON up to a limit, with the spellings that a table reads exactly.
+
+use std::io::{self, Write};
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use chrono::{DateTime, Datelike, NaiveDate, Timelike};
+use num_bigint::BigInt;
+
+use crate::input::{DecodeError, Decoded};
+
+/// Converting a decimal takes quadratic time. This is enough for the 1,000 digits that a column of `PostgreSQL` can declare.
+const DECIMAL_BYTES_MAX: usize = 512;
+const SCALE_MAX: u64 = 16_383;
+
+const NANOS_IN_SECOND: u32 = 1_000_000_000;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Unit {
+    Millis,
+    Micros,
+    Nanos,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Zone {
+    Utc,
+    Local,
+}
+
+pub(crate) struct Output<'o> {
+    bytes: &'o mut Vec<u8>,
+    /// Scalars may pass this length by a few bytes before it is checked.
+    len_max: usize,
+}
+
+impl Unit {
+    fn split(self, count: i64) -> (i64, u32) {
+        let (per_second, nanos) = match self {
+            Unit::Millis => (1000, 1_000_000),
+            Unit::Micros => (1_000_000, 1000),
+            Unit::Nanos => (1_000_000_000, 1),
+        };
+        (count.div_euclid(per_second), u32::try_from(count.rem_euclid(per_second)).unwrap_or(0) * nanos)
+    }
+}
+
+/// Returns a key with its quotes and its colon.
+pub(crate) fn encoded_key(name: &str) -> Box<[u8]> {
+    format!("{}:", serde_json::Value::from(name)).into_bytes().into()
+}
+
+impl<'o> Output<'o> {
+    pub(crate) fn new(bytes: &'o mut Vec<u8>, added_max: usize) -> Output<'o> {
+        Output { len_max: bytes.len().saturating_add(added_max), bytes }
+    }
+
+    /// Fails unless so many more bytes fit.
+    #[inline]
+    pub(crate) fn ensure_room(&self, len: usize) -> Decoded {
+        if self.bytes.len().saturating_add(len) > self.len_max { Err(DecodeError::TooLarge) } else { Ok(()) }
+    }
+
+    /// Counts a value that is left out as one byte, so that the limit also bounds the CPU time.
+    #[inline]
+    pub(crate) fn skip(&mut self) {
+        self.len_max = self.len_max.saturating_sub(1);
+    }
+
+    #[inline]
+    pub(crate) fn raw(&mut self, json: &[u8]) {
+        self.bytes.extend_from_slice(json);
+    }
+
+    /// Ends an item of a list or an object.
+    #[inline]
+    pub(crate) fn end_item(&mut self) -> Decoded {
+        self.bytes.push(b',');
+        self.ensure_room(0)
+    }
+
+    /// Writes a closing bracket, in the place of the last item's comma.
+    #[inline]
+    pub(crate) fn close(&mut self, bracket: u8) {
+        self.bytes.pop_if(|last| *last == b',');
+        self.bytes.push(bracket);
+    }
+
+    #[inline]
+    pub(crate) fn bool(&mut self, is_true: bool) {
+        self.raw(if is_true { b"true" } else { b"false" });
+    }
+
+    #[inline]
+    pub(crate) fn integer(&mut self, value: impl itoa::Integer) {
+        self.raw(itoa::Buffer::new().format(value).as_bytes());
+    }
+
+    /// JSON has no number for NaN and the infinities. As strings they are kept in `_rest`, and counted.
+    pub(crate) fn float<F: Into<f64> + Copy + serde::Serialize>(&mut self, value: F) {
+        match value.into() {
+            f64::INFINITY => self.raw(b"\"Infinity\""),
+            f64::NEG_INFINITY => self.raw(b"\"-Infinity\""),
+            wide if wide.is_nan() => self.raw(b"\"NaN\""),
+            _ => serde_json::to_writer(&mut *self.bytes, &value).expect("a vector takes any number"),
+        }
+    }
+
+    #[inline]
+    pub(crate) fn string(&mut self, bytes: &[u8]) -> Decoded {
+        self.ensure_room(bytes.len())?;
+        // Without an early exit, the compiler vectorizes this.
+        let needs_care = |byte: &u8| matches!(byte, ..b' ' | b'"' | b'\\' | 0x80..);
+        if bytes.iter().fold(false, |found, byte| found | needs_care(byte)) {
+            let text = str::from_utf8(bytes).map_err(|_| DecodeError::Invalid("a string is not UTF-8"))?;
+            return serde_json::to_writer(self, text).map_err(|_| DecodeError::TooLarge);
+        }
+        self.bytes.push(b'"');
+        self.raw(bytes);
+        self.bytes.push(b'"');
+        Ok(())
+    }
+
+    pub(crate) fn base64(&mut self, bytes: &[u8]) -> Decoded {
+        self.ensure_room(bytes.len() / 3 * 4)?;
+        self.string(BASE64_STANDARD.encode(bytes).as_bytes())
+    }
+
+    /// Writes `unscaled`, a big-endian integer in two's complement, divided by ten to the power of `scale`. It has no
+    /// zeros at the end of its fraction, so a key stays the same when its scale grows.
+    pub(crate) fn decimal(&mut self, unscaled: &[u8], scale: i64) -> Decoded {
+        if unscaled.len() > DECIMAL_BYTES_MAX || scale.unsigned_abs() > SCALE_MAX {
+            return Err(DecodeError::Invalid("a decimal has too many digits"));
+        }
+        let mut buffer = itoa::Buffer::new();
+        let large;
+        let text = if unscaled.len() <= size_of::<i128>() {
+            let sign = -i128::from(unscaled.first().is_some_and(|first| *first >= 0x80));
+            buffer.format(unscaled.iter().fold(sign, |value, byte| value << 8 | i128::from(*byte)))
+        } else {
+            large = BigInt::from_signed_bytes_be(unscaled).to_string();
+            &large
+        };
+        let (sign, digits) = text.split_at(usize::from(text.starts_with('-')));
+        let zeros = usize::try_from(scale.unsigned_abs()).unwrap_or(0);
+        self.ensure_room(text.len() + zeros)?;
+        self.raw(sign.as_bytes());
+        if scale <= 0 || digits == "0" {
+            self.raw(digits.as_bytes());
+            self.bytes.extend(std::iter::repeat_n(b'0', if digits == "0" { 0 } else { zeros }));
+            return Ok(());
+        }
+        let (whole, fraction) = digits.split_at(digits.len().saturating_sub(zeros));
+        self.raw(if whole.is_empty() { b"0" } else { whole.as_bytes() });
+        let significant = fraction.trim_end_matches('0');
+        if !significant.is_empty() {
+            self.bytes.push(b'.');
+            self.bytes.extend(std::iter::repeat_n(b'0', zeros - fraction.len()));
+            self.raw(significant.as_bytes());
+        }
+        Ok(())
+    }
+
+    pub(crate) fn days(&mut self, days: i64) {
+        match i32::try_from(days).ok().and_then(NaiveDate::from_epoch_days).filter(|day| is_shown(*day)) {
+            Some(day) => self.date(day),
+            None => self.out_of_range(days, "days"),
+        }
+    }
+
+    pub(crate) fn date(&mut self, day: NaiveDate) {
+        self.bytes.push(b'"');
+        self.bare_date(day);
+        self.bytes.push(b'"');
+    }
+
+    /// All values of a type have as many digits, because a column reads one spelling fastest.
+    pub(crate) fn timestamp(&mut self, count: i64, unit: Unit, zone: Zone) {
+        let (seconds, nanos) = unit.split(count);
+        self.seconds(seconds, nanos, unit, zone);
+    }
+
+    pub(crate) fn seconds(&mut self, seconds: i64, nanos: u32, unit: Unit, zone: Zone) {
+        let time = DateTime::from_timestamp(seconds, 0).filter(|time| is_shown(time.date_naive()));
+        let Some(time) = time.filter(|_| nanos < NANOS_IN_SECOND) else {
+            return self.out_of_range(seconds, &format!("seconds and {nanos} ns"));
+        };
+        self.bytes.push(b'"');
+        self.bare_date(time.date_naive());
+        self.bytes.push(b'T');
+        self.bare_clock(time.num_seconds_from_midnight());
+        self.bytes.push(b'.');
+        if unit == Unit::Nanos {
+            self.digits::<9>(nanos);
+        } else {
+            self.digits::<6>(nanos / 1000);
+        }
+        self.raw(if zone == Zone::Utc { b"Z\"" } else { b"\"" });
+    }
+
+    /// Writes a time of day as `PostgreSQL` does, without zeros at the end of its fraction.
+    pub(crate) fn clock(&mut self, count: i64, unit: Unit) {
+        let (seconds, nanos) = unit.split(count);
+        let Ok(seconds @ ..=86_400) = u32::try_from(seconds) else {
+            return self.out_of_range(seconds, &format!("seconds and {nanos} ns"));
+        };
+        self.bytes.push(b'"');
+        self.bare_clock(seconds);
+        if nanos > 0 {
+            self.bytes.push(b'.');
+            self.digits::<9>(nanos);
+            while self.bytes.pop_if(|last| *last == b'0').is_some() {}
+        }
+        self.bytes.push(b'"');
+    }
+
+    /// A column would guess the unit of a bare number, and might read it as another time.
+    fn out_of_range(&mut self, count: i64, unit: &str) {
+        self.raw(format!("\"{count} {unit}\"").as_bytes());
+    }
+
+    fn bare_date(&mut self, day: NaiveDate) {
+        self.digits::<4>(day.year().unsigned_abs());
+        self.bytes.push(b'-');
+        self.digits::<2>(day.month());
+        self.bytes.push(b'-');
+        self.digits::<2>(day.day());
+    }
+
+    fn bare_clock(&mut self, seconds: u32) {
+        self.digits::<2>(seconds / 3600);
+        self.bytes.push(b':');
+        self.digits::<2>(seconds / 60 % 60);
+        self.bytes.push(b':');
+        self.digits::<2>(seconds % 60);
+    }
+
+    #[inline]
+    fn digits<const N: usize>(&mut self, mut value: u32) {
+        let mut digits = [b'0'; N];
+        for digit in digits.iter_mut().rev() {
+            *digit += (value % 10) as u8;
+            value /= 10;
+        }
+        self.raw(&digits);
+    }
+}
+
+/// Returns whether a table can have this day.
+pub(crate) fn is_shown(day: NaiveDate) -> bool {
+    (1..=9999).contains(&day.year())
+}
+
+impl Write for Output<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.ensure_room(bytes.len()).map_err(io::Error::other)?;
+        self.raw(bytes);
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}

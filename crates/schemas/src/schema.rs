@@ -1,0 +1,114 @@
+//! `Schema`: a compiled schema of any format.
+
+use serde_json::Value;
+
+use crate::avro::Avro;
+use crate::column::Column;
+use crate::frame::{Framed, Role};
+use crate::input::{DecodeError, Input};
+use crate::json_schema::JsonSchema;
+use crate::output::Output;
+use crate::protobuf::Protobuf;
+use crate::source::{Format, Source};
+
+/// A compiled schema.
+#[derive(Debug)]
+pub struct Schema(Compiled);
+
+#[derive(Debug)]
+enum Compiled {
+    Avro(Avro),
+    Protobuf(Protobuf),
+    Json(JsonSchema),
+}
+
+/// Which of a schema's types a value has: a message of a Protobuf file, or a branch of an Avro union.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Variant(pub usize);
+
+impl Schema {
+    /// Compiles a schema.
+    ///
+    /// # Errors
+    /// Says why it is invalid.
+    pub fn compile(source: &Source) -> Result<Schema, String> {
+        source.ensure_within_limits()?;
+        Ok(Schema(match source.format {
+            Format::Avro => Compiled::Avro(Avro::compile(source)?),
+            Format::Protobuf => Compiled::Protobuf(Protobuf::compile(source)?),
+            Format::Json => Compiled::Json(JsonSchema::compile(source)?),
+        }))
+    }
+
+    /// Returns whether its payloads are JSON already.
+    pub fn is_json(&self) -> bool {
+        matches!(self.0, Compiled::Json(_))
+    }
+
+    /// Adds the JSON of a payload to `json`. That of a value is an object, without the fields that are null. JSON payloads
+    /// are copied as they are.
+    ///
+    /// # Errors
+    /// [`DecodeError::TooLarge`] beyond `bytes_max`. After an error, `json` ends with what was decoded so far.
+    pub fn decode(
+        &self,
+        framed: Framed<'_>,
+        role: Role,
+        json: &mut Vec<u8>,
+        bytes_max: usize,
+    ) -> Result<Variant, DecodeError> {
+        let mut out = Output::new(json, bytes_max);
+        let variant = match &self.0 {
+            Compiled::Avro(avro) => avro.decode(Input(framed.payload), role, &mut out)?,
+            Compiled::Protobuf(protobuf) => protobuf.decode(framed, bytes_max, &mut out)?,
+            Compiled::Json(_) => {
+                out.ensure_room(framed.payload.len())?;
+                let is_valid = str::from_utf8(framed.payload)
+                    .is_ok_and(|text| serde_json::from_str::<serde::de::IgnoredAny>(text).is_ok());
+                if !is_valid {
+                    return Err(DecodeError::Invalid("it is not JSON"));
+                }
+                out.raw(framed.payload);
+                0
+            }
+        };
+        out.ensure_room(0)?;
+        Ok(Variant(variant))
+    }
+
+    /// Returns the columns of the values of one variant. A list or a record whose key fails `may_nest` is one column of JSON.
+    pub fn columns(&self, Variant(variant): Variant, may_nest: &dyn Fn(&str) -> bool) -> Vec<Column> {
+        match &self.0 {
+            Compiled::Avro(avro) => avro.columns(variant, may_nest),
+            Compiled::Protobuf(protobuf) => protobuf.columns(variant, may_nest),
+            Compiled::Json(json) => json.columns(may_nest),
+        }
+    }
+
+    /// Returns the descriptor of a Protobuf schema in Base64, which Confluent's API calls the format `serialized`.
+    pub fn serialized(&self) -> Option<String> {
+        if let Compiled::Protobuf(protobuf) = &self.0 { Some(protobuf.serialized()) } else { None }
+    }
+
+    /// Returns a text that is the same for all spellings of the schema `text`, from which this one was compiled.
+    pub(crate) fn canonical_text(&self, text: &str) -> String {
+        match &self.0 {
+            Compiled::Protobuf(protobuf) => protobuf.text(),
+            _ => {
+                serde_json::from_str::<Value>(text).map_or_else(|_| text.to_owned(), |json| json.to_string())
+            }
+        }
+    }
+
+    /// Checks that this schema reads all data of `writer`.
+    pub(crate) fn ensure_reads(&self, writer: &Schema) -> Result<(), String> {
+        match (&self.0, &writer.0) {
+            (Compiled::Avro(reader), Compiled::Avro(writer)) => reader.ensure_reads(writer),
+            (Compiled::Protobuf(reader), Compiled::Protobuf(writer)) => reader.ensure_reads(writer),
+            (Compiled::Json(_), Compiled::Json(_)) => {
+                Err("Loghold does not check JSON schemas, so their subject needs the level NONE".to_owned())
+            }
+            _ => Err("the schemas have different types".to_owned()),
+        }
+    }
+}

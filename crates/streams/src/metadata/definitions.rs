@@ -1,0 +1,184 @@
+//! `DefinitionFile`: the schemas and views of a namespace, as the data directory and the store each have them.
+//!
+//! Like stream metadata, the copies are merged by last-writer-wins, and each update in the store is a new, numbered object.
+//! `docs/formats/definitions.md` specifies the format.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use chunk_store::{Created, checksum};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use crate::error::Error;
+use crate::metadata::dir::StreamsDir;
+use crate::metadata::name::object_number;
+use crate::metadata::store::MetadataStore;
+use crate::metadata::{MetadataDecodeError, Timestamped, take_newer};
+
+const VERSION: u32 = 1;
+
+/// The folder in the data directory, and the one in the store. No namespace can have the latter's name.
+pub(crate) const DEFINITIONS: &str = "definitions";
+pub(crate) const STORE_FOLDER: &str = "_definitions";
+pub(crate) const FILE: &str = "all.json";
+
+/// Each update writes all definitions, and the server keeps them in memory.
+const BYTES_MAX: usize = 32 << 20;
+
+/// The definitions by key. The part of a key before its first slash says what it defines.
+pub type DefinitionMap = BTreeMap<String, Value>;
+
+/// A key with its new definition, or with `None` to remove it.
+pub type DefinitionEdit = (String, Option<Value>);
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct DefinitionFile {
+    version: u32,
+    entries: BTreeMap<String, Timestamped<Value>>,
+}
+
+/// The definitions that the store has.
+#[derive(Debug, Default)]
+pub(crate) struct StoredDefinitions {
+    /// The numbers of its objects, in order.
+    numbers: Vec<u64>,
+    /// The newest readable one.
+    pub(crate) file: DefinitionFile,
+    /// Whether a newer one is damaged.
+    pub(crate) is_damaged: bool,
+}
+
+impl Default for DefinitionFile {
+    fn default() -> DefinitionFile {
+        DefinitionFile { version: VERSION, entries: BTreeMap::new() }
+    }
+}
+
+impl DefinitionFile {
+    fn decode(bytes: &[u8]) -> Result<DefinitionFile, MetadataDecodeError> {
+        #[derive(Deserialize)]
+        struct Version {
+            version: u32,
+        }
+        let bytes = checksum::strip("", bytes)
+            .map_err(|_| MetadataDecodeError::Damaged("it does not match its checksum".to_owned()))?;
+        let damaged = |error: serde_json::Error| MetadataDecodeError::Damaged(error.to_string());
+        match serde_json::from_slice(&bytes).map_err(damaged)? {
+            Version { version: VERSION } => serde_json::from_slice(&bytes).map_err(damaged),
+            Version { version } => Err(MetadataDecodeError::NewerVersion(version)),
+        }
+    }
+
+    fn encode(&self) -> Vec<u8> {
+        checksum::add(&serde_json::to_vec(self).expect("definitions are JSON"))
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.entries.is_empty()
+    }
+
+    pub(crate) fn to_map(&self) -> DefinitionMap {
+        self.entries.iter().filter_map(|(key, entry)| Some((key.clone(), entry.value.clone()?))).collect()
+    }
+
+    /// Takes the newer entries of `other`.
+    pub(crate) fn merge(&mut self, other: &DefinitionFile) {
+        take_newer(&mut self.entries, &other.entries);
+    }
+
+    /// Applies edits with a timestamp after all earlier ones, even if the clock is behind.
+    pub(crate) fn apply(&mut self, edits: Vec<DefinitionEdit>, now_ms: u64) -> Result<(), Error> {
+        let at_ms = self.entries.values().map(|entry| entry.at_ms.saturating_add(1)).fold(now_ms, u64::max);
+        let adds = edits.iter().any(|(key, value)| value.is_some() && self.value(key).is_none());
+        for (key, value) in edits {
+            if self.value(&key) != value.as_ref() {
+                self.entries.insert(key, Timestamped { at_ms, value });
+            }
+        }
+        // Deleting a schema softly changes an entry, and must stay possible.
+        if self.encode().len() > if adds { BYTES_MAX } else { BYTES_MAX / 2 * 3 } {
+            return Err(Error::Invalid(format!(
+                "all schemas and views together can have at most {} MiB: delete some permanently",
+                BYTES_MAX >> 20
+            )));
+        }
+        Ok(())
+    }
+
+    fn value(&self, key: &str) -> Option<&Value> {
+        self.entries.get(key)?.value.as_ref()
+    }
+}
+
+impl StreamsDir {
+    /// Returns the directory's definitions, or `None` if their file is damaged, so that only the store has them.
+    pub(crate) fn definitions(&self) -> Result<Option<DefinitionFile>, Error> {
+        let path = Path::new(DEFINITIONS).join(FILE);
+        match self.read(&path)?.map(|bytes| DefinitionFile::decode(&bytes)).transpose() {
+            Ok(file) => Ok(Some(file.unwrap_or_default())),
+            Err(MetadataDecodeError::Damaged(_)) => Ok(None),
+            Err(MetadataDecodeError::NewerVersion(version)) => Err(Error::data_dir(format!(
+                "{} has version {version}, which requires a newer Loghold",
+                self.root().join(path).display()
+            ))),
+        }
+    }
+
+    pub(crate) fn save_definitions(&self, file: &DefinitionFile) -> Result<(), Error> {
+        self.create_private_folder(DEFINITIONS)?;
+        Ok(self.disk().publish_file(&Path::new(DEFINITIONS).join(FILE), &file.encode())?)
+    }
+}
+
+impl MetadataStore {
+    pub(crate) fn definitions(&self) -> Result<StoredDefinitions, Error> {
+        let names = self.store.place().list(&format!("{STORE_FOLDER}/{}", self.namespace), "")?;
+        let numbers: Vec<u64> = names.iter().filter_map(|name| object_number(name)).collect();
+        let mut is_damaged = false;
+        for name in numbers.iter().rev().map(|number| self.definitions_name(*number)) {
+            let Some(bytes) = self.store.place().get(&name, 2 * BYTES_MAX as u64)? else {
+                return Err(Error::unavailable(format!("{name} was replaced while it was read")));
+            };
+            match DefinitionFile::decode(&bytes) {
+                Ok(file) => return Ok(StoredDefinitions { numbers: numbers.clone(), file, is_damaged }),
+                Err(MetadataDecodeError::Damaged(reason)) => {
+                    tracing::warn!("{name} in the store is corrupt, and is skipped: {reason}");
+                    is_damaged = true;
+                }
+                Err(MetadataDecodeError::NewerVersion(version)) => {
+                    return Err(
+                        sealer::Error::damaged(name, format!("version {version} is not known")).into()
+                    );
+                }
+            }
+        }
+        Ok(StoredDefinitions { numbers, is_damaged, ..StoredDefinitions::default() })
+    }
+
+    /// Writes the object after `previous`. Returns false if another write has created it first.
+    pub(crate) fn write_definitions(
+        &self,
+        file: &DefinitionFile,
+        previous: &StoredDefinitions,
+    ) -> Result<bool, Error> {
+        let (objects, bytes) = (self.store.place(), file.encode());
+        let name = self.definitions_name(previous.numbers.last().map_or(1, |last| last + 1));
+        // An existing object with the same bytes is from an earlier attempt whose response was lost.
+        if objects.put_new(&name, bytes.clone().into())? == Created::Before
+            && objects.get(&name, 2 * BYTES_MAX as u64)?.is_none_or(|existing| existing != bytes)
+        {
+            return Ok(false);
+        }
+        // The previous object stays as a fallback against damage.
+        for old in previous.numbers.iter().rev().skip(1) {
+            let _best_effort = objects.remove(&self.definitions_name(*old));
+        }
+        Ok(true)
+    }
+
+    fn definitions_name(&self, number: u64) -> String {
+        format!("{STORE_FOLDER}/{}/{number:020}.json", self.namespace)
+    }
+}
