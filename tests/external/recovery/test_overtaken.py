@@ -7,7 +7,7 @@ import typing
 import pytest
 from kafka.protocol.admin import IncrementalAlterConfigsRequest
 from kafka.protocol.consumer import OffsetDeleteRequest
-from kafka.protocol.old.admin import AlterConfigsRequest, CreatePartitionsRequest, CreateTopicsRequest, DeleteGroupsRequest, DeleteTopicsRequest
+from kafka.protocol.old.admin import AlterConfigsRequest, CreatePartitionsRequest, CreateTopicsRequest, DeleteGroupsRequest, DeleteRecordsRequest, DeleteTopicsRequest
 from kafka.protocol.old.api_versions import ApiVersionsRequest
 from kafka.protocol.old.commit import OffsetCommitRequest
 from kafka.protocol.old.metadata import MetadataRequest
@@ -64,6 +64,7 @@ def changing_requests() -> list[typing.Any]:
         CreateTopicsRequest[2]([("new", 1, 1, [], [])], 1000, False),
         CreatePartitionsRequest[0]([("a", (2, None))], 1000, False),
         DeleteTopicsRequest[1](["a"], 1000),
+        DeleteRecordsRequest[0]([("a", [(0, 1)])], 1000),
         DeleteGroupsRequest[0](["g"]),
         AlterConfigsRequest[0]([(2, "a", [("cleanup.policy", "compact")])], False),
         IncrementalAlterConfigsRequest[0](resources=[(2, "a", [("retention.ms", 0, "1000")])], validate_only=False),
@@ -97,6 +98,8 @@ def test_every_change_is_refused_and_reading_goes_on(idle: Daemon) -> None:
                 assert answer.status in (409, 503) and b"belongs to" in answer.read(), route
         for path in ("/a/_bulk", "/new/_bulk"):
             assert "belongs to" in idle.ask(path, 503, "POST", b'{"index":{}}\n{}\n')["error"]["reason"]
+        assert "belongs to" in idle.ask("/v1/views/v", 409, "PUT", b"SELECT 1")["detail"]
+        assert "belongs to" in idle.ask("/subjects/s/versions", 409, "POST", json.dumps({"schema": '"int"'}))["message"]
         assert "belongs to" in idle.ask("/v1/streams/a/records?consumer=new", 409)["detail"]
         requests = changing_requests()
         assert offered_keys() - HARMLESS_KEYS == {request.API_KEY for request in requests}, "each changing request is tried"

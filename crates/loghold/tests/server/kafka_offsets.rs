@@ -203,3 +203,38 @@ fn stored_offsets_of_version_2_open_with_those_that_a_loss_has_skipped() {
     assert_eq!([0, 1, 2].map(|partition| kafka.send(partition, [4])), [2, 2, 3]);
     assert_eq!(server.column("t", "_offset"), json!([0, 2, 2, 2, 3]));
 }
+
+#[test]
+fn deleted_records_leave_their_partition_at_once_and_the_log_later_but_keep_their_rows() {
+    let mut server = TestServer::start("--seal-after 1ms --keep all");
+    let mut kafka = server.kafka();
+    kafka.create_topic(2, "delete");
+    kafka.send(0, [1, 2, 3]);
+    kafka.send(1, [4]);
+    assert_eq!(kafka.delete_records(&[(0, 2), (1, 2), (2, 0)]), [Ok(2), Err(1), Err(3)]);
+    assert_eq!(kafka.delete_records(&[(0, 1)]), [Ok(2)]);
+    server.wait_sealed();
+    server.restart("--seal-after 1ms --keep all");
+    let mut kafka = server.kafka();
+    assert_eq!(kafka.list_offsets(&[(0, EARLIEST), (1, EARLIEST)]), [2, 0]);
+    assert_eq!(kafka.list_offsets(&[(0, 0)]), [2]);
+    assert_eq!(kafka.numbers(0, 2), [(2, 3)]);
+    assert_eq!(kafka.delete_records(&[(0, LATEST), (1, LATEST)]), [Ok(3), Ok(1)]);
+    wait_until("the log is trimmed", || server.records("t").is_empty());
+    assert_eq!(kafka.send(0, [5]), 3);
+    assert_eq!(server.column("t", "n"), json!([1, 2, 3, 4, 5]));
+    server.run("stream set t cleanup-policy=compact");
+    assert_eq!(kafka.delete_records(&[(0, LATEST)]), [Err(44)]);
+}
+
+#[test]
+fn a_start_offset_hides_no_record_that_reuses_an_offset_after_a_truncation() {
+    let server = TestServer::start("--seal-after 1h");
+    let mut kafka = server.kafka();
+    kafka.create_topic(1, "delete");
+    kafka.send(0, [1, 2, 3]);
+    assert_eq!(kafka.delete_records(&[(0, 3)]), [Ok(3)]);
+    server.request("POST", "/v1/streams/t/truncate?last=1&force").expect(200);
+    kafka.send(0, [4, 5, 6]);
+    assert_eq!(kafka.numbers(0, 1), [(1, 4), (2, 5), (3, 6)]);
+}

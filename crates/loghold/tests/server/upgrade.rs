@@ -323,3 +323,19 @@ fn stored_recovered_runs_and_bitmaps_of_erased_ids_are_recognized() {
     assert_eq!(server.column("half", "n"), json!([1, 10, 2, 3]));
     assert_eq!(server.record_ids("many"), json!([1, 1100]));
 }
+
+/// The compacted topic of `definitions-1` has a sealed record of an `int`, and an unsealed one of a `double`.
+#[test]
+fn stored_schemas_views_and_decoded_records_are_read() {
+    let mut server = TestServer::from_fixture("definitions-1");
+    server.restart("");
+    assert_eq!(server.rows("SELECT _key_json, n FROM latest"), json!([{"_key_json": "\"k\"", "n": 2.5}]));
+    assert_eq!(server.get("/subjects/t-value/versions").expect(200).json(), json!([1, 2]));
+    assert_eq!(server.kafka().list_offsets(&[(0, -2)]), [1]);
+    server.run("stream pin t n text");
+    assert_eq!(
+        server.column("t", "[n, (_encoded IS NULL)::text]"),
+        json!([["1", "false"], ["2.5", "false"]])
+    );
+    assert_eq!(server.column("units", "at::text"), json!(["1970-01-02"]));
+}

@@ -58,6 +58,11 @@ impl KafkaClient {
 
     /// Sends a batch to each partition, and returns their base offsets.
     pub(crate) fn produce(&mut self, batches: &[(i32, Vec<u8>)]) -> Vec<i64> {
+        self.try_produce(batches).into_iter().map(|offset| offset.expect("the batch is accepted")).collect()
+    }
+
+    /// Returns the base offset or the error code of each batch.
+    pub(crate) fn try_produce(&mut self, batches: &[(i32, Vec<u8>)]) -> Vec<Result<i64, i16>> {
         let mut body = Vec::new();
         body.put_i16(-1);
         body.put_i16(-1);
@@ -67,11 +72,32 @@ impl KafkaClient {
             body.extend(batch);
         });
         get_partitions(self.call(0, 3, &body), |response| {
-            assert_eq!(response.get_i16(), 0, "the batch is accepted");
-            let offset = response.get_i64();
+            let (code, offset) = (response.get_i16(), response.get_i64());
             response.advance(8);
-            offset
+            if code == 0 { Ok(offset) } else { Err(code) }
         })
+    }
+
+    /// Returns the new start offset or the error code of each partition.
+    pub(crate) fn delete_records(&mut self, offsets: &[(i32, i64)]) -> Vec<Result<i64, i16>> {
+        let mut body = Vec::new();
+        put_partitions(&mut body, offsets, |body, offset| body.put_i64(*offset));
+        body.put_i32(60_000);
+        get_partitions(self.call(21, 1, &body).slice(4..), |response| {
+            let (start, code) = (response.get_i64(), response.get_i16());
+            if code == 0 { Ok(start) } else { Err(code) }
+        })
+    }
+
+    /// Logs in with a token.
+    pub(crate) fn with_token(mut self, token: &str) -> KafkaClient {
+        let mut body = Vec::new();
+        put_string(&mut body, "PLAIN");
+        self.call(17, 1, &body);
+        let message = format!("\0user\0{token}");
+        let body = [&length(message.len()).to_be_bytes()[..], message.as_bytes()].concat();
+        assert_eq!(self.call(36, 0, &body).get_i16(), 0, "the token is accepted");
+        self
     }
 
     /// Sends the records `{"n":N}` in one batch, and returns the offset of the first.
@@ -161,6 +187,19 @@ pub(crate) fn batch(values: impl IntoIterator<Item = impl AsRef<[u8]>>, timestam
     let mut writer = BatchWriter::default();
     for (offset, value) in (0..).zip(values) {
         let record = Record { timestamp, key: Some(b"k"), value: Some(value.as_ref()), headers: Vec::new() };
+        assert!(writer.push(offset, &record, usize::MAX));
+    }
+    writer.finish()
+}
+
+/// A key and a value.
+pub(crate) type Pair = (Option<Vec<u8>>, Option<Vec<u8>>);
+
+pub(crate) fn keyed_batch(pairs: &[Pair]) -> Vec<u8> {
+    let mut writer = BatchWriter::default();
+    for (offset, (key, value)) in (0..).zip(pairs) {
+        let record =
+            Record { timestamp: 1, key: key.as_deref(), value: value.as_deref(), headers: Vec::new() };
         assert!(writer.push(offset, &record, usize::MAX));
     }
     writer.finish()

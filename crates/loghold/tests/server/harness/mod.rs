@@ -20,6 +20,7 @@ pub(crate) mod postgres;
 pub(crate) mod procfs;
 mod proxy;
 pub(crate) mod samples;
+pub(crate) mod schemas;
 
 pub(crate) use command::Process;
 pub(crate) use files::file_name;

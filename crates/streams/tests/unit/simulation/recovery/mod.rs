@@ -4,6 +4,7 @@
 //! To narrow a failure down, skip operations by name: `LOGHOLD_WITHOUT=Erase,Restore`.
 
 mod clients;
+mod definitions;
 mod model;
 mod readers;
 mod run;

@@ -15,7 +15,9 @@ use super::view::{View, in_order, list};
 use super::{NAME, Setup};
 use crate::simulation::bucket::Bucket;
 use crate::simulation::machine::{Machine, SEAL_AFTER, TASKS, World, run_task_step};
-use crate::{AcceptLoss, Change, ConditionKind, Create, Erase, Error, IfClaimed, NamedStream, Setting};
+use crate::{
+    AcceptLoss, Change, ConditionKind, Create, DefinitionMap, Erase, Error, IfClaimed, NamedStream, Setting,
+};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Operation {
@@ -71,6 +73,7 @@ pub(super) struct Run {
     pub(super) replicated_offsets: BTreeMap<u32, u64>,
     pub(super) former_owners: Vec<Shelved>,
     pub(super) backups: Vec<Shelved>,
+    pub(super) definitions: DefinitionMap,
     pub(super) interruptions: u64,
     pub(super) step: u64,
     pub(super) uids: u64,
@@ -93,6 +96,7 @@ impl Run {
             replicated_offsets: BTreeMap::new(),
             former_owners: Vec::new(),
             backups: Vec::new(),
+            definitions: DefinitionMap::new(),
             interruptions: 0,
             step: 0,
             uids: 0,
@@ -166,6 +170,8 @@ impl Run {
         }
         self.model.check_step(self.setup, self.view(), &sent);
         self.assert_nothing_skipped();
+        self.assert_definitions();
+        self.edit_definitions();
     }
 
     fn replicate(&mut self) {

@@ -1,0 +1,99 @@
+//! The JSON and the columns of values, the bounds on them, and which versions are compatible.
+#![cfg(test)]
+
+use schemas::{DecodeError, Entries, Format, Framed, Registration, Registry, Role, Schema, Source};
+use serde_json::{Value, json};
+
+const JSON_BYTES_MAX: usize = 10_000;
+
+fn avro(field: &Value) -> String {
+    json!({ "type": "record", "name": "R", "fields": [{ "name": "a", "type": field }] }).to_string()
+}
+
+fn protobuf(fields: &str) -> String {
+    format!("syntax = \"proto3\"; import \"google/protobuf/wrappers.proto\"; message M {{ {fields} }}")
+}
+
+/// Returns the JSON of a payload, and the type of its first column.
+fn decode(format: Format, text: &str, payload: &[u8]) -> Result<(String, String), DecodeError> {
+    let schema = Schema::compile(&Source::new(format, text)).unwrap();
+    let message_index: &[u8] = if format == Format::Protobuf { b"\0" } else { b"" };
+    let (value, mut json) = ([b"\0\0\0\0\x01", message_index, payload].concat(), Vec::new());
+    let variant = schema.decode(Framed::find(&value, None).unwrap(), Role::Value, &mut json, JSON_BYTES_MAX)?;
+    Ok((String::from_utf8(json).unwrap(), schema.columns(variant, &|_| true).remove(0).kind))
+}
+
+#[test]
+fn logical_types_have_the_spelling_that_their_column_reads_exactly() {
+    let named = |kind: &str, name: &str| json!({ "type": kind, "connect.name": format!("io.debezium.time.{name}") });
+    let decimal = json!({ "type": "bytes", "logicalType": "decimal", "precision": 9, "scale": 4 });
+    for (field, payload, json, kind) in [
+        (decimal, &b"\x02\xf6"[..], "-0.001", "decimal(9,4)"),
+        (named("int", "Date"), b"\x01", r#""1969-12-31""#, "date"),
+        (named("long", "MicroTimestamp"), b"\x01", r#""1969-12-31T23:59:59.999999""#, "local_time"),
+        (named("long", "MicroTime"), b"\xd0\x0f", r#""00:00:00.001""#, "text"),
+        (named("int", "Date"), b"\xfe\xff\xff\xff\x0f", r#""2147483647 days""#, "date"),
+        (json!("double"), &f64::NAN.to_le_bytes(), r#""NaN""#, "double"),
+        (json!(["string", "null"]), b"\0\x02\"", r#""\"""#, "text"),
+    ] {
+        assert_eq!(decode(Format::Avro, &avro(&field), payload), Ok((format!(r#"{{"a":{json}}}"#), kind.to_owned())));
+    }
+}
+
+#[test]
+fn protobuf_fields_are_merged_as_its_specification_says() {
+    for (fields, payload, json) in [
+        ("int32 a = 1;", &b"\x08\x01\x08\x02"[..], r#"{"a":2}"#),
+        ("int32 a = 1;", b"", r#"{"a":0}"#),
+        ("optional int32 a = 1;", b"", "{}"),
+        ("repeated int32 a = 1;", b"\x08\x01\x0a\x02\x02\x03", r#"{"a":[1,2,3]}"#),
+        ("oneof o { int32 a = 1; int32 b = 2; }", b"\x10\x02\x08\x01", r#"{"a":1}"#),
+        ("google.protobuf.Int32Value a = 1;", b"\x0a\0", r#"{"a":0}"#),
+        ("N a = 1; message N { int32 x = 1; int32 y = 2; }", b"\x0a\x02\x08\x01\x0a\x02\x10\x02", r#"{"a":{"x":1,"y":2}}"#),
+    ] {
+        assert_eq!(decode(Format::Protobuf, &protobuf(fields), payload).unwrap().0, json, "{fields}");
+    }
+}
+
+#[test]
+fn depth_and_output_are_bounded() {
+    let nulls = avro(&json!({ "type": "array", "items": "null" }));
+    assert_eq!(decode(Format::Avro, &nulls, b"\xfe\xff\xff\xff\xff\x0f\0"), Err(DecodeError::TooLarge));
+    let defaults = protobuf("repeated M a = 1; int64 a_long_name_that_each_empty_message_repeats = 2;");
+    assert_eq!(decode(Format::Protobuf, &defaults, &b"\x0a\0".repeat(1000)), Err(DecodeError::TooLarge));
+    for (field, payload) in [(json!(["null", "R"]), vec![2; 1000]), (json!("R"), Vec::new())] {
+        let error = decode(Format::Avro, &avro(&field), &payload).unwrap_err();
+        assert!(error.to_string().contains("levels deep"), "{error}");
+    }
+    let nested = format!("{}{}", "message M {".repeat(50_000), "}".repeat(50_000));
+    assert!(Schema::compile(&Source::new(Format::Protobuf, &nested)).is_err());
+}
+
+#[test]
+fn a_new_version_must_read_the_data_of_the_last() {
+    let with_field = |field: Value| json!({ "type": "record", "name": "R", "fields": [field] }).to_string();
+    let enumeration = |symbols: &[&str]| avro(&json!({ "type": "enum", "name": "E", "symbols": symbols }));
+    let [int, long, text] = ["int", "long", "string"].map(|kind| avro(&json!(kind)));
+    for (format, old, new, is_compatible) in [
+        ("AVRO", int.clone(), long.clone(), true),
+        ("AVRO", long, int.clone(), false),
+        ("AVRO", int.clone(), text, false),
+        ("AVRO", int.clone(), avro(&json!(["null", "int"])), true),
+        ("AVRO", avro(&json!(["null", "int"])), int.clone(), false),
+        ("AVRO", int.clone(), with_field(json!({ "name": "b", "type": "int" })), false),
+        ("AVRO", int.clone(), with_field(json!({ "name": "b", "type": "int", "default": 0 })), true),
+        ("AVRO", int, with_field(json!({ "name": "b", "type": "int", "aliases": ["a"] })), true),
+        ("AVRO", enumeration(&["A"]), enumeration(&["A", "B"]), true),
+        ("AVRO", enumeration(&["A", "B"]), enumeration(&["A"]), false),
+        ("PROTOBUF", protobuf("int32 a = 1;"), protobuf("int64 b = 1; string c = 2;"), true),
+        ("PROTOBUF", protobuf("int32 a = 1;"), protobuf("string a = 1;"), false),
+    ] {
+        let request = |text: &str| -> Registration {
+            serde_json::from_value(json!({ "schemaType": format, "schema": text })).unwrap()
+        };
+        let (_, edits) = Registry(&Entries::new()).register("s", &request(&old)).unwrap();
+        let entries: Entries = edits.into_iter().map(|(key, value)| (key, value.unwrap())).collect();
+        let code = Registry(&entries).register("s", &request(&new)).err().map(|error| error.code);
+        assert_eq!(code, (!is_compatible).then_some(409), "{old} then {new}");
+    }
+}
