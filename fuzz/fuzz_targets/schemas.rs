@@ -39,11 +39,17 @@ libfuzzer_sys::fuzz_target!(|input: &[u8]| {
 });
 
 fn decode(schema: &Schema, payload: &[u8]) {
-    let (value, mut json) = ([b"\0\0\0\0\x01", payload].concat(), Vec::new());
-    if let Ok(variant) = schema.decode(Framed::find(&value, None).unwrap(), Role::Value, &mut json, JSON_BYTES_MAX) {
-        assert!(json.len() <= JSON_BYTES_MAX);
+    let value = [b"\0\0\0\0\x01", payload].concat();
+    for role in [Role::Key, Role::Value] {
+        let (mut json, mut room) = (Vec::new(), JSON_BYTES_MAX);
+        let Ok(variant) = schema.decode(Framed::find(&value, None).unwrap(), role, &mut json, &mut room) else { continue };
+        assert!(json.len() + room <= JSON_BYTES_MAX);
+        if role == Role::Key {
+            schema.add_type_name(variant, &mut json);
+        } else {
+            assert!(schema.is_json() || json.starts_with(b"{"));
+            schema.columns(variant, &|_| true);
+        }
         serde_json::from_slice::<serde::de::IgnoredAny>(&json).expect("the output is JSON");
-        assert!(schema.is_json() || json.starts_with(b"{"));
-        schema.columns(variant, &|_| true);
     }
 }

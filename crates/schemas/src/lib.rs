@@ -14,7 +14,7 @@
 //! let schema = Schema::compile(&Source::new(Format::Avro, text))?;
 //! let mut json = Vec::new();
 //! let framed = Framed::find(b"\0\0\0\0\x01\x0e", None).ok_or("no frame")?;
-//! schema.decode(framed, Role::Value, &mut json, 100).map_err(|error| error.to_string())?;
+//! schema.decode(framed, Role::Value, &mut json, &mut 100).map_err(|error| error.to_string())?;
 //! assert_eq!(json, br#"{"id":7}"#);
 //! # Ok::<(), String>(())
 //! ```

@@ -1,17 +1,23 @@
 //! `Output`: writes JSON up to a limit, with the spellings that a table reads exactly.
 
+use std::collections::BTreeMap;
 use std::io::{self, Write};
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use chrono::{DateTime, Datelike, NaiveDate, Timelike};
 use num_bigint::BigInt;
+use serde_json::value::RawValue;
 
+use crate::frame::Role;
 use crate::input::{DecodeError, Decoded};
 
 /// Converting a decimal takes quadratic time. This is enough for the 1,000 digits that a column of `PostgreSQL` can declare.
 const DECIMAL_BYTES_MAX: usize = 512;
 const SCALE_MAX: u64 = 16_383;
+
+/// So many values that are left out count as one byte, so that the limit also bounds the CPU time.
+const SKIPPED_PER_BYTE: usize = 4;
 
 const NANOS_IN_SECOND: u32 = 1_000_000_000;
 
@@ -30,8 +36,12 @@ pub(crate) enum Zone {
 
 pub(crate) struct Output<'o> {
     bytes: &'o mut Vec<u8>,
+    start: usize,
+    /// The JSON of a key is compared as text, so it must not change with a compatible version of its schema.
+    pub(crate) role: Role,
     /// Scalars may pass this length by a few bytes before it is checked.
     len_max: usize,
+    skipped: usize,
 }
 
 impl Unit {
@@ -50,21 +60,42 @@ pub(crate) fn encoded_key(name: &str) -> Box<[u8]> {
     format!("{}:", serde_json::Value::from(name)).into_bytes().into()
 }
 
+/// Returns the first member of an object whose type the schema alone does not tell, with its comma. The key is that of
+/// Protobuf's JSON mapping, and no field can have it.
+pub(crate) fn type_member(name: &str) -> Box<[u8]> {
+    format!("\"@type\":{},", serde_json::Value::from(name)).into_bytes().into()
+}
+
+/// Adds the name of its type to the JSON of an object that lacks it.
+pub(crate) fn add_type_member(json: &mut Vec<u8>, name: &str) {
+    let member = type_member(name);
+    if json.starts_with(b"{") && !json.get(1..).is_some_and(|rest| rest.starts_with(b"\"@type\":")) {
+        let len = member.len() - usize::from(json == b"{}");
+        json.splice(1..1, member.into_iter().take(len));
+    }
+}
+
 impl<'o> Output<'o> {
-    pub(crate) fn new(bytes: &'o mut Vec<u8>, added_max: usize) -> Output<'o> {
-        Output { len_max: bytes.len().saturating_add(added_max), bytes }
+    pub(crate) fn new(bytes: &'o mut Vec<u8>, role: Role, added_max: usize) -> Output<'o> {
+        Output { start: bytes.len(), role, len_max: bytes.len().saturating_add(added_max), bytes, skipped: 0 }
+    }
+
+    /// Returns how many more bytes fit, or `None` beyond the limit.
+    #[inline]
+    pub(crate) fn room(&self) -> Option<usize> {
+        self.len_max.checked_sub(self.bytes.len() + self.skipped / SKIPPED_PER_BYTE)
     }
 
     /// Fails unless so many more bytes fit.
     #[inline]
     pub(crate) fn ensure_room(&self, len: usize) -> Decoded {
-        if self.bytes.len().saturating_add(len) > self.len_max { Err(DecodeError::TooLarge) } else { Ok(()) }
+        if self.room() >= Some(len) { Ok(()) } else { Err(DecodeError::TooLarge) }
     }
 
-    /// Counts a value that is left out as one byte, so that the limit also bounds the CPU time.
+    /// Counts a value that is left out.
     #[inline]
     pub(crate) fn skip(&mut self) {
-        self.len_max = self.len_max.saturating_sub(1);
+        self.skipped += 1;
     }
 
     #[inline]
@@ -86,6 +117,15 @@ impl<'o> Output<'o> {
         self.bytes.push(bracket);
     }
 
+    /// Sorts the members of the object that was written by their keys.
+    pub(crate) fn sort_members(&mut self) {
+        let json = self.bytes.get(self.start..).unwrap_or_default();
+        let members = serde_json::from_slice::<BTreeMap<String, &RawValue>>(json);
+        if let Ok(sorted) = members.and_then(|members| serde_json::to_vec(&members)) {
+            self.bytes.splice(self.start.., sorted);
+        }
+    }
+
     #[inline]
     pub(crate) fn bool(&mut self, is_true: bool) {
         self.raw(if is_true { b"true" } else { b"false" });
@@ -102,6 +142,9 @@ impl<'o> Output<'o> {
             f64::INFINITY => self.raw(b"\"Infinity\""),
             f64::NEG_INFINITY => self.raw(b"\"-Infinity\""),
             wide if wide.is_nan() => self.raw(b"\"NaN\""),
+            wide if self.role == Role::Key && wide.fract() == 0.0 && wide.abs() < 1e19 => {
+                self.raw(format!("{:.0}", wide + 0.0).as_bytes());
+            }
             _ => serde_json::to_writer(&mut *self.bytes, &value).expect("a vector takes any number"),
         }
     }

@@ -7,7 +7,7 @@ use crate::column::Column;
 use crate::frame::{Framed, Role};
 use crate::input::{DecodeError, Input};
 use crate::json_schema::JsonSchema;
-use crate::output::Output;
+use crate::output::{Output, add_type_member};
 use crate::protobuf::Protobuf;
 use crate::source::{Format, Source};
 
@@ -46,34 +46,36 @@ impl Schema {
     }
 
     /// Adds the JSON of a payload to `json`. That of a value is an object, without the fields that are null. JSON payloads
-    /// are copied as they are.
+    /// are copied as they are. `room` is reduced by the bytes that are added, and by a little for each field that is left out.
     ///
     /// # Errors
-    /// [`DecodeError::TooLarge`] beyond `bytes_max`. After an error, `json` ends with what was decoded so far.
+    /// [`DecodeError::TooLarge`] beyond `room`. After an error, `json` ends with what was decoded so far.
     pub fn decode(
         &self,
         framed: Framed<'_>,
         role: Role,
         json: &mut Vec<u8>,
-        bytes_max: usize,
+        room: &mut usize,
     ) -> Result<Variant, DecodeError> {
-        let mut out = Output::new(json, bytes_max);
+        let mut out = Output::new(json, role, *room);
         let variant = match &self.0 {
-            Compiled::Avro(avro) => avro.decode(Input(framed.payload), role, &mut out)?,
-            Compiled::Protobuf(protobuf) => protobuf.decode(framed, bytes_max, &mut out)?,
-            Compiled::Json(_) => {
-                out.ensure_room(framed.payload.len())?;
-                let is_valid = str::from_utf8(framed.payload)
-                    .is_ok_and(|text| serde_json::from_str::<serde::de::IgnoredAny>(text).is_ok());
-                if !is_valid {
-                    return Err(DecodeError::Invalid("it is not JSON"));
-                }
-                out.raw(framed.payload);
-                0
-            }
+            Compiled::Avro(avro) => avro.decode(Input(framed.payload), &mut out),
+            Compiled::Protobuf(protobuf) => protobuf.decode(framed, &mut out),
+            Compiled::Json(_) => copy_json(framed.payload, &mut out).map(|()| 0),
         };
-        out.ensure_room(0)?;
-        Ok(Variant(variant))
+        let variant = variant.and_then(|variant| out.ensure_room(0).map(|()| Variant(variant)));
+        *room = out.room().filter(|_| variant != Err(DecodeError::TooLarge)).unwrap_or(0);
+        variant
+    }
+
+    /// Adds the name of its record or message to the JSON of a key.
+    pub fn add_type_name(&self, Variant(variant): Variant, json: &mut Vec<u8>) {
+        let name = match &self.0 {
+            Compiled::Avro(avro) => avro.type_name(variant),
+            Compiled::Protobuf(protobuf) => protobuf.type_name(variant),
+            Compiled::Json(_) => None,
+        };
+        name.inspect(|name| add_type_member(json, name));
     }
 
     /// Returns the columns of the values of one variant. A list or a record whose key fails `may_nest` is one column of JSON.
@@ -111,4 +113,14 @@ impl Schema {
             _ => Err("the schemas have different types".to_owned()),
         }
     }
+}
+
+fn copy_json(payload: &[u8], out: &mut Output<'_>) -> Result<(), DecodeError> {
+    out.ensure_room(payload.len())?;
+    if !str::from_utf8(payload).is_ok_and(|text| serde_json::from_str::<serde::de::IgnoredAny>(text).is_ok())
+    {
+        return Err(DecodeError::Invalid("it is not JSON"));
+    }
+    out.raw(payload);
+    Ok(())
 }

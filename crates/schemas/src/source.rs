@@ -57,3 +57,9 @@ impl Source {
         Ok(())
     }
 }
+
+/// The libraries repeat a qualified name in everything that it contains.
+pub(crate) fn ensure_name_len(len: usize) -> Result<(), String> {
+    const NAME_BYTES_MAX: usize = 1000;
+    if len > NAME_BYTES_MAX { Err(format!("a name has more than {NAME_BYTES_MAX} bytes")) } else { Ok(()) }
+}

@@ -1,7 +1,9 @@
 //! The JSON and the columns of values, the bounds on them, and which versions are compatible.
 #![cfg(test)]
 
-use schemas::{DecodeError, Entries, Format, Framed, Registration, Registry, Role, Schema, Source};
+use schemas::{
+    DecodeError, Entries, Format, Framed, Registration, Registry, RegistryError, Role, Schema, Source,
+};
 use serde_json::{Value, json};
 
 const JSON_BYTES_MAX: usize = 10_000;
@@ -19,13 +21,15 @@ fn decode(format: Format, text: &str, payload: &[u8]) -> Result<(String, String)
     let schema = Schema::compile(&Source::new(format, text)).unwrap();
     let message_index: &[u8] = if format == Format::Protobuf { b"\0" } else { b"" };
     let (value, mut json) = ([b"\0\0\0\0\x01", message_index, payload].concat(), Vec::new());
-    let variant = schema.decode(Framed::find(&value, None).unwrap(), Role::Value, &mut json, JSON_BYTES_MAX)?;
+    let mut room = JSON_BYTES_MAX;
+    let variant = schema.decode(Framed::find(&value, None).unwrap(), Role::Value, &mut json, &mut room)?;
     Ok((String::from_utf8(json).unwrap(), schema.columns(variant, &|_| true).remove(0).kind))
 }
 
 #[test]
 fn logical_types_have_the_spelling_that_their_column_reads_exactly() {
-    let named = |kind: &str, name: &str| json!({ "type": kind, "connect.name": format!("io.debezium.time.{name}") });
+    let named =
+        |kind: &str, name: &str| json!({ "type": kind, "connect.name": format!("io.debezium.time.{name}") });
     let decimal = json!({ "type": "bytes", "logicalType": "decimal", "precision": 9, "scale": 4 });
     for (field, payload, json, kind) in [
         (decimal, &b"\x02\xf6"[..], "-0.001", "decimal(9,4)"),
@@ -36,7 +40,10 @@ fn logical_types_have_the_spelling_that_their_column_reads_exactly() {
         (json!("double"), &f64::NAN.to_le_bytes(), r#""NaN""#, "double"),
         (json!(["string", "null"]), b"\0\x02\"", r#""\"""#, "text"),
     ] {
-        assert_eq!(decode(Format::Avro, &avro(&field), payload), Ok((format!(r#"{{"a":{json}}}"#), kind.to_owned())));
+        assert_eq!(
+            decode(Format::Avro, &avro(&field), payload),
+            Ok((format!(r#"{{"a":{json}}}"#), kind.to_owned()))
+        );
     }
 }
 
@@ -49,7 +56,11 @@ fn protobuf_fields_are_merged_as_its_specification_says() {
         ("repeated int32 a = 1;", b"\x08\x01\x0a\x02\x02\x03", r#"{"a":[1,2,3]}"#),
         ("oneof o { int32 a = 1; int32 b = 2; }", b"\x10\x02\x08\x01", r#"{"a":1}"#),
         ("google.protobuf.Int32Value a = 1;", b"\x0a\0", r#"{"a":0}"#),
-        ("N a = 1; message N { int32 x = 1; int32 y = 2; }", b"\x0a\x02\x08\x01\x0a\x02\x10\x02", r#"{"a":{"x":1,"y":2}}"#),
+        (
+            "N a = 1; message N { int32 x = 1; int32 y = 2; }",
+            b"\x0a\x02\x08\x01\x0a\x02\x10\x02",
+            r#"{"a":{"x":1,"y":2}}"#,
+        ),
     ] {
         assert_eq!(decode(Format::Protobuf, &protobuf(fields), payload).unwrap().0, json, "{fields}");
     }
@@ -67,6 +78,98 @@ fn depth_and_output_are_bounded() {
     }
     let nested = format!("{}{}", "message M {".repeat(50_000), "}".repeat(50_000));
     assert!(Schema::compile(&Source::new(Format::Protobuf, &nested)).is_err());
+}
+
+#[test]
+fn a_value_names_its_type_if_its_schema_has_several() {
+    let record = |name| json!({ "type": "record", "name": name, "fields": [{ "name": "a", "type": "int" }] });
+    let union = json!([record("bank.In"), record("bank.Out")]);
+    let unrelated = "syntax = \"proto3\"; message In { int32 a = 1; } message Out { int32 a = 1; }";
+    let helper = "syntax = \"proto3\"; message M { N a = 1; } message N {}";
+    for (format, text, payload, json) in [
+        (Format::Avro, union.to_string(), &b"\x02\x0a"[..], r#"{"@type":"bank.Out","a":5}"#),
+        (Format::Avro, avro(&union), b"\0\x0a", r#"{"a":{"@type":"bank.In","a":5}}"#),
+        (Format::Avro, avro(&json!(["null", record("In")])), b"\x02\x0a", r#"{"a":{"a":5}}"#),
+        (Format::Protobuf, unrelated.to_owned(), b"\x08\x05", r#"{"@type":"In","a":5}"#),
+        (Format::Protobuf, helper.to_owned(), b"\x0a\0", r#"{"a":{}}"#),
+    ] {
+        assert_eq!(decode(format, &text, payload).unwrap().0, json);
+    }
+}
+
+#[test]
+fn a_key_has_the_same_json_in_compatible_versions() {
+    let record = |fields: [(&str, &str); 2]| {
+        let fields = fields.map(|(name, kind)| json!({ "name": name, "type": kind }));
+        json!({ "type": "record", "name": "K", "fields": fields }).to_string()
+    };
+    let widened = [&b"\x04"[..], &1.0_f64.to_le_bytes()].concat();
+    for (format, text, payload) in [
+        (Format::Avro, record([("a", "int"), ("b", "int")]), &b"\x02\x04"[..]),
+        (Format::Avro, record([("b", "long"), ("a", "double")]), &widened),
+        (Format::Protobuf, protobuf("int32 a = 1; int32 b = 2;"), b"\0\x08\x01\x10\x02"),
+        (Format::Protobuf, protobuf("int32 a = 1; int32 b = 2; string c = 3;"), b"\0\x08\x01\x10\x02"),
+    ] {
+        let (key, mut json) = ([b"\0\0\0\0\x01", payload].concat(), Vec::new());
+        let schema = Schema::compile(&Source::new(format, &text)).unwrap();
+        schema.decode(Framed::find(&key, None).unwrap(), Role::Key, &mut json, &mut 100).unwrap();
+        assert_eq!(String::from_utf8(json).unwrap(), r#"{"a":1,"b":2}"#, "{text}");
+    }
+}
+
+#[test]
+fn fields_that_are_left_out_take_room() {
+    let fields: Vec<Value> = (0..400).map(|n| json!({ "name": format!("f{n}"), "type": "null" })).collect();
+    let text = json!({ "type": "record", "name": "R", "fields": fields }).to_string();
+    let schema = Schema::compile(&Source::new(Format::Avro, &text)).unwrap();
+    let (mut json, mut room) = (Vec::new(), 1000);
+    schema.decode(Framed::find(b"\0\0\0\0\x01", None).unwrap(), Role::Value, &mut json, &mut room).unwrap();
+    assert_eq!((json.as_slice(), room), (&b"{}"[..], 898));
+}
+
+#[test]
+fn a_schema_that_would_exhaust_the_stack_or_the_memory_is_refused() {
+    let long = "a".repeat(200_000);
+    let deep_option = format!(
+        "import \"google/protobuf/descriptor.proto\"; message N {{ optional N n = 1; optional int32 v = 2; }} \
+         extend google.protobuf.FileOptions {{ optional N o = 50000; }} option (o){}.v = 1;",
+        ".n".repeat(20_000)
+    );
+    for (format, text, cause) in [
+        (Format::Protobuf, deep_option, "an option has more than"),
+        (Format::Protobuf, format!("package {}a;", "a.".repeat(60_000)), "a name has more than"),
+        (Format::Protobuf, format!("message {long} {{}}"), "a name has more than"),
+        (
+            Format::Avro,
+            avro(&json!({ "type": "fixed", "name": "F", "namespace": long, "size": 1 })),
+            "a name has more than",
+        ),
+    ] {
+        let error = Schema::compile(&Source::new(format, &text)).unwrap_err();
+        assert!(error.contains(cause), "{error}");
+    }
+    let mut fields =
+        vec![json!({ "name": "a", "type": { "type": "enum", "name": "E", "symbols": ["A"], "doc": long } })];
+    fields.extend((0..10_000).map(|n| json!({ "name": format!("f{n}"), "type": "E" })));
+    let copies = json!({ "type": "record", "name": "R", "fields": fields }).to_string();
+    let error = second_version(("AVRO", &avro(&json!("int"))), ("AVRO", &copies)).unwrap();
+    assert!(error.message.contains("too large to be checked"), "{}", error.message);
+}
+
+/// Returns why a subject does not take a second schema. Each has its format and its text.
+fn second_version(first: (&str, &str), second: (&str, &str)) -> Option<RegistryError> {
+    let request = |(format, text): (&str, &str)| -> Registration {
+        serde_json::from_value(json!({ "schemaType": format, "schema": text })).unwrap()
+    };
+    let (_, edits) = Registry(&Entries::new()).register("s", &request(first)).unwrap();
+    let entries: Entries = edits.into_iter().map(|(key, value)| (key, value.unwrap())).collect();
+    Registry(&entries).register("s", &request(second)).err()
+}
+
+#[test]
+fn a_json_schema_does_not_switch_off_the_checks_of_a_subject() {
+    assert_eq!(second_version(("AVRO", "\"int\""), ("JSON", "{}")).unwrap().code, 409);
+    assert!(second_version(("JSON", "true"), ("JSON", "{}")).is_none());
 }
 
 #[test]
@@ -88,12 +191,7 @@ fn a_new_version_must_read_the_data_of_the_last() {
         ("PROTOBUF", protobuf("int32 a = 1;"), protobuf("int64 b = 1; string c = 2;"), true),
         ("PROTOBUF", protobuf("int32 a = 1;"), protobuf("string a = 1;"), false),
     ] {
-        let request = |text: &str| -> Registration {
-            serde_json::from_value(json!({ "schemaType": format, "schema": text })).unwrap()
-        };
-        let (_, edits) = Registry(&Entries::new()).register("s", &request(&old)).unwrap();
-        let entries: Entries = edits.into_iter().map(|(key, value)| (key, value.unwrap())).collect();
-        let code = Registry(&entries).register("s", &request(&new)).err().map(|error| error.code);
+        let code = second_version((format, &old), (format, &new)).map(|error| error.code);
         assert_eq!(code, (!is_compatible).then_some(409), "{old} then {new}");
     }
 }

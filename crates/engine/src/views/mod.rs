@@ -6,10 +6,12 @@
 mod opaque;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use datafusion::arrow::datatypes::{Field, Schema};
 use datafusion::catalog::TableProvider;
 use datafusion::common::TableReference;
+use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::datasource::ViewTable;
 use datafusion::datasource::empty::EmptyTable;
 use datafusion::error::{DataFusionError, Result};
@@ -33,6 +35,9 @@ use crate::views::opaque::OpaqueView;
 /// The most views within each other.
 const DEPTH_MAX: usize = 8;
 
+/// The most operators in the plans of one query's views. Views that each use the next one several times grow exponentially.
+const OPERATORS_MAX: usize = 5000;
+
 /// Finds the tables and views of the server for one query.
 #[derive(Clone)]
 pub(crate) struct Finder {
@@ -41,6 +46,7 @@ pub(crate) struct Finder {
     runtime: Arc<RuntimeEnv>,
     /// The views that contain the names to be found, outermost first.
     within: Vec<String>,
+    operators: Arc<AtomicUsize>,
     /// The server's own namespace, if only the columns of tables are needed. They then do not count as the query's tables.
     describes_in: Option<String>,
 }
@@ -52,6 +58,7 @@ impl Finder {
             session: Session::of(config)?,
             runtime,
             within: Vec::new(),
+            operators: Arc::default(),
             describes_in: None,
         })
     }
@@ -59,6 +66,7 @@ impl Finder {
     /// Returns the columns of a view in the server's own `namespace`.
     pub(crate) async fn describe(mut self, namespace: &str, name: &str, sql: &str) -> Result<Vec<Field>> {
         self.describes_in = Some(namespace.to_owned());
+        self.operators = Arc::default();
         let view = self.view(name, sql, Semantics::Postgres).await?;
         Ok(view.schema().fields().iter().map(|field| Field::clone(field)).collect())
     }
@@ -160,6 +168,14 @@ impl Finder {
             }
         }
         let plan = Box::pin(dialect::plan(context.state(), statement, &Parameters::Json(None))).await?;
+        plan.apply_with_subqueries(|_| {
+            if self.operators.fetch_add(1, Ordering::Relaxed) >= OPERATORS_MAX {
+                return Err(invalid_query(format!(
+                    "the views of a query can have {OPERATORS_MAX} operators"
+                )));
+            }
+            Ok(TreeNodeRecursion::Continue)
+        })?;
         if dialect::is_read_only(&plan) { Ok(plan) } else { Err(not_a_query()) }
     }
 }

@@ -3,6 +3,7 @@
 use serde_json::json;
 
 use crate::harness::kafka::keyed_batch;
+use crate::harness::schemas::{framed, record};
 use crate::harness::{TestServer, assert_contains, pluck};
 
 const ADMIN: &str = "token-of-the-admin";
@@ -114,4 +115,36 @@ fn the_latest_rows_honour_tombstones_and_a_ttl_gives_a_warning() {
     assert_contains(server.run("view create latest --latest t").stderr, "the rows of t expire");
     assert_eq!(server.rows("SELECT _key, n FROM latest"), json!([{"_key": "a", "n": 3}]));
     assert_eq!(server.rows("SELECT n FROM latest WHERE n = 1"), json!([]));
+}
+
+#[test]
+fn keys_of_different_types_stay_apart_and_versions_of_one_key_do_not() {
+    for (subjects, latest) in [(["t-key", "t-key"], json!([1])), (["t-Customer", "t-Order"], json!([0, 1]))] {
+        let server = TestServer::start("");
+        server.kafka().create_topic(1, "delete");
+        server.request("PUT", "/config").body(r#"{"compatibility":"NONE"}"#).expect(200);
+        for (n, (subject, name)) in subjects.into_iter().zip(["Customer", "Order"]).enumerate() {
+            let mut schema = record(&[("id", json!("long"))]);
+            schema["name"] = name.into();
+            let key = framed(server.register(subject, &schema), &[2]);
+            server
+                .kafka()
+                .produce(&[(0, keyed_batch(&[(Some(key), Some(json!({ "n": n }).to_string().into()))]))]);
+        }
+        server.run("view create latest --latest t");
+        assert_eq!(pluck(&server.rows("SELECT n FROM latest ORDER BY n"), "n"), latest);
+    }
+}
+
+#[test]
+fn views_that_multiply_each_other_are_refused() {
+    let server = TestServer::start("");
+    let union = |of: &str| vec![format!("SELECT * FROM {of}"); 20].join(" UNION ALL ");
+    create(&server, "a", "SELECT 1 AS n");
+    create(&server, "b", &union("a"));
+    create(&server, "c", &union("b"));
+    assert_contains(
+        server.request("PUT", "/v1/views/d").body(union("c")).expect(400).detail(),
+        "5000 operators",
+    );
 }

@@ -12,6 +12,7 @@ use crate::avro::{Avro, HAS_DEFAULT};
 
 /// Inlining can multiply the size and the depth of a schema.
 const TYPES_MAX: usize = 20_000;
+const COPIED_BYTES_MAX: usize = 32 << 20;
 const DEPTH_MAX: usize = 100;
 
 /// The library's messages may print whole schemas.
@@ -24,6 +25,7 @@ struct Inliner<'s> {
     /// The records that contain the current type.
     above: Vec<&'s Name>,
     types: usize,
+    copied_bytes: usize,
 }
 
 impl Avro {
@@ -57,14 +59,15 @@ impl Avro {
 
     fn inlined(&self, renames: &HashMap<String, Name>) -> Result<Schema, String> {
         let root = children(&self.document).pop().unwrap_or(&Schema::Null);
-        Inliner { named: named_types(&self.document), renames, above: Vec::new(), types: 0 }.inline(root, 0)
+        let named = named_types(&self.document);
+        Inliner { named, renames, above: Vec::new(), types: 0, copied_bytes: 0 }.inline(root, 0)
     }
 }
 
 impl<'s> Inliner<'s> {
     fn inline(&mut self, mut schema: &'s Schema, depth: usize) -> Result<Schema, String> {
         self.types += 1;
-        if self.types > TYPES_MAX || depth > DEPTH_MAX {
+        if self.types > TYPES_MAX || self.copied_bytes > COPIED_BYTES_MAX || depth > DEPTH_MAX {
             return Err("a schema is too large to be checked, so its subject needs the level NONE".to_owned());
         }
         if let Schema::Ref { name } = schema {
@@ -73,6 +76,7 @@ impl<'s> Inliner<'s> {
                 _ => return Ok(Schema::Ref { name: self.renamed(name) }),
             }
         }
+        self.copied_bytes += serde_json::to_vec(schema).map_or(0, |json| json.len());
         let mut copy = schema.clone();
         match (&mut copy, schema) {
             (Schema::Record(copy), Schema::Record(record)) => {

@@ -15,11 +15,12 @@ struct Decoder<'d, 'o> {
 
 impl Avro {
     /// Returns the branch of the value, or 0 if the schema is no union.
-    pub(crate) fn decode(&self, input: Input<'_>, role: Role, out: &mut Output<'_>) -> Decoded<usize> {
+    pub(crate) fn decode(&self, input: Input<'_>, out: &mut Output<'_>) -> Decoded<usize> {
+        let role = out.role;
         let mut decoder = Decoder { plan: &self.plan, input, out };
         let (variant, own) = decoder.branch(self.plan.root)?;
         match (own, role) {
-            (Type::Record(_), _) | (_, Role::Key) => decoder.value(own, 0)?,
+            (Type::Record(_) | Type::Named(..), _) | (_, Role::Key) => decoder.value(own, 0)?,
             (Type::Null, Role::Value) => decoder.out.raw(b"{}"),
             (_, Role::Value) => {
                 decoder.out.raw(b"{");
@@ -30,6 +31,9 @@ impl Avro {
         }
         if !decoder.input.is_empty() {
             return Err(DecodeError::Invalid("it is longer than its schema allows"));
+        }
+        if role == Role::Key && self.plan.has_unsorted_fields(variant) {
+            out.sort_members();
         }
         Ok(variant)
     }
@@ -48,8 +52,13 @@ impl<'d> Decoder<'d, '_> {
 
     fn value(&mut self, own: &Type, depth: usize) -> Decoded {
         match own {
-            Type::Record(_) | Type::Array(_) | Type::Map(_) if depth >= DEPTH_MAX => Err(TOO_DEEP),
-            Type::Record(fields) => self.record(fields, depth + 1),
+            Type::Record(_) | Type::Named(..) | Type::Array(_) | Type::Map(_) if depth >= DEPTH_MAX => {
+                Err(TOO_DEEP)
+            }
+            Type::Record(fields) => self.record(b"", fields, depth + 1),
+            Type::Named(id, member) if let Type::Record(fields) = self.plan.get(*id) => {
+                self.record(member, fields, depth + 1)
+            }
             Type::Array(items) => self.blocks(*b"[]", |decoder| decoder.item(*items, depth + 1)),
             Type::Map(values) => self.blocks(*b"{}", |decoder| {
                 let key = decoder.bytes(Size::Prefixed)?;
@@ -66,8 +75,9 @@ impl<'d> Decoder<'d, '_> {
         self.value(own, depth)
     }
 
-    fn record(&mut self, fields: &[Field], depth: usize) -> Decoded {
+    fn record(&mut self, type_member: &[u8], fields: &[Field], depth: usize) -> Decoded {
         self.out.raw(b"{");
+        self.out.raw(type_member);
         for field in fields {
             match self.branch(field.type_id)? {
                 (_, Type::Null) => self.out.skip(),
@@ -163,7 +173,12 @@ impl<'d> Decoder<'d, '_> {
             Type::Clock(unit) => self.out.clock(self.input.zigzag()?, *unit),
             Type::Timestamp(unit, zone) => self.out.timestamp(self.input.zigzag()?, *unit, *zone),
             // The parser rejects a union directly within another one.
-            Type::Null | Type::Union(_) | Type::Record(_) | Type::Array(_) | Type::Map(_) => {
+            Type::Null
+            | Type::Union(_)
+            | Type::Record(_)
+            | Type::Named(..)
+            | Type::Array(_)
+            | Type::Map(_) => {
                 self.out.raw(b"null");
             }
         }

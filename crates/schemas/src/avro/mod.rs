@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use crate::avro::plan::Plan;
 use crate::column::{self, Column};
-use crate::source::Source;
+use crate::source::{Source, ensure_name_len};
 
 /// The attribute that takes the place of a field's default.
 const HAS_DEFAULT: &str = "loghold.has-default";
@@ -42,12 +42,16 @@ impl Avro {
         let mut fields = Vec::new();
         for text in source.imports.iter().map(|(_, text)| text).chain([&source.text]) {
             let mut json = serde_json::from_str(text).map_err(|error| format!("it is not JSON: {error}"))?;
-            hide_defaults(&mut json, 0)?;
+            prepare(&mut json, 0)?;
             fields.push(json!({ "name": format!("schema{}", fields.len()), "type": json }));
         }
         let json = json!({ "type": "record", "name": "LogholdDocument", "fields": fields });
         let document = Schema::parse(json.clone()).map_err(|error| error.to_string())?;
         Ok(Avro { plan: Plan::new(&document, &json)?, document })
+    }
+
+    pub(crate) fn type_name(&self, variant: usize) -> Option<&str> {
+        self.plan.record_name(self.plan.variant(variant)?)
     }
 
     pub(crate) fn columns(&self, variant: usize, may_nest: &dyn Fn(&str) -> bool) -> Vec<Column> {
@@ -56,12 +60,14 @@ impl Avro {
     }
 }
 
-/// Replaces the default of each field by a mark. The library rejects defaults that Confluent's registry accepts, and
-/// nothing here needs their values.
-fn hide_defaults(json: &mut Value, depth: usize) -> Result<(), String> {
+/// Checks the limits, and replaces the default of each field by a mark. The library rejects defaults that Confluent's
+/// registry accepts, and nothing here needs their values.
+fn prepare(json: &mut Value, depth: usize) -> Result<(), String> {
     if depth > JSON_DEPTH_MAX {
         return Err(format!("its JSON is nested more than {JSON_DEPTH_MAX} levels deep"));
     }
+    let names = ["name", "namespace"].into_iter().filter_map(|key| json.get(key)?.as_str());
+    ensure_name_len(names.map(str::len).sum())?;
     if let Some(Value::Array(fields)) = json.get_mut("fields") {
         for field in fields.iter_mut().filter_map(Value::as_object_mut) {
             if field.remove("default").is_some() {
@@ -70,8 +76,8 @@ fn hide_defaults(json: &mut Value, depth: usize) -> Result<(), String> {
         }
     }
     match json {
-        Value::Object(entries) => entries.values_mut().try_for_each(|value| hide_defaults(value, depth + 1)),
-        Value::Array(items) => items.iter_mut().try_for_each(|value| hide_defaults(value, depth + 1)),
+        Value::Object(entries) => entries.values_mut().try_for_each(|value| prepare(value, depth + 1)),
+        Value::Array(items) => items.iter_mut().try_for_each(|value| prepare(value, depth + 1)),
         _ => Ok(()),
     }
 }

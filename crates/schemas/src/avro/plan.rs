@@ -7,7 +7,7 @@ use apache_avro::schema::{InnerDecimalSchema, Name, RecordSchema, UuidSchema};
 use serde_json::Value;
 
 use crate::column::{ANY_DECIMAL, Layout};
-use crate::output::{Unit, Zone, encoded_key};
+use crate::output::{Unit, Zone, encoded_key, type_member};
 
 /// An index into [`Plan::types`].
 pub(super) type TypeId = usize;
@@ -15,6 +15,7 @@ pub(super) type TypeId = usize;
 #[derive(Debug, Default)]
 pub(super) struct Plan {
     types: Vec<Type>,
+    record_names: HashMap<TypeId, String>,
     pub(super) root: TypeId,
 }
 
@@ -33,6 +34,8 @@ pub(super) enum Type {
     Map(TypeId),
     Union(Vec<TypeId>),
     Record(Vec<Field>),
+    /// One of several records in a union, with the member of its JSON that says which.
+    Named(TypeId, Box<[u8]>),
     Decimal {
         size: Size,
         precision: u64,
@@ -79,7 +82,30 @@ impl Plan {
         if let Type::Record(fields) = plan.get(document) {
             plan.root = fields.last().map_or(document, |field| field.type_id);
         }
+        (0..plan.types.len()).for_each(|id| plan.name_branches(id));
         Ok(plan)
+    }
+
+    /// The records of a union may have the same fields, and then only their names tell their values apart.
+    fn name_branches(&mut self, id: TypeId) {
+        let Type::Union(branches) = self.get(id) else { return };
+        let mut branches = branches.clone();
+        if branches.iter().filter_map(|branch| self.record_name(*branch)).count() < 2 {
+            return;
+        }
+        for branch in &mut branches {
+            if let Some(member) = self.record_name(*branch).map(type_member) {
+                self.types.push(Type::Named(*branch, member));
+                *branch = self.types.len() - 1;
+            }
+        }
+        if let Some(union) = self.types.get_mut(id) {
+            *union = Type::Union(branches);
+        }
+    }
+
+    pub(super) fn record_name(&self, id: TypeId) -> Option<&str> {
+        self.record_names.get(&id).map(String::as_str)
     }
 
     #[inline]
@@ -91,7 +117,16 @@ impl Plan {
     pub(super) fn variant(&self, variant: usize) -> Option<TypeId> {
         let id =
             if let Type::Union(branches) = self.get(self.root) { *branches.get(variant)? } else { self.root };
-        (!matches!(self.get(id), Type::Null)).then_some(id)
+        match self.get(id) {
+            Type::Null => None,
+            Type::Named(record, _) => Some(*record),
+            _ => Some(id),
+        }
+    }
+
+    pub(super) fn has_unsorted_fields(&self, variant: usize) -> bool {
+        let own = self.variant(variant).map(|id| self.get(id));
+        matches!(own, Some(Type::Record(fields)) if !fields.is_sorted_by_key(|field| &field.name))
     }
 
     pub(super) fn layout(&self, id: TypeId) -> Layout<TypeId> {
@@ -108,7 +143,7 @@ impl Plan {
             Type::Int | Type::Long => "long",
             Type::Float | Type::Double => "double",
             Type::String | Type::Bytes(_) | Type::Enum(_) | Type::Uuid | Type::Clock(_) => "text",
-            Type::Map(_) | Type::Union(_) | Type::Duration => "json",
+            Type::Map(_) | Type::Union(_) | Type::Named(..) | Type::Duration => "json",
             Type::Date => "date",
             Type::Timestamp(_, Zone::Utc) => "time",
             Type::Timestamp(_, Zone::Local) => "local_time",
@@ -157,6 +192,9 @@ impl Builder {
             }
             scalar => connect_type(scalar, json).unwrap_or_else(|| standard_type(scalar)),
         };
+        if let (Type::Record(_), Some(name)) = (&own, schema.name()) {
+            self.plan.record_names.insert(id, name.fullname(None));
+        }
         if let Some(place) = self.plan.types.get_mut(id) {
             *place = own;
         }

@@ -8,9 +8,9 @@ use chrono::NaiveDate;
 use prost::encoding::WireType;
 use prost_reflect::Kind;
 
-use crate::frame::Framed;
+use crate::frame::{Framed, Role};
 use crate::input::{DEPTH_MAX, DecodeError, Decoded, Input, TOO_DEEP, unzigzag};
-use crate::output::{Output, Unit, Zone, is_shown};
+use crate::output::{Output, Unit, Zone, is_shown, type_member};
 use crate::protobuf::Protobuf;
 use crate::protobuf::plan::{Field, Label, Meaning, Message, Plan};
 
@@ -49,12 +49,7 @@ struct Decoder<'d, 'o> {
 
 impl Protobuf {
     /// Returns the index of the value's message.
-    pub(crate) fn decode(
-        &self,
-        framed: Framed<'_>,
-        bytes_max: usize,
-        out: &mut Output<'_>,
-    ) -> Decoded<usize> {
+    pub(crate) fn decode(&self, framed: Framed<'_>, out: &mut Output<'_>) -> Decoded<usize> {
         let mut payload = Input(framed.payload);
         let index = match framed.header_rest {
             Some([]) => self.select_message(&mut Input(&[0]))?,
@@ -63,11 +58,16 @@ impl Protobuf {
         };
         let mut entries = Vec::with_capacity(64);
         entries.push(Entry { number: REPLACED, wire: Wire::Bytes(payload.0) });
-        let mut decoder =
-            Decoder { plan: &self.plan, entries, entries_max: bytes_max / JSON_BYTES_PER_ENTRY, out };
+        let entries_max = out.room().unwrap_or(0) / JSON_BYTES_PER_ENTRY;
+        let mut decoder = Decoder { plan: &self.plan, entries, entries_max, out };
         let message = self.plan.messages.get(index).ok_or(NO_MESSAGE)?;
         let entries = decoder.split(message, 0..1)?;
-        decoder.object(message, entries, 1)?;
+        decoder.out.raw(b"{");
+        // The JSON of a key must stay the same when its file gets another message.
+        if decoder.out.role == Role::Value && self.plan.main != Some(index) {
+            decoder.out.raw(&type_member(&message.name));
+        }
+        decoder.members(message, entries, 1)?;
         Ok(index)
     }
 
@@ -130,11 +130,16 @@ impl<'d> Decoder<'d, '_> {
         self.entries.get(entries).and_then(<[Entry<'_>]>::last).map_or(Wire::Bits(0), |entry| entry.wire)
     }
 
-    fn object(&mut self, message: &Message, mut entries: Range<usize>, depth: usize) -> Decoded {
+    fn object(&mut self, message: &Message, entries: Range<usize>, depth: usize) -> Decoded {
         self.out.raw(b"{");
+        self.members(message, entries, depth)
+    }
+
+    /// Writes the rest of an object that is open.
+    fn members(&mut self, message: &Message, mut entries: Range<usize>, depth: usize) -> Decoded {
         for field in &message.fields {
             let own = self.take(&mut entries, field.number);
-            if own.is_empty() && field.label == Label::Optional {
+            if own.is_empty() && (field.label == Label::Optional || self.out.role == Role::Key) {
                 self.out.skip();
                 continue;
             }

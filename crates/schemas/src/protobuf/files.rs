@@ -8,13 +8,13 @@ use prost_reflect::{DynamicMessage, FileDescriptor, ReflectMessage, Value};
 use protox::file::{File, FileResolver, GoogleFileResolver};
 use protox::{Compiler, Error};
 
-use crate::source::Source;
+use crate::source::{Source, ensure_name_len};
 
 const MAIN: &str = "registered-schema.proto";
 const META: &str = "confluent/meta.proto";
 
-/// The value of an option is parsed recursively, without a limit.
-const OPTION_BRACKETS_MAX: usize = 100;
+/// The library interprets the name and the value of an option recursively, without a limit.
+const OPTION_DEPTH_MAX: usize = 100;
 
 struct Files(Source);
 
@@ -43,11 +43,8 @@ impl FileResolver for Files {
             (_, Some(text)) => from_text(name, text)?,
             (Err(error), None) => return Err(error),
         };
-        if has_deep_option(&file.file_descriptor_proto().transcode_to_dynamic()) {
-            return Err(Error::new(format!(
-                "{name}: an option has more than {OPTION_BRACKETS_MAX} brackets"
-            )));
-        }
+        ensure_within_limits(&file.file_descriptor_proto().transcode_to_dynamic(), 0)
+            .map_err(|cause| Error::new(format!("{name}: {cause}")))?;
         Ok(file)
     }
 }
@@ -70,15 +67,24 @@ fn from_text(name: &str, text: &str) -> Result<File, Error> {
     Ok(file.into())
 }
 
-fn has_deep_option(message: &DynamicMessage) -> bool {
-    message.fields().any(|(field, value)| match value {
-        Value::String(text) if field.name() == "aggregate_value" => {
-            text.matches(['{', '<', '[']).count() > OPTION_BRACKETS_MAX
+/// Checks a part of a descriptor before the library resolves it. `prefix_len` is that of the names around it.
+fn ensure_within_limits(part: &DynamicMessage, prefix_len: usize) -> Result<(), String> {
+    let (mut name_len, mut depth, mut inner) = (prefix_len, 0, Vec::new());
+    for (field, value) in part.fields() {
+        match (field.name(), value) {
+            ("name" | "package", Value::String(name)) => name_len += name.len(),
+            ("name", Value::List(steps)) => depth += steps.len(),
+            ("aggregate_value", Value::String(text)) => depth += text.matches(['{', '<', '[']).count(),
+            (_, Value::Message(message)) => inner.push(message),
+            (_, Value::List(items)) => inner.extend(items.iter().filter_map(Value::as_message)),
+            _ => {}
         }
-        Value::Message(inner) => has_deep_option(inner),
-        Value::List(items) => items.iter().filter_map(Value::as_message).any(has_deep_option),
-        _ => false,
-    })
+    }
+    if depth > OPTION_DEPTH_MAX {
+        return Err(format!("an option has more than {OPTION_DEPTH_MAX} brackets and dots"));
+    }
+    ensure_name_len(name_len)?;
+    inner.into_iter().try_for_each(|message| ensure_within_limits(message, name_len))
 }
 
 /// Returns a file that Confluent's clients and registry have built in.

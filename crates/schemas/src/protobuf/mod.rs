@@ -28,6 +28,10 @@ impl Protobuf {
         Ok(Protobuf { plan: Plan::new(&file), file })
     }
 
+    pub(crate) fn type_name(&self, message: usize) -> Option<&str> {
+        Some(&self.plan.messages.get(message)?.name)
+    }
+
     pub(crate) fn columns(&self, message: usize, may_nest: &dyn Fn(&str) -> bool) -> Vec<Column> {
         column::columns(TypeRef::Message(message), &|own| self.plan.layout(*own), may_nest)
     }

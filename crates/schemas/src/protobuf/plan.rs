@@ -1,6 +1,6 @@
 //! `Plan`: the messages of a Protobuf file and its imports, indexed for decoding.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use prost::encoding::WireType;
 use prost_reflect::{FieldDescriptor, FileDescriptor, Kind, MapKey, MessageDescriptor};
@@ -13,10 +13,13 @@ pub(super) struct Plan {
     pub(super) messages: Vec<Message>,
     /// The messages at the top of the file, which a value's first index selects.
     pub(super) top_level: Vec<usize>,
+    /// The only one of those that no other message contains. Its values need not name their type.
+    pub(super) main: Option<usize>,
 }
 
 #[derive(Debug)]
 pub(super) struct Message {
+    pub(super) name: String,
     /// Sorted by number.
     pub(super) fields: Vec<Field>,
     /// The nested messages that a further index selects. Confluent's Java client does not count the entries of maps.
@@ -83,16 +86,23 @@ impl Plan {
             fields.sort_by_key(|field| field.number);
             let nested = message.child_messages().filter(|child| !child.is_map_entry());
             Message {
+                name: message.full_name().to_owned(),
                 nested: nested.map(|child| index_of(&child)).collect(),
                 oneofs: message.oneofs().filter(|oneof| !oneof.is_synthetic()).count(),
                 meaning: meaning_of(message, &fields),
                 fields,
             }
         };
-        Plan {
-            messages: all.iter().map(plan_message).collect(),
-            top_level: file.messages().map(|message| index_of(&message)).collect(),
+        let messages: Vec<Message> = all.iter().map(plan_message).collect();
+        let top_level: Vec<usize> = file.messages().map(|message| index_of(&message)).collect();
+        let mut contained = HashSet::new();
+        for (index, message) in messages.iter().enumerate() {
+            let inner = message.fields.iter().filter(|field| field.kind.as_message().is_some());
+            contained.extend(inner.map(|field| field.message).filter(|inner| *inner != index));
         }
+        let mut roots = top_level.iter().copied().filter(|index| !contained.contains(index));
+        let main = roots.next().filter(|_| roots.next().is_none());
+        Plan { messages, top_level, main }
     }
 
     pub(super) fn layout(&self, own: TypeRef) -> Layout<TypeRef> {

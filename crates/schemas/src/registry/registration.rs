@@ -81,7 +81,8 @@ impl Registry<'_> {
         self.ensure_writable(subject)?;
         let mut edits = Vec::new();
         // The default level must not promise a check that is never made.
-        if candidate.format == Format::Json && self.stored_level(Some(subject)).is_none() {
+        let is_new = self.stored_level(Some(subject)).is_none() && self.live_versions(subject).is_empty();
+        if candidate.format == Format::Json && is_new {
             edits.push((level_key(Some(subject)), Some(json!(Level::None))));
         } else if self.mode(Some(subject)) != Mode::Import {
             let reasons = self.check(subject, &candidate, &schema, &self.versions_to_check(subject))?;

@@ -97,9 +97,9 @@ impl NamedStream {
         self.state.metadata().schemas.contains(digest)
     }
 
-    /// Returns whether any schema was declared. Does not block.
-    pub fn has_schemas(&self) -> bool {
-        !self.state.metadata().schemas.is_empty()
+    /// Returns whether any schema was declared whose digest `matches`. Does not block.
+    pub fn has_schema_that(&self, matches: impl Fn(&str) -> bool) -> bool {
+        self.state.metadata().schemas.iter().any(|digest| matches(digest))
     }
 
     /// Returns the state of each column, and pins those that are [`Declared::New`]. If they are those of the `schema` with

@@ -63,6 +63,14 @@ pub(super) async fn sql_for(client: &ApiClient, name: &str) -> CommandResult<Str
             error.hint("give the source table a primary key, or set the connector's message.key.columns")
         );
     }
+    let unread = count(client, &table, "_raw IS NOT NULL").await?;
+    if unread > 0 {
+        print_message(&format!(
+            "warning: {} of {name} could not be read, and the view lacks a key whose newest change is one of them: \
+             they are in the column _raw",
+            counted(unread, "change")
+        ));
+    }
     let columns = source_columns(client, &stream, &table, &format!("{prefix}after")).await?;
     Ok(format!(
         "SELECT {columns} FROM {table} AS t\nWHERE {newest}\n  AND {has_row}\n  AND _record > (SELECT \

@@ -2,7 +2,7 @@
 //!
 //! This happens before the append, so the log has both forms of a value, and no row ever depends on a registry.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,14 +21,27 @@ const RECORD_JSON_BYTES_MAX: usize = (16 << 20) - 8;
 /// How long a producer waits for the rewrite of a table. After that, queries show new values of a promoted column late.
 const PROMOTION_WAIT: Duration = Duration::from_secs(5);
 
-/// After so many unknown ids in one batch, the other registry is not asked again: they are binary data by chance.
+/// After so many unknown ids among the keys or the values of one batch, the other registry is not asked again: they are
+/// binary data by chance.
 const MISSES_MAX: usize = 64;
 
 /// The schemas of one batch.
 #[derive(Debug)]
 pub(super) struct BatchSchemas {
     by_id: HashMap<SchemaId, Lookup>,
+    /// The schemas of keys that are not versions of the subject `TOPIC-key`. A topic may then mix keys of several types, such
+    /// as those of orders and customers, so their JSON has the name of the type.
+    typed_keys: HashSet<SchemaId>,
     keeps_sent_values: bool,
+}
+
+/// How a lookup uses the registry of `--schema-registry`.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum OtherRegistry {
+    /// The producer retries while it is down.
+    Required,
+    IfAvailable,
+    NotAsked,
 }
 
 /// What a batch has used, by the id of each schema, and the variant if it was that of a value.
@@ -59,6 +72,10 @@ struct Part<'s> {
 #[derive(Debug)]
 pub(super) struct NoRoom;
 
+fn is_key_digest(digest: &str) -> bool {
+    digest.rsplit_once('.').is_some_and(|(_, part)| part == "key")
+}
+
 fn framed<'r>(record: &Record<'r>, role: Role) -> Option<Framed<'r>> {
     let header = record.headers.iter().rfind(|(name, _)| *name == role.header_name());
     Framed::find(
@@ -74,35 +91,63 @@ impl BatchSchemas {
         stream: &NamedStream,
         records: &Records,
     ) -> KafkaResult<Option<BatchSchemas>> {
-        let (mut ids, mut last, mut has_framed_value) = (Vec::new(), [None; 2], false);
+        let (mut key_ids, mut value_ids) = (Vec::new(), Vec::new());
         records.try_for_each(|record| {
-            for (role, last) in [Role::Key, Role::Value].into_iter().zip(&mut last) {
-                if let Some(Framed { id, .. }) =
-                    framed(record, role).filter(|framed| *last != Some(framed.id))
-                {
-                    ids.push(*last.insert(id));
-                    has_framed_value |= role == Role::Value;
-                }
+            for (role, ids) in [(Role::Key, &mut key_ids), (Role::Value, &mut value_ids)] {
+                let id = framed(record, role).map(|framed| framed.id);
+                ids.extend(id.filter(|id| ids.last() != Some(id)));
             }
             Ok(())
         })?;
-        if ids.is_empty() {
+        if key_ids.is_empty() && value_ids.is_empty() {
             return Ok(None);
         }
+        let mut schemas = BatchSchemas {
+            by_id: HashMap::new(),
+            typed_keys: HashSet::new(),
+            keeps_sent_values: stream.settings().cleanup != CleanupPolicy::Delete,
+        };
+        schemas.look_up(caller, &value_ids, OtherRegistry::Required).await?;
+        // Binary keys often look framed, and must not make a topic depend on another server.
+        let (has_keys, has_values) =
+            (stream.has_schema_that(is_key_digest), stream.has_schema_that(|_| true));
+        let other = match (has_keys, has_values, value_ids.is_empty()) {
+            (true, _, _) | (_, false, false) => OtherRegistry::Required,
+            (false, true, _) => OtherRegistry::IfAvailable,
+            (false, false, true) => OtherRegistry::NotAsked,
+        };
+        schemas.look_up(caller, &key_ids, other).await?;
+        let definitions = caller.broker.streams.definitions().map_err(to_kafka_error)?;
+        let versions =
+            Registry(&definitions).versions(&format!("{}-key", stream.name()), true).unwrap_or_default();
+        for id in key_ids {
+            if let Some(Ok(known)) = schemas.by_id.get(&id)
+                && known.is_own
+                && versions.iter().all(|version| version.id != known.id)
+            {
+                schemas.typed_keys.insert(id);
+            }
+        }
+        Ok(Some(schemas))
+    }
+
+    async fn look_up(&mut self, caller: &Caller, ids: &[SchemaId], other: OtherRegistry) -> KafkaResult<()> {
         let broker = &caller.broker;
         let definitions = broker.streams.definitions().map_err(to_kafka_error)?;
-        // Binary keys often look framed, and must not make a topic without schemas depend on another server.
-        let external = broker.server.current().config.kafka.schema_registry.clone();
-        let external = external.filter(|_| has_framed_value || stream.has_schemas());
-        let (mut by_id, mut misses) = (HashMap::new(), 0);
-        for id in ids {
-            if by_id.contains_key(&id) {
+        let url = broker.server.current().config.kafka.schema_registry.clone();
+        let url = url.filter(|_| other != OtherRegistry::NotAsked);
+        let mut misses = 0;
+        for &id in ids {
+            if self.by_id.contains_key(&id) {
                 continue;
             }
-            let lookup = match (broker.schemas.own(&definitions, id).await?, &external) {
+            let lookup = match (broker.schemas.own(&definitions, id).await?, &url) {
                 (Some(own), _) => own,
                 (None, Some(url)) if misses < MISSES_MAX => {
-                    broker.schemas.external(&broker.server, url, id).await?
+                    match broker.schemas.external(&broker.server, url, id).await {
+                        Err(_) if other == OtherRegistry::IfAvailable => return Ok(()),
+                        lookup => lookup?,
+                    }
                 }
                 (None, _) => {
                     Err("it is not registered here, and --schema-registry names no registry that has it"
@@ -110,12 +155,9 @@ impl BatchSchemas {
                 }
             };
             misses += usize::from(lookup.is_err());
-            by_id.insert(id, lookup);
+            self.by_id.insert(id, lookup);
         }
-        Ok(Some(BatchSchemas {
-            by_id,
-            keeps_sent_values: stream.settings().cleanup != CleanupPolicy::Delete,
-        }))
+        Ok(())
     }
 
     /// Returns whether any of the schemas is known, so that the batch may grow.
@@ -174,19 +216,24 @@ impl<'s> Decoder<'s> {
             part.json.extend(known.id.to_be_bytes());
         }
         let bytes_max = self.room.min(self.record_bytes_max);
-        let decoded = known.schema.decode(framed, role, &mut part.json, bytes_max);
+        let mut room = bytes_max;
+        let decoded = known.schema.decode(framed, role, &mut part.json, &mut room);
         // Failures count too, so that the room also bounds the CPU time.
-        let is_too_large = decoded == Err(DecodeError::TooLarge);
-        self.room = self.room.saturating_sub(if is_too_large { bytes_max } else { part.json.len() });
+        self.room -= bytes_max - room;
         match decoded {
             Ok(variant) => {
+                if role == Role::Key && self.schemas.typed_keys.contains(&framed.id) {
+                    let len = part.json.len();
+                    known.schema.add_type_name(variant, &mut part.json);
+                    self.room = self.room.checked_sub(part.json.len() - len).ok_or(NoRoom)?;
+                }
                 if part.variant.replace(variant) != Some(variant) {
                     let variant = (role == Role::Value).then_some(variant.0);
                     self.used.insert((known.id, known.digest.clone(), variant), Arc::clone(known));
                 }
                 Ok(role == Role::Key || !(known.schema.is_json() && is_plain_frame))
             }
-            Err(_) if is_too_large && bytes_max < self.record_bytes_max => Err(NoRoom),
+            Err(DecodeError::TooLarge) if bytes_max < self.record_bytes_max => Err(NoRoom),
             Err(cause) => {
                 let part = if role == Role::Key { "its key does not match" } else { "it does not match" };
                 self.first_failure.get_or_insert_with(|| format!("{part} the schema {}: {cause}", framed.id));

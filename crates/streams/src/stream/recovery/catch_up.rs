@@ -73,7 +73,7 @@ impl NamedStream {
     /// Returns the first record from which on the rows have the bytes that were sent. A consumer that got JSON in the place
     /// of Avro would fail, or read wrong values.
     fn first_with_sent_value(&self, wanted: u64) -> Result<u64, Error> {
-        let schema = if self.has_schemas() { self.sealed_schema()? } else { None };
+        let schema = if self.has_schema_that(|_| true) { self.sealed_schema()? } else { None };
         let last = schema.map_or(0, |schema| schema.last_record_without_sent_value());
         if last >= wanted {
             let message =

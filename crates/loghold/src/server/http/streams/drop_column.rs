@@ -12,9 +12,10 @@ use crate::server::http::response::{Json, Problem};
 use crate::server::http::routing::context::RequestContext;
 use crate::server::http::routing::parameters::{BoolParam, is_on};
 
-const BEYOND_REACH: [&str; 3] = [
-    "records that are not valid JSON, and strings that no pin splits into fields",
+const BEYOND_REACH: [&str; 4] = [
+    "records that are not valid JSON or could not be decoded, and strings that no pin splits into fields",
     "lines and strings that do not match their pin, which keep their whole text",
+    "the keys and headers of Kafka records",
     "backups, old versions in the bucket, and what readers have stored",
 ];
 
