@@ -15,6 +15,7 @@ use datafusion::optimizer::Analyzer;
 use datafusion::prelude::{SessionConfig, SessionContext};
 use query_wire::{MemoryMode, Protocol};
 
+use crate::catalog::PushJoinKeys;
 use crate::dialect;
 use crate::ipc::ServerLink;
 use crate::memory::{MemoryBudget, OperatorPool, ReadAheadMemory};
@@ -99,7 +100,8 @@ impl Session {
         let builder = optimizer::with_rules(builder, self.base_rules.clone(), self.budget.mode)
             .with_analyzer_rules(rules)
             .with_optimizer_rule(Arc::new(RecordLimitPushdown))
-            .with_optimizer_rule(Arc::new(RecordOrder));
+            .with_optimizer_rule(Arc::new(RecordOrder))
+            .with_optimizer_rule(Arc::new(PushJoinKeys));
         dialect::register(builder, semantics).build()
     }
 

@@ -1,14 +1,15 @@
 //! The prepared statements and portals of a connection.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 
-use query_wire::{PostgresParameter, QueryError, ValueFormat};
+use query_wire::{PostgresCursor, PostgresParameter, Query, QueryError, ValueFormat};
 
 use crate::error::{PROGRAM_LIMIT_EXCEEDED, SqlError};
 use crate::request::ResultId;
-use crate::result::QueryResult;
-use crate::sql::{Route, Span};
+use crate::result::{Column, QueryResult};
+use crate::sql::{CursorOptions, Declare, Route, Span};
 
 /// Twice the size of the largest statement cache that a common driver has by default.
 const STATEMENTS_MAX: usize = 1024;
@@ -31,14 +32,14 @@ pub(crate) struct Statement {
     known_columns: KnownColumns,
 }
 
-/// The column types that the client has been told. It decodes later results by them, so a change must not go unnoticed.
+/// The columns that the client has been told. It decodes later results by them, so a change must not go unnoticed.
 #[derive(Clone, Debug)]
 enum KnownColumns {
     None,
     /// From `Describe` of the statement. They hold for each of its portals.
-    OfStatement(Vec<u32>),
+    OfStatement(Vec<Column>),
     /// From `Describe` of an earlier portal. They hold for each portal that the client does not describe.
-    OfPortal(Vec<u32>),
+    OfPortal(Vec<Column>),
 }
 
 /// A statement with values for its parameters.
@@ -48,6 +49,11 @@ pub(crate) struct Portal {
     /// A copy, because a portal outlives the statement's name.
     pub(crate) statement: Statement,
     pub(crate) state: PortalState,
+    pub(crate) options: CursorOptions,
+    /// The query of a cursor that has not been fetched from, which may have to start again in other formats.
+    pub(crate) unread_query: Option<Query>,
+    /// How many portals the connection had created before it.
+    number: u64,
     size_bytes: usize,
 }
 
@@ -55,6 +61,8 @@ pub(crate) struct Portal {
 pub(crate) enum PortalState {
     Bound(Binding),
     Open(QueryResult),
+    /// It is a `FETCH` that has yet to send these rows of its cursor, counted from 0, in these formats.
+    Fetching(Range<u64>, Vec<ValueFormat>),
     /// The rest of its result is lost, for this reason.
     Discarded(QueryError),
     /// It is running, has failed, or was a command without rows.
@@ -74,6 +82,7 @@ pub(crate) struct Prepared {
     /// The size of all `statements`.
     statement_bytes: usize,
     portals: BTreeMap<String, Portal>,
+    pub(crate) portals_created: u64,
 }
 
 impl Statement {
@@ -88,6 +97,12 @@ impl Statement {
 
     pub(crate) fn route(&self) -> Result<Route, SqlError> {
         Route::of(&self.text, self.span)
+    }
+
+    /// Returns the query of this statement, which declares a cursor.
+    pub(crate) fn query_of(&self, declare: &Declare) -> Statement {
+        let span = Span { start: declare.query_start, ..self.span };
+        Statement { span, known_columns: KnownColumns::None, ..self.clone() }
     }
 
     pub(crate) fn parameter_count(&self) -> usize {
@@ -105,12 +120,25 @@ impl Statement {
     }
 
     fn size_bytes(&self) -> usize {
-        let column_count = match &self.known_columns {
+        let column_bytes = match &self.known_columns {
             KnownColumns::None => 0,
-            KnownColumns::OfStatement(types) | KnownColumns::OfPortal(types) => types.len(),
+            KnownColumns::OfStatement(columns) | KnownColumns::OfPortal(columns) => {
+                size_of_val(columns.as_slice())
+            }
         };
-        let type_count = self.parameter_count() + self.declared_types.len() + column_count;
-        size_of::<Statement>() + self.text.len() + size_of::<u32>() * type_count
+        let type_count = self.parameter_count() + self.declared_types.len();
+        size_of::<Statement>() + self.text.len() + size_of::<u32>() * type_count + column_bytes
+    }
+}
+
+impl Portal {
+    /// Returns whether the connection created it after its first `count` portals.
+    pub(crate) fn is_after(&self, count: u64) -> bool {
+        self.number >= count
+    }
+
+    fn held_bytes(&self) -> usize {
+        self.size_bytes + self.unread_query.as_ref().map_or(0, Query::size_bytes)
     }
 }
 
@@ -137,10 +165,10 @@ impl Prepared {
     }
 
     /// Records the response to `Describe` of a statement. The client encodes parameters by these types from now on.
-    pub(crate) fn set_description(&mut self, name: &str, parameter_types: Vec<u32>, column_types: Vec<u32>) {
+    pub(crate) fn set_description(&mut self, name: &str, parameter_types: Vec<u32>, columns: Vec<Column>) {
         if let Some(statement) = self.statements.get_mut(name) {
             statement.parameter_types = parameter_types;
-            statement.known_columns = KnownColumns::OfStatement(column_types);
+            statement.known_columns = KnownColumns::OfStatement(columns);
             self.count_statement_bytes();
         }
     }
@@ -160,9 +188,9 @@ impl Prepared {
         &mut self,
         name: &str,
         statement_name: &str,
+        statement: Statement,
         binding: Binding,
-    ) -> Result<(), SqlError> {
-        let statement = self.statement(statement_name)?.clone();
+    ) -> Result<&mut Portal, SqlError> {
         if self.portals.contains_key(name) {
             return Err(SqlError::new("42P03", format!("cursor \"{name}\" already exists")));
         }
@@ -182,9 +210,17 @@ impl Prepared {
             self.ensure_space(size_bytes)?;
         }
         let statement_name = statement_name.to_owned();
-        let portal = Portal { statement_name, statement, state: PortalState::Bound(binding), size_bytes };
-        self.portals.insert(name.to_owned(), portal);
-        Ok(())
+        let portal = Portal {
+            statement_name,
+            statement,
+            state: PortalState::Bound(binding),
+            options: CursorOptions::default(),
+            unread_query: None,
+            number: self.portals_created,
+            size_bytes,
+        };
+        self.portals_created += 1;
+        Ok(self.portals.entry(name.to_owned()).or_insert(portal))
     }
 
     pub(crate) fn portal(&mut self, name: &str) -> Result<&mut Portal, SqlError> {
@@ -196,24 +232,33 @@ impl Prepared {
         self.portals.remove(name)
     }
 
-    pub(crate) fn remove_portals(&mut self) -> Vec<Portal> {
-        std::mem::take(&mut self.portals).into_values().collect()
+    pub(crate) fn remove_portals(&mut self, is_removed: impl Fn(&Portal) -> bool) -> Vec<Portal> {
+        self.portals.extract_if(.., |_, portal| is_removed(portal)).map(|(_, portal)| portal).collect()
     }
 
-    /// Records the column types that `Describe` of a portal is about to report, unless the statement's are fixed.
-    pub(crate) fn announce_columns(&mut self, portal_name: &str, types: &[u32]) {
+    /// Returns the named portals.
+    pub(crate) fn cursors(&self) -> Vec<PostgresCursor> {
+        let cursor = |(name, portal): (&String, &Portal)| {
+            let CursorOptions { is_holdable, is_binary } = portal.options;
+            PostgresCursor { name: name.clone(), is_holdable, is_binary }
+        };
+        self.portals.iter().filter(|(name, _)| !name.is_empty()).map(cursor).collect()
+    }
+
+    /// Records the columns that `Describe` of a portal is about to report, unless the statement's are fixed.
+    pub(crate) fn announce_columns(&mut self, portal_name: &str, columns: &[Column]) {
         if let Some(known) = self.known_columns(portal_name)
             && !matches!(known, KnownColumns::OfStatement(_))
         {
-            *known = KnownColumns::OfPortal(types.to_vec());
+            *known = KnownColumns::OfPortal(columns.to_vec());
             self.count_statement_bytes();
         }
     }
 
-    /// Fails if the client expects other column types from a portal. Drivers recognize the error, and prepare again.
-    pub(crate) fn ensure_columns(&mut self, portal_name: &str, types: &[u32]) -> Result<(), SqlError> {
+    /// Fails if the client expects other columns from a portal. Drivers recognize the error, and prepare again.
+    pub(crate) fn ensure_columns(&mut self, portal_name: &str, columns: &[Column]) -> Result<(), SqlError> {
         match self.known_columns(portal_name) {
-            Some(KnownColumns::OfStatement(known) | KnownColumns::OfPortal(known)) if known != types => {
+            Some(KnownColumns::OfStatement(known) | KnownColumns::OfPortal(known)) if known != columns => {
                 Err(SqlError::stale_statement())
             }
             _ => Ok(()),
@@ -224,7 +269,10 @@ impl Prepared {
     fn known_columns(&mut self, portal_name: &str) -> Option<&mut KnownColumns> {
         let portal = self.portals.get_mut(portal_name)?;
         match self.statements.get_mut(&portal.statement_name) {
-            Some(original) if Arc::ptr_eq(&original.text, &portal.statement.text) => {
+            Some(original)
+                if Arc::ptr_eq(&original.text, &portal.statement.text)
+                    && original.span == portal.statement.span =>
+            {
                 Some(&mut original.known_columns)
             }
             _ => Some(&mut portal.statement.known_columns),
@@ -256,7 +304,7 @@ impl Prepared {
     }
 
     fn size_bytes(&self) -> usize {
-        self.statement_bytes + self.portals.values().map(|portal| portal.size_bytes).sum::<usize>()
+        self.statement_bytes + self.portals.values().map(Portal::held_bytes).sum::<usize>()
     }
 
     fn count_statement_bytes(&mut self) {

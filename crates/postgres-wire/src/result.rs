@@ -1,10 +1,12 @@
 //! A query result: backend messages that arrive from the engine in pieces of any size.
 
 use bytes::BytesMut;
-use pgwire::messages::data::{NoData, ParameterDescription, RowDescription};
+use pgwire::messages::data::{FieldDescription, NoData, ParameterDescription, RowDescription};
 use pgwire::messages::extendedquery::PortalSuspended;
 use pgwire::messages::response::CommandComplete;
+use pgwire::messages::startup::ParameterStatus;
 use pgwire::messages::{DecodeContext, Message};
+use query_wire::{DescribedColumn, ValueFormat};
 
 use crate::error::{INTERNAL_ERROR, PROGRAM_LIMIT_EXCEEDED, SqlError};
 use crate::frontend::{HEADER_BYTES, Header, consume};
@@ -15,20 +17,34 @@ use crate::request::ResultId;
 const ROW_BYTES_MAX: usize = 256 << 20;
 
 /// The part of a result that has arrived and has not been sent.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct QueryResult {
     /// `None` once the last piece has arrived.
     pub(crate) id: Option<ResultId>,
     buffer: BytesMut,
     /// `None` until the first message has been read.
     shape: Option<Shape>,
+    /// The calls of `set_config`, which take effect when the statement is executed.
+    pub(crate) changed_settings: Vec<ParameterStatus>,
+    /// How many rows have been sent or skipped.
+    pub(crate) rows_read: u64,
+    /// The number of the current row. It is ahead of `rows_read` if a client has not read all rows of its `FETCH`.
+    pub(crate) position: u64,
 }
 
 /// What a statement returns.
 #[derive(Debug)]
 pub(crate) enum Shape {
     Rows(RowDescription),
-    Copy,
+    /// No rows, or those of a `COPY`, which have no description.
+    NoData,
+}
+
+/// What decides how a client reads a column, and under which name.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Column {
+    pub(crate) described: DescribedColumn,
+    type_modifier: i32,
 }
 
 /// The progress of one `Execute` message.
@@ -40,12 +56,12 @@ pub(crate) struct RowCount {
 
 impl QueryResult {
     pub(crate) fn pending(id: ResultId) -> QueryResult {
-        QueryResult { id: Some(id), buffer: BytesMut::new(), shape: None }
+        QueryResult { id: Some(id), ..QueryResult::default() }
     }
 
     /// Creates a result that the connection has produced without an engine.
     pub(crate) fn complete(messages: Output) -> QueryResult {
-        QueryResult { id: None, buffer: messages.into_bytes().into(), shape: None }
+        QueryResult { buffer: messages.into_bytes().into(), ..QueryResult::default() }
     }
 
     pub(crate) fn push(&mut self, piece: &[u8]) -> Result<(), SqlError> {
@@ -64,7 +80,7 @@ impl QueryResult {
         }
         let parameters = self.decode()?;
         let shape = match self.buffer.first() {
-            Some(b'n') => Shape::Copy,
+            Some(b'n') => Shape::NoData,
             _ => Shape::Rows(self.decode()?),
         };
         Ok(Some((parameters, shape)))
@@ -76,21 +92,52 @@ impl QueryResult {
 
     /// Reads the first message of the result of an `Execute` action, if it has arrived.
     pub(crate) fn read_shape(&mut self) -> Result<Option<&Shape>, SqlError> {
+        while let Some(Header { tag: b'S', .. }) = self.whole_message_at(0)? {
+            let setting = self.decode()?;
+            self.changed_settings.push(setting);
+        }
         self.shape = match self.whole_message_at(0)? {
             None => None,
             // `CopyOutResponse` is sent with the data.
-            Some(Header { tag: b'H', .. }) => Some(Shape::Copy),
+            Some(Header { tag: b'H', .. }) => Some(Shape::NoData),
             Some(_) => Some(Shape::Rows(self.decode()?)),
         };
         Ok(self.shape.as_ref())
     }
 
-    /// Sends the rows that have arrived. Returns whether the response is complete, or else needs another piece.
+    /// Sends the rows that have arrived, and at their end the message that completes an `Execute`. Returns whether the
+    /// response is complete, or else needs another piece.
+    pub(crate) fn send_rows(&mut self, rows: &mut RowCount, output: &mut Output) -> Result<bool, SqlError> {
+        if !self.skip_to(self.position)? || !self.take_rows(rows, |bytes| output.forward(bytes))? {
+            return Ok(false);
+        }
+        if rows.limit == Some(rows.sent) {
+            output.send(&PortalSuspended::new());
+        } else {
+            self.send_command_complete(rows.sent, output);
+        }
+        Ok(true)
+    }
+
+    /// Drops rows until `count` have been read. Returns whether they have, or the result has ended.
+    pub(crate) fn skip_to(&mut self, count: u64) -> Result<bool, SqlError> {
+        if count <= self.rows_read {
+            return Ok(true);
+        }
+        self.take_rows(&mut RowCount { limit: Some(count - self.rows_read), sent: 0 }, |_| {})
+    }
+
+    /// Passes on the rows that have arrived. Returns whether the limit or the end is reached.
     ///
     /// At the row limit, this looks one message ahead. If that is `CommandComplete`, it waits for the end as usual.
     /// Otherwise a client that fetches the only row of a result would have the finished query canceled.
-    pub(crate) fn send_rows(&mut self, rows: &mut RowCount, output: &mut Output) -> Result<bool, SqlError> {
-        let is_copy = matches!(self.shape, Some(Shape::Copy));
+    pub(crate) fn take_rows(
+        &mut self,
+        rows: &mut RowCount,
+        take: impl FnOnce(&[u8]),
+    ) -> Result<bool, SqlError> {
+        let sent_before = rows.sent;
+        let is_copy = matches!(self.shape, Some(Shape::NoData));
         let mut end = 0;
         let next = loop {
             let Some(header) = self.whole_message_at(end)? else { break None };
@@ -106,17 +153,11 @@ impl QueryResult {
             }
             end += header.message_bytes;
         };
-        output.forward(self.buffer.get(..end).unwrap_or_default());
+        take(self.buffer.get(..end).unwrap_or_default());
         consume(&mut self.buffer, end);
-        if next.is_none() {
-            return Ok(false);
-        }
-        if rows.limit == Some(rows.sent) {
-            output.send(&PortalSuspended::new());
-        } else {
-            self.send_command_complete(rows.sent, output);
-        }
-        Ok(true)
+        self.rows_read += rows.sent - sent_before;
+        self.position = self.position.max(self.rows_read);
+        Ok(next.is_some())
     }
 
     /// The message stays in the buffer, because a portal at its end can be executed again.
@@ -151,7 +192,8 @@ impl QueryResult {
             Some(Shape::Rows(columns)) => columns.message_length() + size_of_val(columns.fields.as_slice()),
             _ => 0,
         };
-        self.buffer.capacity() + description_bytes
+        let settings = self.changed_settings.iter().map(Message::message_length);
+        self.buffer.capacity() + description_bytes + settings.sum::<usize>()
     }
 }
 
@@ -160,14 +202,46 @@ impl Shape {
     pub(crate) fn describe(&self, output: &mut Output) {
         match self {
             Shape::Rows(columns) => output.send(columns),
-            Shape::Copy => output.send(&NoData::new()),
+            Shape::NoData => output.send(&NoData::new()),
         }
     }
 
-    pub(crate) fn column_types(&self) -> Vec<u32> {
+    /// Returns what a client may keep of the description, to decode later results by it.
+    pub(crate) fn columns(&self) -> Vec<Column> {
+        let column = |field: &FieldDescription| Column {
+            described: DescribedColumn::new(&field.name, field.type_id),
+            type_modifier: field.type_modifier,
+        };
+        self.fields().iter().map(column).collect()
+    }
+
+    /// Returns the same columns in other formats, of which there is one for each column, one for all, or none for text.
+    pub(crate) fn in_formats(&self, formats: &[ValueFormat]) -> RowDescription {
+        let convert = |(index, field): (usize, &FieldDescription)| {
+            let is_binary = formats.get(index).or(formats.first()) == Some(&ValueFormat::Binary);
+            let FieldDescription { table_id, column_id, type_id, type_size, type_modifier, .. } = *field;
+            let name = field.name.clone();
+            FieldDescription::new(
+                name,
+                table_id,
+                column_id,
+                type_id,
+                type_size,
+                type_modifier,
+                is_binary.into(),
+            )
+        };
+        RowDescription::new(self.fields().iter().enumerate().map(convert).collect())
+    }
+
+    pub(crate) fn has_formats(&self, formats: &[ValueFormat]) -> bool {
+        self.fields() == self.in_formats(formats).fields
+    }
+
+    fn fields(&self) -> &[FieldDescription] {
         match self {
-            Shape::Rows(columns) => columns.fields.iter().map(|column| column.type_id).collect(),
-            Shape::Copy => Vec::new(),
+            Shape::Rows(columns) => &columns.fields,
+            Shape::NoData => &[],
         }
     }
 }

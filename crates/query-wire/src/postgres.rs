@@ -8,6 +8,11 @@
 //! | `Describe` | `ParameterDescription`, then `RowDescription`, or `NoData` for a `COPY` |
 //! | `Execute` | `RowDescription`, a `DataRow` for each row, `CommandComplete` |
 //! | `Execute` of a `COPY` | `CopyOutResponse`, `CopyData` messages, `CopyDone`, `CommandComplete` |
+//!
+//! The result of a statement that calls `set_config` begins with a `ParameterStatus` for each call. The name in it has
+//! the prefix [`LOCAL_PREFIX`] if the value lasts only for the transaction.
+
+use std::hash::{DefaultHasher, Hash, Hasher};
 
 use serde::{Deserialize, Serialize};
 
@@ -16,6 +21,9 @@ pub const STALE_STATEMENT: &str = "cached plan must not change result type";
 
 /// The setting that is `off` if a connection's queries bypass the cache of partial aggregates.
 pub const CACHE_SETTING: &str = "loghold.cache";
+
+/// Marks a change of a setting as that of `SET LOCAL`. The name of no setting begins with it.
+pub const LOCAL_PREFIX: char = '\u{1}';
 
 /// A statement's context on the `PostgreSQL` port, and what to do with the statement.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -28,6 +36,30 @@ pub struct PostgresRequest {
     pub declared_types: Vec<u32>,
     /// What to do with the statement.
     pub action: PostgresAction,
+    /// For a `COPY`, the columns of the last result that the client was told about.
+    pub last_columns: Vec<DescribedColumn>,
+    /// Whether the `COPY` has the query of that result.
+    pub copies_last_query: bool,
+}
+
+/// A column as a client was told about it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DescribedColumn {
+    /// A hash of its name, which keeps the size independent of the name's.
+    pub name_hash: u64,
+    /// The OID of its type.
+    pub type_oid: u32,
+}
+
+/// A cursor, as `pg_cursors` lists it.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct PostgresCursor {
+    /// Its name.
+    pub name: String,
+    /// Whether it was declared `WITH HOLD`.
+    pub is_holdable: bool,
+    /// Whether it was declared `BINARY`.
+    pub is_binary: bool,
 }
 
 /// The state of a connection that a query can observe.
@@ -41,8 +73,12 @@ pub struct PostgresSession {
     pub process_id: i32,
     /// The time zone, as an IANA name, or as an offset east of UTC such as `+05:30`.
     pub time_zone: String,
-    /// Each setting's name and value, as `SHOW` prints them.
+    /// The name and value of each setting that may differ from its default, as `SHOW` prints them.
     pub settings: Vec<(String, String)>,
+    /// The connection's named portals.
+    pub cursors: Vec<PostgresCursor>,
+    /// When the server opened the port, in seconds since 1970.
+    pub server_started_at: i64,
 }
 
 /// What the engine does with a statement.
@@ -77,6 +113,15 @@ pub enum ValueFormat {
     Binary,
 }
 
+impl DescribedColumn {
+    /// Describes a column.
+    pub fn new(name: &str, type_oid: u32) -> DescribedColumn {
+        let mut hasher = DefaultHasher::new();
+        name.hash(&mut hasher);
+        DescribedColumn { name_hash: hasher.finish(), type_oid }
+    }
+}
+
 impl PostgresRequest {
     /// Returns roughly how much memory its strings and values take.
     pub fn size_bytes(&self) -> usize {
@@ -86,6 +131,9 @@ impl PostgresRequest {
             PostgresAction::Execute { parameters, .. } => parameters,
         };
         let values = parameters.iter().map(|parameter| parameter.value.as_ref().map_or(0, Vec::len));
-        settings.chain(values).sum::<usize>() + size_of_val(parameters)
+        let cursors = self.session.cursors.iter().map(|cursor| cursor.name.len());
+        settings.chain(values).chain(cursors).sum::<usize>()
+            + size_of_val(parameters)
+            + size_of_val(self.last_columns.as_slice())
     }
 }

@@ -23,6 +23,7 @@ const PURE: &[&str] = &[
     "kafka-wire",
     "ngram-filter",
     "otlp",
+    "postgres-settings",
     "postgres-wire",
     "quantity",
     "query-wire",

@@ -233,7 +233,15 @@ fn numeric_power<'a>(row: &Row<'a>) -> Result<Value<'a>> {
         let exact = Decimal { digits, scale: base.scale * i64::from(count) };
         return exact.round(base.scale.max(16), Rounding::HalfAwayFromZero).map(Value::Decimal);
     }
-    approximate(&power(row)?)
+    let estimate = power(row)?;
+    let magnitude = row.float(0)?.abs();
+    if !(0.5..2.0).contains(&magnitude) {
+        return approximate(&estimate);
+    }
+    // A large exponent multiplies the error of the base as a double. Its distance from 1 has the digits that it lacks.
+    let distance = if row.float(0)? < 0.0 { Decimal::from(-1).minus(base)? } else { base.minus(1.into())? };
+    let error = (distance.to_float()? - (magnitude - 1.0)) / magnitude;
+    approximate(&Value::Float(estimate.to_float()? * (row.float(1)? * error).exp()))
 }
 
 fn positive(row: &Row<'_>, position: usize) -> Result<f64> {

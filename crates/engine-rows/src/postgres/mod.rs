@@ -35,7 +35,7 @@ pub use scalar::{Kind, RowFunction};
 pub use strings::{FORMAT, STRING_FUNCTIONS, TRUNCATE_BYTES};
 pub use text::{to_jsonb, to_text};
 pub use types::{PgType, TYPE_KEY, type_modifier};
-pub use writer::{MessageWriter, describe_statement};
+pub use writer::{MessageWriter, describe_statement, parameter_statuses};
 
 /// Returns the error for an invalid query or value, with `PostgreSQL`'s code for it.
 pub fn sql_error(code: &str, message: impl Into<String>) -> DataFusionError {

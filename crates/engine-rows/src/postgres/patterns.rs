@@ -33,6 +33,8 @@ pub(super) enum Preference {
     Shortest,
     /// It prefers the shortest match, but has greedy parts too.
     Mixed,
+    /// It begins with a non-greedy repetition of something greedy. Its match is certain if there is no longer one.
+    Unique,
 }
 
 /// A regular expression in the syntax of the `regex` crate.
@@ -114,8 +116,13 @@ pub(super) fn translate(mut pattern: &str, flags: &str) -> Result<Translation> {
     }
     // For each quantifier and each `|`, whether it is greedy.
     let mut choices = Vec::new();
+    // For each open group, and for the operand that has just ended, the index of its first choice.
+    let mut group_starts = Vec::new();
+    let mut operand_start = 0;
+    let mut is_overridden = false;
+    let mut repeats_greedy_start = false;
     let mut parts = Vec::new();
-    let (mut chars, mut has_operand, mut depth) = (pattern.chars(), false, 0_i64);
+    let (mut chars, mut has_operand) = (pattern.chars(), false);
     while let Some(ch) = chars.next() {
         let is_bound = ch == '{' && chars.as_str().starts_with(|next: char| next.is_ascii_digit());
         if is_bound || "*+?".contains(ch) {
@@ -123,21 +130,32 @@ pub(super) fn translate(mut pattern: &str, flags: &str) -> Result<Translation> {
                 return Err(invalid("quantifier operand invalid"));
             }
             let mut part = String::new();
-            choices.extend(quantifier(ch, &mut chars, &mut part)?);
+            if let Some(is_greedy) = quantifier(ch, &mut chars, &mut part)? {
+                // The preference of a quantifier overrides those within its operand, which the `regex` crate cannot do.
+                is_overridden |=
+                    is_bound && choices.iter().skip(operand_start).any(|inner| *inner != is_greedy);
+                repeats_greedy_start |= !is_greedy && operand_start == 0 && choices.first() == Some(&true);
+                choices.insert(operand_start, is_greedy);
+            }
             parts.push(part);
             has_operand = false;
             continue;
         }
         has_operand = !"(|^$".contains(ch);
-        depth += i64::from(ch == '(') - i64::from(ch == ')');
+        if ch == '(' {
+            group_starts.push(choices.len());
+        }
+        operand_start = group_starts.pop_if(|_| ch == ')').unwrap_or(choices.len());
         if ch == '|' {
             // Alternatives at the top level make the whole expression greedy.
-            choices.insert(if depth == 0 { 0 } else { choices.len() }, true);
+            choices.insert(if group_starts.is_empty() { 0 } else { choices.len() }, true);
         }
         parts.push(element(ch, &mut chars, &options.newlines)?);
     }
     let is_anchored = parts.last().is_some_and(|last| last == "$");
     let preference = match choices.first() {
+        _ if is_overridden => Preference::Mixed,
+        Some(false) if repeats_greedy_start => Preference::Unique,
         Some(false) if choices.contains(&true) && !is_anchored => Preference::Mixed,
         Some(false) => Preference::Shortest,
         _ => Preference::Longest,

@@ -24,6 +24,8 @@ use crate::postgres::strings::{borrowed, owned, signed};
 /// The number of compiled expressions that each thread keeps.
 const CACHED_MAX: usize = 8;
 
+const DO_NOT_MIX: &str = "do not mix greedy and non-greedy parts";
+
 thread_local! {
     static CACHE: RefCell<Vec<Rc<Compiled>>> = const { RefCell::new(Vec::new()) };
 }
@@ -71,6 +73,8 @@ struct Compiled {
     reversed: Option<Regex>,
     /// `None` if the expression is not greedy.
     longest: Option<Regex>,
+    /// Whether the first match must also be the longest.
+    must_be_unique: bool,
 }
 
 struct Found<'a> {
@@ -112,15 +116,23 @@ impl Compiled {
             built.map_err(|_: BuildError| invalid_pattern(pattern))
         };
         let longest = match translation.preference {
-            Preference::Longest => Some(build(&translation.pattern, MatchKind::All)?),
+            Preference::Longest | Preference::Unique => Some(build(&translation.pattern, MatchKind::All)?),
             Preference::Shortest => None,
-            Preference::Mixed => return Err(ambiguous(pattern, "do not mix greedy and non-greedy parts")),
+            Preference::Mixed => return Err(ambiguous(pattern, DO_NOT_MIX)),
         };
         let first = build(&translation.pattern, MatchKind::LeftmostFirst)?;
         let has_choice = first.captures_len() > 1 && translation.reversed != translation.pattern;
         let reversed =
             has_choice.then(|| build(&translation.reversed, MatchKind::LeftmostFirst)).transpose()?;
-        Ok(Compiled { pattern: pattern.to_owned(), flags: flags.to_owned(), first, reversed, longest })
+        let must_be_unique = translation.preference == Preference::Unique;
+        Ok(Compiled {
+            pattern: pattern.to_owned(),
+            flags: flags.to_owned(),
+            first,
+            reversed,
+            longest,
+            must_be_unique,
+        })
     }
 
     /// Returns the first match, or all of them. Unlike in the `regex` crate, an empty match may follow another match.
@@ -132,6 +144,9 @@ impl Compiled {
             let Some(mut range) = captures.get_match().map(|found| found.range()) else { break };
             let from_match = Input::new(text).range(range.start..).anchored(Anchored::Yes);
             let longest = self.longest.as_ref().and_then(|longest| longest.search_half(&from_match));
+            if self.must_be_unique && longest.is_some_and(|longest| longest.offset() != range.end) {
+                return Err(ambiguous(&self.pattern, DO_NOT_MIX));
+            }
             range.end = longest.map_or(range.end, |longest| longest.offset());
             if captures.group_len() > 1 && self.has_other_groups(&captures, &from_match, range.end) {
                 return Err(ambiguous(

@@ -40,6 +40,7 @@ pub enum PgType {
     Timestamptz,
     Interval,
     Numeric,
+    Regprocedure,
     Regclass,
     Regtype,
     Void,
@@ -74,7 +75,7 @@ const fn entry(
     Entry { scalar, oid, array_oid, array_name, sql_name, length }
 }
 
-static ENTRIES: [Entry; 31] = [
+static ENTRIES: [Entry; 32] = [
     entry(PgType::Bool, 16, 1000, "_bool", "boolean", 1),
     entry(PgType::Bytea, 17, 1001, "_bytea", "bytea", -1),
     entry(PgType::Char, 18, 1002, "_char", "\"char\"", 1),
@@ -99,6 +100,7 @@ static ENTRIES: [Entry; 31] = [
     entry(PgType::Timestamptz, 1184, 1185, "_timestamptz", "timestamp with time zone", 8),
     entry(PgType::Interval, 1186, 1187, "_interval", "interval", 16),
     entry(PgType::Numeric, 1700, 1231, "_numeric", "numeric", -1),
+    entry(PgType::Regprocedure, 2202, 2207, "_regprocedure", "regprocedure", 4),
     entry(PgType::Regclass, 2205, 2210, "_regclass", "regclass", 4),
     entry(PgType::Regtype, 2206, 2211, "_regtype", "regtype", 4),
     entry(PgType::Void, 2278, 0, "_void", "void", 4),
@@ -235,8 +237,8 @@ impl PgType {
 
     /// Returns whether a value of this type is an OID that is printed as a name.
     pub fn is_object_name(self) -> bool {
-        use PgType::{Regclass, Regnamespace, Regproc, Regrole, Regtype};
-        matches!(self, Regclass | Regnamespace | Regproc | Regrole | Regtype)
+        use PgType::{Regclass, Regnamespace, Regproc, Regprocedure, Regrole, Regtype};
+        matches!(self, Regclass | Regnamespace | Regproc | Regprocedure | Regrole | Regtype)
     }
 
     /// Returns whether the values of an Arrow type can be sent as this type.

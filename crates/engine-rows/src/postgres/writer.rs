@@ -42,6 +42,17 @@ pub fn describe_statement(parameter_oids: &[u32], fields: Option<&Fields>) -> Re
     Ok(out)
 }
 
+/// Returns a `ParameterStatus` for each name and value.
+pub fn parameter_statuses(settings: &[(String, String)]) -> Result<Vec<u8>> {
+    let mut out = Vec::new();
+    for (name, value) in settings {
+        write_message(b'S', &mut out, |out| {
+            out.extend([name.as_bytes(), b"\0", value.as_bytes(), b"\0"].concat())
+        })?;
+    }
+    Ok(out)
+}
+
 impl MessageWriter {
     /// Begins with a `RowDescription`. `formats` has an entry for each column, one for all, or none for text.
     pub fn for_rows(fields: Fields, formats: &[ValueFormat], zone: &str) -> Result<MessageWriter> {

@@ -2,14 +2,18 @@
 
 use std::ops::RangeInclusive;
 
+use chrono::DateTime;
 use datafusion::error::Result;
 use engine_rows::postgres::PgType::{
-    self, Array, Bool, Int4, Int8, Name, Oid, Regclass, Regnamespace, Regproc, Regrole, Regtype, Text,
+    self, Array, Bool, Int4, Int8, Name, Oid, Regclass, Regnamespace, Regproc, Regprocedure, Regrole,
+    Regtype, Text, Timestamptz,
 };
 use engine_rows::postgres::{parse_ident, quote_ident, quote_literal, sql_error};
+use postgres_settings::{search_path, unrecognized, value_of};
 
 use crate::catalog::objects::ROLE_OID;
-use crate::catalog::{Catalog, PG_CATALOG, PUBLIC, Table};
+use crate::catalog::{Catalog, Table};
+use crate::error::{external_error, rejected};
 
 /// Separates the elements of a result that is an array. No name has this character.
 pub(super) const ELEMENT_SEPARATOR: &str = "\0";
@@ -66,19 +70,28 @@ static SESSION_FUNCTIONS: &[Definition] = &[
     define("current_user current_role session_user user", 0..=0, Name, |call| {
         text(&call.catalog.session.user)
     }),
-    define("current_schema", 0..=0, Name, |_| text(PUBLIC)),
-    define("current_schemas", 1..=1, Array(&Name), |call| match call.arguments {
-        [implicit] if is_true(implicit) => text([PG_CATALOG, PUBLIC].join(ELEMENT_SEPARATOR)),
-        _ => text(PUBLIC),
+    define("current_schema", 0..=0, Name, |call| {
+        Ok(call.catalog.existing(&search_path(&call.catalog.session)).into_iter().next())
+    }),
+    define("current_schemas", 1..=1, Array(&Name), |call| {
+        let Catalog { session, searched_schemas, .. } = call.catalog;
+        let schemas = if is_true(call.first()) { searched_schemas } else { &search_path(session) };
+        text(call.catalog.existing(schemas).join(ELEMENT_SEPARATOR))
     }),
     define("current_setting", 1..=2, Text, |call| match call.arguments {
         [name, missing_ok] if is_true(missing_ok) => Ok(call.setting(name).ok()),
         _ => call.setting(call.first()).map(Some),
     }),
     define("set_config", 3..=3, Text, |call| match call.arguments {
-        [name, value, ..] if call.setting(name).is_ok_and(|current| current == *value) => text(*value),
-        _ => Err(sql_error("0A000", "set_config cannot change a setting: use SET")),
+        [name, value, is_local @ ..] => {
+            text(call.catalog.set_config(name, value, is_local.first().is_some_and(|it| is_true(it)))?)
+        }
+        _ => Err(rejected("0A000", "set_config of NULL is not supported", "use RESET")),
     }),
+    define("pg_postmaster_start_time pg_conf_load_time", 0..=0, Timestamptz, |call| {
+        Ok(DateTime::from_timestamp(call.catalog.session.server_started_at, 0).map(|time| time.to_rfc3339()))
+    }),
+    define("txid_current", 0..=0, Int8, |call| text(call.catalog.transaction_id().to_string())),
     define("pg_backend_pid", 0..=0, Int4, |call| text(call.catalog.session.process_id.to_string())),
     define("pg_client_encoding getdatabaseencoding", 0..=0, Name, |_| text("UTF8")),
     define("pg_encoding_to_char", 1..=1, Name, |call| Ok((call.first() == "6").then(|| "UTF8".to_owned()))),
@@ -110,6 +123,7 @@ static SESSION_FUNCTIONS: &[Definition] = &[
     }),
     define("regtype pg_typeof", 1..=1, Regtype, object_name),
     define("regproc", 1..=1, Regproc, object_name),
+    define("regprocedure", 1..=1, Regprocedure, object_name),
     define("regrole", 1..=1, Regrole, object_name),
     define("to_regtype", 1..=1, Regtype, found_object_name),
     define("to_regrole", 1..=1, Regrole, found_object_name),
@@ -166,7 +180,35 @@ static TABLE_FUNCTIONS: &[Definition] = &[
 ];
 
 /// The functions that are evaluated although their last argument is NULL.
-pub(super) const NON_STRICT_FUNCTIONS: [&str; 2] = ["format_type", "quote_nullable"];
+pub(super) const NON_STRICT_FUNCTIONS: [&str; 3] = ["format_type", "quote_nullable", "set_config"];
+
+/// The types of the first parameters of those functions that take anything but text, as `PostgreSQL` infers them.
+const PARAMETER_TYPES: [(&str, &[PgType]); 12] = [
+    ("current_schemas", &[Bool]),
+    ("current_setting parse_ident", &[Text, Bool]),
+    ("set_config", &[Text, Text, Bool]),
+    ("pg_encoding_to_char", &[Int4]),
+    ("pg_size_pretty", &[Int8]),
+    ("format_type col_description", &[Oid, Int4]),
+    ("pg_get_indexdef", &[Oid, Int4, Bool]),
+    ("pg_get_constraintdef pg_get_ruledef pg_get_triggerdef", &[Oid, Bool]),
+    ("pg_get_expr", &[Text, Oid, Bool]),
+    ("pg_get_viewdef", &[Text, Bool]),
+    ("pg_table_is_visible pg_type_is_visible pg_function_is_visible pg_collation_is_visible", &[Oid]),
+    (
+        "obj_description shobj_description pg_get_userbyid pg_get_partkeydef pg_get_functiondef \
+         pg_get_function_arguments pg_get_function_identity_arguments pg_get_function_result \
+         pg_is_other_temp_schema pg_tablespace_location pg_stat_get_live_tuples",
+        &[Oid],
+    ),
+];
+
+/// Returns the type of a function's parameter, which are counted from 0.
+pub(crate) fn parameter_type(function: &str, index: usize) -> Option<PgType> {
+    let (_, types) =
+        PARAMETER_TYPES.iter().find(|(names, _)| names.split(' ').any(|name| name == function))?;
+    types.get(index).copied()
+}
 
 pub(super) fn definitions() -> impl Iterator<Item = (&'static str, &'static Definition)> {
     let all = SESSION_FUNCTIONS.iter().chain(TABLE_FUNCTIONS);
@@ -215,9 +257,9 @@ impl Call<'_> {
     }
 
     fn setting(&self, name: &str) -> Result<String> {
-        let found = self.catalog.session.settings.iter().find(|(known, _)| known.eq_ignore_ascii_case(name));
-        let unknown = || sql_error("42704", format!("unrecognized configuration parameter \"{name}\""));
-        found.map(|(_, value)| value.clone()).ok_or_else(unknown)
+        value_of(&self.catalog.session, name)
+            .map(str::to_owned)
+            .ok_or_else(|| external_error(unrecognized(name)))
     }
 
     /// Returns whether the last argument, a list of privileges, has the one that a reader holds.
@@ -275,7 +317,7 @@ fn format_type(call: &Call<'_>) -> Result<Option<String>> {
     let name = match scalar {
         PgType::Numeric if size >= 0 => format!("{name}({},{})", size >> 16, size & 0x7ff),
         PgType::Varchar | PgType::Bpchar if size >= 0 => format!("{name}({size})"),
-        PgType::Time | PgType::Timestamp | PgType::Timestamptz if modifier >= 0 => {
+        PgType::Time | PgType::Timestamp | Timestamptz if modifier >= 0 => {
             name.replacen(' ', &format!("({modifier}) "), 1)
         }
         _ => name,

@@ -4,32 +4,40 @@
 //!
 //! | module | job |
 //! |---|---|
-//! | `system_tables` | the declarations of the tables, which are in `system_tables.txt` |
+//! | `system_tables` | the tables: `declarations.txt` has their columns, and `contents.txt` their values |
 //! | `provider`, `rows` | compute the rows of a table when it is scanned |
+//! | `join_keys` | restricts a table of columns to the tables that a join asks for |
+//! | `settings` | the search path, and the calls of `set_config` |
 //! | `functions`, `udf` | the functions about the connection and its tables |
 //! | `objects` | converts between the names and OIDs of tables, types and other objects |
 
 mod functions;
+mod join_keys;
 mod objects;
 mod provider;
 mod rows;
+mod settings;
 mod system_tables;
 mod udf;
 
 use std::collections::{HashMap, HashSet};
 use std::ops::Range;
+use std::sync::Arc;
 
+use chrono::{DateTime, Utc};
 use datafusion::error::Result;
 use query_wire::{PostgresSession, QueryError, QueryErrorKind, TableList};
 
-pub(crate) use crate::catalog::functions::{is_function, needs_tables};
-pub(crate) use crate::catalog::provider::CatalogTable;
+pub(crate) use crate::catalog::functions::{is_function, needs_tables, parameter_type};
+pub(crate) use crate::catalog::join_keys::PushJoinKeys;
+pub(crate) use crate::catalog::provider::{CatalogTable, description_key, hidden_columns};
+pub(crate) use crate::catalog::settings::{SettingChanges, has_other_schemas, searched_schemas};
 pub(crate) use crate::catalog::system_tables::SystemTable;
 pub(crate) use crate::catalog::udf::functions;
 use crate::error::unknown_name;
 
 /// The schema that has the server's own namespace on the `PostgreSQL` port.
-const PUBLIC: &str = "public";
+pub(crate) const PUBLIC: &str = "public";
 const PG_CATALOG: &str = "pg_catalog";
 const INFORMATION_SCHEMA: &str = "information_schema";
 const FIXED_SCHEMAS: [(&str, u32); 3] = [(PG_CATALOG, 11), (PUBLIC, 2200), (INFORMATION_SCHEMA, 13_207)];
@@ -48,6 +56,11 @@ const OTHER_OIDS: Range<u32> = 1 << 29..1 << 30;
 pub(crate) struct Catalog {
     session: PostgresSession,
     is_http: bool,
+    now: DateTime<Utc>,
+    /// The schemas in which a bare name is looked up, in order.
+    searched_schemas: Vec<String>,
+    /// `None` if the statement may not change settings.
+    setting_changes: Option<Arc<SettingChanges>>,
     schemas: Vec<Schema>,
     tables: Vec<Table>,
     /// Indexes into `tables`. The name is that of the schema and that of the table.
@@ -81,6 +94,14 @@ enum Origin {
 }
 
 impl Table {
+    fn is_view(&self) -> bool {
+        match self.origin {
+            Origin::System(table) => table.is_view,
+            Origin::Server(_) => false,
+            Origin::View { .. } => true,
+        }
+    }
+
     fn view_sql(&self) -> Option<&str> {
         if let Origin::View { sql, .. } = &self.origin { Some(sql) } else { None }
     }
@@ -96,9 +117,20 @@ impl Catalog {
         catalog
     }
 
-    pub(crate) fn for_postgres(session: &PostgresSession, list: TableList) -> Catalog {
+    pub(crate) fn for_postgres(
+        session: &PostgresSession,
+        list: TableList,
+        setting_changes: Option<Arc<SettingChanges>>,
+    ) -> Catalog {
         let schemas = FIXED_SCHEMAS.map(|(name, oid)| Schema { oid, name: name.to_owned() }).into();
-        let mut catalog = Catalog { session: session.clone(), schemas, ..Catalog::default() };
+        let mut catalog = Catalog {
+            session: session.clone(),
+            now: Utc::now(),
+            searched_schemas: searched_schemas(session),
+            setting_changes,
+            schemas,
+            ..Catalog::default()
+        };
         for table in SystemTable::all() {
             let schema = catalog.add_schema(table.schema, &mut HashSet::new());
             let name = table.name.to_owned();
@@ -151,10 +183,17 @@ impl Catalog {
         self.tables.get(*self.by_oid.get(&oid)?)
     }
 
-    /// Finds a table. Without a schema, it follows the search path, which is always `pg_catalog, public`.
+    /// Finds a table. Without a schema, it follows the search path.
     fn table_named(&self, schema: Option<&str>, name: &str) -> Option<&Table> {
         let find = |schema: &str| self.tables.get(*self.by_name.get(&(schema.to_owned(), name.to_owned()))?);
-        schema.map_or_else(|| find(PG_CATALOG).or_else(|| find(PUBLIC)), find)
+        schema.map_or_else(|| self.searched_schemas.iter().find_map(|schema| find(schema)), find)
+    }
+
+    /// Returns the id of the current transaction, which is also that of each row. Nothing records when a row has changed,
+    /// so each counts as new, and a client that syncs by `xmin` misses none.
+    fn transaction_id(&self) -> i64 {
+        const START_OF_2020: i64 = 1_577_836_800;
+        (self.now.timestamp() - START_OF_2020).max(0)
     }
 
     /// Returns whether the table's bare name means it.
@@ -166,6 +205,10 @@ impl Catalog {
     pub(crate) fn has_server_table(&self, namespace: &str, name: &str) -> bool {
         self.table_named(Some(namespace), name).is_some_and(|table| matches!(table.origin, Origin::Server(_)))
     }
+}
+
+pub(crate) fn is_system_schema(name: &str) -> bool {
+    is_fixed_schema(name) && !name.eq_ignore_ascii_case(PUBLIC)
 }
 
 fn is_fixed_schema(name: &str) -> bool {

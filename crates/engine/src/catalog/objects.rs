@@ -37,6 +37,28 @@ fn function_names() -> impl Iterator<Item = String> {
     listed_types().flat_map(of_type).chain(["heap_tableam_handler".to_owned()])
 }
 
+/// Returns the name of one of those functions with the types of its parameters, as a `regprocedure` prints it.
+fn signature(function: &str) -> String {
+    use PgType::{Array, Bpchar, Interval, Numeric, Time, Timestamp, Timestamptz, Varchar};
+    let parameters = listed_types().find_map(|pg_type| {
+        let has_modifier = matches!(
+            pg_type,
+            Array(_) | Bpchar | Interval | Numeric | Time | Timestamp | Timestamptz | Varchar
+        );
+        let modifier = if has_modifier { ",oid,integer" } else { "" };
+        match ["in", "recv", "out", "send"]
+            .into_iter()
+            .find(|suffix| io_function(pg_type, suffix) == function)?
+        {
+            "in" => Some(format!("cstring{modifier}")),
+            "recv" => Some(format!("internal{modifier}")),
+            _ if pg_type.element().is_some() => Some("anyarray".to_owned()),
+            _ => Some(pg_type.sql_name()),
+        }
+    });
+    format!("{function}({})", parameters.as_deref().unwrap_or("internal"))
+}
+
 pub(super) fn function_oid(name: &str) -> u32 {
     hash(name) % OTHER_OIDS.start
 }
@@ -48,7 +70,7 @@ impl Catalog {
         let (code, noun) = match kind {
             PgType::Regclass => ("42P01", "relation"),
             PgType::Regnamespace => ("3F000", "schema"),
-            PgType::Regproc => ("42883", "function"),
+            PgType::Regproc | PgType::Regprocedure => ("42883", "function"),
             PgType::Regrole => ("42704", "role"),
             _ => ("42704", "type"),
         };
@@ -60,6 +82,10 @@ impl Catalog {
     pub(super) fn find_oid(&self, kind: PgType, name: &str) -> Option<u32> {
         if kind == PgType::Regtype {
             return PgType::from_sql_name(name.trim()).map(PgType::oid);
+        }
+        if kind == PgType::Regprocedure {
+            // None of the functions is overloaded.
+            return self.find_oid(PgType::Regproc, name.split_once('(')?.0);
         }
         // Unlike an identifier, the name of an object may begin with a digit, as a stream's may.
         let path =
@@ -100,6 +126,9 @@ impl Catalog {
             }
             PgType::Regrole => (oid == ROLE_OID).then(|| quote_ident(&self.session.user)),
             PgType::Regproc => function_names().find(|name| function_oid(name) == oid),
+            PgType::Regprocedure => {
+                function_names().find(|name| function_oid(name) == oid).map(|name| signature(&name))
+            }
             _ => PgType::from_oid(oid).map(PgType::sql_name),
         };
         name.unwrap_or_else(|| oid.to_string())

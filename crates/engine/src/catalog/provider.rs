@@ -1,5 +1,7 @@
 //! The `TableProvider` for system tables. A scan computes only the columns that the query reads.
 
+use std::collections::HashSet;
+use std::ptr;
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -7,19 +9,24 @@ use datafusion::arrow::array::{
     ArrayRef, AsArray, RecordBatch, RecordBatchOptions, StringArray, new_null_array,
 };
 use datafusion::arrow::compute::cast;
-use datafusion::arrow::datatypes::{Field, Schema, SchemaRef};
+use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use datafusion::catalog::{Session, TableProvider};
+use datafusion::common::tree_node::TreeNode;
 use datafusion::common::{Constraint, Constraints, DFSchema, ScalarValue, internal_datafusion_err};
 use datafusion::datasource::memory::MemorySourceConfig;
+use datafusion::datasource::source_as_provider;
 use datafusion::error::Result;
-use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, TableType};
+use datafusion::logical_expr::expr_rewriter::unnormalize_cols;
+use datafusion::logical_expr::{Expr, LogicalPlan, TableProviderFilterPushDown, TableScan, TableType};
 use datafusion::physical_plan::ExecutionPlan;
+use engine_rows::postgres::PgType;
 use futures_util::future::try_join_all;
-use query_wire::EngineRequest;
+use query_wire::{DescribedColumn, EngineRequest};
 use serde_json::Value;
 
-use crate::catalog::rows::{Row, attribute, is_table_attribute};
+use crate::catalog::rows::{Row, attribute, is_table_attribute, is_type_attribute};
 use crate::catalog::system_tables::{ColumnValue, Source, SystemTable};
+use crate::catalog::udf::split_lists;
 use crate::catalog::{Catalog, Origin};
 use crate::error::external_error;
 use crate::ipc::ServerLink;
@@ -30,13 +37,39 @@ use crate::views::Finder;
 /// How many schemas are requested from the server at once.
 const SCHEMA_REQUESTS_MAX: usize = 8;
 
-#[derive(Debug)]
+/// The most columns of a table that the server records as described, so that they fit into one request.
+const RECORDED_COLUMNS_MAX: usize = 8192;
+
+#[derive(Clone, Debug)]
 pub(crate) struct CatalogTable {
     table: &'static SystemTable,
     catalog: Arc<Catalog>,
     link: ServerLink,
     schema: SchemaRef,
     constraints: Constraints,
+    restrictions: Vec<Restriction>,
+}
+
+/// Only the tables are needed that agree in `attribute` with a row of `other` that passes `filters`.
+#[derive(Clone, Debug)]
+struct Restriction {
+    attribute: &'static str,
+    other: CatalogTable,
+    filters: Vec<Expr>,
+}
+
+/// Returns how many of the last columns of a table in `FROM` are left out of `*`.
+pub(crate) fn hidden_columns(plan: &LogicalPlan) -> usize {
+    match plan {
+        LogicalPlan::SubqueryAlias(alias) => hidden_columns(&alias.input),
+        LogicalPlan::TableScan(scan) => CatalogTable::of(scan).map_or(0, |it| it.table.hidden_columns()),
+        _ => 0,
+    }
+}
+
+/// Returns the name under which the server records the columns that a client knows of a table.
+pub(crate) fn description_key(schema: &str, table: &str) -> String {
+    format!("{schema}.{table}").to_lowercase()
 }
 
 impl CatalogTable {
@@ -55,16 +88,81 @@ impl CatalogTable {
             link: link.clone(),
             schema,
             constraints: Constraints::new_unverified(keys),
+            restrictions: Vec::new(),
         }
     }
 
-    /// Returns whether a filter on a table of columns selects whole tables, whose schemas alone are then requested.
+    /// Returns the system table that a scan reads.
+    pub(super) fn of(scan: &TableScan) -> Option<CatalogTable> {
+        source_as_provider(&scan.source).ok()?.downcast_ref::<CatalogTable>().cloned()
+    }
+
+    /// Returns this table of columns with only the rows whose `column` can equal `other_column` of the `other` scan.
+    /// Returns `None` if that tells nothing new about their tables.
+    pub(super) fn restricted(
+        mut self,
+        column: &str,
+        other: &TableScan,
+        other_column: &str,
+    ) -> Option<CatalogTable> {
+        let filters = unnormalize_cols(other.filters.iter().cloned());
+        let other = CatalogTable { restrictions: Vec::new(), ..CatalogTable::of(other)? };
+        let value = self.table.column(column)?.value;
+        let ColumnValue::Attribute(attribute @ ("table" | "table_oid")) = value else { return None };
+        let is_known = self.restrictions.iter().any(|known| {
+            known.attribute == attribute
+                && ptr::eq(known.other.table, other.table)
+                && known.filters == filters
+        });
+        let is_same_key = other.table.column(other_column)?.value == value;
+        if self.table.source != Source::Columns || !is_same_key || filters.is_empty() || is_known {
+            return None;
+        }
+        self.restrictions.push(Restriction { attribute, other, filters });
+        Some(self)
+    }
+
+    /// Returns the rows that may pass the filters. For a table of columns, those are the rows of their tables.
+    fn rows(&self, filters: &[Expr], state: &dyn Session) -> Result<Vec<Row<'_>>> {
+        let mut rows = Row::all(&self.catalog, self.table.source);
+        for restriction in &self.restrictions {
+            let Some(key) = attribute(restriction.attribute) else { continue };
+            let keys: HashSet<_> =
+                restriction.other.rows(&restriction.filters, state)?.iter().map(key).collect();
+            rows.retain(|row| keys.contains(&key(row)));
+        }
+        for filter in filters {
+            rows = self.matching(rows, filter, state)?;
+        }
+        Ok(rows)
+    }
+
+    /// Has the server record the columns of a table, whose types the client is about to learn.
+    async fn record(&self, row: &Row<'_>, fields: &[Field]) -> Result<()> {
+        let Some(table) = row.table.filter(|table| !matches!(table.origin, Origin::System(_))) else {
+            return Ok(());
+        };
+        let columns = fields.iter().map(|field| DescribedColumn::new(field.name(), PgType::of(field).oid()));
+        let key = description_key(&table.schema.name, &table.name);
+        let request = EngineRequest::RecordColumns(key, columns.take(RECORDED_COLUMNS_MAX).collect());
+        self.link.request(request).await.map(drop).map_err(external_error)
+    }
+
+    /// Returns whether a filter selects whole tables. Only their schemas are then requested.
     fn selects_tables(&self, filter: &Expr) -> bool {
         let is_known = |name: &str| match self.table.column(name).map(|column| column.value) {
             Some(ColumnValue::Attribute(attribute)) => is_table_attribute(attribute),
             value => value.is_some(),
         };
-        self.table.source == Source::Columns
+        let needs_other_rows = |part: &Expr| {
+            use Expr::{Exists, InSubquery, OuterReferenceColumn, ScalarSubquery, SetComparison};
+            Ok(matches!(
+                part,
+                Exists(_) | InSubquery(_) | OuterReferenceColumn(..) | ScalarSubquery(_) | SetComparison(_)
+            ))
+        };
+        self.table.source.has_tables()
+            && matches!(filter.exists(needs_other_rows), Ok(false))
             && filter.column_refs().iter().all(|column| is_known(&column.name))
     }
 
@@ -86,7 +184,11 @@ impl CatalogTable {
     async fn fields_of(&self, row: &Row<'_>, state: &dyn Session) -> Result<Vec<Field>> {
         let Some(table) = row.table else { return Ok(Vec::new()) };
         let request = match &table.origin {
-            Origin::System(system) => return Ok(system.fields()),
+            Origin::System(system) => {
+                let mut fields = system.fields();
+                fields.truncate(fields.len() - system.hidden_columns());
+                return Ok(fields);
+            }
             Origin::View { namespace, sql } => {
                 let finder = Finder::new(state.config(), Arc::clone(state.runtime_env()), &self.link)?;
                 return Ok(finder.describe(namespace, &table.name, sql).await.unwrap_or_default());
@@ -117,7 +219,11 @@ fn array(value: ColumnValue, field: &Field, rows: &[Row<'_>]) -> Result<ArrayRef
         ColumnValue::Attribute(name) => {
             let compute =
                 attribute(name).ok_or_else(|| internal_datafusion_err!("there is no attribute {name}"))?;
-            Ok(cast(&rows.iter().map(compute).collect::<StringArray>(), field.data_type())?)
+            let texts: StringArray = rows.iter().map(compute).collect();
+            match field.data_type() {
+                DataType::List(_) => Ok(split_lists(&texts, ",")),
+                other => Ok(cast(&texts, other)?),
+            }
         }
     }
 }
@@ -151,19 +257,28 @@ impl TableProvider for CatalogTable {
         filters: &[Expr],
         _limit: Option<usize>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
-        let mut rows = Row::all(&self.catalog, self.table.source);
+        let indices = projection.map_or_else(|| (0..self.table.columns.len()).collect(), <[usize]>::to_vec);
+        let is_columns = self.table.source == Source::Columns;
+        // The filters are evaluated again above the scan, so here they only save requests.
+        let mut rows = self.rows(if is_columns { filters } else { &[] }, state)?;
         let mut fields = Vec::new();
-        if self.table.source == Source::Columns {
-            for filter in filters {
-                rows = self.matching(rows, filter, state)?;
-            }
+        if is_columns {
+            let mut columns = indices.iter().filter_map(|index| self.table.columns.get(*index));
+            let tells_types = !self.catalog.is_http
+                && columns
+                    .any(|it| matches!(it.value, ColumnValue::Attribute(name) if is_type_attribute(name)));
             for tables in rows.chunks(SCHEMA_REQUESTS_MAX) {
                 let requests: Vec<_> = tables.iter().map(|table| self.fields_of(table, state)).collect();
-                fields.extend(try_join_all(requests).await?);
+                let loaded = try_join_all(requests).await?;
+                if tells_types {
+                    let requests: Vec<_> =
+                        tables.iter().zip(&loaded).map(|(table, it)| self.record(table, it)).collect();
+                    try_join_all(requests).await?;
+                }
+                fields.extend(loaded);
             }
             rows = rows.iter().zip(&fields).flat_map(|(table, fields)| table.columns(fields)).collect();
         }
-        let indices = projection.map_or_else(|| (0..self.table.columns.len()).collect(), <[usize]>::to_vec);
         let batch = self.batch(&rows, &indices)?;
         let schema = batch.schema();
         Ok(MemorySourceConfig::try_new_exec(&[vec![batch]], schema, None)?)

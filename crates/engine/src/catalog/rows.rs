@@ -4,10 +4,12 @@ use datafusion::arrow::datatypes::{DataType, Field};
 use engine_rows::postgres::time::Zone;
 use engine_rows::postgres::{PgType, type_modifier};
 use engine_rows::sql_type_name;
+use postgres_settings::{Definition, value_of};
+use query_wire::PostgresCursor;
 
 use crate::catalog::objects::{function_oid, io_function, listed_types};
 use crate::catalog::system_tables::Source;
-use crate::catalog::{Catalog, Schema, Table};
+use crate::catalog::{Catalog, Origin, Schema, Table};
 
 /// The row of a column also has the column's type, table and schema.
 #[derive(Clone, Copy)]
@@ -18,7 +20,8 @@ pub(super) struct Row<'c> {
     /// The column's number, from 1, and its field.
     column: Option<(usize, &'c Field)>,
     pg_type: Option<PgType>,
-    setting: Option<&'c (String, String)>,
+    setting: Option<&'c str>,
+    cursor: Option<&'c PostgresCursor>,
     time_zone: Option<&'static str>,
 }
 
@@ -34,6 +37,7 @@ impl<'c> Row<'c> {
             column: None,
             pg_type: None,
             setting: None,
+            cursor: None,
             time_zone: None,
         };
         let tables = catalog.tables.iter().map(|it| Row { schema: Some(&it.schema), table: Some(it), ..row });
@@ -42,8 +46,11 @@ impl<'c> Row<'c> {
             Source::One => vec![row],
             Source::Schemas => catalog.schemas.iter().map(|it| Row { schema: Some(it), ..row }).collect(),
             Source::Tables | Source::Columns => tables.collect(),
-            Source::BaseTables => tables.filter(|it| it.view_sql().is_none()).collect(),
-            Source::Views => tables.filter(|it| it.view_sql().is_some()).collect(),
+            Source::BaseTables => tables.filter(|it| !it.is_view()).collect(),
+            Source::UserTables => tables
+                .filter(|it| it.table.is_some_and(|table| matches!(table.origin, Origin::Server(_))))
+                .collect(),
+            Source::Views => tables.filter(Row::is_view).collect(),
             Source::Types => listed_types().map(|it| Row { pg_type: Some(it), ..row }).collect(),
             // All arrays have the same function.
             Source::ReceiveFunctions => listed_types()
@@ -52,7 +59,13 @@ impl<'c> Row<'c> {
                 .collect(),
             Source::TimeZones => Zone::names().map(|it| Row { time_zone: Some(it), ..row }).collect(),
             Source::Settings => {
-                catalog.session.settings.iter().map(|it| Row { setting: Some(it), ..row }).collect()
+                let changed = catalog.session.settings.iter().map(|(name, _)| name.as_str());
+                let custom = changed.filter(|name| Definition::find(name).is_none());
+                let names = Definition::all().iter().map(|definition| definition.name).chain(custom);
+                names.map(|it| Row { setting: Some(it), ..row }).collect()
+            }
+            Source::Cursors => {
+                catalog.session.cursors.iter().map(|it| Row { cursor: Some(it), ..row }).collect()
             }
         }
     }
@@ -67,8 +80,24 @@ impl<'c> Row<'c> {
         (1..).zip(fields).map(row)
     }
 
-    fn view_sql(&self) -> Option<&'c str> {
-        self.table?.view_sql()
+    fn is_view(&self) -> bool {
+        self.table.is_some_and(Table::is_view)
+    }
+
+    /// Returns a part of the setting's definition, unless that is empty.
+    fn of_setting(&self, part: fn(&Definition) -> &str) -> Option<String> {
+        Some(part(Definition::find(self.setting?)?)).filter(|text| !text.is_empty()).map(str::to_owned)
+    }
+
+    /// Returns a value of the setting as `pg_settings` has it: a number is in the setting's own unit.
+    fn without_unit(&self, value: &str) -> String {
+        let number = self.setting.and_then(Definition::find).and_then(|definition| definition.number(value));
+        number.map_or_else(|| value.to_owned(), |number| number.to_string())
+    }
+
+    /// Returns the time zone, and the current instant in microseconds.
+    fn zone_now(&self) -> Option<(Zone, i64)> {
+        Some((Zone::of_session(self.time_zone?).ok()?, self.catalog.now.timestamp_micros()))
     }
 
     /// Returns the type in `information_schema`: over HTTP as `DESCRIBE` names it.
@@ -99,21 +128,44 @@ pub(super) fn is_table_attribute(name: &str) -> bool {
     !name.starts_with("column") && !name.starts_with("type")
 }
 
-/// Returns the function that computes `$name` of `system_tables.txt`.
+/// Returns whether an attribute tells a client the type of a column.
+pub(super) fn is_type_attribute(name: &str) -> bool {
+    matches!(name, "type" | "type_oid" | "column_type")
+}
+
+/// Returns the function that computes `$name` of `contents.txt`.
 pub(super) fn attribute(name: &str) -> Option<Attribute> {
     let attribute: Attribute = match name {
         "user" => |row| Some(row.catalog.session.user.clone()),
         "database" => |row| Some(row.catalog.session.database.clone()),
-        "setting" => |row| Some(row.setting?.0.clone()),
-        "setting_value" => |row| Some(row.setting?.1.clone()),
+        "process_id" => |row| Some(row.catalog.session.process_id.to_string()),
+        "application" => |row| value_of(&row.catalog.session, "application_name").map(str::to_owned),
+        "transaction" => |row| Some(row.catalog.transaction_id().to_string()),
+        "cursor" => |row| Some(row.cursor?.name.clone()),
+        "cursor_is_holdable" => |row| Some(row.cursor?.is_holdable.to_string()),
+        "cursor_is_binary" => |row| Some(row.cursor?.is_binary.to_string()),
+        "setting" => |row| Some(row.setting?.to_owned()),
+        "setting_value" => |row| Some(row.without_unit(value_of(&row.catalog.session, row.setting?)?)),
+        "setting_default" => |row| Some(row.without_unit(&Definition::find(row.setting?)?.default)),
+        "setting_unit" => |row| row.of_setting(|it| it.unit),
+        "setting_context" => |row| row.of_setting(|it| it.context),
+        "setting_kind" => |row| row.of_setting(|it| it.kind),
+        "setting_minimum" => |row| row.of_setting(|it| it.minimum),
+        "setting_maximum" => |row| row.of_setting(|it| it.maximum),
+        "setting_choices" => |row| row.of_setting(|it| it.choices),
         "time_zone" => |row| Some(row.time_zone?.to_owned()),
+        "time_zone_abbreviation" => |row| row.zone_now().map(|(zone, now)| zone.abbreviation_at(now)),
+        "time_zone_offset" => {
+            |row| row.zone_now().map(|(zone, now)| format!("{} seconds", zone.offset_at(now)))
+        }
+        "time_zone_is_dst" => |row| row.zone_now().map(|(zone, now)| zone.is_dst_at(now).to_string()),
         "schema" => |row| Some(row.schema?.name.clone()),
         "schema_oid" => |row| Some(row.schema?.oid.to_string()),
         "table" => |row| Some(row.table?.name.clone()),
         "table_oid" => |row| Some(row.table?.oid.to_string()),
-        "table_type" => |row| Some(row.view_sql().map_or("BASE TABLE", |_| "VIEW").to_owned()),
-        "table_kind" => |row| Some(row.view_sql().map_or("r", |_| "v").to_owned()),
-        "view_sql" => |row| row.view_sql().map(str::to_owned),
+        "table_type" => |row| Some(if row.is_view() { "VIEW" } else { "BASE TABLE" }.to_owned()),
+        "table_kind" => |row| Some(if row.is_view() { "v" } else { "r" }.to_owned()),
+        "view_sql" => |row| row.table?.view_sql().map(str::to_owned),
         "column" => |row| Some(row.column?.1.name().clone()),
         "column_number" => |row| Some(row.column?.0.to_string()),
         "column_modifier" => |row| Some(type_modifier(row.column?.1).to_string()),

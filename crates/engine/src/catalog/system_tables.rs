@@ -1,21 +1,31 @@
 //! `SystemTable`: the declaration of a table in `pg_catalog` or `information_schema`.
 
+use std::collections::HashMap;
 use std::sync::LazyLock;
 
-use datafusion::arrow::datatypes::{DataType, Field, TimeUnit};
+use datafusion::arrow::datatypes::{DataType, Field, IntervalUnit, TimeUnit};
 use engine_rows::postgres::PgType;
 
 use crate::catalog::{INFORMATION_SCHEMA, PG_CATALOG};
 
-static TABLES: LazyLock<Vec<SystemTable>> =
-    LazyLock::new(|| parse(include_str!("system_tables.txt")).expect("the declarations are valid"));
+static TABLES: LazyLock<Vec<SystemTable>> = LazyLock::new(|| {
+    let mut tables =
+        parse_declarations(include_str!("declarations.txt")).expect("the declarations are valid");
+    add_contents(&mut tables, include_str!("contents.txt")).expect("the contents fit the declarations");
+    tables
+});
+
+/// The columns that every table has, and that `*` leaves out. A view has none.
+const HIDDEN_COLUMNS: usize = 3;
 
 #[derive(Debug)]
 pub(crate) struct SystemTable {
     pub(super) schema: &'static str,
     pub(super) name: &'static str,
     pub(super) oid: u32,
+    pub(super) is_view: bool,
     pub(super) source: Source,
+    /// The hidden ones are last.
     pub(super) columns: Vec<SystemColumn>,
 }
 
@@ -28,6 +38,8 @@ pub(super) enum Source {
     /// Each table and each view.
     Tables,
     BaseTables,
+    /// The base tables that are not system tables.
+    UserTables,
     Views,
     Columns,
     Types,
@@ -35,6 +47,17 @@ pub(super) enum Source {
     ReceiveFunctions,
     Settings,
     TimeZones,
+    Cursors,
+}
+
+impl Source {
+    /// Returns whether each row belongs to a table.
+    pub(super) fn has_tables(self) -> bool {
+        matches!(
+            self,
+            Source::Tables | Source::BaseTables | Source::UserTables | Source::Views | Source::Columns
+        )
+    }
 }
 
 #[derive(Debug)]
@@ -97,6 +120,11 @@ impl SystemTable {
         self.columns.iter().find(|column| column.name.eq_ignore_ascii_case(name))
     }
 
+    pub(super) fn hidden_columns(&self) -> usize {
+        if self.is_view { 0 } else { HIDDEN_COLUMNS }
+    }
+
+    /// Returns all columns, with the hidden ones.
     pub(super) fn fields(&self) -> Vec<Field> {
         self.columns.iter().map(|column| declared_field(column.name, column.pg_type)).collect()
     }
@@ -115,6 +143,9 @@ fn arrow_type(pg_type: PgType) -> DataType {
         PgType::Int4 => DataType::Int32,
         PgType::Int8 | PgType::Oid => DataType::Int64,
         PgType::Float4 => DataType::Float32,
+        PgType::Float8 => DataType::Float64,
+        PgType::Numeric => DataType::Decimal128(38, 0),
+        PgType::Interval => DataType::Interval(IntervalUnit::MonthDayNano),
         PgType::Bytea => DataType::Binary,
         PgType::Timestamptz => DataType::Timestamp(TimeUnit::Microsecond, Some("UTC".into())),
         PgType::Int2Vector => DataType::new_list(DataType::Int16, true),
@@ -124,43 +155,76 @@ fn arrow_type(pg_type: PgType) -> DataType {
     }
 }
 
-fn parse(text: &'static str) -> Option<Vec<SystemTable>> {
-    let mut tables = Vec::<SystemTable>::new();
+/// Splits a file into entries. Each is the words of a line, and of the indented lines after it.
+fn entries(text: &'static str) -> Vec<Vec<&'static str>> {
+    let mut entries = Vec::<Vec<&str>>::new();
     for line in text.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
-        let mut words = line.split_whitespace();
-        if line.starts_with(' ') {
-            for word in words {
-                tables.last_mut()?.columns.push(parse_column(word)?);
-            }
-            continue;
+        match entries.last_mut() {
+            Some(words) if line.starts_with(' ') => words.extend(line.split_whitespace()),
+            _ => entries.push(line.split_whitespace().collect()),
         }
-        let (schema, name) = words.next()?.split_once('.')?;
-        let oid = words.next()?.parse().ok()?;
-        let source = match words.next()? {
-            "none" => Source::None,
+    }
+    entries
+}
+
+fn parse_declarations(text: &'static str) -> Option<Vec<SystemTable>> {
+    let types: HashMap<&str, PgType> = PgType::all().map(|pg_type| (pg_type.name(), pg_type)).collect();
+    let mut tables = Vec::new();
+    for words in entries(text) {
+        let ([qualified_name, oid, kind], declared) = words.split_first_chunk()?;
+        let (schema, name) = qualified_name.split_once('.')?;
+        let mut columns = Vec::new();
+        for column in declared {
+            let (name, type_name) = column.split_once(':')?;
+            columns.push(SystemColumn { name, pg_type: *types.get(type_name)?, value: ColumnValue::Null });
+        }
+        let is_view = *kind == "v";
+        if !is_view {
+            let hidden: [_; HIDDEN_COLUMNS] = [
+                ("tableoid", ColumnValue::Constant(oid)),
+                ("xmin", ColumnValue::Attribute("transaction")),
+                ("xmax", ColumnValue::Constant("0")),
+            ];
+            columns.extend(hidden.map(|(name, value)| SystemColumn { name, pg_type: PgType::Oid, value }));
+        }
+        tables.push(SystemTable {
+            schema,
+            name,
+            oid: oid.parse().ok()?,
+            is_view,
+            source: Source::None,
+            columns,
+        });
+    }
+    Some(tables)
+}
+
+fn add_contents(tables: &mut [SystemTable], text: &'static str) -> Option<()> {
+    for words in entries(text) {
+        let ([qualified_name, source], values) = words.split_first_chunk()?;
+        let table =
+            tables.iter_mut().find(|it| qualified_name.split_once('.') == Some((it.schema, it.name)))?;
+        table.source = match *source {
             "one" => Source::One,
             "schemas" => Source::Schemas,
             "tables" => Source::Tables,
             "base_tables" => Source::BaseTables,
+            "user_tables" => Source::UserTables,
             "views" => Source::Views,
             "columns" => Source::Columns,
             "types" => Source::Types,
             "receive_functions" => Source::ReceiveFunctions,
             "settings" => Source::Settings,
             "time_zones" => Source::TimeZones,
+            "cursors" => Source::Cursors,
             _ => return None,
         };
-        tables.push(SystemTable { schema, name, oid, source, columns: Vec::new() });
+        for assignment in values {
+            let (name, value) = assignment.split_once('=')?;
+            let column = table.columns.iter_mut().find(|column| column.name == name)?;
+            column.value =
+                value.strip_prefix('$').map_or(ColumnValue::Constant(value), ColumnValue::Attribute);
+        }
     }
-    Some(tables)
-}
-
-fn parse_column(word: &'static str) -> Option<SystemColumn> {
-    let (name, rest) = word.split_once(':')?;
-    let (type_name, value) = match (rest.split_once("=$"), rest.split_once('=')) {
-        (Some((type_name, attribute)), _) => (type_name, ColumnValue::Attribute(attribute)),
-        (None, Some((type_name, text))) => (type_name, ColumnValue::Constant(text)),
-        (None, None) => (rest, ColumnValue::Null),
-    };
-    Some(SystemColumn { name, pg_type: PgType::from_name(type_name)?, value })
+    Some(())
 }

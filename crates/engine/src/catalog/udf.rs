@@ -19,8 +19,10 @@ use crate::catalog::system_tables::declared_field;
 
 pub(crate) fn functions(catalog: &Arc<Catalog>) -> impl Iterator<Item = ScalarUDF> {
     definitions().map(|(name, definition)| {
+        // Only a call that is evaluated for a row may change a setting.
+        let volatility = if name == "set_config" { Volatility::Volatile } else { Volatility::Stable };
         let signature =
-            Signature::one_of(vec![TypeSignature::Nullary, TypeSignature::VariadicAny], Volatility::Stable);
+            Signature::one_of(vec![TypeSignature::Nullary, TypeSignature::VariadicAny], volatility);
         ScalarUDF::new_from_impl(CatalogFunction {
             name,
             definition,
@@ -88,14 +90,19 @@ impl ScalarUDFImpl for CatalogFunction {
         let columns = columns.collect::<Result<Vec<_>>>()?;
         let results = (0..rows).map(|row| self.evaluate(&columns, row)).collect::<Result<StringArray>>()?;
         let array: ArrayRef = if self.definition.returns.element().is_some() {
-            let mut lists = ListBuilder::new(StringBuilder::new());
-            lists.extend(results.iter().map(|elements| Some(elements?.split(ELEMENT_SEPARATOR).map(Some))));
-            Arc::new(lists.finish())
+            split_lists(&results, ELEMENT_SEPARATOR)
         } else {
             cast(&results, call.return_type())?
         };
         Ok(ColumnarValue::Array(array))
     }
+}
+
+/// Splits each text into a list. An empty one has no elements.
+pub(super) fn split_lists(texts: &StringArray, separator: &str) -> ArrayRef {
+    let mut lists = ListBuilder::new(StringBuilder::new());
+    lists.extend(texts.iter().map(|elements| Some(elements?.split_terminator(separator).map(Some))));
+    Arc::new(lists.finish())
 }
 
 impl PartialEq for CatalogFunction {

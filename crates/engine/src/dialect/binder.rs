@@ -26,6 +26,7 @@ use datafusion::sql::sqlparser::ast::{
 
 use crate::dialect::outputs::{Origin, Output, assign_names};
 use crate::dialect::parser::fill_template;
+use crate::dialect::postgres::with_whole_row;
 use crate::dialect::scope::{Scope, is_same_name};
 use crate::dialect::syntax::{as_path, contains, function_name, is_aggregate, quoted, with_fields};
 use crate::dialect::volatility::is_volatile;
@@ -152,6 +153,12 @@ impl Binder<'_> {
     pub(super) fn bind_inputs(&self, node: &mut impl VisitMut) -> Result<()> {
         rewrite_scope(node, |expr| {
             check_wildcard_argument(expr, &self.scope)?;
+            if self.is_postgres()
+                && let Some(row) = with_whole_row(expr, &self.scope, |path| self.column(path))?
+            {
+                *expr = row;
+                return Ok(Step::Skip);
+            }
             let Some(path) = as_path(expr) else { return Ok(Step::Descend) };
             *expr = match self.column(path)? {
                 Some(column) => column,
@@ -255,6 +262,9 @@ impl Binder<'_> {
             *group_by = GroupByExpr::Expressions(self.implicit_group_keys(plan)?, Vec::new());
         }
         let GroupByExpr::Expressions(keys, _) = group_by else { return Ok(Vec::new()) };
+        if self.is_postgres() {
+            self.ensure_distinct_aliases(keys)?;
+        }
         let mut bound = Vec::new();
         for key in keys {
             if let Expr::Rollup(sets) | Expr::Cube(sets) | Expr::GroupingSets(sets) = key {
@@ -291,17 +301,51 @@ impl Binder<'_> {
         Ok(keys)
     }
 
-    fn group_key(&self, key: &Expr) -> Result<Expr> {
-        let output = match key {
+    /// Rejects grouping sets over two outputs with one expression. To `PostgreSQL` they are different keys, so one can be
+    /// NULL in a row in which the other is not.
+    fn ensure_distinct_aliases(&self, keys: &[Expr]) -> Result<()> {
+        let mut members = Vec::new();
+        let mut has_sets = false;
+        for key in keys {
+            if let Expr::Rollup(sets) | Expr::Cube(sets) | Expr::GroupingSets(sets) = key {
+                has_sets = true;
+                members.extend(sets.iter().flatten());
+            } else {
+                members.push(key);
+            }
+        }
+        let mut outputs = Vec::<&Output>::new();
+        for member in members.into_iter().filter(|_| has_sets) {
+            let Some(output) = self.grouped_output(member)? else { continue };
+            if let Some(other) =
+                outputs.iter().find(|it| it.expr == output.expr && it.final_name != output.final_name)
+            {
+                let message = format!(
+                    "grouping sets over {} and {}, which have one value, are not supported",
+                    other.name, output.name
+                );
+                return Err(rejected("0A000", message, "group by one of them"));
+            }
+            outputs.push(output);
+        }
+        Ok(())
+    }
+
+    /// Returns the output that a group key names, by its alias or its position.
+    fn grouped_output(&self, key: &Expr) -> Result<Option<&Output>> {
+        match key {
             Expr::Identifier(name)
                 if (self.has_exact_output(name) && !self.has_exact_column(&self.scope, name))
                     || self.scope.position(None, name)?.is_none() =>
             {
-                self.output(name)?
+                self.output(name)
             }
-            _ => self.output_at(key)?,
-        };
-        if let Some(output) = output {
+            _ => self.output_at(key),
+        }
+    }
+
+    fn group_key(&self, key: &Expr) -> Result<Expr> {
+        if let Some(output) = self.grouped_output(key)? {
             return Ok(output.expr.clone());
         }
         let mut key = key.clone();

@@ -4,21 +4,23 @@ use std::iter;
 use std::sync::Arc;
 
 use datafusion::common::{TableReference, internal_err};
-use datafusion::error::Result;
+use datafusion::error::{DataFusionError, Result};
 use datafusion::logical_expr::planner::RelationPlannerContext;
 use datafusion::logical_expr::{LogicalPlan, LogicalPlanBuilder};
 use datafusion::sql::sqlparser::ast::{
     BinaryOperator, Expr, FunctionArg, FunctionArgExpr, Ident, Join, JoinConstraint, JoinOperator,
     SelectItem, SetExpr, TableAlias, TableFactor, TableWithJoins, Value,
 };
+use engine_rows::postgres::json::entry_fields;
 use engine_rows::postgres::sql_error;
 use engine_rows::query_error;
 
+use crate::catalog::hidden_columns;
 use crate::dialect::outputs::rename_columns;
 use crate::dialect::parser::fill_template;
 use crate::dialect::planner::SelectPlanner;
 use crate::dialect::scope::{Column, Scope, is_same_name};
-use crate::dialect::syntax::{derived_table, query_of, quoted, select_all, single_table};
+use crate::dialect::syntax::{derived_table, query_of, quoted, select_all, single_table, with_fields};
 use crate::error::invalid_query;
 use crate::semantics::Semantics;
 
@@ -33,6 +35,15 @@ pub(super) struct Input {
 impl Input {
     fn new(plan: LogicalPlan) -> Input {
         Input { scope: Scope::new(plan.schema()), plan }
+    }
+
+    /// Takes a table whose last `count` columns are system columns.
+    fn with_system_columns(plan: LogicalPlan, count: usize) -> Input {
+        let mut input = Input::new(plan);
+        for column in input.scope.columns.iter_mut().rev().take(count) {
+            column.is_system = true;
+        }
+        input
     }
 
     fn single_row() -> Result<Input> {
@@ -82,11 +93,17 @@ impl SelectPlanner {
                 &mut factor
             && let Some(alias) = alias.take_if(|alias| !alias.columns.is_empty())
         {
-            return with_alias(context.plan(factor)?, alias).map(Input::new);
+            let plan = context.plan(factor)?;
+            let hidden = hidden_columns(&plan);
+            return Ok(Input::with_system_columns(with_alias(plan, alias)?, hidden));
         }
         match factor {
             TableFactor::NestedJoin { table_with_joins, .. } => self.plan_tables(*table_with_joins, context),
-            other => context.plan(other).map(Input::new),
+            other => {
+                let plan = context.plan(other)?;
+                let hidden = hidden_columns(&plan);
+                Ok(Input::with_system_columns(plan, hidden))
+            }
         }
     }
 
@@ -149,11 +166,8 @@ impl SelectPlanner {
         let scope = Arc::new(left.scope);
         self.binder(Arc::clone(&scope)).bind_inputs(&mut list)?;
         let table = alias.as_ref().map_or("unnest", |alias| &alias.name.value);
-        let name = match alias.as_ref().map_or(&[][..], |alias| &alias.columns) {
-            [] => None,
-            [column] => Some(column.name.value.as_str()),
-            _ => return Err(invalid_query(format!("{table} has one column, because it unnests one list"))),
-        };
+        let names = alias.as_ref().map_or(&[][..], |alias| &alias.columns);
+        let name = names.first().map(|column| column.name.value.as_str());
         // The element has no qualifier in the plan, so its label must differ from all names and aliases.
         let label = format!("{}#element{}", name.unwrap_or(table), left.plan.schema().fields().len());
         let mut select = select_all(single_table(self.as_table(left.plan)))?;
@@ -175,7 +189,24 @@ impl SelectPlanner {
             ..Column::new(None, field)
         };
         let mut scope = Arc::unwrap_or_clone(scope);
-        if let Some(name) = name {
+        // The rows of `jsonb_each` have two columns.
+        if let Some(fields) = entry_fields(field.data_type()) {
+            if names.len() > fields.len() {
+                return Err(too_many_names(table));
+            }
+            let mut names = names.iter().map(|column| column.name.value.as_str());
+            for field in fields {
+                scope.columns.push(Column {
+                    name: names.next().unwrap_or(field.name().trim_start_matches('#')).to_owned(),
+                    data_type: field.data_type().clone(),
+                    value: with_fields(element.value.clone(), &[quoted(field.name())]),
+                    is_whole_row: false,
+                    ..element.clone()
+                });
+            }
+        } else if names.len() > 1 {
+            return Err(invalid_query(format!("{table} has one column, because it unnests one list")));
+        } else if let Some(name) = name {
             scope.columns.push(Column { name: name.to_owned(), ..element });
         } else {
             // Without a column alias, the element is both `table` and `table.unnest`.
@@ -190,11 +221,15 @@ impl SelectPlanner {
 fn with_alias(plan: LogicalPlan, alias: TableAlias) -> Result<LogicalPlan> {
     let (table, count) = (alias.name.value, plan.schema().fields().len());
     if alias.columns.len() > count {
-        return Err(sql_error("42P10", format!("{table} has fewer columns than its alias names")));
+        return Err(too_many_names(&table));
     }
     let mut names = alias.columns.into_iter().map(|column| column.name.value);
     let plan = rename_columns(plan, |column| names.next().unwrap_or_else(|| column.name.clone()))?;
     LogicalPlanBuilder::from(plan).alias(TableReference::bare(table))?.build()
+}
+
+fn too_many_names(table: &str) -> DataFusionError {
+    sql_error("42P10", format!("{table} has fewer columns than its alias names"))
 }
 
 /// `unnest(list) AS alias` in a `FROM` clause.
@@ -289,7 +324,10 @@ fn merge_keys(
         JoinConstraint::Natural => {
             let on_right =
                 |name| right.columns.iter().any(|it| !it.is_hidden && is_same_name(&it.name, name));
-            let shared = left.columns.iter().filter(|column| !column.is_hidden && on_right(&column.name));
+            let shared = left
+                .columns
+                .iter()
+                .filter(|column| !column.is_hidden && !column.is_system && on_right(&column.name));
             shared.map(|column| quoted(&column.name)).collect()
         }
         JoinConstraint::On(_) | JoinConstraint::None => return Ok(()),

@@ -67,13 +67,14 @@ pub(crate) use crate::dialect::macros::macro_names;
 pub(crate) use crate::dialect::outputs::result_name;
 pub(crate) use crate::dialect::parameters::Parameters;
 pub(crate) use crate::dialect::parser::parse;
-pub(crate) use crate::dialect::postgres::catalog::catalog_functions;
+pub(crate) use crate::dialect::postgres::catalog::{catalog_functions, only_changes_settings};
 pub(crate) use crate::dialect::postgres::parameters::{
     Parameter, check_inferred_types, infer_parameter_types, parameter_number,
 };
 pub(crate) use crate::dialect::postgres::{parse_postgres, tokenize_postgres};
 pub(crate) use crate::dialect::relations::{Relation, resolve_relations};
 pub(crate) use crate::dialect::subquery_order::has_sorted_subquery;
+pub(crate) use crate::dialect::wildcards::has_wildcard;
 
 /// Adds the dialect to a session whose configuration, planners and rules are set. The dialect's come before those.
 pub(crate) fn register(mut builder: SessionStateBuilder, semantics: Semantics) -> SessionStateBuilder {
@@ -114,9 +115,13 @@ pub(crate) async fn plan(
     parameters: &Parameters<'_>,
 ) -> Result<LogicalPlan> {
     let semantics = Semantics::of(&state);
-    unsupported::check(&mut statement)?;
     outputs::name_expressions(&mut statement)?;
     parameters::bind(&mut statement, parameters)?;
+    // This comes before all checks, because it removes what is never evaluated.
+    if semantics == Semantics::Postgres {
+        postgres::catalog::rewrite(&mut statement)?;
+    }
+    unsupported::check(&mut statement)?;
     semantics.rewrite(&mut statement)?;
     relations::materialize_volatile_ctes(&mut statement)?;
     planner::prepare(&mut statement, semantics)?;

@@ -14,6 +14,7 @@ pub(super) struct Scope {
 }
 
 #[derive(Clone, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "the properties are independent of each other")]
 pub(super) struct Column {
     /// `None` for the merged key of a join with `USING`.
     pub(super) table: Option<String>,
@@ -23,6 +24,8 @@ pub(super) struct Column {
     pub(super) value: Expr,
     /// Whether only `table.name` and `table.*` reach it, as with both sides of a `USING` key.
     pub(super) is_hidden: bool,
+    /// Whether only its name reaches it, and no wildcard, as with `tableoid`.
+    pub(super) is_system: bool,
     /// Whether an outer join pads its table with NULLs.
     pub(super) is_padded: bool,
     /// Whether the bare name of its table means it too, as for a function in `PostgreSQL`'s `FROM`.
@@ -44,6 +47,7 @@ impl Column {
             data_type: field.data_type().clone(),
             value,
             is_hidden: false,
+            is_system: false,
             is_padded: false,
             is_whole_row: false,
         }

@@ -7,13 +7,14 @@ use datafusion::logical_expr::ExprSchemable;
 use datafusion::logical_expr::planner::RelationPlannerContext;
 use datafusion::sql::sqlparser::ast::{
     DuplicateTreatment, ExcludeSelectItem, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Ident,
-    ObjectName, ObjectNamePart, WildcardAdditionalOptions,
+    ObjectName, ObjectNamePart, Select, SelectItem, Statement, WildcardAdditionalOptions,
 };
 use engine_rows::query_error;
 
 use crate::dialect::outputs::{Origin, Output};
 use crate::dialect::scope::{Column, Scope, is_same_name};
 use crate::dialect::syntax::{function_name, quoted, with_fields};
+use crate::dialect::walk::{Visitor, walk};
 use crate::error::invalid_query;
 
 /// Returns the columns that `prefix.*` stands for, or `*` if there is no `prefix`.
@@ -42,8 +43,25 @@ pub(super) fn wildcard_columns(
             return Ok(Scope { columns: columns.collect() });
         }
     };
-    let columns = scope.columns.iter().filter(|column| column.is_visible_in(table));
+    let columns = scope.columns.iter().filter(|column| column.is_visible_in(table) && !column.is_system);
     Ok(Scope { columns: columns.map(|column| Column { is_hidden: false, ..column.clone() }).collect() })
+}
+
+/// Returns whether any select list of a statement has a wildcard.
+pub(crate) fn has_wildcard(statement: &mut Statement) -> Result<bool> {
+    struct Finder(bool);
+    impl Visitor for Finder {
+        fn enter_select(&mut self, select: &mut Select) -> Result<()> {
+            let is_wildcard = |item: &SelectItem| {
+                matches!(item, SelectItem::Wildcard(_) | SelectItem::QualifiedWildcard(..))
+            };
+            self.0 |= select.projection.iter().any(is_wildcard);
+            Ok(())
+        }
+    }
+    let mut finder = Finder(false);
+    walk(statement, &mut finder)?;
+    Ok(finder.0)
 }
 
 /// Returns the outputs of a wildcard. The names in the expressions of its `REPLACE` must be resolved.

@@ -5,9 +5,13 @@
 //! | `tokens` | reads the clauses around a query, which the SQL parser does not see |
 //! | `statement` | tells queries from writes and from other commands |
 //! | `copy`, `explain` | the options of those statements |
+//! | `binary_copy` | rejects a binary `COPY` whose client expects other columns |
+//! | `formats` | rejects a statement whose result a setting would print differently |
 
+mod binary_copy;
 mod copy;
 mod explain;
+mod formats;
 mod statement;
 mod tokens;
 
@@ -16,11 +20,17 @@ use std::sync::Arc;
 
 use datafusion::arrow::datatypes::{DataType, Field, Fields};
 use datafusion::error::Result;
-use engine_rows::postgres::{MessageWriter, PgType, binary_to_text, describe_statement, normalized_text};
+use datafusion::prelude::SessionContext;
+use datafusion::sql::sqlparser::ast::Statement;
+use engine_rows::postgres::{
+    CopyFormat, MessageWriter, PgType, binary_to_text, describe_statement, normalized_text,
+    parameter_statuses,
+};
 use futures_util::TryStreamExt;
 use query_wire::{PostgresAction, PostgresParameter, PostgresRequest, Query, ValueFormat};
 
-use crate::dialect::{Parameter, Parameters, result_name};
+use crate::catalog::SettingChanges;
+use crate::dialect::{Parameter, Parameters, only_changes_settings, result_name};
 use crate::error::unsupported;
 use crate::ipc::ServerLink;
 use crate::plan::Plan;
@@ -33,9 +43,15 @@ pub(crate) async fn run_query(
     request: &PostgresRequest,
     link: &ServerLink,
 ) -> Result<()> {
-    let Parsed { statement, command, highest_parameter } = statement::parse(&query.sql)?;
+    let Parsed { mut statement, command, highest_parameter, has_wildcard } = statement::parse(&query.sql)?;
     let mut oids = request.parameter_types.clone();
     oids.resize(oids.len().max(highest_parameter), 0);
+    if let PostgresAction::Execute { parameters, .. } = &request.action
+        && parameters.iter().zip(&oids).any(|(value, oid)| needs_type(value, *oid))
+    {
+        let context = session.context(&query.protocol, link)?;
+        Box::pin(infer_binary_types(&context, statement.clone(), parameters, &mut oids, link)).await?;
+    }
     let mut parameters = match &request.action {
         PostgresAction::Describe => Parameters::Types(oids.iter().copied().map(declared_type).collect()),
         PostgresAction::Execute { parameters, .. } => {
@@ -46,6 +62,11 @@ pub(crate) async fn run_query(
         }
     };
     let context = session.context(&query.protocol, link)?;
+    let may_change_settings = matches!(command, Command::Select) && only_changes_settings(&mut statement)?;
+    let setting_changes = may_change_settings.then(Arc::<SettingChanges>::default);
+    if let Some(changes) = &setting_changes {
+        context.state_ref().write().config_mut().set_extension(Arc::clone(changes));
+    }
     let plan = Box::pin(Plan::new(&context, statement, &mut parameters, link)).await?;
     let fields = match command {
         Command::Explain => explain::fields(),
@@ -56,10 +77,32 @@ pub(crate) async fn run_query(
     };
     let zone = &request.session.time_zone;
     let mut writer = match &command {
-        Command::Copy(options) => MessageWriter::for_copy(fields.clone(), options.format(&fields)?, zone)?,
-        _ => MessageWriter::for_rows(fields, result_formats, zone)?,
+        Command::Copy(options) => {
+            let format = options.format(&fields)?;
+            let mut formats = [ValueFormat::Text];
+            if matches!(format, CopyFormat::Binary) {
+                formats = [ValueFormat::Binary];
+                binary_copy::ensure_columns_are_known(&plan, &fields, has_wildcard, request, link).await?;
+            }
+            formats::ensure_unaffected(&plan, &fields, &formats, &request.session)?;
+            MessageWriter::for_copy(fields, format, zone)?
+        }
+        Command::Explain => MessageWriter::for_rows(fields, result_formats, zone)?,
+        Command::Select => {
+            formats::ensure_unaffected(&plan, &fields, result_formats, &request.session)?;
+            MessageWriter::for_rows(fields, result_formats, zone)?
+        }
     };
     let mut rows = plan.execute(&context).await?;
+    if let Some(changes) = setting_changes {
+        // The changes precede the result, and are known only at its end.
+        let batches: Vec<_> = rows.try_collect().await?;
+        link.send_result(&parameter_statuses(&changes.take())?)?;
+        for batch in batches {
+            writer.write(&batch, &|bytes| link.send_result(bytes))?;
+        }
+        return Ok(link.send_result(&writer.finish(|rows| command.tag(rows))?)?);
+    }
     while let Some(mut batch) = rows.try_next().await? {
         if let Command::Explain = command {
             batch = explain::lines(&batch)?;
@@ -67,6 +110,30 @@ pub(crate) async fn run_query(
         writer.write(&batch, &|bytes| link.send_result(bytes))?;
     }
     Ok(link.send_result(&writer.finish(|rows| command.tag(rows))?)?)
+}
+
+/// Returns whether a value cannot be decoded until its type is inferred.
+fn needs_type(parameter: &PostgresParameter, oid: u32) -> bool {
+    parameter.format == ValueFormat::Binary && parameter.value.is_some() && declared_type(oid).is_none()
+}
+
+/// Gives such values the types that a `Describe` would have reported.
+async fn infer_binary_types(
+    context: &SessionContext,
+    statement: Statement,
+    values: &[PostgresParameter],
+    oids: &mut [u32],
+    link: &ServerLink,
+) -> Result<()> {
+    let mut parameters = Parameters::Types(oids.iter().copied().map(declared_type).collect());
+    Plan::new(context, statement, &mut parameters, link).await?;
+    let Parameters::Types(types) = parameters else { return Ok(()) };
+    for ((oid, value), inferred) in oids.iter_mut().zip(values).zip(types) {
+        if needs_type(value, *oid) {
+            *oid = inferred.unwrap_or(PgType::Text).oid();
+        }
+    }
+    Ok(())
 }
 
 /// `oids` has the types that the client declared, and `parameters` also the inferred ones.

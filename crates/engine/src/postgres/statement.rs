@@ -7,7 +7,7 @@ use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer};
 
-use crate::dialect::{parameter_number, parse_postgres, tokenize_postgres};
+use crate::dialect::{has_wildcard, parameter_number, parse_postgres, tokenize_postgres};
 use crate::error::rejected;
 use crate::postgres::copy::{self, CopyOptions};
 use crate::postgres::explain;
@@ -17,11 +17,7 @@ const WRITES: &str = "ALTER ANALYSE ANALYZE CLUSTER COMMENT CREATE DELETE DROP G
                       REFRESH REINDEX REVOKE SECURITY TRUNCATE UPDATE VACUUM";
 
 /// The first words of the other commands that the server does not answer itself, with a hint for each group.
-const UNSUPPORTED: [(&str, &str); 4] = [
-    (
-        "DECLARE FETCH MOVE",
-        "to read a large result in parts, set the driver's fetch size, or use COPY … TO STDOUT",
-    ),
+const UNSUPPORTED: [(&str, &str); 3] = [
     ("PREPARE EXECUTE", "send the query with $1 and its parameters, so that the driver prepares it"),
     ("LISTEN NOTIFY", "to follow a stream, use loghold tail NAME, or query for _record > the last one seen"),
     ("CALL CHECKPOINT DO LOAD LOCK", "this port supports SELECT, COPY … TO STDOUT and EXPLAIN"),
@@ -33,6 +29,8 @@ pub(super) struct Parsed {
     pub(super) command: Command,
     /// The highest `n` of any `$n`, or 0.
     pub(super) highest_parameter: usize,
+    /// Whether it is a `COPY` that selects all columns of a table without naming them.
+    pub(super) has_wildcard: bool,
 }
 
 /// How the rows of a statement are sent.
@@ -60,7 +58,7 @@ pub(super) fn parse(sql: &str) -> Result<Parsed> {
     if let Some(write) = nested_write(&all) {
         return Err(read_only(write));
     }
-    let (statement, command) = if tokens.take_word("COPY") {
+    let (mut statement, command) = if tokens.take_word("COPY") {
         let source = copy_source(&mut tokens)?;
         (source, Command::Copy(copy::parse_target(tokens)?))
     } else if tokens.take_word("EXPLAIN") {
@@ -73,7 +71,8 @@ pub(super) fn parse(sql: &str) -> Result<Parsed> {
         Token::Placeholder(placeholder) => parameter_number(placeholder),
         _ => None,
     });
-    Ok(Parsed { statement, command, highest_parameter: numbers.max().unwrap_or(0) })
+    let has_wildcard = matches!(command, Command::Copy(_)) && has_wildcard(&mut statement)?;
+    Ok(Parsed { statement, command, highest_parameter: numbers.max().unwrap_or(0), has_wildcard })
 }
 
 /// Returns the error for a statement that is no query, even if the rest of its text has no valid tokens.

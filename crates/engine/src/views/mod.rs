@@ -78,23 +78,40 @@ impl Finder {
         relation: &Relation,
         semantics: Semantics,
     ) -> Result<Option<Arc<dyn TableProvider>>> {
+        match self.try_find(namespace, relation, semantics).await? {
+            Ok(table) => Ok(Some(table)),
+            Err(_) if relation.is_cte => Ok(None),
+            Err(missing) => Err(self.with_similar_names(missing, &relation.name).await),
+        }
+    }
+
+    /// The inner error says that there is no such table or view.
+    pub(crate) async fn try_find(
+        &self,
+        namespace: Option<&str>,
+        relation: &Relation,
+        semantics: Semantics,
+    ) -> Result<Result<Arc<dyn TableProvider>, QueryError>> {
         let missing = match self.table(namespace, &relation.name, semantics).await? {
-            Ok(table) => return Ok(Some(table)),
+            Ok(table) => return Ok(Ok(table)),
             Err(missing) => missing,
         };
         let request = EngineRequest::View(namespace.map(str::to_owned), relation.name.clone());
         let view = match self.link.request_json::<Option<String>>(request).await {
             Ok(Some(sql)) => self.view(&relation.name, &sql, semantics).await,
-            Ok(None) if relation.is_cte => return Ok(None),
-            Ok(None) => {
-                let names: Vec<String> =
-                    self.link.request_json(EngineRequest::Names).await.map_err(external_error)?;
-                Err(unknown_name(missing, &relation.name, names.iter().map(String::as_str)))
-            }
+            Ok(None) => return Ok(Err(missing)),
             Err(error) => Err(external_error(error)),
         };
         // A broken view must not fail a query that only has a CTE of its name.
-        if relation.is_cte { Ok(view.ok()) } else { view.map(Some) }
+        if relation.is_cte { Ok(view.map_err(|_| missing)) } else { view.map(Ok) }
+    }
+
+    /// Adds a hint to the error for a table that does not exist.
+    pub(crate) async fn with_similar_names(&self, missing: QueryError, name: &str) -> DataFusionError {
+        match self.link.request_json::<Vec<String>>(EngineRequest::Names).await {
+            Ok(names) => unknown_name(missing, name, names.iter().map(String::as_str)),
+            Err(error) => external_error(error),
+        }
     }
 
     /// The inner error says that there is no such table.

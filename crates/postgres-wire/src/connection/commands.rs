@@ -8,33 +8,43 @@ use crate::sql::{Assignment, Command, Scope};
 
 impl Connection {
     pub(super) fn run_command(&mut self, command: Command) -> Result<(), SqlError> {
-        let Connection { session, prepared, output, batch, .. } = self;
-        let drops_portals = matches!(
-            command,
-            Command::Commit(_) | Command::Rollback(_) | Command::DiscardAll | Command::CloseAll
-        );
+        let is_in_batch = self.is_in_batch();
+        let Connection { session, prepared, output, .. } = self;
         let tag = match command {
             Command::Empty => {
                 output.send(&EmptyQueryResponse::new());
                 return Ok(());
             }
             Command::Begin { tag, modes } => session.begin(&modes, output).map(|()| tag)?,
-            Command::Commit(chain) => session.commit(chain, output)?,
-            Command::Rollback(chain) => session.rollback(chain, output)?,
-            Command::Savepoint(name) => session.add_savepoint(name).map(|()| "SAVEPOINT")?,
+            Command::Commit(chain) if !session.has_failed() => {
+                session.commit(chain, output)?;
+                self.commit_portals();
+                "COMMIT"
+            }
+            Command::Commit(chain) | Command::Rollback(chain) => {
+                session.rollback(chain, output)?;
+                self.drop_portals_after(self.committed_portals);
+                "ROLLBACK"
+            }
+            Command::Savepoint(name) => {
+                session.add_savepoint(name, prepared.portals_created)?;
+                "SAVEPOINT"
+            }
             Command::Release(name) => session.release(&name).map(|()| "RELEASE")?,
-            Command::RollbackTo(name) => session.rollback_to(&name).map(|()| "ROLLBACK")?,
+            Command::RollbackTo(name) => {
+                let portals_created = session.rollback_to(&name)?;
+                self.drop_portals_after(portals_created);
+                "ROLLBACK"
+            }
             Command::Set(scope, assignments) => {
-                if scope == Scope::Transaction
-                    && batch.as_ref().is_none_or(|batch| !batch.has_several_statements)
-                {
+                if scope == Scope::Transaction && !is_in_batch {
                     session.warn_outside_block(output);
                 }
                 session.set(scope, &assignments, output)?;
                 "SET"
             }
             Command::Reset(name) => {
-                session.set(Scope::Session, &[Assignment { name, values: Vec::new() }], output)?;
+                session.set(Scope::Session, &[Assignment::new(name, Vec::new())], output)?;
                 "RESET"
             }
             Command::ResetAll => {
@@ -44,6 +54,7 @@ impl Connection {
             Command::DiscardAll => {
                 session.discard_all()?;
                 prepared.remove_named_statements();
+                self.drop_portals_after(0);
                 "DISCARD ALL"
             }
             Command::Deallocate(name) => {
@@ -60,12 +71,12 @@ impl Connection {
                 self.drop_portal(&name);
                 "CLOSE CURSOR"
             }
-            Command::CloseAll => "CLOSE CURSOR ALL",
+            Command::CloseAll => {
+                self.drop_portals_after(0);
+                "CLOSE CURSOR ALL"
+            }
             Command::NoEffect(tag) => tag,
         };
-        if drops_portals {
-            self.drop_portals();
-        }
         self.output.send(&CommandComplete::new(tag.to_owned()));
         Ok(())
     }

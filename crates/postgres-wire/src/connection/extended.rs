@@ -21,6 +21,8 @@ use crate::sql::{Command, Route, count_statements, next_statement};
 pub(super) struct Unchecked {
     statement: String,
     portal: Option<String>,
+    /// Whether the portal, which returns no rows, was described.
+    is_described: bool,
 }
 
 impl Unchecked {
@@ -31,7 +33,7 @@ impl Unchecked {
                 portal.is_none() && bind.statement_name.as_deref().unwrap_or_default() == self.statement
             }
             Frontend::DescribeStatement(name) => *name == self.statement,
-            Frontend::DescribePortal(name) => portal == Some(name.as_str()),
+            Frontend::DescribePortal(name) => portal == Some(name.as_str()) && !self.is_described,
             Frontend::Execute(execute) => portal == Some(execute.name.as_deref().unwrap_or_default()),
             _ => false,
         }
@@ -46,6 +48,10 @@ impl Connection {
             return false;
         }
         let Ok(statement) = self.prepared.statement(&unchecked.statement).cloned() else { return false };
+        let statement = match statement.route() {
+            Ok(Route::Declare(declare)) => statement.query_of(&declare),
+            _ => statement,
+        };
         let result = self.start_query(&statement, PostgresAction::Describe);
         self.start_run(statement, result, Goal::Check);
         true
@@ -57,6 +63,9 @@ impl Connection {
         self.output.send(&ParseComplete::new());
         if unchecked.portal.is_some() {
             self.output.send(&BindComplete::new());
+        }
+        if unchecked.is_described {
+            self.output.send(&NoData::new());
         }
     }
 
@@ -74,6 +83,7 @@ impl Connection {
         if name.is_empty() {
             self.prepared.remove_statement("");
         }
+        self.session.ensure_readable(&parse.query)?;
         if count_statements(&parse.query)? > 1 {
             return Err(SqlError::new(
                 SYNTAX_ERROR,
@@ -85,8 +95,8 @@ impl Connection {
         let route = statement.route()?;
         self.session.ensure_allowed(&route)?;
         self.prepared.add_statement(&name, statement)?;
-        if matches!(route, Route::Engine) {
-            self.unchecked = Some(Unchecked { statement: name, portal: None });
+        if matches!(route, Route::Engine | Route::Declare(_)) {
+            self.unchecked = Some(Unchecked { statement: name, portal: None, is_described: false });
         } else {
             self.output.send(&ParseComplete::new());
         }
@@ -95,7 +105,7 @@ impl Connection {
 
     pub(super) fn bind(&mut self, bind: Bind) -> Result<(), SqlError> {
         let statement_name = bind.statement_name.as_deref().unwrap_or_default();
-        let statement = self.prepared.statement(statement_name)?;
+        let statement = self.prepared.statement(statement_name)?.clone();
         let (supplied, required) = (bind.parameters.len(), statement.parameter_count());
         if supplied != required {
             let message = format!(
@@ -113,7 +123,7 @@ impl Connection {
         if name.is_empty() {
             self.drop_portal("");
         }
-        self.prepared.add_portal(&name, statement_name, binding)?;
+        self.prepared.add_portal(&name, statement_name, statement, binding)?;
         match &mut self.unchecked {
             Some(unchecked) => unchecked.portal = Some(name),
             None => self.output.send(&BindComplete::new()),
@@ -143,6 +153,19 @@ impl Connection {
                 let result = self.start_query(&statement, PostgresAction::Describe);
                 self.start_run(statement, result, Goal::DescribeStatement(name));
             }
+            Route::Declare(declare) => {
+                self.session.ensure_allowed(&route)?;
+                let query = statement.query_of(declare);
+                let result = self.start_query(&query, PostgresAction::Describe);
+                self.start_run(query, result, Goal::DescribeParameters(name));
+            }
+            Route::Fetch(fetch) => {
+                self.session.ensure_allowed(&route)?;
+                let shape = self.shape_of(fetch, &[])?;
+                self.output.send(&parameters);
+                shape.describe(&mut self.output);
+                self.prepared.set_description(&name, parameters.types, shape.columns());
+            }
         }
         Ok(())
     }
@@ -155,6 +178,14 @@ impl Connection {
             return Ok(());
         }
         self.session.ensure_allowed(&route)?;
+        match &route {
+            Route::Declare(_) => {
+                self.describe_without_rows();
+                return Ok(());
+            }
+            Route::Fetch(fetch) => return self.describe_fetch(&name, fetch),
+            _ => {}
+        }
         let (statement, result) = self.take_result(&name, &route)?;
         self.start_run(statement, result, Goal::DescribePortal(name));
         Ok(())
@@ -165,28 +196,52 @@ impl Connection {
         let portal = self.prepared.portal(&name)?;
         let route = portal.statement.route()?;
         self.session.ensure_allowed(&route)?;
-        if let Route::Command(command) = route {
-            let state = std::mem::replace(&mut portal.state, PortalState::Used);
-            if matches!(state, PortalState::Used) && !matches!(command, Command::Empty) {
-                return Err(cannot_run(&name));
-            }
-            return self.run_command(command);
-        }
-        let (statement, result) = self.take_result(&name, &route)?;
         let limit = u64::try_from(execute.max_rows).ok().filter(|limit| *limit > 0);
-        self.start_run(statement, result, Goal::Execute(name, RowCount { limit, sent: 0 }));
-        Ok(())
+        match route {
+            Route::Command(command) => {
+                let state = std::mem::replace(&mut portal.state, PortalState::Used);
+                if matches!(state, PortalState::Used) && !matches!(command, Command::Empty) {
+                    return Err(cannot_run(&name));
+                }
+                self.run_command(command)
+            }
+            Route::Declare(declare) => {
+                let statement = portal.statement.clone();
+                match std::mem::replace(&mut portal.state, PortalState::Used) {
+                    PortalState::Bound(binding) => self.declare(&statement, declare, binding.parameters),
+                    _ => Err(cannot_run(&name)),
+                }
+            }
+            Route::Fetch(fetch) => self.execute_fetch(name, fetch, limit),
+            Route::Engine | Route::Show(_) => {
+                let (statement, result) = self.take_result(&name, &route)?;
+                self.start_run(statement, result, Goal::Execute(name, RowCount { limit, sent: 0 }));
+                Ok(())
+            }
+        }
+    }
+
+    /// Sends `NoData`, which must not overtake the withheld responses.
+    fn describe_without_rows(&mut self) {
+        match &mut self.unchecked {
+            Some(unchecked) => unchecked.is_described = true,
+            None => self.output.send(&NoData::new()),
+        }
     }
 
     /// Moves a portal's result out of it for one run, and opens it if this is the first.
-    fn take_result(&mut self, name: &str, route: &Route) -> Result<(Statement, QueryResult), SqlError> {
+    pub(super) fn take_result(
+        &mut self,
+        name: &str,
+        route: &Route,
+    ) -> Result<(Statement, QueryResult), SqlError> {
         let portal = self.prepared.portal(name)?;
         let statement = portal.statement.clone();
         let result = match std::mem::replace(&mut portal.state, PortalState::Used) {
             PortalState::Bound(binding) => self.open_result(&statement, route, binding)?,
             PortalState::Open(result) => result,
             PortalState::Discarded(error) => return Err(error.into()),
-            PortalState::Used => return Err(cannot_run(name)),
+            PortalState::Fetching(..) | PortalState::Used => return Err(cannot_run(name)),
         };
         Ok((statement, result))
     }
@@ -207,8 +262,19 @@ impl Connection {
         }
     }
 
-    pub(super) fn drop_portals(&mut self) {
-        for portal in self.prepared.remove_portals() {
+    /// Closes the portals at a commit, except for the cursors `WITH HOLD`.
+    pub(super) fn commit_portals(&mut self) {
+        self.drop_portals(|portal| !portal.options.is_holdable);
+        self.committed_portals = self.prepared.portals_created;
+    }
+
+    /// Closes all but the connection's first `count` portals.
+    pub(super) fn drop_portals_after(&mut self, count: u64) {
+        self.drop_portals(|portal| portal.is_after(count));
+    }
+
+    fn drop_portals(&mut self, is_dropped: impl Fn(&Portal) -> bool) {
+        for portal in self.prepared.remove_portals(is_dropped) {
             if let PortalState::Open(result) = portal.state {
                 self.drop_result(result.id);
             }
@@ -216,7 +282,7 @@ impl Connection {
     }
 }
 
-fn cannot_run(portal: &str) -> SqlError {
+pub(super) fn cannot_run(portal: &str) -> SqlError {
     SqlError::new("55000", format!("portal \"{portal}\" cannot be run"))
 }
 

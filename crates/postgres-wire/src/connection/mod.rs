@@ -1,7 +1,9 @@
 //! The state machine of one connection: its public interface, and the dispatch of messages.
 
 mod commands;
+mod cursors;
 mod extended;
+mod last_description;
 mod run;
 mod simple;
 mod startup;
@@ -12,6 +14,7 @@ use bytes::Bytes;
 use query_wire::QueryError;
 
 use self::extended::Unchecked;
+use self::last_description::LastDescription;
 use self::run::Run;
 use self::simple::Batch;
 use crate::error::{PROGRAM_LIMIT_EXCEEDED, SqlError};
@@ -68,6 +71,9 @@ pub struct Connection {
     is_skipping: bool,
     steps_since_yield: u8,
     results_started: u64,
+    /// How many portals had been created at the last commit. A rollback closes the later ones.
+    committed_portals: u64,
+    last_description: LastDescription,
     /// The only open result that the driver does not regard as suspended.
     active_result: Option<ResultId>,
 }
@@ -112,6 +118,8 @@ impl Connection {
             is_skipping: false,
             steps_since_yield: 0,
             results_started: 0,
+            committed_portals: 0,
+            last_description: LastDescription::default(),
             active_result: None,
         }
     }
@@ -193,6 +201,7 @@ impl Connection {
             + self.output.held_bytes()
             + self.session.held_bytes()
             + self.prepared.held_bytes()
+            + size_of_val(self.last_description.columns.as_slice())
             + self.run.as_ref().map_or(0, |run| run.result.held_bytes())
             + self.batch.as_ref().map_or(0, Batch::held_bytes)
             + self.deferred.as_ref().map_or(0, |incoming| incoming.size_bytes)
@@ -308,6 +317,9 @@ impl Connection {
         self.acknowledge_unchecked();
         self.output.error(error);
         self.session.fail();
+        if !self.session.is_in_block() {
+            self.drop_portals_after(self.committed_portals);
+        }
         self.is_skipping = true;
         if self.batch.take().is_some() {
             self.sync();
@@ -317,7 +329,7 @@ impl Connection {
     fn sync(&mut self) {
         self.is_skipping = false;
         if !self.session.is_in_block() {
-            self.drop_portals();
+            self.commit_portals();
         }
         self.session.become_ready(&mut self.output);
     }

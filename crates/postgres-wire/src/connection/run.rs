@@ -1,13 +1,17 @@
 //! Starts queries, and reads their results for as long as one message of the client needs them.
 
-use query_wire::{PostgresAction, PostgresRequest, Protocol, Query};
+use pgwire::messages::data::NoData;
+use pgwire::messages::response::CommandComplete;
+use query_wire::{LOCAL_PREFIX, PostgresAction, PostgresRequest, Protocol, Query};
 
 use super::Connection;
+use super::cursors::Fetching;
+use super::last_description::LastDescription;
 use crate::error::SqlError;
 use crate::prepared::{Binding, PortalState, Statement};
 use crate::request::{Request, ResultId};
 use crate::result::{QueryResult, RowCount, Shape};
-use crate::sql::Route;
+use crate::sql::{Assignment, Route, Scope};
 
 /// A result that is being read.
 #[derive(Debug)]
@@ -23,9 +27,30 @@ pub(super) enum Goal {
     /// A `Parse` that was not followed by the statement's execution.
     Check,
     DescribeStatement(String),
+    /// `Describe` of a statement that declares a cursor, and so returns no rows itself.
+    DescribeParameters(String),
     DescribePortal(String),
     Execute(String, RowCount),
     Query(RowCount),
+    /// A `DECLARE` of this cursor.
+    Declare(String),
+    Fetch(Fetching),
+}
+
+impl Goal {
+    /// Returns whether the engine only plans the statement.
+    fn is_description(&self) -> bool {
+        matches!(self, Goal::Check | Goal::DescribeStatement(_) | Goal::DescribeParameters(_))
+    }
+
+    /// Returns the portal that keeps the rest of the result.
+    fn portal(&self) -> Option<&str> {
+        match self {
+            Goal::DescribePortal(name) | Goal::Execute(name, _) | Goal::Declare(name) => Some(name),
+            Goal::Fetch(fetching) => Some(&fetching.cursor),
+            _ => None,
+        }
+    }
 }
 
 impl Connection {
@@ -43,14 +68,25 @@ impl Connection {
     }
 
     pub(super) fn start_query(&mut self, statement: &Statement, action: PostgresAction) -> QueryResult {
+        let query = self.query_for(statement, action);
+        self.start(query)
+    }
+
+    pub(super) fn query_for(&self, statement: &Statement, action: PostgresAction) -> Query {
+        let sql = statement.sql().to_owned();
+        let is_copy = sql.get(.."copy".len()).is_some_and(|start| start.eq_ignore_ascii_case("copy"));
         let request = PostgresRequest {
-            session: self.session.for_engine(self.options.key.process_id),
+            session: self.session.for_engine(self.options.key.process_id, self.prepared.cursors()),
             parameter_types: statement.parameter_types.clone(),
             declared_types: statement.declared_types.clone(),
             action,
+            last_columns: if is_copy { self.last_description.columns.clone() } else { Vec::new() },
+            copies_last_query: is_copy && self.last_description.is_copied_by(&sql),
         };
-        let query =
-            Query { sql: statement.sql().to_owned(), protocol: Protocol::Postgres(Box::new(request)) };
+        Query { sql, protocol: Protocol::Postgres(Box::new(request)) }
+    }
+
+    pub(super) fn start(&mut self, query: Query) -> QueryResult {
         self.results_started += 1;
         let result = ResultId(self.results_started);
         self.activate(result);
@@ -73,7 +109,7 @@ impl Connection {
         let mut run = self.run.take()?;
         let progress = self.send_result(&mut run);
         if matches!(progress, Ok(true)) {
-            if let Goal::DescribePortal(name) | Goal::Execute(name, _) = &run.goal
+            if let Some(name) = run.goal.portal()
                 && let Ok(portal) = self.prepared.portal(name)
             {
                 portal.state = PortalState::Open(run.result);
@@ -93,51 +129,82 @@ impl Connection {
 
     /// Returns whether the goal is reached.
     fn send_result(&mut self, run: &mut Run) -> Result<bool, SqlError> {
-        let Run { result, goal, .. } = run;
-        if matches!(goal, Goal::Check | Goal::DescribeStatement(_)) {
+        let Run { statement, result, goal } = run;
+        if goal.is_description() {
             let Some((parameters, shape)) = result.read_description()? else { return Ok(false) };
             self.acknowledge_unchecked();
-            if let Goal::DescribeStatement(name) = goal {
+            if let Goal::DescribeStatement(name) | Goal::DescribeParameters(name) = &*goal {
                 self.output.send(&parameters);
-                shape.describe(&mut self.output);
-                self.prepared.set_description(name, parameters.types, shape.column_types());
+                if matches!(goal, Goal::DescribeStatement(_)) {
+                    self.describe(statement, &shape);
+                } else {
+                    self.output.send(&NoData::new());
+                }
+                self.prepared.set_description(name, parameters.types, shape.columns());
             }
             return Ok(true);
         }
         if result.shape().is_none() {
             let Some(shape) = result.read_shape()? else { return Ok(false) };
             self.acknowledge_unchecked();
-            self.accept_shape(goal, shape)?;
+            self.accept_shape(statement, goal, shape)?;
         }
-        if let Goal::Execute(_, rows) | Goal::Query(rows) = goal {
-            return result.send_rows(rows, &mut self.output);
-        }
-        if let Some(shape) = result.shape() {
-            shape.describe(&mut self.output);
+        match goal {
+            Goal::Execute(_, rows) | Goal::Query(rows) => {
+                self.apply_changed_settings(result)?;
+                return result.send_rows(rows, &mut self.output);
+            }
+            Goal::Fetch(fetching) => {
+                self.apply_changed_settings(result)?;
+                return self.continue_fetch(fetching, result);
+            }
+            Goal::Declare(_) => self.output.send(&CommandComplete::new("DECLARE CURSOR".to_owned())),
+            _ if let Some(shape) = result.shape() => self.describe(statement, shape),
+            _ => {}
         }
         Ok(true)
     }
 
-    fn accept_shape(&mut self, goal: &Goal, shape: &Shape) -> Result<(), SqlError> {
-        match (goal, shape) {
-            (Goal::DescribePortal(name), _) => {
-                let types = shape.column_types();
-                self.prepared.announce_columns(name, &types);
-                self.prepared.ensure_columns(name, &types)
+    fn accept_shape(&mut self, statement: &Statement, goal: &Goal, shape: &Shape) -> Result<(), SqlError> {
+        match goal {
+            Goal::DescribePortal(name) => {
+                let columns = shape.columns();
+                self.prepared.announce_columns(name, &columns);
+                return self.prepared.ensure_columns(name, &columns);
             }
-            (Goal::Execute(name, _), _) => self.prepared.ensure_columns(name, &shape.column_types()),
-            (_, Shape::Rows(columns)) => {
-                self.output.send(columns);
-                Ok(())
-            }
-            (_, Shape::Copy) => Ok(()),
+            Goal::Execute(name, _) => return self.prepared.ensure_columns(name, &shape.columns()),
+            // A portal that `Bind` has made may have been described before its query started.
+            Goal::Fetch(fetching) => return self.prepared.ensure_columns(&fetching.cursor, &shape.columns()),
+            Goal::Query(_) if matches!(shape, Shape::Rows(_)) => self.describe(statement, shape),
+            _ => {}
         }
+        Ok(())
+    }
+
+    /// Sends a `RowDescription`, or `NoData`.
+    fn describe(&mut self, statement: &Statement, shape: &Shape) {
+        shape.describe(&mut self.output);
+        if matches!(shape, Shape::Rows(_)) {
+            self.last_description = LastDescription::new(statement.sql(), shape);
+        }
+    }
+
+    fn apply_changed_settings(&mut self, result: &mut QueryResult) -> Result<(), SqlError> {
+        for setting in std::mem::take(&mut result.changed_settings) {
+            let (scope, name) = match setting.name.strip_prefix(LOCAL_PREFIX) {
+                Some(name) => (Scope::Transaction, name.to_owned()),
+                None => (Scope::Session, setting.name),
+            };
+            let assignment = Assignment { name, values: vec![setting.value], is_verbatim: true };
+            self.session.set(scope, &[assignment], &mut self.output)?;
+        }
+        Ok(())
     }
 
     pub(super) fn fail_run(&mut self, error: &SqlError) {
         let Some(run) = self.run.take() else { return };
         self.drop_result(run.result.id);
-        if error.is_about_statement() || matches!(run.goal, Goal::Check | Goal::DescribeStatement(_)) {
+        if error.is_about_statement() || run.goal.is_description() {
             self.reject_unchecked();
         }
         self.fail(error);

@@ -16,8 +16,7 @@ use crate::sql::{Route, count_statements, next_statement};
 pub(super) struct Batch {
     text: Arc<str>,
     offset: usize,
-    /// Several statements count as a transaction block for `SET LOCAL`.
-    pub(super) has_several_statements: bool,
+    has_several_statements: bool,
 }
 
 impl Batch {
@@ -27,9 +26,16 @@ impl Batch {
 }
 
 impl Connection {
+    /// Returns whether the running statement is one of several in a message. They count as a transaction block for
+    /// `SET LOCAL` and `DECLARE`.
+    pub(super) fn is_in_batch(&self) -> bool {
+        self.batch.as_ref().is_some_and(|batch| batch.has_several_statements)
+    }
+
     pub(super) fn start_batch(&mut self, text: String) -> Result<(), SqlError> {
         self.prepared.remove_statement("");
         self.drop_portal("");
+        self.session.ensure_readable(&text)?;
         let count = count_statements(&text)?;
         if count == 0 {
             self.output.send(&EmptyQueryResponse::new());
@@ -50,8 +56,11 @@ impl Connection {
         let statement = Statement::new(Arc::clone(&batch.text), span, Vec::new());
         let route = statement.route()?;
         self.session.ensure_allowed(&route)?;
-        if let Route::Command(command) = route {
-            return self.run_command(command);
+        match route {
+            Route::Command(command) => return self.run_command(command),
+            Route::Declare(declare) => return self.declare(&statement, declare, Vec::new()),
+            Route::Fetch(fetch) => return self.fetch_in_batch(fetch),
+            Route::Engine | Route::Show(_) => {}
         }
         let result = self.open_result(&statement, &route, Binding::default())?;
         self.start_run(statement, result, Goal::Query(RowCount::default()));

@@ -3,9 +3,7 @@
 //! A transaction is no snapshot, and writes nothing. It only scopes settings and portals, and has the status that drivers
 //! expect. Outside of a block, the statements up to the next `ReadyForQuery` form an implicit transaction.
 
-mod definitions;
 mod settings;
-mod time_zone;
 
 use std::time::Duration;
 
@@ -13,11 +11,11 @@ use bytes::{BufMut, BytesMut};
 use pgwire::messages::data::{DataRow, FieldDescription, RowDescription};
 use pgwire::messages::response::{CommandComplete, ReadyForQuery, TransactionStatus};
 use pgwire::messages::startup::ParameterStatus;
-use query_wire::{PostgresSession, ValueFormat};
+use postgres_settings::{Definition, TimeZone, canonical_name, unrecognized};
+use query_wire::{PostgresCursor, PostgresSession, ValueFormat};
 
 use self::settings::{Changes, Settings};
-use self::time_zone::TimeZone;
-use crate::error::{PROGRAM_LIMIT_EXCEEDED, SqlError};
+use crate::error::{FEATURE_NOT_SUPPORTED, PROGRAM_LIMIT_EXCEEDED, SqlError};
 use crate::output::Output;
 use crate::sql::{Assignment, Chain, Route, Scope};
 
@@ -46,6 +44,8 @@ pub(crate) struct Session {
 struct Savepoint {
     name: String,
     changes: Changes,
+    /// How many portals the connection had created before it.
+    portals_created: u64,
     /// The size of this savepoint and all earlier ones.
     total_bytes: usize,
 }
@@ -75,20 +75,38 @@ impl Session {
         Ok(())
     }
 
-    pub(crate) fn for_engine(&self, process_id: i32) -> PostgresSession {
+    pub(crate) fn for_engine(&self, process_id: i32, cursors: Vec<PostgresCursor>) -> PostgresSession {
         let zone = self.settings.get("TimeZone").and_then(TimeZone::parse);
         PostgresSession {
             user: self.user.clone(),
             database: self.database.clone(),
             process_id,
             time_zone: zone.expect("the zone was parsed when it was set").normalized,
-            settings: self.settings.all(),
+            settings: self.settings.changed(),
+            cursors,
+            ..PostgresSession::default()
         }
     }
 
     pub(crate) fn statement_timeout(&self) -> Option<Duration> {
-        let millis = definitions::timeout_millis(self.settings.get("statement_timeout")?)?;
-        (millis > 0).then(|| Duration::from_millis(millis.into()))
+        let millis =
+            Definition::find("statement_timeout")?.number(self.settings.get("statement_timeout")?)?;
+        (millis > 0.0).then(|| Duration::from_secs_f64(millis / 1000.0))
+    }
+
+    /// Fails if a message's text might mean something else than to the lexer, for which a backslash is no escape.
+    pub(crate) fn ensure_readable(&self, text: &str) -> Result<(), SqlError> {
+        if self.settings.get("standard_conforming_strings") == Some("off") && text.contains('\\') {
+            let message = "a backslash is not supported while standard_conforming_strings is off";
+            return Err(
+                SqlError::new(FEATURE_NOT_SUPPORTED, message).hint("SET standard_conforming_strings = on")
+            );
+        }
+        Ok(())
+    }
+
+    pub(crate) fn has_failed(&self) -> bool {
+        self.status == TransactionStatus::Error
     }
 
     pub(crate) fn is_in_block(&self) -> bool {
@@ -96,7 +114,7 @@ impl Session {
     }
 
     pub(crate) fn ensure_allowed(&self, route: &Route) -> Result<(), SqlError> {
-        if self.status == TransactionStatus::Error && !route.is_allowed_in_failed_transaction() {
+        if self.has_failed() && !route.is_allowed_in_failed_transaction() {
             let message = "current transaction is aborted, commands ignored until end of transaction block";
             return Err(SqlError::new("25P02", message));
         }
@@ -114,25 +132,21 @@ impl Session {
         self.set(Scope::Transaction, modes, output)
     }
 
-    /// Returns the command tag, because a failed transaction is rolled back instead.
-    pub(crate) fn commit(&mut self, chain: Chain, output: &mut Output) -> Result<&'static str, SqlError> {
-        if self.status == TransactionStatus::Error {
-            return self.rollback(chain, output);
-        }
+    pub(crate) fn commit(&mut self, chain: Chain, output: &mut Output) -> Result<(), SqlError> {
         self.end_block("COMMIT", self.settings.changes.committed(), chain, output)
     }
 
-    pub(crate) fn rollback(&mut self, chain: Chain, output: &mut Output) -> Result<&'static str, SqlError> {
+    pub(crate) fn rollback(&mut self, chain: Chain, output: &mut Output) -> Result<(), SqlError> {
         self.end_block("ROLLBACK", self.committed.clone(), chain, output)
     }
 
     fn end_block(
         &mut self,
-        tag: &'static str,
+        tag: &str,
         kept: Changes,
         chain: Chain,
         output: &mut Output,
-    ) -> Result<&'static str, SqlError> {
+    ) -> Result<(), SqlError> {
         if chain == Chain::Yes {
             self.ensure_in_block(&format!("{tag} AND CHAIN"))?;
         } else if !self.is_in_block() {
@@ -146,10 +160,10 @@ impl Session {
             self.settings.changes.copy_transaction_modes(&ended);
             self.status = TransactionStatus::Transaction;
         }
-        Ok(tag)
+        Ok(())
     }
 
-    pub(crate) fn add_savepoint(&mut self, name: String) -> Result<(), SqlError> {
+    pub(crate) fn add_savepoint(&mut self, name: String, portals_created: u64) -> Result<(), SqlError> {
         self.ensure_in_block("SAVEPOINT")?;
         let changes = self.settings.changes.clone();
         let total_bytes = self.savepoint_bytes() + size_of::<Savepoint>() + name.len() + changes.size_bytes();
@@ -160,7 +174,7 @@ impl Session {
             );
             return Err(SqlError::new(PROGRAM_LIMIT_EXCEEDED, message).hint("release earlier savepoints"));
         }
-        self.savepoints.push(Savepoint { name, changes, total_bytes });
+        self.savepoints.push(Savepoint { name, changes, portals_created, total_bytes });
         Ok(())
     }
 
@@ -170,12 +184,13 @@ impl Session {
         Ok(())
     }
 
-    pub(crate) fn rollback_to(&mut self, name: &str) -> Result<(), SqlError> {
+    /// Returns how many portals the connection had created before the savepoint.
+    pub(crate) fn rollback_to(&mut self, name: &str) -> Result<u64, SqlError> {
         self.ensure_in_block("ROLLBACK TO SAVEPOINT")?;
         self.savepoints.truncate(self.find_savepoint(name)? + 1);
         self.undo_settings();
         self.status = TransactionStatus::Transaction;
-        Ok(())
+        Ok(self.savepoints.last().map_or(0, |savepoint| savepoint.portals_created))
     }
 
     fn find_savepoint(&self, name: &str) -> Result<usize, SqlError> {
@@ -255,8 +270,8 @@ impl Session {
     pub(crate) fn show(&self, name: Option<&str>, formats: &[ValueFormat]) -> Result<Output, SqlError> {
         let mut result = Output::default();
         if let Some(name) = name {
-            let name = Settings::canonical_name(name)?;
-            let value = self.settings.get(&name).ok_or_else(|| settings::unrecognized(&name))?;
+            let name = canonical_name(name)?;
+            let value = self.settings.get(&name).ok_or_else(|| unrecognized(&name))?;
             result.send(&text_columns(&[&name], formats));
             result.send(&text_row(&[value]));
         } else {
@@ -278,7 +293,7 @@ impl Session {
         self.savepoints.last().map_or(0, |savepoint| savepoint.total_bytes)
     }
 
-    fn ensure_in_block(&self, command: &str) -> Result<(), SqlError> {
+    pub(crate) fn ensure_in_block(&self, command: &str) -> Result<(), SqlError> {
         if self.is_in_block() {
             return Ok(());
         }

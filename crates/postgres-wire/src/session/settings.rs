@@ -2,13 +2,36 @@
 
 use std::collections::BTreeMap;
 
-use super::definitions::{DEFINITIONS, Definition, REPORTED, Rule};
+use postgres_settings::{Definition, canonical_name};
+use query_wire::PostgresSession;
+
 use crate::error::{INVALID_PARAMETER_VALUE, PROGRAM_LIMIT_EXCEEDED, SqlError};
 use crate::sql::{Assignment, Scope};
 
-/// The limits for each of the startup, `SET` and `SET LOCAL`. Each query carries all settings to the engine.
+/// The limits for each of the startup, `SET` and `SET LOCAL`. Each query carries these settings to the engine.
 const CHANGED_SETTINGS_MAX: usize = 64;
 const SETTING_BYTES_MAX: usize = 1024;
+
+/// The settings whose values the client gets at startup and after each change.
+const REPORTED: &[&str] = &[
+    "application_name",
+    "client_encoding",
+    "DateStyle",
+    "default_transaction_read_only",
+    "in_hot_standby",
+    "integer_datetimes",
+    "IntervalStyle",
+    "is_superuser",
+    "server_encoding",
+    "server_version",
+    "session_authorization",
+    "standard_conforming_strings",
+    "TimeZone",
+];
+
+/// The settings that last for one transaction, and otherwise follow the setting with `default_` before their name.
+const TRANSACTION_MODES: [&str; 3] =
+    ["transaction_isolation", "transaction_read_only", "transaction_deferrable"];
 
 /// Values by the canonical name of their setting.
 type Values = BTreeMap<String, String>;
@@ -36,15 +59,6 @@ impl Settings {
         Settings { initial, ..Settings::default() }
     }
 
-    /// Returns the name that is the key of a setting. A custom setting has a dot in its name.
-    pub(super) fn canonical_name(name: &str) -> Result<String, SqlError> {
-        match Definition::find(name) {
-            Some(definition) => Ok(definition.name.to_owned()),
-            None if name.contains('.') => Ok(name.to_ascii_lowercase()),
-            None => Err(unrecognized(name)),
-        }
-    }
-
     /// Returns the current value of a setting, given its canonical name.
     pub(super) fn get(&self, name: &str) -> Option<&str> {
         self.get_after(&self.changes, name)
@@ -61,14 +75,23 @@ impl Settings {
     }
 
     fn initial_value(&self, name: &str) -> Option<&str> {
-        self.initial.get(name).map(String::as_str).or_else(|| Some(Definition::find(name)?.default))
+        self.initial.get(name).map(String::as_str).or_else(|| Some(&Definition::find(name)?.default))
     }
 
     /// Returns the names and values of all settings, sorted by name.
     pub(super) fn all(&self) -> Vec<(String, String)> {
+        self.changed_and(Definition::all().iter().map(|definition| definition.name))
+    }
+
+    /// Returns those that may differ from their defaults.
+    pub(super) fn changed(&self) -> Vec<(String, String)> {
+        self.changed_and(TRANSACTION_MODES.into_iter())
+    }
+
+    fn changed_and(&self, others: impl Iterator<Item = &'static str>) -> Vec<(String, String)> {
         let changed = [&self.initial, &self.changes.session, &self.changes.local];
-        let mut names: Vec<&str> = changed.into_iter().flat_map(Values::keys).map(String::as_str).collect();
-        names.extend(DEFINITIONS.iter().map(|definition| definition.name));
+        let mut names: Vec<&str> = others.collect();
+        names.extend(changed.into_iter().flat_map(Values::keys).map(String::as_str));
         names.sort_by_cached_key(|name| name.to_ascii_lowercase());
         names.dedup();
         names.into_iter().filter_map(|name| Some((name.to_owned(), self.get(name)?.to_owned()))).collect()
@@ -76,7 +99,7 @@ impl Settings {
 
     /// Applies a parameter of the startup message. May return a warning.
     pub(super) fn initialize(&mut self, name: &str, value: &str) -> Result<Option<SqlError>, SqlError> {
-        let name = Settings::canonical_name(name)?;
+        let name = canonical_name(name)?;
         let (value, warning) = self.normalize(&name, value)?;
         insert(&mut self.initial, name, value)?;
         Ok(warning)
@@ -88,20 +111,17 @@ impl Settings {
         scope: Scope,
         assignment: &Assignment,
     ) -> Result<Option<SqlError>, SqlError> {
-        let name = Settings::canonical_name(&assignment.name)?;
-        let definition = Definition::find(&name);
-        let (value, warning) = match (definition, assignment.values.as_slice()) {
-            (Some(definition @ Definition { rule: Rule::ReadOnly, .. }), _) => {
-                return Err(definition.read_only_error());
-            }
+        let name = canonical_name(&assignment.name)?;
+        if let Some(definition) = Definition::find(&name) {
+            definition.ensure_changeable()?;
+        }
+        let (value, warning) = match (name.as_str(), assignment.values.as_slice()) {
             (_, []) => (self.initial_value(&name).unwrap_or_default().to_owned(), None),
-            (Some(Definition { rule: Rule::SearchPath, .. }), schemas) => {
+            ("search_path", schemas) if !assignment.is_verbatim => {
                 let schemas: Vec<String> = schemas.iter().map(|schema| quote_name(schema)).collect();
                 self.normalize(&name, &schemas.join(", "))?
             }
-            (Some(Definition { rule: Rule::DateStyle, .. }), words) => {
-                self.normalize(&name, &words.join(","))?
-            }
+            ("DateStyle" | "temp_tablespaces", words) => self.normalize(&name, &words.join(", "))?,
             (_, [value]) => self.normalize(&name, value)?,
             _ => {
                 let message = format!("SET {name} takes only one argument");
@@ -120,14 +140,16 @@ impl Settings {
     /// A stricter isolation level is accepted because drivers request it by default. It is not recorded, so that `SHOW`
     /// prints the level that applies.
     fn normalize(&self, name: &str, value: &str) -> Result<(String, Option<SqlError>), SqlError> {
-        let Some(definition) = Definition::find(name) else { return Ok((value.to_owned(), None)) };
-        let value =
-            definition.normalize(value, self.initial_value("session_authorization").unwrap_or_default())?;
-        if name.ends_with("transaction_isolation") && !value.starts_with("read ") {
+        let user = self.initial_value("session_authorization").unwrap_or_default().to_owned();
+        let session = PostgresSession { user, settings: self.changed(), ..PostgresSession::default() };
+        let value = postgres_settings::normalize(name, value, &session)?;
+        if matches!(name, "transaction_isolation" | "default_transaction_isolation")
+            && !value.starts_with("read ")
+        {
             let message = format!("isolation level \"{value}\" is not supported: using \"read committed\"");
             let warning = SqlError::new("01000", message)
                 .hint("each statement reads the newest data: filter on _record to read the same rows twice");
-            return Ok((definition.default.to_owned(), Some(warning)));
+            return Ok(("read committed".to_owned(), Some(warning)));
         }
         Ok((value, None))
     }
@@ -172,13 +194,8 @@ impl Changes {
     }
 }
 
-pub(super) fn unrecognized(name: &str) -> SqlError {
-    SqlError::new("42704", format!("unrecognized configuration parameter \"{name}\""))
-        .hint("SHOW ALL lists the supported parameters")
-}
-
 fn is_transaction_mode(name: &str) -> bool {
-    matches!(name, "transaction_isolation" | "transaction_read_only" | "transaction_deferrable")
+    TRANSACTION_MODES.contains(&name)
 }
 
 fn insert(values: &mut Values, name: String, value: String) -> Result<(), SqlError> {

@@ -1,6 +1,7 @@
 //! Parses the utility commands. Any other statement is recognized by its first word, and left to the engine.
 
-use super::command::{Assignment, Chain, Command, Route, Scope};
+use super::command::{Assignment, Chain, Command, Fetch, Route, Scope};
+use super::cursors;
 use super::lexer::{Kind, Lexer, Span, Token};
 use crate::error::{FEATURE_NOT_SUPPORTED, PROGRAM_LIMIT_EXCEEDED, SYNTAX_ERROR, SqlError};
 
@@ -30,11 +31,11 @@ const COMMANDS: &[(&str, ParseFn)] = &[
     ("unlisten", unlisten),
 ];
 
-struct Parser<'a> {
+pub(super) struct Parser<'a> {
     /// Ends with the statement.
     text: &'a str,
     /// In reverse order.
-    tokens: Vec<Token<'a>>,
+    pub(super) tokens: Vec<Token<'a>>,
 }
 
 impl Route {
@@ -42,21 +43,24 @@ impl Route {
         let text = &text[..span.end];
         let mut lexer = Lexer::new(text, span.start);
         let Some(first) = lexer.next_token()? else { return Ok(Route::Command(Command::Empty)) };
-        let command = COMMANDS.iter().find(|(word, _)| first.text.eq_ignore_ascii_case(word));
-        if command.is_none() && !first.text.eq_ignore_ascii_case("show") {
+        let is_first = |word: &str| first.text.eq_ignore_ascii_case(word);
+        if is_first("declare") {
+            let mut parser = Parser::new(text, lexer, cursors::DECLARE_TOKENS_MAX)?;
+            return cursors::declare(&mut parser).map(Route::Declare);
+        }
+        let command = COMMANDS.iter().find(|(word, _)| is_first(word));
+        if command.is_none() && !["show", "fetch", "move"].into_iter().any(is_first) {
             return Ok(Route::Engine);
         }
         if span.end - span.start > COMMAND_BYTES_MAX {
             let message = format!("{} may have at most {COMMAND_BYTES_MAX} bytes", first.text.to_uppercase());
             return Err(SqlError::new(PROGRAM_LIMIT_EXCEEDED, message));
         }
-        let mut parser = Parser { text, tokens: Vec::new() };
-        while let Some(token) = lexer.next_token()? {
-            parser.tokens.push(token);
-        }
-        parser.tokens.reverse();
+        let mut parser = Parser::new(text, lexer, usize::MAX)?;
         let route = match command {
             Some((_, parse)) => Route::Command(parse(&mut parser)?),
+            None if is_first("fetch") => Route::Fetch(cursors::fetch(&mut parser)?),
+            None if is_first("move") => Route::Fetch(Fetch { is_move: true, ..cursors::fetch(&mut parser)? }),
             None if SHOWN_BY_ENGINE.iter().any(|word| parser.is_at(word)) => return Ok(Route::Engine),
             None if parser.accept("all") => Route::Show(None),
             None => Route::Show(Some(setting_name(&mut parser)?)),
@@ -95,8 +99,7 @@ fn transaction_modes(parser: &mut Parser<'_>, prefix: &str) -> Result<Vec<Assign
         let Some(&(_, name, value)) = MODES.iter().find(|(words, ..)| parser.accept(words)) else {
             return Err(parser.syntax_error());
         };
-        modes
-            .push(Assignment { name: format!("{prefix}transaction_{name}"), values: vec![value.to_owned()] });
+        modes.push(Assignment::new(format!("{prefix}transaction_{name}"), vec![value.to_owned()]));
     }
     Ok(modes)
 }
@@ -152,7 +155,7 @@ fn set(parser: &mut Parser<'_>) -> Result<Command, SqlError> {
         }
         (name, values(parser)?)
     };
-    Ok(Command::Set(scope, vec![Assignment { name, values }]))
+    Ok(Command::Set(scope, vec![Assignment::new(name, values)]))
 }
 
 fn time_zone(parser: &mut Parser<'_>) -> Result<Vec<String>, SqlError> {
@@ -246,14 +249,25 @@ fn unlisten(parser: &mut Parser<'_>) -> Result<Command, SqlError> {
     Ok(Command::NoEffect("UNLISTEN"))
 }
 
-impl Parser<'_> {
+impl<'a> Parser<'a> {
+    fn new(text: &'a str, mut lexer: Lexer<'a>, tokens_max: usize) -> Result<Parser<'a>, SqlError> {
+        let mut tokens = Vec::new();
+        while tokens.len() < tokens_max
+            && let Some(token) = lexer.next_token()?
+        {
+            tokens.push(token);
+        }
+        tokens.reverse();
+        Ok(Parser { text, tokens })
+    }
+
     /// Returns whether the next tokens are these keywords or symbols, which are separated by spaces.
-    fn is_at(&self, words: &str) -> bool {
+    pub(super) fn is_at(&self, words: &str) -> bool {
         let mut tokens = self.tokens.iter().rev();
         words.split(' ').all(|word| tokens.next().is_some_and(|token| token.text.eq_ignore_ascii_case(word)))
     }
 
-    fn accept(&mut self, words: &str) -> bool {
+    pub(super) fn accept(&mut self, words: &str) -> bool {
         let is_next = self.is_at(words);
         if is_next {
             self.tokens.truncate(self.tokens.len() - words.split(' ').count());
@@ -261,15 +275,15 @@ impl Parser<'_> {
         is_next
     }
 
-    fn accept_any(&mut self, choices: &[&str]) -> bool {
+    pub(super) fn accept_any(&mut self, choices: &[&str]) -> bool {
         choices.iter().any(|words| self.accept(words))
     }
 
-    fn require(&mut self, words: &str) -> Result<(), SqlError> {
+    pub(super) fn require(&mut self, words: &str) -> Result<(), SqlError> {
         if self.accept(words) { Ok(()) } else { Err(self.syntax_error()) }
     }
 
-    fn name(&mut self) -> Result<String, SqlError> {
+    pub(super) fn name(&mut self) -> Result<String, SqlError> {
         self.take(&[Kind::Word, Kind::QuotedName])
     }
 
@@ -281,14 +295,14 @@ impl Parser<'_> {
         self.name()
     }
 
-    fn take(&mut self, kinds: &[Kind]) -> Result<String, SqlError> {
+    pub(super) fn take(&mut self, kinds: &[Kind]) -> Result<String, SqlError> {
         match self.tokens.pop_if(|token| kinds.contains(&token.kind)) {
             Some(token) => token.value(),
             None => Err(self.syntax_error()),
         }
     }
 
-    fn syntax_error(&self) -> SqlError {
+    pub(super) fn syntax_error(&self) -> SqlError {
         let (message, offset) = match self.tokens.last() {
             Some(token) => (format!("syntax error at or near \"{}\"", token.text), token.start),
             None => ("syntax error at end of input".to_owned(), self.text.len()),

@@ -1,5 +1,6 @@
 //! The types `json` and `jsonb`, and the kernels of their functions. Each kernel takes JSON as `Utf8`.
 
+mod entries;
 mod stored;
 mod value;
 
@@ -20,6 +21,7 @@ use crate::postgres::json::value::{Jsonb, deserialize, validated};
 use crate::postgres::sql_error;
 use crate::strings::json_keys;
 
+pub use entries::{entry_fields, entry_type, object_entries};
 pub(super) use stored::stored_as_jsonb;
 pub use stored::{is_stored_json, json_key, with_json_hints};
 

@@ -1,7 +1,7 @@
 //! Time zones: their names, and the conversion between instants and local times.
 
 use chrono::{DateTime, Datelike, NaiveDate, Offset, TimeZone};
-use chrono_tz::{OffsetName, TZ_VARIANTS, Tz, TzOffset};
+use chrono_tz::{OffsetComponents, OffsetName, TZ_VARIANTS, Tz, TzOffset};
 use datafusion::common::internal_datafusion_err;
 use datafusion::config::{ConfigOptions, ConfigTimeZone};
 use datafusion::error::Result;
@@ -103,8 +103,13 @@ impl Zone {
         }
     }
 
+    /// Returns whether daylight saving time applies at an instant.
+    pub fn is_dst_at(self, instant: i64) -> bool {
+        matches!(self, Zone::Named(zone) if !named_offset(zone, instant).dst_offset().is_zero())
+    }
+
     /// Returns a name such as `CEST`, or an offset such as `+0545` where the zone has none.
-    pub(super) fn abbreviation_at(self, instant: i64) -> String {
+    pub fn abbreviation_at(self, instant: i64) -> String {
         match self {
             Zone::UTC => "UTC".to_owned(),
             Zone::Fixed(seconds) => format_offset(seconds),

@@ -6,8 +6,8 @@
 
 use datafusion::arrow::datatypes::DataType;
 use datafusion::error::Result;
-
-use datafusion::logical_expr::{cast, lit};
+use datafusion::functions::math::expr_fn::isnan;
+use datafusion::logical_expr::{cast, lit, when};
 use datafusion::sql::sqlparser::ast::{Expr, FunctionArguments, Ident, Value};
 use engine_rows::postgres::{SQUARE, VARIABLE_NUMERIC, VARIANCE};
 
@@ -88,7 +88,7 @@ pub(super) fn square(value: Operand) -> Operand {
 /// Plans `avg`, a variance or a standard deviation. `approximate` is the aggregate of `DataFusion`.
 pub(super) fn statistic(name: &str, [approximate, count, sum, squares]: [Operand; 4]) -> Result<Operand> {
     if !is_exact(&sum) {
-        return Ok(approximate);
+        return if name.ends_with("_pop") { of_population(approximate, sum) } else { Ok(approximate) };
     }
     if count.expr.is_volatile() {
         return Err(volatile_operand_error(&format!("{name} of integers or numerics")));
@@ -101,4 +101,13 @@ pub(super) fn statistic(name: &str, [approximate, count, sum, squares]: [Operand
     let variance =
         call_kernel(&VARIANCE, vec![count.expr, sum.expr, squares.expr, lost_degrees], VARIABLE_NUMERIC);
     if name.starts_with("stddev") { call("sqrt", vec![variance]) } else { Ok(variance) }
+}
+
+/// Corrects the variance or the standard deviation of a single value that is NaN or infinite, for which `DataFusion` returns 0.
+pub(super) fn of_population(statistic: Operand, sum: Operand) -> Result<Operand> {
+    if !sum.data_type.is_floating() {
+        return Ok(statistic);
+    }
+    let expr = when(isnan(sum.expr.clone() - sum.expr), lit(f64::NAN)).otherwise(statistic.expr)?;
+    Ok(Operand { expr, ..statistic })
 }

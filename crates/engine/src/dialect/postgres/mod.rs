@@ -38,6 +38,7 @@ use datafusion::sql::sqlparser::ast::Statement;
 use crate::dialect::udf::placeholder;
 use crate::dialect::walk::rewrite_exprs;
 
+pub(super) use json::with_whole_row;
 pub(crate) use parser::{parse_postgres, tokenize_postgres};
 pub(super) use set_operations::plan_set_operation;
 
@@ -59,8 +60,6 @@ pub(super) fn register(builder: &mut SessionStateBuilder) {
 
 /// Rewrites a statement before the common dialect's macros and operators are expanded.
 pub(super) fn rewrite(statement: &mut Statement) -> Result<()> {
-    // This comes before the check, because it removes the calls that are never evaluated.
-    catalog::rewrite(statement)?;
     allowed::check_calls(statement)?;
     // These passes see the statement as it was written, and may expand to any form of `PostgreSQL`.
     rewrite_exprs(statement, aggregates::sort_distinct_strings)?;

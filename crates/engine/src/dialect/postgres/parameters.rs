@@ -18,7 +18,10 @@ use datafusion::sql::sqlparser::ast::{
 use engine_rows::postgres::PgType;
 use query_wire::{QueryError, QueryErrorKind, STALE_STATEMENT};
 
+use crate::catalog;
+use crate::dialect::macros::positional_arguments;
 use crate::dialect::postgres::types::{pg_type, spelling};
+use crate::dialect::syntax::function_name;
 use crate::dialect::walk::{Visitor, rewrite_exprs, walk};
 use crate::dialect::{self, Parameters};
 use crate::error::{unknown_name, unsupported};
@@ -80,6 +83,13 @@ pub(crate) async fn infer_parameter_types(
             && let Some(placeholder) = as_placeholder(value)
         {
             propose(types, placeholder, pg_type(data_type));
+        }
+        if let Expr::Function(call) = expr {
+            for (index, argument) in positional_arguments(call).into_iter().flatten().enumerate() {
+                if let Some(placeholder) = as_placeholder(argument) {
+                    propose(types, placeholder, catalog::parameter_type(&function_name(call), index));
+                }
+            }
         }
         Ok(())
     })?;

@@ -281,6 +281,10 @@ fn simplify_tail(tokens: &mut Vec<TokenWithSpan>) {
         [schema, Token::Period, name @ Token::Word(_), Token::LParen] if is_word(schema, "pg_catalog") => {
             (4, vec![name.clone(), Token::LParen])
         }
+        [_, name, Token::LParen, Token::RParen] if is_word(name, "pg_show_all_settings") => (
+            3,
+            vec![Token::make_word("pg_catalog", None), Token::Period, Token::make_word("pg_settings", None)],
+        ),
         [before, start, schema, Token::Period]
             if is_word(schema, "pg_catalog")
                 && (keyword(start) == Keyword::COLLATE

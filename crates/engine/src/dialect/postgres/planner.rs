@@ -15,7 +15,7 @@ use datafusion::sql::sqlparser::ast::BinaryOperator;
 use engine_rows::postgres::{FORMAT, VARIABLE_NUMERIC};
 
 use crate::dialect::comparisons::Operand;
-use crate::dialect::postgres::aggregates::{square, statistic, summand};
+use crate::dialect::postgres::aggregates::{of_population, square, statistic, summand};
 use crate::dialect::postgres::casts::{cast_to_text, converted, is_untyped, operand, output_text, plan_cast};
 use crate::dialect::postgres::common_types::{comparable, merged, with_typed_literals};
 use crate::dialect::postgres::kernel::call_kernel;
@@ -167,6 +167,7 @@ fn plan_call(name: &str, arguments: Vec<Expr>, schema: &DFSchema) -> Result<Expr
             converted(value.clone(), &DataType::Float64)?
         }
 
+        ("of_population", [statistic, sum]) => of_population(statistic.clone(), sum.clone())?,
         ("square", [value]) => square(value.clone()),
         ("any_scale", [value]) if value.data_type.is_decimal() => {
             converted(value.clone(), &VARIABLE_NUMERIC)?

@@ -358,6 +358,12 @@ fn rewrite_aggregate(name: &str, function: &mut Function) -> Option<Expr> {
             let parts = [function.clone(), renamed(function, "count"), renamed(function, "sum"), squares];
             return Some(call(name, parts.map(Expr::Function)));
         }
+        "stddev_pop" | "var_pop" => {
+            return Some(call(
+                "of_population",
+                [function.clone(), renamed(function, "sum")].map(Expr::Function),
+            ));
+        }
         "ntile" => return Some(call_of(CAST, [Expr::Function(function.clone()), string("int4")])),
         "lag" | "lead" => {
             let [value, _, default] = arguments_of(function).try_into().ok()?;

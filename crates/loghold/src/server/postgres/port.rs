@@ -1,4 +1,5 @@
-//! `Port`: what all connections share, which is their number, their cancellation keys and their tokens' memory.
+//! `Port`: what all connections share, which is their number, their cancellation keys, their tokens' memory,
+//! and the columns that they know.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicI32, AtomicUsize, Ordering};
@@ -10,6 +11,7 @@ use query_wire::{QueryError, QueryErrorKind};
 use tokio::sync::watch;
 
 use crate::server::limits::rate_limited_log::RateLimitedLog;
+use crate::server::query::described_tables::DescribedTables;
 use crate::server::state::ServerState;
 
 /// One in this many connections is kept free for cancellation requests, and for telling a client that there are too
@@ -18,6 +20,9 @@ const SPARE_RATIO: usize = 64;
 
 pub(super) struct Port {
     pub(super) server: Arc<ServerState>,
+    /// In seconds since 1970.
+    pub(super) opened_at: i64,
+    pub(super) described_tables: DescribedTables,
     clients_max: usize,
     /// The clients that have logged in. The map's hash is keyed at random, and a secret is compared as one integer, so
     /// the time of a lookup reveals nothing about the secrets.
@@ -40,6 +45,8 @@ impl Port {
     pub(super) fn new(server: &Arc<ServerState>, connections_max: usize) -> Port {
         Port {
             server: Arc::clone(server),
+            opened_at: chrono::Utc::now().timestamp(),
+            described_tables: DescribedTables::default(),
             clients_max: (connections_max - connections_max.div_ceil(SPARE_RATIO)).max(1),
             clients: Mutex::default(),
             token_bytes: Mutex::default(),

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use http_server::{Slot, TimeoutSocket, Timeouts};
 use postgres_wire::{CancelKey, Request, ResultId};
-use query_wire::{Query, QueryError, QueryErrorKind};
+use query_wire::{PostgresSession, Protocol, Query, QueryError, QueryErrorKind};
 use tokio::net::TcpStream;
 use tokio::task::yield_now;
 use tokio::time::sleep;
@@ -24,6 +24,7 @@ use crate::server::postgres::port::{Port, Registration};
 use crate::server::postgres::results::Results;
 use crate::server::postgres::shared_socket::SharedSocket;
 use crate::server::query::QueryTables;
+use crate::server::query::described_tables::Descriptions;
 use crate::server::state::ServerState;
 
 /// How long a write may stay blocked while nobody else waits for memory.
@@ -45,6 +46,10 @@ enum End {
 
 struct Session<'s> {
     server: &'s ServerState,
+    port: &'s Port,
+    peer: IpAddr,
+    /// `None` before the first query.
+    descriptions: Option<Arc<Descriptions>>,
     connection: &'s mut Connection,
     socket: &'s SharedSocket,
     registration: Registration<'s>,
@@ -73,7 +78,7 @@ pub(super) async fn serve(port: Arc<Port>, socket: TcpStream, peer: IpAddr, slot
     let end = tokio::select! {
         biased;
         () = wait_closed(port.server.shutdown_signal()) => End::Shutdown,
-        end = log_in_and_run(&port, &mut connection, &socket, key, &slot) => end,
+        end = log_in_and_run(&port, &mut connection, &socket, peer, key, &slot) => end,
     };
     let error = match end {
         End::Closed => None,
@@ -94,6 +99,7 @@ async fn log_in_and_run(
     port: &Port,
     connection: &mut Connection,
     socket: &SharedSocket,
+    peer: IpAddr,
     key: CancelKey,
     slot: &Slot,
 ) -> End {
@@ -113,6 +119,9 @@ async fn log_in_and_run(
     connection.protocol.authenticate(Ok(()));
     let mut session = Session {
         server: &port.server,
+        port,
+        peer,
+        descriptions: None,
         connection,
         socket,
         registration,
@@ -187,16 +196,30 @@ impl Session<'_> {
         Ok(current)
     }
 
-    fn start(&mut self, result: ResultId, query: Query) -> Result<(), End> {
+    fn start(&mut self, result: ResultId, mut query: Query) -> Result<(), End> {
         let (server, permissions) = (self.server, self.permissions()?);
         let files = server.current().s3.files();
-        let tables = QueryTables::new(&server.streams, &server.catalog, files, Arc::clone(&permissions));
+        let mut tables = QueryTables::new(&server.streams, &server.catalog, files, Arc::clone(&permissions));
+        if let Protocol::Postgres(request) = &mut query.protocol {
+            request.session.server_started_at = self.port.opened_at;
+            tables.descriptions = Some(self.descriptions(&request.session));
+        }
         self.results.insert(
             result,
             server.queries.start(query, tables, server.shutdown_signal()),
             permissions,
         );
         Ok(())
+    }
+
+    /// The connections that agree in their address, token, user, database and application count as one client's pool.
+    fn descriptions(&mut self, session: &PostgresSession) -> Arc<Descriptions> {
+        let descriptions = self.descriptions.get_or_insert_with(|| {
+            let application = session.settings.iter().find(|(name, _)| name == "application_name");
+            let client = (self.peer, &self.token, &session.user, &session.database, application);
+            Arc::new(self.port.described_tables.for_connection(&format!("{client:?}")))
+        });
+        Arc::clone(descriptions)
     }
 
     /// Waits for more input. `message_bytes` is the size of the incomplete message.

@@ -7,6 +7,7 @@
 
 mod affinity;
 mod delivery;
+pub(super) mod described_tables;
 mod engine_health;
 mod engine_process;
 mod engine_usage;

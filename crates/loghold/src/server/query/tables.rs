@@ -19,6 +19,7 @@ use streams::{Catalog, OpenTable, Streams, table_of};
 
 use crate::server::aggregate_cache::{CacheKey, Evictions};
 use crate::server::auth::permissions::{Permissions, Scope};
+use crate::server::query::described_tables::Descriptions;
 use crate::server::query::reads::{FileReads, Reply};
 use crate::server::query::spill_quota::SpillQuota;
 use crate::server::s3::TableFiles;
@@ -44,6 +45,8 @@ pub(in crate::server) struct QueryTables {
     cache_evictions: Option<Evictions>,
     /// The name and SQL of a view that only this query sees, because it is being created.
     pub(in crate::server) draft: Option<(String, String)>,
+    /// What the catalog has told the client, if that is one of the `PostgreSQL` port.
+    pub(in crate::server) descriptions: Option<Arc<Descriptions>>,
 }
 
 /// What a query has read, which decides who else may see its result.
@@ -103,6 +106,7 @@ impl QueryTables {
             files: Mutex::default(),
             read: Arc::default(),
             draft: None,
+            descriptions: None,
         }
     }
 
@@ -134,6 +138,15 @@ impl QueryTables {
             EngineRequest::Read(name, ranges) => return self.read(&name, &ranges, reads).await,
             EngineRequest::Aggregates(key) => self.cached_aggregates(&key).unwrap_or_default(),
             EngineRequest::SpillSpace(used) => spill.grant(used).await.map(|()| Bytes::new())?,
+            EngineRequest::RecordColumns(table, columns) => {
+                if let Some(descriptions) = &self.descriptions {
+                    descriptions.record(&table, columns);
+                }
+                Bytes::new()
+            }
+            EngineRequest::RecordedColumns(table) => json(
+                &self.descriptions.as_ref().and_then(|descriptions| descriptions.recorded(&table)).as_deref(),
+            ),
         };
         Ok(bytes.into())
     }

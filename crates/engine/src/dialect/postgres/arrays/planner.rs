@@ -15,6 +15,7 @@ use engine_rows::postgres::{JsonKind, arrays};
 
 use crate::dialect::comparisons::Operand;
 use crate::dialect::postgres::arrays::PLACEHOLDER;
+use crate::dialect::postgres::arrays::syntax::ONE_DIMENSION;
 use crate::dialect::postgres::arrays::types::{
     as_array, as_element, common_type, element_type, list_of, printed_elements,
 };
@@ -97,6 +98,7 @@ fn plan_call(operation: &str, first: Operand, others: &[Operand]) -> Result<Expr
     let empty = |element: &DataType| lit(ScalarValue::List(ScalarValue::new_list_nullable(&[], element)));
     Ok(match (operation, others) {
         ("empty", []) => empty(&first.data_type),
+        (ONE_DIMENSION, []) => element_type(&first).map(|_| first.expr)?,
         ("text", []) => cast(first.expr, Utf8),
         ("cast", [example]) => as_array(first, &example.data_type)?,
         ("or_empty", []) => {

@@ -33,6 +33,9 @@ const FUNCTIONS: [(&str, &[usize]); 10] = [
     ("cardinality", &[1]),
 ];
 
+/// The operation that rejects an `array_agg` of arrays, which would be printed as JSON.
+pub(super) const ONE_DIMENSION: &str = "one_dimension";
+
 pub(in crate::dialect::postgres) fn rewrite(statement: &mut Statement) -> Result<()> {
     walk(statement, &mut Rewriter)
 }
@@ -308,8 +311,12 @@ fn rewrite_call(function: &mut Function) -> Result<Option<Expr>> {
     if let ("array", FunctionArguments::Subquery(query)) = (name.as_str(), &function.args) {
         return collect_rows(query.clone()).map(Some);
     }
+    if !matches!(name.as_str(), "concat" | "concat_ws" | "coalesce" | "format") {
+        allow_dimensions(function);
+    }
     if name == "array_agg" {
         sort_distinct_values(function)?;
+        return Ok(Some(call(PLACEHOLDER, ONE_DIMENSION, &[&Expr::Function(function.clone())])));
     }
     let counts = FUNCTIONS.iter().find(|(known, _)| *known == name).map(|(_, counts)| *counts);
     match (name.as_str(), plain_arguments(function).as_deref(), counts) {
@@ -318,6 +325,18 @@ fn rewrite_call(function: &mut Function) -> Result<Option<Expr>> {
             Ok(Some(call(PLACEHOLDER, &name, arguments)))
         }
         _ => Ok(None),
+    }
+}
+
+/// Removes the check for [`ONE_DIMENSION`] from the arguments of a function, which converts them to JSON or checks them itself.
+fn allow_dimensions(function: &mut Function) {
+    let FunctionArguments::List(list) = &mut function.args else { return };
+    for argument in &mut list.args {
+        if let FunctionArg::Unnamed(FunctionArgExpr::Expr(value)) = argument
+            && let Some([aggregate]) = call_arguments(value, PLACEHOLDER, ONE_DIMENSION).as_deref()
+        {
+            *value = (*aggregate).clone();
+        }
     }
 }
 

@@ -6,8 +6,8 @@
 
 use datafusion::error::Result;
 use datafusion::sql::sqlparser::ast::{
-    BinaryOperator, Distinct, Expr, GroupByExpr, JoinConstraint, JoinOperator, OrderByKind, Query, Select,
-    SelectItem, SetExpr, SetOperator, Statement, TableFactor, TableWithJoins, Value,
+    BinaryOperator, Distinct, Expr, GroupByExpr, Ident, JoinConstraint, JoinOperator, OrderByKind, Query,
+    Select, SelectItem, SetExpr, SetOperator, Statement, TableAlias, TableFactor, TableWithJoins, Value,
 };
 
 use crate::catalog::is_function;
@@ -200,39 +200,73 @@ fn clear_joins(tables: &mut TableWithJoins) -> Result<()> {
     Ok(())
 }
 
+/// Replaces a table that may use the columns of others by one with the same columns, all NULL.
 fn clear_table(factor: &mut TableFactor) -> Result<()> {
     if let TableFactor::NestedJoin { table_with_joins, .. } = factor {
         return clear_joins(table_with_joins);
     }
-    if let Some(call) = table_function(factor) {
-        let mut alias = call.alias();
-        let mut names: Vec<_> = alias.columns.drain(..).map(|column| column.name).collect();
-        if names.is_empty() {
-            names.push(alias.name.clone());
+    let (alias, own_names) = match &*factor {
+        TableFactor::Derived { lateral: true, subquery, alias: Some(alias), .. } => {
+            match output_names(subquery) {
+                Some(names) => (alias.clone(), names),
+                None => return Ok(()),
+            }
         }
-        let null = |alias| SelectItem::ExprWithAlias { expr: Expr::value(Value::Null), alias };
-        let select =
-            Select { projection: names.into_iter().map(null).collect(), ..parse_select("SELECT 1")? };
-        *factor = derived_table(query_of(SetExpr::Select(Box::new(select))), Some(alias));
-    }
+        other if let Some(call) = table_function(other) => {
+            let ordinality = call.has_ordinality.then(|| Ident::new("ordinality"));
+            (call.alias(), [call.alias().name].into_iter().chain(ordinality).collect())
+        }
+        _ => return Ok(()),
+    };
+    let renamed = alias.columns.iter().map(|column| column.name.clone());
+    let names = renamed.chain(own_names.into_iter().skip(alias.columns.len()));
+    let null = |alias| SelectItem::ExprWithAlias { expr: Expr::value(Value::Null), alias };
+    let select = Select { projection: names.map(null).collect(), ..parse_select("SELECT 1")? };
+    let alias = TableAlias { columns: Vec::new(), ..alias };
+    *factor = derived_table(query_of(SetExpr::Select(Box::new(select))), Some(alias));
     Ok(())
 }
 
-/// Returns `false`, and with it the conjuncts of `condition` that give an unbound parameter the type of a column.
+/// Returns `None` if the query has a wildcard, or is no plain `SELECT`.
+fn output_names(query: &Query) -> Option<Vec<Ident>> {
+    let SetExpr::Select(select) = &*query.body else { return None };
+    let name = |item: &SelectItem| match item {
+        SelectItem::ExprWithAlias { alias, .. } => Some(alias.clone()),
+        SelectItem::UnnamedExpr(column) => as_path(column)?.last().cloned(),
+        _ => None,
+    };
+    select.projection.iter().map(name).collect()
+}
+
+/// Returns `false`, and with it the comparisons of `condition` that give an unbound parameter the type of a column.
 fn never_true(condition: Option<&Expr>) -> Result<Expr> {
+    use BinaryOperator::{And, Or};
+    let is_parameter =
+        |expr: &Expr| matches!(expr, Expr::Value(it) if matches!(it.value, Value::Placeholder(_)));
     let mut result = Expr::value(Value::Boolean(false));
-    let mut conjuncts = Vec::from_iter(condition);
-    while let Some(conjunct) = conjuncts.pop() {
-        match conjunct {
-            Expr::Nested(inner) => conjuncts.push(inner),
-            Expr::BinaryOp { left, op: BinaryOperator::And, right } => conjuncts.extend([&**left, &**right]),
-            Expr::BinaryOp { left, right, .. } | Expr::AnyOp { left, right, .. }
-                if as_path(left).is_some()
-                    && matches!(&**right, Expr::Value(it) if matches!(it.value, Value::Placeholder(_))) =>
-            {
-                result = fill_template("$1 AND $2", &[&result, conjunct])?;
+    let mut parts = Vec::from_iter(condition);
+    while let Some(part) = parts.pop() {
+        let operands: Vec<&Expr> = match part {
+            Expr::Nested(inner) | Expr::UnaryOp { expr: inner, .. } => {
+                parts.push(inner);
+                continue;
             }
-            _ => {}
+            Expr::BinaryOp { left, op: And | Or, right } => {
+                parts.extend([&**left, &**right]);
+                continue;
+            }
+            Expr::BinaryOp { left, right, .. }
+            | Expr::AnyOp { left, right, .. }
+            | Expr::AllOp { left, right, .. } => {
+                vec![left, right]
+            }
+            Expr::InList { expr, list, .. } => list.iter().chain([&**expr]).collect(),
+            Expr::Between { expr, low, high, .. } => vec![expr, low, high],
+            _ => continue,
+        };
+        let is_plain = |operand: &&Expr| as_path(operand).is_some() || matches!(operand, Expr::Value(_));
+        if operands.iter().all(is_plain) && operands.into_iter().any(is_parameter) {
+            result = fill_template("$1 AND $2", &[&result, part])?;
         }
     }
     Ok(result)

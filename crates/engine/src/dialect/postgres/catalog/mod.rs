@@ -8,16 +8,17 @@ use std::iter;
 
 use datafusion::error::Result;
 use datafusion::sql::sqlparser::ast::{
-    BinaryOperator, DataType, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, Select,
-    SelectItem, SetExpr, Statement, TableAlias, TableFactor, TypedString, Value,
+    Array, ArrayElemTypeDef, BinaryOperator, DataType, Expr, FunctionArg, FunctionArgExpr, FunctionArguments,
+    Ident, Select, SelectItem, SetExpr, Statement, TableAlias, TableFactor, TypedString, Value,
 };
 use engine_rows::postgres::PgType;
 
 use crate::catalog::is_function;
 use crate::dialect::parser::{fill_template, parse_expr, parse_select};
+use crate::dialect::postgres::arrays::constant_elements;
 use crate::dialect::postgres::catalog::facts::Facts;
 use crate::dialect::syntax::{
-    as_path, contains, derived_table, function_name, query_of, quoted, table_alias,
+    as_path, call_of, contains, derived_table, function_name, query_of, quoted, table_alias,
 };
 use crate::dialect::walk::{Visitor, walk};
 use crate::error::rejected;
@@ -52,13 +53,26 @@ pub(crate) fn catalog_functions(statement: &mut Statement) -> Result<Vec<String>
     Ok(collector.0)
 }
 
-pub(super) fn rewrite(statement: &mut Statement) -> Result<()> {
-    let mut rewriter = Rewriter { facts: Facts::collect(statement)? };
-    walk(statement, &mut rewriter)?;
-    if rewriter.facts.has_system_tables() {
-        empty::simplify(statement, &rewriter.facts)?;
+/// Returns whether all outputs of a statement are calls of `set_config`, none of which can depend on another.
+pub(crate) fn only_changes_settings(statement: &mut Statement) -> Result<bool> {
+    let Statement::Query(query) = &*statement else { return Ok(false) };
+    let SetExpr::Select(select) = &*query.body else { return Ok(false) };
+    let is_call = |item: &SelectItem| matches!(item, SelectItem::ExprWithAlias { expr: Expr::Function(call), .. } if function_name(call) == "set_config");
+    if !select.projection.iter().all(is_call) {
+        return Ok(false);
     }
-    Ok(())
+    let outputs = select.projection.len();
+    let functions = catalog_functions(statement)?;
+    let calls = |name: &str| functions.iter().filter(|function| *function == name).count();
+    Ok(calls("set_config") == outputs && (outputs == 1 || calls("current_setting") == 0))
+}
+
+pub(in crate::dialect) fn rewrite(statement: &mut Statement) -> Result<()> {
+    let facts = Facts::collect(statement)?;
+    if facts.has_system_tables() {
+        empty::simplify(statement, &facts)?;
+    }
+    walk(statement, &mut Rewriter { facts })
 }
 
 struct Rewriter {
@@ -69,7 +83,7 @@ impl Visitor for Rewriter {
     /// Turns a scalar function into a table of one row.
     fn enter_table(&mut self, factor: &mut TableFactor) -> Result<()> {
         let Some(call) = table_function(factor) else { return Ok(()) };
-        if SET_RETURNING_PREFIXES.iter().any(|prefix| call.name.starts_with(prefix)) {
+        if call.has_ordinality || SET_RETURNING_PREFIXES.iter().any(|prefix| call.name.starts_with(prefix)) {
             return Ok(());
         }
         if call.name == "pg_get_keywords" {
@@ -106,6 +120,22 @@ impl Visitor for Rewriter {
         match expr {
             Expr::Cast { expr: value, data_type, .. } if let Some(kind) = object_type(data_type) => {
                 *expr = fill_template(&format!("{}($1)", kind.name()), &[value])?;
+            }
+            Expr::Cast {
+                expr: value,
+                data_type: DataType::Array(ArrayElemTypeDef::SquareBracket(element, _)),
+                ..
+            } if let Some(kind) = object_type(element) => {
+                let unsupported = || {
+                    rejected(
+                        "0A000",
+                        format!("only a constant can be cast to {}[]", kind.name()),
+                        "use oid[]",
+                    )
+                };
+                let names = constant_elements(value)?.ok_or_else(unsupported)?;
+                let elem = names.into_iter().map(|name| call_of(kind.name(), [name])).collect();
+                *expr = Expr::Array(Array { elem, named: true });
             }
             Expr::TypedString(TypedString { data_type, value, .. })
                 if let Some(kind) = object_type(data_type) =>
@@ -167,6 +197,7 @@ struct TableFunction<'t> {
     name: String,
     arguments: &'t [FunctionArg],
     alias: Option<&'t TableAlias>,
+    has_ordinality: bool,
 }
 
 impl TableFunction<'_> {
@@ -184,18 +215,30 @@ impl TableFunction<'_> {
 }
 
 fn table_function(factor: &TableFactor) -> Option<TableFunction<'_>> {
-    let (name, arguments, alias) = match factor {
-        TableFactor::Table { name, args: Some(args), alias, .. } => (name, &args.args, alias),
-        TableFactor::Function { name, args, alias, .. } => (name, args, alias),
+    let (name, arguments, alias, has_ordinality) = match factor {
+        TableFactor::Table { name, args: Some(args), alias, with_ordinality, .. } => {
+            (name, &args.args, alias, *with_ordinality)
+        }
+        TableFactor::Function { name, args, alias, with_ordinality, .. } => {
+            (name, args, alias, *with_ordinality)
+        }
         _ => return None,
     };
-    Some(TableFunction { name: name.to_string().to_lowercase(), arguments, alias: alias.as_ref() })
+    Some(TableFunction {
+        name: name.to_string().to_lowercase(),
+        arguments,
+        alias: alias.as_ref(),
+        has_ordinality,
+    })
 }
 
 /// Returns the function that an expression calls, or will call once it is rewritten.
 fn called_function(expr: &Expr) -> Option<String> {
     match expr {
         Expr::Function(call) => Some(function_name(call)),
+        Expr::Cast { data_type: DataType::Array(ArrayElemTypeDef::SquareBracket(element, _)), .. } => {
+            object_type(element).map(|kind| kind.name().to_owned())
+        }
         Expr::Cast { data_type, .. } | Expr::TypedString(TypedString { data_type, .. }) => {
             object_type(data_type).map(|kind| kind.name().to_owned())
         }

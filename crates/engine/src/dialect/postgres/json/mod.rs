@@ -8,10 +8,11 @@
 //!
 //! `syntax` turns each form into a call `pg_json('operation', …)`. `planner` replaces those calls, and plans the
 //! operators that other types have too. `values` prepares JSON for a comparison or a common result, and `analyzer`
-//! for sorts and subqueries.
+//! for sorts and subqueries. `rows` converts the whole row of a table.
 
 mod analyzer;
 mod planner;
+mod rows;
 mod syntax;
 mod values;
 
@@ -21,6 +22,7 @@ use datafusion::execution::SessionStateBuilder;
 
 use crate::dialect::udf::placeholder;
 
+pub(in crate::dialect) use rows::with_whole_row;
 pub(super) use syntax::rewrite;
 pub(super) use values::{with_comparison_keys, with_one_json_type};
 

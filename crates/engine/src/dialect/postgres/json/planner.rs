@@ -106,6 +106,10 @@ fn plan_call(operation: &str, arguments: &[Operand], schema: &DFSchema) -> Resul
     let text = |value: &Operand| json_text(value.clone());
     let keys = |keys: &Operand| as_array(keys.clone(), &Utf8);
     Ok(match (action, arguments) {
+        // A name that might have been that of a table.
+        ("name", [column]) => column.expr.clone(),
+        ("each", [value]) => object_entries(cast_text(value.clone(), kind)?, Some(kind)),
+        ("each_text", [value]) => object_entries(cast_text(value.clone(), kind)?, None),
         ("cast", [value]) => wrap(kind, cast_text(value.clone(), kind)?),
         ("from", [value]) => wrap(kind, converted_text(with_column_as_jsonb(value, schema), kind)?),
         ("agg", [list]) if kind == JsonKind::Json => wrap(kind, aggregated_text(list, schema)),
@@ -173,6 +177,22 @@ fn array_elements(text: Expr, kind: Option<JsonKind>) -> Expr {
             from_kernel("jsonb_elements", [Utf8], list, |[texts]| json::array_elements(texts, Some(Jsonb)))
         }
         None => from_kernel("json_element_texts", [Utf8], list, |[texts]| json::array_elements(texts, None)),
+    };
+    function.call(vec![text])
+}
+
+/// Returns a list of keys, each with a JSON value of this kind, or else with its text.
+fn object_entries(text: Expr, kind: Option<JsonKind>) -> Expr {
+    use JsonKind::{Json, Jsonb};
+    let list = DataType::new_list(json::entry_type(kind), true);
+    let function = match kind {
+        Some(Json) => {
+            from_kernel("json_entries", [Utf8], list, |[texts]| json::object_entries(texts, Some(Json)))
+        }
+        Some(Jsonb) => {
+            from_kernel("jsonb_entries", [Utf8], list, |[texts]| json::object_entries(texts, Some(Jsonb)))
+        }
+        None => from_kernel("json_entry_texts", [Utf8], list, |[texts]| json::object_entries(texts, None)),
     };
     function.call(vec![text])
 }

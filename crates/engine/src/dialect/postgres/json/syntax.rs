@@ -11,7 +11,8 @@ use crate::dialect::postgres::arrays::{
     string_literal, table_function,
 };
 use crate::dialect::postgres::json::PLACEHOLDER;
-use crate::dialect::syntax::{call_of, function_name, string};
+use crate::dialect::postgres::json::rows::mark_whole_row;
+use crate::dialect::syntax::{call_of, function_name, string, table_alias};
 use crate::dialect::walk::{Visitor, walk};
 use crate::error::rejected;
 
@@ -29,7 +30,11 @@ impl Visitor for Rewriter {
     fn enter_table(&mut self, factor: &mut TableFactor) -> Result<()> {
         let Some((name, argument, alias)) = table_function(factor) else { return Ok(()) };
         let function = name.to_string();
-        if let Some((_, action)) = split_name(&function)
+        if let Some((_, "each" | "each_text")) = split_name(&function) {
+            *name = ObjectName::from(Ident::new("unnest"));
+            *argument = call(PLACEHOLDER, &function, &[argument]);
+            alias.get_or_insert_with(|| table_alias(Ident::new(&function)));
+        } else if let Some((_, action)) = split_name(&function)
             && let Some((_, column)) = SET_FUNCTIONS.iter().find(|(known, _)| *known == action)
         {
             *name = ObjectName::from(Ident::new("unnest"));
@@ -119,6 +124,9 @@ fn rewrite_call(function: &mut Function) -> Result<Option<Expr>> {
         name => name,
     };
     let Some((kind, action)) = split_name(&name) else { return Ok(None) };
+    if matches!(action, "agg" | "from") {
+        mark_whole_row(function, kind);
+    }
     if action == "agg" {
         function.name = ObjectName::from(Ident::new("array_agg"));
         sort_distinct_values(function)?;

@@ -6,18 +6,19 @@ use chrono_tz::{TZ_VARIANTS, Tz};
 
 const MINUTES_PER_DAY: i32 = 24 * 60;
 
+/// A connection's time zone.
 #[derive(Debug)]
-pub(super) struct TimeZone {
+pub struct TimeZone {
     /// What `SHOW` prints. It parses to the same zone.
-    pub(super) shown: String,
+    pub shown: String,
     /// An IANA name, or an offset east of UTC such as `+05:30`.
-    pub(super) normalized: String,
+    pub normalized: String,
 }
 
 impl TimeZone {
     /// Parses a zone with `PostgreSQL`'s signs: a number of hours and an interval count east of UTC, but any other
     /// offset is POSIX and counts west. So `5.5`, `-05:30` and `GMT-05:30` are all India's time.
-    pub(super) fn parse(text: &str) -> Option<TimeZone> {
+    pub fn parse(text: &str) -> Option<TimeZone> {
         if let Some(interval) = text.strip_prefix("interval '").and_then(|rest| rest.strip_suffix('\'')) {
             let hours = interval.strip_suffix(" hours").or_else(|| interval.strip_suffix(" hour"));
             let minutes_east = match hours {
