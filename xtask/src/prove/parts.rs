@@ -73,6 +73,7 @@ pub(super) const SHORT: &[Part] = &[
         tests: Tests::Marked,
         variables: &[],
     },
+    Part { name: "PostgreSQL tools", minutes: 1, needs: &[], tests: Tests::Marked, variables: &[] },
     Part { name: "Superset", minutes: 2, needs: &[Gate::Superset], tests: Tests::Marked, variables: &[] },
     Part { name: "Sail", minutes: 2, needs: &[Gate::Sail], tests: Tests::Marked, variables: &[] },
     Part { name: "file systems", minutes: 2, needs: &[], tests: Tests::Marked, variables: &[] },

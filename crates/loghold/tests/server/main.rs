@@ -35,6 +35,7 @@ mod postgres_catalog;
 mod postgres_cursors;
 mod postgres_large_integers;
 mod postgres_pushdown;
+mod postgres_schema_changes;
 mod postgres_sql;
 #[cfg(target_os = "linux")]
 mod prompt;

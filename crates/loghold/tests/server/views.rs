@@ -10,7 +10,7 @@ const ADMIN: &str = "token-of-the-admin";
 const READER: &str = "token-of-the-reader";
 
 #[track_caller]
-fn create(server: &TestServer, name: &str, sql: &str) {
+pub(crate) fn create(server: &TestServer, name: &str, sql: &str) {
     server.request("PUT", &format!("/v1/views/{name}?replace=true")).body(sql).expect(200);
 }
 

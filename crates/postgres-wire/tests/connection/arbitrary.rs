@@ -32,6 +32,13 @@ const STATEMENTS: &[&str] = &[
     "DISCARD ALL",
     "DEALLOCATE a",
     "DEALLOCATE ALL",
+    "DECLARE a CURSOR FOR SELECT generate_series(1,5)",
+    "DECLARE b BINARY CURSOR WITH HOLD FOR SELECT generate_series(1,5) torn held",
+    "DECLARE a CURSOR WITH HOLD FOR SELECT $1 held",
+    "FETCH 2 FROM a",
+    "FETCH ALL b",
+    "MOVE RELATIVE 2 a",
+    "MOVE 0 a",
     "CLOSE a",
     "CLOSE ALL",
 ];
@@ -42,6 +49,9 @@ const PREFIXES: &[&str] = &[
     "SET ",
     "SHOW ",
     "BEGIN ",
+    "DECLARE ",
+    "FETCH ",
+    "SET work_mem = ",
     "SET TIME ZONE ",
     "SET TIME ZONE INTERVAL ",
     "SET statement_timeout = ",
@@ -103,9 +113,12 @@ fn send_whole_messages(driver: &mut Driver, choices: &mut Choices<'_>) {
         if ready_count == 1 {
             let last = responses.last().map_or("", String::as_str);
             assert!(last.starts_with('Z'), "{responses:?}");
-            assert!(last != "Z(I)" || driver.results.is_empty(), "a result outlives its transaction");
+            let are_held = driver.results.values().all(|result| result.is_held);
+            assert!(last != "Z(I)" || are_held, "a result outlives its transaction");
         }
     }
+    driver.send(&[encode("S"), encode("Q ROLLBACK; CLOSE ALL")].concat());
+    assert!(driver.results.is_empty(), "a result outlives its cursor");
 }
 
 impl<'a> Choices<'a> {

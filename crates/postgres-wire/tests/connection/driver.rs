@@ -35,6 +35,8 @@ pub(crate) struct Driver {
 
 #[derive(Debug)]
 pub(crate) struct FakeResult {
+    /// Whether its query has the word `held`, which marks that of a cursor `WITH HOLD`.
+    pub(crate) is_held: bool,
     bytes: Bytes,
     /// `None` once it has been delivered.
     end: Option<Result<(), QueryError>>,
@@ -166,7 +168,8 @@ pub(crate) fn error(code: &str) -> QueryError {
 /// The words `nope`, `1/0`, `torn` and `garbled` make it fail in various ways.
 fn run_query(query: &Query, column_type: u32) -> FakeResult {
     let (sql, request) = (&query.sql, context(query));
-    let failed = |error| FakeResult { bytes: Bytes::new(), end: Some(Err(error)) };
+    let is_held = sql.contains("held");
+    let failed = |error| FakeResult { is_held, bytes: Bytes::new(), end: Some(Err(error)) };
     if let Some((before, _)) = sql.split_once("nope") {
         let column = before.chars().rev().take_while(|character| *character != '\n').count() + 1;
         let place = Some((before.split('\n').count() as u64, column as u64));
@@ -182,7 +185,11 @@ fn run_query(query: &Query, column_type: u32) -> FakeResult {
     let PostgresAction::Execute { result_formats, .. } = &request.action else {
         let types: &[u8] = if sql.contains("$1") { b"\0\x01\0\0\0\x17" } else { b"\0\0" };
         let shape = if is_copy { message(b'n', &[]) } else { columns(false) };
-        return FakeResult { bytes: [message(b't', &[types]), shape].concat().into(), end: Some(Ok(())) };
+        return FakeResult {
+            is_held,
+            bytes: [message(b't', &[types]), shape].concat().into(),
+            end: Some(Ok(())),
+        };
     };
     if sql.contains("1/0") {
         return failed(error("22012"));
@@ -201,14 +208,14 @@ fn run_query(query: &Query, column_type: u32) -> FakeResult {
     }
     if sql.contains("torn") {
         bytes.pop();
-        return FakeResult { bytes: bytes.into(), end: Some(Err(error("53200"))) };
+        return FakeResult { is_held, bytes: bytes.into(), end: Some(Err(error("53200"))) };
     }
     if is_copy || sql.contains("garbled") {
         bytes.extend(message(b'c', &[]));
     }
     let tag = format!("{} {count}\0", if is_copy { "COPY" } else { "SELECT" });
     bytes.extend(message(b'C', &[tag.as_bytes()]));
-    FakeResult { bytes: bytes.into(), end: Some(Ok(())) }
+    FakeResult { is_held, bytes: bytes.into(), end: Some(Ok(())) }
 }
 
 pub(crate) fn length(bytes: usize) -> [u8; 4] {

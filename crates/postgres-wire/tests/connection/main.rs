@@ -125,7 +125,7 @@ fn the_engine_gets_the_described_parameter_types_and_the_current_settings() {
     assert_eq!(request.parameter_types, [23]);
     let session = &request.session;
     assert_eq!((&*session.user, &*session.database, &*session.time_zone), ("anyone", "anyone", "+05:30"));
-    for (name, value) in [("TimeZone", "GMT-05:30"), ("my.name", "x"), ("max_index_keys", "32")] {
+    for (name, value) in [("TimeZone", "GMT-05:30"), ("my.name", "x"), ("transaction_read_only", "on")] {
         assert!(session.settings.contains(&(name.to_owned(), value.to_owned())), "{name}");
     }
 }
@@ -134,16 +134,8 @@ fn the_engine_gets_the_described_parameter_types_and_the_current_settings() {
 fn a_setting_that_would_be_ignored_is_rejected() {
     let mut driver = Driver::logged_in();
     for assignment in [
-        "DateStyle = German",
-        "DateStyle = ISO, DMY",
-        "IntervalStyle = iso_8601",
         "NAMES 'LATIN1'",
-        "standard_conforming_strings = off",
-        "search_path = shop, public",
-        "search_path = 'public, shop'",
-        "search_path = ''",
-        "bytea_output = escape",
-        "extra_float_digits = 0",
+        "array_nulls = off",
         "transform_null_equals = on",
         "ROLE admin",
         "SESSION AUTHORIZATION admin",
@@ -151,6 +143,55 @@ fn a_setting_that_would_be_ignored_is_rejected() {
     ] {
         assert_eq!(driver.exchange(&format!("Q SET {assignment}")), "E(0A000) Z(I)", "{assignment}");
     }
+}
+
+#[test]
+fn a_backslash_is_rejected_while_it_would_be_an_escape() {
+    let mut driver = Driver::logged_in();
+    driver.exchange("Q SET standard_conforming_strings = off");
+    assert_eq!(driver.exchange(r"Q SELECT 'a\n' | P - SELECT 'a\n' | S"), "E(0A000) Z(I) E(0A000) Z(I)");
+    assert_eq!(driver.exchange("Q SELECT 'a'"), "T(n:23) D(1) C(SELECT 1) Z(I)");
+}
+
+#[test]
+fn a_cursor_starts_again_in_the_formats_of_its_first_fetch_and_then_keeps_them() {
+    const DECLARE: &str = "Q DECLARE c CURSOR WITH HOLD FOR SELECT generate_series(1,9)";
+    const BINARY_FETCH: &str = "P - FETCH c | XB 00 00 00 00 00 00 00 01 00 01 | DP - | E - 0 | S";
+    let mut driver = Driver::logged_in();
+    driver.exchange(DECLARE);
+    driver.exchange("Q SET TIME ZONE 5");
+    assert_eq!(driver.exchange(BINARY_FETCH), "1 2 T(n:23:binary) D(1) C(FETCH 1) Z(I)");
+    assert_eq!(driver.exchange(BINARY_FETCH), "1 2 T(n:23:binary) D(2) C(FETCH 1) Z(I)");
+    let [(declared, _), (restarted, _)] = driver.queries.as_slice() else { panic!("{:?}", driver.queries) };
+    assert_eq!((&restarted.sql, &*context(restarted).session.time_zone), (&declared.sql, "UTC"));
+    assert_eq!(driver.exchange("Q FETCH c"), "E(0A000) Z(I)");
+
+    driver.exchange(&format!("Q CLOSE c | {DECLARE}"));
+    driver.column_type = 20;
+    assert_eq!(driver.exchange(BINARY_FETCH), "1 2 T(n:23:binary) E(0A000) Z(I)");
+}
+
+#[test]
+fn a_prepared_fetch_fails_on_a_cursor_with_other_columns_and_leaves_it_intact() {
+    let mut driver = Driver::logged_in();
+    driver.exchange("Q DECLARE c CURSOR WITH HOLD FOR SELECT 1 | P f FETCH c | DS f | S");
+    driver.column_type = 20;
+    driver.exchange("Q CLOSE c; DECLARE c CURSOR WITH HOLD FOR SELECT 1");
+    assert_eq!(driver.exchange("B - f | E - 0 | S"), "2 E(0A000,RevalidateCachedQuery) Z(I)");
+    assert_eq!(driver.exchange("Q FETCH c"), "T(n:20) D(1) C(FETCH 1) Z(I)");
+}
+
+#[test]
+fn cursors_count_as_portals_and_a_rollback_to_a_savepoint_frees_them() {
+    let mut driver = Driver::logged_in();
+    driver.exchange("Q BEGIN; SAVEPOINT s");
+    let declare = |number: usize| format!("Q DECLARE c{number} CURSOR FOR SELECT generate_series(1,9)");
+    for number in 0..64 {
+        assert_eq!(driver.exchange(&declare(number)), "C(DECLARE CURSOR) Z(T)");
+    }
+    assert_eq!(driver.exchange(&declare(64)), "E(54000) Z(E)");
+    driver.exchange("Q ROLLBACK TO s");
+    assert!(driver.results.is_empty());
 }
 
 #[test]
@@ -165,7 +206,7 @@ fn a_stricter_isolation_level_gets_a_warning_and_is_not_claimed() {
 #[test]
 fn other_statements_go_to_the_engine() {
     let mut driver = Driver::logged_in();
-    driver.exchange("Q SHOW TABLES; DECLARE a; PREPARE a; \"begin\"; settle");
+    driver.exchange("Q SHOW TABLES; LISTEN a; PREPARE a; \"begin\"; settle");
     assert_eq!(driver.queries.len(), 5);
 }
 

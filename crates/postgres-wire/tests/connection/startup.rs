@@ -99,7 +99,7 @@ fn an_unacceptable_startup_message_is_fatal() {
     assert_eq!(log_in(&["user", "a", "replication", "database"]), ["E(FATAL,0A000)"]);
     assert_eq!(log_in(&["user", "a", "options", "-x"]), ["E(FATAL,42601)"]);
     assert_eq!(log_in(&["user", "a", "odd"]), ["E(FATAL,08P01)"]);
-    assert_eq!(log_in(&["user", "a", "DateStyle", "SQL"]), ["R(0)", "E(FATAL,0A000)"]);
+    assert_eq!(log_in(&["user", "a", "client_encoding", "LATIN1"]), ["R(0)", "E(FATAL,0A000)"]);
     for (bytes, response) in [
         (packet(2 << 16, b"\0"), "E(FATAL,0A000)"),
         (packet(3 << 16, b"user\0\xff\0\0"), "E(FATAL,22021)"),
