@@ -17,7 +17,7 @@ from collections.abc import Callable
 
 ROOT = pathlib.Path(__file__).parents[1]
 UPLOT_LICENSE = ROOT / "crates/loghold/src/server/http/page/vendor/uPlot.LICENSE"
-SUMMARY = "Ingests events and serves them immediately to SQL engines as Iceberg tables"
+SUMMARY = "Stores event streams, and serves them at once in SQL and as Iceberg tables"
 
 # The optional packages of the Python client.
 EXTRAS = {"arrow": ["pyarrow>=18"], "pandas": ["pandas>=2.1", "pyarrow>=18"], "polars": ["polars", "pyarrow>=18"]}

@@ -1,4 +1,4 @@
-"""Python client for a Loghold server: streams, SQL queries, DataFrames, files, leases and records.
+"""Python client for a Loghold server: append to streams, query them in SQL, and exchange DataFrames.
 
     import loghold
 
@@ -11,13 +11,8 @@
     frame = client.query_pandas("SELECT id, total FROM orders")    # or query_polars, or query_arrow
     client.stream("copy").extend(frame)                     # new columns get the frame's types
 
-    with client.scan("blocks", 5000, 15000, table="logs") as logs:
-        print(logs.select("address").unique().collect())    # a Polars LazyFrame; a lease protects its files
-
-    client.append(b'{"number": 7}')                         # durable when it returns
-    for record in client.follow("backend"):                 # resumes after a server restart
-        print(record.id, record.data)
-        client.commit("backend", record.id)
+Streams need only `Client.stream` and the `query` methods. The other methods of `Client` are for lower-level tools: `find`,
+`files`, `lease` and `scan` for local chunks, and `append`, `read`, `follow` and `commit` for a standalone log (`serve --log`).
 """
 
 from __future__ import annotations
@@ -114,7 +109,7 @@ def _token_in(file: str | None) -> str | None:
 
 
 class Client:
-    """A client for a server's streams, local chunks and single log. It is thread-safe, because each call opens its own connection."""
+    """A client for a server. Start with `stream` and `query`. It is thread-safe, because each call opens its own connection."""
 
     def __init__(self, address: str | None = None, token: str | None = None, timeout: float = 60) -> None:
         url = address or os.environ.get("LOGHOLD_HTTP", ADDRESS)
@@ -201,9 +196,9 @@ class Client:
             yield rows.filter(polars.col(column).is_between(start, end, closed="left"))
 
     def append(self, *records: bytes, type: int = 0, durability: str = "disk") -> int:
-        """Appends records atomically, and returns the first id. Retries after a lost response or a server restart create no duplicates.
+        """Appends records to a standalone log atomically, and returns the first id. For a stream, use `stream(name).append`.
 
-        A record may contain any bytes or be empty, and is stored unchanged.
+        A record may contain any bytes or be empty, and is stored unchanged. Retries after a lost response or a restart create no duplicates.
         """
         if not records:
             raise ValueError("at least one record is required")

@@ -38,6 +38,11 @@ def test_what_has_no_bytes_is_refused_before_anything_is_appended(log: ServedLog
     assert log.ids()[-1] == 10
 
 
+def test_an_append_that_means_a_stream_names_the_right_call() -> None:
+    with pytest.raises(TypeError, match=r"client\.stream\(name\)\.append"):
+        loghold.Client("http://127.0.0.1:9").append("orders", {"id": 7})  # type: ignore[arg-type]
+
+
 def test_a_log_that_was_trimmed_to_nothing_has_no_records_until_the_next_one(log: ServedLog) -> None:
     log.run("trim", "--before", 11)
     hold = loghold.Hold(log.serve().address)

@@ -15,15 +15,15 @@ Exit codes:
   0    success
   1    error
   2    invalid options or input
-  3    not found
-  4    incomplete: a part is missing
+  3    no such stream, record, file or chunk
+  4    incomplete: some data is missing, or was not appended
   5    corrupt data was found, and could not be repaired
-  6    a source or a store failed
+  6    the object store, or the source of a download, failed
   7    the disk is full
   8    another process uses the data directory, or writes the log
   9    timed out
-  126  `with` cannot run the command; 127: there is no such command
-  130  stopped by ^C; 143: by SIGTERM. The next run continues with what was downloaded
+  126  `sql` or `with` cannot run the other program; 127: it was not found
+  130  stopped by ^C; 143: by SIGTERM
   141  the reader of stdout has exited";
 
 /// The exit codes. Their values are a stable interface, because scripts depend on them.

@@ -18,12 +18,12 @@ mod postgres;
 mod proxy;
 mod query;
 mod s3;
+mod startup;
 mod state;
 mod supervisor;
 mod views;
 
 use std::io::{IsTerminal, stderr};
-use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -33,17 +33,14 @@ use futures_util::future::maybe_done;
 use host::locked;
 use http_server::Timeouts;
 use rustix::process::Signal;
-use sd_notify::NotifyState;
-use serde::Serialize;
 use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::process::exit::{CommandError, CommandResult, Exit};
-use crate::process::restart::{restart, restart_as_fenced, was_fenced};
+use crate::process::restart::{restart, restart_as_fenced};
 use crate::process::runtime::{server_runtime, spawn_detached};
-use crate::process::secrets::redact_urls;
 use crate::process::stop_signal::{Signals, StopSignal, wait_closed};
 use crate::server::config::ServerConfig;
 use crate::server::config::location;
@@ -51,10 +48,10 @@ use crate::server::failover::StartupAction;
 use crate::server::limits::timeouts;
 use crate::server::listeners::{PerPort, Sockets};
 use crate::server::proxy::peer::notify_predecessor;
+use crate::server::startup::{print_usage_hint, report_startup};
 use crate::server::state::ServerState;
 use crate::server::supervisor::Supervisor;
 use crate::terminal::notes::Notes;
-use crate::terminal::output::print_object;
 
 /// The timeout for closing the hold (chunk cache) and the logs at shutdown. In-flight responses get 8 s before that, so
 /// a shutdown takes at most 10 s, plus up to 3 s for the audit of a journal. Whatever is still open then is left as after a crash, which loses no data.
@@ -74,28 +71,6 @@ const BUCKET_ACK_DRAIN_TIMEOUT: Duration = Duration::from_millis(600);
 
 /// The timeout for an S3 client that has stopped reading. Its response pins a file in the bucket cache.
 const S3_STALL_TIMEOUT: Duration = Duration::from_mins(1);
-
-/// The startup report, printed once clients can connect. Its fields are a stable interface.
-#[derive(Debug, Serialize)]
-struct StartupReport {
-    /// The URL of the S3 port. `None` if no bucket is served.
-    s3: Option<String>,
-    /// The URL of the HTTP API port.
-    http: Option<String>,
-    /// The address of the Kafka port.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    kafka: Option<SocketAddr>,
-    /// The address of the `PostgreSQL` port.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    postgres: Option<SocketAddr>,
-    buckets: Vec<ServedBucket>,
-}
-
-#[derive(Debug, Serialize)]
-struct ServedBucket {
-    name: String,
-    url: String,
-}
 
 /// Runs `loghold serve` until it is stopped.
 pub(crate) fn run() -> CommandResult<Exit> {
@@ -292,70 +267,4 @@ async fn run_on_supervisor(
     finished.await.map_err(|_| {
         CommandError::new(Exit::Error, "cannot apply the configuration because of an internal error")
     })
-}
-
-/// Prints the startup report with the addresses, and notifies systemd that the server is ready.
-fn report_startup(config: &ServerConfig, sockets: &Sockets) -> CommandResult<()> {
-    let settings = &config.settings;
-    let PerPort { s3, http, kafka, postgres } = sockets.addresses();
-    let is_exposed = [http, kafka, postgres].iter().flatten().any(|address| !address.ip().is_loopback());
-    if config.auth.tls_cert.is_none() && is_exposed {
-        Notes::new(settings)
-            .note("tokens and records cross the network unencrypted: enable TLS with --tls-cert");
-    }
-    let served = config
-        .buckets
-        .iter()
-        .filter(|bucket| config.location.is_none() || bucket.name != location::STREAMS_BUCKET)
-        .map(|bucket| ServedBucket { name: bucket.name.clone(), url: redact_urls(bucket.url.as_str()) });
-    let url = |address: SocketAddr| format!("{}://{address}", config.scheme());
-    // Under socket activation, the S3 socket exists even if no bucket is served.
-    let s3 = if config.buckets.is_empty() { None } else { s3.map(url) };
-    let serving = StartupReport { s3, http: http.map(url), kafka, postgres, buckets: served.collect() };
-    // A server that restarted after being fenced does not print its addresses again: the process that read them from
-    // stdout at the first start may have closed the pipe.
-    if !was_fenced() {
-        print_object(settings.format, &serving, || {
-            let buckets =
-                serving.buckets.iter().map(|bucket| format!("s3://{}  {}", bucket.name, bucket.url));
-            let address = serving.s3.clone().map(|address| ("address", address));
-            let http = serving.http.clone().map(|address| ("operators", address));
-            let kafka = serving.kafka.map(|address| ("kafka", address.to_string()));
-            let postgres = serving.postgres.map(|address| ("postgres", address.to_string()));
-            [address, http, kafka, postgres]
-                .into_iter()
-                .flatten()
-                .chain(buckets.map(|line| ("bucket", line)))
-                .collect()
-        })?;
-    }
-    // The readiness notification does nothing without systemd.
-    let _nobody_waits = sd_notify::notify(&[NotifyState::Ready]);
-    Ok(())
-}
-
-/// Prints a hint on how to use the running server.
-fn print_usage_hint(server: &ServerState, sockets: &Sockets) {
-    let current = server.current();
-    let http = sockets.addresses().http;
-    server.notes().note(&match (server.streams.node_config().zip(http), current.s3.address) {
-        (Some((node, http)), _) => format!(
-            "send records to {}://{http}/v1/streams/NAME/records, and query them with `loghold query`; \
-             Parquet files go to {}/{}; `operators` is the HTTP API and web UI, and `address` is the \
-             Iceberg catalog and S3 endpoint; ^C stops",
-            current.config.scheme(),
-            redact_urls(node.store.url()),
-            node.namespace
-        ),
-        (None, Some(_)) => {
-            "query engines can connect to `address`, the Iceberg catalog and S3 endpoint (`loghold serve \
-             --help` shows their settings); streams are disabled: they need `loghold serve DIR`; ^C stops"
-                .to_owned()
-        }
-        (None, None) => {
-            "other commands can use this data directory; no bucket is configured, so none is served; \
-             streams are disabled: they need `loghold serve DIR`; ^C stops"
-                .to_owned()
-        }
-    });
 }

@@ -1,4 +1,4 @@
-//! The SQL prompt, on a pseudo-terminal.
+//! The SQL prompt and the startup report, on a pseudo-terminal.
 
 use std::fs::File;
 use std::io::{Read, Write};
@@ -201,4 +201,15 @@ fn a_redirected_stdout_gets_only_results_and_a_dumb_terminal_no_escapes() {
     let mut terminal = Terminal::open(&server, "query", |command| command.env("TERM", "dumb"));
     let output = terminal.expect(PROMPT) + &terminal.send("SELECT 6 * 7;\r").expect(PROMPT);
     assert!(output.contains("42") && !output.contains('\x1b'), "{output:?}");
+}
+
+#[test]
+fn on_a_terminal_serve_names_its_addresses_as_the_readme_shows() {
+    let server = TestServer::stopped();
+    let printed = Terminal::open(&server, "serve data --s3 0 --http 0 --kafka 0", |command| command).expect("note: ");
+    let without_ports = |text: &str| -> Vec<String> {
+        text.lines().filter_map(|line| Some(line.rsplit_once(':')?.0.to_owned())).take(3).collect()
+    };
+    let (_, shown) = include_str!("../../../../README.md").split_once("```text\n").unwrap();
+    assert_eq!(without_ports(&printed), without_ports(shown));
 }
